@@ -9,12 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-
 	"github.com/tikv-repair/tikv-repair/cluster"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -230,14 +227,13 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		values, _ := rows.Decode(key, value)
 		c.noteCollation(values)
 		if !slices.ContainsFunc(values, func(v tidb.Value) bool {
-			return string(v.Data) == "tikv_gc_safe_point"
+			return string(v.Data) == tidb.SafePointVariable
 		}) {
 			return nil
 		}
 		for _, v := range values {
-			if at, err := time.Parse("20060102-15:04:05 -0700", string(v.Data)); err == nil {
-				const endOfMillisecond = false
-				sp = max(sp, mvcc.FromTime(at, endOfMillisecond))
+			if at, err := tidb.ParseSafePoint(string(v.Data)); err == nil {
+				sp = max(sp, at)
 			}
 		}
 		return nil

@@ -43,7 +43,7 @@ var checks = map[string]Check{
 	string(AskKey): CheckTransactions, string(AskCommits): CheckTransactions,
 	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
 	string(AskJobs): CheckJobs, string(AskIngests): CheckJobs, string(AskDeleteRanges): CheckRewind,
-	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
+	AskDigests: CheckDeleted, AskVersions: CheckDeleted, string(AskSafePoint): CheckRewind,
 	AskPreview: CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
 }
 

@@ -28,6 +28,8 @@ type Facts struct {
 	missing map[uint64]int
 	// answers has the answers of all stores, by question id.
 	answers map[string][]*plan.Answer
+	// savedSafePoint is the GC safe point in mysql.tidb; zero if no store was asked for it.
+	savedSafePoint plan.SavedSafePoint
 
 	epoch raftstate.Epoch // the highest conf_ver, and the highest version
 	// maxID and maxTS are the highest id and timestamp that are in use, or that PD may have given
@@ -55,6 +57,7 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	for _, a := range in.Answers {
 		f.answers[a.Question] = append(f.answers[a.Question], a)
 	}
+	f.findSavedSafePoint()
 	mismatches := findMismatches(in, opt)
 	problems := slices.Concat(mismatches, withoutClusterID, f.problems())
 	if len(mismatches) > 0 {

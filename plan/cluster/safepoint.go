@@ -10,11 +10,29 @@ import (
 // GC may have deleted the versions that a rewind to a T below the GC safe point needs. The
 // operator, the stores and PD can each state a safe point. This file combines their statements.
 
-// SafePoint returns the highest GC safe point that the operator, the stores or PD state, and who
+// SafePoint is StatedSafePoint, together with the one that TiDB has saved in mysql.tidb, if the
+// planner has asked for that.
+func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
+	sp, source, known = f.StatedSafePoint()
+	if saved := f.savedSafePoint; saved.TS > sp || saved.Sure && !known {
+		return max(sp, saved.TS), "from the table mysql.tidb", known || saved.Sure
+	}
+	return sp, source, known
+}
+
+// findSavedSafePoint sets f.savedSafePoint to the highest one in the answers.
+func (f *Facts) findSavedSafePoint() {
+	for _, saved := range plan.AskSafePoint.Values(f.input.Answers) {
+		f.savedSafePoint = plan.SavedSafePoint{TS: max(f.savedSafePoint.TS, saved.TS),
+			Sure: f.savedSafePoint.Sure || saved.Sure}
+	}
+}
+
+// StatedSafePoint returns the highest safe point that the operator, the stores or PD state, and who
 // states it. If known is false, sp is only a lower bound: GC may have gone further. known is true
 // if the operator or a store states a safe point, or if PD is sure that it has lost no later one.
 // If GC never ran, sp is 0, and known is true.
-func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
+func (f *Facts) StatedSafePoint() (sp mvcc.TS, source string, known bool) {
 	note := func(ts mvcc.TS, sure bool, from string) {
 		firstSure := source == "" && sure
 		if firstSure || ts > sp {
@@ -41,7 +59,7 @@ func (f *Facts) operatorStatesSafePoint() bool {
 // reader needs the data of an earlier time. exact is true if the safe point is known, and all
 // sources agree on it.
 func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
-	highest, _, known := f.SafePoint()
+	highest, _, known := f.StatedSafePoint()
 	sp = highest
 	if f.operatorStatesSafePoint() {
 		sp = min(sp, f.options.SafePoint)

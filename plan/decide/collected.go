@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // This file checks whether GC has deleted versions that a rewind to T needs. Normally, the GC safe
@@ -21,6 +22,7 @@ import (
 //
 // false is no proof of safety: the stores may have yet to answer. The plan then has the question.
 func (rv *review) checkGC() (mayHaveDeleted bool) {
+	rv.askSavedSafePoint()
 	tracesDecide := rv.CutOff(rv.opt.ToTS)
 	switch {
 	case tracesDecide:
@@ -42,6 +44,30 @@ func (rv *review) checkGC() (mayHaveDeleted bool) {
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
+	}
+}
+
+// askSavedSafePoint asks for the safe point in mysql.tidb, if a rewind has no other that is up to
+// date. Package cluster reads the answer in the next run of the planner.
+func (rv *review) askSavedSafePoint() {
+	if _, _, known := rv.StatedSafePoint(); !rv.rewinds() || known && !rv.HasOldPD() {
+		return
+	}
+	for id, t := range rv.reports.Tables {
+		if t.DB != "mysql" || t.Name != tidb.VariablesTable {
+			continue
+		}
+		spans := []plan.Span{plan.RowSpan(id)}
+		kept, current := rv.keptRows(spans)
+		pieces := rv.keys.piecesOf(spans[0].Start, spans[0].End)
+		for i := range pieces {
+			current = current && rv.provenCompleteUntil(&pieces[i]) == mvcc.MaxTS
+		}
+		askKept(rv, plan.AskSafePoint, spans, answerNeeded, "the GC safe point in mysql.tidb",
+			func(rows plan.KeptRows) plan.SafePointQuery {
+				return plan.SafePointQuery{At: rv.opt.ToTS, KeptRows: rows,
+					Current: current && len(kept) == 1}
+			})
 	}
 }
 
