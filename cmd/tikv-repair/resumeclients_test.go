@@ -47,7 +47,8 @@ func TestResumeWaitsForClients(t *testing.T) {
 		if file != "" {
 			releasedState(t, file, dirs[0], state)
 		}
-		pd.leased("/topology/tidb", "/db1:4000/ttl", "1", 2)
+		pd.leased("/topology/tidb", "/db1:4000/ttl", "1", 100) // outlasts a clean stop
+		pd.leased("/tidb/server/info", "/1", `{"ip":"db1","listening_port":4000}`, 2)
 		pd.leased("/tidb/cdc", "/default/__cdc_meta__/capture/1", `{"address":"db2:8300"}`, 1)
 		for range 2 {
 			pd.tikvStopped()
@@ -112,6 +113,7 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 	p.want(3, "resume")
 	// The TiCDC of the lost host still runs. The lease of the stopped one costs no time.
 	pd.leased("/topology/tidb", "/h1:4000/ttl", "1", 100)
+	pd.leased("/tidb/server/info", "/1", `{"ip":"h1","listening_port":4000}`, 100)
 	pd.leased("/tidb/cdc", "/capture/1", `{"address":"h3:8300"}`, 1)
 	stores := pd.answers["GET /pd/api/v1/stores"]
 	pd.asked = func() {

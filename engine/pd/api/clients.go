@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -14,6 +16,9 @@ type Registered struct {
 
 // Registered lists the clients of TiKV that have a lease. The lease of a killed TiDB ends after
 // 45 s, and that of TiCDC after 10 s. This time begins anew when PD starts.
+//
+// A TiDB that stops cleanly leaves that lease, but deletes its key in /tidb/server/info. Such a
+// TiDB is not listed.
 //
 // Sources: pingcap/tidb pkg/domain/infosync/info.go, pingcap/tiflow pkg/etcd/etcdkey.go.
 func (c *Client) Registered(ctx context.Context) (out []Registered, err error) {
@@ -40,5 +45,32 @@ func (c *Client) Registered(ctx context.Context) (out []Registered, err error) {
 			}
 		}
 	}
-	return out, nil
+	return c.withoutStoppedTiDB(ctx, out)
+}
+
+// withoutStoppedTiDB removes each TiDB that has no key in /tidb/server/info.
+func (c *Client) withoutStoppedTiDB(ctx context.Context, all []Registered) ([]Registered, error) {
+	isTiDB := func(r Registered) bool { return r.Program == "TiDB" }
+	if !slices.ContainsFunc(all, isTiDB) {
+		return all, nil
+	}
+	keys, err := c.readKeys(ctx, "/tidb/server/info/", "/tidb/server/info0")
+	if err != nil {
+		return nil, err
+	}
+	runs := map[string]bool{}
+	for _, kv := range keys {
+		var info struct {
+			IP   string
+			Port int `json:"listening_port"`
+		}
+		if err := json.Unmarshal(kv.Value, &info); err != nil {
+			return all, nil // it may be any of them
+		}
+		// Only newer releases put brackets around an address of IPv6.
+		runs[fmt.Sprintf("%s:%d", info.IP, info.Port)] = true
+		runs[fmt.Sprintf("[%s]:%d", info.IP, info.Port)] = true
+	}
+	hasStopped := func(r Registered) bool { return isTiDB(r) && !runs[r.Address] }
+	return slices.DeleteFunc(all, hasStopped), nil
 }
