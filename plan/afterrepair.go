@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -29,6 +30,9 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 		work := *a
 		work.RemovePeers, work.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
 		work.OpenJobs = p.OpenJobs
+		if c := p.Verdict(); c != nil && !c.Unanswered && !c.OldVersion {
+			work.InDoubt = new(c.InDoubt())
+		}
 		// A store is "moved" if its last_tikv.toml names another directory. The plan's list of such
 		// stores may be outdated, because clean may have run since. So if in describes all stores,
 		// take the list from there.
@@ -82,7 +86,7 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 	a := &restart.AfterRepair{FailedStores: p.FailedStores, Replicas: len(p.Stores),
 		ToTime: p.ToTime,
 		Tables: p.Summary.AffectedTables}
-	for _, id := range a.Tables {
+	for _, id := range slices.Concat(a.Tables, cmp.Or(p.Consistency, &Consistency{}).InDoubt()) {
 		if t, ok := in.Tables[id]; ok {
 			if a.TableNames == nil {
 				a.TableNames = map[int64]string{}

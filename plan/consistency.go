@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -95,6 +96,9 @@ type Consistency struct {
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
 	SilentPrice     *Price  `json:"silent_price,omitempty"`
+	// Housekeeping are the tables of OwnerHousekeeping that may lack their last writes. The four
+	// lists above leave them out.
+	Housekeeping Tables `json:"housekeeping,omitzero"`
 
 	// Other obstacles to a proof.
 
@@ -140,12 +144,18 @@ type Price struct {
 	Estimated bool  `json:"estimated,omitempty"`
 }
 
+// InDoubt returns the ids of the tables whose rows and indexes may differ.
+func (c *Consistency) InDoubt() []int64 {
+	return slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs, c.Unproven.IDs, c.Incomplete.IDs,
+		c.GivenUp.IDs)
+}
+
 // At returns the newest time at which no replica shows a lag: TS, or else the newest commit.
 // Without any commit it returns 1, because 0 means "no time".
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
 // Verified tells whether transactions are proven whole, provided that the Idle tables have missed
-// no writes. It is one of four grades. Each tolerates one doubt more:
+// no writes. It ignores Housekeeping. It is one of four grades. Each tolerates one doubt more:
 //
 //	State == TxnsWhole  no doubt
 //	Verified            Idle

@@ -46,6 +46,7 @@ const (
 	LossTorn        LossCause = "torn-transaction"
 	LossOutcome     LossCause = "lost-commit-record"
 	LossCollected   LossCause = "garbage-collected"
+	LossDefinition  LossCause = "lost-definition"
 	LossUnexplained LossCause = "unexplained"
 )
 
@@ -67,6 +68,7 @@ var lossCauses = map[LossCause]string{
 	LossTorn:        "committed transactions lack these keys",
 	LossOutcome:     "the commit records of locked rows may be lost",
 	LossCollected:   "GC has deleted records after T",
+	LossDefinition:  "it has rows, and has lost its definition",
 	LossUnexplained: "the check of the plan has found writes that the result lacks",
 }
 
@@ -129,6 +131,10 @@ type TableLoss struct {
 	// Keys reaches from the first range to the last one, as in LossRange; "": the entire table.
 	Keys   string `json:"keys,omitempty"`
 	Ranges int    `json:"ranges"`
+	// IndexEntries is the part of Rows that is known to be in indexes. Mixed: the others may
+	// include index entries, too.
+	IndexEntries int64 `json:"about_index_entries,omitempty"`
+	Mixed        bool  `json:"rows_and_index_entries,omitempty"`
 	Missing
 }
 

@@ -4,9 +4,6 @@ package page
 
 import (
 	"bytes"
-
-	"github.com/tikv-repair/tikv-repair/advice"
-
 	_ "embed"
 	"fmt"
 	"html/template"
@@ -14,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -96,7 +95,7 @@ func (p *Page) Violations(vs []verify.Violation) {
 // Loss adds the loss by a rewind.
 func (p *Page) Loss(l *repair.Loss) {
 	if p != nil && l != nil {
-		p.loss, p.Lost = l, l.Logical.Tables
+		p.loss, p.Lost = l, preview.RewoundTables(&l.Logical)
 	}
 }
 

@@ -161,7 +161,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 		if p.SafePoint == 0 {
 			ok = append(ok, "GC has never run")
 		} else if p.SafePoint <= p.ToTS {
-			ok = append(ok, "T is "+timeBetween(p.SafePoint, p.ToTS)+" after the GC safe point")
+			ok = append(ok, "T is "+text.Between(p.SafePoint, p.ToTS)+" after the GC safe point")
 		}
 		d.Verbose().Item(console.Note, "GC safe point %s, %s", p.SafePoint, p.SafePointSource)
 	}
@@ -180,7 +180,7 @@ func addChoiceOfT(d *console.Doc, p *plan.Plan) {
 	switch {
 	case rewinds && c != nil && c.Step != nil: // the planner has moved T before a DDL job
 		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
-			"replica shows a lag", c.Step.Job, timeBetween(c.Step.To, c.Step.From))
+			"replica shows a lag", c.Step.Job, text.Between(c.Step.To, c.Step.From))
 	case rewinds:
 		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
 	case p.Final:
@@ -209,7 +209,9 @@ func (s *screen) addPlanSummary(sum *repair.Summary) {
 		return
 	}
 	then := ""
-	if p.Summary.CopyBytes > 0 {
+	// The estimate counts only SSTs, compressed or not. A small one changes with each flush.
+	const leastTelling = 1 << 30
+	if p.Summary.CopyBytes >= leastTelling {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
 	}
 	s.ifRoomy(s.Brief()).Line("Each store and region: --verbose, or --html FILE")
@@ -260,10 +262,5 @@ func Question(sum *repair.Summary) string {
 	}
 	c := logicalCounts(sum.Loss)
 	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no version")
-	about := ""
-	if c.Estimated {
-		about = "about "
-	}
-	return fmt.Sprintf("Delete %s, and keep %s%s?", what, about,
-		text.Count(c.RowsAtT, "row", "rows"))
+	return fmt.Sprintf("Delete %s, and keep %s?", what, countRows(c, c.RowsAtT, c.IndexAtT))
 }

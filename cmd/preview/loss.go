@@ -114,6 +114,7 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, scope string) {
 	if rewindLoss != nil && rewound != "" {
 		s.addRewoundVersions(section, &rewindLoss.Logical)
 	}
+	s.addJobsTakenBack(section, p.JobsTakenBack)
 	if rewound != "" && len(facts) > 0 {
 		section = s.Section("Other data loss%s", verdict)
 	}

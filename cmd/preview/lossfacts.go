@@ -1,6 +1,7 @@
 package preview
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -30,10 +31,15 @@ func lossFacts(l *plan.Losses, listLimit int) (facts []Fact) {
 	return append(facts, unlikelyFacts(groupIntoLines(l, plan.FateIdle, verbose), listLimit)...)
 }
 
-// groupIntoLines divides the losses of one fate into groups that share a line.
+// groupIntoLines divides the losses of one fate into groups that share a line. Users' tables come
+// first.
 func groupIntoLines(l *plan.Losses, fate plan.Fate, verbose bool) (lines [][]plan.TableLoss) {
 	lineOf := map[lossKind]int{}
-	for _, loss := range l.Of(fate) {
+	losses := l.Of(fate)
+	slices.SortStableFunc(losses, func(a, b plan.TableLoss) int {
+		return cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name))
+	})
+	for _, loss := range losses {
 		if needsOwnLine(loss, fate, verbose) {
 			lines = append(lines, []plan.TableLoss{loss})
 			continue
@@ -52,22 +58,30 @@ func needsOwnLine(loss plan.TableLoss, fate plan.Fate, verbose bool) bool {
 	if isKeyRange(loss) {
 		return verbose
 	}
-	return fate == plan.FateLost
+	return fate == plan.FateLost && (verbose || !isHousekeeping(loss))
+}
+
+func isHousekeeping(loss plan.TableLoss) bool {
+	return plan.OwnerOf(loss.Name) == plan.OwnerHousekeeping
 }
 
 func isKeyRange(loss plan.TableLoss) bool { return loss.Name == "" }
 
 // lossKind is equal for the losses that may share a line.
 type lossKind struct {
-	cause  plan.LossCause
-	anyAge bool // the writes were in a raft log, and their age is unknown
+	cause        plan.LossCause
+	anyAge       bool // the age of the writes is unknown
+	housekeeping bool
 }
 
 func kindOfLoss(loss plan.TableLoss, fate plan.Fate) lossKind {
 	if fate == plan.FateIdle { // its line names no cause and no time
 		return lossKind{}
 	}
-	return lossKind{cause: loss.Cause, anyAge: loss.Cause == plan.LossRaftLog && loss.Since == 0}
+	if isHousekeeping(loss) {
+		return lossKind{housekeeping: true}
+	}
+	return lossKind{cause: loss.Cause, anyAge: loss.Since == 0}
 }
 
 // lossLayout says how much room the losses of one certainty get.
@@ -108,6 +122,9 @@ func unlikelyFacts(lines [][]plan.TableLoss, maxNames int) (facts []Fact) {
 // left". The cause is that of the first loss.
 func sumUpLosses(losses []plan.TableLoss, maxNames int, withCause bool) string {
 	sum := totalMissing(losses)
+	if withCause && sum.Cause == plan.LossDefinition {
+		return labels(losses, maxNames) + ": " + sum.Cause.String()
+	}
 	what := describeMissing(sum)
 	if withCause && sum.Cause != "" {
 		what += "; " + sum.Cause.String()
@@ -117,10 +134,11 @@ func sumUpLosses(losses []plan.TableLoss, maxNames int, withCause bool) string {
 
 // totalMissing adds up the rows, and widens the time window to cover all losses. A bound of 0 is
 // open.
-func totalMissing(losses []plan.TableLoss) plan.Missing {
-	sum := losses[0].Missing
+func totalMissing(losses []plan.TableLoss) plan.TableLoss {
+	sum := losses[0]
 	for _, t := range losses[1:] {
 		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
+		sum.IndexEntries, sum.Mixed = sum.IndexEntries+t.IndexEntries, sum.Mixed || t.Mixed
 		if sum.Until == 0 || t.Until == 0 {
 			sum.Until = 0
 		} else {
@@ -131,16 +149,18 @@ func totalMissing(losses []plan.TableLoss) plan.Missing {
 }
 
 // describeMissing says how many rows are missing, and when they were written.
-func describeMissing(sum plan.Missing) string {
+func describeMissing(sum plan.TableLoss) string {
 	what, written := "rows", " written"
-	if sum.Rows > 0 {
-		what = "about " + text.Count(sum.Rows, "row", "rows")
+	if sum.Mixed {
+		what = "about " + countMixed(sum.Rows)
+	} else if sum.Rows > 0 {
+		what = "about " + countKeys(sum.Rows-sum.IndexEntries, sum.IndexEntries)
 	} else if sum.Since != 0 {
 		what, written = "writes", ""
 	}
 	switch {
 	case sum.Since != 0 && sum.Until != 0:
-		what += written + " in the " + timeBetween(sum.Since, sum.Until) + " after " +
+		what += written + " in the " + text.Between(sum.Since, sum.Until) + " after " +
 			sum.Since.RFC3339()
 	case sum.Since != 0:
 		what += written + " after " + sum.Since.RFC3339()
@@ -156,6 +176,10 @@ func describeMissing(sum plan.Missing) string {
 // They are long, so they get only keyColumns columns.
 func labels(losses []plan.TableLoss, maxNames int) string {
 	const keyColumns = 72
+	// Users' tables come first, so the others are of housekeeping, too.
+	if len(losses) > 1 && maxNames < verboseLimit && isHousekeeping(losses[0]) {
+		return plan.HousekeepingName
+	}
 	losses = slices.SortedStableFunc(slices.Values(losses), func(a, b plan.TableLoss) int {
 		return plan.Btoi(isKeyRange(a)) - plan.Btoi(isKeyRange(b))
 	})
@@ -170,4 +194,21 @@ func labels(losses []plan.TableLoss, maxNames int) string {
 		}
 	}
 	return joinFirst(all, maxNames)
+}
+
+// countKeys returns "5 rows", "2 index entries", or both.
+func countKeys(rows, indexEntries int64) string {
+	entries := text.Count(indexEntries, "index entry", "index entries")
+	switch {
+	case indexEntries == 0:
+		return text.Count(rows, "row", "rows")
+	case rows == 0:
+		return entries
+	}
+	return text.Count(rows, "row", "rows") + " and " + entries
+}
+
+// countMixed is for a number in which rows and index entries cannot be told apart.
+func countMixed(keys int64) string {
+	return text.Count(keys, "row or index entry", "rows and index entries")
 }

@@ -7,11 +7,9 @@ package preview
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -125,22 +123,6 @@ func someStores(ids []uint64) string {
 func regionCount[N int | int64](n N) string { return text.Count(n, "region", "regions") }
 func storeCount(n int) string               { return text.Count(n, "store", "stores") }
 func size[N int64 | uint64](n N) string     { return console.Bytes(uint64(n)) }
-
-// timeBetween returns the time from one timestamp to a later one: "9.7s", "18m9s", "3 days".
-func timeBetween(from, to mvcc.TS) string {
-	ms := max(0, to.Physical()-from.Physical())
-	if days := ms / (24 * time.Hour).Milliseconds(); days > 1 {
-		return text.Count(days, "day", "days")
-	}
-	d := time.Duration(ms) * time.Millisecond
-	switch {
-	case d >= time.Minute:
-		d = d.Round(time.Second)
-	case d >= time.Second:
-		d = d.Round(100 * time.Millisecond)
-	}
-	return d.String()
-}
 
 // groupBy divides a list by a key. The groups are in the order of their first elements.
 func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {

@@ -21,7 +21,7 @@ func TestMendNamesTables(t *testing.T) {
 		want string
 	}{
 		{"/data/db/000018.sst", 100000, "records restored from the raft logs"},
-		{"/data/raft-engine/0000000000000001.raftlog", 0, "possible  TiDB's schema, mysql."},
+		{"/data/raft-engine/0000000000000001.raftlog", 0, "possible  Shop.orders, Shop.items"},
 	} {
 		bad := clone(mem)
 		// After a repair, the raft logs are no proof: they lack the records that it has written.

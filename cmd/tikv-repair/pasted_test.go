@@ -167,9 +167,11 @@ func TestRewindSaysWhy(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
-	w.run(0, "check /pd /store0 /store1 /store2", "the command deletes 484 commits, the last 12.3s")
-	w.run(0, recover+" --to-ts consistent", "Why this T: the replica of table 70, table 71",
-		"Its work may also have ended", "To keep all commits", "tikv-repair "+recover+" --progress")
+	w.run(0, "check /pd /store0 /store1 /store2", "command deletes 242 commits, the last 8.4s",
+		"to go before that lag, at the price of 453 commits, the last 11.3s")
+	w.run(0, recover+" --to-ts consistent", "Why this T: a transaction has locks",
+		"not provable: writes end abruptly, or with a leftover lock, in: table 70, table 71",
+		"To keep all commits", "tikv-repair "+recover+" --progress")
 }
 
 func TestTiupTakesNoHostThatAnswersForLost(t *testing.T) {

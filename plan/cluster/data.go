@@ -153,15 +153,13 @@ func (d *Data) String() string {
 // partitions of a table share one name. TiDB's own tables come last.
 func (d *Data) names() (out []string) {
 	const most = 5
-	var ids, system []int64
+	byOwner := map[plan.Owner][]int64{}
 	for _, id := range d.Tables() {
-		if plan.SystemDB(d.f.input.Tables[id].DB) {
-			system = append(system, id)
-		} else {
-			ids = append(ids, id)
-		}
+		owner := plan.OwnerOf(d.f.input.TableName(id))
+		byOwner[owner] = append(byOwner[owner], id)
 	}
-	ids = append(ids, system...)
+	ids := slices.Concat(byOwner[plan.OwnerUser], byOwner[plan.OwnerUnknown],
+		byOwner[plan.OwnerSystem], byOwner[plan.OwnerHousekeeping])
 	more := 0
 	for i, next := 0, 0; i < len(ids); i = next {
 		t, named := d.f.input.Tables[ids[i]]

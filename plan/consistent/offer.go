@@ -3,7 +3,6 @@ package consistent
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -51,12 +50,8 @@ func describePrice(p *plan.Price, at, newest mvcc.TS) string {
 	if p.Estimated {
 		about = "about "
 	}
-	last := max(0, newest.Time().Sub(at.Time()))
-	if last >= 50*time.Millisecond { // a shorter time would become 0s
-		last = last.Round(100 * time.Millisecond)
-	}
 	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
-		last)
+		text.Between(at, newest))
 }
 
 // Sign describes the evidence of a lagging replica that has determined the consistent time. The

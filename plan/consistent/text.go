@@ -36,6 +36,10 @@ func describeState(c *plan.Consistency) []string {
 	switch {
 	case c.State == plan.TxnsWhole: // the planner sets this state only without obstacles
 		return append([]string{"proven whole"}, obstacles...)
+	case c.Verified() && c.Idle.Regions == 0:
+		return []string{"proven whole, except in " + plan.HousekeepingName}
+	case c.Verified() && c.Housekeeping.Regions > 0:
+		return []string{"whole, if these were idle at the end: " + tableNames(c.Idle)}
 	case c.Verified(): // no obstacle, but Idle tables
 		return []string{"whole, if these were idle at the end: " + tableNames(c.Idle),
 			"all other regions are proven to be complete"}

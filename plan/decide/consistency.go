@@ -28,7 +28,7 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	// Find the consistent time, and the keys that may lack writes.
 	evidence, incomplete := rv.evidenceOfLags(mergedLags(rv.txns.lags, counterLags))
 	times := consistent.Find(evidence)
-	doubts := rv.findDoubts(times)
+	doubts := rv.findDoubts(times, counterLags)
 	verdict := rv.newVerdict(times, evidence.Newest, incomplete)
 	verdict.Collected = rv.checkGC() // whether GC may have deleted versions of T
 
@@ -192,7 +192,7 @@ func wholenessOf(verdict *plan.Consistency) plan.Wholeness {
 	switch {
 	case verdict.Torn > 0:
 		return plan.TxnsTorn
-	case verdict.Verified() && verdict.Idle.Regions == 0:
+	case verdict.Verified() && verdict.Idle.Regions+verdict.Housekeeping.Regions == 0:
 		// No doubt is left, not even about tables without recent writes (Idle).
 		return plan.TxnsWhole
 	}

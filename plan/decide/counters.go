@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -255,6 +256,33 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
 	c.noteLag(c.review.keys.pieceOf(key), cmp.Or(c.latestRaiseTS(above), c.review.newestCommit()))
+	if c.lags[c.review.keys.pieceOf(key)] != 0 && c.latestRaiseTS(above) != 0 {
+		c.loseDefinitions(above)
+	}
+}
+
+// loseDefinitions adds a certain loss for each table that the schema has missed, and that has keys.
+// These are the tables of the first and the last row in above, and the written ones between them.
+func (c *counterCheck) loseDefinitions(above plan.Edges) {
+	first, last := tableOf(above.First.Key), tableOf(above.Last.Key)
+	lost := map[int64]bool{first: true, last: true}
+	for _, replica := range c.review.reports.Activity {
+		for _, t := range replica.Tables {
+			if first < t.Table && t.Table < last {
+				lost[t.Table] = true
+			}
+		}
+	}
+	for i := range c.schema.Tables {
+		for _, id := range idsOf(&c.schema.Tables[i]) {
+			delete(lost, id)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(lost)) {
+		c.review.notes.losses = append(c.review.notes.losses, loss.Finding{Span: plan.TableSpan(id),
+			Name:    c.review.reports.TableName(id),
+			Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossDefinition}})
+	}
 }
 
 // checkTables adds the counters that have rows above them to Behind. edges are those of c.spans.

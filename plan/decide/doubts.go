@@ -40,6 +40,8 @@ type doubtFinder struct {
 	*review
 	// historyEnds has, besides the consistent time, the end of each piece. Use endOf to read it.
 	historyEnds *consistent.Time
+	// counterLags has the pieces whose keys of the schema are known to lack a write.
+	counterLags lags
 	// catalog cuts a piece into its tables.
 	catalog *loss.Catalog
 	doubts  []doubt
@@ -47,8 +49,9 @@ type doubtFinder struct {
 
 // findDoubts returns all doubts. They have three sources: logs that may end too early, committed
 // entries that are lost, and locks whose commit record may be lost.
-func (rv *review) findDoubts(historyEnds *consistent.Time) []doubt {
-	df := &doubtFinder{review: rv, historyEnds: historyEnds, catalog: rv.Catalog()}
+func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []doubt {
+	df := &doubtFinder{review: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
+		counterLags: counterLags}
 	for i := range rv.keys.pieces {
 		if x := &rv.keys.pieces[i]; x.hasReplica() {
 			df.addUnprovenLogEnd(x)

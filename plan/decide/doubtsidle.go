@@ -28,7 +28,8 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 		writes, found := activityOfPart(activity, part, table)
 		writes = df.jobs.withoutEnded(writes)
 		active := found && consistent.BeingWritten(writes, receivedUntil)
-		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}]
+		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}] ||
+			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := doubt{
 			Finding:         loss.Finding{Span: part, Missing: missing},
 			piece:           x,

@@ -47,7 +47,15 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 	someReplicaLags := verdict.TS != 0
 	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
 	lagsMatter := someReplicaLags && newestKept > verdict.TS
-	relevant := doubtsBefore(doubts, newestKept)
+	var relevant, housekeeping []doubt
+	for _, d := range doubtsBefore(doubts, newestKept) {
+		if plan.OwnerOf(rv.reports.TableName(d.table)) == plan.OwnerHousekeeping {
+			housekeeping = append(housekeeping, d)
+		} else {
+			relevant = append(relevant, d)
+		}
+	}
+	verdict.Housekeeping = rv.tablesOf(housekeeping)
 	byClass := map[doubtClass][]doubt{}
 	for _, d := range relevant {
 		end := cmp.Or(ends.At(d.piece.start), &consistent.End{Believed: mvcc.MaxTS})
@@ -179,7 +187,8 @@ func (rv *review) tablesOf(doubts []doubt) plan.Tables {
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
 		regions[d.piece] = true
-		if d.table != 0 || d.coversPiece {
+		isWrittenSchema := d.hasRecentWrites && rv.SchemaIn(d.Start, d.End)
+		if d.table != 0 || d.coversPiece || isWrittenSchema {
 			tables = append(tables, d.Span)
 		} else {
 			others = append(others, d.Span)

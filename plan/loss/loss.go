@@ -416,6 +416,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 		}
 		t.Rows += r.Rows
 	}
+	c.countIndexEntries(&t, ranges)
 	all := plan.Span{Start: r.Start, End: ranges[len(ranges)-1].End}
 	if t.Name == "" {
 		t.Keys = Keys(c.Layout, all)
@@ -428,6 +429,23 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 		}
 	}
 	return t
+}
+
+// countIndexEntries sets IndexEntries and Mixed. The indexes of a table lie before its rows.
+func (c *Catalog) countIndexEntries(t *plan.TableLoss, ranges []plan.LossRange) {
+	hasIndex := func(id int64) bool { return len(c.tables[id].Indexes) > 0 }
+	firstRow := plan.RowSpan(t.Table).Start
+	for _, r := range ranges {
+		switch {
+		case r.Rows == 0:
+		case t.Table == 0:
+			t.Mixed = t.Mixed || slices.ContainsFunc(r.Tables, hasIndex)
+		case plan.CompareEnds(r.End, firstRow) <= 0:
+			t.IndexEntries += r.Rows
+		case bytes.Compare(r.Start, firstRow) < 0:
+			t.Mixed = t.Mixed || hasIndex(t.Table) || plan.IsIndexKey(r.Start)
+		}
+	}
 }
 
 // OfDamage returns the finding for keys that a damaged file had. They are lost if the damage is

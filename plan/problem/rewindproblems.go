@@ -34,6 +34,8 @@ type RowLoss struct {
 	First  mvcc.TS `json:"first_commit_ts,omitempty"` // 0: not known, or not above T
 	Rows   int64   `json:"rows"`                      // that readers find today
 	Left   int64   `json:"rows_at_t"`
+	// WithIndexes: both numbers include index entries.
+	WithIndexes bool `json:"with_index_entries,omitempty"`
 }
 
 func (*RowLoss) Severity() Severity { return Error }

@@ -78,7 +78,7 @@ type AfterRepair struct {
 	ToTime          string   `json:"to_time,omitempty"`  // of a rewind
 	// Tables are the ids of the tables that may lack writes.
 	Tables []int64 `json:"table_ids,omitempty"`
-	// TableNames are the names of Tables in SQL. Some may be unknown.
+	// TableNames are the names of Tables and InDoubt in SQL. Some may be unknown.
 	TableNames map[int64]string `json:"table_names,omitempty"`
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
 	// NoTiDB: the stores show that the cluster has no TiDB.
@@ -92,6 +92,8 @@ type AfterRepair struct {
 	Counters *Counters `json:"-"`
 	// OpenJobs come from the plan, too.
 	OpenJobs []OpenJob `json:"-"`
+	// InDoubt are the tables that the verdict on transactions names; nil without a verdict.
+	InDoubt *[]int64 `json:"-"`
 }
 
 // Steps lists the steps until the cluster serves again, in this order (docs/formats/pd-data.md

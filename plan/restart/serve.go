@@ -156,7 +156,8 @@ func (s *stepBuilder) addCheckTables() {
 	var names []string
 	var unnamed []int64
 	seen := map[string]bool{}
-	for _, id := range s.input.Repair.Tables {
+	toCheck := *cmp.Or(s.input.Repair.InDoubt, &s.input.Repair.Tables)
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(toCheck))) {
 		if name := s.input.Repair.TableNames[id]; name == "" {
 			unnamed = append(unnamed, id)
 		} else if !seen[name] { // partitions have ids of their own
@@ -165,8 +166,12 @@ func (s *stepBuilder) addCheckTables() {
 	}
 	if len(names) > 0 {
 		step := Step{Kind: KindAfter, What: "Check these tables", Why: why}
-		for _, name := range names {
-			step.Commands = append(step.Commands, "ADMIN CHECK TABLE "+name+";")
+		for _, system := range []bool{false, true} { // users' tables come first
+			for _, name := range names {
+				if strings.HasPrefix(name, "`mysql`.") == system {
+					step.Commands = append(step.Commands, "ADMIN CHECK TABLE "+name+";")
+				}
+			}
 		}
 		s.add(step)
 	}

@@ -13,7 +13,8 @@ import (
 // RowLoss returns a problem if a rewind to t leaves no rows, or less than half of them. Such a T is
 // probably a mistake. e has the counts of the rewind, and newest is the newest commit before it.
 func RowLoss(e *Tally, store uint64, t, newest mvcc.TS) []problem.Problem {
-	l := problem.RowLoss{Store: store, T: t, Newest: newest, Rows: e.RowsNow, Left: e.RowsLeft()}
+	l := problem.RowLoss{Store: store, T: t, Newest: newest, Rows: e.RowsNow, Left: e.RowsLeft(),
+		WithIndexes: e.IndexNow > 0}
 	// Below is false if no row has a version at or before t. The oldest deleted version (Oldest) is
 	// then the first of all data, and the problem names its time.
 	if !e.Below {

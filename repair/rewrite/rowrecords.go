@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -159,6 +160,7 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 		if !r.removedData {
 			t.RowsChanged++
 			r.rowTable.Rows++
+			r.rowTable.IndexEntries += countIfIndex(r.row)
 		}
 		r.removedData = true
 	}
@@ -199,6 +201,9 @@ func (r *shardReader) clearGCFence(write mvcc.Peeked, visible bool) {
 		write.WithoutGCFence(r.records.Value()))
 }
 
+// countIfIndex returns 1 for the database key of an index entry, and else 0.
+func countIfIndex(row []byte) int64 { return int64(plan.Btoi(plan.IsIndexKey(row[1:]))) }
+
 // countRow counts one row. now is the read before the rewind, and atT the read after it.
 //
 // With Options.Values, countRow also checks that the long value at T is readable; atT.Start is 0 if
@@ -207,12 +212,14 @@ func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool)
 	t := r.tallies.of(row)
 	if now.Found {
 		t.RowsNow++
+		t.IndexNow += countIfIndex(row)
 	}
 	t.Below = t.Below || atT.Ended // some row has a version at or below T
 	if !atT.Found {
 		return nil
 	}
 	t.RowsAtT++
+	t.IndexAtT += countIfIndex(row)
 	if atT.Start == 0 || r.values == nil {
 		return nil
 	}

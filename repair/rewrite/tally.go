@@ -19,6 +19,8 @@ type Tally struct {
 	RawRemoved      int64   // API V2 raw entries
 	RowsNow         int64   // rows that a reader finds today
 	RowsAtT         int64   // rows that a reader finds at T, without LocksCommitted
+	IndexNow        int64   // the index entries among RowsNow, without those of an estimate
+	IndexAtT        int64   // the same for RowsAtT
 	Estimated       bool    // RowsNow and RowsAtT include an estimate; their difference is exact
 	Below           bool    // some row has a version at or below T
 	Oldest, Newest  mvcc.TS // of the removed versions; 0 without any
@@ -36,7 +38,20 @@ type TableLoss struct {
 	Versions int64  `json:"versions"`
 	Rows     int64  `json:"rows"`
 	Bytes    int64  `json:"bytes"`
+	// IndexEntries is the part of Rows that is in indexes.
+	IndexEntries int64 `json:"index_entries,omitempty"`
 }
+
+// Add adds the numbers of o.
+func (l *TableLoss) Add(o *TableLoss) {
+	l.Versions += o.Versions
+	l.Rows += o.Rows
+	l.Bytes += o.Bytes
+	l.IndexEntries += o.IndexEntries
+}
+
+// TableRows is Rows without the index entries.
+func (l *TableLoss) TableRows() int64 { return l.Rows - l.IndexEntries }
 
 // Add adds the numbers of o.
 func (t *Tally) Add(o *Tally) {
@@ -46,6 +61,8 @@ func (t *Tally) Add(o *Tally) {
 	t.RawRemoved += o.RawRemoved
 	t.RowsNow += o.RowsNow
 	t.RowsAtT += o.RowsAtT
+	t.IndexNow += o.IndexNow
+	t.IndexAtT += o.IndexAtT
 	t.LocksCommitted += o.LocksCommitted
 	t.LocksRemoved += o.LocksRemoved
 	t.Estimated = t.Estimated || o.Estimated
@@ -55,10 +72,7 @@ func (t *Tally) Add(o *Tally) {
 	}
 	t.Newest = max(t.Newest, o.Newest)
 	for _, from := range o.Tables {
-		to := t.table(from.Name, from.ID)
-		to.Versions += from.Versions
-		to.Rows += from.Rows
-		to.Bytes += from.Bytes
+		t.table(from.Name, from.ID).Add(from)
 	}
 	t.Histogram.merge(o.Histogram)
 }
