@@ -61,6 +61,9 @@ type Consistency struct {
 	// Step is set if --to-ts consistent goes further back than TS, because a DDL job, an import or
 	// a restore is open at TS.
 	Step *JobStep `json:"before_job,omitempty"`
+	// Refusals names the problems that are known to refuse the offered rewind. That goes to TS, or
+	// if the plan is there already, to SilentSince or SafeTS.
+	Refusals []string `json:"offer_refusals,omitempty"`
 	// SetBy is the sign of a lag that has set TS; nil without TS.
 	SetBy *Lag `json:"set_by,omitempty"`
 	// Proven is the time up to which all regions are complete without an assumption; 0: none.

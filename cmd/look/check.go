@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -84,6 +85,8 @@ type checkOutput struct {
 	Together *checkedTogether `json:"together,omitempty"`
 	// State is nil unless the last repair is mixed.
 	State *backup.State `json:"cluster_state,omitempty"`
+	// Choices are the ways to run recover, if the cluster needs it. The advised one is the last.
+	Choices []choice.JSON `json:"choices,omitempty"`
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
 }
@@ -126,6 +129,11 @@ func (c *checkRun) Spell(spell advice.Speller) {
 	for _, p := range c.PD {
 		problem.Spell(spell, p.Findings)
 	}
+	for i := range c.Choices {
+		j := &c.Choices[i]
+		spell.Respell(&j.Advice, &j.Command)
+		problem.Spell(spell, j.Refusals, j.Accepts)
+	}
 	if c.Together != nil {
 		problem.Spell(spell, c.Together.Findings)
 	}
@@ -155,6 +163,10 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	// DiskFails knows only this machine. hasBadSectors also covers other hosts.
 	if c.hasBadSectors || base.DiskFails(a.FS) != nil {
 		next = nextStep{} // reportFailingDisk gives the advice
+	}
+	c.Choices = next.choices
+	if len(c.Choices) > 1 {
+		a.Page.Offer(a.Spell(next.text))
 	}
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err

@@ -19,17 +19,17 @@ import (
 
 // adjust makes at most one kind of change to the command that r has rehearsed.
 func (c *checkRun) adjust(r *recoverRehearsal) (changed bool) {
-	if r.lacksRaftDir() && !r.raftLost {
+	if r.LacksRaftDir() && !r.raftLost {
 		r.raftLost = true
 		return true
 	}
-	if dropped := c.dropPresentStores(r.err); dropped {
+	if dropped := c.dropPresentStores(r.Err); dropped {
 		return true
 	}
-	if added := c.addMissingFrom(r.refusals); added {
+	if added := c.addMissingFrom(r.Refusals); added {
 		return true
 	}
-	if !r.fails() {
+	if !r.Fails() {
 		return false
 	}
 	return c.adjustForBadStore(r)
@@ -80,11 +80,11 @@ func (c *checkRun) missingStoreOf(id uint64) MissingStore {
 // adjustForBadStore is adjust for a rehearsal that has failed. It can help only if the cause is one
 // empty or damaged store.
 func (c *checkRun) adjustForBadStore(r *recoverRehearsal) (changed bool) {
-	isEmpty := errors.Is(r.err, base.ErrNotStore)
-	if !isEmpty && !base.Unreadable(r.err) {
+	isEmpty := errors.Is(r.Err, base.ErrNotStore)
+	if !isEmpty && !base.Unreadable(r.Err) {
 		return false
 	}
-	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
+	i := slices.Index(c.usableDirs(), base.StoreOf(r.Err))
 	switch {
 	case i < 0: // the error names no usable store
 		return false
@@ -143,7 +143,7 @@ func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why string) {
 func (c *checkRun) lacksClusterID() bool {
 	// For a single store, check may have rehearsed mend. That repair salvages the records of a
 	// truncated SST, and so can find an id that check has not found.
-	if m := c.rehearsedMend; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
+	if m := c.rehearsedMend; m != nil && m.Plan != nil && m.Plan.ClusterID != 0 {
 		return false
 	}
 	return c.pdSummary == nil &&

@@ -71,12 +71,13 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	if ctx.Err() != nil {
 		return base.Interrupted(ctx)
 	}
-	if base.IsInterrupted(c.recovery.err) {
-		return c.recovery.err
+	if base.IsInterrupted(c.recovery.Err) {
+		return c.recovery.Err
 	}
 	if sound && !c.noQuorum { // otherwise, problems show already that a repair is needed
 		c.noteHiddenNeedForRepair()
 	}
+	c.notePDSchema()
 	return nil
 }
 
@@ -86,10 +87,24 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 func (c *checkRun) noteHiddenNeedForRepair() {
 	switch r := c.recovery; {
 	case r.planWithoutRewind != nil:
-		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds)
-	case r.fails():
+		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds())
+	case r.Fails():
 		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
-			"whether all regions can elect a leader: "+base.Reason(r.err))
+			"whether all regions can elect a leader: "+base.Reason(r.Err))
+	}
+}
+
+// notePDSchema reports it if the rehearsal has found that PD does not fit TiDB's schema. That needs
+// no word if resume will follow, which corrects PD.
+func (c *checkRun) notePDSchema() {
+	if !c.hasRecoverPlan() || c.needsRecover() || c.awaitsResume() {
+		return
+	}
+	for _, p := range c.recovery.Plan.Problems {
+		if p.Name == new(problem.PDSchema).Name() {
+			const noStore = 0
+			c.crossCheck.Add(p.At(noStore))
+		}
 	}
 }
 

@@ -22,14 +22,14 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
 	}
 	// The damage is too much even for recover.
-	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
+	if r := c.recovery; r != nil && r.Fails() && base.Unreadable(r.Err) {
 		return nextStep{text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
 	// refusal or the kind of the errors points to recover.
 	hasUselessPlan := c.hasRecoverPlan()
-	if hasUselessPlan && (len(c.recovery.refusals) > 0 || looksLikeJobForRecover) {
+	if hasUselessPlan && (len(c.recovery.Refusals) > 0 || looksLikeJobForRecover) {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.isSingleStore() {
@@ -58,7 +58,7 @@ func (c *checkRun) explainFailedRecover() advice.Text {
 	if c.lacksClusterID() {
 		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
 	}
-	return advice.Words("recover cannot repair this: " + base.Reason(c.recovery.err))
+	return advice.Words("recover cannot repair this: " + base.Reason(c.recovery.Err))
 }
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.

@@ -57,7 +57,7 @@ func (l *Live) standInForPD(o *plan.Options) {
 	if !l.hasRunningPD() {
 		return
 	}
-	o.Forced = []string{unknownSafePoint}
+	o.Forced = append(o.Forced, unknownSafePoint)
 	if l.PD != nil {
 		o.TiFlashStores = pdstate.TiFlashIDs(l.PD.Stores)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -21,6 +22,8 @@ type nextStep struct {
 	// covers tells whether the step deals with a problem, which then needs no step of its own. It
 	// may be nil.
 	covers func(problem.Problem) bool
+	// choices is set if the step is recover.
+	choices []choice.JSON
 }
 
 // next returns what to do about all directories. The first rule that has an answer wins: an
@@ -54,7 +57,8 @@ func (c *checkRun) next() nextStep {
 		return next
 	}
 	if c.needsRecover() {
-		return nextStep{text: c.adviseRecover(), covers: isCuredByRecover}
+		return nextStep{text: c.adviseRecover(), covers: isCuredByRecover,
+			choices: c.describeChoices()}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.adviseStart(); start != nil {
@@ -84,39 +88,15 @@ func (c *checkRun) advisePDRepair() advice.Text {
 }
 
 // needsRecover tells whether check ends with recover.
-//
-// check first rehearses recover without a rewind, often only as far as the plan. It may then
-// rehearse again, with a rewind or with all steps. c.recovery has the outcome that counts.
 func (c *checkRun) needsRecover() bool {
-	r := c.recovery
-	switch {
-	case r == nil:
-		return false
-	case r.isOutcomeUnknown(): // the rehearsal would take too long, or stores run
-		return c.hasSignsForRecover()
-	case r.fails(): // with an error that is no refusal, such as an unreadable file
-		return false
-	case r.changesStores(), c.lastRepair.Next.Suggests("recover"):
-		return true
-	case r.isRefusedBeforeFullPlan():
-		// The operator must settle a problem first. Until then the changes are unknown, so the
-		// problems of check decide.
-		return c.noQuorum || len(c.errorsOfStores()) > 0
-	}
-	return false
-}
-
-// hasSignsForRecover decides in place of a rehearsal whose outcome is unknown.
-func (c *checkRun) hasSignsForRecover() bool {
-	// If a cluster shows no damage and its first plan calls for no repair, check stops at that
-	// plan, with a known outcome. So a first plan with an unknown outcome is itself a sign.
-	wentPastFirstPlan := c.recovery.planWithoutRewind != nil
-	return c.noQuorum || wentPastFirstPlan ||
-		slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
+	r, errors := c.recovery, c.errorsOfStores()
+	return r != nil && r.IsNeeded(choice.Signs{NoQuorum: c.noQuorum, Errors: len(errors) > 0,
+		Curable: slices.ContainsFunc(errors, isCuredByRecover), Planned: r.planWithoutRewind != nil,
+		Unfinished: c.lastRepair.Next.Suggests("recover")})
 }
 
 // hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.
-func (c *checkRun) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.plan != nil }
+func (c *checkRun) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
 
 // needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
 //

@@ -6,9 +6,8 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -25,21 +24,21 @@ import (
 func (c *checkRun) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
-	warnings := joinAdvice(c.adviseLookIn(), bringBack, r.adviseRewind(), c.adviseQuick(),
-		adviseRefusals(r.rehearsal), c.deployment.Live.adviseStop())
+	warnings := joinAdvice(c.adviseLookIn(), bringBack, c.adviseChoices(), c.adviseQuick(),
+		adviseRefusals(r.Rehearsal), c.deployment.Live.adviseStop())
 	switch {
 	case bringBack == nil: // no server and no raft log is missing
 		return joinAdvice(warnings, advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
-			c.recoverCommand(c.missing)))
+			c.commandOf(r.Trial)))
 	case r.possibleIdentities != nil:
 		return joinAdvice(warnings, c.adviseForEachCandidate())
 	}
 	return joinAdvice(warnings, advice.Say("ONLY if they are gone for good, %s: %s", r.purpose(),
-		c.recoverCommand(c.missing)))
+		c.commandOf(r.Trial)))
 }
 
 func (r *recoverRehearsal) purpose() string {
-	if r.rewinds {
+	if r.rewinds() {
 		return "repair the cluster, and return to the newest consistent time"
 	}
 	return "repair the cluster"
@@ -52,14 +51,14 @@ func (c *checkRun) adviseForEachCandidate() advice.Text {
 	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, r.purpose())
 	for _, candidate := range r.possibleIdentities {
-		command := c.recoverCommand(c.missingAssumingIdentity(candidate))
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial)
 		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
 	return next
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *checkRun) recoverCommand(missing []MissingStore) advice.Text {
+func (c *checkRun) recoverCommand(missing []MissingStore, t choice.Trial) advice.Text {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.deployment.Gone.Without)))
 	if c.recovery.raftLost {
@@ -69,9 +68,7 @@ func (c *checkRun) recoverCommand(missing []MissingStore) advice.Text {
 		flags = append(flags, literal("--store-id", fmt.Sprint(r.storeID),
 			"--cluster-id", fmt.Sprint(r.clusterID))...)
 	}
-	if c.recovery.rewinds {
-		flags = append(flags, literal("--to-ts", console.Consistent)...)
-	}
+	flags = append(flags, literal(t.Flags()...)...)
 	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
 		for _, dir := range c.pdDirs {
 			flags = append(flags, advice.Arg{Text: "--pd"}, advice.Arg{Text: dir, Kind: advice.Dir})
@@ -127,25 +124,38 @@ func (c *checkRun) nodesToLeaveOut(gone []string) []string {
 	return names
 }
 
-// adviseRewind says what the rewind of the command deletes; nil without one.
-func (r *recoverRehearsal) adviseRewind() advice.Text {
-	switch {
-	case !r.rewinds:
-		return nil
-	case r.plan == nil || r.plan.Consistency == nil:
-		return advice.Words("the command may delete the commits of the last seconds, to make " +
-			"transactions whole")
+// adviseChoices offers the other choices, and then explains the advised one.
+func (c *checkRun) adviseChoices() advice.Text {
+	r := c.recovery
+	var lines []advice.Text
+	for _, other := range r.others {
+		if other.Kind == choice.Earlier {
+			lines = append(lines, r.Suspicion())
+		}
+		lines = append(lines, other.Offer(c.commandOf(other.Trial)))
 	}
-	return advice.Words("to make transactions whole, the command deletes " +
-		consistent.Price(r.plan.Consistency))
+	return joinAdvice(append(lines, r.Explain(len(r.others) > 0)...)...)
+}
+
+// describeChoices returns the choices for --json.
+func (c *checkRun) describeChoices() []choice.JSON {
+	return choice.Describe(append(slices.Clip(c.recovery.others), c.recovery.Choice), c.commandOf)
+}
+
+// commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
+func (c *checkRun) commandOf(t choice.Trial) advice.Text {
+	if c.recovery.possibleIdentities != nil {
+		return nil
+	}
+	return c.recoverCommand(c.missing, t)
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
-func adviseRefusals(r rehearsal) (next advice.Text) {
-	if r.isOutcomeUnknown() && len(r.refusals) == 0 {
+func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
+	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
 		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
 	}
-	for _, p := range preview.FirstOfEachName(r.refusals) {
+	for _, p := range preview.FirstOfEachName(r.Refusals) {
 		next = joinAdvice(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
 		// The refusal prints its commands itself. Here they would look like the one to paste.
 		if choices := p.NextStep().WithoutCommands(); choices != nil {

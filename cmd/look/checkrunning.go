@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 )
 
 // This file has the next step of check while TiKV runs on some stores. The cluster may still serve,
@@ -75,10 +76,10 @@ func (c *checkRun) adviseUndamaged(down []string) advice.Text {
 	}
 	// check cannot tell whether the cluster serves. Stores from snapshots of different moments also
 	// look like this: none has an error, and only some start. So the operator must decide.
-	choice := advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
+	question := advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
-		"seconds: %s", c.recoverCommand(c.missing))
-	return joinAdvice(notes, choice, c.adviseEndOfHold())
+		"seconds: %s", c.commandOf(c.recovery.Trial))
+	return joinAdvice(notes, question, c.adviseEndOfHold())
 }
 
 func (c *checkRun) hasRunningStore() bool {
@@ -89,7 +90,7 @@ func (c *checkRun) hasRunningStore() bool {
 // finds the flags by a rehearsal, but that needs stopped stores. The guess always has a rewind,
 // which costs nothing if none is needed.
 func (c *checkRun) guessRecoverCommand() *recoverRehearsal {
-	return &recoverRehearsal{rewinds: true,
-		raftLost:  slices.ContainsFunc(c.errors(), isRaftMissing),
-		rehearsal: unknownOutcome()}
+	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
+	r.choose(choice.Facts{Plain: choice.UnknownOutcome(), MayLag: true}, nil)
+	return r
 }

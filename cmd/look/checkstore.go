@@ -74,13 +74,13 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 func (c *checkRun) nextFromStoreRehearsal() nextStep {
 	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
-	case mending != nil && !mending.fails():
+	case mending != nil && !mending.Fails():
 		return nextStep{text: c.adviseMend(mending), covers: isCuredByMend}
-	case deletion != nil && !deletion.fails():
+	case deletion != nil && !deletion.Fails():
 		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(deletion.regions)),
 			c.storeDirs)
 		return nextStep{text: joinAdvice(c.adviseIfClusterIsDown(),
-			adviseRefusals(deletion.rehearsal),
+			adviseRefusals(deletion.Rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
 	}
 	return nextStep{}
@@ -93,7 +93,7 @@ func (c *checkRun) nextFromStoreRehearsal() nextStep {
 func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
 	var conditions advice.Text
-	recoverMayHelp := len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas()
+	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
 	if m.Others == plan.OthersWhole || recoverMayHelp {
 		conditions = c.adviseIfClusterIsDown()
 	}
@@ -111,7 +111,7 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 			"if the raft directory still exists, mount it, or name it "+
 				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
 	}
-	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.rehearsal),
+	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.Rehearsal),
 		advice.Say("%s: %s", instruction, c.command("mend", flags, c.storeDirs)))
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -21,7 +22,7 @@ type mendRehearsal struct {
 	plan.Mend
 	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
 	raftLost bool
-	rehearsal
+	choice.Rehearsal
 }
 
 // findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
@@ -37,14 +38,14 @@ func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal,
 	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
 	// rehearsal takes too long, assume that a store with other replicas needs the second one.
 	for {
-		m.rehearsal = a.rehearseMend(ctx, c, m)
-		unknown := m.isOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
+		m.Rehearsal = a.rehearseMend(ctx, c, m)
+		unknown := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
 		switch {
-		case base.IsInterrupted(m.err):
-			return nil, m.err
-		case m.lacksRaftDir() && !m.raftLost:
+		case base.IsInterrupted(m.Err):
+			return nil, m.Err
+		case m.LacksRaftDir() && !m.raftLost:
 			m.raftLost = true
-		case m.Others == "" && (unknown || slices.ContainsFunc(m.refusals, asksForOthers)):
+		case m.Others == "" && (unknown || slices.ContainsFunc(m.Refusals, asksForOthers)):
 			m.Others = plan.OthersWhole
 		default:
 			return m, nil
@@ -53,12 +54,13 @@ func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal,
 }
 
 // rehearseMend rehearses mend on the only store of a check.
-func (a *App) rehearseMend(ctx context.Context, c *checkRun, m *mendRehearsal) (out rehearsal) {
+func (a *App) rehearseMend(ctx context.Context, c *checkRun,
+	m *mendRehearsal) (out choice.Rehearsal) {
 	o := a.rehearsalOptions(c, agent.CommandMend, &out)
 	o.RaftLost = m.raftLost
 	stores := a.AtAll(a.TryReach(c.storeDirs))
 	defer closeLocal(stores)
-	out.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
+	out.Err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		_, err := repair.Mend(ctx, stores[0], nil, m.Mend, o)
 		return err
 	})
@@ -68,7 +70,7 @@ func (a *App) rehearseMend(ctx context.Context, c *checkRun, m *mendRehearsal) (
 // tombstoneRehearsal is a command line of tombstone, and its rehearsal.
 type tombstoneRehearsal struct {
 	regions []uint64
-	rehearsal
+	choice.Rehearsal
 }
 
 // rehearseTombstone rehearses tombstone on the only store of a check. It fails only if it is
@@ -80,13 +82,13 @@ func (a *App) rehearseTombstone(ctx context.Context, c *checkRun,
 	defer closeLocal(stores)
 	o := region.Options{Command: region.Tombstone,
 		Args: region.Args{Regions: regions}, DryRun: true, Now: a.Now(), Version: a.Version,
-		Preview: func(r *agent.Result) { d.refusals = preview.Run{}.Blocking(r.Problems) }}
-	d.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
+		Preview: func(r *agent.Result) { d.Refusals = preview.Run{}.Blocking(r.Problems) }}
+	d.Err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		_, err := region.Edit(ctx, stores[0], o)
 		return err
 	})
-	if base.IsInterrupted(d.err) {
-		return nil, d.err
+	if base.IsInterrupted(d.Err) {
+		return nil, d.Err
 	}
 	return d, nil
 }

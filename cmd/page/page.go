@@ -24,8 +24,8 @@ import (
 )
 
 // Page gathers the result of one run. Without --html, a command has a nil Page. The methods that
-// add results (Reports, Plan, Problems, Violations and Loss) then do nothing, so the command can
-// always call them. HasReports and Write need a Page that is not nil.
+// add results (Reports, Plan, Problems, Offer, Violations and Loss) then do nothing, so the command
+// can always call them. HasReports and Write need a Page that is not nil.
 type Page struct {
 	Command string   // "recover"
 	Args    []string // of the command line
@@ -43,6 +43,8 @@ type Page struct {
 	plan          *plan.Plan
 	problems      []problem.JSON
 	problemsKnown bool // the command has reported its problems, maybe none
+	// Choices are the lines in which check offers several commands.
+	Choices []advice.Text
 	// Lost are the versions that a rewind deletes, by table.
 	Lost []*rewrite.TableLoss
 	loss *repair.Loss
@@ -63,6 +65,21 @@ func (p *Page) Plan(made *plan.Plan) {
 	if p != nil {
 		p.plan, p.problems = made, nil
 		p.Problems(made.Problems)
+	}
+}
+
+// Offer adds a next step with several commands. The page gives each alternative a line.
+func (p *Page) Offer(next advice.Text) {
+	if p == nil {
+		return
+	}
+	p.Choices = []advice.Text{nil}
+	for _, part := range next {
+		if last := len(p.Choices) - 1; part.Words == advice.Or {
+			p.Choices = append(p.Choices, nil)
+		} else {
+			p.Choices[last] = append(p.Choices[last], part)
+		}
 	}
 }
 

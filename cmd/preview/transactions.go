@@ -2,6 +2,7 @@ package preview
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -44,11 +45,13 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 		}
 		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
 		d.Command("%s", r.Consistent)
+		r.announceRefusals(d, c)
 	} else if c.SilentSince != 0 {
 		d.Line("That is usual after a batch, or a killed client. You can go on, and check these " +
 			"tables later.")
 		r.offerT(d, c.SilentSince, fmt.Sprintf("If their writes went on, return to that time%s. "+
 			"That deletes %s:", when, consistent.SilentPrice(c)))
+		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
 		r.offerProof(d, p, when)
 	}
@@ -69,6 +72,17 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	}
 	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:",
 		c.SafeTime, when, consistent.SafePrice(c)))
+	r.announceRefusals(d, c)
+}
+
+// announceRefusals names the flags that the offered command needs, and does not have.
+func (r Run) announceRefusals(d *console.Doc, c *plan.Consistency) {
+	names := slices.DeleteFunc(slices.Clone(c.Refusals),
+		func(n string) bool { return r.Accepted[n] })
+	if len(names) > 0 {
+		d.Line("It refuses, and explains why, until you add %s.",
+			"--force="+strings.Join(names, " --force="))
+	}
 }
 
 // offerT adds an offer, and the command that rewinds to t.

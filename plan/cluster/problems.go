@@ -34,11 +34,19 @@ func (f *Facts) storeProblems(s *plan.StoreReport) (out []problem.Problem) {
 	for _, p := range s.Problems {
 		out = append(out, p.At(s.StoreID))
 	}
-	if f.rewinds() && (s.RawData || s.APIVersion == "V1TTL") {
-		out = append(out, &problem.RawData{Store: s.StoreID, APIVersion: s.APIVersion,
-			Beside: s.RawBeside, Dir: s.DataDir})
+	if raw := RawProblem(s); raw != nil && f.rewinds() {
+		out = append(out, raw)
 	}
 	return out
+}
+
+// RawProblem returns the problem that a rewind has with the RawKV data of a store; nil without any.
+func RawProblem(s *plan.StoreReport) *problem.RawData {
+	if !s.RawData && s.APIVersion != "V1TTL" {
+		return nil
+	}
+	return &problem.RawData{Store: s.StoreID, APIVersion: s.APIVersion, Beside: s.RawBeside,
+		Dir: s.DataDir}
 }
 
 // safePointProblem returns why the GC safe point forbids the rewind; nil if it does not.

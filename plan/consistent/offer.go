@@ -31,18 +31,19 @@ func Cures(p *plan.Plan) bool {
 }
 
 // Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
-func Price(c *plan.Consistency) string { return describePrice(c.Price, c.TS, c.Newest) }
+func Price(c *plan.Consistency) string { return DescribePrice(c.Price, c.TS, c.Newest) }
 
 // SafePrice says what a rewind to c.SafeTS deletes. That is the more careful choice of T: all
 // replicas with recent writes are proven complete until then.
-func SafePrice(c *plan.Consistency) string { return describePrice(c.SafePrice, c.SafeTS, c.Newest) }
+func SafePrice(c *plan.Consistency) string { return DescribePrice(c.SafePrice, c.SafeTS, c.Newest) }
 
 // SilentPrice says what a rewind to c.SilentSince deletes. That T is before each suspected lag.
 func SilentPrice(c *plan.Consistency) string {
-	return describePrice(c.SilentPrice, c.SilentSince, c.Newest)
+	return DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)
 }
 
-func describePrice(p *plan.Price, at, newest mvcc.TS) string {
+// DescribePrice says what a rewind from the newest commit to at deletes. p may be nil.
+func DescribePrice(p *plan.Price, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"
 	}

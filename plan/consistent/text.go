@@ -66,10 +66,7 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	// Behind tables show a sign of lag.
 	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, tableNames(c.Behind))
-	// Only the operator can tell whether the clients of Silent tables have stopped, or their
-	// replicas lag.
-	sayIf(c.Silent.Regions > 0, "writes end abruptly, or with a leftover lock, in: %s. That may "+
-		"be a lag since %s", tableNames(c.Silent), c.SilentSinceTime)
+	sayIf(c.Silent.Regions > 0, "%s", Suspicion(c))
 	sayIf(c.Stuck > 0,
 		"clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
@@ -81,6 +78,13 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	sayIf(c.Holds() && c.Unproven.Regions != 0,
 		"no torn one was found, but a replica may lag unseen in: %s", tableNames(c.Unproven))
 	return out
+}
+
+// Suspicion returns the sentence about the Silent tables. Only the operator can tell whether their
+// clients have stopped, or their replicas lag.
+func Suspicion(c *plan.Consistency) string {
+	return fmt.Sprintf("writes end abruptly, or with a leftover lock, in: %s. That may be a lag "+
+		"since %s", tableNames(c.Silent), c.SilentSinceTime)
 }
 
 // Lost returns the sentence about tables without an intact replica. They lack rows "at every time":

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
@@ -41,6 +42,7 @@ func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt
 	verdict.SetBy = rv.decidingLag(times, verdict.Torn)
 	rv.priceConsistentTime(verdict)
 	rv.classifyDoubts(verdict, times, doubts)
+	verdict.Refusals = rv.foreseeRefusals(verdict)
 	rv.reportCurableTears(verdict, olderNonZero(oldestCurableTS(tears), rv.inheritedCurableTS()))
 
 	// Sum up, and write the timestamps for people.
@@ -177,6 +179,30 @@ func (rv *review) takeOverFirstVerdict(verdict, first *plan.Consistency) {
 	if verdict.Price == nil {
 		rv.setPrice(verdict)
 	}
+}
+
+// foreseeRefusals returns the problems that would refuse the rewind which a verdict offers, as far
+// as this plan knows them.
+func (rv *review) foreseeRefusals(verdict *plan.Consistency) (names []string) {
+	t := cmp.Or(verdict.SilentSince, verdict.SafeTS)
+	if verdict.TS != 0 && verdict.TS < rv.lastKeptTS() {
+		t = verdict.TS
+		if step := rv.moveTBeforeJob(rv.jobs.periods, t); step != nil {
+			t = step.To
+		}
+	}
+	if t == 0 {
+		return nil
+	}
+	if periodAt(rv.jobs.periods, t) != nil {
+		names = append(names, new(problem.JobAtT).Name())
+	}
+	for _, s := range rv.reports.Stores {
+		if raw := cluster.RawProblem(s); raw != nil && raw.Severity() > problem.Warning {
+			return append(names, raw.Name())
+		}
+	}
+	return names
 }
 
 // reportCurableTears adds a problem if T leaves torn transactions that an older T would avoid.

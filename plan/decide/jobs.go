@@ -41,7 +41,7 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 // none.
 func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) *plan.JobStep {
 	if rv.onlyProposesT() {
-		return rv.moveTBeforeJob(late, consistentTS)
+		return rv.moveTBeforeJob(rv.periodsToAvoid(consistentTS, late), consistentTS)
 	}
 	if rv.rewinds() {
 		rv.refuseTInJob(late, consistentTS)
@@ -61,8 +61,7 @@ func (rv *review) onlyProposesT() bool {
 // moveTBeforeJob moves the proposed T back by at most cheapStep, if that avoids a job. Otherwise it
 // returns nil. For example, T is 12:00:05, and a job began at 12:00:02. T then moves to just before
 // 12:00:02.
-func (rv *review) moveTBeforeJob(late lateKeys, proposed mvcc.TS) *plan.JobStep {
-	periods := rv.periodsToAvoid(proposed, late)
+func (rv *review) moveTBeforeJob(periods []plan.JobPeriod, proposed mvcc.TS) *plan.JobStep {
 	open := periodAt(periods, proposed)
 	if open == nil {
 		return nil

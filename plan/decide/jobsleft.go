@@ -21,6 +21,7 @@ import (
 type jobsLeft struct {
 	open      []restart.OpenJob // only those that ingest
 	takenBack []tidb.Job
+	periods   []plan.JobPeriod // of all jobs but leftovers
 	// ingesting has the keys of the tables of open.
 	ingesting []plan.Span
 	// ended has, by the id of a table or a partition, the strongest sign of an import that its
@@ -54,7 +55,8 @@ func (rv *review) findJobsLeft(definitions *pdschema.Schema) (left jobsLeft) {
 	for _, table := range jobs.Imported {
 		explain(table, plan.IngestedRows)
 	}
-	slices.SortStableFunc(jobs.Jobs, func(a, b plan.Job) int { return cmp.Compare(a.Begin, b.Begin) })
+	slices.SortStableFunc(jobs.Jobs,
+		func(a, b plan.Job) int { return cmp.Compare(a.Begin, b.Begin) })
 	for _, j := range jobs.Jobs {
 		switch table := schema.Table(j.TableID); {
 		case j.Kind != tidb.JobDDL && j.Kind != tidb.JobImport:
@@ -64,6 +66,7 @@ func (rv *review) findJobsLeft(definitions *pdschema.Schema) (left jobsLeft) {
 			left.addOpen(j.Job, table)
 		}
 	}
+	left.periods = plan.JobPeriods(slices.DeleteFunc(jobs.Jobs, plan.Job.MayBeLeftover))
 	left.ingesting = plan.Union(left.ingesting)
 	return left
 }

@@ -1,0 +1,199 @@
+// Package choice decides which recover check advises: one that keeps all commits, or a rewind that
+// makes transactions whole. It drops no choice. Each is a value with its price, its refusals, and
+// what stays wrong after it, which the text, the page and --json all print.
+//
+// The package reads no store. The caller rehearses each command for it.
+package choice
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// Kind is the purpose of a choice.
+type Kind string
+
+// The kinds.
+const (
+	// KeepAll rewinds nothing.
+	KeepAll Kind = "keep-all-commits"
+	// Consistent rewinds to the newest time at which no replica shows a lag.
+	Consistent Kind = "consistent"
+	// Earlier also goes before the lags that are only suspected.
+	Earlier Kind = "before-suspected-lag"
+)
+
+// Trial has the flags in which the commands of the choices differ.
+type Trial struct {
+	Kind Kind    `json:"kind"`
+	T    mvcc.TS `json:"-"` // of Earlier
+	// Accepts are the problems that the command accepts with --force.
+	Accepts []problem.JSON `json:"accepts,omitempty"`
+}
+
+// Forced returns the names of Accepts.
+func (t Trial) Forced() (names []string) {
+	for _, p := range t.Accepts {
+		names = append(names, p.Name)
+	}
+	return names
+}
+
+// Flags returns the words that a trial adds to the command line.
+func (t Trial) Flags() (flags []string) {
+	switch t.Kind {
+	case Consistent:
+		flags = []string{"--to-ts", "consistent"}
+	case Earlier:
+		flags = []string{"--to-ts", t.T.String()}
+	}
+	for _, name := range t.Forced() {
+		flags = append(flags, "--force="+name)
+	}
+	return flags
+}
+
+// Choice is one way to go on.
+type Choice struct {
+	Trial
+	Rehearsal
+	// Price is nil if the command rewinds nothing, or if its T is not known yet.
+	Price *Price
+}
+
+// Price is what a rewind deletes: the commits after T, up to Newest.
+type Price struct {
+	T           mvcc.TS `json:"to_ts"`
+	Newest      mvcc.TS `json:"newest_commit_ts"`
+	*plan.Price         // nil: they were not counted
+}
+
+// StaysWrong returns the verdict on transactions after the command; nil if it is not known.
+func (c Choice) StaysWrong() *plan.Consistency {
+	if c.Plan == nil {
+		return nil
+	}
+	return c.Plan.Verdict()
+}
+
+// Facts are what check knows before it chooses.
+type Facts struct {
+	// Plain is the rehearsal of recover without a rewind. With OnlyPlanned it has stopped at its
+	// plan, and so lacks the refusals of the later steps.
+	Plain       Rehearsal
+	OnlyPlanned bool
+	// MayLag: stores are missing, or still run.
+	MayLag bool
+	// Repaired: an earlier repair is done. TiKV has run since, or resume is still to come.
+	Repaired bool
+}
+
+// Decide returns the choices. The last one is the advice. rehearse makes an entire dry run.
+func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
+	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: f.Plain}
+	if keep.Plan == nil {
+		// No plan tells whether a rewind is needed. The flag costs nothing if none is.
+		if keep.IsOutcomeUnknown() && f.MayLag {
+			keep.Kind = Consistent
+		}
+		return []Choice{keep}
+	}
+	if f.Repaired && !keep.ChangesStores() {
+		// Do not repair again just for torn transactions. If TiKV has run since, a rewind would
+		// delete all new commits. If resume is still to come, the operator has just chosen a time.
+		return []Choice{keep}
+	}
+	if f.OnlyPlanned && keep.ChangesStores() {
+		keep.Rehearsal = rehearse(keep.Trial)
+		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
+	}
+	choices := []Choice{keep}
+	if consistent.Cures(f.Plain.Plan) {
+		rewind := rehearseRewind(Trial{Kind: Consistent}, rehearse)
+		found := cmp.Or(rewind.StaysWrong(), keep.StaysWrong())
+		rewind.Price = &Price{found.TS, found.Newest, found.Price}
+		choices = []Choice{keep, rewind}
+		if !prefersRewind(keep, rewind) {
+			slices.Reverse(choices)
+		}
+	}
+	advised := choices[len(choices)-1]
+	if v := advised.StaysWrong(); v != nil && v.SilentSince != 0 && advised.ChangesStores() {
+		earlier := rehearseRewind(Trial{Kind: Earlier, T: v.SilentSince}, rehearse)
+		earlier.Price = &Price{v.SilentSince, v.Newest, v.SilentPrice}
+		choices = slices.Insert(choices, len(choices)-1, earlier)
+	}
+	return choices
+}
+
+// rehearseRewind rehearses a rewind. If T is inside jobs that TiDB can cancel or finish, the
+// command accepts that: the outage has cut them anyway, and no commit is given up for it.
+func rehearseRewind(t Trial, rehearse func(Trial) Rehearsal) Choice {
+	r := rehearse(t)
+	if i := slices.IndexFunc(r.Refusals, isResumingJob); i >= 0 {
+		t.Accepts = r.Refusals[i : i+1]
+		r = rehearse(t)
+	}
+	return Choice{Trial: t, Rehearsal: r}
+}
+
+// jobOf returns the details of a job-at-t; zero for any other problem.
+func jobOf(p problem.JSON) (job problem.JobAtT) {
+	if p.Name == job.Name() {
+		_ = json.Unmarshal(p.Details, &job) // the planner has just encoded them
+	}
+	return job
+}
+
+func isResumingJob(p problem.JSON) bool { return jobOf(p).Resumes }
+
+// prefersRewind tells whether the rewind is the better advice. It always is if a tear is proven,
+// and some flag lets it run. Without a proof, it must not risk more than it prevents.
+func prefersRewind(keep, rewind Choice) bool {
+	if !keep.ChangesStores() {
+		return true // there is no other repair
+	}
+	added := slices.DeleteFunc(slices.Clone(rewind.Refusals), func(p problem.JSON) bool {
+		return slices.ContainsFunc(keep.Refusals,
+			func(o problem.JSON) bool { return o.Name == p.Name })
+	})
+	if rewind.Fails() || slices.ContainsFunc(added, isFatal) {
+		return false
+	}
+	// most-rows-lost only guards against a mistyped T.
+	risksRows := func(p problem.JSON) bool { return p.Name != new(problem.MostRowsLost).Name() }
+	return keep.StaysWrong().Torn > 0 || !slices.ContainsFunc(added, risksRows)
+}
+
+// Signs are the findings of check that speak for a repair.
+type Signs struct {
+	NoQuorum bool
+	// Errors: stores have errors. Curable: recover cures at least one of these.
+	Errors, Curable bool
+	// Unfinished: the last repair has left work to recover.
+	Unfinished bool
+	// Planned: the rehearsal without a rewind has got as far as a plan.
+	Planned bool
+}
+
+// IsNeeded tells whether the cluster needs the recover that r has rehearsed.
+func (r Rehearsal) IsNeeded(s Signs) bool {
+	switch {
+	case r.IsOutcomeUnknown():
+		// If a cluster shows no damage and its first plan calls for no repair, check stops at that
+		// plan, with a known outcome. So a first plan with an unknown outcome is itself a sign.
+		return s.NoQuorum || s.Planned || s.Curable
+	case r.Fails():
+		return false
+	case r.ChangesStores(), s.Unfinished:
+		return true
+	}
+	// If the operator must settle a problem first, the changes are unknown, and the signs decide.
+	return r.isRefusedBeforeFullPlan() && (s.NoQuorum || s.Errors)
+}
