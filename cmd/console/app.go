@@ -42,6 +42,8 @@ type Env struct {
 	Columns func() int
 	// OutColumns returns the width of the terminal on stdout. Without one, it is nil or returns 0.
 	OutColumns func() int
+	// OneOutput: stdout and stderr are the same file or pipe, as after 2>&1.
+	OneOutput bool
 	// PipeColumns is the width of messages, and of a screen in a pipe or a file; 0: any.
 	PipeColumns int
 	Colors      bool // use colours on a terminal

@@ -40,6 +40,7 @@ func Main(version string, add func(*App)) (status int) {
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		TempDir: os.TempDir(), Now: time.Now, Every: runEvery, Limit: limitProcess,
 		SpareThreads: addSpareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
+		OneOutput:   isSameFile(os.Stdout, os.Stderr),
 		PipeColumns: pipeColumns(),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
@@ -150,4 +151,10 @@ func reportBug(w io.Writer, version string, cause any, stack []byte) int {
 		"%s\n",
 		Escape(fmt.Sprint(cause)), version, stack)
 	return exitBug
+}
+
+func isSameFile(a, b *os.File) bool {
+	first, firstErr := a.Stat()
+	second, secondErr := b.Stat()
+	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
 }

@@ -26,6 +26,8 @@ type Run struct {
 	WithT func(value string) advice.Text
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
+	// OneOutput: an error is printed directly below the preview.
+	OneOutput bool
 	// Held: the deployment keeps the servers stopped until resume.
 	Held bool
 }

@@ -282,11 +282,11 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 			next = representative(g[firstUnforceable:]).NextStep()
 		}
 	}
-	// On a terminal, the preview has just shown the problems, so their names are enough. With
-	// --quiet or in a pipe, the error may be read alone. It then describes the first problem, and a
-	// single problem also keeps its own next step.
+	// On a terminal or after 2>&1, the preview has just shown the problems, so their names are
+	// enough. Otherwise, or with --quiet, the error may be read alone. It then describes the first
+	// problem, and a single problem also keeps its own next step.
 	reason = "refused because of " + strings.Join(names, ", ")
-	if p := blocking[0]; r.Quiet || !r.Format.Terminal {
+	if p := blocking[0]; r.Quiet || !r.Format.Terminal && !r.OneOutput {
 		reason = p.Name + ": " + p.Brief()
 		if len(names) > 1 {
 			reason += "; also: " + strings.Join(names[1:], ", ")

@@ -20,7 +20,7 @@ import (
 // screen returns the settings with which package preview renders the output of a command. forced
 // has the names of the problems that the operator has accepted with --force.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
-	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet,
+	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet, OneOutput: a.OneOutput,
 		Held: a.deployed.isHolding(), Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
