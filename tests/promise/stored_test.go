@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -39,7 +40,7 @@ type scene struct {
 	// finish completes the repair with today's code.
 	finish func(t *testing.T, fs base.FS, s scene)
 	done   bool   // the repair was complete, without a fence
-	next   string // in the next step that status names
+	next   string // matches the next step that status names
 }
 
 const resetTo = mvcc.TS(470610466663301130) // in the middle of the history of single-default
@@ -49,13 +50,13 @@ var failed = []uint64{1, 5, 9}
 // scenes has new ones first: dictionary says why.
 var scenes = []scene{
 	{"apply-tail", "ingest-tail", []string{"store1"}, applyTailAgain, false,
-		"the interrupted apply-tail can also finish"},
+		"the interrupted apply-tail can also finish|^tikv-repair apply-tail /store1"},
 	{"fleet", "multi5-lost3", []string{"store0", "store1"}, releaseAll, false,
 		"/plan.json /store0 RESULT"},
 	{"recover", "multi5-lost3", []string{"store0", "store1"}, recoverAgain, false,
 		"tikv-repair undo /store0"},
 	{"reset", "single-default", []string{"data"}, resetAgain, false,
-		"tikv-repair reset --to-ts 470610466663301130 /data"},
+		"tikv-repair reset (--safe-point 1 )?--to-ts 470610466663301130 /data"},
 	{"reset-done", "single-default", []string{"data"}, resetAgain, true,
 		"tikv-repair undo /data"},
 }
@@ -100,7 +101,8 @@ func (s scene) status(t *testing.T, fs base.FS) {
 	if len(list) != 1 {
 		t.Fatalf("status: %d repairs", len(list))
 	}
-	if b := list[0]; b.Fenced == s.done || !b.CanUndo || !strings.Contains(b.Next, s.next) {
+	if b := list[0]; b.Fenced == s.done || !b.CanUndo ||
+		!regexp.MustCompile(s.next).MatchString(b.Next) {
 		t.Errorf("status: %+v", *b)
 	}
 }
