@@ -60,6 +60,8 @@ type Replica struct {
 	// replica; 0: none. No record lists the keys of a large transaction, so the replica may have
 	// received only some of its prewrites.
 	Locked mvcc.TS
+	// LastLocked is the newest such commit. It may be 0 if there is only one.
+	LastLocked mvcc.TS
 	// Quiet is true if its log shows that it has heard from its leader after its last write.
 	Quiet bool
 }
@@ -79,7 +81,8 @@ func (r Replica) lacksWrites() bool { return r.Short || r.Lacks != 0 }
 //
 // A client that dies leaves such locks, too, but the leader then soon compacts the log.
 func (r Replica) endsInTransaction() bool {
-	return r.Locked != 0 && !r.Quiet && (r.wasBusy() || r.Mark < Before(r.Locked, suspicionReach))
+	wentOn := r.Mark < Before(max(r.Locked, r.LastLocked), suspicionReach)
+	return r.Locked != 0 && !r.Quiet && (r.wasBusy() || wentOn)
 }
 
 // wasLongIdleBefore tells whether a rarely written replica had been silent at ts for more

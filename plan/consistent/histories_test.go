@@ -190,11 +190,15 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 
 	found := s.plan(t, plan.Options{Consistent: true}, false)
 	s.claims(t, found)
-	if found.ToTS != p.Consistency.TS || len(found.Blocking()) > 0 || !found.Consistency.Holds() {
+	suspects := found.Consistency.SilentSince != 0
+	if found.ToTS != p.Consistency.TS || len(found.Blocking()) > 0 ||
+		found.Consistency.Holds() == suspects {
 		t.Fatalf("%s: T %s was announced; the plan has %s, %+v, %v", s, p.Consistency.TS,
 			found.ToTS, found.Consistency, found.Blocking())
 	}
-	if s.steady() && found.ToTS != 0 {
+	if suspects {
+		s.judgeOffer(t, found.Consistency.SilentSince)
+	} else if s.steady() && found.ToTS != 0 {
 		s.judgeT(t, s.plan(t, plan.Options{Consistent: true}, true), all)
 	}
 	if s.halfLocked() && slices.Contains(s.torn(t, found), s.clients[0]) {
@@ -205,6 +209,19 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 		if at := s.plan(t, plan.Options{ToTS: safe}, true); safe > s.trueT() || s.claims(t, at) {
 			t.Fatalf("%s: at the safe time %s: %+v", s, safe, at.Consistency)
 		}
+	}
+}
+
+// judgeOffer checks the T that a plan only offers. It must be too early to take on a suspicion, and
+// must leave whole transactions.
+func (s *survivor) judgeOffer(t *testing.T, offered mvcc.TS) {
+	var end mvcc.TS
+	for _, a := range s.report(0).Activity {
+		end = max(end, a.Mark)
+	}
+	torn := s.claims(t, s.plan(t, plan.Options{ToTS: offered}, true))
+	if offered > consistent.Before(end, 6*time.Second) || torn && s.steady() {
+		t.Fatalf("%s: the offered T is %s, the end %s; torn: %t", s, offered, end, torn)
 	}
 }
 

@@ -66,12 +66,14 @@ func (m *model) rangeEnd(rng *Range) End {
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
 	}
 
-	if m.hasRecentLock(r) {
-		// The replica may have only some keys of a transaction that has committed at r.Locked.
-		if limit := max(end.Proven, r.Locked-1); limit < end.Believed {
+	commit := m.recentLock(r)
+	if commit != 0 {
+		// The replica may have only some keys of that transaction.
+		if limit := max(end.Proven, commit-1); limit < end.Believed {
 			end.Believed, end.cause = limit, Cause{plan.SignLocked, rng.Store, &rng.Span}
 		}
-	} else if r.Locked != 0 {
+	}
+	if hasOlderLock := r.Locked != commit; hasOlderLock {
 		end.Silent = true
 	}
 	return end

@@ -78,8 +78,11 @@ func (m *model) provenLags() map[uint64][]stopWindow {
 	lags := map[uint64][]stopWindow{}
 	note := func(r Replica, keys *plan.Span) {
 		sign := plan.SignLacks
-		if m.lockShowsLag(r) && r.Locked < r.oldestMissingTS() {
-			r.Lacks, sign = r.Locked, plan.SignLocked
+		if !r.lacksWrites() {
+			sign = plan.SignLocked
+		}
+		if m.lockShowsLag(r) {
+			r.Lacks = min(r.oldestMissingTS(), r.Locked)
 		}
 		if r.lacksWrites() {
 			l := m.provenStop(r)
@@ -102,9 +105,14 @@ func (m *model) lockShowsLag(r Replica) bool {
 		r.Locked >= Before(m.Stores[r.Store].Last, Reach)
 }
 
-// hasRecentLock tells whether a replica has only the locks of a commit after the horizon.
-func (m *model) hasRecentLock(r Replica) bool {
-	return r.Locked != 0 && r.Locked >= m.horizons[r.Store]
+// recentLock returns a commit after the horizon of which a replica has only locks; 0: none.
+func (m *model) recentLock(r Replica) mvcc.TS {
+	for _, commit := range []mvcc.TS{r.Locked, r.LastLocked} {
+		if commit >= m.horizons[r.Store] {
+			return commit
+		}
+	}
+	return 0
 }
 
 // horizonOf returns the horizon of a store, from the end that its proven lags give it.
@@ -151,8 +159,8 @@ func (m *model) withSuspectedLags(proven map[uint64][]stopWindow) map[uint64][]s
 		if m.fellSilentRecently(r) {
 			suspect(plan.SignFallsQuiet, m.nextWriteDue(r))
 		}
-		if m.hasRecentLock(r) && !m.isCommitUnderWay(r) {
-			suspect(plan.SignLocked, r.Locked)
+		if commit := m.recentLock(r); commit != 0 && !m.isCommitUnderWay(r) {
+			suspect(plan.SignLocked, commit)
 		}
 	}
 	return lags

@@ -107,7 +107,7 @@ func (rv *review) keptReplicaEnd(x *piece) consistent.Replica {
 	if activity.Busy && x.isSplitChild {
 		end.CutOff, end.Quiet = true, false
 	}
-	end.Locked = rv.txns.oldestLockOnlyCommit[x]
+	end.Locked, end.LastLocked = rv.txns.oldestLockOnlyCommit[x], rv.txns.newestLockOnlyCommit[x]
 	return end
 }
 
