@@ -194,7 +194,7 @@ func TestKeyMap(t *testing.T) {
 		{root + "/cluster/markers/snapshot-recovering", "on", func(k *Knowledge) string {
 			return k.Markers[0]
 		}, "snapshot-recovering"},
-		{"resource_group/settings/a/b", "", func(k *Knowledge) string {
+		{"resource_group/states/a/b", "", func(k *Knowledge) string {
 			return k.Named[0].What
 		}, "resource control"},
 		{"encryption_keys", "", func(k *Knowledge) string {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -163,6 +164,8 @@ func examples() []Problem {
 		&EncryptionLeftover{Path: "file.dict", Entries: 3, Torn: 4},
 		&AboveMinResolved{T: 9, MinResolved: 7, Source: "s"},
 		&AboveMinResolved{T: 9, Source: "none is left"},
+		&PDSchema{Differences: []pdschema.Difference{
+			{Topic: pdschema.ResourceGroup, Name: "web", Change: pdschema.NotInPD}}},
 		&PDStart{}, &PDDamage{Command: Step{{Words: "c"}}}, &PDNew{Dir: "/pd", ClusterID: 7},
 		&PDIDs{Dir: "/pd", AllocID: 10, MaxID: 67},
 		&PDBehindStore{Store: 1, Newest: 9, TSOFloor: 7, Source: "s"},
