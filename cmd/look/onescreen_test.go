@@ -12,10 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -72,7 +72,8 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 		r.NotChecked = []string{long + r.Dir}
 		r.Dropped = []string{r.Dir + ": " + long}
 	})
-	c.usable, c.recovery = c.Stores, &recoverRehearsal{rehearsal: rehearsal{err: repair.ErrTooLong}}
+	c.usable, c.recovery = c.Stores, new(recoverRehearsal)
+	c.recovery.choose(choice.Facts{Plain: choice.UnknownOutcome()}, nil)
 	c.flagsSharedWith = func(string) []advice.Arg {
 		return listFlagArgs("--look-in", []string{"/old files"})
 	}

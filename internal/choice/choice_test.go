@@ -1,0 +1,115 @@
+package choice
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+var end = mvcc.FromTime(time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), false)
+
+func ago(d time.Duration) mvcc.TS { return consistent.Before(end, d) }
+
+// planned returns a rehearsal that changes a store, and has this verdict.
+func planned(v plan.Consistency) Rehearsal {
+	v.Newest = end
+	return Rehearsal{Plan: &plan.Plan{Final: true, Consistency: &v,
+		Stores: []plan.StorePlan{{Rewind: true}}}}
+}
+
+// rewindMeets returns rehearsals that end with err, or with the problems that they do not accept.
+func rewindMeets(err error, problems ...problem.Problem) func(Trial) Rehearsal {
+	return func(t Trial) Rehearsal {
+		r := planned(plan.Consistency{TS: ago(2 * time.Second), Price: &plan.Price{Commits: 5}})
+		r.Err, r.Refusals = err, slices.DeleteFunc(problem.Describe(problems),
+			func(p problem.JSON) bool { return slices.Contains(t.Forced(), p.Name) })
+		return r
+	}
+}
+
+func commandOf(t Trial) advice.Text {
+	return advice.Words(strings.Join(append([]string{"recover"}, t.Flags()...), " "))
+}
+
+// screen returns all that check says about the choices.
+func screen(all []Choice) string {
+	var lines []advice.Text
+	others, advised := all[:len(all)-1], all[len(all)-1]
+	for _, c := range others {
+		lines = append(lines, c.Offer(commandOf(c.Trial)))
+	}
+	return fmt.Sprint(append(lines, advised.Explain(len(others) > 0)...))
+}
+
+// Whatever the rewind meets, both choices are shown, with the tears and the price.
+func TestNoChoiceIsDropped(t *testing.T) {
+	const keep, rewind = "recover", "recover --to-ts consistent"
+	index := &problem.JobAtT{Resumes: true,
+		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
+	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
+	for name, c := range map[string]struct {
+		rehearse         func(Trial) Rehearsal
+		ifUnsure, ifTorn string
+		saysIfUnsure     string
+	}{
+		"nothing":  {rewindMeets(nil), rewind, rewind, "may be torn unseen"},
+		"few rows": {rewindMeets(nil, &problem.MostRowsLost{}), rewind, rewind, "may be torn"},
+		"a DDL job": {rewindMeets(nil, index), rewind + " --force=job-at-t",
+			rewind + " --force=job-at-t", "ADMIN CANCEL DDL JOBS 7"},
+		"a restore": {rewindMeets(nil, restore), keep, rewind, "without --force=job-at-t"},
+		"a raw key": {rewindMeets(nil, &problem.RawData{Beside: true}), keep, rewind,
+			"without --force=raw-data"},
+		"a fatal problem": {rewindMeets(nil, &problem.PlanFault{}), keep, keep, "because of"},
+		"an error":        {rewindMeets(errors.New("no way")), keep, keep, "would fail: no way"},
+	} {
+		for torn, want := range []string{c.ifUnsure, c.ifTorn} {
+			plain := planned(plan.Consistency{TS: ago(2 * time.Second), Torn: torn})
+			all := Decide(Facts{Plain: plain}, c.rehearse)
+			described := Describe(all, commandOf)
+			if len(all) != 2 || described[1].Command != want || described[0].Advised {
+				t.Fatalf("%s, %d torn: %+v, want %q last", name, torn, described, want)
+			}
+			says := []string{c.saysIfUnsure, "1 transaction stays TORN"}[torn]
+			for _, words := range []string{says, "5 commits, the last 2s"} {
+				if got := screen(all); !strings.Contains(got, words) {
+					t.Errorf("%s, %d torn: want %q in %s", name, torn, words, got)
+				}
+			}
+		}
+	}
+}
+
+func TestKinds(t *testing.T) {
+	sound := planned(plan.Consistency{TS: ago(time.Second), Torn: 1})
+	sound.Plan.Stores = nil
+	suspected := planned(plan.Consistency{SilentSince: ago(time.Hour)})
+	for name, c := range map[string]struct {
+		Facts
+		want []Kind
+	}{
+		"no lag":              {Facts{Plain: planned(plan.Consistency{})}, []Kind{KeepAll}},
+		"not rehearsed":       {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
+		"and stores are lost": {Facts{Plain: UnknownOutcome(), MayLag: true}, []Kind{Consistent}},
+		"only torn":           {Facts{Plain: sound}, []Kind{KeepAll, Consistent}},
+		"and repaired before": {Facts{Plain: sound, Repaired: true}, []Kind{KeepAll}},
+		"an old suspicion":    {Facts{Plain: suspected}, []Kind{Earlier, KeepAll}},
+	} {
+		var got []Kind
+		for _, one := range Decide(c.Facts, rewindMeets(nil)) {
+			got = append(got, one.Kind)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
