@@ -1,0 +1,112 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// These tests repair the shop of a real TiDB. facts.json of each fixture has what SQL answered.
+
+// beforeMistakes is the T of tidb-mistakes.
+const beforeMistakes = "471501350278791169"
+
+// wantOnScreen demands phrases in their order, wherever the lines of the screen break.
+func wantOnScreen(t *testing.T, screen string, phrases ...string) {
+	t.Helper()
+	rest := strings.Join(strings.Fields(screen), " ")
+	for _, phrase := range phrases {
+		var found bool
+		if _, rest, found = strings.Cut(rest, phrase); !found {
+			t.Fatalf("%q is missing, or too early:\n%s", phrase, screen)
+		}
+	}
+}
+
+// sumUp returns the rows of a table of the shop, and the sum of its last column.
+func (s *site) sumUp(table string) (rows, sum int) {
+	s.Helper()
+	out, _ := s.run(0, "dump --at 18446744073709551615 --format csv --table shop."+table, s.dirs...)
+	for _, line := range strings.Split(strings.TrimSpace(out), "\n")[1:] {
+		n, _ := strconv.Atoi(strings.TrimSpace(line[strings.LastIndex(line, ",")+1:])) // or NULL
+		rows, sum = rows+1, sum+n
+	}
+	return rows, sum
+}
+
+// The last command of check makes transactions whole, although T is inside ADD INDEX.
+func TestShopIsLostDuringAJob(t *testing.T) {
+	s := newSite(t, "tidb-torn-in-job")
+	out, _ := s.run(0, "check --json --html /page.html /pd /store0")
+	var checked struct{ Choices []choice.JSON }
+	if err := json.Unmarshal([]byte(out), &checked); err != nil || len(checked.Choices) != 2 {
+		t.Fatalf("%v: want two choices in %s", err, out)
+	}
+	keep, rewind := checked.Choices[0], checked.Choices[1]
+	if keep.StaysWrong.Torn != 14 || rewind.StaysWrong.Torn != 0 || rewind.Price.Commits != 21 {
+		t.Errorf("%+v", checked)
+	}
+	screen, _ := s.run(0, "check /pd /store0")
+	for _, shown := range []string{screen, string(s.file("/page.html"))} {
+		wantOnScreen(t, shown, "14 transactions stay TORN, in shop.accounts",
+			"deletes 21 commits, the last 22.5s", "it needs --force=job-at-t")
+	}
+	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
+	wantOnScreen(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
+
+	screen, _ = s.run(0, strings.TrimPrefix(rewind.Command, "tikv-repair")+" --yes")
+	wantOnScreen(t, screen, "ADMIN CANCEL DDL JOBS 137;", "ADMIN CHECK TABLE `shop`.`accounts`;")
+	_, versions := s.sumUp("accounts")
+	if transfers, _ := s.sumUp("transfers"); transfers != 776 || versions != 2*775 {
+		t.Errorf("%d transfers, and %d changes of accounts", transfers, versions)
+	}
+}
+
+func TestShopTakesMistakesBack(t *testing.T) {
+	s := newSite(t, "tidb-mistakes")
+	if screen, _ := s.run(0, "check /pd", s.dirs...); strings.Contains(screen, "pd-schema") {
+		t.Errorf("PD fits the schema before the rewind:\n%s", screen)
+	}
+	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
+	wantOnScreen(t, screen, "shop.items 500 1,000", "mysql.user", plan.HousekeepingName,
+		"Taken back: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
+		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
+			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")
+	if rows, prices := s.sumUp("items"); rows != 500 || prices != 125250 {
+		t.Errorf("%d items cost %d", rows, prices)
+	}
+	screen, _ = s.run(0, "inspect --pd-steps /pd", s.dirs...)
+	wantOnScreen(t, screen, `"name":"web"`, `"fill_rate":100000`, "TiDB_DDL_112", `"action":"del"`,
+		"TiDB_DDL_132", `{"deletes":["schema/shop/notes"]}`, "Start TiKV")
+}
+
+func TestShopHasLostPD(t *testing.T) {
+	s := newSite(t, "tidb-mistakes")
+	screen, _ := s.run(0, "inspect --pd-steps", s.dirs...)
+	wantOnScreen(t, screen, "placement of shop.accounts (not in PD)", `"action":"add"`,
+		`{"key":"merge_option","value":"deny"}`, "Start TiKV")
+	screen, _ = s.run(0, "reset -n --verbose --to-ts "+beforeMistakes, s.dirs...)
+	wantOnScreen(t, screen, "from the table mysql.tidb")
+}
+
+// ADD INDEX has ended, and the log of the new index still ends with its ingest.
+func TestShopHasFinishedAJob(t *testing.T) {
+	s := newSite(t, "tidb-mistakes")
+	s.dirs, s.facts.Failed = []string{"/store1"}, []uint64{2, 4}
+	p := s.recover(0, "--dry-run --pd /pd")
+	for _, l := range p.Losses.Of(plan.FatePossible) {
+		if l.Since == 0 {
+			t.Errorf("%s may lack rows of any age", l.Name)
+		}
+	}
+	v := p.Consistency
+	if len(v.Housekeeping.IDs) == 0 || slices.ContainsFunc(v.InDoubt(),
+		func(id int64) bool { return slices.Contains(v.Housekeeping.IDs, id) }) {
+		t.Errorf("TiDB's leases and statistics are not apart: %+v", v)
+	}
+}
