@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The README on directories that real, killed TiKVs left behind: a lost site, a damaged file, and a
+# The README on directories that real TiDB and TiKV left behind: a lost site, a damaged file, and a
 # rewind. It fails if a result is wrong, or if it prints more than 120 lines.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -8,12 +8,12 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 bin=$PWD/bin/tikv-repair
 # The flags of "make build": so that nothing is compiled twice.
-CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/" ./tests/demo/unpack ./tests/demo/books
-"$work/unpack" -pd bank-lost3-both-lag-6 "$work/bank"
-"$work/unpack" single-levels "$work/shop"
+CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/" ./tests/demo/unpack
+"$work/unpack" -pd tidb-torn-in-job "$work/lost" tidb-mistakes "$work/mistakes"
 # The copies are not where TiKV ran: without this, each command would warn about their paths.
-sed -i.old "s#/srv/tikv/bank#$work/bank#g" "$work"/bank/store?/last_tikv.toml
-sed -i.old "s#/srv/tikv/single-levels/tikv0#$work/shop/data#g" "$work/shop/data/last_tikv.toml"
+for cluster in lost mistakes; do
+  sed -i.old "s#/srv/#$work/$cluster/#g" "$work/$cluster"/store?/last_tikv.toml
+done
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 
@@ -31,42 +31,52 @@ run() {
 # pasted prints the arguments of the last command on the screen.
 pasted() { sed -n 's/^ *tikv-repair //p' "$work/screen" | tail -n 1; }
 
-books() { "$bin" --quiet dump --at 18446744073709551615 store? | "$work/books" | sed 's/^/  /'; }
-
-# rows T compares the rows at the newest time with those that the live cluster answered at T.
-rows() {
-  "$bin" --quiet dump --at 18446744073709551615 data | cmp - "expect/$1.tsv"
-  echo "  right: $(wc -l < "expect/$1.tsv") rows, byte for byte what the live cluster answered"
+# total TABLE EXPRESSION sums up an expression of awk over the rows of a table. $NF is the last column.
+total() {
+  "$bin" --quiet dump --at 18446744073709551615 --format csv --table "shop.$1" store? 2> /dev/null |
+    awk -F, "NR > 1 { sum += $2 } END { print sum + 0 }"
 }
 
-# shellcheck disable=SC2046 # a pasted command is split into words
+# A transfer raises the versions of two accounts. One row of transfers has no account, and is none.
+# shellcheck disable=SC2016 # awk expands these
+books() {
+  local transfers booked verdict=WRONG
+  transfers=$(total transfers '($2 + 0 > 0)') booked=$(total accounts '$NF / 2')
+  [[ $transfers != "$booked" ]] || verdict=right
+  echo "  $verdict: shop.transfers has $transfers transfers, and shop.accounts has booked $booked"
+  [[ $verdict == right ]]
+}
+
+# shellcheck disable=SC2016,SC2046 # a pasted command is split into words
 play() {
-  cd "$work/bank"
-  say "1. A bank with 960,000 in its accounts has lost a site: three of its five stores. Its books:"
+  cd "$work/lost"
+  say "1. A shop on TiDB has lost two of its three stores, during an ADD INDEX. Its books:"
   if books; then exit 1; fi
 
-  say "2. check says what is wrong, and ends with the next command."
-  run 0 '/^Next/,$p' check pd store0 store1
+  say "2. check shows the choices, and ends with the next command."
+  run 0 '/^Next/,$p' check pd store0
 
   say "3. Paste that command. It shows what is lost, and asks; here, --yes answers."
-  run 0 '/^Recover/,/^Plan:/p; /^Done/p' $(pasted) --yes
+  run 0 '/^Recover/,/^Transactions/p; /^When TiDB/,/ADMIN CHECK/p; /^Done/p' $(pasted) --yes
   say "The books now:"
   books
 
   say "4. Until TiKV starts, undo takes the repair back."
-  run 0 '$p' undo --yes store0 store1
+  run 0 '$p' undo --yes store0
   if books; then exit 1; fi
 
-  cd "$work/shop"
-  say "5. Another cluster. Its disk has changed 64 bytes of an SST."
-  printf '%064d' 0 | dd of=data/db/000165.sst bs=1 seek=100 conv=notrunc 2> /dev/null
-  run 1 '/^error/,/^$/p; /^Next/,$p' check data
-  run 0 '/^Mend/,/^Plan:/p; /^Done/p' $(pasted) --yes
+  cd "$work/mistakes"
+  say "5. Another day. Somebody has set all prices to 0, and dropped a table. Go back."
+  run 0 '/^Reset/,/^Transactions/p; /pd-schema/,/next:/p; /^Done/p' reset \
+    --to-ts 2026-12-30T12:48:31.647Z --pd pd --yes store0 store1 store2
+  [[ $(total items '$NF') == 125250 && $(total archive 1) == 500 ]]
+  echo "  right: the prices add up to 125250, and shop.archive has 500 rows, as TiDB said at that time"
 
-  say "6. A bad release has changed rows. Go back to a time before it."
-  run 0 '/^Reset/,/^Transactions/p; /^Done/p' reset --to-ts 2026-11-21T04:47:58.011Z \
-    --safe-point 470610469000000000 --yes data
-  rows 470610471291715601
+  say "6. A disk changes 64 bytes of an SST."
+  "$bin" --quiet undo --yes store? > /dev/null
+  printf '%064d' 0 | dd of=store0/db/000054.sst bs=1 seek=100 conv=notrunc 2> /dev/null
+  run 1 '/^error/,/^$/p; /^Next/,$p' check pd store0 store1 store2
+  run 0 '/^Recover/,/^Transactions/p; /^Done/p' $(pasted) --yes
 
   say "Your turn: bin/tikv-repair"
 }
