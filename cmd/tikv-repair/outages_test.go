@@ -141,7 +141,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a wrong store id lies behind damage in a WAL":       "paste:3049843/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, seed)
+			simulate(t, "nolull:"+seed)
 		})
 	}
 }

@@ -28,6 +28,7 @@ const (
 	falseAlarm         findingKind = "false alarm"
 	commitGone         findingKind = "a commit is gone without a flag"
 	lossNotNamed       findingKind = "a loss is not named"
+	needlessLoss       findingKind = "T is early without a lag"
 	falseClaim         findingKind = "a claim is false"
 	notSound           findingKind = "the cluster is not sound"
 	failsLate          findingKind = "the repair fails after it has written"
@@ -157,6 +158,7 @@ func (p *person) judgeResult() {
 			v.at = min(v.at, cmp.Or(s.Plan.ToTS, mvcc.MaxTS))
 		}
 	}
+	v.judgePrice()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())
 	var records map[slot]string
 	if err == nil {

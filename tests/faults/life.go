@@ -36,6 +36,7 @@ type life struct {
 	// oldPD: the directory of PD is that of the fixture, which knows nothing of this life.
 	oldPD  bool
 	stores []storeLife // in the order of origin.dirs
+	lull   *lull       // nil: the life ends without one
 }
 
 // storeLife is all in which the lives of the stores differ.
@@ -289,6 +290,9 @@ func (l *life) String() string {
 		l.safePoint)
 	if l.dropped != 0 {
 		fmt.Fprintf(&b, ", table %d dropped at %d", l.dropped, l.droppedAt)
+	}
+	if l.lull != nil {
+		fmt.Fprint(&b, ", ", l.lull)
 	}
 	if l.oldPD {
 		b.WriteString(", an old PD")

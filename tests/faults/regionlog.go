@@ -14,9 +14,10 @@ import (
 // regionLog is the log of a region's leader, with the entries that a life adds.
 type regionLog struct {
 	*openRegion
-	t     testing.TB
-	added []raftstate.Entry
-	times []mvcc.TS // at which the leader has sent each added entry
+	t        testing.TB
+	added    []raftstate.Entry
+	times    []mvcc.TS // at which the leader has sent each added entry
+	hasSplit bool
 }
 
 // entry returns an entry of the fixture, or an added one.
@@ -84,6 +85,7 @@ func (l *regionLog) split(at mvcc.TS, firstID uint64) {
 	if len(l.rows) < 2 {
 		return
 	}
+	l.hasSplit = true
 	split := &raft_cmdpb.SplitRequest{SplitKey: []byte(l.rows[len(l.rows)/2]), NewRegionId: firstID}
 	for i := range l.Peers {
 		split.NewPeerIds = append(split.NewPeerIds, firstID+1+uint64(i))

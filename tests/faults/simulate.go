@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -92,19 +93,26 @@ type Seeds struct {
 	Pastes bool
 	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
 	Flaky bool
+	// NoLull: no life ends with a lull. The rest of each life stays the same.
+	NoLull bool
 
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// These prefixes begin the text of Seeds with Pastes, or with Flaky.
+// These prefixes begin the text of Seeds with NoLull, Pastes or Flaky.
 const (
-	pastePrefix = "paste:"
-	flakyPrefix = "flaky:"
+	noLullPrefix = "nolull:"
+	pastePrefix  = "paste:"
+	flakyPrefix  = "flaky:"
 )
 
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
-	o := drawOutage(t, seed).without(s.Without)
+	o := drawOutage(t, seed)
+	if !s.NoLull {
+		o.addLull(rand.New(rand.NewPCG(seed, 5))) // see drawOutage
+	}
+	o = o.without(s.Without)
 	if s.Pastes {
 		return o.pasting(s.pdURL)
 	}
@@ -121,6 +129,9 @@ func (s Seeds) String() string {
 	if s.Flaky {
 		text = flakyPrefix + text
 	}
+	if s.NoLull {
+		text = noLullPrefix + text
+	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
 	}
@@ -133,8 +144,9 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:" or "flaky:".
+// Each may follow "paste:" or "flaky:", and all that may follow "nolull:".
 func ParseSeeds(text string) (s Seeds, err error) {
+	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
 	if !s.Pastes {
 		text, s.Flaky = strings.CutPrefix(text, flakyPrefix)
@@ -220,7 +232,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		told[f.kind] = true
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Flaky: o.flaky}
+		Flaky: o.flaky, NoLull: o.life.lull == nil}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 

@@ -1,0 +1,124 @@
+package faults
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// In a healthy cluster, batches end, and killed clients leave locks. Both look like a lag. This
+// file adds them to a life, and demands that they cost only seconds.
+
+// mostWithoutLag is the most that the consistent T may delete if no survivor lags.
+const mostWithoutLag = 10 * time.Second
+
+// lull is the end of a life. Some regions get no more writes, and one goes on.
+type lull struct {
+	steady *regionLog
+	length time.Duration
+	// forgotten is the lock that a client has left after its commit; zero: none.
+	forgotten  prewrite
+	fallsQuiet bool // a batch has ended
+}
+
+// addLull lets one of three lives end with a lull. Half of these then only lose a site.
+func (o *outage) addLull(r *rand.Rand) {
+	l := o.life
+	rows := l.writableRows()
+	if !oneIn(r, 3) || len(rows) < 2 {
+		return
+	}
+	r.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
+	steady, quiet, locked := rows[0], rows[1], rows[len(rows)-1]
+	l.lull = &lull{steady: l.logOf(steady), fallsQuiet: !oneIn(r, 3), length: choose(r,
+		[]time.Duration{20 * time.Second, 9 * time.Minute, 12 * time.Minute, 6 * time.Hour})}
+	writeOften := func(row string) {
+		for i := range 20 {
+			l.transact([]rowWrite{{row, fmt.Sprint("value ", i)}})
+		}
+	}
+	l.pace = 100 * time.Millisecond
+	if l.lull.fallsQuiet {
+		writeOften(quiet)
+	}
+	if !l.lull.fallsQuiet || oneIn(r, 2) {
+		l.forgetLock(steady, locked)
+	}
+	l.now = mvcc.FromTime(l.now.Time().Add(l.lull.length), false)
+	writeOften(steady)
+	if oneIn(r, 2) {
+		o.loseSite(choose(r, l.lull.steady.Peers).StoreID)
+	}
+}
+
+// writableRows returns one row of each region whose log can go on.
+func (l *life) writableRows() (rows []string) {
+	for _, r := range l.open {
+		hasSplit := func(log *regionLog) bool { return log.ID == r.ID && log.hasSplit }
+		if len(r.rows) > 0 && !slices.ContainsFunc(l.logs, hasSplit) &&
+			!l.isDropped(r.rows[0], l.now) && !strings.HasPrefix(r.rows[0], "m") {
+			rows = append(rows, r.rows[0])
+		}
+	}
+	return rows
+}
+
+// forgetLock logs a transaction whose client dies after the commit of its primary. The leader of
+// the other row then compacts its log, as TiKV does within half a minute of the last write.
+func (l *life) forgetLock(primary, secondary string) {
+	l.transact([]rowWrite{{primary, "committed"}, {secondary, "locked"}})
+	log := l.logOf(secondary)
+	commit := len(log.added) - 1
+	log.added, log.times = log.added[:commit], log.times[:commit]
+	log.compact(l.tick())
+	l.lull.forgotten = prewrite{secondary, l.history[secondary][0].start}
+}
+
+// loseSite replaces all faults by the loss of all stores but one, and lets the program choose T.
+func (o *outage) loseSite(survivor uint64) {
+	o.blows = nil
+	for i, id := range o.life.ids {
+		if id != survivor {
+			o.blows = append(o.blows, blow{number: len(o.blows) + 1, stage: volume, store: i,
+				fault: fault{name: lostStore, do: removeAll("")}, copyTo: -1})
+		}
+	}
+	o.repair.way, o.repair.toTS, o.repair.consistent = byRecover, 0, true
+}
+
+func (l *lull) String() string {
+	return fmt.Sprintf("a lull of %s (a batch has ended: %t; a lock is left: %t)", l.length,
+		l.fallsQuiet, l.forgotten.start != 0)
+}
+
+// judgePrice demands that a T which the program has chosen is near the end, if no survivor lags.
+func (v *verdict) judgePrice() {
+	if v.life.lull == nil || v.at == mvcc.MaxTS || v.repair.toTS != 0 || v.survivorLags() {
+		return
+	}
+	if price := v.life.now.Time().Sub(v.at.Time()); price > mostWithoutLag {
+		v.find(needlessLoss, "T is %s before the end", price)
+	}
+}
+
+// survivorLags tells whether a given store is damaged, ends early, or lacks a commit. In some
+// fixtures, replicas lag from the beginning.
+func (v *verdict) survivorLags() bool {
+	l := v.life
+	for _, i := range v.given {
+		if _, goesOn := l.lull.steady.PeerOn(l.ids[i]); !goesOn || l.stores[i].downAt < l.now {
+			return true
+		}
+	}
+	for row, versions := range l.rows {
+		if newest := versions[0]; newest == l.history[row][0] && newest.exists() &&
+			!l.isDropped(row, l.now) && len(v.holders(row, newest)) == 0 {
+			return true
+		}
+	}
+	return !v.undamaged()
+}
