@@ -59,6 +59,8 @@ type layout struct {
 	pd        string // more configuration of PD
 	raftstore string // more configuration of TiKV
 	reserve   bool   // TiKV reserves space for a full disk
+	// regionPerTable: TiDB gives each table a region, even with -shrunk.
+	regionPerTable bool
 }
 
 var (
@@ -102,7 +104,9 @@ type cluster struct {
 	dumped *dumped // before the last repair; nil if it was incomplete
 	// filesGone: a store may have lost all its rows.
 	filesGone bool
-	story     []string // all steps, with the output of the commands
+	// skipsLeases: PD forgets a killed TiDB at once, and not after a minute.
+	skipsLeases bool
+	story       []string // all steps, with the output of the commands
 	// firstRow is the time from the start of resume until a client has read a row.
 	firstRow time.Duration
 }
@@ -222,6 +226,9 @@ func (c *cluster) startPD() {
 		var leader struct{ Name string }
 		return c.get("leader", &leader) == nil && leader.Name != ""
 	})
+	if c.skipsLeases {
+		c.revokeLeasesOfTiDB()
+	}
 }
 
 func (c *cluster) start(stores ...int) {

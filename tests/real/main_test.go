@@ -26,9 +26,10 @@ import (
 const checkout = "../.."
 
 var (
-	seeds = flag.String("seeds", "1-4", "seeds of TestSeeded: FIRST-LAST, or one")
-	story = flag.Bool("story", false, "print all steps of a scenario, also if it passes")
-	tool  = flag.String("tool", checkout+"/bin/tikv-repair", "the binary to judge")
+	seeds  = flag.String("seeds", "1-4", "seeds of TestSeeded: FIRST-LAST, or one")
+	story  = flag.Bool("story", false, "print all steps of a scenario, also if it passes")
+	tool   = flag.String("tool", checkout+"/bin/tikv-repair", "the binary to judge")
+	shrunk = flag.Bool("shrunk", false, "give the scenarios with TiDB fewer rows and regions")
 )
 
 // programs are the paths of the servers and tools. All but pd and tikv are "" if they are missing.

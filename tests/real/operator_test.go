@@ -204,7 +204,7 @@ func (c *cluster) parse(output string) (r result) {
 		c.Fatalf("the output is no result: %v", err)
 	}
 	if r.Plan != nil {
-		r.Problems = r.Plan.Problems
+		r.Problems = append(r.Problems, r.Plan.Problems...)
 	}
 	return r
 }
@@ -258,7 +258,10 @@ func (c *cluster) follow(output, command string) {
 func (c *cluster) believe(r result) {
 	cl := &c.claims
 	if r.Plan != nil {
-		cl.MayBeTorn, cl.T = !r.Plan.Consistency.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
+		// A lag that the repair only suspects, and does not go before, excuses no torn transaction.
+		verdict := *r.Plan.Consistency
+		verdict.Silent = plan.Tables{}
+		cl.MayBeTorn, cl.T = !verdict.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
 		r.Losses = cmp.Or(r.Losses, r.Plan.Losses)
 	} else if r.Losses != nil && !r.Losses.Complete() {
 		cl.MayBeTorn = true

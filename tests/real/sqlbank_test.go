@@ -42,6 +42,10 @@ type sqlBank struct {
 	db       *sql.DB
 	address  string // of TiDB
 	accounts int64
+	// regionPerTable: TiDB gives each table a region, as it does by default.
+	regionPerTable bool
+	// typesLate: the operator types the printed SQL only after TiDB has ended its jobs.
+	typesLate bool
 }
 
 // login waits for a server, and connects to its database "bank".
