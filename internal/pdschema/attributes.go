@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // The ATTRIBUTES of a table are a label rule in PD, with the id schema/DB/TABLE[/PARTITION]. The
@@ -20,41 +19,36 @@ const (
 	partitionLabelIndex = 3
 )
 
-// attributesByTable returns the statements that have set attributes, the oldest first, by the id
-// that their table has now.
-func (s *Schema) attributesByTable() map[int64][]tidb.Attributes {
-	byTable := map[int64][]tidb.Attributes{}
-	for _, job := range s.History {
-		if job.Attributes != nil {
-			byTable[job.TableID] = append(byTable[job.TableID], *job.Attributes)
+// replayAttributes returns the last list of attributes of each table and partition, by its id. A
+// list follows its id: EXCHANGE PARTITION swaps two ids, and TiDB then swaps their rules. unclear
+// has the ids of the tables for which the history cannot tell all lists.
+func (c *comparison) replayAttributes() (lists map[int64]string, unclear map[int64]bool) {
+	lists, unclear = map[int64]string{}, map[int64]bool{}
+	for _, job := range c.History {
+		if a := job.Attributes; a != nil {
+			lists[cmp.Or(a.PartitionID, job.TableID)] = a.List
+			// If a partition with attributes is gone, it may have been dropped, or truncated. Only
+			// in the second case has another partition inherited them.
+			if a.Unknown || a.PartitionID != 0 && c.isDropped(a.PartitionID) {
+				unclear[job.TableID] = true
+			}
 		}
-		if old := byTable[job.TableID]; old != nil && job.NewTableID != 0 {
-			byTable[job.NewTableID] = slices.Clone(old)
+		if job.NewTableID != 0 {
+			lists[job.NewTableID] = lists[job.TableID]
+			unclear[job.NewTableID] = unclear[job.TableID]
 		}
 	}
-	return byTable
+	return lists, unclear
 }
 
 // wantedLabels returns the label rules of the schema by their ids. unknown has the ids of the rules
 // that the history cannot tell.
 func (c *comparison) wantedLabels() (wanted map[string]pdstate.LabelRule, unknown map[string]bool) {
-	statements := c.attributesByTable()
-	lists := map[int64]string{} // by the id of the table or the partition
-	for _, t := range c.Tables {
-		for _, a := range statements[t.ID] {
-			lists[cmp.Or(a.PartitionID, t.ID)] = a.List
-		}
-	}
-	// If a partition with attributes is gone, it may have been dropped, or truncated. Only in the
-	// second case has another partition inherited them.
-	isUnclear := func(a tidb.Attributes) bool {
-		return a.Unknown || a.PartitionID != 0 && c.isDropped(a.PartitionID)
-	}
+	lists, unclear := c.replayAttributes()
 	wanted, unknown = map[string]pdstate.LabelRule{}, map[string]bool{}
 	for _, t := range c.Tables {
-		unclear := slices.ContainsFunc(statements[t.ID], isUnclear)
 		for _, o := range t.withPartitions() {
-			if unclear {
+			if unclear[t.ID] || unclear[o.ID] {
 				unknown[c.labelRule(&t, o, "").ID] = true
 			} else if strings.Contains(lists[o.ID], "=") {
 				r := c.labelRule(&t, o, lists[o.ID])

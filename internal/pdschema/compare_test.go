@@ -181,3 +181,35 @@ func FuzzAdd(f *testing.F) {
 		}
 	})
 }
+
+// The partition t.b (id 12) and the table spare (id 13) each have a history of other ids.
+func TestAttributesFollowTheirID(t *testing.T) {
+	set := func(table, partition int64) tidb.FinishedJob {
+		return tidb.FinishedJob{TableID: table,
+			Attributes: &tidb.Attributes{PartitionID: partition, List: "merge_option=deny"}}
+	}
+	for name, c := range map[string]struct {
+		history []tidb.FinishedJob
+		want    string
+	}{
+		"a table was exchanged":     {[]tidb.FinishedJob{set(12, 0)}, "schema/shop/t/b"},
+		"a partition was exchanged": {[]tidb.FinishedJob{set(10, 13)}, "schema/shop/spare"},
+		"a table was truncated": {[]tidb.FinishedJob{set(5, 0), {TableID: 5, NewTableID: 13}},
+			"schema/shop/spare"},
+	} {
+		s, pd := schemaWith(0), foreignPD()
+		s.Tables = append(s.Tables, Table{Object: Object{ID: 13, Name: "spare"}, Database: 1})
+		s.History = c.history
+		obey(t, pd, s.Compare(pd, false).Requests)
+		added := pd.LabelRules[len(foreignPD().LabelRules):]
+		if len(added) != 1 || added[0].ID != c.want {
+			t.Errorf("%s: %+v, want the rule %s", name, added, c.want)
+		}
+		if a := c.history[0].Attributes; a.PartitionID == 0 {
+			*a = tidb.Attributes{Unknown: true}
+			if differences := s.Compare(pd, false).ByAPI; len(differences) > 0 {
+				t.Errorf("%s, and the statement cannot be read: %v", name, differences)
+			}
+		}
+	}
+}
