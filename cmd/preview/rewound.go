@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -69,10 +70,11 @@ func describeVersions(c *repair.Counts) string {
 // RewoundTables returns the tables that lose versions, those of users first.
 func RewoundTables(c *repair.Counts) []*rewrite.TableLoss {
 	tables := slices.Clone(c.Tables)
+	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
 	hasTiDB := slices.ContainsFunc(tables,
-		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) >= plan.OwnerSystem })
+		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
 	for i, t := range tables {
-		if hasTiDB && t.Name == "meta" {
+		if hasTiDB && t.Name == mvcc.KeyMeta {
 			tables[i] = new(*t)
 			tables[i].Name = plan.SchemaName
 		}
