@@ -68,9 +68,9 @@ type Ingest int
 
 // The signs.
 const (
-	IngestedIndex Ingest = iota + 1 // the log has an ingest of index entries
-	IngestedRows                    // the log has an ingest of rows
-	IngestWaits                     // a file waits in import/
+	IngestedIndex Ingest = iota + 1 // the log or an outdated file has index entries
+	IngestedRows                    // the same for rows
+	IngestWaits                     // a file in import/ can still be ingested
 )
 
 // LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name

@@ -167,6 +167,14 @@ func (f RegionFinder) ID(key []byte) uint64 {
 	return 0
 }
 
+// Version returns the version in the epoch of the region that holds a data key, or 0.
+func (f RegionFinder) Version(key []byte) uint64 {
+	if sp := f.span(key); sp != nil {
+		return sp.version
+	}
+	return 0
+}
+
 // Touching returns the ids of the regions of which an SST with these boundaries may hold data.
 func (f RegionFinder) Touching(smallest, largest ikey.Key) (ids []uint64) {
 	f.EachTouching(smallest, largest, func(id uint64, _, _ []byte) { ids = append(ids, id) })

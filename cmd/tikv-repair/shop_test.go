@@ -94,7 +94,8 @@ func TestShopHasLostPD(t *testing.T) {
 	wantOnScreen(t, screen, "from the table mysql.tidb")
 }
 
-// ADD INDEX has ended, and the log of the new index still ends with its ingest.
+// ADD INDEX has ended. The log of the new index still ends with its ingest, and import/ has the
+// file of an attempt before a split.
 func TestShopHasFinishedAJob(t *testing.T) {
 	s := newSite(t, "tidb-mistakes")
 	s.dirs, s.facts.Failed = []string{"/store1"}, []uint64{2, 4}
@@ -109,4 +110,12 @@ func TestShopHasFinishedAJob(t *testing.T) {
 		func(id int64) bool { return slices.Contains(v.Housekeeping.IDs, id) }) {
 		t.Errorf("TiDB's leases and statistics are not apart: %+v", v)
 	}
+
+	// With the epoch of today's region, the same file belongs to an import that still runs.
+	const file = "/store1/import/262740d9-e157-4f16-98ce-ec9572dc3888_"
+	if err := s.mem.Rename(file+"1261_5_70_write_2.sst", file+"2025_5_72_write_2.sst"); err != nil {
+		t.Fatal(err)
+	}
+	screen, _ := s.run(0, "recover -n --failed-stores 2,4 --pd /pd /store1")
+	wantOnScreen(t, screen, "shop.items: rows of any age")
 }

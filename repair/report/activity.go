@@ -138,10 +138,8 @@ func (g *grouper) addTimestamps(index uint64, cmd *raftstate.Command) {
 	}
 	for i := range cmd.Requests {
 		switch request := &cmd.Requests[i]; {
-		case request.SST != nil && plan.IsIndexKey(request.SST.End):
-			g.activity.addIngest(request.SST.Start, plan.IngestedIndex)
 		case request.SST != nil:
-			g.activity.addIngest(request.SST.Start, plan.IngestedRows)
+			g.activity.addIngest(request.SST.Start, signOfIngestAt(request.SST.End))
 		case request.Op != raftstate.OpPut:
 			continue
 		case request.CF == scan.CFLock:
@@ -266,13 +264,32 @@ func (c *collector) addWaitingImports() error {
 			c.active[id] = new(activity)
 		}
 		if len(key) > 0 {
-			c.active[id].addIngest(key[1:], plan.IngestWaits)
+			c.active[id].addIngest(key[1:], c.signOfFile(f, key))
 		} else {
 			c.active[id].importing = true
 		}
 	}
 	delete(c.active, 0) // no replica has these keys
 	return base.IgnoreUnreadable(err)
+}
+
+// signOfFile returns the sign of an import that a file in import/ gives. key is its first key.
+//
+// If a region splits before the ingest, the importer writes a new file. The old one stays for
+// minutes, and TiKV can no longer ingest it. So it shows only that an import has run.
+func (c *collector) signOfFile(f pending.Import, key []byte) plan.Ingest {
+	if f.Epoch.Version < c.finder.Version(key) {
+		return signOfIngestAt(key[1:])
+	}
+	return plan.IngestWaits
+}
+
+// signOfIngestAt returns the sign of a past ingest of an encoded key.
+func signOfIngestAt(key []byte) plan.Ingest {
+	if plan.IsIndexKey(key) {
+		return plan.IngestedIndex
+	}
+	return plan.IngestedRows
 }
 
 // addActivityInSSTs adds the versions in recent SSTs to the watched replicas. It reads the newest
