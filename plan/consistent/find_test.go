@@ -174,6 +174,29 @@ func TestSuspicionsCostSeconds(t *testing.T) {
 	}
 }
 
+// The T that a plan offers is just before the sign, also if the replica was idle until its lock.
+func TestWhereASuspectedLagBegins(t *testing.T) {
+	const lockAge, slack = time.Hour, maxUnseenLag + prewriteDelay
+	for name, c := range map[string]struct {
+		Replica
+		want mvcc.TS
+	}{
+		"no mark": {Replica{Locked: ago(lockAge)}, ago(lockAge + slack)},
+		"idle for days": {Replica{Mark: ago(99 * time.Hour), Locked: ago(lockAge)},
+			ago(lockAge + slack)},
+		"in use": {Replica{Mark: ago(lockAge + time.Minute), Locked: ago(lockAge)},
+			ago(lockAge + time.Minute + prewriteDelay)},
+		"busy, without a lock": {Replica{Mark: ago(time.Hour), CutOff: true},
+			ago(time.Hour + prewriteDelay)},
+	} {
+		steady := Range{Replica: Replica{Mark: ago(0), CutOff: true}}
+		got := Find(evidence(Evidence{Ranges: []Range{steady, {Replica: c.Replica}}})).ends[1]
+		if !got.Silent || got.Suspected != c.want {
+			t.Errorf("%s: %+v, want a suspicion since %s", name, got, c.want)
+		}
+	}
+}
+
 func TestBusy(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{time.Second: true, 2 * time.Second: false} {
 		var r Recent

@@ -35,6 +35,8 @@ type End struct {
 	// Silent is true if a lag is suspected, but too long before the end to move Believed. Either
 	// the writes to the replica or to its store stop there, or the replica has a leftover lock.
 	Silent bool
+	// Suspected takes the place of Believed if that suspicion is right. Only Silent sets it.
+	Suspected mvcc.TS
 
 	believedDecided mvcc.TS
 	// cause is the sign that has set Believed.
@@ -48,7 +50,9 @@ func (m *model) rangeEnd(rng *Range) End {
 		Proven:  m.completeUntil(r, Before(r.Mark, prewriteDelay)),
 		Decided: m.completeUntil(r, Before(r.Mark, commitDelay)),
 	}
-	end.Heard, end.Silent = m.lastHeard(r, store)
+	if end.Heard, end.Silent = m.lastHeard(r, store); end.Silent {
+		end.Suspected = end.Proven
+	}
 
 	switch sign, lags := m.ownSignOfLag(r); {
 	case lags:
@@ -73,10 +77,17 @@ func (m *model) rangeEnd(rng *Range) End {
 			end.Believed, end.cause = limit, Cause{plan.SignLocked, rng.Store, &rng.Span}
 		}
 	}
-	if hasOlderLock := r.Locked != commit; hasOlderLock {
-		end.Silent = true
+	if hasOlderLock := r.Locked != commit; hasOlderLock && !end.Silent {
+		end.Silent, end.Suspected = true, max(end.Proven, m.endIfLockIsLag(r))
 	}
 	return end
+}
+
+// endIfLockIsLag returns the time up to which a replica is complete, if it has missed the commit of
+// its oldest lock. The mark alone would not do: that of an idle replica is very old, or unknown.
+func (m *model) endIfLockIsLag(r Replica) mvcc.TS {
+	r.Lacks = min(r.oldestMissingTS(), r.Locked)
+	return Before(m.provenStop(r).earliest, maxUnseenLag+prewriteDelay)
 }
 
 // latestStoreEnd returns the end of the store that counts for a range. The serving replica has all

@@ -62,7 +62,7 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 		class := classOfDoubt(d, end, newestKept, lagsMatter)
 		byClass[class] = append(byClass[class], d)
 		if class == doubtSilent {
-			verdict.SilentSince = min(cmp.Or(verdict.SilentSince, newestKept), end.Proven)
+			verdict.SilentSince = min(cmp.Or(verdict.SilentSince, newestKept), end.Suspected)
 		}
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
@@ -108,7 +108,7 @@ func classOfDoubt(d doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter b
 		return doubtIdle
 	case showsLag:
 		return doubtBehind
-	case end.Silent && d.hasRecentWrites && end.Proven < newestKept:
+	case end.Silent && d.hasRecentWrites && end.Suspected < newestKept:
 		return doubtSilent
 	}
 	return doubtUnproven

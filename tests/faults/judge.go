@@ -29,6 +29,7 @@ const (
 	commitGone         findingKind = "a commit is gone without a flag"
 	lossNotNamed       findingKind = "a loss is not named"
 	needlessLoss       findingKind = "T is early without a lag"
+	noOffer            findingKind = "a suspected lag comes without a T"
 	falseClaim         findingKind = "a claim is false"
 	notSound           findingKind = "the cluster is not sound"
 	failsLate          findingKind = "the repair fails after it has written"
@@ -141,7 +142,9 @@ type statement struct {
 		ToTS        mvcc.TS `json:"to_ts"`
 		Losses      *plan.Losses
 		Consistency struct {
-			Collected bool `json:"maybe_collected"`
+			Collected   bool `json:"maybe_collected"`
+			Silent      plan.Tables
+			SilentSince mvcc.TS `json:"silent_since_ts"`
 		}
 	}
 	Losses *plan.Losses
@@ -159,6 +162,7 @@ func (p *person) judgeResult() {
 		}
 	}
 	v.judgePrice()
+	v.judgeOffers()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())
 	var records map[slot]string
 	if err == nil {

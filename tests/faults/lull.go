@@ -105,6 +105,18 @@ func (v *verdict) judgePrice() {
 	}
 }
 
+// judgeOffers demands that a repair which takes a lull for a possible lag offers a T before it.
+func (v *verdict) judgeOffers() {
+	if v.life.lull == nil {
+		return
+	}
+	for _, s := range v.readStatements() {
+		if c := s.Plan.Consistency; c.Silent.Regions > 0 && c.SilentSince == 0 {
+			v.find(noOffer, "in %s", c.Silent.Names)
+		}
+	}
+}
+
 // survivorLags tells whether a given store is damaged, ends early, or lacks a commit. In some
 // fixtures, replicas lag from the beginning.
 func (v *verdict) survivorLags() bool {
