@@ -39,6 +39,8 @@ type Manifest struct {
 	CFs        []uint32        // every column family named, ascending
 	Files      map[uint64]File // live files by number
 	Torn       int64           // bytes of an incomplete last record, ignored as Titan does
+	// obsolete are the files that it has deleted. They stay on disk until Titan's next purge.
+	obsolete []uint64
 }
 
 // Sorted lists the live files by number.
@@ -203,6 +205,7 @@ func (m *Manifest) apply(record []byte) error {
 			return fmt.Errorf("blob file %d of column family %d is deleted but not there", n, cf)
 		}
 		delete(m.Files, n)
+		m.obsolete = append(m.obsolete, n)
 	}
 	return nil
 }

@@ -78,6 +78,9 @@ func Open(fs base.FS, dir string) (*Store, error) {
 		}
 		delete(there, blobName(f.Number))
 	}
+	for _, n := range m.obsolete {
+		delete(there, blobName(n))
+	}
 	for n := range there {
 		if strings.HasSuffix(n, ".blob") {
 			s.Unnamed++

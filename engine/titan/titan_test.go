@@ -412,3 +412,12 @@ func TestReadDamaged(t *testing.T) {
 		}
 	}
 }
+
+// Titan purges the files that its MANIFEST has deleted only every ten seconds, and not when it
+// stops. Such a file is no sign that the MANIFEST has lost its end.
+func TestObsoleteFileIsNamed(t *testing.T) {
+	s := store(t, map[int][]byte{2: nil, 3: nil}, edit(11, 2, 100), edit(12, 2))
+	if s.Unnamed != 1 {
+		t.Errorf("%d unnamed files, want only 000003.blob", s.Unnamed)
+	}
+}
