@@ -62,6 +62,8 @@ type Replica struct {
 	Locked mvcc.TS
 	// LastLocked is the newest such commit. It may be 0 if there is only one.
 	LastLocked mvcc.TS
+	// LastStarted is the start_ts of that transaction. The replica has got a lock since then.
+	LastStarted mvcc.TS
 	// Quiet is true if its log shows that it has heard from its leader after its last write.
 	Quiet bool
 }
@@ -75,14 +77,14 @@ func (r Replica) oldestMissingTS() mvcc.TS { return cmp.Or(r.Lacks, mvcc.MaxTS) 
 // lacksWrites tells whether the replica is known to lack writes.
 func (r Replica) lacksWrites() bool { return r.Short || r.Lacks != 0 }
 
-// endsInTransaction tells whether the log of a replica breaks off in the middle of a committed
-// transaction. The replica has only its locks, and has not heard from its leader since. It was also
-// expecting more: it was busy, or the transaction went on for long after its mark.
+// endsInTransaction tells whether the log of a replica breaks off in the middle of a long
+// transaction that has committed. The replica has only its locks, has not heard from its leader
+// since, and the transaction went on for long after the replica's last sign of life.
 //
 // A client that dies leaves such locks, too, but the leader then soon compacts the log.
 func (r Replica) endsInTransaction() bool {
-	wentOn := r.Mark < Before(max(r.Locked, r.LastLocked), suspicionReach)
-	return r.Locked != 0 && !r.Quiet && (r.wasBusy() || wentOn)
+	wentOn := max(r.Mark, r.LastStarted) < Before(max(r.Locked, r.LastLocked), suspicionReach)
+	return r.Locked != 0 && !r.Quiet && wentOn
 }
 
 // wasLongIdleBefore tells whether a rarely written replica had been silent at ts for more

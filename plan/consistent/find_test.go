@@ -40,6 +40,7 @@ func TestWhereReplicasEnd(t *testing.T) {
 	slow := func(d time.Duration) Range { return Range{Replica: Replica{Mark: ago(d), Pause: m}} }
 	lacks := func(r Range, d time.Duration) Range { r.Lacks = ago(d); return r }
 	locked := func(r Range, d time.Duration) Range { r.Locked = ago(d); return r }
+	started := func(r Range, d time.Duration) Range { r.LastStarted = ago(d); return r }
 	quiet := func(r Range) Range { r.Quiet = true; return r }
 	on2 := func(r Range) Range { r.Store = 2; return r }
 	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
@@ -69,8 +70,9 @@ func TestWhereReplicasEnd(t *testing.T) {
 		{"of a minute ago", of(hot(0), locked(rare(m), m-s)), ago(slack), 1},
 		{"of a long transaction, and the log was compacted since",
 			of(hot(0), quiet(locked(rare(5*m), m))), ago(slack), 1},
-		{"a busy log breaks off at a lock", of(hot(0), locked(hot(m), m-s)),
-			ago(m + prewriteDelay), 0},
+		{"of a short transaction in an idle region, and no compaction followed",
+			of(hot(0), started(locked(rare(h), m), m+s)), ago(slack), 1},
+		{"of a batch whose client was killed", of(hot(0), locked(hot(m), m-s)), ago(slack), 1},
 		{"hours ago", of(hot(0), locked(hot(6*h), 6*h-s)), ago(slack), 1},
 		{"since long ago", of(hot(0), hot(h)), ago(slack), 1},
 		{"a lag of an hour: one tear shows it for the whole store",
@@ -157,7 +159,10 @@ func TestSuspicionsCostSeconds(t *testing.T) {
 			age := time.Duration(rng.Float64() * float64(time.Second<<(i%16)))
 			r := Replica{Mark: ago(age), CutOff: true, Pause: time.Millisecond}
 			if rng.Float64() < 0.5 {
-				r = Replica{Mark: ago(age + time.Second), Locked: ago(age), Quiet: i%3 == 0}
+				r.Mark, r.Locked, r.Quiet = ago(age+time.Second), ago(age), i%3 == 0
+				if r.CutOff = i%2 == 0; !r.CutOff { // the region was idle until that lock
+					r.Mark, r.LastStarted = 0, r.Mark
+				}
 			}
 			e.Ranges = append(e.Ranges, Range{Replica: r})
 			e.Undecided = append(e.Undecided, Undecided{ago(age), fmt.Appendf(nil, "%05d", i)})

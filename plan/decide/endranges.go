@@ -107,7 +107,9 @@ func (rv *review) keptReplicaEnd(x *piece) consistent.Replica {
 	if activity.Busy && x.isSplitChild {
 		end.CutOff, end.Quiet = true, false
 	}
-	end.Locked, end.LastLocked = rv.txns.oldestLockOnlyCommit[x], rv.txns.newestLockOnlyCommit[x]
+	end.Locked = rv.txns.oldestLockOnlyCommit[x]
+	newest := rv.txns.newestLockOnly[x]
+	end.LastStarted, end.LastLocked = newest.start, newest.commit
 	return end
 }
 

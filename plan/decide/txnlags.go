@@ -57,15 +57,21 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	}
 }
 
+// txnTimes has the start_ts and the commit_ts of a transaction.
+type txnTimes struct{ start, commit mvcc.TS }
+
 // noteLockOnlyCommits records the kept replicas that have a lock of t, and end before its commit.
 // They may lack other keys of the transaction.
 func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
-	oldest, newest := tj.txns.oldestLockOnlyCommit, tj.txns.newestLockOnlyCommit
+	oldest, newest := tj.txns.oldestLockOnlyCommit, tj.txns.newestLockOnly
 	for _, l := range t.locks {
 		x := tj.keys.pieceOf(l.Key)
 		if tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
 			tj.logEndTime(x) < commit {
-			oldest[x], newest[x] = min(cmp.Or(oldest[x], commit), commit), max(newest[x], commit)
+			oldest[x] = min(cmp.Or(oldest[x], commit), commit)
+			if commit > newest[x].commit {
+				newest[x] = txnTimes{t.StartTS, commit}
+			}
 			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
 		}
 	}

@@ -58,8 +58,9 @@ type transactions struct {
 	// oldestLockOnlyCommit has, for a piece, the oldest commit_ts of a transaction of which it has
 	// only the lock. For example, its log ends at time 10 with a lock, and another region shows
 	// the commit at 12. The piece may then lack other keys of that transaction.
-	// newestLockOnlyCommit has the newest such commit_ts.
-	oldestLockOnlyCommit, newestLockOnlyCommit map[*piece]mvcc.TS
+	oldestLockOnlyCommit map[*piece]mvcc.TS
+	// newestLockOnly has the transaction with the newest such commit_ts.
+	newestLockOnly map[*piece]txnTimes
 	// tableLacksWrite says in which tables of a piece any of these signs was found.
 	tableLacksWrite map[pieceTable]bool
 }
@@ -80,7 +81,7 @@ func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *no
 	txns := &transactions{evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
 		commitTSByStart: map[mvcc.TS]mvcc.TS{}, locksToCommit: map[string][]plan.LockCommit{},
 		lags: lags{}, oldestLockOnlyCommit: map[*piece]mvcc.TS{},
-		newestLockOnlyCommit: map[*piece]mvcc.TS{}, tableLacksWrite: map[pieceTable]bool{}}
+		newestLockOnly: map[*piece]txnTimes{}, tableLacksWrite: map[pieceTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
 	tj.findTears()
 	if tj.rewinds() {
