@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -32,6 +33,12 @@ func (o *outage) addLull(r *rand.Rand) {
 	if !oneIn(r, 3) || len(rows) < 2 {
 		return
 	}
+	if hasSchema := l.dropped != 0; hasSchema {
+		if l.logOf(tableKey(l.dropped)).hasSplit {
+			return
+		}
+		l.raiseCounters()
+	}
 	r.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
 	steady, quiet, locked := rows[0], rows[1], rows[len(rows)-1]
 	l.lull = &lull{steady: l.logOf(steady), fallsQuiet: !oneIn(r, 3), length: choose(r,
@@ -55,6 +62,22 @@ func (o *outage) addLull(r *rand.Rand) {
 	}
 }
 
+// raiseCounters gives each table a counter above all row ids, as TiDB would have. A row above its
+// counter would prove that the schema lags.
+func (l *life) raiseCounters() {
+	counters := map[string]bool{}
+	for _, row := range keysOf(l.history) {
+		if id := describe(row).TableID; id != 0 && id != l.dropped {
+			counters[metaKey("DB:1", fmt.Sprint("TID:", id))] = true
+		}
+	}
+	var writes []rowWrite
+	for _, key := range slices.Sorted(maps.Keys(counters)) {
+		writes = append(writes, rowWrite{key, fmt.Sprint(1 << 62)})
+	}
+	l.transact(writes)
+}
+
 // writableRows returns one row of each region whose log can go on.
 func (l *life) writableRows() (rows []string) {
 	for _, r := range l.open {
@@ -68,7 +91,7 @@ func (l *life) writableRows() (rows []string) {
 }
 
 // forgetLock logs a transaction whose client dies after the commit of its primary. The leader of
-// the other row then compacts its log, as TiKV does within half a minute of the last write.
+// the other row then compacts its log, unless that is too short.
 func (l *life) forgetLock(primary, secondary string) {
 	l.transact([]rowWrite{{primary, "committed"}, {secondary, "locked"}})
 	log := l.logOf(secondary)
