@@ -196,6 +196,8 @@ type result struct {
 	Plan     *plan.Plan
 	Problems []problem.JSON
 	Losses   *plan.Losses
+	// Loss has the problems of a rewind that only the sum of several stores shows.
+	Loss struct{ Problems []problem.JSON }
 }
 
 func (c *cluster) parse(output string) (r result) {
@@ -203,6 +205,7 @@ func (c *cluster) parse(output string) (r result) {
 	if err := json.Unmarshal([]byte(output), &r); err != nil {
 		c.Fatalf("the output is no result: %v", err)
 	}
+	r.Problems = append(r.Problems, r.Loss.Problems...)
 	if r.Plan != nil {
 		r.Problems = append(r.Problems, r.Plan.Problems...)
 	}

@@ -93,7 +93,8 @@ func TestSQLSchemaInPD(t *testing.T) {
 	})
 	c.from(defined, "lost PD and stores", func(c *sqlBank) {
 		c.lose(1, 2)
-		args, _ := c.accept(c.advisedFor(c.dirs()...), "unknown-safe-point")
+		// check of one store cannot know that the others are lost.
+		args, _ := c.accept([]string{"recover", "--failed-stores", join(c.lostIDs()), "store0"})
 		c.run(0, args...)
 		c.replacePD()
 		c.reopen(printedSQL(c.resume()), defined.at)
