@@ -57,6 +57,10 @@ func (o *outage) addLull(r *rand.Rand) {
 	}
 	l.now = mvcc.FromTime(l.now.Time().Add(l.lull.length), false)
 	writeOften(steady)
+	// A replica whose entries still wait after the lull would be cut off from its leader.
+	for i := range l.stores {
+		l.stores[i].unapplied = 0
+	}
 	if oneIn(r, 2) {
 		o.loseSite(choose(r, l.lull.steady.Peers).StoreID)
 	}
