@@ -39,6 +39,9 @@ func (rv *review) checkGC() (mayHaveDeleted bool) {
 		// Package cluster has reported the problem. The traces only add losses.
 		found := rv.noteTracedLosses(answerOptional)
 		return found != nil && found.trace != problem.GCNone
+	case rv.filesRefuteSavedSafePoint():
+		rv.notes.addProblem(&problem.UnknownSafePoint{})
+		return true
 	default:
 		// If the last repair has found that GC may have deleted rows (Collected), that still holds.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
@@ -69,6 +72,19 @@ func (rv *review) askSavedSafePoint() {
 					Current: current && len(kept) == 1}
 			})
 	}
+}
+
+// filesRefuteSavedSafePoint tells whether GC has destroyed rows of T, although mysql.tidb is the
+// only source of the safe point, and permits the rewind. Another client than TiDB may drive GC. The
+// function adds these rows to the loss statement.
+func (rv *review) filesRefuteSavedSafePoint() bool {
+	_, _, stated := rv.StatedSafePoint()
+	safePoint, _, _ := rv.SafePoint()
+	if stated || !rv.rewinds() || safePoint > rv.opt.ToTS || !rv.HasActivity() {
+		return false
+	}
+	found := rv.noteTracedLosses(answerOptional)
+	return found != nil && found.lostData != ""
 }
 
 // rewindsWithUnsureSafePoint tells whether the safe point permits the rewind, but is only a lower
