@@ -166,7 +166,7 @@ func TestConsistentTimeInJob(t *testing.T) {
 				return
 			}
 			contains(t, tool(t, dir, 0, lost...), "T is just before DDL job 500",
-				(begin - 1).String(), "113 versions")
+				(begin - 1).String(), "112 versions of 112 rows in your tables")
 			dump := tool(t, dir, 0, "dump", "--at", later, "s1", "s4")
 			if a, b := count(dump, only1), count(dump, only4); a != 219 || b != 219 {
 				t.Errorf("%d and %d rows, want the 219 from before the job", a, b)
