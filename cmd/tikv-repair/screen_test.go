@@ -110,7 +110,9 @@ func TestScreensOfThirtyStores(t *testing.T) {
 	reset := terminal(t, mem, 0, fmt.Sprint("reset -n --safe-point ", at-360_000<<18, " --to-ts ",
 		at), dirs...)
 	oneScreen(t, "reset-30", reset)
-	rows := bytes.Count(fixtures.ExpectAt(t, "multi3-lost2", at), []byte("\n"))
+	keys := fixtures.ExpectAt(t, "multi3-lost2", at)
+	indexEntries := regexp.MustCompile(`(?m)^74[0-9A-F]{16}5F69`).FindAll(keys, -1) // t<id>_i
+	rows := bytes.Count(keys, []byte("\n")) - len(indexEntries)
 	if !strings.Contains(reset, fmt.Sprintf("Clients find %d rows afterwards", rows)) {
 		t.Errorf("the live cluster had %d rows", rows)
 	}
