@@ -77,10 +77,7 @@ func newModel(e *Evidence) *model {
 func (m *model) provenLags() map[uint64][]stopWindow {
 	lags := map[uint64][]stopWindow{}
 	note := func(r Replica, keys *plan.Span) {
-		sign := plan.SignLacks
-		if !r.lacksWrites() {
-			sign = plan.SignLocked
-		}
+		sign := r.signBesideLock()
 		if m.lockShowsLag(r) {
 			r.Lacks = min(r.oldestMissingTS(), r.Locked)
 		}
@@ -97,6 +94,14 @@ func (m *model) provenLags() map[uint64][]stopWindow {
 		note(r, nil)
 	}
 	return lags
+}
+
+// signBesideLock names the lag of a replica that may have a leftover lock. A known lack says more.
+func (r Replica) signBesideLock() plan.LagSign {
+	if r.lacksWrites() {
+		return plan.SignLacks
+	}
+	return plan.SignLocked
 }
 
 // lockShowsLag tells whether the locks of a replica count as a missing write: their commit.
@@ -160,7 +165,7 @@ func (m *model) withSuspectedLags(proven map[uint64][]stopWindow) map[uint64][]s
 			suspect(plan.SignFallsQuiet, m.nextWriteDue(r))
 		}
 		if commit := m.recentLock(r); commit != 0 && !m.isCommitUnderWay(r) {
-			suspect(plan.SignLocked, commit)
+			suspect(r.signBesideLock(), commit)
 		}
 	}
 	return lags
