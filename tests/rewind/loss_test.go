@@ -62,7 +62,8 @@ func TestRowLossIsRefused(t *testing.T) {
 		t    mvcc.TS
 		want string
 	}{
-		{first - 1, "nothing-left: the rewind would delete every row (360): T, 2026-11-21T"},
+		{first - 1, "nothing-left: the rewind would delete every row and index entry (360): " +
+			"T, 2026-11-21T"},
 		{first - 365*86_400_000<<18, "is before the first commit, 2026-11-21T04:47:36.705Z; " +
 			"T is more than 365 days before the newest commit"},
 		{1732164613, "T looks like a Unix time, which would be 2024-11-21T04:50:13Z"},
