@@ -16,18 +16,6 @@ import (
 // beforeMistakes is the T of tidb-mistakes.
 const beforeMistakes = "471501350278791169"
 
-// wantOnScreen demands phrases in their order, wherever the lines of the screen break.
-func wantOnScreen(t *testing.T, screen string, phrases ...string) {
-	t.Helper()
-	rest := strings.Join(strings.Fields(screen), " ")
-	for _, phrase := range phrases {
-		var found bool
-		if _, rest, found = strings.Cut(rest, phrase); !found {
-			t.Fatalf("%q is missing, or too early:\n%s", phrase, screen)
-		}
-	}
-}
-
 // sumUp returns the rows of a table of the shop, and the sum of its last column.
 func (s *site) sumUp(table string) (rows, sum int) {
 	s.Helper()
@@ -53,14 +41,14 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 	}
 	screen, _ := s.run(0, "check /pd /store0")
 	for _, shown := range []string{screen, string(s.file("/page.html"))} {
-		wantOnScreen(t, shown, "14 transactions stay TORN, in shop.accounts",
+		inOrder(t, shown, "14 transactions stay TORN, in shop.accounts",
 			"deletes 21 commits, the last 22.5s", "it needs --force=job-at-t")
 	}
 	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
-	wantOnScreen(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
+	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
 
 	screen, _ = s.run(0, strings.TrimPrefix(rewind.Command, "tikv-repair")+" --yes")
-	wantOnScreen(t, screen, "ADMIN CANCEL DDL JOBS 137;", "ADMIN CHECK TABLE `shop`.`accounts`;")
+	inOrder(t, screen, "ADMIN CANCEL DDL JOBS 137;", "ADMIN CHECK TABLE `shop`.`accounts`;")
 	_, versions := s.sumUp("accounts")
 	if transfers, _ := s.sumUp("transfers"); transfers != 776 || versions != 2*775 {
 		t.Errorf("%d transfers, and %d changes of accounts", transfers, versions)
@@ -73,7 +61,7 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		t.Errorf("PD fits the schema before the rewind:\n%s", screen)
 	}
 	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
-	wantOnScreen(t, screen, "shop.items 500 1,000", "mysql.user", plan.HousekeepingName,
+	inOrder(t, screen, "shop.items 500 1,000", "mysql.user", plan.HousekeepingName,
 		"Taken back: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
 		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
 			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")
@@ -81,17 +69,17 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		t.Errorf("%d items cost %d", rows, prices)
 	}
 	screen, _ = s.run(0, "inspect --pd-steps /pd", s.dirs...)
-	wantOnScreen(t, screen, `"name":"web"`, `"fill_rate":100000`, "TiDB_DDL_112", `"action":"del"`,
+	inOrder(t, screen, `"name":"web"`, `"fill_rate":100000`, "TiDB_DDL_112", `"action":"del"`,
 		"TiDB_DDL_132", `{"deletes":["schema/shop/notes"]}`, "Start TiKV")
 }
 
 func TestShopHasLostPD(t *testing.T) {
 	s := newSite(t, "tidb-mistakes")
 	screen, _ := s.run(0, "inspect --pd-steps", s.dirs...)
-	wantOnScreen(t, screen, "placement of shop.accounts (not in PD)", `"action":"add"`,
+	inOrder(t, screen, "placement of shop.accounts (not in PD)", `"action":"add"`,
 		`{"key":"merge_option","value":"deny"}`, "Start TiKV")
 	screen, _ = s.run(0, "reset -n --verbose --to-ts "+beforeMistakes, s.dirs...)
-	wantOnScreen(t, screen, "from the table mysql.tidb")
+	inOrder(t, screen, "from the table mysql.tidb")
 }
 
 // ADD INDEX has ended. The log of the new index still ends with its ingest, and import/ has the
@@ -117,5 +105,5 @@ func TestShopHasFinishedAJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	screen, _ := s.run(0, "recover -n --failed-stores 2,4 --pd /pd /store1")
-	wantOnScreen(t, screen, "shop.items: rows of any age")
+	inOrder(t, screen, "shop.items: rows of any age")
 }
