@@ -385,6 +385,9 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 	children := c.groups(
 		func(r *cluster.Replica) bool { return r.Parent != 0 && !known[r.Region.ID] })
 	children = slices.DeleteFunc(children, (*group).isSingle)
+	for _, g := range children {
+		g.readsRows = true // they have a part of the rows that were read in their parents
+	}
 	if _, err := align(ctx, c.cluster, children, highestApplied); err != nil {
 		return nil, err
 	}
@@ -425,7 +428,7 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 
 // isUnread tells whether only the region records of a group are compared, and not its rows.
 func (c *comparison) isUnread(g *group) bool {
-	return c.options.Unread != nil && c.options.Unread(g.id)
+	return !g.readsRows && c.options.Unread != nil && c.options.Unread(g.id)
 }
 
 // alignGroups returns the regions to compare, with their replicas at the highest applied index.

@@ -68,6 +68,9 @@ type group struct {
 	// parents are replicas of other regions that still have keys of this one, because they have not
 	// applied a split. addParents sets them.
 	parents []*replica
+	// readsRows overrides Options.Unread. It is set for a region that the comparison itself has
+	// split off, and whose id the caller therefore cannot know.
+	readsRows bool
 	// doubted are the versions that would be lost by following the majority of the replicas, by
 	// encoded key. confirmFromLogs looks for them in the raft logs.
 	doubted map[string]*doubtedVersion
