@@ -93,16 +93,28 @@ func (c *checkRun) failedStoreNames(missing []MissingStore) []string {
 	}
 	// Only PD links a node to its store id. Without PD, the list may have the node tikv-2, and the
 	// id 5 from the regions. Passing both could name one store twice, or declare a TiFlash
-	// store failed. So pass only the nodes if recover can work out their ids. For that it needs the
-	// ids of all surviving stores.
-	if slices.ContainsFunc(missing, lacksStoreID) && c.knowsAllSurvivorIDs() {
+	// store failed. So pass only the nodes if recover can work out their ids.
+	if c.canInferIDs(missing) {
 		return nodes
 	}
 	return append(nodes, ids...)
 }
 
-// lacksStoreID tells whether a missing store is a node of a deployment whose id nobody knows.
-func lacksStoreID(m MissingStore) bool { return m.ID == 0 }
+// canInferIDs tells whether some missing nodes have no id, and recover can find theirs by
+// elimination. It needs the ids of all survivors, and a node for each other id that the regions
+// list. An id has no node if its store was scaled in by force, or if a survivor has a wrong id.
+func (c *checkRun) canInferIDs(missing []MissingStore) bool {
+	var nodesWithoutID, idsWithoutNode int
+	for _, m := range missing {
+		if m.ID == 0 {
+			nodesWithoutID++
+		} else if !m.isGoneNode() {
+			idsWithoutNode++
+		}
+	}
+	return nodesWithoutID > 0 && c.knowsAllSurvivorIDs() &&
+		idsWithoutNode <= nodesWithoutID+c.deployment.TiFlashNodes
+}
 
 // knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
 // directory is unusable, if the operator has excluded a store from check, or if a store has lost

@@ -69,6 +69,8 @@ type Nodes struct {
 	Gone Gone
 	// Excluded: --without names a store.
 	Excluded bool
+	// TiFlashNodes is the number of TiFlash's nodes.
+	TiFlashNodes int
 	// Live tells the command check which servers are running. It is set only on Kubernetes.
 	Live *Live
 }

@@ -166,7 +166,8 @@ func (t *deployed) describeNodes() look.Nodes {
 	nodes := look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
 		PDs: t.remaining(deploy.PD).Dirs(),
 		IDs: map[string]string{}, Gone: t.gone,
-		Excluded: len(t.namedByWithout.Of(deploy.TiKV)) > 0}
+		Excluded:     len(t.namedByWithout.Of(deploy.TiKV)) > 0,
+		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}
 	for _, n := range t.remaining(deploy.TiKV) {
 		nodes.IDs[n.Data.String()] = n.ID()
 	}

@@ -110,6 +110,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"GC has thinned a region and the one that it splits off":    "2103794",
 		"a join brings back a row that was deleted before T":        "2123181/1,2",
 		"a replica with a bad log entry keeps rows that differ":     "2138989/2",
+		"--quick compares rows that an unapplied split takes away":  "7410739/2",
 
 		"a refusal offers a command with a placeholder":      "paste:12/1,2,3",
 		"a node has its replicas under a wrong id":           "paste:225/1,3",
@@ -139,6 +140,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a wrong applied entry hides a wrong unapplied one":  "paste:3032996/1,2",
 		"only a lagging learner has the outvoted row":        "paste:3045387/2",
 		"a wrong store id lies behind damage in a WAL":       "paste:3049843/2,3",
+		"the regions list more lost stores than tiup":        "paste:7420693",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, "nolull:"+seed)
