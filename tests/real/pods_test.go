@@ -212,10 +212,17 @@ func (p *pods) staysDown() {
 // believeBackup takes the claims of a repair from the plan on a store.
 func (p *pods) believeBackup(pod string) {
 	files, _ := filepath.Glob(filepath.Join(p.dataDir(pod), "tikv-repair/recover-*/plan.json"))
+	if len(files) == 0 {
+		p.Fatal("no backup on", pod)
+	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		check(p.T, err)
-		p.believe(p.parse(`{"plan":` + string(text) + `}`))
+		var backup struct {
+			Plan json.RawMessage `json:"cluster_plan"`
+		}
+		check(p.T, json.Unmarshal(text, &backup))
+		p.believe(p.parse(`{"plan":` + string(backup.Plan) + `}`))
 	}
 }
 
