@@ -59,15 +59,31 @@ func (m *Run) value(i int) []byte {
 	return m.arena.get(r.at, uint64(r.klen), uint64(r.vlen))
 }
 
-// Sort must be called between the last Add and the first Iter.
+// Sort must be called between the last Add and the first Iter. It sorts only the records that are
+// new since its last call, because a run may get a few records for each of many regions.
 func (m *Run) Sort() {
 	if m.sorted == len(m.recs) {
 		return
 	}
-	if len(m.recs) > 1 {
-		m.sort()
+	added := Run{arena: m.arena, recs: m.recs[m.sorted:]}
+	added.sort()
+	if m.sorted > 0 {
+		added.recs = slices.Clone(added.recs)
+		m.mergeSorted(&added)
 	}
 	m.sorted = len(m.recs)
+}
+
+// mergeSorted merges a sorted copy of the last records into the first m.sorted ones. It goes from
+// the end, so that each record moves at most once.
+func (m *Run) mergeSorted(added *Run) {
+	end := m.sorted // the old records from here on are in their final places
+	for i := len(added.recs) - 1; i >= 0; i-- {
+		key := added.key(i)
+		at := sort.Search(end, func(j int) bool { return ikey.Compare(m.key(j), key) > 0 })
+		copy(m.recs[at+i+1:], m.recs[at:end])
+		m.recs[at+i], end = added.recs[i], at
+	}
 }
 
 // holds tells whether a record or a range tombstone touches [lower, upper). The records need not be

@@ -30,6 +30,9 @@ func TestRunSort(t *testing.T) {
 					Kind: ikey.KindPut}
 				want = append(want, k)
 				m.Add(k, []byte(k.String()))
+				if n%2 == 0 && rng.IntN(4) == 0 { // later records must be merged with these
+					m.Sort()
+				}
 			}
 			slices.SortFunc(want, ikey.Compare)
 			m.Sort()
