@@ -35,7 +35,13 @@ type Input struct {
 	TablesOf map[uint64][]int64
 	// PartialSchemas has the stores on which damage may hide some tables.
 	PartialSchemas map[uint64]bool
+	// SplitSchemas has the shares of the stores, if the schema spans several regions.
+	SplitSchemas map[uint64]*SplitSchema
 
+	// unnamed are the tables whose database no report has named yet, by the id of the database.
+	unnamed map[int64][]TableName
+	// databases are the names from all SplitSchemas, by id.
+	databases map[int64]string
 	// current is the first line of the report that Add is reading; nil between two reports.
 	current *StoreReport
 	// skipping is true while Add ignores the current report, because the input has a better report
@@ -63,21 +69,47 @@ func (in Input) TableName(id int64) string {
 	return name
 }
 
-// addTableNames adds the names of tables. If the stores report different names for one id, the name
-// that was committed last counts.
-func (in *Input) addTableNames(s *SchemaReport) {
+// AddSchema joins the tables of one store with those of the others, in any order. A table enters
+// Tables once its database is known.
+func (in *Input) AddSchema(s *SchemaReport) {
 	if in.Tables == nil {
 		in.Tables, in.TablesOf = map[int64]TableName{}, map[uint64][]int64{}
-		in.PartialSchemas = map[uint64]bool{}
+		in.PartialSchemas, in.SplitSchemas = map[uint64]bool{}, map[uint64]*SplitSchema{}
+		in.unnamed, in.databases = map[int64][]TableName{}, map[int64]string{}
 	}
 	if s.Partial {
 		in.PartialSchemas[s.StoreID] = true
 	}
 	for _, t := range s.Tables {
 		in.TablesOf[s.StoreID] = append(in.TablesOf[s.StoreID], t.ID)
-		if old, ok := in.Tables[t.ID]; !ok || old.CommitTS < t.CommitTS {
-			in.Tables[t.ID] = t
+		in.addTable(t)
+	}
+	if s.Split == nil {
+		return
+	}
+	in.SplitSchemas[s.StoreID] = s.Split
+	for id, name := range s.Split.Databases {
+		in.databases[id] = name
+		for _, t := range in.unnamed[id] {
+			in.addTable(t)
 		}
+		delete(in.unnamed, id)
+	}
+}
+
+// addTable adds a table to Tables, or to unnamed. If the stores report different names for one id,
+// the name that was committed last counts.
+func (in *Input) addTable(t TableName) {
+	if t.DBID != 0 {
+		name, known := in.databases[t.DBID]
+		if !known {
+			in.unnamed[t.DBID] = append(in.unnamed[t.DBID], t)
+			return
+		}
+		t.DB, t.DBID = name, 0
+	}
+	if old, ok := in.Tables[t.ID]; !ok || old.CommitTS < t.CommitTS {
+		in.Tables[t.ID] = t
 	}
 }
 

@@ -92,5 +92,6 @@ func (in *Input) chooseReport(s *StoreReport) (skip bool) {
 	in.Activity = slices.DeleteFunc(in.Activity, func(a *Activity) bool { return a.StoreID == id })
 	delete(in.TablesOf, id)
 	delete(in.PartialSchemas, id)
+	delete(in.SplitSchemas, id)
 	return false
 }

@@ -185,6 +185,17 @@ type SchemaReport struct {
 	Tables  []TableName `json:"tables"`
 	// Partial is set in the last such line of a store if damage may hide some of its tables.
 	Partial bool `json:"partial,omitempty"`
+	// Split is set in the last such line if the store has keys of a schema in several regions.
+	Split *SplitSchema `json:"split,omitempty"`
+}
+
+// SplitSchema is one store's share of a schema that spans several regions. Other stores may have
+// the rest, and each region lags by itself. So a table that this store lacks may still exist.
+type SplitSchema struct {
+	// Read are the keys of the schema that the store has replicas of.
+	Read []Span `json:"read"`
+	// Databases are the names of the databases in Read, by id.
+	Databases map[int64]string `json:"databases,omitempty"`
 }
 
 // TableName is the name for one table id: of a table, or of a partition.
@@ -196,6 +207,8 @@ type TableName struct {
 	CommitTS  mvcc.TS `json:"commit_ts"` // of the last change to the table's schema
 	// Indexes are the ids of its indexes. Reports of older versions lack them.
 	Indexes []int64 `json:"index_ids,omitempty"`
+	// DBID takes the place of DB in a SplitSchema, until Input.AddSchema finds that name.
+	DBID int64 `json:"db_id,omitempty"`
 }
 
 // EndReport is the last line of one store's report. Its counts show whether the report is complete.

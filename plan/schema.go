@@ -17,6 +17,11 @@ const AskSchema Kind[SchemaQuery, Schema] = "schema"
 // groups.
 const AskPDSchema Kind[SchemaQuery, pdschema.Schema] = "pd-schema"
 
+// DefinitionKeys returns the keys that define all tables and databases, in order.
+func DefinitionKeys() []Span {
+	return []Span{SpanOfUserKeys(tidb.TableRange()), SpanOfUserKeys(tidb.DatabaseRange())}
+}
+
 // SchemaQuery names a time, and the keys of the schema that one store keeps.
 type SchemaQuery struct {
 	At mvcc.TS `json:"at_ts"`

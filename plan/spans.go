@@ -43,29 +43,44 @@ func SpanOfRows(first, last []byte) Span {
 		End: mvcc.EncodeBytes(nil, append(slices.Clip(last), 0))}
 }
 
+// SpanOfUserKeys returns the span of the raw user keys in [lower, upper).
+func SpanOfUserKeys(lower, upper []byte) Span {
+	return Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
+}
+
 // Touches tells whether a result of Union has some key of a span.
 func Touches(spans []Span, s Span) bool {
 	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(s.Start, spans[i].End) })
 	return i < len(spans) && StartBeforeEnd(spans[i].Start, s.End)
 }
 
-// Outside returns the parts of some spans that are outside of others.
-func Outside(spans, others []Span) []Span {
-	for _, o := range others {
-		var left []Span
-		for _, s := range spans {
-			if !Overlaps(s.Start, s.End, o.Start, o.End) {
-				left = append(left, s)
-				continue
-			}
-			if string(s.Start) < string(o.Start) {
-				left = append(left, Span{Start: s.Start, End: o.Start})
-			}
-			if CompareEnds(o.End, s.End) < 0 {
-				left = append(left, Span{Start: o.End, End: s.End})
-			}
-		}
-		spans = left
+// Outside returns the parts of some spans that are outside of others, in the order of spans.
+func Outside(spans, others []Span) (out []Span) {
+	if len(others) == 0 {
+		return spans
 	}
-	return spans
+	others = Union(slices.Clone(others))
+	for _, s := range spans {
+		out = appendOutside(out, s, others)
+	}
+	return out
+}
+
+// appendOutside appends the parts of s that are outside of others, a result of Union.
+func appendOutside(out []Span, s Span, others []Span) []Span {
+	first := sort.Search(len(others),
+		func(i int) bool { return StartBeforeEnd(s.Start, others[i].End) })
+	for _, o := range others[first:] {
+		if !StartBeforeEnd(o.Start, s.End) {
+			break
+		}
+		if bytes.Compare(s.Start, o.Start) < 0 {
+			out = append(out, Span{Start: s.Start, End: o.Start})
+		}
+		if CompareEnds(o.End, s.End) >= 0 {
+			return out
+		}
+		s.Start = o.End
+	}
+	return append(out, s)
 }

@@ -111,7 +111,7 @@ func (in *Input) Add(line []byte) error {
 		if err != nil {
 			return err
 		}
-		in.addTableNames(s)
+		in.AddSchema(s)
 		return in.checkStoreID("schema", s.StoreID)
 	case LineLock:
 		l, err := decode[LockReport](line)

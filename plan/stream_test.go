@@ -81,7 +81,8 @@ func TestReportLinesRoundTrip(t *testing.T) {
 	}
 	AskKey.Value(in.Answers[0])
 	tables := []TableName{in.Tables[80]}
-	got := []any{in.PD[0], in.Stores[0], in.Peers[0], &SchemaReport{LineSchema, 1, tables, false},
+	got := []any{in.PD[0], in.Stores[0], in.Peers[0],
+		&SchemaReport{Kind: LineSchema, StoreID: 1, Tables: tables},
 		in.Locks[0], in.Answers[0], want[6]}
 	if d := cmp.Diff(want, got, cmpopts.EquateEmpty()); d != "" {
 		t.Error(d)

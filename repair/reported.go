@@ -162,9 +162,15 @@ func (r *reportedStore) guardReplies(f *offlineCluster) []ask.Reply {
 			return guard.DescribeReport(r.report, peers, f.reports), nil
 		}),
 		guard.Tables.Reply(func(ask.None) (guard.Schema, error) {
-			schema := guard.Schema{Partial: f.reports.PartialSchemas[r.opened.StoreID]}
+			schema := guard.Schema{Partial: f.reports.PartialSchemas[r.opened.StoreID],
+				Split: f.reports.SplitSchemas[r.opened.StoreID]}
 			for _, id := range f.reports.TablesOf[r.opened.StoreID] {
-				schema.Tables = append(schema.Tables, f.reports.Tables[id])
+				table, named := f.reports.Tables[id]
+				if named {
+					schema.Tables = append(schema.Tables, table)
+				} else { // no report has its database
+					schema.Partial = true
+				}
 			}
 			return schema, nil
 		}),

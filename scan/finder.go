@@ -3,6 +3,7 @@ package scan
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 	"sort"
 
@@ -87,6 +88,17 @@ func (s *Store) LiveRegions() []Region {
 		return bytes.Compare(a.State.Region.StartKey, b.State.Region.StartKey)
 	})
 	return out
+}
+
+// Ranges yields the start and the end of each region, as in its descriptor, by start key.
+func (f RegionFinder) Ranges() iter.Seq2[[]byte, []byte] {
+	return func(yield func(start, end []byte) bool) {
+		for _, s := range f.spans {
+			if !yield(s.start, s.end) {
+				return
+			}
+		}
+	}
 }
 
 // Overlapped maps each region to one with a higher version that has some of its keys. TiKV would

@@ -83,7 +83,7 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 		return &restart.Counters{Unanswered: true}, c.lags
 	}
 	// Collect the spans of the ids above each counter. They should have no rows.
-	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
+	c.spans = []plan.Span{plan.SpanOfUserKeys(tidb.TablesAbove(c.schema.NextGlobalID))}
 	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
 	// Users' tables come first, because maxCounterSeeks limits the number of spans.
 	for _, system := range []bool{false, true} {
@@ -182,7 +182,7 @@ func (rv *review) doubtsCountersOf(x *piece) bool {
 
 // addTable adds the keys of a table that have ids above its counters.
 func (c *counterCheck) addTable(t *plan.SchemaTable) {
-	if t.Sequence && c.review.doubtsCountersIn(userSpan(tidb.TableRange())) {
+	if t.Sequence && c.review.doubtsCountersIn(plan.SpanOfUserKeys(tidb.TableRange())) {
 		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
 	}
 	// An import raises the counters after its ingests. A rewind can undo that, and keep the rows.
@@ -217,7 +217,7 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 		for _, id := range ids {
 			for _, r := range autoID.Above(id, counter.value) {
 				lower, upper := r[0], r[1]
-				c.spans = append(c.spans, userSpan(lower, upper))
+				c.spans = append(c.spans, plan.SpanOfUserKeys(lower, upper))
 				c.written = append(c.written, counter.written)
 			}
 		}

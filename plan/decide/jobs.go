@@ -204,15 +204,16 @@ func (rv *review) askJobs(schemaTS mvcc.TS) (all plan.Jobs) {
 	}
 	// Jobs show in three places: the schema records, the DDL queues, and the job tables in the
 	// database mysql. Only a table with the name of a job table has Info.
-	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange())}
+	spans := plan.DefinitionKeys()
 	for _, r := range tidb.JobQueueRanges() {
 		lower, upper := r[0], r[1]
-		spans = append(spans, userSpan(lower, upper))
+		spans = append(spans, plan.SpanOfUserKeys(lower, upper))
 	}
 	var tables []json.RawMessage
 	for _, t := range schema.Tables {
 		if t.Info != nil && t.DB == "mysql" {
-			spans, tables = append(spans, userSpan(tidb.RowRange(t.ID))), append(tables, t.Info)
+			spans = append(spans, plan.SpanOfUserKeys(tidb.RowRange(t.ID)))
+			tables = append(tables, t.Info)
 		}
 	}
 	answers, _, answered := askKept(rv, plan.AskJobs, spans, needed,

@@ -32,7 +32,7 @@ func (rv *review) askPDSchema() *pdschema.Schema {
 	}
 	var spans []plan.Span
 	for _, bounds := range pdschema.Ranges() {
-		spans = append(spans, userSpan(bounds()))
+		spans = append(spans, plan.SpanOfUserKeys(bounds()))
 	}
 	parts, complete, answered := askKept(rv, plan.AskPDSchema, spans, answerOptional,
 		"the placement, the attributes and the resource groups that PD must have",

@@ -50,7 +50,7 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 // ids, and a nil owner. Each later span has index ids of the table owners[i].
 func (rv *review) spansOfUnusedIDs(schema *plan.Schema) (spans []plan.Span,
 	owners []*plan.SchemaTable) {
-	spans = []plan.Span{userSpan(tidb.TablesAbove(schema.NextGlobalID))}
+	spans = []plan.Span{plan.SpanOfUserKeys(tidb.TablesAbove(schema.NextGlobalID))}
 	owners = []*plan.SchemaTable{nil}
 	replicasMayLag := rv.ends.mayLag()
 	for i := range schema.Tables {
@@ -67,7 +67,7 @@ func (rv *review) spansOfUnusedIDs(schema *plan.Schema) (spans []plan.Span,
 			lastIndexID = max(lastIndexID, index.ID)
 		}
 		for _, id := range slices.Compact(append(table.RowIDs(), table.ID)) {
-			spans = append(spans, userSpan(tidb.IndexesAbove(id, lastIndexID)))
+			spans = append(spans, plan.SpanOfUserKeys(tidb.IndexesAbove(id, lastIndexID)))
 			owners = append(owners, table)
 		}
 	}

@@ -27,8 +27,7 @@ func (rv *review) askSchema(at mvcc.TS, needed bool) *plan.Schema {
 		return s
 	}
 	// These are TiDB's meta keys, not the rows of the tables.
-	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
-		userSpan(tidb.GlobalIDRange())}
+	spans := append(plan.DefinitionKeys(), plan.SpanOfUserKeys(tidb.GlobalIDRange()))
 	parts, complete, answered := askKept(rv, plan.AskSchema, spans, needed, "TiDB's schema",
 		func(rows plan.KeptRows) plan.SchemaQuery {
 			return plan.SchemaQuery{At: at, KeptRows: rows}
@@ -40,11 +39,6 @@ func (rv *review) askSchema(at mvcc.TS, needed bool) *plan.Schema {
 	s.Partial = s.Partial || !complete
 	rv.schemas[at] = s
 	return s
-}
-
-// userSpan returns the span of a range of user keys.
-func userSpan(lower, upper []byte) plan.Span {
-	return plan.Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
 }
 
 // askKept asks each store about its kept replicas in spans, and returns the answers. query makes

@@ -34,11 +34,12 @@ func (w *writer) setPart(dispatcher *ask.Local, part *Part) {
 func Guarded(s *scan.Store, now time.Time) guard.Local {
 	schema := func(ctx context.Context) (guard.Schema, error) {
 		var all []plan.TableName
-		partial, err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
+		add := func(t plan.TableName) error {
 			all = append(all, t)
 			return nil
-		})
-		return guard.Schema{Tables: all, Partial: partial}, err
+		}
+		partial, split, err := report.ReadSchema(ctx, s, s.RegionFinder(), add)
+		return guard.Schema{Tables: all, Partial: partial, Split: split}, err
 	}
 	return guard.Local{Store: s, Now: now, Schema: schema}
 }

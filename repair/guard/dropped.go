@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // Each store destroys a dropped table or index by itself, outside of the raft log. So one replica
@@ -44,9 +45,9 @@ func (g *guard) isDropped(ctx context.Context, owner *member, ids space,
 		// The table exists. An index is dropped if a definition newer than its rows lacks it.
 		return ids.isIndexMissingFrom(table.Indexes) && table.CommitTS > written, nil
 	}
-	return slices.ContainsFunc(g.members, func(s *member) bool {
-		return g.schemaShowsDrop(s, owner, ids.table, written)
-	}), nil
+	showsDrop := func(s *member) bool { return g.schemaShowsDrop(s, owner, ids.table, written) }
+	return slices.ContainsFunc(g.members, showsDrop) ||
+		g.splitSchemaShowsDrop(ids.table, written), nil
 }
 
 func (s space) isIndexMissingFrom(indexes []int64) bool {
@@ -71,7 +72,7 @@ func (g *guard) schemaShowsDrop(s, owner *member, table int64, written mvcc.TS) 
 	switch {
 	case exists:
 		return false
-	case s.partialSchema: // the definition may be unreadable
+	case s.partialSchema, s.splitSchema != nil: // the definition may be unreadable, or elsewhere
 		return false
 	case s == owner:
 		// The table was created before its rows were written. A schema that is complete up to then
@@ -81,6 +82,23 @@ func (g *guard) schemaShowsDrop(s, owner *member, table int64, written mvcc.TS) 
 	return hasLaterTable(s.tables, table) // table ids ascend
 }
 
+// splitSchemaShowsDrop is schemaShowsDrop for a schema in several regions. The key of a definition
+// has the id of its database, which the rows do not tell. So the stores together must have read all
+// such keys. A later table proves nothing here: it may be in a region that is further ahead.
+func (g *guard) splitSchemaShowsDrop(table int64, written mvcc.TS) bool {
+	unread, hasTables := plan.DefinitionKeys(), false
+	for _, s := range g.members {
+		if _, exists := s.tables[table]; exists || s.partialSchema {
+			return false
+		}
+		if s.splitSchema != nil {
+			unread = plan.Outside(unread, s.splitSchema.Read)
+			hasTables = hasTables || len(s.tables) > 0
+		}
+	}
+	return hasTables && len(unread) == 0 && g.hasSchemaUpTo(written)
+}
+
 // fetchSchema returns the tables that a store knows, and keeps them in s.tables.
 func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
 	if s.tables != nil {
@@ -88,7 +106,7 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 	}
 	s.tables = map[int64]plan.TableName{}
 	schema, err := Tables.Of(ctx, s.Store, ask.None{})
-	s.partialSchema = schema.Partial
+	s.partialSchema, s.splitSchema = schema.Partial, schema.Split
 	for _, t := range schema.Tables {
 		s.tables[t.ID] = t
 	}
@@ -101,8 +119,17 @@ func (g *guard) hasSchemaUpTo(t mvcc.TS) bool {
 	if g.Plan == nil || g.Plan.Losses == nil {
 		return false
 	}
-	r := g.Plan.Losses.At([]byte("mDB:")) // the definitions of all tables begin like this
-	return r != nil && (r.Fate == plan.FateComplete || r.Since >= t)
+	definitions := plan.SpanOfUserKeys(tidb.TableRange())
+	for key := definitions.Start; ; {
+		r := g.Plan.Losses.At(key)
+		if r == nil || r.Fate != plan.FateComplete && r.Since < t {
+			return false
+		}
+		if plan.CompareEnds(r.End, definitions.End) >= 0 {
+			return true
+		}
+		key = r.End
+	}
 }
 
 // hasLaterTable tells whether a schema has a table that was created after the one with an id.

@@ -129,6 +129,8 @@ type member struct {
 	tables map[int64]plan.TableName
 	// partialSchema means that damage may hide some tables. fetchSchema sets it.
 	partialSchema bool
+	// splitSchema is the store's share of a schema in several regions, or nil. fetchSchema sets it.
+	splitSchema *plan.SplitSchema
 
 	// recordLosses puts the missing rows of the store into one of three drafts.
 	newLoss     problemDraft // lost for certain

@@ -87,14 +87,15 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 // fetchTableNames returns the tables of all stores. After an error it still asks the other stores,
 // and returns their tables with the first error.
 func (g *guard) fetchTableNames(ctx context.Context) (map[int64]plan.TableName, error) {
-	all := map[int64]plan.TableName{}
+	var joined plan.Input
 	var firstErr error
 	for _, s := range g.members {
 		tables, err := g.fetchSchema(ctx, s)
 		firstErr = cmp.Or(firstErr, err)
-		maps.Copy(all, tables)
+		joined.AddSchema(&plan.SchemaReport{StoreID: s.StoreID, Split: s.splitSchema,
+			Tables: slices.Collect(maps.Values(tables))})
 	}
-	return all, firstErr
+	return joined.Tables, firstErr
 }
 
 // makeProblems turns the drafts into problems with table names, by store id. If it cannot fetch all

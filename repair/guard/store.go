@@ -105,6 +105,8 @@ type Schema struct {
 	Tables []plan.TableName
 	// Partial means that damage may hide some tables. A missing table then proves no drop.
 	Partial bool
+	// Split is set if Tables come from a part of a schema in several regions.
+	Split *plan.SplitSchema `json:",omitempty"`
 }
 
 // Replica is a live replica.

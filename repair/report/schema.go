@@ -18,7 +18,7 @@ const tablesPerLine = 2000
 // writeSchema writes the names of all tables that this store knows.
 func (c *collector) writeSchema(ctx context.Context) error {
 	out := plan.SchemaReport{StoreID: c.store.Ident.StoreID}
-	partial, err := EachTable(ctx, c.store, c.finder, func(t plan.TableName) error {
+	partial, split, err := ReadSchema(ctx, c.store, c.finder, func(t plan.TableName) error {
 		out.Tables = append(out.Tables, t)
 		if len(out.Tables) < tablesPerLine {
 			return nil
@@ -30,20 +30,36 @@ func (c *collector) writeSchema(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	out.Partial = partial
-	if len(out.Tables) == 0 && !partial {
+	out.Partial, out.Split = partial, split
+	if len(out.Tables) == 0 && !partial && split == nil {
 		return nil
 	}
 	return c.writeLine(&out)
 }
 
-// EachTable calls fn for the names of all tables and partitions that a store knows. TiDB stores
-// them in ordinary rows. EachTable skips the rows that it cannot read or decode. partial then says
-// that fn may have missed some tables.
+// EachTable calls fn for the tables and partitions that one store can name by itself. partial says
+// that fn may have missed some: because of damage, or because the schema spans several regions.
 func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	fn func(plan.TableName) error) (partial bool, err error) {
+	partial, split, err := ReadSchema(ctx, s, finder, func(t plan.TableName) error {
+		if t.DBID != 0 {
+			return nil
+		}
+		return fn(t)
+	})
+	return partial || split != nil, err
+}
+
+// ReadSchema calls fn for all tables and partitions that a store has definitions of. TiDB keeps
+// them in ordinary rows. ReadSchema skips the rows that it cannot read or decode, and then sets
+// partial. split is nil if one replica has the entire schema, or if the store has none of it.
+func ReadSchema(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
+	fn func(plan.TableName) error) (partial bool, split *plan.SplitSchema, err error) {
 	r := schemaReader{store: s, finder: finder}
 	databases := map[int64]string{}
+	if read := shareOfSchema(finder); read != nil {
+		split = &plan.SplitSchema{Read: read, Databases: databases}
+	}
 	err = r.eachRow(ctx, tidb.DatabaseRange, func(row *scan.Rows) error {
 		id, ok := tidb.DatabaseKey(row.UserKey())
 		if !ok {
@@ -62,11 +78,12 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		return nil
 	})
 	if err != nil {
-		return false, err
+		return false, nil, err
 	}
 	err = r.eachRow(ctx, tidb.TableRange, func(row *scan.Rows) error {
 		db, id, ok := tidb.TableKey(row.UserKey())
-		if _, alive := databases[db]; !ok || !alive {
+		dbName, known := databases[db]
+		if !ok || !known && split == nil {
 			return nil // a counter, or a table of a dropped database
 		}
 		value, err := row.Value()
@@ -81,8 +98,11 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		if isViewOrSequence(value) {
 			return nil
 		}
-		name := plan.TableName{ID: id, DB: databases[db], Name: t.Name, CommitTS: row.CommitTS(),
+		name := plan.TableName{ID: id, DB: dbName, Name: t.Name, CommitTS: row.CommitTS(),
 			Indexes: t.Indexes}
+		if !known {
+			name.DBID = db // another store may have the database
+		}
 		err = fn(name)
 		for _, p := range t.Partitions {
 			name.ID, name.Partition = p.ID, p.Name
@@ -90,7 +110,25 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		}
 		return err
 	})
-	return r.partial, err
+	return r.partial, split, err
+}
+
+// shareOfSchema returns the keys of the schema that a store has replicas of. It returns nil if
+// there are none, or if one replica has them all.
+func shareOfSchema(finder scan.RegionFinder) (read []plan.Span) {
+	definitions := plan.DefinitionKeys()
+	start, end := definitions[0].Start, definitions[len(definitions)-1].End
+	for regionStart, regionEnd := range finder.Ranges() {
+		if plan.Covers(regionStart, regionEnd, start, end) {
+			return nil
+		}
+		for _, keys := range definitions {
+			if part, ok := keys.Cut(regionStart, regionEnd); ok {
+				read = append(read, part)
+			}
+		}
+	}
+	return plan.Union(read)
 }
 
 // isViewOrSequence tells whether a table definition is that of a view or a sequence. A search in

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -148,6 +149,47 @@ func TestDamagedSchemaIsPartial(t *testing.T) {
 		})
 		if got := in.PartialSchemas[in.Stores[0].StoreID]; got != c.partial {
 			t.Errorf("%s: partial = %v", c.name, got)
+		}
+	}
+}
+
+// A table gets its name even if one store has its definition, and another one its database.
+func TestSplitSchemaIsJoined(t *testing.T) {
+	s, err := scan.Open(fixtures.Disk(fixtures.Mem(t, "tidb-tables")), "/data", scan.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	read := func(store uint64, start, end []byte) *plan.SchemaReport {
+		var r scan.Region
+		r.ID, r.State.Region.StartKey, r.State.Region.EndKey = 1, start, end
+		out := &plan.SchemaReport{StoreID: store}
+		out.Partial, out.Split, err = ReadSchema(t.Context(), s, scan.FinderOf([]scan.Region{r}),
+			func(t plan.TableName) error {
+				out.Tables = append(out.Tables, t)
+				return nil
+			})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return out
+	}
+	var want plan.Input
+	want.AddSchema(read(1, nil, nil))
+	if len(want.Tables) == 0 || len(want.SplitSchemas) != 0 {
+		t.Fatalf("one region has %d tables; split: %v", len(want.Tables), want.SplitSchemas)
+	}
+	for _, user := range [][]byte{schemaKey("DB:2", ""), schemaKey("DBs", "DB:2")} {
+		border := mvcc.EncodeBytes(nil, user)
+		parts := []*plan.SchemaReport{read(1, nil, border), read(2, border, nil)}
+		for first := range parts {
+			var got plan.Input
+			got.AddSchema(parts[first])
+			got.AddSchema(parts[1-first])
+			if !reflect.DeepEqual(got.Tables, want.Tables) || len(got.SplitSchemas) != 2 {
+				t.Errorf("split at %q, part %d first: %d of %d tables; split: %v", user, first,
+					len(got.Tables), len(want.Tables), got.SplitSchemas)
+			}
 		}
 	}
 }

@@ -204,6 +204,9 @@ type twins struct {
 	behind    bool    // /new has not applied the last entry of /old
 	schema    []int64 // the tables that /new knows
 	partial   bool    // damage may hide other tables
+	// split is the share of each store in a schema of several regions, and losses that of the plan.
+	split  *plan.SplitSchema
+	losses *plan.Losses
 }
 
 func newTwins(t *testing.T) *twins {
@@ -217,7 +220,7 @@ func newTwins(t *testing.T) *twins {
 // lost returns how many rows the guard misses, and what it has asked of /new.
 func (w *twins) lost() (rows int64, kept *twin) {
 	schema := func(context.Context) (guard.Schema, error) {
-		s := guard.Schema{Partial: w.partial}
+		s := guard.Schema{Partial: w.partial, Split: w.split}
 		for _, id := range w.schema {
 			s.Tables = append(s.Tables, plan.TableName{ID: id})
 		}
@@ -236,7 +239,7 @@ func (w *twins) lost() (rows int64, kept *twin) {
 		drop = append(drop, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID})
 	}
 	found, err := guard.Check(w.t.Context(), guard.Repair{SafePoint: w.safePoint,
-		Plan:   &plan.Plan{ToTS: w.toTS},
+		Plan:   &plan.Plan{ToTS: w.toTS, Losses: w.losses},
 		Stores: []guard.Member{{Store: stores[0], Actions: drop}, {Store: stores[1]}}})
 	must(w.t, err)
 	for _, p := range found[old] {
@@ -344,4 +347,34 @@ func TestGuardKnowsDroppedTables(t *testing.T) {
 	w.want("its definition may be unreadable", 1)
 	w.partial, w.safePoint = false, 5
 	w.want("FLASHBACK TABLE can bring it back", 1)
+}
+
+// In a schema of several regions, a table is dropped only if all these regions were read, and none
+// of them may end before the rows.
+func TestGuardDoubtsASplitSchema(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t)
+	w.behind, w.safePoint, w.schema = true, 100, []int64{6, 8}
+	w.commit("/old", rowOf(1), 10, 11)
+	all, border := plan.DefinitionKeys(), raftstate.Key("mDB:5")
+	secondRegion, _ := all[0].Cut(border, nil)
+	complete := plan.Missing{Fate: plan.FateComplete}
+	for _, c := range []struct {
+		what   string
+		read   []plan.Span
+		second plan.Missing // what the second region may lack
+		lost   int64
+	}{
+		{"all was read", all, complete, 0},
+		{"the first region is elsewhere", []plan.Span{secondRegion, all[1]}, complete, 1},
+		{"the databases are elsewhere", all[:1], complete, 1},
+		{"a region ends after the row", all, plan.Missing{Fate: plan.FatePossible, Since: 20}, 0},
+		{"a region ends before the row", all, plan.Missing{Fate: plan.FatePossible, Since: 5}, 1},
+	} {
+		w.split = &plan.SplitSchema{Read: c.read}
+		w.losses = &plan.Losses{Ranges: []plan.LossRange{
+			{Span: plan.Span{End: border}, Missing: complete},
+			{Span: plan.Span{Start: border}, Missing: c.second}}}
+		w.want(c.what, c.lost)
+	}
 }
