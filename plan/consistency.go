@@ -105,6 +105,9 @@ type Consistency struct {
 
 	// Other obstacles to a proof.
 
+	// Sampled are the Idle tables, if only a sample of the logged transactions was checked. One of
+	// the others may prove that such a table lacks a write.
+	Sampled Tables `json:"sampled,omitzero"`
 	// Incomplete are the tables that lack rows whichever T is chosen: they have no replica, or only
 	// damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
@@ -162,13 +165,13 @@ func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 //
 //	State == TxnsWhole  no doubt
 //	Verified            Idle
-//	Holds               Idle, Unproven
-//	HoldsWithoutGC      Idle, Unproven, Collected
+//	Holds               Idle, Unproven or Sampled
+//	HoldsWithoutGC      Idle, Unproven or Sampled, Collected
 func (c *Consistency) Verified() bool {
 	if c == nil {
 		return true
 	}
-	return c.Holds() && c.Unproven.Regions == 0
+	return c.Holds() && c.Unproven.Regions == 0 && c.Sampled.Regions == 0
 }
 
 // Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts

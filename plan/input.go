@@ -27,6 +27,8 @@ type Input struct {
 	Logged   []*LoggedTxn
 	Answers  []*Answer
 	PD       []*PDReport
+	// LoggedIsSample: a report has left transactions out of Logged.
+	LoggedIsSample bool
 	// Unidentified are the first reports of stores that have lost their identity.
 	Unidentified []*Unidentified
 	// Tables are the names of tables and partitions, by id.

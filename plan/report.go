@@ -220,4 +220,6 @@ type EndReport struct {
 	// Evidence counts the "activity" and "txn" lines.
 	Evidence uint64 `json:"evidence,omitempty"`
 	Answers  uint64 `json:"answers"`
+	// Sampled: the raft logs have more transactions than the "txn" lines.
+	Sampled bool `json:"sampled,omitempty"`
 }

@@ -207,14 +207,14 @@ func (in *Input) endReport(line []byte) error {
 		return err
 	}
 	want := in.counts
-	want.Kind = e.Kind
+	want.Kind, want.Sampled = e.Kind, e.Sampled
 	if *e != want {
 		return fmt.Errorf("the report of store %d is incomplete: it has %d regions, %d locks, %d "+
 			"answers and %d other lines, but its end line says %d, %d, %d and %d; run "+
 			"collect on that store again", want.StoreID, want.Regions, want.Locks, want.Answers,
 			want.Evidence, e.Regions, e.Locks, e.Answers, e.Evidence)
 	}
-	in.current = nil
+	in.current, in.LoggedIsSample = nil, in.LoggedIsSample || e.Sampled
 	return nil
 }
 

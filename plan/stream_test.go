@@ -53,7 +53,7 @@ func exampleLines() []any {
 			Secondaries: []raftstate.Key{raftstate.Key("k")}},
 		&Answer{StoreID: 1, Question: "q1", PlanID: "p", Value: &KeyFacts{RegionID: 4, Here: true,
 			Facts: []KeyFact{{Commit: &CommitFact{CommitTS: 9, Type: "P"}}}}},
-		&EndReport{StoreID: 1, Regions: 1, Locks: 1, Answers: 1},
+		&EndReport{StoreID: 1, Regions: 1, Locks: 1, Answers: 1, Sampled: true},
 	}
 }
 
@@ -78,6 +78,9 @@ func TestReportLinesRoundTrip(t *testing.T) {
 		if _, err := MarshalLine(v); err != nil { // fills kind and format in
 			t.Fatal(err)
 		}
+	}
+	if !in.LoggedIsSample {
+		t.Error("the end line says that the transactions are a sample")
 	}
 	AskKey.Value(in.Answers[0])
 	tables := []TableName{in.Tables[80]}

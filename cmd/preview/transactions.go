@@ -70,8 +70,12 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	if c.SafeTS == 0 {
 		return
 	}
-	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:",
-		c.SafeTime, when, consistent.SafePrice(c)))
+	gain := "for a proof"
+	if c.Sampled.Regions > 0 { // that doubt stays at any T
+		gain = "for a proof in the busy tables"
+	}
+	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, %s, return to %s%s. That deletes %s:",
+		gain, c.SafeTime, when, consistent.SafePrice(c)))
 	r.announceRefusals(d, c)
 }
 

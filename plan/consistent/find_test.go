@@ -225,6 +225,9 @@ func TestLoggedIsBounded(t *testing.T) {
 		g.Commit(region.ID, nil, start, start+1, false)
 	}
 	all := g.Txns()
+	if !g.IsSample() || new(Logged).IsSample() {
+		t.Error("only the long log must be a sample")
+	}
 	if len(all) > maxKeys || len(all) < maxKeys/4 || all[0].StartTS > n/100 ||
 		len(all[0].Keys) != 1 || string(all[0].Keys[0]) != "a" {
 		t.Errorf("%d transactions; the first one: %+v", len(all), all[0])

@@ -112,6 +112,9 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	}
 }
 
+// IsSample tells whether Txns leaves transactions out.
+func (g *Logged) IsSample() bool { return g.level > 0 }
+
 // Txns returns the transactions by start_ts.
 func (g *Logged) Txns() (out []*LoggedTxn) {
 	for _, start := range slices.Sorted(maps.Keys(g.txns)) {

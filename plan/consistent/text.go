@@ -77,6 +77,8 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	// if none of the above applies (Holds).
 	sayIf(c.Holds() && c.Unproven.Regions != 0,
 		"no torn one was found, but a replica may lag unseen in: %s", tableNames(c.Unproven))
+	sayIf(c.Holds() && c.Sampled.Regions != 0, "only a sample of the transactions in the raft "+
+		"logs was checked. Another one may be torn in: %s", tableNames(c.Sampled))
 	return out
 }
 

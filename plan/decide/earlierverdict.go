@@ -26,6 +26,9 @@ func (rv *review) addEarlierRepairDoubts(verdict *plan.Consistency) {
 
 func (rv *review) inheritDoubts(verdict, previous *plan.Consistency) {
 	rv.inheritUnproven(verdict, previous)
+	if previous.Sampled.Regions > verdict.Sampled.Regions {
+		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
+	}
 	if previous.Holds() {
 		return // that repair has found no torn transaction, no lag and no missing rows
 	}

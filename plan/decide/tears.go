@@ -100,6 +100,7 @@ func (tj *txnJudge) findTears() {
 	for _, early := range tj.ends.earlyTears {
 		tj.txns.addTear(early.startTS, early.commitTS, early.key, early.piece)
 	}
+	tj.txns.tearsSampled = tj.reports.LoggedIsSample
 	asked := 0
 	for _, logged := range tj.loggedTxns() {
 		for _, key := range logged.Keys {
@@ -108,6 +109,7 @@ func (tj *txnJudge) findTears() {
 				continue
 			}
 			if asked == maxTearQuestions {
+				tj.txns.tearsSampled = true
 				return
 			}
 			asked++

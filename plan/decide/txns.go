@@ -53,6 +53,8 @@ type transactions struct {
 
 	// tears are the keys that committed transactions lack.
 	tears []tear
+	// tearsSampled: the search for tears has left logged transactions out.
+	tearsSampled bool
 	// lags has the oldest write that each piece is known to lack.
 	lags lags
 	// oldestLockOnlyCommit has, for a piece, the oldest commit_ts of a transaction of which it has

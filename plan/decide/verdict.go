@@ -134,6 +134,9 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 		verdict.Silent = rv.tablesOf(silent)
 	}
 	verdict.Idle = rv.tablesOf(idle)
+	if rv.txns.tearsSampled && len(idle) > 0 {
+		verdict.Sampled = verdict.Idle
+	}
 	verdict.CheckSQL = rv.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
 		verdict.Silent.IDs, verdict.Unproven.IDs))
 }

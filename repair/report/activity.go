@@ -368,6 +368,7 @@ func (c *collector) writeTxns() error {
 	}
 	defer ev.Close()
 	txns, lacks := c.logged.Txns(), map[*consistent.LoggedTxn]bool{}
+	c.end.Sampled = c.logged.IsSample()
 	// In the order of the keys, the lookups read each block once.
 	for _, t := range slices.SortedFunc(slices.Values(txns), func(a, b *consistent.LoggedTxn) int {
 		return bytes.Compare(a.Applied, b.Applied)
