@@ -59,7 +59,9 @@ func Outside(spans, others []Span) (out []Span) {
 	if len(others) == 0 {
 		return spans
 	}
-	others = Union(slices.Clone(others))
+	// A damaged region record can end before it starts. Such a span would break the order of ends.
+	hasNoKeys := func(s Span) bool { return !StartBeforeEnd(s.Start, s.End) }
+	others = Union(slices.DeleteFunc(slices.Clone(others), hasNoKeys))
 	for _, s := range spans {
 		out = appendOutside(out, s, others)
 	}

@@ -5,17 +5,17 @@ import (
 	"testing"
 )
 
-// Each span over a few keys, without any two others in any order.
+// Each span over a few keys, without any two others in any order. These may be empty or inverted.
 func TestOutside(t *testing.T) {
 	starts, ends := []string{"", "b", "d", "f"}, []string{"b", "d", "f", ""}
 	var all []Span
-	for i, start := range starts {
-		for _, end := range ends[i:] {
+	for _, start := range starts {
+		for _, end := range ends {
 			all = append(all, Span{Start: []byte(start), End: []byte(end)})
 		}
 	}
 	isEmpty := func(s Span) bool { return !StartBeforeEnd(s.Start, s.End) }
-	for _, s := range all {
+	for _, s := range slices.DeleteFunc(slices.Clone(all), isEmpty) {
 		for _, a := range all {
 			for _, b := range all {
 				got := Outside([]Span{s}, []Span{a, b})
