@@ -23,10 +23,6 @@ func TestManyTables(t *testing.T) {
 	fixtures.Long(t)
 	manyTables := fixtures.Sample(10_000, 100_000)
 	dir := filepath.Join(fixtures.Dir(t, "single-levels"), "data")
-	ts := mvcc.TS(fixtures.Facts(t, "single-levels").T3)
-	if err := many.Link(base.NewOS(), dir, ts, manyTables); err != nil {
-		t.Fatal(err)
-	}
 	run := func(into any, args ...string) time.Duration {
 		t.Helper()
 		args = append(args, "--json", "--progress=none", dir)
@@ -46,15 +42,28 @@ func TestManyTables(t *testing.T) {
 		t.Logf("%s took %.2f s, %.2f s of processor", args[0], took.Seconds(), cpu.Seconds())
 		return cpu
 	}
-	var inspected any
-	run(&inspected, "inspect") // the first one may find the directory entries on the disk
-	cpu := run(&inspected, "inspect")
+	inspect := func() time.Duration { return run(new(any), "inspect") }
+	// The start of the process is no cost of the tables. With few of them, it would decide.
+	start := leastOfThree(inspect)
+	ts := mvcc.TS(fixtures.Facts(t, "single-levels").T3)
+	if err := many.Link(base.NewOS(), dir, ts, manyTables); err != nil {
+		t.Fatal(err)
+	}
+	cpu := leastOfThree(inspect) - start
 	// How fast a machine is says nothing about the tool: the measure is what it takes to open each
 	// file once and to read its end. The tool decodes what it reads, too.
-	if floor := readEnds(t, filepath.Join(dir, "db"), manyTables); cpu > 3*floor {
+	floor := leastOfThree(func() time.Duration {
+		return readEnds(t, filepath.Join(dir, "db"), manyTables)
+	})
+	if cpu > 3*floor {
 		t.Errorf("inspect took %v of processor time, %v are enough to read the ends of all tables",
 			cpu, floor)
 	}
+}
+
+// leastOfThree repeats a measurement, because a cold cache or other processes only add to it.
+func leastOfThree(measure func() time.Duration) time.Duration {
+	return min(measure(), measure(), measure())
 }
 
 // readEnds opens all tables one after the other, reads the last 8 KiB of each, and returns the
