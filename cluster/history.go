@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -255,7 +256,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 				Deletes: b.Deletes, Bytes: b.Bytes, Tables: q.Tables[i : i+1],
 				FirstKey: key, LastKey: key})
 			// Forget the smallest transactions until the others fit.
-			for len(all) > maxTransactions {
+			for len(all) > caps.Of(maxTransactions) {
 				dropUpToRows++
 				maps.DeleteFunc(all, func(_ mvcc.TS, t *Transaction) bool {
 					return t.Puts+t.Deletes <= dropUpToRows

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -114,7 +115,7 @@ func (c *comparison) isRewound(ts mvcc.TS) bool {
 func (g *group) noteDoubted(b *ballot, holder int, laggingIndex uint64) {
 	records := b.records[holder]
 	w, err := mvcc.ParseWrite(bytes.Clone(records.record(records.find(b.ts))))
-	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
+	if err != nil || len(g.doubted) >= caps.Of(mostDoubted) || g.isConfirmed(b) {
 		return
 	}
 	if g.doubted == nil {

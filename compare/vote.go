@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
@@ -174,7 +175,7 @@ func addRow(rows []plan.Span, key []byte) []plan.Span {
 	// Nine bytes 0xFF sort after each timestamp of eight bytes. A span has keys without the 'z'.
 	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
 	row := plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
-	if len(rows) < mostSpans {
+	if len(rows) < caps.Of(mostSpans) {
 		return append(rows, row)
 	}
 	rows[len(rows)-1] = rows[len(rows)-1].Hull(row)

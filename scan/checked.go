@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -56,12 +57,13 @@ func (r *RowSet) Join(o *RowSet) {
 // add adds a span. At maxSpans, it joins neighbours until at most half as many are left.
 func (r *RowSet) add(s plan.Span) {
 	r.spans = append(r.spans, s)
-	if len(r.spans) < maxSpans {
+	limit := caps.Of(maxSpans)
+	if len(r.spans) < limit {
 		return
 	}
 	all := plan.Union(r.spans)
 	r.spans = r.spans[:0]
-	for some := range slices.Chunk(all, len(all)/(maxSpans/2)+1) {
+	for some := range slices.Chunk(all, 2*len(all)/limit+1) {
 		r.spans = append(r.spans, plan.Span{Start: some[0].Start, End: some[len(some)-1].End})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -28,7 +29,7 @@ func (s *Store) Met(err error) {
 	known := slices.ContainsFunc(s.entryDamage, func(q *problem.RaftLogDamage) bool {
 		return *q == *p
 	})
-	if !known && len(s.entryDamage) < maxEntryDamage {
+	if !known && len(s.entryDamage) < caps.Of(maxEntryDamage) {
 		s.entryDamage = append(s.entryDamage, p)
 	}
 }

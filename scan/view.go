@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -67,7 +68,7 @@ func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*Vi
 		if !createsVersion(d) || overflowed {
 			return nil
 		}
-		if len(v.commits) == maxCommits {
+		if len(v.commits) == caps.Of(maxCommits) {
 			// There are too many: keep the decider instead of its decisions.
 			v.commits, v.decider = nil, created
 			return nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -39,7 +40,7 @@ func (g *loggedPrewrites) add(l limits.LoggedLock) {
 	}
 	g.applied = append(g.applied, l)
 	g.keys += keyCount(l)
-	if g.keys > 2*maxLoggedKeys { // twice the limit, so that prune sorts only rarely
+	if g.keys > 2*caps.Of(maxLoggedKeys) { // twice the limit, so that prune sorts only rarely
 		g.prune()
 	}
 }
@@ -55,7 +56,7 @@ func (g *loggedPrewrites) prune() {
 	})
 	keys := 0
 	for i, l := range g.applied {
-		if i > 0 && keys+keyCount(l) > maxLoggedKeys {
+		if i > 0 && keys+keyCount(l) > caps.Of(maxLoggedKeys) {
 			g.keys = keys
 			g.floor = max(g.floor, l.Lock.StartTS+1)
 			clear(g.applied[i:])
@@ -68,7 +69,7 @@ func (g *loggedPrewrites) prune() {
 
 // finish prunes for the last time, and returns all prewrites that are left.
 func (g *loggedPrewrites) finish() []limits.LoggedLock {
-	if g.keys > maxLoggedKeys {
+	if g.keys > caps.Of(maxLoggedKeys) {
 		g.prune()
 	}
 	return append(g.unapplied, g.applied...)

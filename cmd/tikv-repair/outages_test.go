@@ -143,7 +143,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the regions list more lost stores than tiup":        "paste:7420693",
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, "nolull:"+seed)
+			simulate(t, "young:nolull:"+seed)
 		})
 	}
 }

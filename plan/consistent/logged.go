@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -68,7 +69,7 @@ func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
 
 // addKey appends a copy of key, unless the list has that key already, or is full.
 func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
-	if len(keys) == maxKeysOfTxn ||
+	if len(keys) == caps.Of(maxKeysOfTxn) ||
 		slices.ContainsFunc(keys, func(k raftstate.Key) bool { return bytes.Equal(k, key) }) {
 		return keys
 	}
@@ -101,7 +102,7 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	}
 	g.keys += len(t.Keys)
 	// Thin out the sample until its keys fit into a report.
-	for g.keys > maxKeys {
+	for g.keys > caps.Of(maxKeys) {
 		g.level++
 		for start, t := range g.txns {
 			if !g.level.Keeps(start) {

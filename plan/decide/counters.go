@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
@@ -210,7 +211,7 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 			ids = []int64{t.ID}
 		}
 		seeks := len(ids) << autoID.ShardBits
-		counter.skipped = autoID.Unordered || len(c.spans)+seeks > maxCounterSeeks
+		counter.skipped = autoID.Unordered || len(c.spans)+seeks > caps.Of(maxCounterSeeks)
 		if counter.skipped {
 			ids = nil
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -166,7 +167,7 @@ func (cp *changePlanner) fetchBacklog(p *plan.PeerReport,
 		return backlog{}, true
 	}
 	lag := requiredIndex - lastIndex
-	if lag > maxLag {
+	if lag > uint64(caps.Of(maxLag)) {
 		return backlog{}, false
 	}
 	for _, donor := range cp.replicas.peersOfSameHistory(p) {

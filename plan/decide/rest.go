@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -168,7 +169,7 @@ func (r *borrowedLog) fillHole(receiver *plan.PeerReport, peers []*plan.PeerRepo
 			break
 		}
 	}
-	if last == 0 || last-end > maxHole {
+	if last == 0 || last-end > uint64(caps.Of(maxHole)) {
 		return false
 	}
 	for i := end + 1; i <= last; i++ {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -108,7 +109,7 @@ func (tj *txnJudge) findTears() {
 			if !tj.isWorthAsking(x, key, logged) {
 				continue
 			}
-			if asked == maxTearQuestions {
+			if asked == caps.Of(maxTearQuestions) {
 				tj.txns.tearsSampled = true
 				return
 			}

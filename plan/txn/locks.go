@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
@@ -183,7 +184,7 @@ func (d *Decider) countUndecided(k mvcc.TxnKey) {
 	if d.listed[k] {
 		return
 	}
-	if len(d.listed) == maxUndecided {
+	if len(d.listed) == caps.Of(maxUndecided) {
 		d.unresolved.More = true
 		return
 	}

@@ -3,6 +3,7 @@ package txn
 import (
 	"math/bits"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -37,7 +38,7 @@ func (s *Sample) Add(start mvcc.TS) {
 		s.Starts = map[mvcc.TS]struct{}{}
 	}
 	s.Starts[start] = struct{}{}
-	for len(s.Starts) > maxSample {
+	for len(s.Starts) > caps.Of(maxSample) {
 		s.thin(s.Level + 1)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -91,7 +92,7 @@ func (c *verdictCache) find(k mvcc.TxnKey) (Verdict, bool) {
 func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.byTxn) >= maxVerdicts {
+	if len(c.byTxn) >= caps.Of(maxVerdicts) {
 		clear(c.byTxn)
 	}
 	c.byTxn[k] = v

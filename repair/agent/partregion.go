@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -186,7 +187,7 @@ func (sc *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 		n := int64(0)
 		for ok := v.First(); ok; ok = v.Next() {
 			n++
-			if n <= maxPointDeletes {
+			if n <= int64(caps.Of(maxPointDeletes)) {
 				keys = append(keys, bytes.Clone(v.User()))
 			}
 		}
@@ -196,7 +197,7 @@ func (sc *storeChange) deleteRange(want raftstate.Region) (int64, error) {
 			return total, err
 		}
 		ov := sc.Store.DB.NewOverlay()
-		if n > maxPointDeletes {
+		if n > int64(caps.Of(maxPointDeletes)) {
 			err = ov.Add(name, ikey.KindRangeDelete, lower, upper)
 		} else {
 			for _, k := range keys {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -181,7 +182,7 @@ func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
 // same kind and table.
 func condense(all []plan.Damage) (out []plan.Damage) {
 	const most = 100
-	if len(all) <= most {
+	if len(all) <= caps.Of(most) {
 		return all
 	}
 	type kind struct {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -65,7 +66,7 @@ func (h *Healing) gapKeys(r scan.Region) []plan.Gap {
 		entireRegion := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
 		gaps = append(gaps, plan.Gap{Span: entireRegion, CF: cf})
 	}
-	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(gaps) > maxGaps {
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(gaps) > caps.Of(maxGaps) {
 		return anywhere
 	}
 	return gaps
@@ -86,7 +87,7 @@ func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 		}
 	}
 	for _, b := range h.broken {
-		if b.region == r.ID && b.leavesGap() && len(out) <= maxGaps {
+		if b.region == r.ID && b.leavesGap() && len(out) <= caps.Of(maxGaps) {
 			add(anyCF, b.rowKey, b.rowKey)
 		}
 	}

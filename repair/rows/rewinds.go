@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -140,5 +141,5 @@ func inferRewinds(kept, gone []mvcc.TS) (out []scan.Rewind) {
 	slices.SortStableFunc(out, func(a, b scan.Rewind) int {
 		return cmp.Compare(b.Until-b.T, a.Until-a.T)
 	})
-	return out[:min(len(out), maxInferredRewinds)]
+	return out[:min(len(out), caps.Of(maxInferredRewinds))]
 }

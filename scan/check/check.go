@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/release"
@@ -296,7 +297,7 @@ func (c *checker) add(p problem.Problem) {
 
 func (c *checker) addLocked(p problem.Problem) {
 	c.countByName[p.Name()]++
-	if c.countByName[p.Name()] > maxAlike {
+	if c.countByName[p.Name()] > caps.Of(maxAlike) {
 		c.result.More[p.Name()]++
 		return
 	}

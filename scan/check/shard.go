@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -217,7 +218,7 @@ func (w *shard) addProblem(p problem.Problem) {
 		return
 	}
 	w.countByName[p.Name()]++
-	if w.countByName[p.Name()] <= maxAlike {
+	if w.countByName[p.Name()] <= uint64(caps.Of(maxAlike)) {
 		w.problems = append(w.problems, p)
 	}
 }
@@ -234,8 +235,8 @@ func (w *shard) submitResults() {
 		w.checker.addLocked(p)
 	}
 	for name, n := range w.countByName {
-		if n > maxAlike {
-			res.More[name] += n - maxAlike
+		if kept := uint64(caps.Of(maxAlike)); n > kept {
+			res.More[name] += n - kept
 		}
 	}
 	res.Counts.Writes += w.counts.Writes

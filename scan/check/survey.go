@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -85,7 +86,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 			out.Doubts.Add(w.spans[0].Lower, w.spans[len(w.spans)-1].Upper)
 		}
 		for _, p := range w.problems {
-			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {
+			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < caps.Of(maxAlike) {
 				out.Disordered = append(out.Disordered, p)
 			}
 		}
@@ -133,7 +134,7 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 		return
 	}
 	key = bytes.Clone(key)
-	for i := len(w.gaps) - 1; i >= maxAlike; i-- {
+	for i := len(w.gaps) - 1; i >= caps.Of(maxAlike); i-- {
 		if g := &w.gaps[i]; g.CF == cf {
 			g.First, g.Last = scan.MinKey(g.First, key), scan.MaxKey(g.Last, key)
 			return

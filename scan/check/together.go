@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -34,7 +35,7 @@ func (t *Together) Add(problems ...problem.Problem) {
 
 func (t *Together) add(p problem.Problem) {
 	t.countByName[p.Name()]++
-	if t.countByName[p.Name()] > maxAlike {
+	if t.countByName[p.Name()] > caps.Of(maxAlike) {
 		t.More[p.Name()]++
 		return
 	}

@@ -68,17 +68,18 @@ var mayImport = map[string][]string{
 	"plan/txn": {"plan/problem", "plan/text", "mvcc", "raftstate"},
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate",
 		"internal/pdschema", "tidb"},
-	"plan/release": {"plan/problem", "mvcc", "raftstate"},
-	"plan/problem": {"plan/text", "internal/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
-	"plan/text":    {"mvcc"},
-	"remote":       {"engine/base", "engine/progress"},
-	"ask":          {"engine/base"},
-	"advice":       {}, // everybody may import it
-	"engine":       {"mvcc", "pdstate", "raftstate"},
-	"tidb":         {"mvcc"},
-	"mvcc":         {},
-	"pdstate":      {"mvcc", "raftstate"},
-	"raftstate":    {"mvcc"},
+	"plan/release":  {"plan/problem", "mvcc", "raftstate"},
+	"plan/problem":  {"plan/text", "internal/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
+	"plan/text":     {"mvcc"},
+	"remote":        {"engine/base", "engine/progress"},
+	"ask":           {"engine/base"},
+	"advice":        {}, // everybody may import it
+	"internal/caps": {}, // that, too
+	"engine":        {"mvcc", "pdstate", "raftstate"},
+	"tidb":          {"mvcc"},
+	"mvcc":          {},
+	"pdstate":       {"mvcc", "raftstate"},
+	"raftstate":     {"mvcc"},
 	// A deployment, and its two kinds.
 	"internal/deploy": {"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate"},
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
@@ -105,7 +106,7 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/pdschema"}
+	"internal/pdschema", "internal/caps"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
@@ -216,7 +217,7 @@ func TestArrowsGoDown(t *testing.T) {
 		}
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || below(to, from) || to == "advice" ||
+			if !ours || below(to, from) || to == "advice" || to == "internal/caps" ||
 				(to == "remote" || to == "ask" && from != "remote") &&
 					!isPure(s.name) && !below(from, "engine") {
 				continue

@@ -6,6 +6,7 @@
 //
 //	origin.go    a real fixture, and the regions in which its life can go on
 //	life.go      transactions, splits, a dropped table, GC and lag; live.go writes them to the stores
+//	schema.go    TiDB's schema; age.go and lull.go add the states of old and of quiet clusters
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	operator.go  a person who types a repair, and then does what the program prints
 //	flaky.go     reads that fail once, and must not change the plan

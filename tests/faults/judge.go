@@ -30,6 +30,7 @@ const (
 	lossNotNamed       findingKind = "a loss is not named"
 	needlessLoss       findingKind = "T is early without a lag"
 	noOffer            findingKind = "a suspected lag comes without a T"
+	falseLoss          findingKind = "a certain loss is none"
 	falseClaim         findingKind = "a claim is false"
 	notSound           findingKind = "the cluster is not sound"
 	failsLate          findingKind = "the repair fails after it has written"
@@ -150,6 +151,9 @@ type statement struct {
 	Losses *plan.Losses
 }
 
+// losses returns the loss statement; nil if there is none.
+func (s statement) losses() *plan.Losses { return cmp.Or(s.Losses, s.Plan.Losses) }
+
 // judgeResult starts the repaired cluster in the model of TiKV, and looks at each row.
 func (p *person) judgeResult() {
 	v := &verdict{person: p, at: cmp.Or(p.repair.toTS, mvcc.MaxTS)}
@@ -173,6 +177,7 @@ func (p *person) judgeResult() {
 		return
 	}
 	v.served, v.locks = rowsOf(records), prewritesOf(records)
+	v.judgeCertainty()
 	for _, row := range keysOf(p.life.history, v.served) {
 		want, got := p.life.history.at(row, v.at), v.served.at(row, mvcc.MaxTS)
 		if !v.isRight(row, want, got) {
@@ -255,12 +260,14 @@ func (v *verdict) judgeRow(row string, want, got version) {
 		tell(falseClaim, `: "Data loss: none"`)
 	}
 	// These two words allow for writes that only lost stores had, if their transactions are gone
-	// whole. "Verified" also allows for tables that showed no recent write.
+	// whole. "Verified" also allows for tables that showed no recent write, unless the raft logs of
+	// a survivor prove the tear.
 	wrong := held || got.commit >= want.commit || v.isTorn(row, want)
 	if wrong && v.allSay("Transactions: proven whole") {
 		tell(falseClaim, `: "proven whole"`)
 	}
-	if wrong && (held || fate != plan.FateIdle) && v.allSay("Done and verified") {
+	if wrong && (held || fate != plan.FateIdle || v.life.logsProve == prewrite{row, want.start}) &&
+		v.allSay("Done and verified") {
 		tell(falseClaim, `: "verified"`)
 	}
 }
@@ -396,7 +403,7 @@ func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
 			slices.Contains(v.forced, "unknown-safe-point")) {
 			return plan.FatePossible
 		}
-		losses := cmp.Or(s.Losses, s.Plan.Losses)
+		losses := s.losses()
 		if losses == nil {
 			continue
 		}

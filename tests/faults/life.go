@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,6 +19,7 @@ type life struct {
 	*origin
 	t testing.TB
 	*rand.Rand
+	age age
 
 	logs    []*regionLog // of the regions that get new entries
 	hot     []string     // the rows that the transactions write
@@ -30,26 +30,33 @@ type life struct {
 
 	// safePoint is that of GC; 0: GC never ran. At midlife, each store collects and flushes.
 	safePoint, midlife mvcc.TS
+	hasSchema          bool
 	// dropped is a table that is dropped at droppedAt; 0: none.
 	dropped   int64
 	droppedAt mvcc.TS
 	// oldPD: the directory of PD is that of the fixture, which knows nothing of this life.
 	oldPD  bool
 	stores []storeLife // in the order of origin.dirs
-	lull   *lull       // nil: the life ends without one
+	// logsProve is a write that no survivor has, and that their raft logs prove; zero: none.
+	logsProve prewrite
+	lull      *lull // nil: the life ends without one
 }
 
 // storeLife is all in which the lives of the stores differ.
 type storeLife struct {
 	downAt    mvcc.TS // it has got no later log entry
 	unapplied uint64  // entries at the end of each log
+	// cutOff has the regions of which it has got no entry since an earlier time.
+	cutOff map[uint64]mvcc.TS
 	// collectsUpTo is the safe point of its last GC. With partly, its compactions have reached only
 	// some of the garbage.
 	collectsUpTo mvcc.TS
 	partly       bool
-	destroys     bool // the dropped table
-	layout       layout
-	seed         uint64 // of its choice of garbage
+	valuesFirst  bool // of a version with a long value, GC has deleted only that value
+	// destroys: it has deleted the dropped table, or has stopped before the write records.
+	destroys, destroysOnlyValues bool
+	layout                       layout
+	seed                         uint64 // of its choice of garbage
 }
 
 // layout is where a store has its records at midlife.
@@ -69,25 +76,39 @@ func oneIn(r *rand.Rand, n int) bool { return r.IntN(n) == 0 }
 func choose[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
 
 // drawLife decides a life. It writes nothing.
-func drawLife(t testing.TB, o *origin, r *rand.Rand) *life {
-	l := &life{origin: o, t: t, Rand: r, history: maps.Clone(o.rows), now: o.end,
+func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
+	l := &life{origin: o, t: t, Rand: r, age: a, history: maps.Clone(o.rows), now: o.end,
 		safePoint: o.safePoint, oldPD: o.hasPD && oneIn(r, 5),
 		pace: choose(r, []time.Duration{20 * time.Millisecond, 20 * time.Second})}
 	l.chooseRows()
-	drops := oneIn(r, 3) && l.createSchema()
+	drops := oneIn(r, 3) || a.halfDestroyed
+	l.hasSchema = (drops || a.old) && l.createSchema()
+	if a.old {
+		l.raiseCounters()
+		l.writeLongValues()
+	}
+	infancy := l.now
 	compactsLogs := oneIn(r, 2)
 	steps := 8 + r.IntN(16)
 	for step := range steps {
 		l.transact(l.drawWrites())
-		if drops && step == steps/4 {
+		if drops && l.hasSchema && step == steps/4 {
 			l.dropTable()
 		}
 		if compactsLogs && oneIn(r, 4) {
 			choose(r, l.logs).compact(l.tick())
 		}
 	}
+	if a.longDown {
+		for _, log := range l.logs {
+			log.compact(l.tick())
+		}
+	}
 	l.midlife = l.commits[len(l.commits)/2+r.IntN(len(l.commits)/2)]
-	if !oneIn(r, 4) {
+	if a.old { // GC has passed the drop
+		l.midlife = max(l.midlife, l.droppedAt) + 1
+		l.safePoint = l.midlife
+	} else if !oneIn(r, 4) {
 		l.safePoint = choose(r, l.commits[:slices.Index(l.commits, l.midlife)+1]) + 1
 		l.midlife = max(l.midlife, l.safePoint)
 	}
@@ -95,6 +116,9 @@ func drawLife(t testing.TB, o *origin, r *rand.Rand) *life {
 		choose(r, l.logs).split(l.tick(), l.maxID+1)
 	}
 	l.drawStores()
+	if a.old {
+		l.ageStores(infancy)
+	}
 	return l
 }
 
@@ -171,6 +195,9 @@ func (l *life) drawWrites() (writes []rowWrite) {
 	return writes
 }
 
+// longestShortValue is the size up to which a value is in its lock and its write record.
+const longestShortValue = 255
+
 // transact logs the prewrites of a transaction, and then its commits. The first row is its primary.
 func (l *life) transact(writes []rowWrite) {
 	start, commit := l.tick(), l.tick()
@@ -182,7 +209,6 @@ func (l *life) transact(writes []rowWrite) {
 	must(l.t, err)
 	records := make([]mvcc.Write, len(writes))
 	for i, w := range writes {
-		const longestShortValue = 255
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 3000}
 		record := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
 		var prewrite []change
@@ -207,59 +233,6 @@ func (l *life) transact(writes []rowWrite) {
 		l.history.add(w.row, version{commit: commit, start: start, deleted: w.value == "",
 			value: w.value})
 	}
-}
-
-// metaKey returns the encoded key of a field in a hash of TiDB's schema.
-func metaKey(hash, field string) string {
-	key := binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte(hash)), 'h')
-	return string(mvcc.EncodeBytes(nil, mvcc.EncodeBytes(key, []byte(field))))
-}
-
-func tableKey(id int64) string { return metaKey("DB:1", fmt.Sprint("Table:", id)) }
-
-// createSchema writes a schema of TiDB that has all tables and indexes with keys. It returns false
-// if there is no table to drop, or if the region of the schema takes no writes.
-func (l *life) createSchema() bool {
-	database := metaKey("DBs", "DB:1")
-	if describe(l.hot[0]).TableID == 0 || l.logOf(database) == nil {
-		return false
-	}
-	indexes := map[int64][]string{}
-	keys := keysOf(l.history)
-	for p := range l.undecided {
-		keys = append(keys, p.row)
-	}
-	for _, row := range keys {
-		k := describe(row)
-		index := fmt.Sprintf(`{"id":%d,"idx_name":{"O":"i%[1]d"},"state":5}`, k.IndexID)
-		if k.Kind == mvcc.KeyIndex && !slices.Contains(indexes[k.TableID], index) {
-			indexes[k.TableID] = append(indexes[k.TableID], index)
-		} else if k.TableID != 0 && indexes[k.TableID] == nil {
-			indexes[k.TableID] = []string{}
-		}
-	}
-	writes := []rowWrite{{database, `{"id":1,"db_name":{"O":"shop"},"state":5}`}}
-	for _, id := range slices.Sorted(maps.Keys(indexes)) {
-		slices.Sort(indexes[id])
-		writes = append(writes, rowWrite{tableKey(id), fmt.Sprintf(
-			`{"id":%d,"name":{"O":"t%[1]d"},"state":5,"index_info":[%s],`+
-				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
-			id, strings.Join(indexes[id], ","))})
-	}
-	l.transact(writes)
-	return true
-}
-
-// dropTable deletes the table of the first hot row from the schema.
-func (l *life) dropTable() {
-	l.dropped = describe(l.hot[0]).TableID
-	l.transact([]rowWrite{{row: tableKey(l.dropped)}})
-	l.droppedAt = l.now
-}
-
-// isDropped tells whether a row belongs to a table that no longer exists at a time.
-func (l *life) isDropped(row string, t mvcc.TS) bool {
-	return l.dropped != 0 && l.droppedAt <= t && describe(row).TableID == l.dropped
 }
 
 // drawStores lets the stores differ. At most one is down, so that each entry has a majority.
@@ -291,6 +264,9 @@ func (l *life) String() string {
 	if l.dropped != 0 {
 		fmt.Fprintf(&b, ", table %d dropped at %d", l.dropped, l.droppedAt)
 	}
+	if l.age.old {
+		fmt.Fprint(&b, ", ", l.age)
+	}
 	if l.lull != nil {
 		fmt.Fprint(&b, ", ", l.lull)
 	}
@@ -316,7 +292,15 @@ func (s storeLife) String() string {
 	} else if s.collectsUpTo != 0 {
 		traits = append(traits, "has collected its garbage")
 	}
-	if s.destroys {
+	if s.valuesFirst {
+		traits = append(traits, "has left versions without values")
+	}
+	for region, since := range s.cutOff {
+		traits = append(traits, fmt.Sprintf("cut off from region %d since %d", region, since))
+	}
+	if s.destroysOnlyValues {
+		traits = append(traits, "has destroyed the values of the table")
+	} else if s.destroys {
 		traits = append(traits, "has destroyed the table")
 	}
 	return strings.Join(traits, ", ")

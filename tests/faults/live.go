@@ -2,6 +2,7 @@ package faults
 
 import (
 	"bytes"
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -26,15 +27,24 @@ type follower struct {
 	raftDB     []change
 }
 
-// follow gives a store the log entries up to a time. It applies all but the last unapplied ones.
-func (s store) follow(logs []*regionLog, until mvcc.TS, unapplied uint64) {
-	s.look(func(o *scan.Store) {
-		f := &follower{store: s, opened: o}
+// follow gives a store the log entries that it has received in its life. It applies all but the
+// last unapplied ones.
+func (s store) follow(logs []*regionLog, own storeLife) {
+	s.runFollower(func(f *follower) {
 		for _, log := range logs {
-			if _, member := log.PeerOn(o.Ident.StoreID); member {
-				f.followRegion(log, log.endAt(until), unapplied)
+			if _, member := log.PeerOn(f.opened.Ident.StoreID); member {
+				until := min(own.downAt, cmp.Or(own.cutOff[log.ID], mvcc.MaxTS))
+				f.followRegion(log, log.endAt(until), own.unapplied)
 			}
 		}
+	})
+}
+
+// runFollower writes to a store what fn collects.
+func (s store) runFollower(fn func(*follower)) {
+	s.look(func(o *scan.Store) {
+		f := &follower{store: s, opened: o}
+		fn(f)
 		if len(f.applied) > 0 {
 			s.commitAll(o.DB, f.applied)
 		}
@@ -115,15 +125,18 @@ func (f *follower) apply(r scan.Region, before raftstate.RaftApplyState,
 // split returns the records of a split, and begins the raft log of the new region.
 func (f *follower) split(r scan.Region, a *raftstate.Admin) (batch []change) {
 	parent, _, children := r.State.Region.After(raftstate.Normal, a)
-	for _, region := range append(children, parent) {
-		var old raftstate.RegionLocalState
-		if region.ID == r.ID {
-			old = r.State
-		}
-		state, err := old.Rewrite(raftstate.Normal, region, false)
-		must(f.t, err)
-		batch = append(batch, change{scan.CFRaft, raftstate.RegionStateKey(region.ID), state.Raw})
+	for _, child := range children {
+		batch = append(batch, f.create(child)...)
 	}
+	state, err := r.State.Rewrite(raftstate.Normal, parent, false)
+	must(f.t, err)
+	return append(batch, change{scan.CFRaft, raftstate.RegionStateKey(r.ID), state.Raw})
+}
+
+// create returns the records of a new region, and begins its raft log.
+func (f *follower) create(region raftstate.Region) []change {
+	state, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, region, false)
+	must(f.t, err)
 	first := raftstate.InitialRaftState()
 	raft, err := raftstate.RaftLocalState{}.With(first.HardState, first.LastIndex)
 	must(f.t, err)
@@ -131,11 +144,9 @@ func (f *follower) split(r scan.Region, a *raftstate.Admin) (batch []change) {
 		TruncatedState: &raft_serverpb.RaftTruncatedState{Index: raftstate.InitLogIndex,
 			Term: raftstate.InitLogTerm}}).Marshal()
 	must(f.t, err)
-	for _, child := range children {
-		f.log(child.ID, nil, raft)
-		batch = append(batch, change{scan.CFRaft, raftstate.ApplyStateKey(child.ID), apply})
-	}
-	return batch
+	f.log(region.ID, nil, raft)
+	return []change{{scan.CFRaft, raftstate.RegionStateKey(region.ID), state.Raw},
+		{scan.CFRaft, raftstate.ApplyStateKey(region.ID), apply}}
 }
 
 // collect deletes the garbage of one store, and the dropped table if the store destroys it.
@@ -145,7 +156,8 @@ func (l *life) collect(s store, own storeLife) {
 		must(s.t, n.loadRecords())
 		garbage := l.garbage(rowsOf(n.records), own)
 		for at := range n.records {
-			if own.destroys && l.isDropped(at.key, mvcc.MaxTS) {
+			spared := own.destroysOnlyValues && at.cf == scan.CFWrite
+			if own.destroys && l.isDropped(at.key, mvcc.MaxTS) && !spared {
 				garbage = append(garbage, at)
 			}
 		}
@@ -181,6 +193,8 @@ func (l *life) garbage(stored rows, own storeLife) (out []slot) {
 			case v.commit > visible.commit, v == visible && (left || !v.deleted):
 			case needed[v.start], own.partly && oneIn(chance, 2):
 				left = true
+			case own.valuesFirst && len(v.value) > longestShortValue:
+				out, left = append(out, valueSlot(row, v.start)), true
 			default:
 				out = append(out, writeSlot(row, v.commit), valueSlot(row, v.start))
 			}

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -33,8 +32,8 @@ func (o *outage) addLull(r *rand.Rand) {
 	if !oneIn(r, 3) || len(rows) < 2 {
 		return
 	}
-	if hasSchema := l.dropped != 0; hasSchema {
-		if l.logOf(tableKey(l.dropped)).hasSplit {
+	if !l.age.old { // an old cluster has its counters
+		if l.hasSchema && l.logOf(tableKey(l.dropped)).hasSplit {
 			return
 		}
 		l.raiseCounters()
@@ -64,22 +63,6 @@ func (o *outage) addLull(r *rand.Rand) {
 	if oneIn(r, 2) {
 		o.loseSite(choose(r, l.lull.steady.Peers).StoreID)
 	}
-}
-
-// raiseCounters gives each table a counter above all row ids, as TiDB would have. A row above its
-// counter would prove that the schema lags.
-func (l *life) raiseCounters() {
-	counters := map[string]bool{}
-	for _, row := range keysOf(l.history) {
-		if id := describe(row).TableID; id != 0 && id != l.dropped {
-			counters[metaKey("DB:1", fmt.Sprint("TID:", id))] = true
-		}
-	}
-	var writes []rowWrite
-	for _, key := range slices.Sorted(maps.Keys(counters)) {
-		writes = append(writes, rowWrite{key, fmt.Sprint(1 << 62)})
-	}
-	l.transact(writes)
 }
 
 // writableRows returns one row of each region whose log can go on.

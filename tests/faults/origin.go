@@ -31,6 +31,8 @@ var origins = []string{
 const (
 	// madeFixture is the origin that no TiKV has written.
 	madeFixture = "rocksdb-6.29"
+	// wideFixture has more stores than a region has replicas.
+	wideFixture = "multi5-lost3"
 
 	pdDir        = "/pd"
 	etcdDatabase = pdDir + "/member/snap/db"
@@ -66,15 +68,21 @@ type openRegion struct {
 	rows       []string // that no undecided transaction writes, sorted
 }
 
-var originCache sync.Map // fixture → func() *origin
+var originCache sync.Map // originKey → func() *origin
 
-func originOf(t testing.TB, fixture string) *origin {
-	load, _ := originCache.LoadOrStore(fixture,
-		sync.OnceValue(func() *origin { return readOrigin(t, fixture) }))
+type originKey struct {
+	fixture     string
+	splitSchema bool
+}
+
+func originOf(t testing.TB, key originKey) *origin {
+	load, _ := originCache.LoadOrStore(key,
+		sync.OnceValue(func() *origin { return readOrigin(t, key) }))
 	return load.(func() *origin)()
 }
 
-func readOrigin(t testing.TB, fixture string) *origin {
+func readOrigin(t testing.TB, key originKey) *origin {
+	fixture := key.fixture
 	o := &origin{name: fixture, mem: fixtures.Mem(t, fixture, fixtures.WithPD()),
 		dirs: storesOf(t, fixture), hasPD: len(fixtures.Stores(t, fixture)) > 1}
 	if o.hasPD {
@@ -94,7 +102,17 @@ func readOrigin(t testing.TB, fixture string) *origin {
 		}
 	}
 	o.dropUnused(t)
+	o.readStores(t)
+	if key.splitSchema {
+		o.splitSchema(t)
+		o.readStores(t)
+	}
+	return o
+}
 
+// readStores sets the ids, the rows and the open regions.
+func (o *origin) readStores(t testing.TB) {
+	o.ids, o.open = nil, nil
 	w, err := start(fixtures.Disk(o.mem), o.dirs)
 	must(t, err)
 	served, err := w.truth()
@@ -112,7 +130,6 @@ func readOrigin(t testing.TB, fixture string) *origin {
 		o.end = max(o.end, versions[0].commit)
 	}
 	o.findOpenRegions(t, w)
-	return o
 }
 
 // renewApplyStates writes all apply states once more. In a made store, rows can be newer than the

@@ -132,14 +132,31 @@ func (r firstRepair) readsAll() bool { return r.way == byRecover && !r.quick }
 
 func (r firstRepair) rewinds() bool { return r.toTS != 0 || r.consistent }
 
-// drawOutage makes the outage of a seed. Its three parts have random numbers of their own, so that
-// a change of one leaves the others as they were.
-func drawOutage(t testing.TB, seed uint64) *outage {
-	stream := func(n uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, n)) }
-	r := stream(1)
-	l := drawLife(t, originOf(t, choose(r, origins)), r)
-	return &outage{seed: seed, life: l, blows: drawBlows(l, stream(2)),
-		repair: drawRepair(l, stream(3))}
+// The parts of an outage have random numbers of their own, so that a change of one leaves the
+// others as they were.
+const (
+	ofLife = iota + 1
+	ofBlows
+	ofRepair
+	ofHosts
+	ofLull
+	ofAge
+	ofAgedBlows
+)
+
+// stream returns the random numbers for one part of the outage of a seed.
+func stream(seed, part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
+
+// drawOutage makes the outage of a seed.
+func drawOutage(t testing.TB, seed uint64, a age) *outage {
+	r := stream(seed, ofLife)
+	from := originKey{choose(r, origins), a.splitSchema}
+	if a.splitSchema && oneIn(r, 2) {
+		from.fixture = wideFixture
+	}
+	l := drawLife(t, originOf(t, from), a, r)
+	return &outage{seed: seed, life: l, blows: drawBlows(l, stream(seed, ofBlows)),
+		repair: drawRepair(l, stream(seed, ofRepair))}
 }
 
 // drawBlows draws up to four faults from a few groups. Most of them aim at one row and its region.
@@ -150,11 +167,7 @@ func drawBlows(l *life, r *rand.Rand) (blows []blow) {
 	}
 	row := choose(r, l.hot)
 	log := l.logOf(row)
-	var members []int
-	for _, p := range log.Peers {
-		members = append(members, slices.Index(l.ids, p.StoreID))
-	}
-	r.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	members := l.membersOf(log, r)
 
 	for i := range choose(r, []int{0, 1, 1, 2, 2, 2, 3, 3, 3, 4, 4}) {
 		g := choose(r, groups)

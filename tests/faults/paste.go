@@ -3,7 +3,6 @@ package faults
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,7 +28,7 @@ func (o outage) pasting(pdURL string) *outage {
 // paste repairs the cluster as check says. It returns false if check knows no way.
 func (p *person) paste() bool {
 	if p.withTiup {
-		p.deploy(rand.New(rand.NewPCG(p.seed, 4))) // see drawOutage
+		p.deploy(stream(p.seed, ofHosts))
 	}
 	if len(p.network.Refusing) > 0 {
 		p.installKey(p.check())

@@ -79,19 +79,27 @@ func (l *regionLog) compact(at mvcc.TS) {
 			CompactTerm: l.term}}})
 }
 
-// split appends an entry that gives the first half of the rows to a new region. The new region and
-// its peers get the ids from firstID on. No entry may follow.
+// split appends an entry that gives the first half of the rows to a new region. See splitAt.
 func (l *regionLog) split(at mvcc.TS, firstID uint64) {
-	if len(l.rows) < 2 {
-		return
+	if len(l.rows) >= 2 {
+		l.splitAt(at, firstID, l.rows[len(l.rows)/2])
 	}
+}
+
+// splitAt appends an entry that makes a new region before each key, and returns their ids. These
+// regions and their peers get the ids from firstID on. No entry may follow.
+func (l *regionLog) splitAt(at mvcc.TS, firstID uint64, keys ...string) (ids []uint64) {
 	l.hasSplit = true
-	split := &raft_cmdpb.SplitRequest{SplitKey: []byte(l.rows[len(l.rows)/2]), NewRegionId: firstID}
-	for i := range l.Peers {
-		split.NewPeerIds = append(split.NewPeerIds, firstID+1+uint64(i))
+	batch := &raft_cmdpb.BatchSplitRequest{RightDerive: true}
+	for _, key := range keys {
+		split := &raft_cmdpb.SplitRequest{SplitKey: []byte(key), NewRegionId: firstID}
+		for i := range l.Peers {
+			split.NewPeerIds = append(split.NewPeerIds, firstID+1+uint64(i))
+		}
+		batch.Requests, ids = append(batch.Requests, split), append(ids, firstID)
+		firstID += 1 + uint64(len(l.Peers))
 	}
 	l.propose(at, &raft_cmdpb.RaftCmdRequest{AdminRequest: &raft_cmdpb.AdminRequest{
-		CmdType: raft_cmdpb.AdminCmdType_BatchSplit,
-		Splits: &raft_cmdpb.BatchSplitRequest{RightDerive: true,
-			Requests: []*raft_cmdpb.SplitRequest{split}}}})
+		CmdType: raft_cmdpb.AdminCmdType_BatchSplit, Splits: batch}})
+	return ids
 }

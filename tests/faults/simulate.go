@@ -2,7 +2,6 @@ package faults
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -95,23 +95,35 @@ type Seeds struct {
 	Flaky bool
 	// NoLull: no life ends with a lull. The rest of each life stays the same.
 	NoLull bool
+	// Young: no cluster is old.
+	Young bool
 
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// These prefixes begin the text of Seeds with NoLull, Pastes or Flaky.
+// These prefixes begin the text of Seeds with Young, NoLull, Pastes or Flaky.
 const (
+	youngPrefix  = "young:"
 	noLullPrefix = "nolull:"
 	pastePrefix  = "paste:"
 	flakyPrefix  = "flaky:"
 )
 
+// ageOf returns the age of the cluster of one of the seeds.
+func (s Seeds) ageOf(seed uint64) age {
+	if s.Young {
+		return age{}
+	}
+	return drawAge(stream(seed, ofAge))
+}
+
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
-	o := drawOutage(t, seed)
+	o := drawOutage(t, seed, s.ageOf(seed))
 	if !s.NoLull {
-		o.addLull(rand.New(rand.NewPCG(seed, 5))) // see drawOutage
+		o.addLull(stream(seed, ofLull))
 	}
+	o.aimAtAge(stream(seed, ofAgedBlows))
 	o = o.without(s.Without)
 	if s.Pastes {
 		return o.pasting(s.pdURL)
@@ -132,6 +144,9 @@ func (s Seeds) String() string {
 	if s.NoLull {
 		text = noLullPrefix + text
 	}
+	if s.Young {
+		text = youngPrefix + text
+	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
 	}
@@ -144,8 +159,9 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:" or "flaky:", and all that may follow "nolull:".
+// Each may follow "paste:" or "flaky:", that may follow "nolull:", and all that "young:".
 func ParseSeeds(text string) (s Seeds, err error) {
+	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
 	if !s.Pastes {
@@ -182,6 +198,7 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 	t.Setenv("TIUP_HOME", tiupHome)
 	t.Setenv("PATH", "") // the hosts do not have the systemd or the tiup of this machine
 	if seeds.First == seeds.Last {
+		defer caps.Shrink(seeds.ageOf(seeds.First).caps)()
 		replay(t, seeds.draw(t, seeds.First), program)
 		return
 	}
@@ -189,31 +206,45 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 		mu      sync.Mutex
 		endings = map[ending]int{}
 		failed  int
-		workers sync.WaitGroup
 	)
-	queue := make(chan uint64)
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			for seed := range queue {
-				o := seeds.draw(t, seed)
-				run := play(t, o, program)
-				if len(run.findings) > 0 {
-					reportFailure(t, o, run, program)
-				}
-				mu.Lock()
-				endings[run.ending]++
-				failed += min(len(run.findings), 1)
-				mu.Unlock()
-			}
-		})
-	}
-	for seed := seeds.First; seed <= seeds.Last; seed++ {
-		queue <- seed
-	}
-	close(queue)
-	workers.Wait()
+	seeds.each(func(seed uint64) {
+		o := seeds.draw(t, seed)
+		run := play(t, o, program)
+		if len(run.findings) > 0 {
+			reportFailure(t, o, run, program)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		endings[run.ending]++
+		failed += min(len(run.findings), 1)
+	})
 	t.Logf("seeds %d to %d: %d repaired, %d flagged, %d refused; %d with a finding", seeds.First,
 		seeds.Last, endings[repaired], endings[flagged], endings[refused], failed)
+}
+
+// each calls fn for all seeds, on all cores. The caps hold for the entire process, so only seeds
+// with the same caps run at the same time.
+func (s Seeds) each(fn func(seed uint64)) {
+	for _, value := range shrunkCaps {
+		restore := caps.Shrink(value)
+		queue := make(chan uint64)
+		var workers sync.WaitGroup
+		for range runtime.GOMAXPROCS(0) {
+			workers.Go(func() {
+				for seed := range queue {
+					fn(seed)
+				}
+			})
+		}
+		for seed := s.First; seed <= s.Last; seed++ {
+			if s.ageOf(seed).caps == value {
+				queue <- seed
+			}
+		}
+		close(queue)
+		workers.Wait()
+		restore()
+	}
 }
 
 // reportFailure fails the test with the fewest faults of an outage that have its finding.
@@ -221,6 +252,9 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	without, run := shrink(t, o, run, program)
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d, %s, %s", o.seed, o.life.name, o.repair.way)
+	if o.life.age.old {
+		fmt.Fprint(&b, ", ", o.life.age)
+	}
 	for _, blow := range run.landed {
 		fmt.Fprintf(&b, "\n%s", blow.describe(o.life.dirs))
 	}
@@ -232,7 +266,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		told[f.kind] = true
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Flaky: o.flaky, NoLull: o.life.lull == nil}
+		Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 

@@ -41,7 +41,7 @@ func newSite(t testing.TB, o *outage) *site {
 		falsified: map[string]bool{}}
 	s.tell("seed %d: %s", o.seed, l)
 	for i, own := range l.stores {
-		s.store(i).follow(l.logs, min(l.midlife, own.downAt), 0)
+		s.store(i).follow(l.logs, storeLife{downAt: min(l.midlife, own.downAt)})
 		if own.collectsUpTo != 0 {
 			l.collect(s.store(i), own)
 		}
@@ -49,7 +49,7 @@ func newSite(t testing.TB, o *outage) *site {
 	s.strike(oldRecord)
 	for i, own := range l.stores {
 		l.settle(s.store(i), own)
-		s.store(i).follow(l.logs, own.downAt, own.unapplied)
+		s.store(i).follow(l.logs, own)
 	}
 	if l.hasPD && !l.oldPD {
 		l.updatePD(store{t, s.mem, pdDir})
