@@ -126,8 +126,8 @@ type Consistency struct {
 
 	// Details for messages. They do not affect State.
 
-	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent and Unproven that
-	// the schema names. Users' tables come first.
+	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent, Unproven and
+	// Sampled that the schema names. Users' tables come first.
 	CheckSQL []string `json:"check_sql,omitempty"`
 	// Written are the tables that the message about lost writes names. They were written shortly
 	// before the end of their replicas, with or without a sign of lag.
@@ -152,8 +152,8 @@ type Price struct {
 
 // InDoubt returns the ids of the tables whose rows and indexes may differ.
 func (c *Consistency) InDoubt() []int64 {
-	return slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs, c.Unproven.IDs, c.Incomplete.IDs,
-		c.GivenUp.IDs)
+	return slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs, c.Unproven.IDs, c.Sampled.IDs,
+		c.Incomplete.IDs, c.GivenUp.IDs)
 }
 
 // At returns the newest time at which no replica shows a lag: TS, or else the newest commit.

@@ -11,7 +11,9 @@ type EntrySums string
 
 const (
 	sumDigits = 8
-	// MaxEntrySums is how many entries EntrySums has at most.
+	// MaxEntrySums is how many entries EntrySums has at most in the reports of older releases.
+	//
+	// Deprecated: a report has the checksums of all unapplied entries.
 	MaxEntrySums = 32
 )
 

@@ -1,6 +1,9 @@
 package plan
 
 import (
+	"bytes"
+	"sort"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -68,6 +71,35 @@ type FoundCommit struct {
 	// RegionID and Index name the unapplied entry that has the record; 0: it is in the data.
 	RegionID uint64 `json:"region_id,omitempty"`
 	Index    uint64 `json:"index,omitempty"`
+}
+
+// AskLateKeys asks a store for the keys that its logged transactions name, and that were committed
+// after the end of their range. A report may have only a sample of them.
+const AskLateKeys Kind[LateKeysQuery, LateKeys] = "late-keys"
+
+// LateKeysQuery selects keys of transactions that committed up to Until. Ranges are sorted.
+type LateKeysQuery struct {
+	Ranges []RangeEnd `json:"ranges,omitempty"`
+	Until  mvcc.TS    `json:"until_ts"`
+}
+
+// RangeEnd says that some keys have all commits up to TS.
+type RangeEnd struct {
+	Span
+	TS mvcc.TS `json:"ts"`
+}
+
+// Selects tells whether the query asks for an encoded key of a transaction with a commit_ts.
+func (q LateKeysQuery) Selects(key []byte, commit mvcc.TS) bool {
+	i := sort.Search(len(q.Ranges), func(i int) bool { return StartBeforeEnd(key, q.Ranges[i].End) })
+	return i < len(q.Ranges) && bytes.Compare(q.Ranges[i].Start, key) <= 0 &&
+		q.Ranges[i].TS < commit && commit <= q.Until
+}
+
+// LateKeys answers AskLateKeys. Sampled: even these keys are too many, and Txns has a sample.
+type LateKeys struct {
+	Txns    []*LoggedTxn `json:"transactions,omitempty"`
+	Sampled bool         `json:"sampled,omitempty"`
 }
 
 const (

@@ -122,8 +122,11 @@ type StorePlan struct {
 	// records.
 	Salvage bool `json:"salvage,omitempty"`
 	// Heal takes the unreadable parts out of damaged files.
-	Heal    bool     `json:"heal,omitempty"`
-	Actions []Action `json:"actions"`
+	Heal bool `json:"heal,omitempty"`
+	// HalfDestroyed: GC has stopped in a dropped table, whose versions now lack their values. That
+	// is no damage. Heal deletes these versions only if the store changes anyway.
+	HalfDestroyed bool     `json:"half_destroyed,omitempty"`
+	Actions       []Action `json:"actions"`
 }
 
 // ActionKind is the kind of change to one region on one store.

@@ -58,6 +58,9 @@ type StoreReport struct {
 	// Damaged is true if files of the store are damaged, and the repair takes the unreadable parts
 	// out. PeerRecords.Gaps marks the replicas that lose records.
 	Damaged bool `json:"damaged,omitempty"`
+	// OnlyValuesMissing: all files of a Damaged store are intact, but versions or locks lack their
+	// long values. GC leaves that behind if it stops in a dropped table.
+	OnlyValuesMissing bool `json:"only_values_missing,omitempty"`
 	// Quick is true with --quick: the search for damage has skipped old data.
 	Quick bool `json:"quick,omitempty"`
 

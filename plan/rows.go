@@ -47,6 +47,8 @@ type Gap struct {
 	// CF is the column family that may lack records; "": any. A gap in the default column family
 	// concerns only values. If a write record or a lock has lost its value, a separate Gap says so.
 	CF string `json:"cf,omitempty"`
+	// ReplacedAt is set if only old versions are missing: newer ones had replaced them by then.
+	ReplacedAt mvcc.TS `json:"replaced_ts,omitempty"`
 }
 
 // The column families whose gaps the planner tells apart.

@@ -50,8 +50,7 @@ type unusableDir struct {
 // alone. It fails only if it is interrupted.
 func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
-	sound := len(c.errorsOfStores()) == 0
-	if !c.maySuggestRecover(sound) {
+	if !c.maySuggestRecover(len(c.errorsOfStores()) == 0) {
 		return nil
 	}
 	a.readClusterOfPD(c)
@@ -74,11 +73,23 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	if base.IsInterrupted(c.recovery.Err) {
 		return c.recovery.Err
 	}
-	if sound && !c.noQuorum { // otherwise, problems show already that a repair is needed
+	c.dropGarbage(c.recovery.planWithoutRewind)
+	if len(c.errorsOfStores()) == 0 && !c.noQuorum { // otherwise, problems show already that a repair is needed
 		c.noteHiddenNeedForRepair()
 	}
 	c.notePDSchema()
 	return nil
+}
+
+// dropGarbage takes the missing values out of the problems of a store, if a rehearsed plan has
+// found them all in dropped tables. p may be nil.
+func (c *checkRun) dropGarbage(p *plan.Plan) {
+	for i, s := range c.Stores {
+		if p != nil && p.Store(s.StoreID) != nil && p.Store(s.StoreID).HalfDestroyed {
+			s.DropLostValues()
+			c.Stores[i] = describeStore(s.CheckResult)
+		}
+	}
 }
 
 // noteHiddenNeedForRepair is for stores that have a quorum and no error. If the rehearsed recover

@@ -58,7 +58,12 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	// disk, to finish a repair, or to stop TiKV.
 	case c.hasBadSectors || c.lastRepair.Mixed() || s.Running || len(c.errors()) == 0:
 	case mendKindOf(s.CheckResult) != needsNoMend:
-		c.rehearsedMend, err = a.findMendCommand(ctx, c)
+		if c.rehearsedMend, err = a.findMendCommand(ctx, c); err == nil {
+			c.dropGarbage(c.rehearsedMend.Plan)
+		}
+		if len(c.errors()) == 0 {
+			c.rehearsedMend = nil
+		}
 	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
 		err = a.diagnose(ctx, c) // rehearses recover
 	case len(findStuckRegions(c.errors())) > 0:

@@ -12,11 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// A report names at most maxKeys keys of logged transactions, and maxKeysOfTxn of each.
-const (
-	maxKeys      = 10_000
-	maxKeysOfTxn = 16
-)
+// maxKeys is how many keys of logged transactions a report or an answer names.
+const maxKeys = 10_000
 
 // Logged collects evidence of torn transactions from the raft logs of one store, for its report.
 //
@@ -29,6 +26,9 @@ const (
 // Call Prewrite and Commit in log order, one region after the other, and then Txns. If there are
 // too many transactions, Logged keeps a sample. The zero value is empty.
 type Logged struct {
+	// Only selects the keys to keep; nil: all.
+	Only *plan.LateKeysQuery
+
 	// level selects the sample: one of 2^level transactions, by a hash of start_ts. Commit raises
 	// it until keys is at most maxKeys.
 	level txn.Level
@@ -67,10 +67,10 @@ func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
 	}
 }
 
-// addKey appends a copy of key, unless the list has that key already, or is full.
+// addKey appends a copy of key, unless the list has that key already. A transaction names
+// few keys: one primary, and with async commit at most 256 others.
 func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
-	if len(keys) == caps.Of(maxKeysOfTxn) ||
-		slices.ContainsFunc(keys, func(k raftstate.Key) bool { return bytes.Equal(k, key) }) {
+	if slices.ContainsFunc(keys, func(k raftstate.Key) bool { return bytes.Equal(k, key) }) {
 		return keys
 	}
 	return append(keys, bytes.Clone(key))
@@ -85,6 +85,12 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 		return
 	}
 	delete(g.named, start)
+	named = slices.DeleteFunc(named, func(user raftstate.Key) bool {
+		return g.Only != nil && !g.Only.Selects(mvcc.EncodeBytes(nil, user), commit)
+	})
+	if len(named) == 0 {
+		return
+	}
 	if g.txns == nil {
 		g.txns = map[mvcc.TS]*LoggedTxn{}
 	}

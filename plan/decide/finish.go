@@ -117,10 +117,12 @@ func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
 func storePlans(in *input, c *changes) (out []plan.StorePlan) {
 	for _, id := range in.StoreIDs() {
 		s := in.Store(id)
-		out = append(out, plan.StorePlan{StoreID: id, Fingerprint: s.Fingerprint,
-			Rewind:  in.rewinds(),
-			Salvage: s.Salvaged, Heal: s.Damaged,
-			Actions: append([]plan.Action{}, c.actions[id]...)})
+		part := plan.StorePlan{StoreID: id, Fingerprint: s.Fingerprint, Rewind: in.rewinds(),
+			Salvage: s.Salvaged, Heal: s.Damaged, HalfDestroyed: s.OnlyValuesMissing && !s.Damaged,
+			Actions: append([]plan.Action{}, c.actions[id]...)}
+		// The report describes the healed store, and so do the actions.
+		part.Heal = part.Heal || part.HalfDestroyed && (!part.Idle() || in.opt.Mend != nil)
+		out = append(out, part)
 	}
 	return out
 }

@@ -29,11 +29,16 @@ type input struct {
 	comparedInPart map[plan.RegionStore]bool
 	// newestPackedCommit is the newest commit_ts in the unapplied entries of the packed regions.
 	newestPackedCommit mvcc.TS
+	// settledBounds are the settled regions with recent writes, in key order.
+	settledBounds []boundedRegion
 
 	// completeLogs sets these. storeLostEntries has the stores whose raft logs have lost entries.
 	// borrowed has the entries that a replica takes from other stores.
 	storeLostEntries map[uint64]bool
 	borrowed         map[*plan.PeerReport]*borrowedLog
+	// current has the replicas with gaps that are better than the intact ones of their region,
+	// because those lag further than any log reaches.
+	current map[*plan.PeerReport]bool
 }
 
 // prepareInput corrects the reports before the planner decides anything. A store reports only the
@@ -41,8 +46,9 @@ type input struct {
 // all the same. prepareInput gives such a replica gaps, so that later steps treat it as damaged.
 //
 // The notes have the problems, losses and questions that arise here. The input is nil if the
-// reports do not belong together.
-func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
+// reports do not belong together. dropped has the keys of dropped tables, as far as they are known.
+func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*input, *notes) {
+	reports = withoutUnreachable(reports, opt, dropped)
 	// Give gaps to the replicas that the examination has found wrong. Their regions must be
 	// unpacked first.
 	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
@@ -60,7 +66,7 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 	// deletes.
 	reports = withRelockingMarked(reports)
 	// Unpack the regions that the plan cannot simply count as healthy.
-	reports, packedCommit := unpackUnsettled(facts, reports, opt)
+	reports, packedCommit, settledBounds := unpackUnsettled(facts, withLateKeys(reports), opt)
 
 	inPart := map[plan.RegionStore]bool{}
 	for _, at := range opt.Examination.InPart {
@@ -76,7 +82,7 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 	}
 	return &input{Facts: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
 		comparedInPart:     inPart,
-		newestPackedCommit: packedCommit}, n
+		newestPackedCommit: packedCommit, settledBounds: settledBounds}, n
 }
 
 // unpack returns a copy of the input in which some regions are no longer packed.
@@ -130,15 +136,17 @@ func (in *input) isAnswered(q *plan.Question) bool {
 // lastRunning returns the newest timestamp on a store. The store was running until then.
 func (in *input) lastRunning(store uint64) mvcc.TS { return in.Store(store).MaxTS }
 
-// mayBeCollected tells whether GC may have deleted the records of a transaction. If the safe point
-// is unknown, it assumes TiDB's shortest GC life time: ten minutes (consistent.Reach) before the
-// newest timestamp of the cluster.
-func (in *input) mayBeCollected(commit mvcc.TS) bool {
+// mayBeCollected tells whether GC may have deleted the records of a transaction.
+func (in *input) mayBeCollected(commit mvcc.TS) bool { return commit <= in.collectedUntil() }
+
+// collectedUntil returns the GC safe point. If that is unknown, it assumes TiDB's shortest GC life
+// time: ten minutes (consistent.Reach) before the newest timestamp of the cluster.
+func (in *input) collectedUntil() mvcc.TS {
 	sp, _, known := in.SafePoint()
 	if !known {
 		sp = max(sp, consistent.Before(in.MaxTS(), consistent.Reach))
 	}
-	return commit <= sp
+	return sp
 }
 
 // hasSystemTables tells whether a TiDB has bootstrapped the cluster.

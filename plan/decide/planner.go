@@ -32,14 +32,16 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	return p, problems
 }
 
-// makeAudited makes drafts of the plan until one passes the audit. It starts again in two cases:
+// makeAudited makes drafts of the plan until one passes the audit. It starts again in three cases:
 //   - The planner needs a packed region. Regions that look healthy stay in a compact form that the
 //     planner cannot see, to save memory.
+//   - The schema shows that gaps lie in dropped tables. dropped then has their keys.
 //   - The audit objects to a replica. That replica is then "refused": no later draft may keep it.
 //
 // If the audit only finds losses that the draft does not name, makeAudited adds them to the plan.
-func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
-	in, general := prepareInput(reports, opt)
+func makeAudited(reports plan.Input, opt plan.Options,
+	dropped ...plan.Span) (*plan.Plan, []problem.Problem) {
+	in, general := prepareInput(reports, opt, dropped)
 	if in == nil {
 		problem.Sort(general.problems)
 		return nil, general.problems
@@ -53,6 +55,9 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 		if len(toUnpack) > 0 {
 			in = in.unpack(toUnpack...)
 			continue
+		}
+		if len(dropped) == 0 && len(drafted.dropped) > 0 {
+			return makeAudited(reports, opt, drafted.dropped...)
 		}
 		p, refusedBefore, lossesBefore := drafted.plan, len(refused), len(draftNotes.losses)
 		for _, v := range audit.Check(in.reports, p) {

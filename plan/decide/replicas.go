@@ -194,8 +194,12 @@ func (rs *replicaSet) chooseBest(g *group) {
 func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
 	eb outcome) bool {
 	rank := func(p *plan.PeerReport, o outcome, forked bool) plan.Rank {
+		lacksRecords := rs.whyGaps(p, o) != ""
+		if rs.current[a] || rs.current[b] {
+			lacksRecords = !rs.current[p]
+		}
 		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: rs.Abandoned(p.StoreID),
-			Gaps: rs.whyGaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
+			Gaps: lacksRecords, Outvoted: p.Outvoted, Forked: forked,
 			Contradicted: isContradicted(g, p), Term: o.term, Index: o.index,
 			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}

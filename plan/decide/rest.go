@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/caps"
@@ -36,7 +37,7 @@ func (in *input) hasLogHoles(p *plan.PeerReport) bool {
 
 // completeLogs returns a copy of the input with longer logs. If all intact replicas of a region
 // lack committed entries, the best of them borrows these entries. All later steps see its longer
-// log.
+// log. If the logs do not have them all, a replica with gaps may be the better one: see in.current.
 //
 // refused are the replicas that the plan must not keep. The questions to donors are added to n.
 func completeLogs(in *input, refused refusals, n *notes) *input {
@@ -47,6 +48,7 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 	// Set storeLostEntries first: ackedEnd needs it to tell which entries count as committed.
 	out.storeLostEntries, out.borrowed = findStoresThatLostEntries(in.reports),
 		map[*plan.PeerReport]*borrowedLog{}
+	out.current = map[*plan.PeerReport]bool{}
 	peers := in.reports.Peers // sorted by region
 	for first, end := 0, 0; first < len(peers); first = end {
 		for end < len(peers) && peers[end].RegionID == peers[first].RegionID {
@@ -105,10 +107,13 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	borrowed = &borrowedLog{after: ownEnd}
 	extended.Log = upTo(receiver.Log, ownEnd)
 	extended.LastTerm, _ = receiver.TermAt(ownEnd)
-	asked := false
+	unanswered := map[string]*plan.Question{}
 	for last := ownEnd; last < committedEnd; {
 		donor := findDonor(extended, peers, last, committedEnd)
 		if donor == nil {
+			if in.markCurrent(peers, refused, committedEnd) {
+				return 0, nil, nil
+			}
 			if filled := borrowed.fillHole(extended, peers, last); !filled {
 				break
 			}
@@ -119,7 +124,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 		q := logQuestion(receiver.RegionID, donor.StoreID, last+1, to)
 		answer := plan.AskLog.Value(in.Answer(q.ID, donor.StoreID))
 		if answer == nil {
-			n.questions[q.ID], asked = q, true
+			unanswered[q.ID] = q
 		} else if uint64(len(answer.Entries)) != to-last {
 			break // the entries cannot be read any more
 		} else {
@@ -130,10 +135,30 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 		extended.Last, last = to, to
 		extended.LastTerm, _ = donor.TermAt(to)
 	}
-	if asked || len(borrowed.entries) == 0 {
+	maps.Copy(n.questions, unanswered)
+	if len(unanswered) > 0 || len(borrowed.entries) == 0 {
 		return 0, nil, nil
 	}
 	return slices.Index(all, receiver), extended, borrowed
+}
+
+// markCurrent adds the replicas to in.current that have all entries up to committedEnd, and whose
+// gaps a join can fill. It returns false if there are none.
+//
+// Call it if no log bridges the lag of the intact replicas. One of those lacks all writes since it
+// went down, at any key. A current replica lacks only the records in its gaps.
+func (in *input) markCurrent(peers []*plan.PeerReport, refused refusals,
+	committedEnd uint64) (found bool) {
+	for _, p := range peers {
+		trusted := isUsable(p, refused) && p.State == raftstate.Normal && !p.Outvoted &&
+			!p.Doubts().States
+		// A join needs transactional rows, and entries that the repair can apply itself.
+		canJoin := !in.Store(p.StoreID).RawData && replayableEnd(p, p.Applied) >= committedEnd
+		if trusted && canJoin && in.applicableEnd(p, peers) >= committedEnd {
+			in.current[p], found = true, true
+		}
+	}
+	return found
 }
 
 // maxHole is how many missing entries in a row may become empty ones.

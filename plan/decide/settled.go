@@ -16,17 +16,16 @@ import (
 // write. Their reports can stay packed, which saves memory. This file finds the other regions
 // before the planner starts, and unpacks them.
 
-// unpackUnsettled unpacks the regions that are not settled. It also returns the newest commit_ts in
-// the unapplied entries of all packed regions, which it finds in the same pass.
+// unpackUnsettled unpacks the regions that are not settled. The same pass finds the newest
+// commit_ts in the unapplied entries of all packed regions, and the settled regions with a bound.
 func unpackUnsettled(f *cluster.Facts, reports plan.Input, opt plan.Options) (_ plan.Input,
-	newest mvcc.TS) {
+	newest mvcc.TS, settled []boundedRegion) {
 	if reports.Packed.Len() == 0 {
-		return reports, 0
+		return reports, 0, nil
 	}
 	tester := newSettledTester(f, reports, opt)
 	bounds := lowestTimestampBounds(reports)
 	var unsettled []uint64
-	var settled []boundedRegion
 	g := new(group) // reused, to save an allocation for each region
 	for r := range reports.Packed.Regions() {
 		*g = group{id: r.ID, peers: r.Live}
@@ -39,7 +38,7 @@ func unpackUnsettled(f *cluster.Facts, reports plan.Input, opt plan.Options) (_ 
 		newest = max(newest, newestUnapplied(r.Live))
 	}
 	mayBeTorn := regionsLackingLoggedKeys(settled, reports.Logged)
-	return reports.Unpack(append(unsettled, mayBeTorn...)), newest
+	return reports.Unpack(append(unsettled, mayBeTorn...)), newest, settled
 }
 
 // settledTester applies the tests of the planner's later steps to one region at a time.

@@ -11,6 +11,8 @@ type draft struct {
 	// refused are the replicas that the plan must not keep, because the options or the audit of an
 	// earlier draft have ruled them out.
 	refused refusals
+	// dropped has the keys of the dropped tables in which the reports have gaps.
+	dropped []plan.Span
 }
 
 // runSteps runs the planner once, from the reports to a draft that keeps none of the refused
@@ -65,6 +67,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
+	dropped := rv.findDroppedWithGaps()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
@@ -86,7 +89,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = in.Layout.NoTiDB, definitions
 	}
 	p.Seal() // computes the hash, so it comes last
-	return &draft{p, replicas.refused}, nil
+	return &draft{p, replicas.refused, dropped}, nil
 }
 
 // planOneStore runs the remaining steps for mend. It decides no transaction, because transactions
@@ -99,6 +102,7 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	var noEnds *logEnds
 	rv := newReview(replicas, keys, noEnds, new(transactions), effects, n)
 	counters, _ := rv.checkCounters(lateKeys{})
+	dropped := rv.findDroppedWithGaps()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
@@ -108,5 +112,5 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters
 	finishMend(p, in, changes, effects, n.losses)
 	p.Seal() // computes the hash, so it comes last
-	return &draft{p, replicas.refused}, nil
+	return &draft{p, replicas.refused, dropped}, nil
 }

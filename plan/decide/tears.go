@@ -101,7 +101,7 @@ func (tj *txnJudge) findTears() {
 	for _, early := range tj.ends.earlyTears {
 		tj.txns.addTear(early.startTS, early.commitTS, early.key, early.piece)
 	}
-	tj.txns.tearsSampled = tj.reports.LoggedIsSample
+	tj.txns.tearsSampled = tj.reports.LoggedIsSample && !tj.askLateKeys()
 	asked := 0
 	for _, logged := range tj.loggedTxns() {
 		for _, key := range logged.Keys {

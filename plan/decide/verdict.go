@@ -138,7 +138,7 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 		verdict.Sampled = verdict.Idle
 	}
 	verdict.CheckSQL = rv.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
-		verdict.Silent.IDs, verdict.Unproven.IDs))
+		verdict.Silent.IDs, verdict.Unproven.IDs, verdict.Sampled.IDs))
 }
 
 // cautiousTime returns the time up to which all recently written keys are proven complete. That is

@@ -25,6 +25,7 @@ func (s *openedStore) writeReport(ctx context.Context, out io.Writer,
 	o.Harm = nil
 	if s.heal != nil {
 		o.Harm = s.heal.Harms // returns a region's losses from damaged files
+		o.OnlyValuesMissing = s.heal.OnlyValuesMissing()
 		if o.LostRecords, err = s.heal.LostRecords(); err != nil {
 			return err
 		}

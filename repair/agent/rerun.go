@@ -1,10 +1,13 @@
 package agent
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
 )
 
 // The operator may apply a plan again, for example after an interruption. This file finds out how
@@ -20,6 +23,9 @@ func (sc *storeChange) matchPlan(o *Options) (needsChange bool, err error) {
 	}
 	sc.Result.Before, sc.Result.After = sc.storePlan.Fingerprint, sc.storePlan.Fingerprint
 	sc.Result.PlanHash, sc.Idle = sc.plan.Hash, sc.storePlan.Idle()
+	if sc.storePlan.HalfDestroyed && sc.Idle { // the missing values are no damage
+		sc.Problems = slices.DeleteFunc(slices.Clone(sc.Problems), heal.Solves)
+	}
 	fenced, err := sc.checkFence()
 	if err != nil {
 		return false, err

@@ -165,14 +165,10 @@ func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
 // brokenRows returns the rows of a region that lose a record because its value is lost. Readers
 // miss the row only if that record was the newest one.
 func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
-	d := r.State.Region
-	for _, b := range h.broken {
-		if b.region != r.ID || b.losesOnlyLock {
-			continue
-		}
-		if s, ok := rows.SpanOf(b.rowKey, b.rowKey).Cut(d.StartKey, d.EndKey); ok {
-			out = append(out, plan.Damage{Gap: plan.Gap{Span: s}, Cause: plan.LossSST,
-				Certain: b.newest, Rows: int64(plan.Btoi(b.newest))})
+	for _, b := range h.brokenIn(r.ID) {
+		if gap, ok := b.gap(r.State.Region); ok && !b.losesOnlyLock {
+			out = append(out, plan.Damage{Gap: gap, Cause: plan.LossSST, Certain: b.newest,
+				Rows: int64(plan.Btoi(b.newest))})
 		}
 	}
 	return out
@@ -186,21 +182,21 @@ func condense(all []plan.Damage) (out []plan.Damage) {
 		return all
 	}
 	type kind struct {
-		cf              string
-		cause           plan.LossCause
-		certain, shared bool
-		table           int64
+		cf                        string
+		cause                     plan.LossCause
+		certain, shared, replaced bool
+		table                     int64
 	}
 	index := map[kind]int{}
 	for _, d := range all {
-		k := kind{d.CF, d.Cause, d.Certain, d.Shared, plan.TableOf(d.Start)}
+		k := kind{d.CF, d.Cause, d.Certain, d.Shared, d.ReplacedAt != 0, plan.TableOf(d.Start)}
 		i, ok := index[k]
 		if !ok {
 			index[k], out = len(out), append(out, d)
 			continue
 		}
 		o := &out[i]
-		o.Rows += d.Rows
+		o.Rows, o.ReplacedAt = o.Rows+d.Rows, max(o.ReplacedAt, d.ReplacedAt)
 		if bytes.Compare(d.Start, o.Start) < 0 {
 			o.Start = d.Start
 		}

@@ -146,7 +146,10 @@ func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
 // FilesDamaged tells whether the key-value database or Titan has a damaged file or record. Damaged
 // OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
-func (h *Healing) FilesDamaged() bool {
+func (h *Healing) FilesDamaged() bool { return h.lacksValues || h.hasBadFiles() }
+
+// hasBadFiles is FilesDamaged without the values that intact files lack.
+func (h *Healing) hasBadFiles() bool {
 	db := h.Store.DB
 	// badStates are the region records that do not decode. A bad record is not among them if one
 	// from PD or another store has replaced it in the view. So test for a gap, too.
@@ -164,7 +167,12 @@ func (h *Healing) FilesDamaged() bool {
 // Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
 // that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
 // ReadRegions must have been called.
-func (h *Healing) Damaged() bool {
-	return h.FilesDamaged() || h.renewsRaft || h.mayHaveStaleLocks ||
+func (h *Healing) Damaged() bool { return h.lacksValues || h.hasOtherDamage() }
+
+// OnlyValuesMissing tells whether nothing is wrong with the store but missing values.
+func (h *Healing) OnlyValuesMissing() bool { return h.lacksValues && !h.hasOtherDamage() }
+
+func (h *Healing) hasOtherDamage() bool {
+	return h.hasBadFiles() || h.renewsRaft || h.mayHaveStaleLocks ||
 		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
 }

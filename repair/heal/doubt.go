@@ -49,8 +49,7 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 			d = d.Or(h.doubtOfGap(g))
 		}
 	}
-	leavesGapHere := func(b brokenRecord) bool { return b.region == r.ID && b.leavesGap() }
-	if h.hasLostRawValues(r) || slices.ContainsFunc(h.broken, leavesGapHere) {
+	if h.hasLostRawValues(r) || slices.ContainsFunc(h.brokenIn(r.ID), brokenRecord.leavesGap) {
 		d = d.Or(allTxnRecords)
 	}
 	// No write record points to a RawKV pair. So with RawKV, any damage to more than the locks puts

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -46,19 +45,16 @@ func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 	return why, keys
 }
 
-// maxGaps limits the size of the report of a region.
-const maxGaps = 100
-
 // anyCF stands for a column family that is not known.
 const anyCF = ""
 
 // gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
-// region: the damage has no known keys, or there are too many spans.
+// region: the damage has no known keys.
 func (h *Healing) gapKeys(r scan.Region) []plan.Gap {
 	var anywhere []plan.Gap
 	gaps := h.gapsWithKnownKeys(r)
 	// A damaged write-ahead log can have had any key. At best its column family is known.
-	if h.Store.DB.Salvaged {
+	if h.walOf(r) != walIntact {
 		cf := h.onlyCFLostInWAL(r)
 		if cf == anyCF {
 			return anywhere
@@ -66,29 +62,36 @@ func (h *Healing) gapKeys(r scan.Region) []plan.Gap {
 		entireRegion := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
 		gaps = append(gaps, plan.Gap{Span: entireRegion, CF: cf})
 	}
-	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(gaps) > caps.Of(maxGaps) {
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) {
 		return anywhere
 	}
-	return gaps
+	return condenseGaps(gaps)
+}
+
+// condenseGaps is condense for gaps.
+func condenseGaps(gaps []plan.Gap) (out []plan.Gap) {
+	all := make([]plan.Damage, len(gaps))
+	for i, g := range gaps {
+		all[i].Gap = g
+	}
+	for _, d := range condense(all) {
+		out = append(out, d.Gap)
+	}
+	return out
 }
 
 // gapsWithKnownKeys returns the keys of a region that are in unreadable parts of SSTs, and the rows
 // that lose or gain a version when their broken records are deleted.
 func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 	d := r.State.Region
-	add := func(cf string, first, last []byte) {
-		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
-			out = append(out, plan.Gap{Span: s, CF: cf})
-		}
-	}
 	for _, g := range h.Store.DB.Gaps() {
-		if g.CF != scan.CFRaft {
-			add(g.CF, g.First, g.Last)
+		if s, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey); ok && g.CF != scan.CFRaft {
+			out = append(out, plan.Gap{Span: s, CF: g.CF})
 		}
 	}
-	for _, b := range h.broken {
-		if b.region == r.ID && b.leavesGap() && len(out) <= caps.Of(maxGaps) {
-			add(anyCF, b.rowKey, b.rowKey)
+	for _, b := range h.brokenIn(r.ID) {
+		if gap, ok := b.gap(d); ok && b.leavesGap() {
+			out = append(out, gap)
 		}
 	}
 	return out
@@ -126,8 +129,8 @@ func (h *Healing) hasUnreadableRows(r scan.Region) bool {
 // countLostVersions counts the broken records of a region whose data are lost. A lock that can be
 // committed or rolled back loses no data, so it alone leaves the replica intact.
 func (h *Healing) countLostVersions(r scan.Region) (lost int) {
-	for _, b := range h.broken {
-		if b.region == r.ID && !b.losesOnlyLock {
+	for _, b := range h.brokenIn(r.ID) {
+		if !b.losesOnlyLock {
 			lost++
 		}
 	}

@@ -63,9 +63,10 @@ type Healing struct {
 	blobRanges []keyRange
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
-	// hasBadRecords means that a record does not decode, a value is missing, or some rows could not
-	// be checked. It is set only in a store without other damage to its rows.
-	hasBadRecords bool
+	// hasBadRecords means that a record does not decode, or some rows could not be checked.
+	// lacksValues means that a value is missing. Both are set only in a store without other damage
+	// to its rows.
+	hasBadRecords, lacksValues bool
 	// mayHaveStaleLocks makes phase 3 search for stale locks. A lock is stale if its key has the
 	// commit record of the same transaction.
 	mayHaveStaleLocks bool
@@ -90,6 +91,9 @@ type Healing struct {
 	lostBlobs map[uint64]plan.Span
 	// broken are the records that TiKV cannot use. They stay listed after their deletion.
 	broken []brokenRecord
+	// brokenByRegion has the first indexedBroken of them. Read it through brokenIn.
+	brokenByRegion map[uint64][]brokenRecord
+	indexedBroken  int
 	// searchedAll means that the search for broken records has covered the entire store.
 	searchedAll bool
 	// Locks counts the deleted broken locks.

@@ -56,7 +56,8 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 			s.Lacks(p)
 		}
 		// Partial: the pass could not read everything, so it may have missed bad records.
-		h.hasBadRecords, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
+		h.hasBadRecords, rewrite = found.Undecodable || found.Partial, found.Mislabelled
+		h.lacksValues = len(found.Gaps) > 0
 	}
 	// Tell the store that only the rows in Doubts need a second look.
 	s.Checked(found.Doubts)

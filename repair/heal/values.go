@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -48,6 +49,25 @@ type brokenRecord struct {
 	// data.
 	losesOnlyLock bool
 	newest        bool // the record is the newest version of its row
+	// replacedAt is the commit_ts of the next version, if the record is an older one.
+	replacedAt mvcc.TS
+}
+
+// gap returns the row of the record as a gap; false if it is not in a region.
+func (b brokenRecord) gap(r raftstate.Region) (plan.Gap, bool) {
+	s, ok := rows.SpanOf(b.rowKey, b.rowKey).Cut(r.StartKey, r.EndKey)
+	return plan.Gap{Span: s, ReplacedAt: b.replacedAt}, ok
+}
+
+// brokenIn returns the broken records of a region.
+func (h *Healing) brokenIn(region uint64) []brokenRecord {
+	if h.brokenByRegion == nil || h.indexedBroken != len(h.broken) {
+		h.brokenByRegion, h.indexedBroken = map[uint64][]brokenRecord{}, len(h.broken)
+		for _, b := range h.broken {
+			h.brokenByRegion[b.region] = append(h.brokenByRegion[b.region], b)
+		}
+	}
+	return h.brokenByRegion[region]
 }
 
 // leavesGap tells whether the versions of the row may differ from those of other replicas after
@@ -111,7 +131,7 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	}
 	// Some values are back, so search again. Keep the undecodable records in the list: they are
 	// deleted already.
-	h.broken = h.broken[:first]
+	h.broken, h.brokenByRegion = h.broken[:first], nil
 	return findVersionsAndLocks()
 }
 
@@ -184,7 +204,7 @@ func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
 // findLostValuesInRow is findLostValues for the current row of a cursor.
 func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
 	prefix := c.Key
-	hasNewer := false // the row has a Put or a Delete that is newer than the current record
+	var newer mvcc.TS // of the Put or Delete after the current record; 0: there is none
 	for _, v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
 		if err != nil || !v.Stamped {
@@ -193,8 +213,8 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 		if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 			continue
 		}
-		commit, old := v.TS, hasNewer
-		hasNewer = true
+		commit, replacedAt, old := v.TS, newer, newer != 0
+		newer = commit
 		if !w.NeedsDefault() {
 			continue
 		}
@@ -219,8 +239,8 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 		if err != nil {
 			return err
 		}
-		found(brokenRecord{userKey: user, newest: !old, lostValueKey: valueKey,
-			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
+		found(brokenRecord{userKey: user, newest: !old, replacedAt: replacedAt,
+			lostValueKey: valueKey, delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -356,40 +355,4 @@ func (c *collector) addVersionsOfSST(f rocks.LevelFile, spans []plan.Span,
 			activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
 		})
 	})
-}
-
-// writeTxns writes a line for each committed transaction in the raft logs. If an applied entry has
-// the commit, t.Applied is its key, and the data must have the commit record there. Otherwise the
-// transaction is left out: TiKV has refused the entry, or a rewind has deleted the record.
-func (c *collector) writeTxns() error {
-	ev, err := c.store.Evidence()
-	if err != nil {
-		return base.IgnoreUnreadable(err)
-	}
-	defer ev.Close()
-	txns, lacks := c.logged.Txns(), map[*consistent.LoggedTxn]bool{}
-	c.end.Sampled = c.logged.IsSample()
-	// In the order of the keys, the lookups read each block once.
-	for _, t := range slices.SortedFunc(slices.Values(txns), func(a, b *consistent.LoggedTxn) int {
-		return bytes.Compare(a.Applied, b.Applied)
-	}) {
-		if t.Applied != nil {
-			_, _, found, err := ev.WriteByStart(t.Applied, t.StartTS)
-			if base.IgnoreUnreadable(err) != nil {
-				return err
-			}
-			lacks[t] = !found
-		}
-	}
-	for _, t := range txns {
-		if lacks[t] {
-			continue
-		}
-		t.StoreID = c.head.StoreID
-		c.end.Evidence++
-		if err := c.writeLine(&t.LoggedTxn); err != nil {
-			return err
-		}
-	}
-	return nil
 }

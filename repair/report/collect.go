@@ -45,6 +45,8 @@ type Options struct {
 	// Harm returns a region's losses from damaged files. It is set if the repair heals these files,
 	// and so drops their unreadable parts. If it is nil, Collect itself looks for unreadable data.
 	Harm func(scan.Region) Harm `json:"-"`
+	// OnlyValuesMissing is for the field of that name in plan.StoreReport.
+	OnlyValuesMissing bool `json:"-"`
 	// LostRecords has the ids of the regions whose region records are lost by damage, if Harm is
 	// set.
 	LostRecords []uint64 `json:"-"`
@@ -254,10 +256,10 @@ func (c *collector) fillHead() error {
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
 		LostRecords: c.options.LostRecords, LogCut: s.LogCut(), Quick: c.options.Quick,
 		Fingerprint: fingerprint, SafePoint: c.options.SafePoint, ToTS: c.options.ToTS,
-		Consistent: c.options.Consistent,
-		Collected:  c.options.Now.Format(time.RFC3339),
-		DataDir:    cmp.Or(c.options.Name, s.Layout.Dir),
-		Host:       c.options.Host, Recall: c.options.Recall, Disk: disk(s),
+		Consistent: c.options.Consistent, OnlyValuesMissing: c.options.OnlyValuesMissing,
+		Collected: c.options.Now.Format(time.RFC3339),
+		DataDir:   cmp.Or(c.options.Name, s.Layout.Dir),
+		Host:      c.options.Host, Recall: c.options.Recall, Disk: disk(s),
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom

@@ -36,16 +36,14 @@ func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64
 			if err := g.addEntry(e); err != nil {
 				return err
 			}
-			// Keep checksums of the last unapplied entries, so that the planner can compare the
-			// logs.
-			if e.Index > p.Applied && p.Last-e.Index < plan.MaxEntrySums {
-				p.Sums = p.Sums.With(e.Data)
+			if e.Index > p.Applied {
+				g.sums = append(g.sums, plan.EntrySums("").With(e.Data)...)
 			}
 			g.next = e.Index + 1
 			return nil
 		})
 	g.addMissing(p.Last + 1)
-	p.Log = g.out
+	p.Log, p.Sums = g.out, plan.EntrySums(g.sums)
 	// If the replica may lag, keep the timestamps of its entries for the report.
 	then.Do(func() { c.watch(p, g.activity) })
 	return err
@@ -61,6 +59,8 @@ type grouper struct {
 	next uint64 // index of the next entry
 	// out has the groups so far. add extends the last group, or appends one.
 	out []plan.LogGroup
+	// sums has the checksums of the unapplied entries, by which the planner compares the logs.
+	sums []byte
 
 	// activity has the timestamps of the entries so far, from addTimestamps.
 	activity activity
@@ -78,7 +78,7 @@ func (g *grouper) addMissing(index uint64) {
 		}
 		g.out = append(g.out, plan.LogGroup{First: g.next, Last: last, Kind: plan.GroupMissing})
 		g.next = last + 1
-		g.peer.Sums = "" // the checksums cover only the entries after the last hole
+		g.sums = nil // the checksums cover only the entries after the last hole
 	}
 }
 

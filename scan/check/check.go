@@ -111,6 +111,16 @@ func (r *CheckResult) Worst() problem.Severity {
 	return worst
 }
 
+// DropLostValues removes the problems about newest versions and locks without their values. The
+// caller has found them all in dropped tables.
+func (r *CheckResult) DropLostValues() {
+	r.Problems = slices.DeleteFunc(r.Problems, func(p problem.Problem) bool {
+		lost, ok := problem.Facts(p).(*problem.LostValue)
+		return ok && lost.Until == 0
+	})
+	delete(r.More, new(problem.LostValue).Name())
+}
+
 // HasOtherReplicas tells whether a region of the store has a peer on another store. It also returns
 // true if the region records cannot be read.
 func (r *CheckResult) HasOtherReplicas() bool {

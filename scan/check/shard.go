@@ -59,9 +59,10 @@ type shardResults struct {
 	sum         summer            // the checksums of the replicas
 
 	// These are for a repair.
-	gaps       []rocks.Gap // undecodable records and missing values; only in a survey
-	doubts     scan.RowSet // rows that the repair must read again
-	staleLocks bool        // a live region has a prewritten lock of a key that is committed already
+	gaps        []rocks.Gap // undecodable records and missing values; only in a survey
+	undecodable bool        // gaps has a record that does not decode
+	doubts      scan.RowSet // rows that the repair must read again
+	staleLocks  bool        // a live region has a prewritten lock of a key that is committed already
 }
 
 func (c *checker) newShard(spans []checkSpan, mode scan.RawMode) *shard {

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/internal/caps"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -29,6 +30,8 @@ type Survey struct {
 	Mislabelled []uint64
 	// Gaps are the records that do not decode, and the values that readers need and do not find.
 	Gaps []rocks.Gap
+	// Undecodable is set if Gaps has a record that does not decode.
+	Undecodable bool
 	// Disordered are versions whose timestamps contradict each other.
 	Disordered []problem.Problem
 	// StaleLocks is set if a key has a prewritten lock, although the same transaction has already
@@ -79,6 +82,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	for _, w := range c.firstPass.shards {
 		failed := w.retryReason != nil
 		out.Gaps = append(out.Gaps, w.gaps...)
+		out.Undecodable = out.Undecodable || w.undecodable
 		out.Partial = out.Partial || failed
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
@@ -123,7 +127,8 @@ func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *che
 func (w *shard) noteDoubt(key []byte) { w.doubts.Add(key, key) }
 
 // noteGap notes an undecodable record or a missing value as a doubt, and in a survey also as a gap.
-// After the first maxAlike gaps, each column family gets only one more, which later keys widen.
+// After the first maxAlike gaps, each table gets only one more in each column family, which later
+// keys widen.
 //
 // Outside the live regions, a missing value is no gap: TiKV may have been deleting the range. An
 // undecodable record is a gap there, too, because a rewind reads it.
@@ -133,8 +138,9 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 	if !w.checker.survey || missingOutsideRegions {
 		return
 	}
-	key = bytes.Clone(key)
-	for i := len(w.gaps) - 1; i >= caps.Of(maxAlike); i-- {
+	key, w.undecodable = bytes.Clone(key), w.undecodable || !errors.Is(why, errNoValue)
+	sameTable := func(g rocks.Gap) bool { return plan.TableOf(g.Last[1:]) == plan.TableOf(key[1:]) }
+	for i := len(w.gaps) - 1; i >= caps.Of(maxAlike) && sameTable(w.gaps[i]); i-- {
 		if g := &w.gaps[i]; g.CF == cf {
 			g.First, g.Last = scan.MinKey(g.First, key), scan.MaxKey(g.Last, key)
 			return

@@ -190,16 +190,26 @@ func (o *outage) cutOffIdleRegion(r *rand.Rand) {
 func (v *verdict) judgeCertainty() {
 	for _, s := range v.readStatements() {
 		losses := s.losses()
-		if losses == nil || len(losses.Of(plan.FateLost)) == 0 {
+		if losses == nil {
 			continue
 		}
+		claim := slices.IndexFunc(losses.Ranges, v.claimsLostRow)
 		isLost := func(row string) bool {
 			return losses.At([]byte(row)).Fate == plan.FateLost && v.lacksVersion(row)
 		}
-		if !slices.ContainsFunc(keysOf(v.life.history), isLost) {
-			v.find(falseLoss, "%s", losses.Of(plan.FateLost)[0].Label())
+		if claim >= 0 && !slices.ContainsFunc(keysOf(v.life.history), isLost) {
+			r := losses.Ranges[claim]
+			v.find(falseLoss, "%s (%s): %s", r.Name, r.Keys, r.Cause)
 		}
 	}
+}
+
+// claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
+// Keys without any replica are lost, whether they had rows or not. And some fixtures have torn
+// transactions, whose missing rows are in no history.
+func (v *verdict) claimsLostRow(r plan.LossRange) bool {
+	tornInFixture := r.Cause == plan.LossTorn && r.Since < v.life.end
+	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !tornInFixture
 }
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for.

@@ -95,6 +95,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 		if drops && l.hasSchema && step == steps/4 {
 			l.dropTable()
 		}
+		if a.old && step == steps/3 {
+			l.now = mvcc.FromTime(l.now.Time().Add(time.Hour), false) // GC needs its time
+		}
 		if compactsLogs && oneIn(r, 4) {
 			choose(r, l.logs).compact(l.tick())
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // This file gives a life the schema of a TiDB.
@@ -83,6 +84,10 @@ func (l *life) raiseCounters() {
 	var writes []rowWrite
 	for _, key := range slices.Sorted(maps.Keys(counters)) {
 		writes = append(writes, rowWrite{key, fmt.Sprint(1 << 62)})
+	}
+	if l.age.old {
+		key, _ := tidb.GlobalIDRange()
+		writes = append(writes, rowWrite{string(mvcc.EncodeBytes(nil, key)), "1000"})
 	}
 	l.transact(writes)
 }
