@@ -45,6 +45,11 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	if err := c.fetchSums(ctx, tallies); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(tallies, (*tally).hasLocatedGaps) { // they may be in dropped tables
+		if err := c.readSchema(ctx); err != nil {
+			return err
+		}
+	}
 	jobs, toHash := listJobs(tallies)
 	// Round 2: a hash for each bucket of each replica.
 	limitBuckets(toHash)

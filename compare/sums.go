@@ -3,7 +3,9 @@ package compare
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file compares the checksums of entire replicas, which often saves reading their keys. A
@@ -28,8 +30,15 @@ func (t *tally) compareSums() (readKept, readGarbage bool) {
 }
 
 // maySkip tells whether a replica is damaged, and the caller would rather not read such replicas.
+// A gap in a dropped table changes the sum, and may be all that differs. Only the keys show that.
 func (t *tally) maySkip(p *replica) bool {
-	return t.c.options.SkipDamaged && t.isDamaged(p, p.Span())
+	isDropped := func(s cluster.Span) bool { return isDroppedIn(t.c.schema, scan.RawNone, s.Lower) }
+	return t.c.options.SkipDamaged && t.isDamaged(p, p.Span()) &&
+		!slices.ContainsFunc(p.GapSpans, isDropped)
+}
+
+func (t *tally) hasLocatedGaps() bool {
+	return slices.ContainsFunc(t.atIndex, func(p *replica) bool { return len(p.GapSpans) > 0 })
 }
 
 // dropOutvoted blames and removes the replicas with another sum than winner. outvotesBySum has

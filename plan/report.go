@@ -101,9 +101,9 @@ type StoreReport struct {
 	MaxID uint64 `json:"max_id"`
 	// SafePoint is the GC safe point that the operator stated or the store knows. 0: not known.
 	SafePoint mvcc.TS `json:"safe_point,omitempty"`
-	// ToTS is the T that the report was made for; 0: none. With a T, the report has all locks with
-	// start_ts ≤ T. Without one, it has all primary locks and async-commit locks, and a sample of
-	// the other locks: one for each transaction in each region.
+	// ToTS is the T that the report was made for; 0: none. With a T, the report has only the locks
+	// with start_ts ≤ T. Primary locks and async-commit locks have a line each. The other locks of a
+	// large transaction share lines: see LockReport.More.
 	ToTS mvcc.TS `json:"to_ts,omitempty"`
 	// Consistent is true if the report was made for --to-ts consistent, before T was known.
 	Consistent bool `json:"to_consistent,omitempty"`
@@ -166,6 +166,9 @@ type LockReport struct {
 	AsyncCommit bool            `json:"async_commit,omitempty"`
 	Secondaries []raftstate.Key `json:"secondaries,omitempty"`
 	ShortValue  bool            `json:"short_value,omitempty"` // the value is in the lock
+	// More counts the further locks that the line stands for: those of the same transaction, region
+	// and table. With a T, ForUpdateTS and MinCommitTS are then the highest of them all.
+	More int `json:"more_locks,omitempty"`
 }
 
 // Lock returns the fields of the lock that decisions need.

@@ -2,7 +2,6 @@ package decide
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -90,7 +89,7 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	// counts.
 	answers := map[uint64][]plan.Edges{}
 	for store, q := range queries {
-		q.Logs, q.Committed = logs.byStore[store], rv.committedIn(q.Spans, seek.At)
+		q.Logs, q.Committed = logs.byStore[store], rv.committedBy(seek.At)
 		asked := plan.AskEdges.Pose("", []uint64{store}, reason, *q)
 		asked.ID = "edges-" + plan.FingerprintOf(asked.Argument).String()
 		if a := plan.AskEdges.Value(rv.Answer(asked.ID, store)); a == nil {
@@ -108,21 +107,17 @@ func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, delet
 	return out
 }
 
-// committedIn returns the sorted start_ts of the transactions that have locks in spans, and whose
-// commit_ts is not above readTS. The store counts their locks as committed. At MaxTS, it counts
-// every lock of a write, and needs no list.
-func (rv *review) committedIn(spans []plan.Span, readTS mvcc.TS) []mvcc.TS {
-	if readTS == mvcc.MaxTS {
-		return nil
-	}
-	spans, starts := plan.Union(slices.Clone(spans)), map[mvcc.TS]bool{}
-	for _, l := range rv.reports.Locks {
-		if commit := rv.txns.commitTSByStart[l.StartTS]; commit != 0 && commit <= readTS &&
-			plan.HasKey(spans, mvcc.EncodeBytes(nil, l.Key)) {
-			starts[l.StartTS] = true
+// committedBy returns the sorted start_ts of the transactions that have locks, and whose commit_ts
+// is not above readTS. The store counts their locks as committed. At MaxTS, it counts every lock of
+// a write, and needs no list.
+func (rv *review) committedBy(readTS mvcc.TS) (starts []mvcc.TS) {
+	for start, commit := range rv.txns.commitTSByStart {
+		if commit <= readTS && readTS != mvcc.MaxTS {
+			starts = append(starts, start)
 		}
 	}
-	return slices.Sorted(maps.Keys(starts))
+	slices.Sort(starts)
+	return starts
 }
 
 // keptLogs collects the unapplied entries of replicas that the plan keeps. A question carries them,

@@ -139,11 +139,11 @@ func (in *input) lastRunning(store uint64) mvcc.TS { return in.Store(store).MaxT
 // mayBeCollected tells whether GC may have deleted the records of a transaction.
 func (in *input) mayBeCollected(commit mvcc.TS) bool { return commit <= in.collectedUntil() }
 
-// collectedUntil returns the GC safe point. If that is unknown, it assumes TiDB's shortest GC life
-// time: ten minutes (consistent.Reach) before the newest timestamp of the cluster.
+// collectedUntil returns the GC safe point. If that is unknown or out of date, it assumes TiDB's
+// shortest GC life time: ten minutes (consistent.Reach) before the newest timestamp of the cluster.
 func (in *input) collectedUntil() mvcc.TS {
 	sp, _, known := in.SafePoint()
-	if !known {
+	if !known || in.HasOldPD() {
 		sp = max(sp, consistent.Before(in.MaxTS(), consistent.Reach))
 	}
 	return sp

@@ -103,14 +103,14 @@ func (tj *txnJudge) decideLocksAtT() {
 	for _, t := range locked {
 		v, answered := tj.findOutcome(rules, t, answerNeeded)
 		tj.txns.verdicts = append(tj.txns.verdicts,
-			txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
+			txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: t.countLocks()})
 		if !answered {
 			continue
 		}
 		tj.noteOutcome(t, v)
 		// An unknown outcome is a problem only after the stores have searched for commit records.
 		if v.Outcome == txn.OutcomeUnknown && !searchPending {
-			unresolved.Keys += len(t.locks)
+			unresolved.Keys += t.countLocks()
 			unresolved.Txns = append(unresolved.Txns, t.TxnKey)
 		}
 	}
@@ -159,6 +159,13 @@ type lockedTxn struct {
 	// locks are those of all stores, as lockedTxns has collected them.
 	locks []*plan.LockReport
 	keys  []string // that its locks name: the primary, and the secondaries of an async commit
+}
+
+func (t *lockedTxn) countLocks() (n int) {
+	for _, l := range t.locks {
+		n += 1 + l.More
+	}
+	return n
 }
 
 // earliest returns the lowest commit_ts that the locks allow.

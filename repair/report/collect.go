@@ -67,7 +67,8 @@ type Options struct {
 // memory. To answer questions, the store must be opened without NoRegions.
 func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error {
 	c := &collector{store: s, out: out, options: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
-		active: map[uint64]*activity{}, reportedTxns: map[regionTxn]bool{}}
+		active: map[uint64]*activity{}, locks: lockLines{ownLines: map[mvcc.TS]int{},
+			byGroup: map[lockGroup]*plan.LockReport{}}}
 	c.unapplied = sync.OnceValues(c.readUnapplied)
 	return c.run(ctx)
 }
@@ -103,11 +104,8 @@ type collector struct {
 	// regions is the number of regions, for the progress display. run sets it.
 	regions int
 
-	// unappliedLocks are the locks that unapplied entries would write. The pass over the raft logs
-	// collects them for writeLocks.
-	unappliedLocks []plan.LockReport
-	// reportedTxns are the transactions of which selectLock has already taken a lock in a region.
-	reportedTxns map[regionTxn]bool
+	// locks has the lines of locks. The pass over the raft logs begins them for writeLocks.
+	locks lockLines
 	// active has the replicas whose activity is gathered, by region. watch and addWaitingImports
 	// add them. A value is nil until it is needed.
 	active map[uint64]*activity

@@ -1,9 +1,6 @@
 package report
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -13,13 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// This file adds the raft logs and the locks of a store to its report.
+// This file adds the raft logs of a store to its report.
 //
 // The report does not list each log entry. Consecutive entries of the same kind, term and epoch
 // form one plan.LogGroup, such as "entries 41 to 48 are writes of term 6". An admin command, a conf
 // change, and an entry that the tool cannot apply each get a group of their own.
-//
-// The locks come from the lock column family, and from the unapplied entries that would write one.
 
 // summarizeLog describes the log entries in (truncated, last] as groups of similar entries, in
 // p.Log. An unreadable entry counts as missing. first is the first index that the raft store has.
@@ -165,106 +160,4 @@ func (g *grouper) add(one plan.LogGroup) {
 		}
 	}
 	g.out = append(g.out, one)
-}
-
-// noEntry is the log index of a lock that is in the data.
-const noEntry = 0
-
-// reportLock returns a lock in the form of a report. index is that of the unapplied entry that
-// would write the lock; noEntry if the lock is in the data.
-func reportLock(store, region, index uint64, user []byte, l mvcc.Lock) plan.LockReport {
-	out := plan.LockReport{
-		StoreID: store, RegionID: region, Key: user, Index: index, Type: string(rune(l.Type)),
-		Primary: l.Primary,
-		StartTS: l.StartTS, ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS,
-		AsyncCommit: l.AsyncCommit, ShortValue: l.HasShortValue,
-	}
-	for _, k := range l.Secondaries {
-		out.Secondaries = append(out.Secondaries, k)
-	}
-	return out
-}
-
-// regionTxn names the locks of one transaction in one region.
-type regionTxn struct {
-	region uint64
-	start  mvcc.TS
-}
-
-// selectLock decides whether the report gets a line for a lock. Pessimistic locks get none. With T,
-// it takes the locks that began at or before T. Without T, it takes primary locks, those of async
-// commit, and the first lock of each transaction in a region. So a transaction with millions of
-// locks needs few lines.
-func (c *collector) selectLock(region uint64, user []byte, l mvcc.Lock) bool {
-	switch {
-	case l.Pessimistic() || c.options.NoLocks:
-		return false
-	case c.options.ToTS != 0:
-		return l.StartTS <= c.options.ToTS
-	}
-	at := regionTxn{region, l.StartTS}
-	first := !c.reportedTxns[at]
-	c.reportedTxns[at] = true
-	return first || l.AsyncCommit || bytes.Equal(l.Primary, user)
-}
-
-// addUnappliedLock collects the locks that a put of an unapplied entry would write.
-func (c *collector) addUnappliedLock(region, index uint64, q raftstate.Request) {
-	// Skip a put whose key or value does not decode. A shared lock gets no line, either.
-	user, _, err := mvcc.DecodeBytes(q.Key)
-	if err != nil {
-		return // WriteSum.Unstamped counts the request
-	}
-	locks, shared, err := mvcc.ParseLocks(q.Value)
-	if err != nil {
-		return
-	}
-	for _, l := range locks {
-		if !shared && c.selectLock(region, user, l) {
-			c.unappliedLocks = append(c.unappliedLocks,
-				reportLock(c.store.Ident.StoreID, region, index,
-					slices.Clone(user), l))
-		}
-	}
-}
-
-// writeLocks writes the lines of the locks: first those in the lock column family, then those in
-// unapplied entries.
-func (c *collector) writeLocks() error {
-	err := c.store.EachLock(func(l scan.LockAt) error {
-		key := mvcc.LockKey(l.User)
-		region := c.finder.ID(key)
-		for _, one := range l.Locks {
-			// Each lock shows when the replica was written, even if it gets no line. key[1:] is the
-			// key without the prefix 'z'.
-			if a := c.activityOf(region); a != nil {
-				a.addWrite(raiseMark, key[1:], one.StartTS, one.ForUpdateTS)
-			}
-			if l.Shared || !c.selectLock(region, l.User, one) {
-				continue
-			}
-			line := reportLock(c.head.StoreID, region, noEntry, l.User, one)
-			if err := c.writeLock(line); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if c.options.ToTS == 0 { // only a rewind needs all locks
-		err = base.IgnoreUnreadable(err)
-	}
-	if err != nil {
-		return err
-	}
-	for _, l := range c.unappliedLocks {
-		if err := c.writeLock(l); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *collector) writeLock(l plan.LockReport) error {
-	c.end.Locks++
-	return c.writeLine(&l)
 }

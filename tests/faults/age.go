@@ -197,7 +197,11 @@ func (v *verdict) judgeCertainty() {
 		isLost := func(row string) bool {
 			return losses.At([]byte(row)).Fate == plan.FateLost && v.lacksVersion(row)
 		}
-		if claim >= 0 && !slices.ContainsFunc(keysOf(v.life.history), isLost) {
+		rows := keysOf(v.life.history)
+		for p := range v.life.undecided {
+			rows = append(rows, p.row)
+		}
+		if claim >= 0 && !slices.ContainsFunc(rows, isLost) {
 			r := losses.Ranges[claim]
 			v.find(falseLoss, "%s (%s): %s", r.Name, r.Keys, r.Cause)
 		}
@@ -216,6 +220,11 @@ func (v *verdict) claimsLostRow(r plan.LossRange) bool {
 func (v *verdict) lacksVersion(row string) bool {
 	if v.life.isDropped(row, min(v.at, v.life.safePoint)) {
 		return false
+	}
+	for p := range v.life.undecided { // a repair may commit it on one replica, and then lose it
+		if p.row == row {
+			return true
+		}
 	}
 	return slices.ContainsFunc(v.life.history[row], func(x version) bool {
 		t := min(max(x.commit, v.life.safePoint), v.at)

@@ -97,6 +97,7 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 		}
 		if a.old && step == steps/3 {
 			l.now = mvcc.FromTime(l.now.Time().Add(time.Hour), false) // GC needs its time
+			l.raiseCounters()                                         // a TiDB always writes something
 		}
 		if compactsLogs && oneIn(r, 4) {
 			choose(r, l.logs).compact(l.tick())
