@@ -52,13 +52,18 @@ func (p *Plan) Encode() ([]byte, error) {
 
 // Write writes the result of Encode, in many small pieces.
 func (p *Plan) Write(w io.Writer) error {
-	if p.source != nil {
-		return writeAll(w, p.source, []byte("\n"))
-	}
-	if err := p.marshal(w); err != nil {
+	if err := p.WriteValue(w); err != nil {
 		return err
 	}
 	return writeAll(w, []byte("\n"))
+}
+
+// WriteValue is Write without the newline, for a plan inside of other JSON.
+func (p *Plan) WriteValue(w io.Writer) error {
+	if p.source != nil {
+		return writeAll(w, p.source)
+	}
+	return p.marshal(w)
 }
 
 // NewerError is the error for a plan that this version does not understand completely.

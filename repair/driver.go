@@ -44,6 +44,8 @@ type driver struct {
 
 	// summary is the preview for the operator. It is nil until show has run.
 	summary *Summary
+	// warnedOfMemory keeps a second attempt from repeating that warning.
+	warnedOfMemory bool
 }
 
 // attempt is the state of one pass from opening the stores to the preview. planAll clears it before

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // Forecast estimates the time to read all data, from its size.
@@ -31,6 +33,32 @@ func (d *driver) reportForecast() {
 	}
 	d.options.Foresee(ForecastOf(hosts))
 	d.options.Foresee = nil
+}
+
+// The memory that a repair needs, in bytes. docs/benchmarks.md has the measurements.
+const (
+	memoryOfProgram = 64 << 20
+	// An opened store keeps its replicas in memory, so these count only for stores of this machine.
+	memoryPerReplica = 1200
+	// The planner and the plan need this for each replica of a region without a quorum.
+	memoryPerRepair = 3200
+)
+
+// warnOfMemory says how much memory the repair will need, if that is more than the option allows.
+// It does so once, before any row is read.
+func (d *driver) warnOfMemory() {
+	needed, repairs := int64(memoryOfProgram), 0
+	for _, s := range d.stores {
+		needed += memoryPerReplica * int64(s.load.Replicas*plan.Btoi(s.Host() == ""))
+		needed += memoryPerRepair * int64(s.load.WithoutQuorum)
+		repairs += s.load.WithoutQuorum
+	}
+	if limit := d.options.Memory; repairs > 0 && limit > memoryOfProgram && needed > limit &&
+		!d.warnedOfMemory {
+		d.warnedOfMemory = true
+		d.options.Say("%s without a quorum need about %d MiB of memory, more than --memory: the "+
+			"repair will use that much", text.Plural(repairs, "replica", "replicas"), needed>>20)
+	}
 }
 
 // ForecastOf estimates the time to read some stores, which are grouped by host. Hosts read in

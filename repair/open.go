@@ -31,6 +31,7 @@ func (d *driver) open(ctx context.Context) error {
 		return err
 	}
 	d.reportForecast()
+	d.warnOfMemory()
 	d.printWarnings()
 	for _, s := range d.stores {
 		d.droppedTails = append(d.droppedTails, s.DroppedTails...)

@@ -71,7 +71,7 @@ func (d *driver) repeatStepsWithT(ctx context.Context) error {
 
 // decide collects the reports of all stores, and plans from them. It sets d.plan and d.reports.
 func (d *driver) decide(ctx context.Context, o plan.Options) error {
-	d.reports = nil
+	d.plan, d.reports = nil, nil // their memory is needed for the new ones
 	reports, err := d.gatherReports(ctx)
 	if err != nil {
 		return err

@@ -107,7 +107,9 @@ type surveyor struct {
 
 func newSurveyor(s *scan.Store) (*surveyor, error) {
 	v := &surveyor{store: s, indexes: map[uint64]raftstate.Derived{}}
-	for _, r := range s.LiveRegions() {
+	live := s.LiveRegions()
+	v.regions = live[:0] // a second list would be large in a store with many regions
+	for _, r := range live {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
 		serving := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
 		if !here || own.IsWitness || !serving {

@@ -86,6 +86,7 @@ func limitProcess(threads int, memory int64) {
 	const forProgram = 40 << 20
 	forGrowth := memory / 32
 	debug.SetMemoryLimit(max(memory-forGrowth-forProgram, memory/3))
+	watchMemory.Do(func() { go growMemoryLimit() })
 	if memory <= 128<<20 {
 		base.ReleaseCode()
 	}

@@ -3,12 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
-	"runtime/debug"
-	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -176,8 +173,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err != nil {
 		return err
 	}
-	stopGrowing := a.growMemoryLimit()
-	defer stopGrowing()
+	defer a.WarnOfMemory()
 	var in plan.Input
 	if err := report.ReadFiles(a.FS, files, &in); err != nil {
 		return err
@@ -325,39 +321,4 @@ func (a *app) consistentPlanCommand(p *plan.Plan) advice.Text {
 		return advice.Say("run collect again with --to-ts consistent; then: %s", again)
 	}
 	return again
-}
-
-// growMemoryLimit raises Go's memory limit whenever the reports and the plan come near it: they
-// cannot go to disk. At the limit, the garbage collector would take half of the time, and free
-// nothing. stop ends this, and warns if the plan has needed more than --memory.
-func (a *app) growMemoryLimit() (stop func()) {
-	live := func() int64 {
-		s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		metrics.Read(s)
-		return int64(s[0].Value.Uint64())
-	}
-	start, done, raised := live(), make(chan struct{}), make(chan int64)
-	go func() {
-		for limit := int64(0); ; {
-			select {
-			case <-done:
-				raised <- limit
-				return
-			case <-time.After(time.Second):
-			}
-			used := live() - start
-			current := debug.SetMemoryLimit(-1) // a negative value only reads the limit
-			if used > current/20*19 {           // 95%
-				limit = used + used/3
-				debug.SetMemoryLimit(limit)
-			}
-		}
-	}()
-	return func() {
-		close(done)
-		if limit := <-raised; limit > int64(a.Memory) {
-			a.Warn("the plan has needed about %s of memory, more than --memory",
-				console.Bytes(uint64(limit)))
-		}
-	}
 }

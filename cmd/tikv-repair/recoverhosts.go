@@ -36,5 +36,6 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 	// backup keeps them, so that status can repeat them in its advice.
 	o.PDDirs, o.Typed = a.AtAll(pdMembers), backup.Repeatable(a.Typed())
 	a.Track(dirs) // the progress display sums up the work on these stores
+	defer a.WarnOfMemory()
 	return repair.Cluster(ctx, a.AtAll(dirs), o)
 }

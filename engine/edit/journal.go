@@ -15,10 +15,13 @@
 package edit
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -141,21 +144,28 @@ func writeJSON(fs base.FS, path string, v any) error {
 // joins the pieces instead of encoding the plan.
 type Line [][]byte
 
+// Streamed writes encoded JSON without a newline. If the plan passed to Begin is a Streamed, it
+// need not fit into memory.
+type Streamed func(io.Writer) error
+
 // writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
 func writeLine(fs base.FS, path string, v any) error {
-	line, ok := v.(Line)
-	if !ok {
-		b, err := json.Marshal(v)
-		if err != nil {
-			return fmt.Errorf("encode %s: %w", path, err)
-		}
-		line = Line{b}
-	}
 	f, err := base.CreatePrivate(fs, path+".tmp")
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(bytes.Join(append(line, []byte("\n")), nil))
+	w := bufio.NewWriterSize(f, 1<<20)
+	switch v := v.(type) {
+	case Streamed:
+		err = cmp.Or(v(w), w.WriteByte('\n'))
+	case Line:
+		_, err = w.Write(append(bytes.Join(v, nil), '\n'))
+	default:
+		err = json.NewEncoder(w).Encode(v)
+	}
+	if err == nil {
+		err = w.Flush()
+	}
 	if err := base.Finish(f, err); err != nil {
 		return base.IO("write", path+".tmp", err)
 	}
@@ -163,9 +173,14 @@ func writeLine(fs base.FS, path string, v any) error {
 }
 
 func readJSON(fs base.FS, path string, v any) error {
-	b, err := base.ReadFile(fs, path)
+	f, err := fs.Open(path)
 	if err != nil {
-		return err
+		return base.IO("open", path, err)
+	}
+	defer f.Close()
+	b, err := readMembers(f, v)
+	if err != nil {
+		return base.IO("read", path, err)
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: path, Err: err,

@@ -102,7 +102,7 @@ type outcome struct {
 	first     uint64
 	// added and put are the entries and the keys that the batch writes after its last Clean.
 	added []raftstate.Entry
-	put   map[string][]byte
+	put   pairs
 }
 
 // bounds returns the first and last index of the log after the batch. ok is false if it is empty.
@@ -149,7 +149,7 @@ func (b *Batch) outcomes(s Store) ([]*outcome, error) {
 		op := &b.ops[i]
 		o := byRegion[op.region]
 		if o == nil {
-			o = &outcome{region: op.region, put: map[string][]byte{}}
+			o = &outcome{region: op.region}
 			first, last, ok, err := s.Bounds(op.region)
 			if err != nil {
 				return nil, err
@@ -162,9 +162,9 @@ func (b *Batch) outcomes(s Store) ([]*outcome, error) {
 		}
 		switch op.kind {
 		case opClean:
-			*o = outcome{region: op.region, cleaned: true, put: map[string][]byte{}}
+			*o = outcome{region: op.region, cleaned: true}
 		case opPut:
-			o.put[string(op.key)] = op.value
+			o.put.put(string(op.key), op.value)
 		case opEntries:
 			if err := o.appendEntries(op.entries); err != nil {
 				return nil, err

@@ -177,7 +177,7 @@ func verifyUnchanged(before, after Store, id uint64) error {
 // verify checks that the region in after has the expected raft state, bounds and new entries.
 func (o *outcome) verify(before, after Store) error {
 	// Expect the raft state of the batch. Without one, expect the old state, or none after a Clean.
-	want, have := o.put[stateKey]
+	want, have := o.put.get(stateKey)
 	if !have && !o.cleaned {
 		var err error
 		if want, have, err = before.RaftState(o.region); err != nil {

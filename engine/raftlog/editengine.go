@@ -161,7 +161,7 @@ func (p *engineEdit) checkAllowed() error {
 			continue
 		}
 		for _, k := range p.e.Keys(o.region) {
-			if _, again := o.put[string(k)]; !again && string(k) != stateKey {
+			if _, again := o.put.get(string(k)); !again && string(k) != stateKey {
 				return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.final,
 					Region: o.region,
 					Reason: fmt.Sprintf("the region has the key %X besides its raft state: "+

@@ -202,8 +202,8 @@ func (p *rocksEdit) addRecords(o *outcome) error {
 		p.run.Add(ikey.Key{User: key, Kind: ikey.KindDelete}, nil)
 		p.deleted++
 	}
-	for k := range o.put {
-		if k != stateKey {
+	for _, pair := range o.put {
+		if k := pair.key; k != stateKey {
 			return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.s.db.Dir,
 				Region: o.region,
 				Reason: fmt.Sprintf("a raft database has no place for the key %X", k)}
@@ -238,7 +238,7 @@ func (p *rocksEdit) addRecords(o *outcome) error {
 		put(raftstate.RaftLogKey(o.region, e.Index), e.Raw)
 	}
 	key := raftstate.RaftStateKey(o.region)
-	if raw, ok := o.put[stateKey]; ok {
+	if raw, ok := o.put.get(stateKey); ok {
 		put(key, raw)
 	} else if o.cleaned {
 		if _, have, err := p.s.kv.Get(key); err != nil {

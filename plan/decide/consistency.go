@@ -25,7 +25,7 @@ import (
 //
 // counterLags are signs of a lag from TiDB's id counters. If the data use an id above its counter,
 // the replica with that counter has missed a write.
-func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
+func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
 	evidence, incomplete := rv.evidenceOfLags(mergedLags(rv.txns.lags, counterLags))
 	times := consistent.Find(evidence)

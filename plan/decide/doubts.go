@@ -44,12 +44,12 @@ type doubtFinder struct {
 	counterLags lags
 	// catalog cuts a piece into its tables.
 	catalog *loss.Catalog
-	doubts  []doubt
+	doubts  []*doubt
 }
 
 // findDoubts returns all doubts. They have three sources: logs that may end too early, committed
 // entries that are lost, and locks whose commit record may be lost.
-func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []doubt {
+func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []*doubt {
 	df := &doubtFinder{review: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
 		counterLags: counterLags}
 	for i := range rv.keys.pieces {
@@ -63,7 +63,7 @@ func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []d
 	}
 	df.addOpenLocks()
 	df.worsenIdlePartsOfActiveTables()
-	return slices.DeleteFunc(df.doubts, func(d doubt) bool { return !df.keepsWritesAfter(d.Since) })
+	return slices.DeleteFunc(df.doubts, func(d *doubt) bool { return !df.keepsWritesAfter(d.Since) })
 }
 
 // endOf tells up to which time a piece has its writes; nil if it has the last ones.
@@ -93,7 +93,7 @@ func (df *doubtFinder) addUnprovenLogEnd(x *piece) {
 // addEntirePiece adds one doubt for all tables of a piece, and counts them as being written.
 func (df *doubtFinder) addEntirePiece(x *piece, f loss.Finding) {
 	df.doubts = append(df.doubts,
-		doubt{Finding: f, piece: x, coversPiece: true, hasRecentWrites: true})
+		&doubt{Finding: f, piece: x, coversPiece: true, hasRecentWrites: true})
 }
 
 // addLostEntries adds the committed log entries that the region of a piece lacks.
@@ -210,7 +210,7 @@ func (df *doubtFinder) addLockedTable(x *piece, table int64, since mvcc.TS) {
 	if table != 0 {
 		f.Span, _ = plan.TableSpan(table).Cut(x.start, x.end)
 	}
-	df.doubts = append(df.doubts, doubt{Finding: f, piece: x, table: table, hasRecentWrites: true})
+	df.doubts = append(df.doubts, &doubt{Finding: f, piece: x, table: table, hasRecentWrites: true})
 }
 
 func missingOutcome(since mvcc.TS) plan.Missing {

@@ -30,7 +30,7 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 		active := found && consistent.BeingWritten(writes, receivedUntil)
 		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
-		d := doubt{
+		d := &doubt{
 			Finding:         loss.Finding{Span: part, Missing: missing},
 			piece:           x,
 			table:           table,
@@ -94,7 +94,7 @@ func activityOfPart(activity plan.Activity, part plan.Span, table int64) (
 func (df *doubtFinder) worsenIdlePartsOfActiveTables() {
 	active := df.activeTables()
 	for i := range df.doubts {
-		d := &df.doubts[i]
+		d := df.doubts[i]
 		if d.Fate != plan.FateIdle || !active[d.table] {
 			continue
 		}

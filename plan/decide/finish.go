@@ -119,7 +119,10 @@ func storePlans(in *input, c *changes) (out []plan.StorePlan) {
 		s := in.Store(id)
 		part := plan.StorePlan{StoreID: id, Fingerprint: s.Fingerprint, Rewind: in.rewinds(),
 			Salvage: s.Salvaged, Heal: s.Damaged, HalfDestroyed: s.OnlyValuesMissing && !s.Damaged,
-			Actions: append([]plan.Action{}, c.actions[id]...)}
+			Actions: c.actions[id]}
+		if part.Actions == nil {
+			part.Actions = []plan.Action{} // [] in JSON, not null
+		}
 		// The report describes the healed store, and so do the actions.
 		part.Heal = part.Heal || part.HalfDestroyed && (!part.Idle() || in.opt.Mend != nil)
 		out = append(out, part)

@@ -20,7 +20,7 @@ import (
 
 // stateLosses appends the doubts and the tears to rv.notes.losses, and returns the statement of all
 // losses. It returns nil if the plan rewinds one store without its cluster (Alone).
-func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
+func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 	if rv.Alone() {
 		return nil
 	}

@@ -88,7 +88,9 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
 		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = in.Layout.NoTiDB, definitions
 	}
-	p.Seal() // computes the hash, so it comes last
+	if !in.opt.FindsT { // nobody keeps such a plan, and a large one takes seconds
+		p.Seal() // computes the hash, so it comes last
+	}
 	return &draft{p, replicas.refused, dropped}, nil
 }
 

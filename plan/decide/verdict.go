@@ -42,12 +42,12 @@ const (
 
 // classifyDoubts sorts the doubts into the lists of the verdict. ends has the times Proven and
 // Believed of each kept replica.
-func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time, doubts []doubt) {
+func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time, doubts []*doubt) {
 	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
 	someReplicaLags := verdict.TS != 0
 	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
 	lagsMatter := someReplicaLags && newestKept > verdict.TS
-	var relevant, housekeeping []doubt
+	var relevant, housekeeping []*doubt
 	for _, d := range doubtsBefore(doubts, newestKept) {
 		if plan.OwnerOf(rv.reports.TableName(d.table)) == plan.OwnerHousekeeping {
 			housekeeping = append(housekeeping, d)
@@ -56,7 +56,7 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 		}
 	}
 	verdict.Housekeeping = rv.tablesOf(housekeeping)
-	byClass := map[doubtClass][]doubt{}
+	byClass := map[doubtClass][]*doubt{}
 	for _, d := range relevant {
 		end := cmp.Or(ends.At(d.piece.start), &consistent.End{Believed: mvcc.MaxTS})
 		class := classOfDoubt(d, end, newestKept, lagsMatter)
@@ -76,7 +76,7 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 
 // doubtsBefore returns the doubts whose missing writes can be older than ts. Imported rows can have
 // timestamps of any age.
-func doubtsBefore(doubts []doubt, ts mvcc.TS) (out []doubt) {
+func doubtsBefore(doubts []*doubt, ts mvcc.TS) (out []*doubt) {
 	for _, d := range doubts {
 		if d.Since < ts || d.importing {
 			out = append(out, d)
@@ -85,7 +85,7 @@ func doubtsBefore(doubts []doubt, ts mvcc.TS) (out []doubt) {
 	return out
 }
 
-func doubtsWithRecentWrites(doubts []doubt) (out []doubt) {
+func doubtsWithRecentWrites(doubts []*doubt) (out []*doubt) {
 	for _, d := range doubts {
 		if d.hasRecentWrites {
 			out = append(out, d)
@@ -98,7 +98,7 @@ func doubtsWithRecentWrites(doubts []doubt) (out []doubt) {
 //
 // A table can count as being written because of its other regions. hasRecentWrites is stricter: the
 // keys of the doubt themselves were being written. Only then does their silence mean something.
-func classOfDoubt(d doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter bool) doubtClass {
+func classOfDoubt(d *doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter bool) doubtClass {
 	showsLag := lagsMatter && end.Believed < newestKept
 	tableIsIdle := d.Fate == plan.FateIdle
 	switch {
@@ -115,7 +115,7 @@ func classOfDoubt(d doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter b
 }
 
 // listDoubtfulTables puts the tables of each class into the verdict, with SQL to check them.
-func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doubtClass][]doubt) {
+func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doubtClass][]*doubt) {
 	// Idle tables are named as behind only if no other table shows the lag.
 	behind, idle := byClass[doubtBehind], byClass[doubtIdle]
 	if len(behind) == 0 {
@@ -143,7 +143,7 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 
 // cautiousTime returns the time up to which all recently written keys are proven complete. That is
 // MaxTS if no doubt has recent writes, and 0 if an import leaves no time safe.
-func cautiousTime(doubts []doubt) mvcc.TS {
+func cautiousTime(doubts []*doubt) mvcc.TS {
 	earliest := mvcc.MaxTS
 	for _, d := range doubts {
 		if d.importing {
@@ -185,7 +185,7 @@ func (rv *review) offerCautiousT(verdict *plan.Consistency, cautiousT mvcc.TS) {
 // keys outside of tables only if there is nothing else to name.
 // A doubt about the entire range of a replica counts as one about tables, because it may
 // span several.
-func (rv *review) tablesOf(doubts []doubt) plan.Tables {
+func (rv *review) tablesOf(doubts []*doubt) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}
 	for _, d := range doubts {

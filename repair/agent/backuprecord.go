@@ -2,7 +2,10 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"io"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -29,23 +32,24 @@ func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 }
 
 // encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as an
-// edit.Line: pieces of JSON that edit.Begin joins.
+// edit.Streamed: the JSON of the plan takes more memory than the plan.
 func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	r.RepairID, r.T, r.ToTime, r.Broken = sc.plan.PlanID, sc.plan.ToTS, sc.plan.ToTS.RFC3339(),
 		sc.brokenBefore
 	r.Damaged, r.RaftLost = sc.heal != nil, sc.raftLost
 	sc.Result.Command, sc.Result.PlanHash = r.Command, sc.plan.Hash
-	cluster, err := sc.plan.Encode()
-	if err != nil {
-		return nil, err
-	}
-	// json.Marshal would parse the large plan once more. So encode the record without the plan, and
-	// put the plan in the place of the null.
+	// Encode the record without the plan, and put the plan in the place of the null.
 	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: sc.plan.Hash, Preview: sc.Result})
 	if err != nil {
 		return nil, err
 	}
 	const key = `"cluster_plan":`
 	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
-	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, nil
+	return edit.Streamed(func(file io.Writer) error {
+		w := LimitPlanFile(file)
+		_, beforeErr := w.Write(slices.Concat(before, []byte(key)))
+		planErr := sc.plan.WriteValue(w)
+		_, afterErr := w.Write(after)
+		return cmp.Or(beforeErr, planErr, afterErr)
+	}), nil
 }

@@ -17,6 +17,8 @@ type Load struct {
 	// repair does not read that part again.
 	Passed   int64
 	Replicas int
+	// WithoutQuorum counts the replicas whose regions lose their quorum with Job.Failed.
+	WithoutQuorum int
 	Threads  int // of the host
 }
 
@@ -30,7 +32,14 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 	if s.Layout.Tablets {
 		return Load{}
 	}
-	l := Load{All: s.DataBytes(), Replicas: len(s.LiveRegions()), Threads: threads}
+	l := Load{All: s.DataBytes(), Threads: threads}
+	survives := func(p raftstate.Peer) bool { return !slices.Contains(j.Failed, p.StoreID) }
+	for i := range s.Regions {
+		if r := &s.Regions[i]; r.Live() {
+			l.Replicas++
+			l.WithoutQuorum += plan.Btoi(!plan.Quorum(&r.State.Region, survives))
+		}
+	}
 	l.Passed = l.OfReplicas(countSkippedReplicas(s, j))
 	if len(s.Damage()) > 0 { // a quick run reads all of a damaged store
 		l.Quick = l.All

@@ -146,6 +146,7 @@ func (sc *storeChange) copyHealingCounts() {
 
 // planActions plans each action on a region, and describes it in a line of the result.
 func (sc *storeChange) planActions(ctx context.Context) error {
+	sc.Result.Lines = slices.Grow(sc.Result.Lines, len(sc.storePlan.Actions))
 	for _, act := range sc.storePlan.Actions {
 		line, err := sc.planAction(ctx, &act)
 		if err != nil {

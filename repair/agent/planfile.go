@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -17,8 +18,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// MaxPlanFile is the size of the largest plan file, in bytes.
-const MaxPlanFile = 1 << 30
+// MaxPlanFile is the size of the largest plan file, in bytes: about seven million regions without a
+// quorum. The tool neither reads nor writes a larger one.
+const MaxPlanFile = 16 << 30
+
+// LimitPlanFile returns a writer that fails instead of writing more than MaxPlanFile.
+func LimitPlanFile(w io.Writer) io.Writer {
+	return &limitedWriter{w: w, left: MaxPlanFile}
+}
+
+type limitedWriter struct {
+	w    io.Writer
+	left int64
+}
+
+func (l *limitedWriter) Write(b []byte) (int, error) {
+	if l.left -= int64(len(b)); l.left < 0 {
+		return 0, fmt.Errorf("the plan has more than %d GiB", MaxPlanFile>>30)
+	}
+	return l.w.Write(b)
+}
 
 // ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
 // plan that was edited.
@@ -62,7 +81,7 @@ func WritePlan(fs base.FS, path string, p *plan.Plan) error {
 	defer progress.Begin(fs, "writing "+path).End()
 	return base.WriteOutput(fs, fs, path, func(w io.Writer) error {
 		b := bufio.NewWriterSize(w, 1<<20)
-		writeErr := p.Write(b)
+		writeErr := p.Write(LimitPlanFile(b))
 		flushErr := b.Flush()
 		return base.IO("write", path, cmp.Or(writeErr, flushErr))
 	})

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"slices"
 	"bytes"
 	"context"
 	"crypto/sha256"
@@ -57,6 +58,7 @@ func (l Local) Describe(context.Context) (d Description, err error) {
 	if d.Raw, err = rawForm(s); err != nil {
 		return d, err
 	}
+	d.Replicas = slices.Grow(d.Replicas, len(s.Regions))
 	for i := range s.Regions {
 		r := &s.Regions[i]
 		if r.State.MergeState != nil && r.State.State == raftstate.Tombstone {

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -38,7 +39,7 @@ var (
 	readFacts = ask.New("steps/read", local.collectFacts)
 	// The control host writes this output to a file. NewOutput, unlike NewStream, limits how many
 	// bytes the other host can send.
-	readPlan = ask.NewOutput("steps/plan", local.writePlan)
+	readPlan = ask.NewStream("steps/plan", local.writePlan)
 )
 
 // facts is what the steps need of one data directory. collectFacts sets the first two fields, and
@@ -106,6 +107,9 @@ func planFile(fs base.FS, dir, planID string) string {
 	return fs.PathJoin(edit.BackupDir(fs, dir, planID), "plan.json")
 }
 
+// limitPlan keeps a host from filling the disk with a plan that never ends. Tests replace it.
+var limitPlan = agent.LimitPlanFile
+
 // Outline reads the plan in the backup of a repair on Stores[i]. It works while TiKV runs. It
 // copies the plan of another host into Temp: a plan is read more than once, and may not fit into
 // memory.
@@ -122,7 +126,7 @@ func (d Dirs) Outline(ctx context.Context, i int, planID string) (*backup.Outlin
 	if err != nil {
 		return nil, base.IO("create", path, err)
 	}
-	_, err = readPlan.To(ctx, s, planID, f)
+	_, err = readPlan.To(ctx, s, planID, limitPlan(f))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, base.IO("write", path, err)
 	}

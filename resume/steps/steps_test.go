@@ -45,17 +45,14 @@ func TestReadFindsTheRepair(t *testing.T) {
 
 // A host must not fill the disk of the control host with a plan that never ends.
 func TestPlanOfAHostIsBounded(t *testing.T) {
-	if ask.MaxAnswer != agent.MaxPlanFile {
-		t.Errorf("a host may send %d bytes, and a plan may have %d", ask.MaxAnswer,
-			agent.MaxPlanFile)
-	}
-	defer func(old int64) { ask.MaxAnswer = old }(ask.MaxAnswer)
-	ask.MaxAnswer = 1 << 20
+	const limit = 1 << 20
+	defer func() { limitPlan = agent.LimitPlanFile }()
+	limitPlan = func(w io.Writer) io.Writer { return &fullWriter{w, limit} }
 
 	far := base.NewMem(vfs.NewMem())
 	file := planFile(far, "/data", "recover-1")
 	err := errors.Join(far.MkdirAll(far.PathDir(file), 0o755),
-		base.WriteFileSync(far, file, make([]byte, 4*ask.MaxAnswer), ""))
+		base.WriteFileSync(far, file, make([]byte, 4*limit), ""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,13 +74,26 @@ func TestPlanOfAHostIsBounded(t *testing.T) {
 		t.Errorf("the error does not name the limit: %v", err)
 	}
 	err = base.Walk(d.FS, d.Temp, func(name string, info vfs.FileInfo) {
-		if info.Size() > ask.MaxAnswer {
+		if info.Size() > limit {
 			t.Errorf("%s has %d bytes", name, info.Size())
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// fullWriter is agent.LimitPlanFile with a limit that a test can reach.
+type fullWriter struct {
+	io.Writer
+	left int
+}
+
+func (w *fullWriter) Write(b []byte) (int, error) {
+	if w.left -= len(b); w.left < 0 {
+		return 0, errors.New("the plan has more than 1 MiB")
+	}
+	return w.Writer.Write(b)
 }
 
 // stepsDirs returns directories of this machine.

@@ -53,6 +53,10 @@ func (l *life) createSchema() bool {
 				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
 			id, strings.Join(indexes[id], ","))})
 	}
+	if l.age.old {
+		lastID, _ := tidb.GlobalIDRange()
+		writes = append(writes, rowWrite{string(mvcc.EncodeBytes(nil, lastID)), "1000"})
+	}
 	l.transact(writes)
 	return true
 }
@@ -84,10 +88,6 @@ func (l *life) raiseCounters() {
 	var writes []rowWrite
 	for _, key := range slices.Sorted(maps.Keys(counters)) {
 		writes = append(writes, rowWrite{key, fmt.Sprint(1 << 62)})
-	}
-	if l.age.old {
-		key, _ := tidb.GlobalIDRange()
-		writes = append(writes, rowWrite{string(mvcc.EncodeBytes(nil, key)), "1000"})
 	}
 	l.transact(writes)
 }

@@ -1,0 +1,42 @@
+package console
+
+import (
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
+)
+
+// watchMemory starts growMemoryLimit once in a process.
+var watchMemory sync.Once
+
+// growMemoryLimit raises Go's memory limit whenever the live data come near it. Reports and plans
+// cannot go to disk. At the limit, the garbage collector would take half of the time, and free
+// nothing.
+//
+// One collection also counts the garbage that is made while it runs. So only several in a row show
+// that the data do not fit.
+func growMemoryLimit() {
+	const inARow = 4
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
+	var lastWithRoom uint64
+	for range time.Tick(100 * time.Millisecond) {
+		metrics.Read(samples)
+		live, collection := int64(samples[0].Value.Uint64()), samples[1].Value.Uint64()
+		if live < memoryLimit()/20*19 {
+			lastWithRoom = collection
+		} else if collection >= lastWithRoom+inARow {
+			debug.SetMemoryLimit(live + live/2)
+		}
+	}
+}
+
+func memoryLimit() int64 { return debug.SetMemoryLimit(-1) } // a negative value only reads it
+
+// WarnOfMemory warns if the command has needed more than --memory.
+func (a *App) WarnOfMemory() {
+	if a.Limit != nil && memoryLimit() > int64(a.Memory) {
+		a.Warn("the plan has needed about %s of memory, more than --memory",
+			Bytes(uint64(memoryLimit())))
+	}
+}
