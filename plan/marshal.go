@@ -87,12 +87,17 @@ func takeList[T any](lists []*longList, name string, list *[]T, n int) []*longLi
 // writeList writes a list that is not empty as JSON. It encodes pieces of n items in parallel.
 func writeList[T any](w io.Writer, all []T, n int) error {
 	opening := byte('[')
+	buffers := make([]bytes.Buffer, parallelPieces) // reused: a plan can have gigabytes
 	for batch := range slices.Chunk(all, parallelPieces*n) {
 		parts := slices.Collect(slices.Chunk(batch, n))
 		pieces, errs := make([][]byte, len(parts)), make([]error, len(parts))
 		var wg sync.WaitGroup
 		for i := range parts {
-			wg.Go(func() { pieces[i], errs[i] = json.Marshal(parts[i]) })
+			wg.Go(func() {
+				buffers[i].Reset()
+				errs[i] = json.NewEncoder(&buffers[i]).Encode(parts[i])
+				pieces[i] = buffers[i].Bytes()
+			})
 		}
 		wg.Wait()
 		if err := errors.Join(errs...); err != nil {
@@ -100,7 +105,7 @@ func writeList[T any](w io.Writer, all []T, n int) error {
 		}
 		for i, b := range pieces { // [a] [b] becomes [a ,b
 			b[0] = opening
-			pieces[i] = b[:len(b)-1]
+			pieces[i] = bytes.TrimSuffix(b, []byte("]\n"))
 			opening = ','
 		}
 		if err := writeAll(w, pieces...); err != nil {

@@ -41,7 +41,9 @@ func IndexSpan(table, index int64) Span {
 
 // tableKey returns the encoded key "t" + id + rest.
 func tableKey(id int64, rest ...byte) raftstate.Key {
-	return mvcc.EncodeBytes(nil, append(appendID([]byte{'t'}, id), rest...))
+	const encodedSize = 18 // of most such keys
+	raw := append(appendID(append(make([]byte, 0, 32), 't'), id), rest...)
+	return slices.Clip(mvcc.EncodeBytes(make([]byte, 0, encodedSize), raw))
 }
 
 const signBit = 1 << 63

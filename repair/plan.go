@@ -86,8 +86,8 @@ func (d *driver) decide(ctx context.Context, o plan.Options) error {
 	// The plan keeps the region descriptors that were offered to stores which have lost their own.
 	// A run that continues the plan then offers the same ones.
 	p.Recalls = d.recalls
-	if len(p.Recalls) > 0 {
-		p.Seal() // renews the hash
+	if !o.FindsT { // nobody keeps that plan
+		p.Seal()
 	}
 	d.plan, d.reports = p, reports
 	return nil
@@ -98,11 +98,11 @@ const maxRounds = 8
 
 // planWithAnswers plans in rounds. If a plan has questions, addAnswers adds the stores' answers to
 // the reports, and the planner starts again. The rounds end when there is no question or no new
-// answer, or after maxRounds. So the returned plan may still have questions.
+// answer, or after maxRounds. So the returned plan may still have questions. It has no hash yet.
 func planWithAnswers(reports *plan.Input, o plan.Options,
 	addAnswers func(*plan.Input, report.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
-		p, err := MakePlan(*reports, o)
+		p, err := orNoPlanError(decide.MakeUnsealed(*reports, o))
 		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
 			return p, err
 		}
@@ -131,7 +131,10 @@ func (e *NoPlanError) Unwrap() error { return e.error }
 
 // MakePlan makes a plan, or returns a NoPlanError.
 func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
-	p, problems := decide.Make(in, o)
+	return orNoPlanError(decide.Make(in, o))
+}
+
+func orNoPlanError(p *plan.Plan, problems []problem.Problem) (*plan.Plan, error) {
 	if p == nil {
 		e := &base.Error{Class: base.ErrProblems, Op: "plan",
 			Reason: "no plan is possible for these reports"}

@@ -36,8 +36,18 @@ func (s *Store) Region(id uint64) (Region, bool) {
 	return s.Regions[i], true
 }
 
-// RegionFinder returns a finder for the current regions of the store.
-func (s *Store) RegionFinder() RegionFinder { return FinderOf(s.LiveRegions()) }
+// RegionFinder returns a finder for the current regions of the store. It refers to s.Regions.
+func (s *Store) RegionFinder() RegionFinder { return s.FinderOfSome(Region.Live) }
+
+// FinderOfSome is RegionFinder for those regions for which keep returns true.
+func (s *Store) FinderOfSome(keep func(Region) bool) RegionFinder {
+	f := FinderOf(s.Regions)
+	f.spans = slices.DeleteFunc(f.spans, func(x regionSpan) bool { return !keep(*x.region) })
+	slices.SortStableFunc(f.spans, compareStarts)
+	return f
+}
+
+func compareStarts(a, b regionSpan) int { return bytes.Compare(a.start, b.start) }
 
 // FinderOf returns a finder for regions that are sorted by start key. The finder refers to the
 // elements of regions.
@@ -64,9 +74,7 @@ func (s *Store) LeanFinder() (RegionFinder, error) {
 		return nil
 	})
 	f.spans = slices.Clip(f.spans)
-	slices.SortStableFunc(f.spans, func(a, b regionSpan) int {
-		return bytes.Compare(a.start, b.start)
-	})
+	slices.SortStableFunc(f.spans, compareStarts)
 	// A region mostly ends where the next one starts: share one copy of the key.
 	for i := range f.spans {
 		if i+1 < len(f.spans) && bytes.Equal(f.spans[i].end, f.spans[i+1].start) {
@@ -88,6 +96,17 @@ func (s *Store) LiveRegions() []Region {
 		return bytes.Compare(a.State.Region.StartKey, b.State.Region.StartKey)
 	})
 	return out
+}
+
+// Regions yields the regions by start key. The finder must not be a LeanFinder.
+func (f RegionFinder) Regions() iter.Seq[*Region] {
+	return func(yield func(*Region) bool) {
+		for _, s := range f.spans {
+			if !yield(s.region) {
+				return
+			}
+		}
+	}
 }
 
 // Ranges yields the start and the end of each region, as in its descriptor, by start key.

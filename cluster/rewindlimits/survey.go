@@ -3,6 +3,7 @@ package rewindlimits
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -96,9 +97,8 @@ func (o *oldestLocks) add(l scan.LockAt) error {
 
 // surveyor is the state of one Local.Survey. newSurveyor fills it with the replicas that hold data.
 type surveyor struct {
-	store   *scan.Store
-	regions []scan.Region     // by start key
-	finder  scan.RegionFinder // for regions
+	store  *scan.Store
+	finder scan.RegionFinder // for the regions in indexes
 	// indexes has the truncated, applied and last index of each replica, by region id.
 	indexes map[uint64]raftstate.Derived
 	// prewrites is filled by readLog.
@@ -107,12 +107,10 @@ type surveyor struct {
 
 func newSurveyor(s *scan.Store) (*surveyor, error) {
 	v := &surveyor{store: s, indexes: map[uint64]raftstate.Derived{}}
-	live := s.LiveRegions()
-	v.regions = live[:0] // a second list would be large in a store with many regions
-	for _, r := range live {
+	for _, r := range s.Regions {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
 		serving := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
-		if !here || own.IsWitness || !serving {
+		if !r.Live() || !here || own.IsWitness || !serving {
 			continue // the store has no data of the region, or not all of it
 		}
 		raft, err := s.RaftStateOf(r.ID)
@@ -120,9 +118,11 @@ func newSurveyor(s *scan.Store) (*surveyor, error) {
 			return nil, err
 		}
 		v.indexes[r.ID] = raftstate.Derive(raft, r.Apply)
-		v.regions = append(v.regions, r)
 	}
-	v.finder = scan.FinderOf(v.regions)
+	v.finder = s.FinderOfSome(func(r scan.Region) bool {
+		_, surveyed := v.indexes[r.ID]
+		return surveyed
+	})
 	return v, nil
 }
 
@@ -132,7 +132,8 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 	s := v.store
 	out := &Survey{ClusterID: s.Ident.ClusterID, StoreLimits: limits.StoreLimits{
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []limits.RegionLimits{}}}
-	for _, r := range v.regions {
+	out.Replicas = slices.Grow(out.Replicas, len(v.indexes))
+	for r := range v.finder.Regions() {
 		d := r.State.Region
 		out.Replicas = append(out.Replicas, Replica{Applied: v.indexes[r.ID].Applied,
 			Region: raftstate.Region{ID: d.ID, StartKey: d.StartKey, EndKey: d.EndKey,
@@ -156,10 +157,10 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 	}
 	out.Newest = bounds[scan.AnyRegion].Exact
 	out.NewestTime = out.Newest.RFC3339()
-	regions := slices.Clone(v.regions)
-	slices.SortFunc(regions, func(a, b scan.Region) int { return cmp.Compare(a.ID, b.ID) })
 	peers := map[uint64]bool{}
-	for _, r := range regions {
+	out.Regions = slices.Grow(out.Regions, len(v.indexes))
+	for _, id := range slices.Sorted(maps.Keys(v.indexes)) {
+		r, _ := s.Region(id)
 		if err := ctx.Err(); err != nil {
 			return nil, context.Cause(ctx)
 		}

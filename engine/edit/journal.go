@@ -130,14 +130,22 @@ type Saved struct {
 	Bytes  int64  `json:"bytes"`
 }
 
+// maxIndented is the size up to which a file is indented for people. Indenting takes three times
+// its memory.
+const maxIndented = 4 << 20
+
 // writeJSON replaces a file atomically and durably.
 func writeJSON(fs base.FS, path string, v any) error {
-	b, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
+	var text bytes.Buffer
+	if err := json.NewEncoder(&text).Encode(v); err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
+	if line := text.Bytes(); len(line) <= maxIndented {
+		text = bytes.Buffer{}
+		_ = json.Indent(&text, line, "", "  ") // it is valid JSON
+	}
 	like := base.ModelDir(fs, fs.PathDir(path))
-	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), like)
+	return base.ReplaceFile(fs, path, ".tmp", text.Bytes(), like)
 }
 
 // Line is encoded JSON in pieces, without a newline. If the plan passed to Begin is a Line, Begin

@@ -32,13 +32,22 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
 	return cp.changes, cp.effects
 }
 
-// reserveRegionPlans allocates the list of the repaired regions at once.
+// reserveRegionPlans allocates the lists of the repaired regions and of their actions at once.
+// Growing them step by step would need twice their memory.
 func (cp *changePlanner) reserveRegionPlans() {
-	toRepair := 0
+	toRepair, replicas := 0, map[uint64]int{}
 	for i := range cp.replicas.groups {
-		toRepair += plan.Btoi(cp.health.of(&cp.replicas.groups[i]).needsRepair)
+		if g := &cp.replicas.groups[i]; cp.health.of(g).needsRepair {
+			toRepair++
+			for _, p := range g.peers {
+				replicas[p.StoreID]++
+			}
+		}
 	}
 	cp.changes.regions = slices.Grow(cp.changes.regions, toRepair)
+	for store, n := range replicas {
+		cp.changes.actions[store] = slices.Grow(cp.changes.actions[store], n)
+	}
 }
 
 // rewriteRegions rebuilds regions from their best replicas.

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -22,6 +24,7 @@ func (rv *review) evidenceOfLags(oldestMissing lags) (
 	evidence *consistent.Evidence, incomplete []plan.Span) {
 	evidence = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}
+	evidence.Ranges = slices.Grow(evidence.Ranges, len(rv.keys.pieces))
 	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
 	// complete. That time is a lower bound (Floor) for the ends of the replicas.
 	if rv.ends.site != nil {

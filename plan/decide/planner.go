@@ -14,6 +14,16 @@ import (
 // RefusedCopy and plans again without that replica. So a fault of the planner costs one replica of
 // a region, not the entire plan.
 func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
+	p, problems := MakeUnsealed(in, opt)
+	if p != nil {
+		p.Seal()
+	}
+	return p, problems
+}
+
+// MakeUnsealed is Make without the hash, which takes seconds for a large plan. The caller must call
+// Seal on a plan that it keeps.
+func MakeUnsealed(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
 	// With --to-ts consistent, the first plan only finds T. A second one rewinds to it.
@@ -88,10 +98,9 @@ func makeAudited(reports plan.Input, opt plan.Options,
 			}
 			continue
 		}
-		// The audit has added losses, so the statement and the hash of the plan change.
+		// The audit has added losses, so the statement changes.
 		if len(draftNotes.losses) > lossesBefore && p.Losses != nil {
 			p.Losses = in.Catalog().OfCluster(draftNotes.losses)
-			p.Seal()
 		}
 		return p, draftNotes.problems
 	}
@@ -113,5 +122,4 @@ func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *notes) {
 	n.addProblem(certain)
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)
-	p.Seal()
 }

@@ -33,6 +33,7 @@ func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 			until = max(until, p.TSO)
 		}
 	}
+	rv.notes.losses = slices.Grow(rv.notes.losses, len(doubts))
 	for _, d := range doubts {
 		d.Until = until
 		// Imported rows can have timestamps of any age.

@@ -88,9 +88,6 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
 		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = in.Layout.NoTiDB, definitions
 	}
-	if !in.opt.FindsT { // nobody keeps such a plan, and a large one takes seconds
-		p.Seal() // computes the hash, so it comes last
-	}
 	return &draft{p, replicas.refused, dropped}, nil
 }
 
@@ -113,6 +110,5 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters
 	finishMend(p, in, changes, effects, n.losses)
-	p.Seal() // computes the hash, so it comes last
 	return &draft{p, replicas.refused, dropped}, nil
 }

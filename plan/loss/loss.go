@@ -170,7 +170,13 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 		}
 	}
 	// Cut the findings at the borders of tables. Only the first part counts the rows.
-	byFate := map[plan.Fate][]Finding{}
+	counts, byFate := map[plan.Fate]int{}, map[plan.Fate][]Finding{}
+	for _, f := range found {
+		counts[f.Fate]++
+	}
+	for fate, n := range counts { // there can be one for each region
+		byFate[fate] = make([]Finding, 0, n)
+	}
 	for _, f := range found {
 		if f.Shared {
 			byFate[f.Fate] = append(byFate[f.Fate], f)

@@ -29,7 +29,7 @@ func (sc *storeChange) deleteOrphanRaftRecords() error {
 		if changed[r.Region] || splitCreates {
 			continue
 		}
-		if err := commit.Forget(sc.Store, r.Region, sc.records, &sc.raftBatch); err != nil {
+		if err := commit.Forget(sc.Store, r.Region, sc.records, sc.raftBatch); err != nil {
 			return err
 		}
 		if sc.plan.Mend != nil {

@@ -60,7 +60,7 @@ type storeChange struct {
 
 	// The actions collect their output here, for assembleChange.
 	records      *rocks.Run // new records of the raft column family
-	raftBatch    raftlog.Batch
+	raftBatch    *raftlog.Batch
 	sstsToBackUp []string // TiKV deletes them at its next start
 
 	// brokenBefore are the regions that TiKV would not start before the plan, and that the plan
@@ -73,7 +73,7 @@ type storeChange struct {
 // newStoreChange returns a change that is still empty. The caller must set its storePlan.
 func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *storeChange {
 	sc := &storeChange{plan: p, threads: threads, memory: memory, heal: s.heal,
-		records: &rocks.Run{}, unapplied: []RegionLine{}}
+		records: &rocks.Run{}, raftBatch: &raftlog.Batch{}, unapplied: []RegionLine{}}
 	sc.Store, sc.Problems = s.Store, s.problems
 	sc.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
@@ -183,7 +183,7 @@ func (sc *storeChange) changedRegions() map[uint64]bool {
 func (sc *storeChange) assembleChange(o *Options) (err error) {
 	c := &commit.Change{Store: sc.Store, Records: sc.records, Save: sc.sstsToBackUp}
 	if sc.heal != nil {
-		if err := sc.heal.Complete(c, &sc.raftBatch, o.Now); err != nil {
+		if err := sc.heal.Complete(c, sc.raftBatch, o.Now); err != nil {
 			return err
 		}
 		c.Save, err = base.Existing(sc.Store.FS, c.Save)
@@ -192,7 +192,7 @@ func (sc *storeChange) assembleChange(o *Options) (err error) {
 		}
 	}
 	if c.Raft == nil { // the healing has not planned a new raft store
-		c.Raft, err = raftlog.PlanEdit(sc.Store.Raft, &sc.raftBatch, o.Now)
+		c.Raft, err = raftlog.PlanEdit(sc.Store.Raft, sc.raftBatch, o.Now)
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (sc *storeChange) assembleChange(o *Options) (err error) {
 		sum := c.Raft.Summary()
 		sc.Result.Raft = &sum
 	}
-	sc.Change = c
+	sc.Change, sc.records, sc.raftBatch = c, nil, nil // only c keeps their memory
 	return nil
 }
 

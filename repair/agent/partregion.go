@@ -142,7 +142,7 @@ func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Lin
 	}
 	sc.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
 	// Delete the other records of the replica, such as its apply state, raft state and log.
-	if err := commit.Forget(sc.Store, act.RegionID, sc.records, &sc.raftBatch); err != nil {
+	if err := commit.Forget(sc.Store, act.RegionID, sc.records, sc.raftBatch); err != nil {
 		return err
 	}
 	if r.Live() {

@@ -128,7 +128,7 @@ func servedSpans(p *plan.Plan, s *scan.Store) []plan.Span {
 		hasLowerID[other.StoreID] = other.StoreID < thisStore
 	}
 	takesPrecedence := func(q raftstate.Peer) bool { return hasLowerID[q.StoreID] && !q.IsWitness }
-	for _, r := range s.LiveRegions() {
+	for r := range s.RegionFinder().Regions() {
 		d := r.State.Region
 		own, _ := d.PeerOn(thisStore)
 		if !rewritten[r.ID] && !own.IsWitness && !slices.ContainsFunc(d.Peers, takesPrecedence) {

@@ -219,6 +219,9 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	if err := commit.VerifyPublished(p.Store, p.Tx, p.raftEdit()); err != nil {
 		return err
 	}
+	if p.Change != nil { // with many regions, the result needs this memory
+		p.Change.Raft, p.Change.Records = nil, nil
+	}
 	why, err := p.Verify(ctx)
 	if err != nil {
 		return err
