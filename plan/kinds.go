@@ -91,7 +91,8 @@ type RangeEnd struct {
 
 // Selects tells whether the query asks for an encoded key of a transaction with a commit_ts.
 func (q LateKeysQuery) Selects(key []byte, commit mvcc.TS) bool {
-	i := sort.Search(len(q.Ranges), func(i int) bool { return StartBeforeEnd(key, q.Ranges[i].End) })
+	i := sort.Search(len(q.Ranges),
+		func(i int) bool { return StartBeforeEnd(key, q.Ranges[i].End) })
 	return i < len(q.Ranges) && bytes.Compare(q.Ranges[i].Start, key) <= 0 &&
 		q.Ranges[i].TS < commit && commit <= q.Until
 }

@@ -102,8 +102,8 @@ type StoreReport struct {
 	// SafePoint is the GC safe point that the operator stated or the store knows. 0: not known.
 	SafePoint mvcc.TS `json:"safe_point,omitempty"`
 	// ToTS is the T that the report was made for; 0: none. With a T, the report has only the locks
-	// with start_ts ≤ T. Primary locks and async-commit locks have a line each. The other locks of a
-	// large transaction share lines: see LockReport.More.
+	// with start_ts ≤ T. Primary locks and async-commit locks have a line each. The other locks of
+	// a large transaction share lines: see LockReport.More.
 	ToTS mvcc.TS `json:"to_ts,omitempty"`
 	// Consistent is true if the report was made for --to-ts consistent, before T was known.
 	Consistent bool `json:"to_consistent,omitempty"`

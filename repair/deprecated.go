@@ -19,5 +19,10 @@ func Foresee(reports Reports, pd []*plan.PDReport, failed []uint64) (*plan.Plan,
 	if err := quick.collect(&in, report.Options{}); err != nil {
 		return nil, err
 	}
-	return planWithAnswers(&in, plan.Options{PlanID: "read", FailedStores: failed}, quick.collect)
+	o := plan.Options{PlanID: "read", FailedStores: failed}
+	p, err := planWithAnswers(&in, o, quick.collect)
+	if p != nil {
+		p.Seal()
+	}
+	return p, err
 }

@@ -74,7 +74,8 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 		return c.recovery.Err
 	}
 	c.dropGarbage(c.recovery.planWithoutRewind)
-	if len(c.errorsOfStores()) == 0 && !c.noQuorum { // otherwise, problems show already that a repair is needed
+	// Errors and a lost quorum show already that a repair is needed.
+	if len(c.errorsOfStores()) == 0 && !c.noQuorum {
 		c.noteHiddenNeedForRepair()
 	}
 	c.notePDSchema()

@@ -10,7 +10,7 @@ import (
 )
 
 // The plan.json of a large cluster has hundreds of megabytes, and most readers want a few fields of
-// it. encoding/json would hold and parse all of it. This file skips the other fields while it reads.
+// it. encoding/json would hold and parse all of it. This file skips the others while it reads.
 
 // readMembers returns the JSON object in r without the members for which v has no field. It checks
 // no syntax: the caller decodes the result.
@@ -79,5 +79,6 @@ func (f *memberFilter) Write(text []byte) (int, error) {
 // wantsMember looks at the name at the end of out. Like encoding/json, it ignores case.
 func (f *memberFilter) wantsMember() bool {
 	name := bytes.Trim(f.out[f.nameStart:], "\" \t\r\n")
-	return slices.ContainsFunc(f.names, func(n string) bool { return bytes.EqualFold([]byte(n), name) })
+	return slices.ContainsFunc(f.names,
+		func(n string) bool { return bytes.EqualFold([]byte(n), name) })
 }

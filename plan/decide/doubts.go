@@ -63,7 +63,8 @@ func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []*
 	}
 	df.addOpenLocks()
 	df.worsenIdlePartsOfActiveTables()
-	return slices.DeleteFunc(df.doubts, func(d *doubt) bool { return !df.keepsWritesAfter(d.Since) })
+	return slices.DeleteFunc(df.doubts,
+		func(d *doubt) bool { return !df.keepsWritesAfter(d.Since) })
 }
 
 // endOf tells up to which time a piece has its writes; nil if it has the last ones.

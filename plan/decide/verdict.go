@@ -42,7 +42,8 @@ const (
 
 // classifyDoubts sorts the doubts into the lists of the verdict. ends has the times Proven and
 // Believed of each kept replica.
-func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time, doubts []*doubt) {
+func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time,
+	doubts []*doubt) {
 	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
 	someReplicaLags := verdict.TS != 0
 	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.

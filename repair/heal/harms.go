@@ -85,7 +85,8 @@ func condenseGaps(gaps []plan.Gap) (out []plan.Gap) {
 func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 	d := r.State.Region
 	for _, g := range h.Store.DB.Gaps() {
-		if s, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey); ok && g.CF != scan.CFRaft {
+		s, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey)
+		if ok && g.CF != scan.CFRaft {
 			out = append(out, plan.Gap{Span: s, CF: g.CF})
 		}
 	}

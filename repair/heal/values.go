@@ -240,7 +240,8 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 			return err
 		}
 		found(brokenRecord{userKey: user, newest: !old, replacedAt: replacedAt,
-			lostValueKey: valueKey, delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
+			lostValueKey: valueKey,
+			delete:       []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return nil
 }

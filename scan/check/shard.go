@@ -62,7 +62,7 @@ type shardResults struct {
 	gaps        []rocks.Gap // undecodable records and missing values; only in a survey
 	undecodable bool        // gaps has a record that does not decode
 	doubts      scan.RowSet // rows that the repair must read again
-	staleLocks  bool        // a live region has a prewritten lock of a key that is committed already
+	staleLocks  bool        // a live region has a prewritten lock of a committed key
 }
 
 func (c *checker) newShard(spans []checkSpan, mode scan.RawMode) *shard {

@@ -96,8 +96,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 			l.dropTable()
 		}
 		if a.old && step == steps/3 {
-			l.now = mvcc.FromTime(l.now.Time().Add(time.Hour), false) // GC needs its time
-			l.raiseCounters()                                         // a TiDB always writes something
+			// GC needs its time, and a TiDB always writes something.
+			l.now = mvcc.FromTime(l.now.Time().Add(time.Hour), false)
+			l.raiseCounters()
 		}
 		if compactsLogs && oneIn(r, 4) {
 			choose(r, l.logs).compact(l.tick())
