@@ -139,6 +139,8 @@ type Region struct {
 	Rows    []Row `json:"rows,omitempty"` // the first keys that differ
 	// Disputed covers all keys that differ.
 	Disputed []plan.Span `json:"-"`
+	// SameSums are the replicas whose checksums show that they have the same rows.
+	SameSums plan.EqualReplicas `json:"-"`
 }
 
 // Apart is a replica at an earlier log index. Only the rows that it has were compared: the others

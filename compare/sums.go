@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -25,6 +26,7 @@ func (t *tally) compareSums() (readKept, readGarbage bool) {
 	}
 	t.dropOutvoted(candidates[0])
 	t.noteUncompared()
+	t.noteSameSums(candidates[0], garbageMatters)
 	// Lagging replicas have no sums, so their keys may always differ.
 	return len(t.lagging) > 0, garbageMatters && t.garbageDiffers()
 }
@@ -63,6 +65,18 @@ func (t *tally) noteUncompared() {
 		apart.NoData = !slices.ContainsFunc(t.lagging,
 			func(p *replica) bool { return p.store.StoreID == apart.StoreID })
 	}
+}
+
+// noteSameSums lists the intact replicas that have the sums of winner.
+func (t *tally) noteSameSums(winner *replica, garbageMatters bool) {
+	same := plan.EqualReplicas{Index: t.group.index, Version: winner.Region.Epoch.Version}
+	for _, p := range t.atIndex {
+		sameGarbage := !garbageMatters || p.sum.Garbage == winner.sum.Garbage
+		if sameGarbage && p.Region.Epoch.Version == same.Version && !t.isDamaged(p, p.Span()) {
+			same.Stores = append(same.Stores, p.store.StoreID)
+		}
+	}
+	t.out.SameSums = same
 }
 
 // garbageDiffers tells whether two replicas have garbage, and their sums of it are not equal.

@@ -65,6 +65,21 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	return r, nil
 }
 
+// EqualReplicas returns the replicas with equal checksums, by region id.
+func (r *Result) EqualReplicas() map[uint64]plan.EqualReplicas {
+	out := map[uint64]plan.EqualReplicas{}
+	if r.Replicas == nil {
+		return out
+	}
+	for i := range r.Replicas.Regions {
+		g := &r.Replicas.Regions[i]
+		if g.Verdict != compare.Differs && len(g.SameSums.Stores) > 1 {
+			out[g.RegionID] = g.SameSums
+		}
+	}
+	return out
+}
+
 // readSchema reads TiDB's schema, which the comparison needs to ignore the keys of dropped tables.
 // It resolves no locks, and avoids the odd replicas, which contradict the majority.
 func readSchema(ctx context.Context, c *cluster.Cluster, readTS mvcc.TS,

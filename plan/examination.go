@@ -28,6 +28,13 @@ type Examination struct {
 	Rewind *problem.PartialRewind
 }
 
+// EqualReplicas are replicas of one region that had the same rows at one index of its raft log.
+type EqualReplicas struct {
+	Index   uint64
+	Version uint64 // of the region's epoch at Index, which identifies its range
+	Stores  []uint64
+}
+
 // HasFindings tells whether the comparison has found anything that a repair changes.
 func (e Examination) HasFindings() bool {
 	return len(e.Differences)+len(e.Unfounded)+len(e.Ingests)+len(e.Forks) > 0

@@ -64,6 +64,9 @@ type attempt struct {
 	// schema is the SQL schema by which the examination before the repair has skipped dropped
 	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
 	schema compare.Schema
+	// equalReplicas are those in which that examination has found the same rows, by region id. The
+	// guard need not read them again.
+	equalReplicas map[uint64]plan.EqualReplicas
 	// reports are the input from which decide has made the plan; nil if this run has not made it.
 	reports *plan.Input
 	// plan is the latest plan of decide, the given plan, or that of an earlier run. It is nil until

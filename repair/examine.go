@@ -104,7 +104,7 @@ func (d *driver) updatePlannerInput(ctx context.Context, o compare.Options) erro
 	if err != nil {
 		return err
 	}
-	d.options.Plan.Examination = r.Examination
+	d.options.Plan.Examination, d.equalReplicas = r.Examination, r.EqualReplicas()
 	if r.Replicas != nil {
 		d.schema = r.Replicas.Schema
 	}

@@ -181,6 +181,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 		// `apply` on one store does not count as alone: its plan may have other stores.
 		Alone: len(d.stores) == 1 && !d.mode.onePart,
 	}
+	_, j.KnowsSafePoint = knownSafePoint(o.Plan, o.PD)
 	// mend writes only one store. The other stores only answer questions.
 	j.OnlyAnswers = d.isReadOnly(s)
 	if !j.OnlyAnswers {

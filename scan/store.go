@@ -324,7 +324,7 @@ func (s *Store) FailAtDamage() (err error) {
 
 // Reopen reads the store again after an edit. It keeps the file locks the entire time.
 func (s *Store) Reopen() error {
-	s.forgetLogged()
+	moved := s.hashBeforeEdit()
 	if err := s.closeParts(); err != nil {
 		return err
 	}
@@ -338,7 +338,7 @@ func (s *Store) Reopen() error {
 	if err := s.open(); err != nil {
 		return err
 	}
-	s.forgetRewritten(s.dbBefore)
+	s.forgetChanged(moved, s.dbBefore)
 	return nil
 }
 

@@ -2,12 +2,9 @@ package scan
 
 import (
 	"maps"
-	"slices"
 	"sort"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -44,9 +41,8 @@ func (s *Sum) Add(o Sum) {
 //
 // The cache forgets a sum in two cases:
 //   - A row of the replica changes in the view, by an overlay or by newly found damage.
-//   - Store.Reopen follows an edit of the files that may have moved the replica's records. They
-//     were in the write-ahead logs, or in an SST that the edit has added or removed. Only a new sum
-//     shows that the edit has lost none of them.
+//   - Store.Reopen follows an edit of the files that may have changed the replica's records; see
+//     moved.go.
 type Sums struct {
 	Rule SumRule
 
@@ -142,54 +138,6 @@ func (s *Store) Sums() *Sums {
 
 // dataFamilies are the column families with the rows of clients.
 var dataFamilies = []string{CFWrite, CFDefault, CFLock}
-
-// forgetLogged forgets the replicas with records in the write-ahead logs. An edit may write those
-// into SSTs, and only a new sum shows that it has written them all.
-func (s *Store) forgetLogged() {
-	if s.DB == nil {
-		return
-	}
-	s.Sums().forget(func(at replicaAt) bool { return s.mayHaveLogged(at.bounds()) })
-}
-
-// forgetRewritten forgets the replicas with records in an SST that only one of two views has.
-func (s *Store) forgetRewritten(before *rocks.DB) {
-	if s.options.Sums == nil || before == nil || s.DB == nil {
-		return
-	}
-	for _, name := range dataFamilies {
-		cf := s.DB.CF(name)
-		var removed RowSet
-		for _, f := range filesOnlyIn(before.CF(name), cf) {
-			removed.Add(f.Smallest.User, f.Largest.User)
-		}
-		s.options.Sums.forgetIn(removed.Spans())
-		// A new SST with the records of the write-ahead logs often spans the entire store. Its key
-		// range would hit every replica, so look for records inside the SST instead.
-		added := filesOnlyIn(cf, before.CF(name))
-		s.options.Sums.forget(func(at replicaAt) bool {
-			lower, upper := at.bounds()
-			return slices.ContainsFunc(added, func(f *manifest.FileMeta) bool {
-				found, err := cf.Holds(f, lower, upper)
-				return found || err != nil
-			})
-		})
-	}
-}
-
-// filesOnlyIn returns the SSTs of a column family that another view of it lacks.
-func filesOnlyIn(cf, other *rocks.CF) (out []*manifest.FileMeta) {
-	shared := map[uint64]bool{}
-	for _, f := range other.Files() {
-		shared[f.Number] = true
-	}
-	for _, f := range cf.Files() {
-		if !shared[f.Number] {
-			out = append(out, f.FileMeta)
-		}
-	}
-	return out
-}
 
 // Savepoint begins temporary changes of the key-value database. rollBack takes all overlays since
 // then out of the view again.

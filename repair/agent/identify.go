@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -53,6 +54,14 @@ func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ e
 		live = append(live, r.State.Region)
 	}
 	return live, nil
+}
+
+// RegionsToRewind returns the ids of the replicas in which a rewind to a time changes records.
+var RegionsToRewind = ask.New("store/regions-to-rewind", (*agent).regionsToRewind)
+
+func (a *agent) regionsToRewind(_ context.Context, t mvcc.TS) ([]uint64, error) {
+	ids, err := a.opened.RegionsToRewind(t)
+	return ids, a.explainStop(err)
 }
 
 // RestoreRegions takes lost region records from the given descriptors.

@@ -19,7 +19,7 @@ type Load struct {
 	Replicas int
 	// WithoutQuorum counts the replicas whose regions lose their quorum with Job.Failed.
 	WithoutQuorum int
-	Threads  int // of the host
+	Threads       int // of the host
 }
 
 // OfReplicas estimates the bytes of n replicas of the store.
@@ -44,7 +44,7 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 	if len(s.Damage()) > 0 { // a quick run reads all of a damaged store
 		l.Quick = l.All
 	} else if j.Rewinds {
-		compared := int64(float64(l.All) * comparedShare(s, j.Failed))
+		compared := int64(float64(l.All) * comparedShare(s, j))
 		l.Quick = min(l.All, unsettledBytes(s)+compared)
 	}
 	return l
@@ -89,15 +89,24 @@ func unsettledBytes(s *scan.Store) (n int64) {
 	return n
 }
 
-// comparedShare returns the share of the regions that have another replica left. A rewind compares
-// their rows; see verify.Kept.
-func comparedShare(s *scan.Store, failed []uint64) float64 {
+// comparedShare estimates the share of the regions whose rows a quick rewind compares; see
+// verify.Kept. They have another replica left. If the safe point is known, the rewind must also
+// change their rows. This estimate expects that where the write-ahead logs have a version.
+func comparedShare(s *scan.Store, j Job) float64 {
 	survivesElsewhere := func(p raftstate.Peer) bool {
-		return p.StoreID != s.Ident.StoreID && !slices.Contains(failed, p.StoreID)
+		return p.StoreID != s.Ident.StoreID && !slices.Contains(j.Failed, p.StoreID)
 	}
-	regions, compared := s.LiveRegions(), 0
-	for _, r := range regions {
-		compared += plan.Btoi(slices.ContainsFunc(r.State.Region.Peers, survivesElsewhere))
+	replicas, compared := 0, 0
+	for i := range s.Regions {
+		r := &s.Regions[i]
+		if !r.Live() {
+			continue
+		}
+		replicas++
+		if slices.ContainsFunc(r.State.Region.Peers, survivesElsewhere) {
+			logged, err := s.DB.CF(scan.CFWrite).LogHolds(r.Bounds())
+			compared += plan.Btoi(!j.KnowsSafePoint || logged || err != nil)
+		}
 	}
-	return float64(compared) / float64(max(len(regions), 1))
+	return float64(compared) / float64(max(replicas, 1))
 }

@@ -39,6 +39,9 @@ type Repair struct {
 	Problems []problem.JSON
 	// SafePoint: GC may have deleted versions up to here. It is mvcc.MaxTS if nobody knows.
 	SafePoint mvcc.TS
+	// Equal are the replicas whose rows an examination has read and found equal, by region id. It
+	// must not have assumed a later safe point than SafePoint.
+	Equal map[uint64]plan.EqualReplicas
 }
 
 // Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.

@@ -1,13 +1,14 @@
 package guard
 
 import (
-	"slices"
 	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
 	"iter"
+	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -138,28 +139,48 @@ const (
 	digestsPerSize = 1 << 14
 )
 
+// rangesAtOnce is how many ranges Digests reads side by side. They begin with the same size of
+// digests, so the result does not depend on the number of threads.
+const rangesAtOnce = 64
+
 // Digests returns the digests of all ranges, in the order of the query.
-func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
-	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
+func (l Local) Digests(ctx context.Context, q plan.RowQuery) (out []plan.RowDigest, err error) {
 	var skipped []plan.Span
 	if q.Strays {
 		skipped = l.liveSpans()
 	}
+	var wanted []int // indexes of ranges
 	for i, rowRange := range q.Ranges {
-		if plan.HasKey(skipped, rowRange.Start) {
-			continue
+		if !plan.HasKey(skipped, rowRange.Start) {
+			wanted = append(wanted, i)
 		}
-		if rowRange.Erased { // the rows are gone from the view, so use the notes of the repair
-			d.addErased(i, l.Erased[rowRange.RegionID])
-			continue
-		}
-		r := l.newReader(ctx, q, rowRange)
-		d.addRange(i, r)
-		if err := r.close(); err != nil {
+	}
+	rowsSeen := 0
+	for batch := range slices.Chunk(wanted, rangesAtOnce) {
+		rowsBefore := rowsSeen
+		err := l.Store.InOrder(len(batch), func(i int, then base.Then) error {
+			d := digester{hash: sha256.New(), safePoint: q.SafePoint, rowsSeen: rowsBefore}
+			err := l.digestRange(ctx, q, batch[i], &d)
+			then.Do(func() { out, rowsSeen = append(out, d.out...), rowsSeen+d.rowsSeen-rowsBefore })
+			return err
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
-	return d.out, nil
+	return out, nil
+}
+
+// digestRange passes the rows of one range of a query to d.
+func (l Local) digestRange(ctx context.Context, q plan.RowQuery, index int, d *digester) error {
+	rowRange := q.Ranges[index]
+	if rowRange.Erased { // the rows are gone from the view, so use the notes of the repair
+		d.addErased(index, l.Erased[rowRange.RegionID])
+		return nil
+	}
+	r := l.newReader(ctx, q, rowRange)
+	d.addRange(index, r)
+	return r.close()
 }
 
 func (l Local) liveSpans() []plan.Span {
@@ -180,8 +201,9 @@ type digester struct {
 	// raw says whether the current range has RawKV pairs. It is set before each range.
 	raw bool
 	// out are the finished digests. end appends to it.
-	out         []plan.RowDigest
-	fullDigests int // digests that have ended because of their size
+	out []plan.RowDigest
+	// rowsSeen counts the rows that divide has read for the query, also in earlier ranges.
+	rowsSeen int
 
 	// current is the digest in progress, rows counts its rows, and hash covers them. add updates
 	// the three, and end resets them.
@@ -238,11 +260,11 @@ func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 	var spaces spaceFinder
 	for row := range rows {
 		at := spaces.of(row.Key, d.raw)
-		doublings := d.fullDigests / digestsPerSize
+		doublings := bits.Len(uint(1+d.rowsSeen/(digestRows*digestsPerSize))) - 1
 		full := d.rows >= digestRows<<doublings
+		d.rowsSeen++
 		otherSpace := d.rows > 0 && at != space{d.current.Table, d.current.Index, d.raw}
 		if full || otherSpace {
-			d.fullDigests += plan.Btoi(full)
 			d.end()
 		}
 		if d.rows == 0 {

@@ -3,6 +3,8 @@ package guard
 import (
 	"iter"
 	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // This file finds out which store may lose rows in which span. It reads no rows. A store can
@@ -35,7 +37,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 				own := replicaOn(serving, s.StoreID, afterRepair)
 				c := comparison{span: span, from: s, replicas: replicas, serving: serving,
 					deleted: replicaOn(replicas, s.StoreID, beforeRepair), keepsReplica: own != nil}
-				if !c.mayLoseRows(own, changed) || yielded[own] {
+				if !c.mayLoseRows(own, changed) || yielded[own] || g.equalsKeepers(&c) {
 					continue
 				}
 				// A replica may cover several spans, but one comparison handles all its erased
@@ -61,6 +63,27 @@ func (c *comparison) mayLoseRows(own *replica, spanChanged bool) bool {
 	regionRecordMayBeLost := c.from.Forgets && c.deleted == nil
 	rowsDeleted := spanChanged && losesRows(c.from.StoreID, c.replicas, c.serving)
 	return regionRecordMayBeLost || rowsDeleted
+}
+
+// equalsKeepers tells whether the examination has shown already that the keepers have each row of a
+// deleted replica. Its result holds only if the deleted replica has committed nothing beyond the
+// compared index, and the keepers have applied that index on disk, and keep their rows.
+func (g *guard) equalsKeepers(c *comparison) bool {
+	// The checksums of transactional data leave RawKV pairs out.
+	if c.deleted == nil || c.keepsReplica || len(c.serving) == 0 || g.raw == plan.RawStray {
+		return false
+	}
+	equal := g.Equal[c.deleted.ID]
+	wasCompared := func(r *replica) bool {
+		return r.ID == c.deleted.ID && slices.Contains(equal.Stores, r.store) &&
+			r.described != nil && r.described.Region.Epoch.Version == equal.Version
+	}
+	for _, k := range c.serving {
+		if !wasCompared(k) || k.appliedIndex() != equal.Index || k.mayLoseRecords() {
+			return false
+		}
+	}
+	return wasCompared(c.deleted) && c.deleted.commitIndex() <= equal.Index
 }
 
 // appendCandidates appends the stores to consider for the span that has these replicas.

@@ -41,6 +41,11 @@ func (r *replica) mayErase() bool {
 	return r.isWritten() && (r.action.DeleteData || r.action.Join != nil)
 }
 
+// mayLoseRecords is mayErase, or the deletion of versions whose values were in lost log entries.
+func (r *replica) mayLoseRecords() bool {
+	return r.mayErase() || r.isWritten() && r.action.Apply != nil && r.action.Apply.Holes
+}
+
 // serves tells whether a replica keeps and serves its rows after the repair. A witness has no rows.
 // A learner that the repair writes does not count, because it will take its rows from its leader.
 func (r *replica) serves() bool {

@@ -88,7 +88,7 @@ func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 	return s.RegionHashesBy(ctx, t, hashRule(p), func(id uint64) bool { return several[id] }, m)
 }
 
-// Kept returns the ids of the regions that a rewind keeps on several stores.
+// Kept returns the ids of the regions that a rewind keeps on several stores, and must compare.
 func Kept(p *plan.Plan) map[uint64]bool {
 	out := map[uint64]bool{}
 	for _, r := range keptRegions(p) {
@@ -145,15 +145,15 @@ type keptRegion struct {
 }
 
 // keptRegions returns the regions whose replicas must be equal after the plan: those that a rewind
-// keeps on several stores. Without a rewind there are none: raft brings the other replicas up to
-// date once TiKV runs.
+// keeps on several stores, unless it leaves their rows untouched. Without a rewind there are none:
+// raft brings the other replicas up to date once TiKV runs.
 func keptRegions(p *plan.Plan) []keptRegion {
 	var out []keptRegion
 	if p.ToTS == 0 {
 		return nil
 	}
 	for _, r := range p.Regions {
-		if len(r.KeptStores) > 1 {
+		if len(r.KeptStores) > 1 && !r.Untouched {
 			out = append(out, keptRegion{r.ID, r.KeptStores})
 		}
 	}
