@@ -197,20 +197,29 @@ func liveReplicas(dirs []string) (n int, err error) {
 	return n, nil
 }
 
-// damageSST damages the newest SST of a column family on a level, if there is one. Otherwise, it
-// takes the nearest level.
+// damageSST damages the SST that nearestSST finds.
 func damageSST(cf string, level int) func(string) error {
 	return func(dir string) error {
-		db, err := rocks.Open(base.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
+		path, err := nearestSST(dir, cf, level)
 		if err != nil {
 			return err
 		}
-		away := func(f rocks.LevelFile) int { return max(f.Level-level, level-f.Level) }
-		f := slices.MinFunc(db.CF(cf).Files(), func(a, b rocks.LevelFile) int {
-			return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(b.Number, a.Number))
-		})
-		return errors.Join(db.Close(), flip(db.TablePath(f.Number)))
+		return flip(path)
 	}
+}
+
+// nearestSST returns the newest SST of a column family on a level, if there is one. Otherwise, it
+// takes the nearest level.
+func nearestSST(dir, cf string, level int) (string, error) {
+	db, err := rocks.Open(base.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
+	if err != nil {
+		return "", err
+	}
+	away := func(f rocks.LevelFile) int { return max(f.Level-level, level-f.Level) }
+	f := slices.MinFunc(db.CF(cf).Files(), func(a, b rocks.LevelFile) int {
+		return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(b.Number, a.Number))
+	})
+	return db.TablePath(f.Number), db.Close()
 }
 
 // damageWAL damages the newest write-ahead log.
@@ -230,9 +239,12 @@ func deleteManifest(dir string) error {
 	return err
 }
 
-// flip flips 64 bytes in the middle of a file. It makes a new file, because the old one may be a
+// flip damages the middle of a file.
+func flip(path string) error { return flipAt(path, 0.5) }
+
+// flipAt flips 64 bytes at a fraction of a file. It makes a new file, because the old one may be a
 // hard link.
-func flip(path string) error {
+func flipAt(path string, fraction float64) error {
 	if err := errors.Join(copyFile(path, path+".new"), os.Rename(path+".new", path)); err != nil {
 		return err
 	}
@@ -245,13 +257,13 @@ func flip(path string) error {
 	if err != nil {
 		return err
 	}
-	b := make([]byte, 64)
-	if _, err := f.ReadAt(b, st.Size()/2); err != nil {
+	b, offset := make([]byte, 64), int64(fraction*float64(st.Size()))
+	if _, err := f.ReadAt(b, offset); err != nil {
 		return err
 	}
 	for i := range b {
 		b[i] = ^b[i]
 	}
-	_, err = f.WriteAt(b, st.Size()/2)
+	_, err = f.WriteAt(b, offset)
 	return err
 }

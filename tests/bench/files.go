@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// clone copies a store; SSTs and raft logs, which nobody changes, are hard links.
+// clone copies a store; SSTs, blob files and raft logs, which nobody changes, are hard links.
 func clone(src, dst string) error {
 	if err := os.RemoveAll(dst); err != nil {
 		return err
@@ -22,7 +22,7 @@ func clone(src, dst string) error {
 		if d.IsDir() {
 			return os.MkdirAll(to, 0o755)
 		}
-		if strings.HasSuffix(p, ".sst") || strings.HasSuffix(p, ".raftlog") {
+		if slices.Contains([]string{".sst", ".blob", ".raftlog"}, filepath.Ext(p)) {
 			return os.Link(p, to)
 		}
 		return copyFile(p, to)
@@ -84,14 +84,13 @@ func newer(path string, sources ...string) bool {
 
 // warm reads all files below dir into the page cache.
 func warm(dir string) error {
+	buffer := make([]byte, 256<<10)
 	return eachFile(dir, func(path string, _ int64) error {
 		f, err := os.Open(path)
 		if err != nil {
 			return err
 		}
-		_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{f}, warming)
+		_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{f}, buffer)
 		return errors.Join(err, f.Close())
 	})
 }
-
-var warming = make([]byte, 256<<10)

@@ -32,6 +32,7 @@ const (
 	busyRegions    = 106
 	updates        = 850
 	term           = 6
+	clusterID      = 7_000_000_000_000_000_001
 )
 
 // clusterSize says how large a generated cluster is.
@@ -49,7 +50,6 @@ type history struct {
 	rng     *rand.ChaCha8
 	now     mvcc.TS
 	applied []raft_serverpb.RaftApplyState // by the number of the region
-	err     error
 }
 
 // generateStores writes the first stores below dir, and returns the time before the updates.
@@ -104,7 +104,7 @@ func (h *history) into(program string, stores []string, write func()) (err error
 		defer func() { err = errors.Join(err, db.Flush(), in.Close(), load.Wait()) }()
 	}
 	write()
-	return h.err
+	return nil
 }
 
 // load writes all rows, and leaves all regions idle.
@@ -139,7 +139,7 @@ func (h *history) load() {
 // updateSome gives each store its identity. Then it updates rows of a few regions.
 func (h *history) updateSome() {
 	for i, db := range h.dbs {
-		ident := raftstate.StoreIdent{ClusterID: 7_000_000_000_000_000_001, StoreID: uint64(i + 1)}
+		ident := raftstate.StoreIdent{ClusterID: clusterID, StoreID: uint64(i + 1)}
 		send(db, 'w', writeBatch(put(scan.CFDefault, raftstate.StoreIdentKey(), ident.Encode())))
 	}
 	h.step('f', nil)
@@ -166,7 +166,7 @@ func (h *history) begin(index uint64) {
 		h.applied = append(h.applied, raft_serverpb.RaftApplyState{AppliedIndex: index,
 			TruncatedState: &raft_serverpb.RaftTruncatedState{Index: index, Term: term}})
 		records = append(records, put(scan.CFRaft, raftstate.RegionStateKey(r.Id),
-			h.encode(&raft_serverpb.RegionLocalState{Region: r})))
+			marshal(&raft_serverpb.RegionLocalState{Region: r})))
 	}
 	h.step('n', writeBatch(records...))
 }
@@ -201,8 +201,7 @@ func (h *history) transaction(region, row int) (prewrite, commit []*raft_cmdpb.R
 	return []*raft_cmdpb.Request{put(scan.CFDefault, mvcc.DataKey(user, start), value),
 			put(scan.CFLock, mvcc.LockKey(user), lock.Append(nil))},
 		[]*raft_cmdpb.Request{put(scan.CFWrite, mvcc.DataKey(user, h.tick()), write.Append(nil)),
-			{CmdType: raft_cmdpb.CmdType_Delete,
-				Delete: &raft_cmdpb.DeleteRequest{Cf: scan.CFLock, Key: mvcc.LockKey(user)}}}
+			remove(scan.CFLock, mvcc.LockKey(user))}
 }
 
 func (h *history) update(region, row int) {
@@ -227,7 +226,7 @@ func (h *history) replicate(region int, cmd *raft_cmdpb.RaftCmdRequest) {
 	index := state.AppliedIndex + 1
 	state.AppliedIndex, state.CommitIndex, state.CommitTerm = index, index, term
 	h.step('w', writeBatch(append(cmd.Requests,
-		put(scan.CFRaft, raftstate.ApplyStateKey(id), h.encode(state)))...))
+		put(scan.CFRaft, raftstate.ApplyStateKey(id), marshal(state)))...))
 	for _, r := range cmd.Requests { // keys in the log lack the prefix of data keys
 		if r.Put != nil {
 			r.Put.Key = r.Put.Key[1:]
@@ -238,14 +237,17 @@ func (h *history) replicate(region int, cmd *raft_cmdpb.RaftCmdRequest) {
 	cmd.Header = &raft_cmdpb.RaftRequestHeader{RegionId: id, Peer: leader(region),
 		RegionEpoch: epoch, Term: term}
 	h.raft.append(id, index,
-		h.encode(&eraftpb.Entry{Term: term, Index: index, Data: h.encode(cmd)}),
-		h.encode(&raft_serverpb.RaftLocalState{LastIndex: index,
+		marshal(&eraftpb.Entry{Term: term, Index: index, Data: marshal(cmd)}),
+		marshal(&raft_serverpb.RaftLocalState{LastIndex: index,
 			HardState: &eraftpb.HardState{Term: term, Vote: leader(region).Id, Commit: index}}))
 }
 
-func (h *history) encode(m interface{ Marshal() ([]byte, error) }) []byte {
+// marshal encodes a protobuf message. Those of kvproto cannot fail.
+func marshal(m interface{ Marshal() ([]byte, error) }) []byte {
 	b, err := m.Marshal()
-	h.err = errors.Join(h.err, err)
+	if err != nil {
+		panic(err)
+	}
 	return b
 }
 
@@ -264,6 +266,11 @@ func send(db *bufio.Writer, kind byte, b []byte) {
 func put(cf string, key, value []byte) *raft_cmdpb.Request {
 	return &raft_cmdpb.Request{CmdType: raft_cmdpb.CmdType_Put,
 		Put: &raft_cmdpb.PutRequest{Cf: cf, Key: key, Value: value}}
+}
+
+func remove(cf string, key []byte) *raft_cmdpb.Request {
+	return &raft_cmdpb.Request{CmdType: raft_cmdpb.CmdType_Delete,
+		Delete: &raft_cmdpb.DeleteRequest{Cf: cf, Key: key}}
 }
 
 var familyIDs = map[string]byte{scan.CFDefault: 0, scan.CFLock: 1, scan.CFWrite: 2, scan.CFRaft: 3}

@@ -13,7 +13,8 @@
 // must see the same data. Seconds are those of the whole process, opening included.
 //
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
-// For recover --quick, see runner.quick.
+// For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
+// a lost site at a real size, see runner.site.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -21,7 +22,9 @@
 //	BENCH_BINARY the program to measure (default bin/tikv-repair)
 //	BENCH_ONLY   "check": no rewinds; "rewind": no checks; "generate": neither, and no cluster
 //	             is repaired
-//	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large)
+//	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large
+//	             and site)
+//	BENCH_SITE   the size of site, in percent of 10 GB a store (default 100)
 //
 // Of many-files only inspect is measured, of three-stores only our side, of tables only
 // dump --format sql: against mariadb-dump of the same rows. rounds-x10 shows how reset and recover
@@ -52,9 +55,9 @@ import (
 func main() {
 	var f struct {
 		floor, ts, ours, profile string
-		verify, trace            string
+		verify, trace, generate  string
 		open, checks             bool
-		grow                     int
+		grow, size               int
 		read, write              int64
 	}
 	flag.StringVar(&f.ours, "ours", "", "rewind this `directory` within this process; without "+
@@ -69,6 +72,9 @@ func main() {
 	flag.BoolVar(&f.checks, "checks", false, "with -floor: search and read back, too")
 	flag.IntVar(&f.grow, "grow", 0, "add this many regions to the store of -ours, each with a "+
 		"table that is older than -ts")
+	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` of costs, "+
+		"to the directory that follows")
+	flag.IntVar(&f.size, "size", 0, "for -generate")
 	flag.StringVar(&f.ts, "ts", "", "T")
 	flag.Int64Var(&f.read, "read", 0, "bytes")
 	flag.Int64Var(&f.write, "write", 0, "bytes")
@@ -76,6 +82,8 @@ func main() {
 	var err error
 	t, parsed := strconv.ParseUint(f.ts, 10, 64)
 	switch {
+	case f.generate != "":
+		err = writeOutage(f.generate, f.size, flag.Arg(0))
 	case f.verify != "":
 		err = verifyFloor(f.verify, f.open, runtime.GOMAXPROCS(0))
 	case f.floor+f.ours == "":
@@ -124,10 +132,11 @@ func bench() error {
 	fmt.Printf("%d cores, scale %g; median of %d; seconds of wall clock (of processor), the "+
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
 	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
-	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name}
+	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name, site.name}
+	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, tenfold, grown,
-		largeCluster, linked, large, quick) {
+		largeCluster, linked, large, costs, site, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -148,15 +157,19 @@ func bench() error {
 			run = b.cluster
 		case quick.name:
 			run = b.quick
+		case costs.name:
+			run = b.costs
+		case site.name:
+			run = b.site
 		}
 		if err := run(s.scaled(scale), scale); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", s.name, err))
 		}
 	}
 	for _, t := range b.tables {
 		fmt.Printf("For docs/benchmarks.md, %s\n\n%s\n", t.title, t.text)
 	}
-	return nil
+	return failed
 }
 
 type runner struct {
@@ -217,7 +230,7 @@ type usage struct {
 	stolen        float64 // seconds in which the host of a virtual machine kept a core from it
 	rss           int64   // bytes, peak
 	read, written int64   // bytes, through system calls
-	out           string
+	out, errOut   string
 }
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -257,7 +270,8 @@ func run(name string, args ...string) (usage, error) {
 	}
 	began, before := time.Now(), stolen()
 	err = cmd.Run()
-	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String()}
+	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String(),
+		errOut: errs.String()}
 	if err != nil {
 		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
 			errs.String())
@@ -317,4 +331,31 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 		rounds = append(rounds, m[1])
 	}
 	return dir, rounds, nil
+}
+
+// generateInChild returns the directory with the stores of site, or of a case of costs. Another
+// process writes them if they are not there: the peak of memory of this one would count for all
+// later children.
+func (b *runner) generateInChild(name string, size int) (string, error) {
+	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", name, size))
+	if _, err := os.Stat(dir); err == nil {
+		return dir, nil
+	}
+	unfinished := dir + ".new"
+	if err := os.RemoveAll(unfinished); err != nil {
+		return "", err
+	}
+	if _, err := run(b.self, "-generate", name, "-size", strconv.Itoa(size), unfinished); err != nil {
+		return "", err
+	}
+	return dir, os.Rename(unfinished, dir)
+}
+
+// writeOutage is the child of generateInChild. dir is in BENCH_DIR, where build has put its programs.
+func writeOutage(name string, size int, dir string) error {
+	load := filepath.Join(filepath.Dir(dir), "bin", "load")
+	if name == site.name {
+		return writeSite(load, size, dir)
+	}
+	return writeCostCase(load, name, size, dir)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,11 +22,14 @@ const quickHead = "| stores lost | T | MB | ten times the rows, MB | ratio " +
 const (
 	quickPeers = 5  // stores of a cluster; each has all regions
 	quickRows  = 19 // of a region at any scale, so that all three clusters fit into 2 GB
+	// mostQuickGrowth bounds the bytes read, for ten times the idle rows.
+	mostQuickGrowth = 1.5
 )
 
 // quick counts the bytes of SSTs that recover --quick reads after lost stores. Three clusters have
 // the same updates. The second has ten times the idle rows, and the third ten times the regions.
-func (b *runner) quick(s shape, _ float64) error {
+// It fails if the reads grow with the idle rows.
+func (b *runner) quick(s shape, _ float64) (failed error) {
 	small := clusterSize{regions: clusterRegions, rows: quickRows, peers: quickPeers,
 		stores: 2, idle: 48 * time.Hour}
 	sizes := [...]clusterSize{small, small, small}
@@ -60,10 +64,13 @@ func (b *runner) quick(s shape, _ float64) error {
 			}
 			out.add("| %d of %d | %s | %.1f | %.1f | %.2f | %.1f | %.2f |", quickPeers-left,
 				quickPeers, t, mb[0], mb[1], mb[1]/mb[0], mb[2], mb[2]/mb[0])
+			if mb[1] > mostQuickGrowth*mb[0] {
+				failed = errors.Join(failed, fmt.Errorf("%d left, T %s: the reads grow", left, t))
+			}
 		}
 	}
 	fmt.Println()
-	return nil
+	return failed
 }
 
 // quickReads repairs the stores that are left, and returns the bytes that it has read from SSTs.

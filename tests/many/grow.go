@@ -49,7 +49,7 @@ func grow(s *scan.Store, t mvcc.TS, n, lost int) error {
 	}
 	g.created = t.Time().Add(-before)
 	ts := mvcc.FromTime(g.created.Add(-time.Hour), false)
-	var regions, applied []record
+	var regions, applied []Record
 	var states raftlog.Batch
 	raft, apply, err := newStates()
 	if err != nil {
@@ -60,11 +60,11 @@ func grow(s *scan.Store, t mvcc.TS, n, lost int) error {
 		return err
 	}
 	for i := range n {
-		rows := make([]record, rowsOfOne)
+		rows := make([]Record, rowsOfOne)
 		for j := range rows {
 			w := mvcc.Write{Type: mvcc.WritePut, StartTS: ts - 1, HasShortValue: true,
 				ShortValue: fmt.Appendf(nil, "row %d of table %d", j, i)}
-			rows[j] = record{mvcc.DataKey(row(i*rowsOfOne+j), ts), w.Append(nil)}
+			rows[j] = Record{mvcc.DataKey(row(i*rowsOfOne+j), ts), w.Append(nil)}
 		}
 		if err := g.table(scan.CFWrite, manifest.NumLevels-1, 0, rows); err != nil {
 			return err
@@ -85,8 +85,8 @@ func grow(s *scan.Store, t mvcc.TS, n, lost int) error {
 		if err := errors.Join(err, states.PutState(id, raft)); err != nil {
 			return err
 		}
-		regions = append(regions, record{raftstate.RegionStateKey(id), b})
-		applied = append(applied, record{raftstate.ApplyStateKey(id), apply})
+		regions = append(regions, Record{raftstate.RegionStateKey(id), b})
+		applied = append(applied, Record{raftstate.ApplyStateKey(id), apply})
 	}
 	if err := g.table(scan.CFRaft, 0, s.DB.LastSeq+1, append(applied, regions...)); err != nil {
 		return err
@@ -127,7 +127,7 @@ func makeRoom(s *scan.Store, g *grower) (end []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return end, g.log(scan.CFRaft, record{raftstate.RegionStateKey(old.ID), cut.Raw})
+	return end, g.log(scan.CFRaft, Record{raftstate.RegionStateKey(old.ID), cut.Raw})
 }
 
 // row is a key of a table behind all others.
@@ -137,7 +137,8 @@ func row(handle int) []byte {
 	return binary.BigEndian.AppendUint64(key, sign|uint64(handle))
 }
 
-type record struct{ key, value []byte }
+// Record is a key of the database with its value.
+type Record struct{ Key, Value []byte }
 
 // inPlace is a raftlog.Sink that changes the files at once.
 type inPlace struct{ base.FS }
@@ -169,7 +170,8 @@ type grower struct {
 	created time.Time
 	change  rocks.Change
 	// ancestor is when the oldest input of a table was written, in unix seconds; 0: not known.
-	ancestor uint64
+	ancestor    uint64
+	compression byte // as in sst.WriterOptions
 }
 
 func newGrower(db *rocks.DB) (*grower, error) {
@@ -178,44 +180,50 @@ func newGrower(db *rocks.DB) (*grower, error) {
 }
 
 // table writes records, which must be sorted, to a new table.
-func (g *grower) table(cf string, level int, seq uint64, records []record) error {
-	name := g.db.TablePath(g.next)
-	f, err := g.db.FS.Create(name, base.DiskWriteCategory)
+func (g *grower) table(cf string, level int, seq uint64, records []Record) error {
+	meta, err := g.writeTable(g.next, cf, ikey.Key{Seq: seq, Kind: ikey.KindPut}, records)
+	g.change.Add = append(g.change.Add, rocks.Added{CF: cf, Level: level, Meta: meta})
+	g.change.LastSeq = max(g.change.LastSeq, seq)
+	g.next++
+	return err
+}
+
+// writeTable writes the file of a table. All records get the sequence and the kind of like. Several
+// goroutines may call it.
+func (g *grower) writeTable(number uint64, cf string, like ikey.Key,
+	records []Record) (*manifest.FileMeta, error) {
+	f, err := g.db.FS.Create(g.db.TablePath(number), base.DiskWriteCategory)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	meta := g.db.CF(cf).Meta
-	o := sst.WriterOptions{CFID: meta.ID, CFName: cf, FileNumber: g.next,
-		CreationTime: g.ancestor, FileCreationTime: uint64(g.created.Unix())}
+	o := sst.WriterOptions{CFID: g.db.CF(cf).Meta.ID, CFName: cf, FileNumber: number,
+		Compression: g.compression, CreationTime: g.ancestor,
+		FileCreationTime: uint64(g.created.Unix())}
 	if cf == scan.CFWrite {
 		o.Collectors = []sst.Collector{mvcc.NewMVCCCollector(mvcc.MVCCOptions{}),
 			mvcc.NewRangeCollector(mvcc.RangeOptions{})}
 	}
 	w := sst.NewWriter(f, o)
 	for _, r := range records {
-		if err := w.Add(ikey.Key{User: r.key, Seq: seq, Kind: ikey.KindPut}, r.value); err != nil {
-			return errors.Join(err, f.Close())
+		if err := w.Add(ikey.Key{User: r.Key, Seq: like.Seq, Kind: like.Kind}, r.Value); err != nil {
+			return nil, errors.Join(err, f.Close())
 		}
 	}
 	m, err := w.Finish()
 	if err := errors.Join(err, f.Close()); err != nil {
-		return err
+		return nil, err
 	}
-	g.change.Add = append(g.change.Add, rocks.Added{CF: cf, Level: level,
-		Meta: rocks.MetaOf(g.next, m, nil, g.created)})
-	g.change.LastSeq = max(g.change.LastSeq, seq)
-	g.next++
-	return nil
+	return rocks.MetaOf(number, m, nil, g.created), nil
 }
 
 // log writes a record to a new write-ahead log, because the tables are older than the logs.
-func (g *grower) log(cf string, r record) error {
+func (g *grower) log(cf string, r Record) error {
 	g.change.LastSeq++
 	b := binary.LittleEndian.AppendUint64(nil, g.change.LastSeq)
 	b = append(binary.LittleEndian.AppendUint32(b, 1), 0x05) // one Put with its column family
 	b = binary.AppendUvarint(b, uint64(g.db.CF(cf).Meta.ID))
-	b = append(binary.AppendUvarint(b, uint64(len(r.key))), r.key...)
-	b = append(binary.AppendUvarint(b, uint64(len(r.value))), r.value...)
+	b = append(binary.AppendUvarint(b, uint64(len(r.Key))), r.Key...)
+	b = append(binary.AppendUvarint(b, uint64(len(r.Value))), r.Value...)
 	var file bytes.Buffer
 	w := pebble.NewWriter(&file)
 	_, err := w.WriteRecord(b)
