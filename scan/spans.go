@@ -42,7 +42,7 @@ func AppendSpan(spans []Span, s Span) []Span {
 // Clients can read no other keys.
 func (s *Store) liveSpans() []Span {
 	var out []Span
-	for _, r := range s.LiveRegions() {
+	for r := range s.RegionFinder().Regions() {
 		lower, upper := r.Bounds()
 		out = AppendSpan(out, Span{lower, upper})
 	}

@@ -209,7 +209,7 @@ func (s *screen) addPlanSummary(sum *repair.Summary) {
 		return
 	}
 	then := ""
-	// The estimate counts only SSTs, compressed or not. A small one changes with each flush.
+	// The estimate counts only SSTs and blob files. A small one changes with each flush.
 	const leastTelling = 1 << 30
 	if p.Summary.CopyBytes >= leastTelling {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)

@@ -79,11 +79,17 @@ func (s *Store) describe(number uint64) (File, error) {
 }
 
 // FindDamage reads all live blob files, and returns those that are damaged. They count as missing
-// from then on, but Get still reads what it can of them.
+// from then on, but Get still reads what it can of them. It skips what Get has checked since
+// TrackReads.
 func (s *Store) FindDamage() (map[uint64]bool, error) {
-	bad := map[uint64]bool{}
+	bad, checked := map[uint64]bool{}, s.checked
+	s.checked = nil
 	for _, f := range s.manifest.Sorted() {
-		err := s.Walk(f.Number, func(int64, int64, []byte, []byte) error { return nil })
+		var intact []part
+		if c := checked[f.Number]; c != nil {
+			intact = c.parts
+		}
+		err := s.walkOutside(f.Number, intact, ignoreRecord)
 		if err == nil {
 			continue
 		}

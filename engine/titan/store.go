@@ -4,6 +4,7 @@
 package titan
 
 import (
+	"slices"
 	"bytes"
 	"container/list"
 	"encoding/binary"
@@ -35,6 +36,9 @@ type Store struct {
 	// value is, and each has a checksum.
 	ReadDamaged bool
 	damage      map[uint64]error // what FindDamage has found
+
+	// checked has the parts of each file that were read and found intact; nil without TrackReads.
+	checked map[uint64]*checkedParts
 
 	mu sync.Mutex
 	// open has the cached handles by file number, at most maxOpen. mu guards it and lru.
@@ -180,6 +184,9 @@ func (s *Store) get(x Index, userKey []byte) ([]byte, error) {
 	if !bytes.Equal(key, userKey) {
 		return nil, base.Corruptf(h.path, off, "record belongs to key %X", clip(key))
 	}
+	if parts := s.checked[x.File]; parts != nil {
+		parts.add(h, off, int64(x.Size))
+	}
 	return value, nil
 }
 
@@ -293,6 +300,14 @@ func (h *handle) readEnds() error {
 // Walk calls fn with every record of a live blob file, in file order, checking each checksum; size
 // is what a blob index to the record says. key and value are valid during the call only.
 func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) error) error {
+	return s.walkOutside(number, nil, fn)
+}
+
+// visitor is the callback of Walk.
+type visitor = func(off, size int64, key, value []byte) error
+
+// walkOutside is Walk for the records outside of some sorted parts.
+func (s *Store) walkOutside(number uint64, skipped []part, fn visitor) error {
 	h, err := s.acquire(number)
 	if err != nil {
 		return err
@@ -304,45 +319,17 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 	if h.hasMeta {
 		return base.Unsupportedf(h.path, "blob file has meta blocks")
 	}
-	in := window{h: h}
-	end, count := h.end, uint64(0)
-	if err := in.checkPadding(int64(h.header.size), min(h.firstRecord(), end)); err != nil {
+	in := window{h: h, end: h.end}
+	if err := in.checkPadding(int64(h.header.size), min(h.firstRecord(), h.end)); err != nil {
 		return err
 	}
-	for off := h.firstRecord(); off < end; {
-		if end-off < recordHeader {
-			return base.Corruptf(h.path, off, "%d stray bytes before the footer", end-off)
-		}
-		head, err := in.read(off, recordHeader)
+	off, count := h.firstRecord(), uint64(0)
+	for _, next := range append(slices.Clip(skipped), part{start: h.end}) {
+		n, err := h.walk(off, next.start, fn)
 		if err != nil {
 			return err
 		}
-		if h.header.blockSize > 0 && allZero(head) {
-			// Titan frees garbage records of an aligned file by punching holes: zeros up to a block
-			// border.
-			off = h.align(off + 1)
-			continue
-		}
-		n := recordHeader + int64(binary.LittleEndian.Uint32(head[4:]))
-		if n > end-off {
-			return base.Corruptf(h.path, off, "record of %d bytes runs into the footer", n)
-		}
-		buf, err := in.read(off, n)
-		if err != nil {
-			return err
-		}
-		key, value, err := decodeRecord(buf)
-		if err != nil {
-			return recordError(h.path, off, err)
-		}
-		if err := fn(off, n, key, value); err != nil {
-			return err
-		}
-		if err := in.checkPadding(off+n, min(h.align(off+n), end)); err != nil {
-			return err
-		}
-		off = h.align(off + n)
-		count++
+		off, count = next.end, count+n+next.records
 	}
 	// Compare the count if the MANIFEST has one. An aligned file may have lost records to holes.
 	if f := s.manifest.Files[number]; f.HasMeta && h.header.blockSize == 0 && count != f.Entries {
@@ -352,10 +339,52 @@ func (s *Store) Walk(number uint64, fn func(off, size int64, key, value []byte) 
 	return nil
 }
 
+// walk calls fn for the records from off to end, and counts them.
+func (h *handle) walk(off, end int64, fn visitor) (count uint64, _ error) {
+	in := window{h: h, end: end}
+	for off < end {
+		if end-off < recordHeader {
+			return 0, base.Corruptf(h.path, off, "%d stray bytes before the footer", end-off)
+		}
+		head, err := in.read(off, recordHeader)
+		if err != nil {
+			return 0, err
+		}
+		if h.header.blockSize > 0 && allZero(head) {
+			// Titan frees garbage records of an aligned file by punching holes: zeros up to a block
+			// border.
+			off = h.align(off + 1)
+			continue
+		}
+		n := recordHeader + int64(binary.LittleEndian.Uint32(head[4:]))
+		if n > end-off {
+			return 0, base.Corruptf(h.path, off, "record of %d bytes runs into the footer", n)
+		}
+		buf, err := in.read(off, n)
+		if err != nil {
+			return 0, err
+		}
+		key, value, err := decodeRecord(buf)
+		if err != nil {
+			return 0, recordError(h.path, off, err)
+		}
+		if err := fn(off, n, key, value); err != nil {
+			return 0, err
+		}
+		if err := in.checkPadding(off+n, min(h.align(off+n), end)); err != nil {
+			return 0, err
+		}
+		off = h.align(off + n)
+		count++
+	}
+	return count, nil
+}
+
 // window reads ahead in a blob file that is walked: a little at first, because many a walk ends
 // with the first record.
 type window struct {
 	h   *handle
+	end int64 // it reads no further
 	b   []byte // the bytes that were read last
 	off int64  // file offset of b
 }
@@ -365,10 +394,10 @@ const (
 	largestWindow = 512 << 10
 )
 
-// read gives n bytes in front of the footer, valid until the next call.
+// read gives n bytes in front of end, valid until the next call.
 func (w *window) read(off, n int64) ([]byte, error) {
 	if off < w.off || off+n > w.off+int64(len(w.b)) {
-		size := min(max(n, firstWindow, min(2*int64(len(w.b)), largestWindow)), w.h.end-off)
+		size := min(max(n, firstWindow, min(2*int64(len(w.b)), largestWindow)), w.end-off)
 		if int64(cap(w.b)) < size {
 			w.b = make([]byte, size)
 		}

@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"slices"
 	"bytes"
 	"fmt"
 
@@ -24,12 +25,28 @@ const (
 	tablePrefixLen = 9     // "t" and the table id
 )
 
-func borderOf(k []byte) border {
+// borderOf decodes the start of a span, or its end.
+func borderOf(k []byte, isEnd bool) border {
 	user, rest, err := mvcc.DecodeBytes(k)
 	if err != nil {
+		if row, ok := rowAtSeparator(k); ok {
+			return border{mvcc.DescribeKey(row, noKeyspaces), row, isEnd}
+		}
 		user, rest = k, nil // raw data of API V1 are not encoded
 	}
 	return border{mvcc.DescribeKey(user, noKeyspaces), user, len(rest) > 0}
+}
+
+// rowAtSeparator returns the key of the row with an integer id that is next to a malformed key. The
+// borders of a damaged block come from the index of its SST, where RocksDB has shortened them.
+func rowAtSeparator(k []byte) (row []byte, ok bool) {
+	const groupSize, rowKeyLen = 8, tablePrefixLen + len("_r") + 8
+	for group := range slices.Chunk(k, groupSize+1) { // a marker follows each group
+		row = append(row, group[:min(len(group), groupSize)]...)
+	}
+	row = append(row, make([]byte, rowKeyLen)...)[:rowKeyLen]
+	// With the sign bit flipped, an id of an ordinary size begins with 0x80. No other handle does.
+	return row, plan.TableOf(k) != 0 && bytes.HasPrefix(row[tablePrefixLen:], []byte("_r\x80"))
 }
 
 // Keys describes a span without the names of tables.
@@ -38,7 +55,7 @@ func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, 
 // describeInTable describes the part of a table that a span covers; "" for the entire table. Ranges
 // of row ids include both ends.
 func describeInTable(table int64, s plan.Span) string {
-	all, start, end := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
+	all, start, end := plan.TableSpan(table), borderOf(s.Start, false), borderOf(s.End, true)
 	fromTableStart, toTableEnd := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
 		bytes.Equal(s.End, plan.RowSpan(table).End) {

@@ -6,21 +6,29 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// readAllRecords finds the damaged blob files of Titan, and sets h.damagedBlobs. It then checks all
-// rows in one pass. Later steps read only the SSTs and the rows that this pass has not found good.
+// readAllRecords checks all rows in one pass. Later steps read only the SSTs and the rows that this
+// pass has not found good. It also finds the damaged blob files of Titan, and sets h.damagedBlobs.
 func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 	s := h.Store
-	switch {
-	case s.Titan == nil: // the store has no blob files
-	case s.PassedAll(): // the command check has just read all live regions, and met no bad blob
-		h.damagedBlobs = map[uint64]bool{}
-	default:
-		if h.damagedBlobs, err = s.Titan.FindDamage(); err != nil {
-			return nil, err
-		}
+	pass := func() (*check.Survey, error) {
+		return check.Records(context.Background(), s, max(threads, 2), h.damagedBlobs)
 	}
-	if found, err = check.Records(context.Background(), s, max(threads, 2),
-		h.damagedBlobs); err != nil {
+	// The command check may have just read all live regions, and met no bad blob.
+	checksBlobs := s.Titan != nil && !s.PassedAll()
+	if s.Titan != nil {
+		h.damagedBlobs = map[uint64]bool{}
+	}
+	if checksBlobs {
+		s.Titan.TrackReads()
+	}
+	found, err = pass()
+	if checksBlobs && err == nil {
+		h.damagedBlobs, err = s.Titan.FindDamage()
+	}
+	if len(h.damagedBlobs) > 0 { // only a second pass finds all rows that point into these files
+		found, err = pass()
+	}
+	if err != nil {
 		return nil, err
 	}
 	// An SST with an unreadable part is not good, even if the pass has met no error in it.

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
 // Options of Collect.
@@ -328,17 +329,29 @@ func raftStoreName(l *engine.Layout) string {
 // dataFamilies are the column families that hold the data of regions.
 var dataFamilies = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
 
-// dataBytes estimates the size of the data of each region. If an SST touches several regions, each
-// of them gets an equal part of its size.
+// dataBytes estimates the size of the data of each region. If an SST or a blob file touches several
+// regions, each of them gets an equal part of its size.
 func dataBytes(s *scan.Store, finder scan.RegionFinder) map[uint64]uint64 {
 	out := map[uint64]uint64{}
+	add := func(size uint64, smallest, largest ikey.Key) {
+		ids := finder.Touching(smallest, largest)
+		for _, id := range ids {
+			out[id] += size / uint64(len(ids))
+		}
+	}
 	for _, name := range dataFamilies {
 		for _, f := range s.DB.CF(name).Files() {
-			ids := finder.Touching(f.Smallest, f.Largest)
-			for _, id := range ids {
-				out[id] += uint64(f.Size) / uint64(len(ids))
-			}
+			add(uint64(f.Size), f.Smallest, f.Largest)
 		}
+	}
+	if s.Titan == nil {
+		return out
+	}
+	for _, f := range s.Titan.Manifest().Files {
+		if !f.HasMeta { // an old Titan has not noted its keys
+			f.Smallest, f.Largest = scan.Bounds(plan.Span{})
+		}
+		add(f.Size, ikey.Key{User: f.Smallest}, ikey.Key{User: f.Largest})
 	}
 	return out
 }

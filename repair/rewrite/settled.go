@@ -107,10 +107,9 @@ func (w *Rewriter) findSettled() error {
 func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	var starts [][]byte // of the regions, as data keys
 	served := []int{0}  // served[i] counts the served regions among the first i
-	for i, r := range w.store.LiveRegions() {
-		start := r.State.Region.StartKey
+	for start := range w.store.RegionFinder().Ranges() {
+		served = append(served, served[len(starts)]+plan.Btoi(plan.HasKey(w.options.Served, start)))
 		starts = append(starts, append([]byte{'z'}, start...))
-		served = append(served, served[i]+plan.Btoi(plan.HasKey(w.options.Served, start)))
 	}
 	startsUpTo := func(key []byte) int {
 		return sort.Search(len(starts), func(i int) bool {

@@ -51,7 +51,7 @@ var costCases = []costCase{
 		stores: locked, command: oneLeft + " --dry-run", constantMemory: true},
 	{name: "many", what: "regions without a quorum", size: 10_000,
 		stores: manyRegions, command: oneLeft + " --yes"},
-	{name: "behind", what: "rows that a store has missed; the other has a bad block", size: 20_000,
+	{name: "behind", what: "rows that a store has missed; the other has a bad block", size: 200_000,
 		stores: behind, damage: damageOldRows, constantMemory: true,
 		command: "recover --failed-stores 2 --force=unreadable-keys --yes"},
 	{name: "wide", what: "tables", size: 2000, stores: manyTablesOfTiDB,

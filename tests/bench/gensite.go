@@ -77,13 +77,18 @@ func addRecentWrites(l layout, regions []*loggedRegion, bytes int) {
 	}
 }
 
-// textValues returns a source of values that ZSTD shrinks to about half.
+// textValues returns a source of values that ZSTD shrinks to about half: random letters alternate
+// with a fixed text.
 func textValues(seed uint64, size int) func() []byte {
+	const fixed = `","name":"`
 	random := randomValues(seed, size)
 	return func() []byte {
 		value := random()
 		for i, c := range value {
-			value[i] = 'a' + c%16
+			value[i] = 'a' + c%26
+		}
+		for i := 0; i < size; i += 4 * len(fixed) {
+			copy(value[i:], fixed)
 		}
 		return value
 	}
