@@ -291,9 +291,9 @@ type RegionPlan struct {
 	// CopyBytes estimates how much data PD has to copy until the region has as many replicas as
 	// before.
 	CopyBytes uint64 `json:"copy_bytes,omitempty"`
-	// Untouched is set by a quick rewind that changes no row of the region, and so does not compare
-	// the rows of its replicas.
-	Untouched bool `json:"rows_untouched,omitempty"`
+	// Uncompared is set by a quick rewind that changes the same rows of each kept replica, or none.
+	// It does not compare their other rows.
+	Uncompared bool `json:"rows_not_compared,omitempty"`
 }
 
 // Survivor is one surviving peer with its indexes and terms.

@@ -3,9 +3,9 @@ package repair
 import (
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // Forecast estimates the time to read all data, from its size.

@@ -86,7 +86,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) error {
 	// The plan keeps the region descriptors that were offered to stores which have lost their own.
 	// A run that continues the plan then offers the same ones.
 	p.Recalls = d.recalls
-	if err := d.markUntouched(ctx, p); err != nil {
+	if err := d.markUncompared(ctx, p); err != nil {
 		return err
 	}
 	if !o.FindsT { // nobody keeps that plan

@@ -3,7 +3,6 @@ package scan
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 
@@ -54,25 +53,6 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 		}
 	}
 	return nil
-}
-
-// RegionsToRewind returns the sorted ids of the live replicas with a lock, or with a write record
-// after t. It reads no SST of older versions.
-func (s *Store) RegionsToRewind(t mvcc.TS) ([]uint64, error) {
-	finder, found := s.RegionFinder(), map[uint64]bool{}
-	err := s.EachVersion(t, mvcc.MaxTS, func(v *Version) { found[finder.ID(v.Key)] = true })
-	if err != nil {
-		return nil, err
-	}
-	locks, err := s.DB.CF(CFLock).NewStream(nil, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	for ok := locks.First(); ok; ok = locks.Next() {
-		found[finder.ID(locks.User())] = true
-	}
-	delete(found, 0) // no replica has these keys
-	return slices.Sorted(maps.Keys(found)), locks.Close()
 }
 
 // EachLoggedVersion calls fn for the write records in the write-ahead logs.

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
 	"github.com/zeebo/xxh3"
@@ -9,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
@@ -17,7 +19,7 @@ import (
 // record was lost on the way, it is enough to hash the moved records before and after the edit. A
 // replica keeps its Sum if these hashes are equal, and if no other SST of its range was removed.
 
-// movedRecords has the hashes of the records that an edit may move.
+// movedRecords has the hashes of some records that an edit may move or delete.
 type movedRecords struct {
 	// regions are those from before the edit.
 	regions RegionFinder
@@ -25,8 +27,8 @@ type movedRecords struct {
 	hashes map[uint64]uint64
 	// unsure are the rows for which equal hashes prove nothing.
 	unsure RowSet
-	// failed means that some records could not be read.
-	failed bool
+	// err is the first error of reading.
+	err error
 }
 
 // hashBeforeEdit hashes the locks and the write-ahead logs. It returns nil if no sums are cached.
@@ -50,7 +52,7 @@ func (s *Store) forgetChanged(before *movedRecords, oldDB *rocks.DB) {
 		return
 	}
 	after := &movedRecords{regions: before.regions, hashes: map[uint64]uint64{},
-		unsure: before.unsure, failed: before.failed}
+		unsure: before.unsure, err: before.err}
 	after.addLocks(s.DB)
 	for _, name := range []string{CFWrite, CFDefault} {
 		cf, old := s.DB.CF(name), oldDB.CF(name)
@@ -63,13 +65,27 @@ func (s *Store) forgetChanged(before *movedRecords, oldDB *rocks.DB) {
 	for r := range before.regions.Regions() {
 		at := replicaAtAppliedIndex(*r)
 		at.index = 0
-		unchanged[at] = !after.failed && before.hashes[r.ID] == after.hashes[r.ID]
+		unchanged[at] = after.err == nil && before.hashes[r.ID] == after.hashes[r.ID]
 	}
 	s.options.Sums.forgetIn(after.unsure.Spans())
 	s.options.Sums.forget(func(at replicaAt) bool {
 		at.index = 0
 		return !unchanged[at]
 	})
+}
+
+// HashRewound hashes the records that a rewind to t deletes: the locks, and the commits after t. The
+// result has the live replicas with such records, by region id. It reads no SST of older versions.
+func (s *Store) HashRewound(t mvcc.TS) (map[uint64]uint64, error) {
+	m := &movedRecords{regions: s.RegionFinder(), hashes: map[uint64]uint64{}}
+	m.addLocks(s.DB)
+	err := s.EachVersion(t, mvcc.MaxTS, func(v *Version) {
+		if v.Commits() { // one store may have compacted a deleted rollback away
+			m.add(v.Key, nil, uint64(v.TS))
+		}
+	})
+	delete(m.hashes, 0) // no replica has these keys
+	return m.hashes, cmp.Or(err, m.err)
 }
 
 // addOverlaps makes a replica unsure that reaches into the next one. The finder would not know for
@@ -89,7 +105,7 @@ func (m *movedRecords) addOverlaps() {
 func (m *movedRecords) addLocks(db *rocks.DB) {
 	locks, err := db.CF(CFLock).NewStream(nil, nil, nil)
 	if err != nil {
-		m.failed = true
+		m.noteError(err)
 		return
 	}
 	for ok := locks.First(); ok; ok = locks.Next() {
@@ -106,7 +122,7 @@ func (m *movedRecords) addRecords(cf *rocks.CF, files []*manifest.FileMeta) {
 	for _, f := range files {
 		table, done, err := cf.Table(f)
 		if err != nil {
-			m.failed = true
+			m.noteError(err)
 			continue
 		}
 		defer func() { m.noteError(done()) }()
@@ -136,7 +152,7 @@ func (m *movedRecords) addRangeTombstones(tombstones []ikey.RangeDel) {
 	}
 }
 
-func (m *movedRecords) noteError(err error) { m.failed = m.failed || err != nil }
+func (m *movedRecords) noteError(err error) { m.err = cmp.Or(m.err, err) }
 
 // filesOnlyIn returns the SSTs of a column family that another view of it lacks.
 func filesOnlyIn(cf, other *rocks.CF) (out []*manifest.FileMeta) {

@@ -81,7 +81,7 @@ type Job struct {
 	// Rewinds: the command has a T, or looks for one. With Quick, it does not read the values at T.
 	Rewinds, Quick bool
 	Failed         []uint64 // the lost stores
-	// KnowsSafePoint lets a quick rewind skip the comparison of regions whose rows it leaves alone.
+	// KnowsSafePoint lets a quick rewind skip the comparison of most regions.
 	KnowsSafePoint bool
 	// Sums is the rule by which the pass over all rows checksums the replicas; nil: it does not.
 	Sums *scan.SumRule

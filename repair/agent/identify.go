@@ -56,12 +56,12 @@ func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ e
 	return live, nil
 }
 
-// RegionsToRewind returns the ids of the replicas in which a rewind to a time changes records.
-var RegionsToRewind = ask.New("store/regions-to-rewind", (*agent).regionsToRewind)
+// HashRewound is scan.Store.HashRewound.
+var HashRewound = ask.New("store/hash-rewound", (*agent).hashRewound)
 
-func (a *agent) regionsToRewind(_ context.Context, t mvcc.TS) ([]uint64, error) {
-	ids, err := a.opened.RegionsToRewind(t)
-	return ids, a.explainStop(err)
+func (a *agent) hashRewound(_ context.Context, t mvcc.TS) (map[uint64]uint64, error) {
+	hashes, err := a.opened.HashRewound(t)
+	return hashes, a.explainStop(err)
 }
 
 // RestoreRegions takes lost region records from the given descriptors.

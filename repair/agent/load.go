@@ -90,23 +90,18 @@ func unsettledBytes(s *scan.Store) (n int64) {
 }
 
 // comparedShare estimates the share of the regions whose rows a quick rewind compares; see
-// verify.Kept. They have another replica left. If the safe point is known, the rewind must also
-// change their rows. This estimate expects that where the write-ahead logs have a version.
+// verify.Kept. They have another replica left. With a known safe point, it compares hardly any.
 func comparedShare(s *scan.Store, j Job) float64 {
+	if j.KnowsSafePoint {
+		return 0
+	}
 	survivesElsewhere := func(p raftstate.Peer) bool {
 		return p.StoreID != s.Ident.StoreID && !slices.Contains(j.Failed, p.StoreID)
 	}
 	replicas, compared := 0, 0
-	for i := range s.Regions {
-		r := &s.Regions[i]
-		if !r.Live() {
-			continue
-		}
+	for r := range s.RegionFinder().Regions() {
 		replicas++
-		if slices.ContainsFunc(r.State.Region.Peers, survivesElsewhere) {
-			logged, err := s.DB.CF(scan.CFWrite).LogHolds(r.Bounds())
-			compared += plan.Btoi(!j.KnowsSafePoint || logged || err != nil)
-		}
+		compared += plan.Btoi(slices.ContainsFunc(r.State.Region.Peers, survivesElsewhere))
 	}
 	return float64(compared) / float64(max(replicas, 1))
 }

@@ -42,6 +42,8 @@ type Repair struct {
 	// Equal are the replicas whose rows an examination has read and found equal, by region id. It
 	// must not have assumed a later safe point than SafePoint.
 	Equal map[uint64]plan.EqualReplicas
+	// Quick skips the replicas that stay as learners, with all entries of their leader.
+	Quick bool
 }
 
 // Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.

@@ -37,7 +37,8 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 				own := replicaOn(serving, s.StoreID, afterRepair)
 				c := comparison{span: span, from: s, replicas: replicas, serving: serving,
 					deleted: replicaOn(replicas, s.StoreID, beforeRepair), keepsReplica: own != nil}
-				if !c.mayLoseRows(own, changed) || yielded[own] || g.equalsKeepers(&c) {
+				if !c.mayLoseRows(own, changed) || yielded[own] || g.equalsKeepers(&c) ||
+					g.Quick && c.staysAsLearner() {
 					continue
 				}
 				// A replica may cover several spans, but one comparison handles all its erased
@@ -84,6 +85,24 @@ func (g *guard) equalsKeepers(c *comparison) bool {
 		}
 	}
 	return wasCompared(c.deleted) && c.deleted.commitIndex() <= equal.Index
+}
+
+// staysAsLearner tells whether the store keeps its replica as it is, beside one keeper with the same
+// log. That leader has no cause to replace it by a snapshot, so no row is deleted.
+func (c *comparison) staysAsLearner() bool {
+	learner := replicaOn(c.replicas, c.from.StoreID, afterRepair)
+	if c.keepsReplica || learner == nil || len(c.serving) != 1 {
+		return false
+	}
+	keepsRows := func(r *replica) bool {
+		return r.described != nil && r.isWritten() && r.action.Apply == nil && !r.mayErase()
+	}
+	leader := c.serving[0]
+	if !keepsRows(learner) || !keepsRows(leader) || learner.ID != leader.ID {
+		return false
+	}
+	own, its := learner.action.New, leader.action.New
+	return own.Applied == its.Applied && own.Last == its.Last && own.LastTerm == its.LastTerm
 }
 
 // appendCandidates appends the stores to consider for the span that has these replicas.

@@ -145,15 +145,15 @@ type keptRegion struct {
 }
 
 // keptRegions returns the regions whose replicas must be equal after the plan: those that a rewind
-// keeps on several stores, unless it leaves their rows untouched. Without a rewind there are none:
-// raft brings the other replicas up to date once TiKV runs.
+// keeps on several stores, unless it leaves them uncompared. Without a rewind there are none: raft
+// brings the other replicas up to date once TiKV runs.
 func keptRegions(p *plan.Plan) []keptRegion {
 	var out []keptRegion
 	if p.ToTS == 0 {
 		return nil
 	}
 	for _, r := range p.Regions {
-		if len(r.KeptStores) > 1 && !r.Untouched {
+		if len(r.KeptStores) > 1 && !r.Uncompared {
 			out = append(out, keptRegion{r.ID, r.KeptStores})
 		}
 	}
