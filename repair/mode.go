@@ -76,10 +76,11 @@ func readingForNewPlan(o *ClusterOptions) (reading agent.Reading, retriesOnDamag
 	if o.wantsDamageSearch() {
 		return agent.ReadAll, false
 	}
-	if o.Plan.ToTS == 0 {
+	if o.Plan.ToTS == 0 && !o.Plan.Consistent {
 		return agent.ReadQuick, true
 	}
-	// A rewind must not pass over damage, so it reads strictly.
+	// A rewind must not pass over damage, so it reads strictly. It does so before T is known,
+	// too, which saves opening the stores again.
 	if o.Command == agent.CommandReset {
 		// `reset` refuses a damaged store. Only its dry run retries, to show the readable rows.
 		return agent.ReadStrict, o.DryRun

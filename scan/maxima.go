@@ -132,10 +132,68 @@ type logMaxima struct {
 	idIndex, tsIndex uint64
 }
 
+// add raises the maxima by an entry. It returns an error if the entry does not decode.
+func (top *logMaxima) add(e raftstate.Entry) error {
+	c, err := raftstate.Decode(e)
+	if err != nil {
+		return err
+	}
+	var f raftstate.Facts
+	f.Add(&c)
+	if f.MaxID > top.MaxID {
+		top.MaxID, top.idIndex = f.MaxID, e.Index
+	}
+	if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {
+		top.MaxTS, top.tsIndex = f.MaxTS, e.Index
+	}
+	return nil
+}
+
+// longLog is the number of entries from which it pays to remember that a raft log is intact.
+const longLog = 64
+
+// intactLog is a raft log whose entries were all read and decoded.
+type intactLog struct {
+	first, last uint64
+	top         logMaxima
+}
+
+// readLongLog reads a long raft log once, and remembers it if it is intact. ok is false for a short
+// or damaged one. The caller then reads it in its own way.
+func (s *Store) readLongLog(id uint64) (log intactLog, ok bool) {
+	first, last, has, err := s.Raft.Bounds(id)
+	if err != nil || !has || last-first < longLog {
+		return log, false
+	}
+	if known, ok := s.intactLogs.Load(id); ok {
+		return known.(intactLog), true
+	}
+	log, entries := intactLog{first: first, last: last}, uint64(0)
+	err = s.Raft.Entries(id, first, raftlog.After(last), func(e raftstate.Entry) error {
+		entries++
+		return log.top.add(e)
+	})
+	if err != nil || entries != last-first+1 {
+		return log, false
+	}
+	s.intactLogs.Store(id, log)
+	return log, true
+}
+
+// HasLongIntactLog tells whether a region has a long raft log without damage, which includes the
+// entries from first to last. Maxima need not read that log again.
+func (s *Store) HasLongIntactLog(id, first, last uint64) bool {
+	log, ok := s.readLongLog(id)
+	return ok && log.first <= first && last <= log.last
+}
+
 // readLogMaxima reads the raft log of the region with an id. It skips damaged entries, and calls
 // noteDamage for those above the truncated index. With an error, top has the maxima so far.
 func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
 	noteDamage func(error)) (top logMaxima, err error) {
+	if log, ok := s.readLongLog(id); ok {
+		return log.top, nil
+	}
 	// read raises top by the entries in [from, to).
 	read := func(from, to uint64, onDamage func(error)) error {
 		onUnreadable := func(err error) {
@@ -143,21 +201,11 @@ func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
 			onDamage(err)
 		}
 		return raftlog.Readable(s.Raft, id, from, to, onUnreadable, func(e raftstate.Entry) error {
-			c, err := raftstate.Decode(e)
-			if err != nil {
+			if err := top.add(e); err != nil {
 				onDamage(&base.Error{Class: base.ErrCorrupt,
 					Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
 					Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
 					Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
-				return nil
-			}
-			var f raftstate.Facts
-			f.Add(&c)
-			if f.MaxID > top.MaxID {
-				top.MaxID, top.idIndex = f.MaxID, e.Index
-			}
-			if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {
-				top.MaxTS, top.tsIndex = f.MaxTS, e.Index
 			}
 			return nil
 		})

@@ -168,6 +168,9 @@ type Store struct {
 	bounds       map[string]*TimeBounds
 	newestLogged map[string]newestLogged
 
+	// intactLogs has the results of readLongLog, by region id. Reopen empties it.
+	intactLogs sync.Map
+
 	entryDamageMu sync.Mutex
 	// entryDamage has the unreadable raft log entries that readers have passed to Met.
 	entryDamage []*problem.RaftLogDamage
@@ -335,6 +338,7 @@ func (s *Store) Reopen() error {
 	s.bounds, s.newestLogged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.addedDamage, s.Restored, s.IdentLost = nil, nil, nil, false
 	s.Unlisted, s.unlistedRead, s.rowCheck = nil, false, nil
+	s.intactLogs.Clear()
 	if err := s.open(); err != nil {
 		return err
 	}

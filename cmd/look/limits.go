@@ -78,8 +78,8 @@ var askOpenReport = ask.NewOutput("limits/report",
 // askHasTiDB tells whether a store has the schema of a table.
 var askHasTiDB = ask.New("limits/has-tidb",
 	func(o openedStore, ctx context.Context, _ ask.None) (bool, error) {
-		found := errors.New("found") // stops EachTable at the first table
-		_, err := report.EachTable(ctx, o.s, o.s.RegionFinder(),
+		found := errors.New("found") // stops ReadSchema at the first table
+		_, _, err := report.ReadSchema(ctx, o.s, o.s.RegionFinder(),
 			func(plan.TableName) error { return found })
 		if errors.Is(err, found) {
 			return true, nil

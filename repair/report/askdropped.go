@@ -34,8 +34,8 @@ func (c *collector) readDeleteRanges(ctx context.Context, q plan.KeptRows) (a pl
 				return errUnreadable // eachKeptRow goes on with the next row
 			}
 			list, _ := tidb.SplitRow(r.user) // the id of the table that has this row
-			a.Ranges = append(a.Ranges, plan.DeleteRange{TS: ts, List: list, Span: plan.Span{
-				Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}})
+			a.Ranges = append(a.Ranges, plan.DeleteRange{TS: ts, List: list,
+				Span: plan.SpanOfUserKeys(lower, upper)})
 		}
 		return nil
 	})

@@ -39,6 +39,8 @@ func (c *collector) writeSchema(ctx context.Context) error {
 
 // EachTable calls fn for the tables and partitions that one store can name by itself. partial says
 // that fn may have missed some: because of damage, or because the schema spans several regions.
+//
+// Deprecated: use ReadSchema, and join the results of all stores.
 func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	fn func(plan.TableName) error) (partial bool, err error) {
 	partial, split, err := ReadSchema(ctx, s, finder, func(t plan.TableName) error {

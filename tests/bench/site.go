@@ -85,8 +85,8 @@ func timeReading(dir string) (float64, error) {
 
 var (
 	timeEstimate = regexp.MustCompile(`Reading all .*? takes about ([\d.]+) (s|min)`)
-	copyEstimate = regexp.MustCompile(`TiKV then copies about ([\d.]+) (GB|GiB)`)
-	units        = map[string]float64{"s": 1, "min": 60, "GB": 1e9, "GiB": 1 << 30}
+	copyEstimate = regexp.MustCompile(`TiKV then copies about ([\d.]+)(GiB)`)
+	units        = map[string]float64{"s": 1, "min": 60, "GiB": 1 << 30}
 )
 
 // judgeEstimates compares the estimates that recover has printed with the truth. It prints none of
