@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -71,6 +72,34 @@ func TestSums(t *testing.T) {
 			if rollBack() != nil || !maps.Equal(sums(fresh), before) ||
 				!maps.Equal(sums(s), before) {
 				t.Errorf("%s, %s: the old record does not give the old sums", name, cf)
+			}
+		}
+	}
+}
+
+// After an edit, a replica keeps its sum only if its records in the write-ahead logs are as before.
+func TestSumsAfterReopen(t *testing.T) {
+	for _, cf := range families {
+		fs, known := base.NewMem(fixtures.Mem(t, "single-default")), &scan.Sums{}
+		s, err := scan.Open(fs, "/data", scan.Options{Mode: base.LockShared, Sums: known})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		// No file gets this record, as if the edit had lost it.
+		key := mvcc.DataKey([]byte("lost"), 5)
+		ov := s.DB.NewOverlay()
+		edit{t, s, ov}.put(cf, key, []byte("value"))
+		ov.Close()
+		for _, r := range s.LiveRegions() {
+			s.Sums().Keep(r, known.Rule, scan.Sum{Kept: 1})
+		}
+		if err := s.Reopen(); err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range s.LiveRegions() {
+			if _, kept := s.Sums().Of(r, known.Rule); kept == (r.ID == s.RegionOf(key)) {
+				t.Errorf("%s: region %d has its sum: %v", cf, r.ID, kept)
 			}
 		}
 	}

@@ -1,9 +1,12 @@
 package repair
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
@@ -26,6 +29,29 @@ func TestForecast(t *testing.T) {
 	} {
 		if f := ForecastOf(c.hosts); f.All != c.all*time.Second || f.Quick != c.quick*time.Second {
 			t.Errorf("%s: %+v, want %d s and %d s", name, f, c.all, c.quick)
+		}
+	}
+}
+
+func TestWarningOfMemory(t *testing.T) {
+	for _, c := range []struct {
+		replicas, withoutQuorum int
+		want                    string
+	}{
+		{100_000, 100_000, ""},
+		{300_000, 0, ""},
+		{300_000, 300_000, "300000 replicas without a quorum need about 1322 MiB"},
+	} {
+		var said strings.Builder
+		o := ClusterOptions{Memory: 512 << 20,
+			Say: func(format string, args ...any) { fmt.Fprintf(&said, format, args...) }}
+		d := newDriver([]ask.Store{ask.NewLocal("/data")}, o)
+		d.stores[0].load = agent.Load{Replicas: c.replicas, WithoutQuorum: c.withoutQuorum}
+		d.warnOfMemory()
+		d.warnOfMemory() // a second attempt
+		if got, _, _ := strings.Cut(said.String(), " of memory"); got != c.want ||
+			strings.Count(said.String(), "need about") > 1 {
+			t.Errorf("%+v: %q", c, &said)
 		}
 	}
 }

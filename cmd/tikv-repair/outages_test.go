@@ -148,6 +148,19 @@ func TestSeedsThatFailed(t *testing.T) {
 	}
 }
 
+// These seeds have shown defects that only old clusters have. See TestSeedsThatFailed.
+func TestSeedsOfOldClusters(t *testing.T) {
+	for name, seed := range map[string]string{
+		"a table of a split schema looks dropped":     "nolull:750",
+		"a sample of the logged keys hides a tear":    "nolull:834",
+		"a store that was long down wins":             "nolull:271/2",
+		"a half destroyed table is an error":          "nolull:253",
+		"a value that GC has taken is a certain loss": "nolull:64",
+	} {
+		t.Run(name, func(t *testing.T) { simulate(t, seed) })
+	}
+}
+
 // runInMemory is the faults.Program of this command line.
 func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (status int, stdout,
 	stderr string) {

@@ -32,7 +32,7 @@ func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.S
 	ts, rng := mvcc.FromTime(written, false), rand.NewChaCha8([32]byte{})
 	var writes, values []plan.Record
 	for i := range rows {
-		key, value := fmt.Appendf(nil, "u%07d", i), make([]byte, idleRowBytes)
+		key, value := fmt.Appendf(nil, "y%07d", i), make([]byte, idleRowBytes)
 		_, _ = rng.Read(value) // it has no end
 		write := mvcc.Write{Type: mvcc.WritePut, StartTS: ts}
 		writes = append(writes,
@@ -90,6 +90,42 @@ func TestQuickSkipsIdleRows(t *testing.T) {
 		}
 		if all-large < more*idleRowBytes*9/10 {
 			t.Errorf("%s: --quick reads %d bytes, and recover only %d", c.flags, large, all)
+		}
+	}
+}
+
+// Two survivors have the same old rows, and a recent write beside them. The examination before the
+// repair reads these rows, and the one after it does not read them again. With --quick, neither
+// reads them.
+func TestEqualReplicasAreReadOnce(t *testing.T) {
+	t.Parallel()
+	const rows, fixture = 5000, "multi5-lost3"
+	dirs := []string{"/store0", "/store1"} // both have the last region
+	ts := mvcc.FromTime(time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC), false)
+	write := mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts}
+	recent := plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), ts+1),
+		Value: write.Append(nil)}
+	read := func(flags string, rows int) int64 {
+		fs := withIdleRows(t, fixture, dirs, rows)
+		for _, dir := range dirs {
+			if err := many.Put(fs.FS, dir, recent); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var out strings.Builder
+		env := memEnv(nil, &out, &out)
+		env.FS = fs
+		line := "recover --yes --safe-point 1 " + flags + " " + strings.Join(dirs, " ")
+		if status := newApp(env).Run(t.Context(), strings.Fields(line)); status != 0 {
+			t.Fatalf("%s: status %d\n%s", line, status, &out)
+		}
+		return fs.Bytes.Load()
+	}
+	for flags, want := range map[string]float64{"": 1, "--quick": 0, "--quick --to-ts consistent": 0} {
+		flags += " --failed-stores 1,5,9"
+		times := float64(read(flags, rows)-read(flags, 1)) / (2 * rows * idleRowBytes)
+		if times < want || times > want+0.3 {
+			t.Errorf("%q reads the old rows %.2f times, want %v", flags, times, want)
 		}
 	}
 }

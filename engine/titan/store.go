@@ -4,13 +4,13 @@
 package titan
 
 import (
-	"slices"
 	"bytes"
 	"container/list"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -384,7 +384,7 @@ func (h *handle) walk(off, end int64, fn visitor) (count uint64, _ error) {
 // with the first record.
 type window struct {
 	h   *handle
-	end int64 // it reads no further
+	end int64  // it reads no further
 	b   []byte // the bytes that were read last
 	off int64  // file offset of b
 }

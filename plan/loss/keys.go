@@ -1,9 +1,9 @@
 package loss
 
 import (
-	"slices"
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"

@@ -68,12 +68,16 @@ func rowsIn(t testing.TB, r raftstate.Region, s *scan.Store) map[string]string {
 func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store) (deleted,
 	unseen int64) {
 	t.Helper()
-	r := guard.Repair{Plan: p, SafePoint: safePoint}
+	return judgeRepair(t, guard.Repair{Plan: p, SafePoint: safePoint}, stores...)
+}
+
+func judgeRepair(t testing.TB, r guard.Repair, stores ...*scan.Store) (deleted, unseen int64) {
+	t.Helper()
 	noSchema := func(context.Context) (guard.Schema, error) { return guard.Schema{}, nil }
 	for _, s := range stores {
 		r.Stores = append(r.Stores,
 			guard.Member{Store: ask.NewLocal("", guard.Local{Store: s, Schema: noSchema}),
-				Actions: p.Store(s.Ident.StoreID).Actions})
+				Actions: r.Plan.Store(s.Ident.StoreID).Actions})
 	}
 	found, err := guard.Check(t.Context(), r)
 	must(t, err)
@@ -152,11 +156,17 @@ func TestFaultyPlans(t *testing.T) {
 	} {
 		p := &plan.Plan{Stores: []plan.StorePlan{{StoreID: a, Actions: c.onA},
 			{StoreID: b, Actions: c.onB}}}
-		for _, safePoint := range []mvcc.TS{0, mvcc.MaxTS} { // no safe point excuses a fault
-			deleted, unseen := judge(t, p, safePoint, ahead, behind)
+		// No safe point excuses a fault, nor --quick, nor that the replicas would be equal if the
+		// lagging one caught up.
+		equal := map[uint64]plan.EqualReplicas{r.ID: {Index: r.Apply.AppliedIndex,
+			Version: r.State.Region.Epoch.Version, Stores: []uint64{a, b}}}
+		for i, repair := range []guard.Repair{{}, {SafePoint: mvcc.MaxTS}, {Quick: true},
+			{Equal: equal}} {
+			repair.Plan = p
+			deleted, unseen := judgeRepair(t, repair, ahead, behind)
 			if deleted < int64(c.least) || c.least == 0 && deleted > 0 || unseen > 0 {
-				t.Errorf("%s, safe point %d: %d rows deleted, %d not compared; want %d", c.name,
-					safePoint, deleted, unseen, c.least)
+				t.Errorf("%s, variant %d: %d rows deleted, %d not compared; want %d", c.name,
+					i, deleted, unseen, c.least)
 			}
 		}
 	}
