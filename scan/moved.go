@@ -74,8 +74,9 @@ func (s *Store) forgetChanged(before *movedRecords, oldDB *rocks.DB) {
 	})
 }
 
-// HashRewound hashes the records that a rewind to t deletes: the locks, and the commits after t. The
-// result has the live replicas with such records, by region id. It reads no SST of older versions.
+// HashRewound hashes the records that a rewind to t deletes: the locks, and the commits after t.
+// The result has the live replicas with such records, by region id. It reads no SST of older
+// versions.
 func (s *Store) HashRewound(t mvcc.TS) (map[uint64]uint64, error) {
 	m := &movedRecords{regions: s.RegionFinder(), hashes: map[uint64]uint64{}}
 	m.addLocks(s.DB)

@@ -111,6 +111,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a join brings back a row that was deleted before T":        "2123181/1,2",
 		"a replica with a bad log entry keeps rows that differ":     "2138989/2",
 		"--quick compares rows that an unapplied split takes away":  "7410739/2",
+		"two deletions of a row differ in their time":               "7510656/3",
 
 		"a refusal offers a command with a placeholder":      "paste:12/1,2,3",
 		"a node has its replicas under a wrong id":           "paste:225/1,3",
@@ -151,11 +152,12 @@ func TestSeedsThatFailed(t *testing.T) {
 // These seeds have shown defects that only old clusters have. See TestSeedsThatFailed.
 func TestSeedsOfOldClusters(t *testing.T) {
 	for name, seed := range map[string]string{
-		"a table of a split schema looks dropped":     "nolull:750",
-		"a sample of the logged keys hides a tear":    "nolull:834",
-		"a store that was long down wins":             "nolull:271/2",
-		"a half destroyed table is an error":          "nolull:253",
-		"a value that GC has taken is a certain loss": "nolull:64",
+		"a table of a split schema looks dropped":       "nolull:750",
+		"a sample of the logged keys hides a tear":      "nolull:834",
+		"a store that was long down wins":               "nolull:271/2",
+		"a half destroyed table is an error":            "nolull:253",
+		"a value that GC has taken is a certain loss":   "nolull:64",
+		"a store that lags keeps a dropped table alive": "nolull:7510331/1,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, seed) })
 	}

@@ -121,7 +121,8 @@ func TestEqualReplicasAreReadOnce(t *testing.T) {
 		}
 		return fs.Bytes.Load()
 	}
-	for flags, want := range map[string]float64{"": 1, "--quick": 0, "--quick --to-ts consistent": 0} {
+	wanted := map[string]float64{"": 1, "--quick": 0, "--quick --to-ts consistent": 0}
+	for flags, want := range wanted {
 		flags += " --failed-stores 1,5,9"
 		times := float64(read(flags, rows)-read(flags, 1)) / (2 * rows * idleRowBytes)
 		if times < want || times > want+0.3 {

@@ -28,13 +28,14 @@ func TestFindDamageAfterReads(t *testing.T) {
 				s := store(t, map[int][]byte{7: blob}, edit(1, 9), added)
 				s.TrackReads()
 				for _, i := range []int{reads % records, reads / records % records, reads / 16} {
-					if _, err := s.Get(indexes[i], []byte{byte(i)}); (err != nil) != (i == damaged) {
+					_, err := s.Get(indexes[i], []byte{byte(i)})
+					if (err != nil) != (i == damaged) {
 						t.Fatalf("record %d, while %d is damaged: %v", i, damaged, err)
 					}
 				}
 				if bad, err := s.FindDamage(); err != nil || bad[7] != (damaged != noDamage) {
-					t.Fatalf("blocks of %d, record %d damaged, reads %d: %v, %v", blockSize, damaged,
-						reads, bad, err)
+					t.Fatalf("blocks of %d, record %d damaged, reads %d: %v, %v", blockSize,
+						damaged, reads, bad, err)
 				}
 			}
 		}

@@ -18,7 +18,8 @@ func TestShortenedBordersNameRows(t *testing.T) {
 	}
 	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
 	const wholeID, lastByteCut = 21, 20
-	for length, want := range map[int]string{wholeID: "rows 814..950", lastByteCut: "rows 768..1023"} {
+	wanted := map[int]string{wholeID: "rows 814..950", lastByteCut: "rows 768..1023"}
+	for length, want := range wanted {
 		s := plan.Span{Start: shortened(814, length),
 			End: append(shortened(950, length), afterVersions...)}
 		if got := describeInTable(table, s); got != want {

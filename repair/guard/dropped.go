@@ -56,14 +56,43 @@ func (s space) isIndexMissingFrom(indexes []int64) bool {
 
 // newestDefinitionElsewhere returns the latest definition of a table on the stores other than
 // owner. Its ID is 0 if they have none. So an owner that has missed the drop, and still has both
-// the rows and their definition, does not keep the table alive.
+// the rows and their definition, does not keep the table alive. Nor does a store that lags.
 func (g *guard) newestDefinitionElsewhere(owner *member, table int64) (newest plan.TableName) {
 	for _, s := range g.members {
-		if t, exists := s.tables[table]; exists && s != owner && t.CommitTS >= newest.CommitTS {
+		t, exists := s.tables[table]
+		if exists && s != owner && t.CommitTS >= newest.CommitTS && !g.hasMissedDrop(s, table) {
 			newest = t
 		}
 	}
 	return newest
+}
+
+// hasMissedDrop tells whether s has the definition of a table only because its replica of the
+// schema lags. Two replicas that are ahead must lack it: one alone may have lost it.
+func (g *guard) hasMissedDrop(s *member, table int64) bool {
+	own, witnesses := s.schemaReplica, 0
+	for _, other := range g.members {
+		_, exists := other.tables[table]
+		ahead := other.schemaReplica
+		if own != nil && ahead != nil && ahead.Region.ID == own.Region.ID &&
+			ahead.Applied > own.Last && !exists && !other.partialSchema {
+			witnesses++
+		}
+	}
+	return witnesses >= 2
+}
+
+// findSchemaReplica returns the replica that has the definitions of all tables; nil if there is
+// none.
+func (s *member) findSchemaReplica() *Replica {
+	definitions := plan.SpanOfUserKeys(tidb.TableRange())
+	for i := range s.Replicas {
+		if r := s.Replicas[i].Region; plan.Covers(r.StartKey, r.EndKey, definitions.Start,
+			definitions.End) {
+			return &s.Replicas[i]
+		}
+	}
+	return nil
 }
 
 // schemaShowsDrop tells whether the schema of s lacks a table, and is not just older than it.
@@ -107,6 +136,7 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 	s.tables = map[int64]plan.TableName{}
 	schema, err := Tables.Of(ctx, s.Store, ask.None{})
 	s.partialSchema, s.splitSchema = schema.Partial, schema.Split
+	s.schemaReplica = s.findSchemaReplica()
 	for _, t := range schema.Tables {
 		s.tables[t.ID] = t
 	}

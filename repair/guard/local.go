@@ -161,7 +161,10 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) (out []plan.RowDige
 		err := l.Store.InOrder(len(batch), func(i int, then base.Then) error {
 			d := digester{hash: sha256.New(), safePoint: q.SafePoint, rowsSeen: rowsBefore}
 			err := l.digestRange(ctx, q, batch[i], &d)
-			then.Do(func() { out, rowsSeen = append(out, d.out...), rowsSeen+d.rowsSeen-rowsBefore })
+			then.Do(func() {
+				out = append(out, d.out...)
+				rowsSeen += d.rowsSeen - rowsBefore
+			})
 			return err
 		})
 		if err != nil {

@@ -87,8 +87,8 @@ func (g *guard) equalsKeepers(c *comparison) bool {
 	return wasCompared(c.deleted) && c.deleted.commitIndex() <= equal.Index
 }
 
-// staysAsLearner tells whether the store keeps its replica as it is, beside one keeper with the same
-// log. That leader has no cause to replace it by a snapshot, so no row is deleted.
+// staysAsLearner tells whether the store keeps its replica as it is, beside one keeper with the
+// same log. That leader has no cause to replace it by a snapshot, so no row is deleted.
 func (c *comparison) staysAsLearner() bool {
 	learner := replicaOn(c.replicas, c.from.StoreID, afterRepair)
 	if c.keepsReplica || learner == nil || len(c.serving) != 1 {

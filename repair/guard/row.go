@@ -48,7 +48,7 @@ import (
 type outcome int
 
 const (
-	absent      outcome = iota // no version
+	absent      outcome = iota // no version, or an older deletion in the place of a deletion
 	older                      // an older version, or the version without its value
 	superseded                 // a newer version; a read at an earlier time misses this one
 	conflicting                // another record at the same timestamp
@@ -128,7 +128,7 @@ func (r rowRule) findVersion(row *plan.Row, v plan.RowVersion) outcome {
 		return conflicting
 	case i > 0:
 		return superseded
-	case len(row.Versions) > 0:
+	case len(row.Versions) > 0 && !(v.Deleted && row.Versions[0].Deleted):
 		return older
 	}
 	return absent

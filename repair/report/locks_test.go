@@ -29,13 +29,15 @@ func TestLocksOfLargeTransaction(t *testing.T) {
 	for i := range locks {
 		l := mvcc.Lock{Type: mvcc.LockDelete, Primary: primary, StartTS: start,
 			MinCommitTS: mvcc.TS(start + 1 + i)}
-		if err := o.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key(i)), l.Append(nil)); err != nil {
+		err := o.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key(i)), l.Append(nil))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	o.Close()
 	var report bytes.Buffer
-	if err := Collect(t.Context(), s, &report, Options{Now: time.Unix(0, 0), ToTS: toTS}); err != nil {
+	err = Collect(t.Context(), s, &report, Options{Now: time.Unix(0, 0), ToTS: toTS})
+	if err != nil {
 		t.Fatal(err)
 	}
 	lines, counted, highest, hasPrimary := 0, 0, mvcc.TS(0), false

@@ -12,14 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The shape "costs" has outages whose cost could grow faster than their size. Each runs at one size,
-// and at ten times that size.
+// The shape "costs" has outages whose cost could grow faster than their size. Each runs at one
+// size, and at ten times that size.
 
 // The bounds for ten times the input.
 const (
 	mostTimeGrowth = 12
-	// mostMemoryGrowth is for a memory that must not grow. Buffers and Go's collector take more in a
-	// longer run all the same.
+	// mostMemoryGrowth is for a memory that must not grow. Buffers and Go's collector take more in
+	// a longer run all the same.
 	mostMemoryGrowth = 1.5
 	// mostRead is a multiple of the size of the stores.
 	mostRead = 1.3
@@ -99,7 +99,8 @@ func (b *runner) costs(s shape, _ float64) (failed error) {
 	return failed
 }
 
-// measureCost runs the command of a case on copies of the stores in dir. It also returns their size.
+// measureCost runs the command of a case on copies of the stores in dir. It also returns their
+// size.
 func (b *runner) measureCost(c costCase, dir, work string) (u usage, bytes int64, err error) {
 	stores, err := os.ReadDir(dir)
 	if err != nil {
@@ -159,7 +160,8 @@ func thinned(rows int) (stores []storeAfterOutage) {
 	for id := 1; id <= 2; id++ {
 		var left []writes
 		for i := range rows {
-			left = append(left, commitRow(tableRow(firstTable+50, id*rows+i), longAgo, shortValue()))
+			key := tableRow(firstTable+50, id*rows+i)
+			left = append(left, commitRow(key, longAgo, shortValue()))
 		}
 		stores = append(stores, storeAfterOutage{id: uint64(id), regions: regions,
 			compacted: l.oldRows(10, shortValues), flushed: slices.Values(left)})

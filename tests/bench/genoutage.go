@@ -22,8 +22,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file writes the stores of a TiDB cluster after an outage. Unlike those of gencluster.go, they
-// may differ: each has received and applied the raft logs up to a time of its own.
+// This file writes the stores of a TiDB cluster after an outage. Unlike those of gencluster.go,
+// they may differ: each has received and applied the raft logs up to a time of its own.
 
 // outageTime is when the stores have stopped.
 var outageTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -152,7 +152,8 @@ func moveToBlobFile(dir string, number uint64, records []many.Record) error {
 	for i, r := range records {
 		payload := appendSized(appendSized(nil, r.Key), r.Value)
 		body := append(append(le.AppendUint32(nil, uint32(len(payload))), uncompressed), payload...)
-		size, _ := out.Write(append(le.AppendUint32(nil, crc32.Checksum(body, castagnoli)), body...))
+		checksum := le.AppendUint32(nil, crc32.Checksum(body, castagnoli))
+		size, _ := out.Write(append(checksum, body...))
 		index := binary.AppendUvarint(binary.AppendUvarint([]byte{1}, number), uint64(offset))
 		records[i].Value = binary.AppendUvarint(index, uint64(size))
 		offset += size

@@ -79,8 +79,8 @@ func oldSchema(tables int) iter.Seq[writes] {
 	}
 }
 
-// layout places the rows of a cluster: each region but that of the schema has a table of its own, or
-// else all share one table.
+// layout places the rows of a cluster: each region but that of the schema has a table of its own,
+// or else all share one table.
 type layout struct {
 	regions   int
 	ownTables bool
@@ -103,7 +103,8 @@ func (l layout) split(peers int) []*loggedRegion {
 	return splitAt(borders, peers)
 }
 
-// oldRows yields the schema, and some rows in each region. values returns the source of their values.
+// oldRows yields the schema, and some rows in each region. values returns the source of their
+// values.
 func (l layout) oldRows(rows int, values func() func() []byte) iter.Seq[writes] {
 	tables := 1
 	if l.ownTables {

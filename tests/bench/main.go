@@ -72,8 +72,8 @@ func main() {
 	flag.BoolVar(&f.checks, "checks", false, "with -floor: search and read back, too")
 	flag.IntVar(&f.grow, "grow", 0, "add this many regions to the store of -ours, each with a "+
 		"table that is older than -ts")
-	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` of costs, "+
-		"to the directory that follows")
+	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` "+
+		"of costs, to the directory that follows")
 	flag.IntVar(&f.size, "size", 0, "for -generate")
 	flag.StringVar(&f.ts, "ts", "", "T")
 	flag.Int64Var(&f.read, "read", 0, "bytes")
@@ -345,13 +345,15 @@ func (b *runner) generateInChild(name string, size int) (string, error) {
 	if err := os.RemoveAll(unfinished); err != nil {
 		return "", err
 	}
-	if _, err := run(b.self, "-generate", name, "-size", strconv.Itoa(size), unfinished); err != nil {
+	_, err := run(b.self, "-generate", name, "-size", strconv.Itoa(size), unfinished)
+	if err != nil {
 		return "", err
 	}
 	return dir, os.Rename(unfinished, dir)
 }
 
-// writeOutage is the child of generateInChild. dir is in BENCH_DIR, where build has put its programs.
+// writeOutage is the child of generateInChild. dir is in BENCH_DIR, where build has put its
+// programs.
 func writeOutage(name string, size int, dir string) error {
 	load := filepath.Join(filepath.Dir(dir), "bin", "load")
 	if name == site.name {

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-const siteHead = "| command | seconds | processor, s | read | memory, MiB |\n|---|---|---|---|---|\n"
+const siteHead = "| command | seconds | processor, s | read | memory, MiB |\n" +
+	"|---|---|---|---|---|\n"
 
 // mostEstimateError is the factor by which a printed estimate may be off.
 const mostEstimateError = 2
@@ -48,7 +49,8 @@ func (b *runner) site(s shape, _ float64) (failed error) {
 		if err := errors.Join(clone(dir, work), evict(work)); err != nil {
 			return err
 		}
-		args := append(strings.Fields(command), "--progress=none", "--safe-point", safePoint.String())
+		args := append(strings.Fields(command), "--progress=none",
+			"--safe-point", safePoint.String())
 		if command != "check" {
 			args = append(args, "--failed-stores=3,4,5", "--yes")
 		}
@@ -61,7 +63,7 @@ func (b *runner) site(s shape, _ float64) (failed error) {
 		if command == "recover" {
 			failed = judgeEstimates(u, dir)
 			if read > mostRead {
-				failed = errors.Join(failed, fmt.Errorf("recover reads the stores %.1f times", read))
+				failed = errors.Join(failed, fmt.Errorf("recover reads %.2f times", read))
 			}
 		}
 	}

@@ -205,7 +205,8 @@ func (g *grower) writeTable(number uint64, cf string, like ikey.Key,
 	}
 	w := sst.NewWriter(f, o)
 	for _, r := range records {
-		if err := w.Add(ikey.Key{User: r.Key, Seq: like.Seq, Kind: like.Kind}, r.Value); err != nil {
+		like.User = r.Key
+		if err := w.Add(like, r.Value); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 	}
