@@ -110,7 +110,8 @@ func (g *group) markLagging() {
 
 // addParents finds the replicas that lag behind a split, and cannot catch up. Each of them also has
 // rows of the regions that the split has created on other stores, and is compared with those.
-func addParents(all []*group) {
+// See Options.OnlyPeers.
+func addParents(all []*group, onlyPeers bool) {
 	for _, g := range all {
 		ahead, _ := highestApplied(g)
 		for _, p := range g.replicas {
@@ -119,12 +120,19 @@ func addParents(all []*group) {
 				continue
 			}
 			for _, child := range all {
-				if child.isSplitFrom(p) {
+				if child.isSplitFrom(p) && (!onlyPeers || child.hasPeerOn(p.store.StoreID)) {
 					child.parents = append(child.parents, p)
 				}
 			}
 		}
 	}
+}
+
+// hasPeerOn tells whether the replica that is furthest ahead lists a peer on a store.
+func (g *group) hasPeerOn(store uint64) bool {
+	ahead, _ := highestApplied(g)
+	_, listed := ahead.Region.PeerOn(store)
+	return listed
 }
 
 // isSplitFrom tells whether the replica p still has rows of the region g, because p has yet to

@@ -47,6 +47,9 @@ type Options struct {
 	//
 	// Deprecated: use At and Stale.
 	Reader bool
+	// OnlyPeers leaves out the rows that a store has before a split, if the new region has no peer
+	// there. They can no longer reach a client, although they may show what is right.
+	OnlyPeers bool
 	// NoStrayPairs leaves out raw pairs beside transactional data.
 	NoStrayPairs bool
 	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
@@ -451,7 +454,7 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 	}
 	// A replica that is stuck before a split also has rows of the new regions. Compare it with
 	// them.
-	addParents(all)
+	addParents(all, c.options.OnlyPeers)
 	regions := len(all)
 	all = slices.DeleteFunc(all, (*group).isSingle)
 	c.out.Single = regions - len(all)

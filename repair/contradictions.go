@@ -73,7 +73,7 @@ func (d *driver) findContradictions(ctx context.Context) ([]string, error) {
 func (d *driver) compareOptionsAfterRepair() compare.Options {
 	const allVersions = 0
 	o := d.compareOptions(allVersions)
-	o.SchemaBefore = d.schema
+	o.SchemaBefore, o.OnlyPeers = d.schema, true
 	if d.mode.comparesAllRows {
 		return o
 	}

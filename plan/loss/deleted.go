@@ -109,6 +109,9 @@ func spanOfRows(rows problem.KeyRows) plan.Span {
 
 // lossOfRows returns the fate of deleted rows, and its cause.
 func lossOfRows(rows problem.KeyRows, old *plan.Losses) plan.Missing {
+	if rows.MayBeDeleted {
+		return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDeleted, Rows: rows.Rows}
+	}
 	if !rows.Disputed {
 		return plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: rows.Rows}
 	}

@@ -67,33 +67,45 @@ func (g *guard) newestDefinitionElsewhere(owner *member, table int64) (newest pl
 	return newest
 }
 
-// hasMissedDrop tells whether s has the definition of a table only because its replica of the
-// schema lags. Two replicas that are ahead must lack it: one alone may have lost it.
+// hasMissedDrop tells whether s has the definition of a table only because it lags. The definition
+// may be in any of its replicas of the schema. So for each, two stores must have these keys, be no
+// further behind, and lack the definition. One alone may have lost it.
 func (g *guard) hasMissedDrop(s *member, table int64) bool {
-	own, witnesses := s.schemaReplica, 0
-	for _, other := range g.members {
-		_, exists := other.tables[table]
-		ahead := other.schemaReplica
-		if own != nil && ahead != nil && ahead.Region.ID == own.Region.ID &&
-			ahead.Applied > own.Last && !exists && !other.partialSchema {
-			witnesses++
+	lags := false
+	for _, own := range s.schemaReplicas {
+		witnesses := 0
+		for _, other := range g.members {
+			if _, exists := other.tables[table]; exists || other.partialSchema {
+				continue
+			}
+			if applied, ok := other.schemaIndexOf(own); ok && applied >= own.Applied {
+				witnesses++
+				lags = lags || applied > own.Last
+			}
+		}
+		if witnesses < 2 {
+			return false
 		}
 	}
-	return witnesses >= 2
+	return lags
 }
 
-// findSchemaReplica returns the replica that has the definitions of all tables; nil if there is
-// none.
-func (s *member) findSchemaReplica() *Replica {
-	definitions := plan.SpanOfUserKeys(tidb.TableRange())
-	for i := range s.Replicas {
-		if r := s.Replicas[i].Region; plan.Covers(r.StartKey, r.EndKey, definitions.Start,
-			definitions.End) {
-			return &s.Replicas[i]
+// schemaIndexOf returns how far s has applied the region of another store's replica. ok is false
+// unless s has all definitions in the range of that replica, also those that were split off since.
+func (s *member) schemaIndexOf(other *Replica) (applied uint64, ok bool) {
+	var has []plan.Span
+	for _, r := range s.schemaReplicas {
+		has = append(has, plan.Span{Start: r.Region.StartKey, End: r.Region.EndKey})
+		if r.Region.ID == other.Region.ID {
+			applied, ok = r.Applied, true
 		}
 	}
-	return nil
+	needed, _ := tableDefinitions().Cut(other.Region.StartKey, other.Region.EndKey)
+	return applied, ok && plan.HasSpan(plan.Union(has), needed.Start, needed.End)
 }
+
+// tableDefinitions returns the keys that the definition of a table can have.
+func tableDefinitions() plan.Span { return plan.SpanOfUserKeys(tidb.TableRange()) }
 
 // schemaShowsDrop tells whether the schema of s lacks a table, and is not just older than it.
 func (g *guard) schemaShowsDrop(s, owner *member, table int64, written mvcc.TS) bool {
@@ -117,7 +129,11 @@ func (g *guard) schemaShowsDrop(s, owner *member, table int64, written mvcc.TS) 
 func (g *guard) splitSchemaShowsDrop(table int64, written mvcc.TS) bool {
 	unread, hasTables := plan.DefinitionKeys(), false
 	for _, s := range g.members {
-		if _, exists := s.tables[table]; exists || s.partialSchema {
+		_, exists := s.tables[table]
+		if exists && g.hasMissedDrop(s, table) {
+			continue
+		}
+		if exists || s.partialSchema {
 			return false
 		}
 		if s.splitSchema != nil {
@@ -136,7 +152,12 @@ func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.Tabl
 	s.tables = map[int64]plan.TableName{}
 	schema, err := Tables.Of(ctx, s.Store, ask.None{})
 	s.partialSchema, s.splitSchema = schema.Partial, schema.Split
-	s.schemaReplica = s.findSchemaReplica()
+	definitions := tableDefinitions()
+	for i, r := range s.Replicas {
+		if _, overlaps := definitions.Cut(r.Region.StartKey, r.Region.EndKey); overlaps {
+			s.schemaReplicas = append(s.schemaReplicas, &s.Replicas[i])
+		}
+	}
 	for _, t := range schema.Tables {
 		s.tables[t.ID] = t
 	}
@@ -149,7 +170,7 @@ func (g *guard) hasSchemaUpTo(t mvcc.TS) bool {
 	if g.Plan == nil || g.Plan.Losses == nil {
 		return false
 	}
-	definitions := plan.SpanOfUserKeys(tidb.TableRange())
+	definitions := tableDefinitions()
 	for key := definitions.Start; ; {
 		r := g.Plan.Losses.At(key)
 		if r == nil || r.Fate != plan.FateComplete && r.Since < t {

@@ -21,9 +21,20 @@ import (
 // table, one index, or all RawKV pairs.
 type loss struct {
 	missingRows
-	table    int64
-	disputed bool
+	table int64
+	doubt doubt
 }
+
+// doubt says why the keepers may be right to lack some rows.
+type doubt int
+
+const (
+	noDoubt doubt = iota
+	// otherRecord: a keeper has another record at the same timestamp, and no majority decides.
+	otherRecord
+	// lostDeletion: the deleted replica is damaged, and may have lost the deletion of the rows.
+	lostDeletion
+)
 
 // findLosses returns the missing rows of a comparison that have no excuse.
 //
@@ -38,32 +49,44 @@ type loss struct {
 func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
 	for space, t := range c.spaces {
-		var lostUnlessDropped missingRows
+		var old, partly missingRows // lost, unless the table is dropped
 		if !c.lagExplainsMissing(space.raw) {
-			lostUnlessDropped.add(t.rows[maybeCollected])
+			old = t.rows[maybeCollected]
 		}
 		if !c.hasSuccessor() && !unread {
-			lostUnlessDropped.add(t.rows[partlyLost])
+			partly = t.rows[partlyLost]
 		}
-		unexcused := t.rows[lost]
-		if lostUnlessDropped.Rows > 0 {
-			dropped, err := g.isDropped(ctx, c.from, space, lostUnlessDropped.Newest)
+		byDoubt := [...]missingRows{noDoubt: t.rows[lost], otherRecord: t.rows[disputed],
+			lostDeletion: {}}
+		if old.Rows+partly.Rows > 0 {
+			dropped, err := g.isDropped(ctx, c.from, space, max(old.Newest, partly.Newest))
 			if err != nil {
 				return nil, err
 			}
 			if !dropped {
-				unexcused.add(lostUnlessDropped)
+				byDoubt[noDoubt].add(partly)
+				byDoubt[g.doubtAboutOldRows(c.from)].add(old)
 			}
 		}
-		if unexcused.Rows > 0 {
-			out = append(out, loss{missingRows: unexcused, table: space.table})
-		}
-		if t.rows[disputed].Rows > 0 {
-			out = append(out,
-				loss{missingRows: t.rows[disputed], table: space.table, disputed: true})
+		for d, rows := range byDoubt {
+			if rows.Rows > 0 {
+				out = append(out, loss{missingRows: rows, table: space.table, doubt: doubt(d)})
+			}
 		}
 	}
 	return out, nil
+}
+
+// doubtAboutOldRows is for old rows that only s has. If s is damaged, a client may have deleted
+// them, and GC has left no trace of that on the other stores.
+func (g *guard) doubtAboutOldRows(s *member) doubt {
+	if g.Plan == nil {
+		return noDoubt
+	}
+	if part := g.Plan.Store(s.StoreID); part != nil && (part.Heal || part.Salvage) {
+		return lostDeletion
+	}
+	return noDoubt
 }
 
 // lagExplainsMissing tells whether the lag of the deleted replica can explain rows that the keepers

@@ -136,8 +136,8 @@ type member struct {
 	partialSchema bool
 	// splitSchema is the store's share of a schema in several regions, or nil. fetchSchema sets it.
 	splitSchema *plan.SplitSchema
-	// schemaReplica has all definitions of tables, or is nil. fetchSchema sets it.
-	schemaReplica *Replica
+	// schemaReplicas are the replicas that may have definitions of tables. fetchSchema sets them.
+	schemaReplicas []*Replica
 
 	// recordLosses puts the missing rows of the store into one of three drafts.
 	newLoss     problemDraft // lost for certain

@@ -41,27 +41,26 @@ func (f *problemDraft) add(rows []loss, ids ...uint64) {
 	}
 }
 
-// The arguments of problemDraft.held.
-const disputedRows, undisputedRows = true, false
-
-// held returns either the disputed rows or the others as plan.Held, the form from which package
-// cluster builds its descriptions. A row is disputed if a kept replica has a different record at
-// the same timestamp, and no majority shows which one is right.
-func (f *problemDraft) held(disputed bool) (out []plan.Held) {
+// held returns the rows with one of some doubts as plan.Held, the form from which package cluster
+// builds its descriptions.
+func (f *problemDraft) held(doubts ...doubt) (out []plan.Held) {
 	for _, l := range f.rows {
-		if l.disputed == disputed {
+		if slices.Contains(doubts, l.doubt) {
 			out = append(out, plan.Held{Span: l.keys, Table: l.table, Rows: l.Rows, Last: l.Newest})
 		}
 	}
 	return out
 }
 
+var allDoubts = []doubt{noDoubt, otherRecord, lostDeletion}
+
 // ranges returns where the rows are.
-func (f *problemDraft) ranges() []problem.KeyRows {
-	out := cluster.RangesOf(f.held(undisputedRows))
-	for _, r := range cluster.RangesOf(f.held(disputedRows)) {
-		r.Disputed = true
-		out = append(out, r)
+func (f *problemDraft) ranges() (out []problem.KeyRows) {
+	for _, d := range allDoubts {
+		for _, r := range cluster.RangesOf(f.held(d)) {
+			r.Disputed, r.MayBeDeleted = d == otherRecord, d == lostDeletion
+			out = append(out, r)
+		}
 	}
 	return out
 }
@@ -107,7 +106,7 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 		if names.Tables == nil { // only the first problem fetches the names
 			names.Tables, namesErr = g.fetchTableNames(ctx)
 		}
-		return cluster.RowsOf(names, append(f.held(undisputedRows), f.held(disputedRows)...))
+		return cluster.RowsOf(names, f.held(allDoubts...))
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.memberByID {

@@ -99,6 +99,7 @@ func TestKeptMeansKept(t *testing.T) {
 				switch {
 				case own.NoValue, own == served, served.Commit > own.Commit:
 				case served.Commit == own.Commit && strings.Contains(" "+witness, " "+same):
+				case own.Deleted && served.Deleted:
 				case served.Commit == 0 && (own.Deleted || others.showDeleted(own)):
 				default:
 					t.Errorf("%q is kept by %q, beside %q", deleted, keeper, witness)
