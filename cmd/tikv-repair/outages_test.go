@@ -142,6 +142,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"only a lagging learner has the outvoted row":        "paste:3045387/2",
 		"a wrong store id lies behind damage in a WAL":       "paste:3049843/2,3",
 		"the regions list more lost stores than tiup":        "paste:7420693",
+		"a store has a wrong row before a split":             "paste:7520057/1",
+		"damage uncovers a deleted row":                      "paste:7520982/1,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, "young:nolull:"+seed)

@@ -56,8 +56,8 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		if !c.hasSuccessor() && !unread {
 			partly = t.rows[partlyLost]
 		}
-		byDoubt := [...]missingRows{noDoubt: t.rows[lost], otherRecord: t.rows[disputed],
-			lostDeletion: {}}
+		byDoubt := [...]missingRows{otherRecord: t.rows[disputed], lostDeletion: {}}
+		byDoubt[g.doubtAbout(t.rows[lost], c.from)].add(t.rows[lost])
 		if old.Rows+partly.Rows > 0 {
 			dropped, err := g.isDropped(ctx, c.from, space, max(old.Newest, partly.Newest))
 			if err != nil {
@@ -65,7 +65,7 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 			}
 			if !dropped {
 				byDoubt[noDoubt].add(partly)
-				byDoubt[g.doubtAboutOldRows(c.from)].add(old)
+				byDoubt[g.doubtAbout(old, c.from)].add(old)
 			}
 		}
 		for d, rows := range byDoubt {
@@ -77,10 +77,10 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 	return out, nil
 }
 
-// doubtAboutOldRows is for old rows that only s has. If s is damaged, a client may have deleted
-// them, and GC has left no trace of that on the other stores.
-func (g *guard) doubtAboutOldRows(s *member) doubt {
-	if g.Plan == nil {
+// doubtAbout is for rows whose newest version only s has. If s is damaged and the rows are old, a
+// client may have deleted them, and GC has left no trace of that on the other stores.
+func (g *guard) doubtAbout(rows missingRows, s *member) doubt {
+	if g.Plan == nil || rows.Newest > g.SafePoint {
 		return noDoubt
 	}
 	if part := g.Plan.Store(s.StoreID); part != nil && (part.Heal || part.Salvage) {
