@@ -68,7 +68,8 @@ type KeyRows struct {
 	Rows  int64         `json:"rows"`
 	// Disputed: the result has other records at the same timestamps, and either may be right.
 	Disputed bool `json:"disputed,omitempty"`
-	// MayBeDeleted: the store is damaged, and may have lost the deletion of these old rows.
+	// MayBeDeleted: the rows are old, and damage or a dropped table may explain why only this
+	// store has them.
 	MayBeDeleted bool `json:"may_be_deleted,omitempty"`
 }
 

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -32,8 +33,9 @@ const (
 	noDoubt doubt = iota
 	// otherRecord: a keeper has another record at the same timestamp, and no majority decides.
 	otherRecord
-	// lostDeletion: the deleted replica is damaged, and may have lost the deletion of the rows.
-	lostDeletion
+	// mayBeDeleted: the rows are old enough for GC, and their table is dropped, or their store is
+	// damaged and may have lost their deletion.
+	mayBeDeleted
 )
 
 // findLosses returns the missing rows of a comparison that have no excuse.
@@ -56,17 +58,25 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		if !c.hasSuccessor() && !unread {
 			partly = t.rows[partlyLost]
 		}
-		byDoubt := [...]missingRows{otherRecord: t.rows[disputed], lostDeletion: {}}
-		byDoubt[g.doubtAbout(t.rows[lost], c.from)].add(t.rows[lost])
-		if old.Rows+partly.Rows > 0 {
-			dropped, err := g.isDropped(ctx, c.from, space, max(old.Newest, partly.Newest))
-			if err != nil {
+		dropped := false
+		if old.Rows+partly.Rows+t.rows[lost].Rows > 0 {
+			written := cmp.Or(max(old.Newest, partly.Newest), t.rows[lost].Newest)
+			if dropped, err = g.isDropped(ctx, c.from, space, written); err != nil {
 				return nil, err
 			}
-			if !dropped {
-				byDoubt[noDoubt].add(partly)
-				byDoubt[g.doubtAbout(old, c.from)].add(old)
+		}
+		byDoubt := [...]missingRows{otherRecord: t.rows[disputed], mayBeDeleted: {}}
+		addNewest := func(rows missingRows) {
+			d := noDoubt
+			if rows.Newest <= g.SafePoint && (dropped || g.isDamaged(c.from)) {
+				d = mayBeDeleted
 			}
+			byDoubt[d].add(rows)
+		}
+		addNewest(t.rows[lost])
+		if !dropped {
+			addNewest(old)
+			byDoubt[noDoubt].add(partly)
 		}
 		for d, rows := range byDoubt {
 			if rows.Rows > 0 {
@@ -77,16 +87,13 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 	return out, nil
 }
 
-// doubtAbout is for rows whose newest version only s has. If s is damaged and the rows are old, a
-// client may have deleted them, and GC has left no trace of that on the other stores.
-func (g *guard) doubtAbout(rows missingRows, s *member) doubt {
-	if g.Plan == nil || rows.Newest > g.SafePoint {
-		return noDoubt
+// isDamaged tells whether the plan mends files of a store.
+func (g *guard) isDamaged(s *member) bool {
+	if g.Plan == nil {
+		return false
 	}
-	if part := g.Plan.Store(s.StoreID); part != nil && (part.Heal || part.Salvage) {
-		return lostDeletion
-	}
-	return noDoubt
+	part := g.Plan.Store(s.StoreID)
+	return part != nil && (part.Heal || part.Salvage)
 }
 
 // lagExplainsMissing tells whether the lag of the deleted replica can explain rows that the keepers

@@ -52,13 +52,13 @@ func (f *problemDraft) held(doubts ...doubt) (out []plan.Held) {
 	return out
 }
 
-var allDoubts = []doubt{noDoubt, otherRecord, lostDeletion}
+var allDoubts = []doubt{noDoubt, otherRecord, mayBeDeleted}
 
 // ranges returns where the rows are.
 func (f *problemDraft) ranges() (out []problem.KeyRows) {
 	for _, d := range allDoubts {
 		for _, r := range cluster.RangesOf(f.held(d)) {
-			r.Disputed, r.MayBeDeleted = d == otherRecord, d == lostDeletion
+			r.Disputed, r.MayBeDeleted = d == otherRecord, d == mayBeDeleted
 			out = append(out, r)
 		}
 	}
