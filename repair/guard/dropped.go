@@ -78,9 +78,9 @@ func (g *guard) hasMissedDrop(s *member, table int64) bool {
 			if _, exists := other.tables[table]; exists || other.partialSchema {
 				continue
 			}
-			if applied, ok := other.schemaIndexOf(own); ok && applied >= own.Applied {
+			if hasAll, isAhead := other.compareSchema(own); hasAll {
 				witnesses++
-				lags = lags || applied > own.Last
+				lags = lags || isAhead
 			}
 		}
 		if witnesses < 2 {
@@ -90,18 +90,21 @@ func (g *guard) hasMissedDrop(s *member, table int64) bool {
 	return lags
 }
 
-// schemaIndexOf returns how far s has applied the region of another store's replica. ok is false
-// unless s has all definitions in the range of that replica, also those that were split off since.
-func (s *member) schemaIndexOf(other *Replica) (applied uint64, ok bool) {
+// compareSchema tells whether s has all definitions in the range of another store's replica, at
+// least as new as there. isAhead means that s has applied entries which that replica lacks.
+func (s *member) compareSchema(other *Replica) (hasAll, isAhead bool) {
+	needed, _ := tableDefinitions().Cut(other.Region.StartKey, other.Region.EndKey)
 	var has []plan.Span
 	for _, r := range s.schemaReplicas {
-		has = append(has, plan.Span{Start: r.Region.StartKey, End: r.Region.EndKey})
-		if r.Region.ID == other.Region.ID {
-			applied, ok = r.Applied, true
+		keys, overlaps := needed.Cut(r.Region.StartKey, r.Region.EndKey)
+		sameRegion := r.Region.ID == other.Region.ID
+		afterSplit := r.Region.Epoch.Version > other.Region.Epoch.Version
+		if overlaps && (afterSplit || sameRegion && r.Applied >= other.Applied) {
+			has = append(has, keys)
+			isAhead = isAhead || afterSplit || r.Applied > other.Last
 		}
 	}
-	needed, _ := tableDefinitions().Cut(other.Region.StartKey, other.Region.EndKey)
-	return applied, ok && plan.HasSpan(plan.Union(has), needed.Start, needed.End)
+	return plan.HasSpan(plan.Union(has), needed.Start, needed.End), isAhead
 }
 
 // tableDefinitions returns the keys that the definition of a table can have.
