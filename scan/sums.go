@@ -60,11 +60,6 @@ type replicaAt struct {
 	start, end    string
 }
 
-// bounds returns the keys of the replica in the database.
-func (at replicaAt) bounds() (lower, upper []byte) {
-	return Bounds(plan.Span{Start: []byte(at.start), End: []byte(at.end)})
-}
-
 func replicaAtAppliedIndex(r Region) replicaAt {
 	at := replicaAt{region: r.ID, start: string(r.State.Region.StartKey),
 		end: string(r.State.Region.EndKey)}
