@@ -47,7 +47,7 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 		return nil, base.IO("open", path, err)
 	}
 	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
-	b, err := base.ReadJSONText(fs, path, MaxPlanFile)
+	b, err := base.ReadJSONText(fs, path, limitOfPlan(fs, path, st.Size()))
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +62,25 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 			Err: base.WithLine(b, err), Advice: advice.Words(next)}
 	}
 	return p, nil
+}
+
+// limitOfPlan returns the most that ReadPlan reads of a file with a size. Only a file that begins
+// as the tool writes it may be very large: ReadPlan need not decode its text into a second copy.
+func limitOfPlan(fs base.FS, path string, size int64) int64 {
+	const ofOtherFile = 1 << 30
+	if size <= ofOtherFile {
+		return ofOtherFile
+	}
+	f, err := fs.Open(path)
+	if err != nil {
+		return ofOtherFile
+	}
+	defer f.Close()
+	head := make([]byte, 2)
+	if base.ReadFullAt(f, path, head, 0) != nil || string(head) != `{"` {
+		return ofOtherFile
+	}
+	return MaxPlanFile
 }
 
 // decodePlan decodes a plan file, or the plan inside the plan.json of a backup.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 )
 
 // A cluster of some years has states that no young one has. None of them is a fault. This file
@@ -210,10 +211,14 @@ func (v *verdict) judgeCertainty() {
 
 // claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
 // Keys without any replica are lost, whether they had rows or not. And some fixtures have torn
-// transactions, whose missing rows are in no history.
+// transactions, whose missing rows are in no history. Without PD, the program takes GC to be ten
+// minutes behind, as with TiDB; docs/faults.md names that limit. The GC of a life can be closer.
 func (v *verdict) claimsLostRow(r plan.LossRange) bool {
 	tornInFixture := r.Cause == plan.LossTorn && r.Since < v.life.end
-	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !tornInFixture
+	collectedEarly := r.Cause == plan.LossTorn && !v.withPD && r.Since < v.life.safePoint &&
+		r.Since > consistent.Before(v.life.now, consistent.Reach)
+	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !tornInFixture &&
+		!collectedEarly
 }
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for.
