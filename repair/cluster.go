@@ -65,6 +65,8 @@ type ClusterOptions struct {
 	// damageMet is the error with which an earlier attempt has met damaged files. planAll sets it,
 	// so that the next attempt reads all files.
 	damageMet error
+	// expectsNoRewind is set if an attempt that has read strictly has found no need for a rewind.
+	expectsNoRewind bool
 	// reports is set for `plan`, which reaches no store. It has all reports and answers.
 	reports *plan.Input
 	// reportFiles is set by Mend. It has the other stores that were given as report files. These

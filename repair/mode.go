@@ -76,7 +76,7 @@ func readingForNewPlan(o *ClusterOptions) (reading agent.Reading, retriesOnDamag
 	if o.wantsDamageSearch() {
 		return agent.ReadAll, false
 	}
-	if o.Plan.ToTS == 0 && !o.Plan.Consistent {
+	if o.Plan.ToTS == 0 && (!o.Plan.Consistent || o.expectsNoRewind) {
 		return agent.ReadQuick, true
 	}
 	// A rewind must not pass over damage, so it reads strictly. It does so before T is known,

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
@@ -15,17 +16,14 @@ import (
 // each store, and puts questions into the plan if it needs more facts. The stores answer them, and
 // the planner runs again.
 
-// makePlan sets d.plan.
+// makePlan sets d.plan. It returns errAgain if the stores must first be opened anew.
 func (d *driver) makePlan(ctx context.Context) error {
 	if d.mustFindT() {
 		if err := d.findConsistentT(ctx); err != nil {
 			return err
 		}
-		// The stores were examined before T was known.
-		if d.options.Plan.ToTS != 0 && d.mode.comparesAllRows {
-			if err := d.examineBeforePlan(ctx); err != nil {
-				return err
-			}
+		if err := d.repeatStepsWithT(ctx); err != nil {
+			return err
 		}
 	}
 	if err := d.decide(ctx, d.options.Plan); err != nil {
@@ -57,6 +55,23 @@ func (d *driver) findConsistentT(ctx context.Context) error {
 		return err
 	}
 	d.options.Plan = d.options.Plan.At(d.plan.Consistency)
+	return nil
+}
+
+// repeatStepsWithT repeats the earlier steps that depend on T. The stores were opened and examined
+// before T was known.
+func (d *driver) repeatStepsWithT(ctx context.Context) error {
+	if d.options.Plan.ToTS == 0 && d.mode.reading == agent.ReadStrict {
+		// Only a rewind would meet the damage that strict reading has not looked for.
+		d.options.expectsNoRewind, d.options.Plan.Found = true, nil
+		return errAgain
+	}
+	if modeOf(&d.options, nil) != d.mode {
+		return errAgain // a rewind opens the stores in another mode
+	}
+	if d.options.Plan.ToTS != 0 && d.mode.comparesAllRows {
+		return d.examineBeforePlan(ctx)
+	}
 	return nil
 }
 

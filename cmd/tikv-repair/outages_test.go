@@ -159,6 +159,7 @@ func TestSeedsOfOldClusters(t *testing.T) {
 		"a store that was long down wins":               "nolull:271/2",
 		"a half destroyed table is an error":            "nolull:253",
 		"a value that GC has taken is a certain loss":   "nolull:64",
+		"--quick needs no rewind, beside a lost SST":    "nolull:1421",
 		"a store that lags keeps a dropped table alive": "nolull:7510331/1,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, seed) })
