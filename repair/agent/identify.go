@@ -56,7 +56,7 @@ func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ e
 	return live, nil
 }
 
-// HashRewound is scan.Store.HashRewound.
+// HashRewound returns, by region id, a hash of the records that a rewind to a time deletes.
 var HashRewound = ask.New("store/hash-rewound", (*agent).hashRewound)
 
 func (a *agent) hashRewound(_ context.Context, t mvcc.TS) (map[uint64]uint64, error) {
