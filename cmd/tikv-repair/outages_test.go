@@ -161,6 +161,9 @@ func TestSeedsOfOldClusters(t *testing.T) {
 		"a value that GC has taken is a certain loss":   "nolull:64",
 		"--quick needs no rewind, beside a lost SST":    "nolull:1421",
 		"a store that lags keeps a dropped table alive": "nolull:7510331/1,3",
+		"the raft log has values of a dropped table":    "nolull:1363/1,2",
+		"the same, with a store that was long down":     "nolull:paste:7520270/1,2",
+		"a join brings all rows of an emptied SST":      "young:nolull:1314/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, seed) })
 	}

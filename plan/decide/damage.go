@@ -28,21 +28,23 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, keys plan.Spa
 		if !ok {
 			continue
 		}
-		missing := sources.stillMissing(span, d.CF)
+		missing := sources.stillMissing(span, d.CF, anyDamage)
 		if len(missing) == 0 {
 			continue
 		}
 		// d.Rows is only an estimate of the lost rows. Subtract the rows that the join brings. The
-		// loss is then no longer certain in three cases:
+		// loss is then no longer certain in four cases:
 		//   - The join repairs a part of the span, and all lost rows may have been there.
 		//   - The join brings more than half of the estimate, which may be all that was lost.
+		//   - The other replicas may be complete there: their own damage is not certain.
 		//   - Stores have yet to send their rows.
 		brought := rowsIn(joined, missing)
 		d.Rows -= brought
 		partlyRepaired := !anyCovers(missing, span)
 		mostlyBrought := d.Rows < brought
+		othersMayHaveAll := len(sources.stillMissing(span, d.CF, certainDamage)) == 0
 		waits := sources != nil && sources.awaitsAnswers
-		if partlyRepaired || mostlyBrought || waits {
+		if partlyRepaired || mostlyBrought || othersMayHaveAll || waits {
 			d.Certain, d.Rows = false, 0
 		}
 		for _, part := range missing {
@@ -53,16 +55,21 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, keys plan.Spa
 	return len(cp.notes.losses) > before
 }
 
+// These select the damage of the other replicas that stillMissing counts.
+func anyDamage(plan.Damage) bool       { return true }
+func certainDamage(d plan.Damage) bool { return d.Certain }
+
 // stillMissing returns the parts of s that no other replica can repair, in the column family cf.
 // With anyCF, it looks at both the write records and the locks. If join is nil, it returns all of
 // s.
 //
 // The replica join.sources[i] repairs the keys at which it has all log entries
-// (join.upToDateSpans[i]), and no damage of its own.
-func (join *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
+// (join.upToDateSpans[i]), and no damage of its own that counts.
+func (join *rowJoin) stillMissing(s plan.Span, cf string,
+	counts func(plan.Damage) bool) []plan.Span {
 	if cf == anyCF {
-		return plan.Union(slices.Concat(join.stillMissing(s, plan.CFWrite),
-			join.stillMissing(s, plan.CFLock)))
+		return plan.Union(slices.Concat(join.stillMissing(s, plan.CFWrite, counts),
+			join.stillMissing(s, plan.CFLock, counts)))
 	}
 	missing := []plan.Span{s}
 	if join == nil {
@@ -71,7 +78,7 @@ func (join *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
 	for i := range join.upToDateSpans {
 		var damaged []plan.Span
 		for _, d := range join.sources[i].Damages() {
-			if d.CF == anyCF || d.CF == cf {
+			if (d.CF == anyCF || d.CF == cf) && counts(d) {
 				damaged = append(damaged, d.Span)
 			}
 		}

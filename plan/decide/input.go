@@ -25,6 +25,9 @@ type input struct {
 	// sharedDamage has the regions whose replicas all have gaps and the same rows, with the records
 	// that they may all lack.
 	sharedDamage map[uint64][]plan.Damage
+	// tablesWithGaps has the tables in which a store has reported gaps, also if a raft log has
+	// filled them, or a proof has closed them.
+	tablesWithGaps map[int64]bool
 	// comparedInPart has the replicas of which the examination could not compare all rows.
 	comparedInPart map[plan.RegionStore]bool
 	// newestPackedCommit is the newest commit_ts in the unapplied entries of the packed regions.
@@ -49,6 +52,7 @@ type input struct {
 // reports do not belong together. dropped has the keys of dropped tables, as far as they are known.
 func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*input, *notes) {
 	reports = withoutUnreachable(reports, opt, dropped)
+	withGaps := tablesWithGaps(reports)
 	// Give gaps to the replicas that the examination has found wrong. Their regions must be
 	// unpacked first.
 	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
@@ -81,7 +85,7 @@ func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*i
 		n.questions[q.ID], n.optional[q.ID] = q, true
 	}
 	return &input{Facts: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
-		comparedInPart:     inPart,
+		tablesWithGaps: withGaps, comparedInPart: inPart,
 		newestPackedCommit: packedCommit, settledBounds: settledBounds}, n
 }
 

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -70,16 +71,22 @@ func withoutDamage(s plan.StoreReport) *plan.StoreReport {
 	return &s
 }
 
-// findDroppedWithGaps returns the keys of the dropped tables in which a report has gaps. It returns
-// nil while the stores have yet to send the schema.
-func (rv *review) findDroppedWithGaps() (dropped []plan.Span) {
-	suspects := map[int64]bool{}
-	for _, p := range rv.reports.Peers {
+// tablesWithGaps returns the ids of the tables in which a report has gaps.
+func tablesWithGaps(reports plan.Input) map[int64]bool {
+	tables := map[int64]bool{}
+	for _, p := range reports.Peers {
 		for _, g := range p.GapKeys {
-			suspects[plan.TableOf(g.Start)] = true
+			tables[plan.TableOf(g.Start)] = true
 		}
 	}
-	delete(suspects, 0) // keys outside of tables
+	delete(tables, 0) // keys outside of tables
+	return tables
+}
+
+// findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
+// returns nil while the stores have yet to send the schema.
+func (rv *review) findDroppedWithGaps() (dropped []plan.Span) {
+	suspects := maps.Clone(rv.tablesWithGaps)
 	safePoint := rv.collectedUntil()
 	// Before the safe point, the schema may lack a table that existed then.
 	if len(suspects) == 0 || rv.lastTS() < safePoint {

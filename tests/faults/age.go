@@ -211,14 +211,30 @@ func (v *verdict) judgeCertainty() {
 
 // claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
 // Keys without any replica are lost, whether they had rows or not. And some fixtures have torn
-// transactions, whose missing rows are in no history. Without PD, the program takes GC to be ten
-// minutes behind, as with TiDB; docs/faults.md names that limit. The GC of a life can be closer.
+// transactions, whose missing rows are in no history.
 func (v *verdict) claimsLostRow(r plan.LossRange) bool {
-	tornInFixture := r.Cause == plan.LossTorn && r.Since < v.life.end
-	collectedEarly := r.Cause == plan.LossTorn && !v.withPD && r.Since < v.life.safePoint &&
-		r.Since > consistent.Before(v.life.now, consistent.Reach)
-	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !tornInFixture &&
-		!collectedEarly
+	isExcused := r.Cause == plan.LossTorn && (r.Since < v.life.end || v.isUnknownGarbage(r.Since))
+	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !isExcused
+}
+
+// isUnknownGarbage tells whether GC has reached a time, although the program assumes that it has
+// not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/faults.md
+// names that limit. The GC of a life can be closer.
+func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
+	return (!v.withPD || v.life.oldPD) && t < v.life.safePoint &&
+		t > consistent.Before(v.life.now, consistent.Reach)
+}
+
+// isDueToGC tells whether a refusal is true of healthy stores, because T is below the safe point.
+// GC may have taken the values of T. And if only a store that was long down still has rows of T, a
+// shrunk cap can forbid to bring them over.
+func (p *person) isDueToGC(problem string) bool {
+	age := p.life.age
+	if p.toTS == 0 || p.toTS >= p.life.safePoint {
+		return false
+	}
+	return problem == "unreadable-rows" && age.valuesFirst ||
+		problem == "rows-deleted" && age.longDown && age.caps != 0
 }
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for.

@@ -76,7 +76,7 @@ func (p *person) judgeAlarms() {
 		return
 	}
 	for _, name := range replicaAlarms {
-		if strings.Contains(p.story.String(), " "+name) {
+		if strings.Contains(p.story.String(), " "+name) && !p.isDueToGC(name) {
 			p.find(falseAlarm, "%s among healthy replicas", name)
 		}
 	}
@@ -101,7 +101,7 @@ func (p *person) flagged() bool {
 	}
 	return p.choseWinner || len(p.moreArgs) > 0 || len(p.failed) > lost ||
 		slices.ContainsFunc(p.forced,
-			func(name string) bool { return !slices.Contains(aboutT, name) })
+			func(name string) bool { return !slices.Contains(aboutT, name) && !p.isDueToGC(name) })
 }
 
 // firstChange returns a file of the given stores that is not as it was; "" if there is none.
@@ -145,7 +145,8 @@ type statement struct {
 		Consistency struct {
 			Collected   bool `json:"maybe_collected"`
 			Silent      plan.Tables
-			SilentSince mvcc.TS `json:"silent_since_ts"`
+			SilentSince mvcc.TS  `json:"silent_since_ts"`
+			SetBy       plan.Lag `json:"set_by"`
 		}
 	}
 	Losses *plan.Losses

@@ -110,6 +110,11 @@ func (v *verdict) judgePrice() {
 	if v.life.lull == nil || v.at == mvcc.MaxTS || v.repair.toTS != 0 || v.survivorLags() {
 		return
 	}
+	// Records that GC has deleted look like a tear, if the program is not told the safe point.
+	if v.readStatements()[0].Plan.Consistency.SetBy.Torn > 0 && !v.statesSafePoint &&
+		v.isUnknownGarbage(v.life.safePoint-1) {
+		return
+	}
 	if price := v.life.now.Time().Sub(v.at.Time()); price > mostWithoutLag {
 		v.find(needlessLoss, "T is %s before the end", price)
 	}
