@@ -27,6 +27,10 @@ type Options struct {
 	Consistent bool
 	// FindsT marks a first plan, which only finds the time and does not rewind.
 	FindsT bool
+	// MayOutline is for a caller that answers all questions, and plans again. A plan with
+	// questions, or with FindsT, is then an outline: only its questions, its problems and its
+	// Consistency count. With many regions, the rest would take most of the memory.
+	MayOutline bool
 	// Found gives the second plan the verdict of the first. At sets it together with ToTS.
 	Found      *Consistency
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated

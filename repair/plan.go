@@ -85,6 +85,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) error {
 	addAnswers := func(reports *plan.Input, questions report.Options) error {
 		return d.collect(ctx, reports, questions)
 	}
+	o.MayOutline = !d.mode.fromFiles // the operator gets the plan with its questions
 	p, err := planWithAnswers(reports, o, addAnswers)
 	if err != nil {
 		return err
@@ -112,20 +113,23 @@ func planWithAnswers(reports *plan.Input, o plan.Options,
 	addAnswers func(*plan.Input, report.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
 		p, err := orNoPlanError(decide.MakeUnsealed(*reports, o))
-		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
+		if err != nil || len(p.AllQuestions()) == 0 {
 			return p, err
 		}
 		answered := len(reports.Answers)
-		err = addAnswers(reports, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
-		if awaitsAnswerFiles(err) {
-			return p, nil
+		if round < maxRounds {
+			err = addAnswers(reports, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
 		}
-		if err != nil {
+		switch {
+		case err != nil && !awaitsAnswerFiles(err):
 			return nil, err
-		}
-		if len(reports.Answers) == answered {
+		case err == nil && len(reports.Answers) > answered:
+			continue
+		case !o.MayOutline:
 			return p, nil
 		}
+		o.MayOutline = false // the questions stay open, and p is only an outline
+		return orNoPlanError(decide.MakeUnsealed(*reports, o))
 	}
 }
 

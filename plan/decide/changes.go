@@ -34,6 +34,9 @@ type changes struct {
 	lastID uint64
 }
 
+// forgetRegions frees the actions and their explanations.
+func (c *changes) forgetRegions() { c.actions, c.regions = nil, nil }
+
 // effects says which data the changes delete, keep with gaps, or copy between replicas. planChanges
 // or planMend sets all fields.
 type effects struct {

@@ -175,3 +175,8 @@ func (in *input) rangeOf(r raftstate.Region) plan.Range {
 		StartText: text.Key(r.StartKey, in.Layout.Keyspaces),
 		EndText:   text.Key(r.EndKey, in.Layout.Keyspaces)}
 }
+
+// isOutline tells whether the plan will only be an outline, given the questions so far.
+func (in *input) isOutline(n *notes) bool {
+	return in.opt.MayOutline && (in.opt.FindsT || len(n.questions) > 0)
+}

@@ -69,6 +69,9 @@ func makeAudited(reports plan.Input, opt plan.Options,
 		if len(dropped) == 0 && len(drafted.dropped) > 0 {
 			return makeAudited(reports, opt, drafted.dropped...)
 		}
+		if drafted.isOutline {
+			return drafted.plan, draftNotes.problems
+		}
 		p, refusedBefore, lossesBefore := drafted.plan, len(refused), len(draftNotes.losses)
 		for _, v := range audit.Check(in.reports, p) {
 			switch replica := (plan.RegionStore{Region: v.Region, Store: v.Store}); {

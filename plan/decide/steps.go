@@ -13,6 +13,8 @@ type draft struct {
 	refused refusals
 	// dropped has the keys of the dropped tables in which the reports have gaps.
 	dropped []plan.Span
+	// isOutline: nobody applies the plan, so it needs no audit. See plan.Options.MayOutline.
+	isOutline bool
 }
 
 // runSteps runs the planner once, from the reports to a draft that keeps none of the refused
@@ -64,6 +66,9 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
+	if in.isOutline(n) {
+		changes.forgetRegions() // the verdict needs their memory
+	}
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
@@ -73,6 +78,12 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	}
 	rv.rateDamage() // marks the damaged files that may cost data
 
+	if in.isOutline(n) {
+		changes.forgetRegions()
+		outline := assemble(in, changes, n)
+		outline.Consistency = verdict
+		return &draft{plan: outline, dropped: dropped, isOutline: true}, nil
+	}
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
 	p.OpenJobs, p.JobsTakenBack = rv.jobs.open, rv.jobs.takenBack
@@ -88,7 +99,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
 		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = in.Layout.NoTiDB, definitions
 	}
-	return &draft{p, replicas.refused, dropped}, nil
+	return &draft{plan: p, refused: replicas.refused, dropped: dropped}, nil
 }
 
 // planOneStore runs the remaining steps for mend. It decides no transaction, because transactions
@@ -110,5 +121,5 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters
 	finishMend(p, in, changes, effects, n.losses)
-	return &draft{p, replicas.refused, dropped}, nil
+	return &draft{plan: p, refused: replicas.refused, dropped: dropped}, nil
 }

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,6 +54,7 @@ func TestStories(t *testing.T) {
 			if q, _ := Make(again, opt); q.Hash != p.Hash {
 				t.Errorf("%s: the plan depends on the order of the reports", d.Pos)
 			}
+			checkOutline(t, in, opt)
 			b, err := p.Encode()
 			if err != nil {
 				t.Fatal(err)
@@ -65,6 +67,22 @@ func TestStories(t *testing.T) {
 			return tell(p, problems)
 		})
 	})
+}
+
+// checkOutline demands that an outline has the questions and the verdict of the entire plan.
+func checkOutline(t *testing.T, in plan.Input, opt plan.Options) {
+	if opt.Mend != nil {
+		return // it has no verdict, and is never an outline
+	}
+	opt.FindsT = true
+	entire, _ := Make(in, opt)
+	opt.MayOutline = true
+	outline, _ := Make(in, opt)
+	if len(outline.Regions) > 0 || !reflect.DeepEqual(outline.Consistency, entire.Consistency) ||
+		!reflect.DeepEqual(outline.AllQuestions(), entire.AllQuestions()) {
+		t.Errorf("the outline differs: %+v, and the plan has %+v", outline.Consistency,
+			entire.Consistency)
+	}
 }
 
 // tell gives a plan in the words of a story.
