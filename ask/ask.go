@@ -42,8 +42,10 @@ type Call struct {
 	Out    io.Writer // takes the output; nil: the question has none
 
 	// unlimited is true if MaxAnswer does not limit the output. Question.To sets this field and the
-	// next two.
+	// next three.
 	unlimited bool
+	// maxAnswer takes the place of MaxAnswer; 0: it does not.
+	maxAnswer int64
 	// fits runs the test of Question.Checked on Answer, after a Store has decoded it.
 	fits func() bool
 	// direct runs the question in this process, without JSON, and fills Answer.
@@ -58,6 +60,8 @@ type Question[A, R any] struct {
 	name string
 	// unlimited is true if MaxAnswer does not limit the output. NewStream sets it.
 	unlimited bool
+	// maxAnswer takes the place of MaxAnswer; 0: it does not. UpTo sets it.
+	maxAnswer int64
 	// fits tests an answer from a host or a file. Checked sets it; nil: every answer passes.
 	fits func(A, R) bool
 	// do runs beside the data: it finds the state in the Local, and calls the question's function.
@@ -128,6 +132,12 @@ func Writes[S, A any](f func(S, context.Context, A, io.Writer) error) func(S, co
 	}
 }
 
+// UpTo returns the question with another limit than MaxAnswer.
+func (q Question[A, R]) UpTo(bytes int64) Question[A, R] {
+	q.maxAnswer = bytes
+	return q
+}
+
 // Checked returns the question with a test that the answer of a host must pass. It names all that
 // the caller relies on, such as the length of a list: someone may have changed the program there.
 func (q Question[A, R]) Checked(fits func(A, R) bool) Question[A, R] {
@@ -156,7 +166,8 @@ func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (
 		out = nil
 	}
 	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, unlimited: q.unlimited,
-		fits: func() bool { return q.fits == nil || q.fits(arg, r) },
+		maxAnswer: q.maxAnswer,
+		fits:      func() bool { return q.fits == nil || q.fits(arg, r) },
 		direct: func(ctx context.Context, l *Local, out io.Writer) (err error) {
 			r, err = q.do(ctx, l, arg, out)
 			return err

@@ -121,6 +121,10 @@ func TestLimitOfAnswers(t *testing.T) {
 		!strings.Contains(err.Error(), "more than 1 MiB") {
 		t.Errorf("endless output: %v", err)
 	}
+	if err := recite.UpTo(2<<20).Do(t.Context(), s, -1); err == nil ||
+		!strings.Contains(err.Error(), "more than 2 MiB") {
+		t.Errorf("endless output, with a limit of its own: %v", err)
+	}
 	if err := stream.Do(t.Context(), s, 20); err != nil {
 		t.Errorf("a stream: %v", err)
 	}

@@ -161,21 +161,21 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 	frames := bufio.NewReader(flate.NewReader(in))
 	var writeErr, readErr error
 	var frame []byte
-	size := int64(0)
+	size, limit := int64(0), cmp.Or(c.maxAnswer, MaxAnswer)
 	for {
 		var kind byte
 		if kind, frame, readErr = readFrame(frames, frame); readErr != nil {
 			break
 		}
-		// Each frame counts against MaxAnswer, with its 3 bytes of header. The exception is the
+		// Each frame counts against the limit, with its 3 bytes of header. The exception is the
 		// output of an unlimited question, as long as it can be written.
 		exempt := kind == frameOutput && c.unlimited && writeErr == nil
 		if !exempt {
 			size += int64(len(frame)) + 3
 		}
 		switch {
-		case size > MaxAnswer:
-			return nil, f.malformedError(c, fmt.Errorf("it has more than %d MiB", MaxAnswer>>20))
+		case size > limit:
+			return nil, f.malformedError(c, fmt.Errorf("it has more than %d MiB", limit>>20))
 		case kind == frameAnswer:
 			answer = append(answer, frame...)
 		case kind == frameMessage:

@@ -86,7 +86,7 @@ func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
 }
 
 // StoredPlan returns the plan with an id that an earlier run has left in its backup.
-var StoredPlan = ask.New("store/plan", (*agent).storedPlan).Checked(
+var StoredPlan = ask.New("store/plan", (*agent).storedPlan).UpTo(maxQuotedPlan).Checked(
 	func(_ string, f PlanFile) bool { return f.Plan != nil })
 
 func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {

@@ -11,6 +11,9 @@ import (
 // so that the receiver can check the hash of the plan.
 type PlanFile struct{ *plan.Plan }
 
+// maxQuotedPlan bounds the JSON of a PlanFile: quoting at most doubles the bytes of a plan.
+const maxQuotedPlan = 2 * MaxPlanFile
+
 // MarshalJSON implements json.Marshaler.
 func (f PlanFile) MarshalJSON() ([]byte, error) {
 	if f.Plan == nil {
