@@ -126,10 +126,12 @@ func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
 func (r *Restorer) addRecord(q raftstate.Request, onlyDefaultCF bool) error {
 	key := append([]byte{mvcc.DataPrefix}, q.Key...)
 	_, _, isTxnKey := split(q.CF, key)
-	// Write records outside the gaps show whether the store has been rewound: see findRewinds.
-	isWriteRecord := q.CF == scan.CFWrite && isTxnKey
-	if !r.lost.has(q.CF, key) && !isWriteRecord {
-		return nil
+	if !r.lost.has(q.CF, key) {
+		// Write records outside the gaps show whether the store has been rewound: see findRewinds.
+		if q.CF != scan.CFWrite || !isTxnKey {
+			return nil
+		}
+		q.Value = withoutShortValue(q.Value)
 	}
 	kind := ikey.KindPut
 	if q.Op == raftstate.OpDelete {
@@ -144,6 +146,16 @@ func (r *Restorer) addRecord(q raftstate.Request, onlyDefaultCF bool) error {
 		}
 	}
 	return r.loggedWriter.Add(rawFamily(q.CF), kind, key, q.Value)
+}
+
+// withoutShortValue returns only the type and the start_ts of a write record, if it decodes. With
+// their values, the records of a long log would not fit into memory.
+func withoutShortValue(record []byte) []byte {
+	w, err := mvcc.ParseWrite(record)
+	if err != nil {
+		return record
+	}
+	return mvcc.Write{Type: w.Type, StartTS: w.StartTS}.Append(nil)
 }
 
 // forget hides the records that earlier commands have written to a span of a family.
