@@ -38,7 +38,8 @@ type recoverRehearsal struct {
 // directories from c.usable to c.unusable, and change c.missing.
 func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehearsal {
 	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
-	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly()}
+	// One without a quorum needs a repair, so a rehearsal that ends at the plan would be repeated.
+	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum}
 	for changed := true; changed; changed = c.adjust(r) {
 		r.Rehearsal = a.rehearseRecover(ctx, c, r, choice.Trial{Kind: choice.KeepAll})
 	}
