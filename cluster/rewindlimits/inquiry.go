@@ -1,17 +1,18 @@
 package rewindlimits
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // limits.Find works out to which timestamps a cluster can be rewound. As it runs, it looks up
@@ -81,13 +82,8 @@ func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.St
 // limits.Find. s is the store's first answer, with its replicas and locks. Call addStore for each
 // source before find.
 func (q *inquiry) addStore(source int, s *Survey) limits.Store {
-	v := &answerCache{applied: map[uint64]uint64{}, logs: map[LogRange]LogAnswer{}}
-	regions := make([]scan.Region, len(s.Replicas))
-	for i, r := range s.Replicas {
-		regions[i].ID, regions[i].State.Region = r.Region.ID, r.Region
-		v.applied[r.Region.ID] = r.Applied
-	}
-	v.finder, q.caches[source] = scan.FinderOf(regions), v
+	v := &answerCache{replicas: s.Replicas, logs: map[LogRange]LogAnswer{}}
+	q.caches[source] = v
 	out := limits.Store{StoreLimits: s.StoreLimits, View: v, Locks: s.Locks, Logged: s.Logged,
 		PeerStores: s.PeerStores, Unreadable: s.Unreadable,
 		Pending: map[limits.KeyStart]limits.PendingWrite{}}
@@ -150,9 +146,7 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 // answerCache is the limits.View of the answers that one store has given.
 type answerCache struct {
 	txn.Lookups
-	// finder has the replicas of the survey. The map has their applied indexes by region id.
-	finder  scan.RegionFinder
-	applied map[uint64]uint64
+	replicas []Replica // those of the survey, by start key
 	// logs has the answered ranges. NewestLogged adds other ranges to openLogs, and sendOpenLookups
 	// moves them to logs.
 	logs     map[LogRange]LogAnswer
@@ -180,8 +174,18 @@ func (v *answerCache) sendOpenLookups(ctx context.Context, s ask.Store) error {
 
 // Holder returns the store's replica with a user key, and its applied index.
 func (v *answerCache) Holder(user []byte) (raftstate.Region, uint64, bool) {
-	r, ok := v.finder.Find(mvcc.LockKey(user))
-	return r.State.Region, v.applied[r.ID], ok
+	key := mvcc.EncodeBytes(nil, user)
+	next := sort.Search(len(v.replicas), func(i int) bool {
+		return bytes.Compare(v.replicas[i].Region.StartKey, key) > 0
+	})
+	if next == 0 {
+		return raftstate.Region{}, 0, false
+	}
+	r := &v.replicas[next-1]
+	if end := r.Region.EndKey; len(end) > 0 && bytes.Compare(key, end) >= 0 {
+		return raftstate.Region{}, 0, false
+	}
+	return r.Region, r.Applied, true
 }
 
 // NewestLogged returns the LogAnswer for the entries (from, to]. If there is none yet, it opens a

@@ -1,11 +1,12 @@
 package agent
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"io"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -38,18 +39,40 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 		sc.brokenBefore
 	r.Damaged, r.RaftLost = sc.heal != nil, sc.raftLost
 	sc.Result.Command, sc.Result.PlanHash = r.Command, sc.plan.Hash
-	// Encode the record without the plan, and put the plan in the place of the null.
-	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: sc.plan.Hash, Preview: sc.Result})
+	// Encode the record without its two long parts, and put these in the place of the nulls.
+	preview := *sc.Result
+	preview.Lines = nil
+	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: sc.plan.Hash, Preview: &preview})
 	if err != nil {
 		return nil, err
 	}
-	const key = `"cluster_plan":`
-	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
+	const planKey, linesKey = `"cluster_plan":`, `"regions":`
+	before, rest, _ := bytes.Cut(rest, []byte(planKey+"null"))
+	between, after, _ := bytes.Cut(rest, []byte(linesKey+"null"))
 	return edit.Streamed(func(file io.Writer) error {
-		w := LimitPlanFile(file)
-		_, beforeErr := w.Write(slices.Concat(before, []byte(key)))
+		w := bufio.NewWriter(LimitPlanFile(file)) // Flush returns the error of any write
+		fmt.Fprintf(w, "%s%s", before, planKey)
 		planErr := sc.plan.WriteValue(w)
-		_, afterErr := w.Write(after)
-		return cmp.Or(beforeErr, planErr, afterErr)
+		fmt.Fprintf(w, "%s%s", between, linesKey)
+		linesErr := writeLines(w, sc.Result.Lines)
+		fmt.Fprintf(w, "%s", after)
+		return cmp.Or(planErr, linesErr, w.Flush())
 	}), nil
+}
+
+// writeLines writes a JSON list, one item at a time. The caller must flush w.
+func writeLines(w *bufio.Writer, lines []Line) error {
+	fmt.Fprint(w, "[")
+	for i := range lines {
+		line, err := json.Marshal(&lines[i])
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			fmt.Fprint(w, ",")
+		}
+		fmt.Fprintf(w, "%s", line)
+	}
+	fmt.Fprint(w, "]")
+	return nil
 }

@@ -105,13 +105,14 @@ func (w *Rewriter) findSettled() error {
 // served keys (Options.Served) are those of which this store has the best replica. The estimate
 // counts regions: if the SST spans four regions, and one is served, the result is 0.25.
 func (w *Rewriter) servedShare() func(first, last []byte) float64 {
-	var starts [][]byte // of the regions, as data keys
-	served := []int{0}  // served[i] counts the served regions among the first i
+	starts := make([][]byte, 0, len(w.store.Regions)) // of the regions
+	served := []int{0}                                // served[i] counts the served regions among the first i
 	for start := range w.store.RegionFinder().Ranges() {
 		served = append(served, served[len(starts)]+plan.Btoi(plan.HasKey(w.options.Served, start)))
-		starts = append(starts, append([]byte{'z'}, start...))
+		starts = append(starts, start)
 	}
-	startsUpTo := func(key []byte) int {
+	startsUpTo := func(dataKey []byte) int {
+		key := bytes.TrimPrefix(dataKey, []byte("z"))
 		return sort.Search(len(starts), func(i int) bool {
 			return bytes.Compare(starts[i], key) > 0
 		})
