@@ -34,8 +34,10 @@ type changes struct {
 	lastID uint64
 }
 
-// forgetRegions frees the actions and their explanations.
-func (c *changes) forgetRegions() { c.actions, c.regions = nil, nil }
+// withoutRegions returns what an outline needs of c: not the actions, nor their explanations.
+func (c *changes) withoutRegions() *changes {
+	return &changes{oldReplicas: c.oldReplicas, lastID: c.lastID}
+}
 
 // effects says which data the changes delete, keep with gaps, or copy between replicas. planChanges
 // or planMend sets all fields.

@@ -67,7 +67,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	counters, counterLags := rv.checkCounters(late)
 	if in.isOutline(n) {
-		changes.forgetRegions() // the verdict needs their memory
+		changes = changes.withoutRegions() // the verdict needs their memory
 	}
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
@@ -79,8 +79,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	rv.rateDamage() // marks the damaged files that may cost data
 
 	if in.isOutline(n) {
-		changes.forgetRegions()
-		outline := assemble(in, changes, n)
+		outline := assemble(in, changes.withoutRegions(), n)
 		outline.Consistency = verdict
 		return &draft{plan: outline, dropped: dropped, isOutline: true}, nil
 	}

@@ -106,7 +106,8 @@ func (w *Rewriter) findSettled() error {
 // counts regions: if the SST spans four regions, and one is served, the result is 0.25.
 func (w *Rewriter) servedShare() func(first, last []byte) float64 {
 	starts := make([][]byte, 0, len(w.store.Regions)) // of the regions
-	served := []int{0}                                // served[i] counts the served regions among the first i
+	// served[i] counts the served regions among the first i.
+	served := []int{0}
 	for start := range w.store.RegionFinder().Ranges() {
 		served = append(served, served[len(starts)]+plan.Btoi(plan.HasKey(w.options.Served, start)))
 		starts = append(starts, start)
