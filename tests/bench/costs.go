@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -246,13 +248,21 @@ func behind(rows int) []storeAfterOutage {
 		{id: 3, regions: regions, compacted: old, received: ago(time.Hour)}}
 }
 
-// damageOldRows damages a block with old rows of the first table.
+// damageOldRows damages a block with old rows of the first table. They begin the lowest level, also
+// if RocksDB has compacted newer rows into it.
 func damageOldRows(dir string) error {
-	path, err := nearestSST(dir, scan.CFWrite, 6)
+	const lowestLevel, amongOldRows = 6, 180_000 // they take 400 KB
+	db, err := rocks.Open(base.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
 	if err != nil {
 		return err
 	}
-	return flipAt(path, 0.15) // each of three tables has a third of the SST
+	defer db.Close()
+	for _, f := range db.CF(scan.CFWrite).Files() { // those of a level are in the order of keys
+		if f.Level == lowestLevel && f.Size > amongOldRows {
+			return flipAt(db.TablePath(f.Number), amongOldRows/float64(f.Size))
+		}
+	}
+	return errors.New("no SST has the old rows")
 }
 
 func busyEverywhere(rows int) []storeAfterOutage {
