@@ -83,12 +83,12 @@ func (x *restorePass) findRewinds() (err error) {
 		}
 		switch {
 		case stored.exists:
-			kept = append(kept, ts)
+			kept = addTS(kept, ts)
 		case stored.tombstone:
 			return nil // no evidence: a rewind leaves no tombstone of a version
 		case !x.lost.has(scan.CFWrite, p.User()): // missing, although no damage covers the key
 			if safeFromGC {
-				gone = append(gone, ts)
+				gone = addTS(gone, ts)
 			}
 		case w.NeedsDefault(): // damage may have taken the record, so its value must tell
 			state, value, err := x.valueOf(row, w.StartTS)
@@ -96,9 +96,9 @@ func (x *restorePass) findRewinds() (err error) {
 				return err
 			}
 			if value.exists {
-				kept = append(kept, ts)
+				kept = addTS(kept, ts)
 			} else if state == valueDeleted && safeFromGC {
-				gone = append(gone, ts)
+				gone = addTS(gone, ts)
 			}
 		}
 		return nil
@@ -113,6 +113,17 @@ func (x *restorePass) findRewinds() (err error) {
 	}
 	x.rewinds = append(x.rewinds, inferRewinds(kept, gone)...)
 	return nil
+}
+
+// addTS adds a timestamp to an unordered list. The rows of a transaction all have the same one, so
+// it removes the repeats before the list grows.
+func addTS(list []mvcc.TS, ts mvcc.TS) []mvcc.TS {
+	if len(list) == cap(list) {
+		slices.Sort(list)
+		list = slices.Compact(list)
+		list = slices.Grow(list, len(list))
+	}
+	return append(list, ts)
 }
 
 // inferRewinds returns the periods around deleted versions in which no version is kept. For
