@@ -164,6 +164,7 @@ func TestSeedsOfOldClusters(t *testing.T) {
 		"the raft log has values of a dropped table":    "nolull:1363/1,2",
 		"the same, with a store that was long down":     "nolull:paste:7520270/1,2",
 		"a join brings all rows of an emptied SST":      "young:nolull:1314/1",
+		"only a deleted replica has a deleted row":      "young:nolull:7530057",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, seed) })
 	}

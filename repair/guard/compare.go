@@ -135,7 +135,7 @@ func (c *comparison) addRow(t *tally, row *plan.Row, others otherRows, rule rowR
 		return
 	}
 	for _, lock := range row.Locks {
-		if !hasLockOrLaterCommit(others.ofKeepers, lock.Start) {
+		if !hasLockOrLaterCommit(others.ofKeepers, lock.Start) && !rule.isCollected(row, lock) {
 			t.addLock(key, lock)
 		}
 	}

@@ -41,7 +41,8 @@ import (
 // A missing older version or lock is a loss, too, unless the table is dropped, or a keeper
 // continues the deleted replica: its log reaches as far. A keeper of another region needs a higher
 // version, and a row in common or the tombstone of the merge. No keeper continues a replica of a
-// store that has returned after a repair without it.
+// store that has returned after a repair without it. Versions before a deletion below the safe
+// point are garbage, and the keepers may lack them.
 
 // outcome says what a keeper has in the place of one version of the deleted replica. The outcomes
 // go from worst to best.
@@ -95,17 +96,33 @@ type otherRows struct {
 // judge returns the fate of a row of a deleted replica. newest is the latest commit among the
 // versions whose fate is not kept. shared tells whether a keeper has any version of the row.
 func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc.TS, shared bool) {
+	collectable := false // a deletion below the safe point hides the remaining versions
 	for i, v := range row.Versions {
 		best := absent
 		for _, k := range others.ofKeepers {
 			best = max(best, r.findVersion(k, v))
 		}
 		shared = shared || best == same
-		if f := r.fateOf(v, i == 0, best, others); f != kept {
+		isGarbage := collectable && best == absent
+		if f := r.fateOf(v, i == 0, best, others); f != kept && !isGarbage {
 			worst, newest = max(worst, f), max(newest, v.Commit)
 		}
+		collectable = collectable || r.isOldDeletion(v)
 	}
 	return worst, newest, shared
+}
+
+// isCollected tells whether GC may have taken the commit of a lock from the keepers, because the row
+// was deleted later. A raft log can still have such a lock.
+func (r rowRule) isCollected(row *plan.Row, lock plan.RowLock) bool {
+	return slices.ContainsFunc(row.Versions, func(v plan.RowVersion) bool {
+		return r.isOldDeletion(v) && v.Commit > lock.Start
+	})
+}
+
+// isOldDeletion tells whether GC may delete v, and all versions before it.
+func (r rowRule) isOldDeletion(v plan.RowVersion) bool {
+	return v.Deleted && v.Commit <= r.safePoint
 }
 
 // findVersion looks for the version v in a keeper's row, and returns what the row has in its place.

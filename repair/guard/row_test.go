@@ -46,6 +46,8 @@ func TestFates(t *testing.T) {
 		{"8=b", "5=a", "", lost},
 		{"8=-", "5=a", "", lost},
 		{"8=-", "", "", kept},
+		{"8=- 5=a", "", "", kept},
+		{"18=- 5=a", "", "", partlyLost},
 		{"15=a", "", "", lost},
 		{"15=a", "15=?", "", lost},
 		{"15=?", "", "", kept},
