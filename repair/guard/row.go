@@ -112,8 +112,8 @@ func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc
 	return worst, newest, shared
 }
 
-// isCollected tells whether GC may have taken the commit of a lock from the keepers, because the row
-// was deleted later. A raft log can still have such a lock.
+// isCollected tells whether GC may have taken the commit of a lock from the keepers, because the
+// row was deleted later. A raft log can still have such a lock.
 func (r rowRule) isCollected(row *plan.Row, lock plan.RowLock) bool {
 	return slices.ContainsFunc(row.Versions, func(v plan.RowVersion) bool {
 		return r.isOldDeletion(v) && v.Commit > lock.Start
