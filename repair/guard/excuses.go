@@ -61,7 +61,7 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		dropped := false
 		if old.Rows+partly.Rows+t.rows[lost].Rows > 0 {
 			written := cmp.Or(max(old.Newest, partly.Newest), t.rows[lost].Newest)
-			if dropped, err = g.isDropped(ctx, c.from, space, written); err != nil {
+			if dropped, err = g.isDropped(ctx, space, written); err != nil {
 				return nil, err
 			}
 		}

@@ -95,7 +95,7 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	return g.makeProblems(ctx)
 }
 
-// guard is the state of one call of Check. newGuard sets all fields.
+// guard is the state of one call of Check. newGuard sets all fields but the last two.
 type guard struct {
 	Repair
 	// members are the stores that the guard can read, sorted by id. memberByID finds them by id.
@@ -114,6 +114,11 @@ type guard struct {
 	knownLosses map[subject]bool
 	// tombstones are the replicas that the repair deletes.
 	tombstones map[subject]bool
+
+	// schema is nil until fetchSchema has asked the stores. names then has the names of the tables,
+	// as the loss statement has them.
+	schema *joinedSchema
+	names  plan.Input
 }
 
 // subject is a region (store is 0), a store (region is 0), or a replica.
@@ -130,14 +135,6 @@ type member struct {
 	digests map[int][]plan.RowDigest
 	// strayDigests is the same for rows outside the store's replicas. findRows sets it.
 	strayDigests map[int][]plan.RowDigest
-	// tables is the store's schema; nil until fetchSchema has asked for it.
-	tables map[int64]plan.TableName
-	// partialSchema means that damage may hide some tables. fetchSchema sets it.
-	partialSchema bool
-	// splitSchema is the store's share of a schema in several regions, or nil. fetchSchema sets it.
-	splitSchema *plan.SplitSchema
-	// schemaReplicas are the replicas that may have definitions of tables. fetchSchema sets them.
-	schemaReplicas []*Replica
 
 	// recordLosses puts the missing rows of the store into one of three drafts.
 	newLoss     problemDraft // lost for certain

@@ -83,30 +83,13 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 	return out
 }
 
-// fetchTableNames returns the tables of all stores. After an error it still asks the other stores,
-// and returns their tables with the first error.
-func (g *guard) fetchTableNames(ctx context.Context) (map[int64]plan.TableName, error) {
-	var joined plan.Input
-	var firstErr error
-	for _, s := range g.members {
-		tables, err := g.fetchSchema(ctx, s)
-		firstErr = cmp.Or(firstErr, err)
-		joined.AddSchema(&plan.SchemaReport{StoreID: s.StoreID, Split: s.splitSchema,
-			Tables: slices.Collect(maps.Values(tables))})
-	}
-	return joined.Tables, firstErr
-}
-
 // makeProblems turns the drafts into problems with table names, by store id. If it cannot fetch all
 // names, it returns the problems together with that error.
 func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
-	var names plan.Input
 	var namesErr error
 	rows := func(f *problemDraft) problem.Rows {
-		if names.Tables == nil { // only the first problem fetches the names
-			names.Tables, namesErr = g.fetchTableNames(ctx)
-		}
-		return cluster.RowsOf(names, f.held(allDoubts...))
+		namesErr = cmp.Or(namesErr, g.fetchSchema(ctx))
+		return cluster.RowsOf(g.names, f.held(allDoubts...))
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.memberByID {

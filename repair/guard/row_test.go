@@ -73,6 +73,18 @@ func TestFates(t *testing.T) {
 	}
 }
 
+// The commit of a lock is garbage only before a deletion that GC may have taken.
+func TestLockBeforeADeletion(t *testing.T) {
+	rule, lock := rowRule{safePoint: 10}, plan.RowLock{Start: 6}
+	for row, want := range map[string]bool{
+		"8=-": true, "10=-": true, "15=a 8=-": true, "11=-": false, "5=-": false, "8=a": false,
+	} {
+		if got := rule.isCollected(rowsOfText(row)[0], lock); got != want {
+			t.Errorf("%q: collected is %v", row, got)
+		}
+	}
+}
+
 // In all small cases, a row counts as kept only if a reader of the result gets its newest version
 // or a later one, if it is deleted anyway, or if two replicas contradict its value.
 func TestKeptMeansKept(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 var (
 	// Describe returns the live replicas of a store. An opened store ignores the argument, and
 	// returns all. An answer from a report file may omit packed regions. It must have the regions
-	// that the repair affects, and those that contain one of the encoded keys in the argument.
+	// that Affected lists for the encoded keys in the argument.
 	Describe = ask.New("guard/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
 	Digests = ask.New("guard/digests", Local.digests)
@@ -149,9 +149,10 @@ func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
 // Affected returns a copy of the reports, with all regions unpacked that Describe must return:
 //   - those that p changes, or whose keys it gives to other regions;
 //   - those with an old replica on a returned store, which TiKV deletes by itself (leftToTiKV);
+//   - those with the definitions of tables;
 //   - those that contain one of keys.
 func Affected(in *plan.Input, p *plan.Plan, keys []raftstate.Key) plan.Input {
-	var ids []uint64
+	ids := in.Packed.In(tableDefinitions())
 	for _, actions := range leftToTiKV(p) {
 		for _, a := range actions {
 			ids = append(ids, a.RegionID)

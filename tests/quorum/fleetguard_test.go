@@ -124,7 +124,9 @@ func TestGuardGetsPackedRegions(t *testing.T) {
 			return slices.ContainsFunc(guard.Affected(in, new(plan.Plan), keys).Peers,
 				func(p *plan.PeerReport) bool { return p.RegionID == r.ID })
 		}
-		if has() || !has(r.Live[0].Region.StartKey) {
+		keys := r.Live[0].Region
+		_, hasSchema := plan.DefinitionKeys()[0].Cut(keys.StartKey, keys.EndKey)
+		if has() != hasSchema || !has(keys.StartKey) {
 			t.Errorf("region %d: %v without a key, or missing with its first one", r.ID, has())
 		}
 	}
@@ -202,11 +204,14 @@ type twins struct {
 	toTS      mvcc.TS
 	safePoint mvcc.TS
 	behind    bool    // /new has not applied the last entry of /old
-	schema    []int64 // the tables that /new knows
+	schema    []int64 // the tables that both stores know
+	onlyOld   []int64 // more tables of /old
 	partial   bool    // damage may hide other tables
 	// split is the share of each store in a schema of several regions, and losses that of the plan.
 	split  *plan.SplitSchema
 	losses *plan.Losses
+	// firstKey, if set, cuts the start off the first region of both stores.
+	firstKey raftstate.Key
 }
 
 func newTwins(t *testing.T) *twins {
@@ -219,20 +224,26 @@ func newTwins(t *testing.T) *twins {
 
 // lost returns how many rows the guard misses, and what it has asked of /new.
 func (w *twins) lost() (rows int64, kept *twin) {
-	schema := func(context.Context) (guard.Schema, error) {
+	answering := func(store *scan.Store, tables []int64) guard.Local {
 		s := guard.Schema{Partial: w.partial, Split: w.split}
-		for _, id := range w.schema {
+		for _, id := range tables {
 			s.Tables = append(s.Tables, plan.TableName{ID: id})
 		}
-		return s, nil
+		for i, r := range store.Regions {
+			if len(r.State.Region.StartKey) == 0 {
+				store.Regions[i].State.Region.StartKey = w.firstKey
+			}
+		}
+		return guard.Local{Store: store,
+			Schema: func(context.Context) (guard.Schema, error) { return s, nil }}
 	}
 	const old = 900
 	gone, stays := open(w.t, w.mem, "/old"), open(w.t, w.mem, "/new")
 	defer gone.Close()
 	defer stays.Close()
 	stores := []*twin{
-		{Store: ask.NewLocal("/old", guard.Local{Store: gone, Schema: schema}), id: old},
-		{Store: ask.NewLocal("/new", guard.Local{Store: stays, Schema: schema}),
+		{Store: ask.NewLocal("/old", answering(gone, slices.Concat(w.schema, w.onlyOld))), id: old},
+		{Store: ask.NewLocal("/new", answering(stays, w.schema)),
 			id: stays.Ident.StoreID, behind: w.behind}}
 	var drop []plan.Action
 	for _, r := range gone.LiveRegions() {
@@ -343,7 +354,11 @@ func TestGuardKnowsDroppedTables(t *testing.T) {
 		w.schema = c.schema
 		w.want(c.what, c.lost)
 	}
-	w.partial = true
+	w.onlyOld = []int64{7}
+	w.want("the other store has missed a FLASHBACK TABLE", 1)
+	w.onlyOld, w.firstKey = nil, raftstate.Key("mDB:5")
+	w.want("a report of 0.5.0 does not say that it has only a part of the schema", 1)
+	w.firstKey, w.partial = nil, true
 	w.want("its definition may be unreadable", 1)
 	w.partial, w.safePoint = false, 5
 	w.want("FLASHBACK TABLE can bring it back", 1)

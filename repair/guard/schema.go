@@ -1,0 +1,185 @@
+package guard
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// TiDB's schema can be in several regions, and each of their replicas can lag or be damaged. This
+// file joins the shares of all stores into one schema:
+//   - A table exists if any store has its definition, unless that store has missed the drop.
+//   - A missing definition counts only where its key was read. That key has the id of a database,
+//     which the rows of the table do not tell. So all keys of definitions must have been read.
+
+// schemaShare is the part of the schema that one store has.
+type schemaShare struct {
+	tables map[int64]plan.TableName
+	// replicas are the store's replicas that may have definitions of tables.
+	replicas []Replica
+	// read are the keys at which a missing definition is really missing from this store.
+	read []plan.Span
+	// inOneRegion: a single replica has the entire schema, so all of it is of one moment.
+	inOneRegion bool
+	// damaged: the store may have lost a definition, or its deletion.
+	damaged bool
+}
+
+// newSchemaShare combines a store's answer to Tables with its live replicas.
+func newSchemaShare(answer Schema, live []Replica, damaged bool) *schemaShare {
+	s := &schemaShare{tables: map[int64]plan.TableName{}, damaged: damaged}
+	for _, t := range answer.Tables {
+		s.tables[t.ID] = t
+	}
+	definitions := tableDefinitions()
+	for _, r := range live {
+		if _, overlaps := definitions.Cut(r.Region.StartKey, r.Region.EndKey); overlaps {
+			s.replicas = append(s.replicas, r)
+		}
+	}
+	switch {
+	case answer.Partial, slices.ContainsFunc(s.replicas, func(r Replica) bool { return r.Applying }):
+		// Damage, or a half applied snapshot, may hide any definition.
+	case answer.Split != nil:
+		s.read = answer.Split.Read
+	case len(s.tables) > 0 && slices.ContainsFunc(s.replicas, hasEntireSchema):
+		// The replica must show it, because reports of 0.5.0 and earlier never have Split.
+		s.read, s.inOneRegion = plan.DefinitionKeys(), true
+	}
+	return s
+}
+
+// tableDefinitions returns the keys that the definition of a table can have.
+func tableDefinitions() plan.Span { return plan.SpanOfUserKeys(tidb.TableRange()) }
+
+func hasEntireSchema(r Replica) bool {
+	return coversSchema([]plan.Span{{Start: r.Region.StartKey, End: r.Region.EndKey}})
+}
+
+// coversSchema tells whether some spans have the definitions of all tables and databases.
+func coversSchema(spans []plan.Span) bool {
+	return len(plan.Outside(plan.DefinitionKeys(), plan.Union(spans))) == 0
+}
+
+func (s *schemaShare) isEmpty() bool { return len(s.tables)+len(s.replicas)+len(s.read) == 0 }
+
+func (s *schemaShare) has(table int64) bool {
+	_, exists := s.tables[table]
+	return exists
+}
+
+// compareWith tells whether s has read all definitions in the range of a replica, at least as new
+// as there. isAhead means that s has applied entries which that replica lacks.
+func (s *schemaShare) compareWith(other Replica) (hasRead, isAhead bool) {
+	needed, _ := tableDefinitions().Cut(other.Region.StartKey, other.Region.EndKey)
+	var current []plan.Span
+	for _, r := range s.replicas {
+		keys, overlaps := needed.Cut(r.Region.StartKey, r.Region.EndKey)
+		sameRegion := r.Region.ID == other.Region.ID
+		afterSplit := r.Region.Epoch.Version > other.Region.Epoch.Version
+		if overlaps && (afterSplit || sameRegion && r.Applied >= other.Applied) {
+			current = append(current, keys)
+			isAhead = isAhead || afterSplit || r.Applied > other.Last
+		}
+	}
+	hasRead = plan.HasSpan(s.read, needed.Start, needed.End) &&
+		plan.HasSpan(plan.Union(current), needed.Start, needed.End)
+	return hasRead, isAhead
+}
+
+// joinedSchema is TiDB's schema, as all stores together have it.
+type joinedSchema struct {
+	// tables has the newest definition of each table and partition that exists, by id.
+	tables map[int64]plan.TableName
+	// completeUpTo: the schema has seen the creation of all tables up to this time.
+	completeUpTo mvcc.TS
+	// lastID: it has also seen the creation of all tables up to this id.
+	lastID int64
+}
+
+// firstReservedID is below the ids of TiDB's own tables, which count from the top.
+const firstReservedID = 1 << 40
+
+// joinSchema joins the shares of all stores. Their newest replicas have all changes of the schema
+// up to the time survivedUpTo.
+func joinSchema(shares []*schemaShare, survivedUpTo mvcc.TS) *joinedSchema {
+	j := &joinedSchema{tables: map[int64]plan.TableName{}}
+	for _, s := range shares {
+		for id, t := range s.tables {
+			if t.CommitTS >= j.tables[id].CommitTS && !s.hasMissedDrop(id, shares) {
+				j.tables[id] = t
+			}
+			// Table ids ascend. But in a schema of several regions, a later table may just be in a
+			// region that is further ahead.
+			if s.inOneRegion && !s.damaged && id < firstReservedID {
+				j.lastID = max(j.lastID, id)
+			}
+		}
+	}
+	if len(j.tables) > 0 && haveReadNewest(shares) {
+		j.completeUpTo = survivedUpTo
+	}
+	return j
+}
+
+// haveReadNewest tells whether the stores have read each key of the schema on its newest replica.
+func haveReadNewest(shares []*schemaShare) bool {
+	var read []plan.Span
+	for _, s := range shares {
+		read = append(read, s.read...)
+		for _, r := range s.replicas {
+			if readers, _ := findReaders(shares, r); len(readers) == 0 {
+				return false
+			}
+		}
+	}
+	return coversSchema(read)
+}
+
+// findReaders returns the shares that have read the definitions in the range of r, at least as new
+// as there. lags means that one of them is ahead of r.
+func findReaders(shares []*schemaShare, r Replica) (readers []*schemaShare, lags bool) {
+	for _, s := range shares {
+		if hasRead, isAhead := s.compareWith(r); hasRead {
+			readers, lags = append(readers, s), lags || isAhead
+		}
+	}
+	return readers, lags
+}
+
+// hasMissedDrop tells whether s has the definition of a table only because it lags, or because
+// damage has taken the deletion.
+//
+// The definition may be in any replica of s. So each of them needs two witnesses: stores that have
+// read these keys, are no further behind, and lack the definition. One alone may have lost it. It
+// is believed only if it shows no damage, and no second store has the definition.
+func (s *schemaShare) hasMissedDrop(table int64, all []*schemaShare) bool {
+	lacking := slices.DeleteFunc(slices.Clone(all), func(o *schemaShare) bool { return o.has(table) })
+	isOnlyHolder := len(lacking) == len(all)-1
+	hasCause := false
+	for _, r := range s.replicas {
+		witnesses, lags := findReaders(lacking, r)
+		oneSuffices := len(witnesses) == 1 && isOnlyHolder && !witnesses[0].damaged
+		if len(witnesses) < 2 && !oneSuffices {
+			return false
+		}
+		hasCause = hasCause || lags || s.damaged
+	}
+	return hasCause
+}
+
+// isDropped tells whether the schema lacks a table or an index, and is not just older than it.
+// written is the newest commit of its rows.
+func (j *joinedSchema) isDropped(ids space, written mvcc.TS) bool {
+	if t, exists := j.tables[ids.table]; exists {
+		return ids.isIndexMissingFrom(t.Indexes) && t.CommitTS > written
+	}
+	// The table was created before its rows were written.
+	return j.completeUpTo != 0 && written <= j.completeUpTo || ids.table < j.lastID
+}
+
+func (s space) isIndexMissingFrom(indexes []int64) bool {
+	return s.index != 0 && !slices.Contains(indexes, s.index)
+}
