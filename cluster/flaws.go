@@ -87,6 +87,24 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	return out
 }
 
+// MayHideRows tells whether damage may have hidden rows from a finished read of some spans. Unlike
+// Flaws, it ignores the gaps that a replica has at other keys.
+func (s *Snapshot) MayHideRows(spans ...Span) bool {
+	for _, f := range s.Flaws(spans...) {
+		switch f.Kind {
+		case Absent, Stray, Unreadable:
+			return true
+		case Gaps:
+			for _, r := range overlapping(s.ranges, f.Span) {
+				if gaps := r.replicas[0].GapSpans; gaps == nil || Overlap(gaps, f.Span) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // isContinuedBy tells whether next has the same cause as f, and overlaps or touches it. next must
 // not begin before f.
 func (f Flaw) isContinuedBy(next Flaw) bool {

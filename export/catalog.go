@@ -11,8 +11,8 @@ import (
 // Catalog tells which SQL table a key belongs to. It does not cover keys in a keyspace.
 type Catalog struct {
 	tables map[int64]*Table // by their ids and those of their partitions
-	// live has the index ids of each table and partition. It is nil if a part of the schema does
-	// not decode. Cluster.Catalog sets both fields.
+	// live has the index ids of each table and partition. It is nil if a part of the schema is
+	// damaged. Cluster.Catalog sets both fields.
 	live plan.LiveTables
 }
 
@@ -39,8 +39,8 @@ func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
 			x.tables[id], x.live[id] = t, indexes
 		}
 	}
-	if len(unread) > 0 {
-		x.live = nil // one of these tables may have any key
+	if len(unread) > 0 || c.MayHideRows(c.schemaSpans()...) {
+		x.live = nil // a table that was not read may have any key
 	}
 	return x, nil
 }

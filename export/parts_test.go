@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/plan"
 
@@ -218,6 +219,33 @@ func TestDamagedCopy(t *testing.T) {
 			t.Errorf("%s: %q", damaged, in.Lines())
 		}
 		must(t, s.Close())
+	}
+}
+
+// A missing definition proves no drop if the replica of the schema has a gap where it would be.
+func TestCatalogDoubtsGapsOfTheSchema(t *testing.T) {
+	unknownRow, _ := tidb.RowRange(12345)
+	for _, c := range []struct {
+		what    string
+		gaps    []plan.Span
+		dropped bool
+	}{
+		{"at any key", nil, false},
+		{"in the tables", plan.DefinitionKeys()[:1], false},
+		{"in the databases", plan.DefinitionKeys()[1:], false},
+		{"in rows", []plan.Span{plan.TableSpan(shop.Orders)}, true},
+	} {
+		store := ask.NewLocal("/data")
+		cluster.Attach(store, openShop(t), 1).Gaps = func(scan.Region) (string, []plan.Span) {
+			return "an SST is missing", c.gaps
+		}
+		stores, err := cluster.Open(t.Context(), []ask.Store{store}, cluster.Options{})
+		must(t, err)
+		catalog, err := (&Cluster{Snapshot: stores.Unresolved()}).Catalog(t.Context())
+		must(t, err)
+		if got := catalog.Dropped(unknownRow); got != c.dropped {
+			t.Errorf("a gap %s: dropped is %v", c.what, got)
+		}
 	}
 }
 
