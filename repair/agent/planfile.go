@@ -34,7 +34,8 @@ type limitedWriter struct {
 
 func (l *limitedWriter) Write(b []byte) (int, error) {
 	if l.left -= int64(len(b)); l.left < 0 {
-		return 0, fmt.Errorf("the plan has more than %d GiB", MaxPlanFile>>30)
+		return 0, fmt.Errorf("the plan has more than %d GiB; to save the rows without a repair, "+
+			"use the command dump", MaxPlanFile>>30)
 	}
 	return l.w.Write(b)
 }
