@@ -39,8 +39,9 @@ func newSchemaShare(answer Schema, live []Replica, damaged bool) *schemaShare {
 			s.replicas = append(s.replicas, r)
 		}
 	}
+	isApplying := slices.ContainsFunc(s.replicas, func(r Replica) bool { return r.Applying })
 	switch {
-	case answer.Partial, slices.ContainsFunc(s.replicas, func(r Replica) bool { return r.Applying }):
+	case answer.Partial, isApplying:
 		// Damage, or a half applied snapshot, may hide any definition.
 	case answer.Split != nil:
 		s.read = answer.Split.Read
@@ -64,11 +65,6 @@ func coversSchema(spans []plan.Span) bool {
 }
 
 func (s *schemaShare) isEmpty() bool { return len(s.tables)+len(s.replicas)+len(s.read) == 0 }
-
-func (s *schemaShare) has(table int64) bool {
-	_, exists := s.tables[table]
-	return exists
-}
 
 // compareWith tells whether s has read all definitions in the range of a replica, at least as new
 // as there. isAhead means that s has applied entries which that replica lacks.
@@ -107,13 +103,15 @@ const firstReservedID = 1 << 40
 func joinSchema(shares []*schemaShare, survivedUpTo mvcc.TS) *joinedSchema {
 	j := &joinedSchema{tables: map[int64]plan.TableName{}}
 	for _, s := range shares {
+		// Table ids ascend, so a later table shows that the schema is new enough. But in a schema
+		// of several regions, that table may just be in a region that is further ahead. And the
+		// only replica of a schema may have lost a definition without a trace.
+		showsOrder := s.inOneRegion && !s.damaged && len(shares) > 1
 		for id, t := range s.tables {
 			if t.CommitTS >= j.tables[id].CommitTS && !s.hasMissedDrop(id, shares) {
 				j.tables[id] = t
 			}
-			// Table ids ascend. But in a schema of several regions, a later table may just be in a
-			// region that is further ahead.
-			if s.inOneRegion && !s.damaged && id < firstReservedID {
+			if showsOrder && id < firstReservedID {
 				j.lastID = max(j.lastID, id)
 			}
 		}
@@ -156,7 +154,10 @@ func findReaders(shares []*schemaShare, r Replica) (readers []*schemaShare, lags
 // read these keys, are no further behind, and lack the definition. One alone may have lost it. It
 // is believed only if it shows no damage, and no second store has the definition.
 func (s *schemaShare) hasMissedDrop(table int64, all []*schemaShare) bool {
-	lacking := slices.DeleteFunc(slices.Clone(all), func(o *schemaShare) bool { return o.has(table) })
+	lacking := slices.DeleteFunc(slices.Clone(all), func(o *schemaShare) bool {
+		_, exists := o.tables[table]
+		return exists
+	})
 	isOnlyHolder := len(lacking) == len(all)-1
 	hasCause := false
 	for _, r := range s.replicas {

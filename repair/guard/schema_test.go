@@ -43,12 +43,12 @@ func shareOfText(text string) *schemaShare {
 }
 
 // dropsTable tells whether the joined schema of some stores takes table 7 for dropped.
-func dropsTable(stores []string) bool {
+func dropsTable(stores []string, survivedUpTo mvcc.TS) bool {
 	var shares []*schemaShare
 	for _, text := range stores {
 		shares = append(shares, shareOfText(text))
 	}
-	return joinSchema(shares, mvcc.MaxTS).isDropped(space{table: 7}, 10)
+	return joinSchema(shares, survivedUpTo).isDropped(space{table: 7}, 10)
 }
 
 func TestJoinedSchema(t *testing.T) {
@@ -74,7 +74,22 @@ func TestJoinedSchema(t *testing.T) {
 		"left partial; left; right":              true,
 		"left partial; left lags; right":         false,
 	} {
-		if got := dropsTable(strings.Split(stores, ";")); got != want {
+		if got := dropsTable(strings.Split(stores, ";"), mvcc.MaxTS); got != want {
+			t.Errorf("%s: dropped is %v", stores, got)
+		}
+	}
+}
+
+// Without a loss statement, only a later table shows that the schema is new enough.
+func TestLaterTableShowsDrop(t *testing.T) {
+	for stores, want := range map[string]bool{
+		"all; all":                 true,
+		"all; all damaged":         true,
+		"all":                      false,
+		"all damaged; all damaged": false,
+		"left right; left right":   false,
+	} {
+		if got := dropsTable(strings.Split(stores, ";"), 0); got != want {
 			t.Errorf("%s: dropped is %v", stores, got)
 		}
 	}
@@ -94,7 +109,7 @@ func TestNewTableIsNeverDropped(t *testing.T) {
 	for _, first := range all {
 		for _, second := range current {
 			for _, third := range all {
-				if stores := []string{first, second, third}; dropsTable(stores) {
+				if stores := []string{first, second, third}; dropsTable(stores, mvcc.MaxTS) {
 					t.Errorf("%q: dropped", stores)
 				}
 			}
