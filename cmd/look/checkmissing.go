@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
@@ -41,8 +42,8 @@ func (m MissingStore) isGoneNode() bool { return m.Node != "" }
 
 // The reasons why a node is gone.
 const (
-	NoData   = "no data"
-	NoAnswer = "no answer"
+	NoData   = nodestate.NoData
+	NoAnswer = nodestate.NoAnswer
 )
 
 // Gone are the nodes of a deployment that check goes on without: their host is silent, or their

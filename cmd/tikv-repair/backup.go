@@ -58,7 +58,7 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 		return a.outputBackups(backups, dirs, d)
 	}
 	d := preview.UndoEnd(results)
-	state := a.deployed.adviseOnHold(a.StateOnAllHosts(ctx, stores))
+	state := a.deployed.AdviseOnHold(a.StateOnAllHosts(ctx, stores))
 	for _, b := range backups {
 		b.SetNext(state.Next)
 	}
@@ -139,7 +139,7 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	}
 	// Let the command reach the other directories that a backup names. An entire deployment needs
 	// none of them: each node is given, or left out on purpose.
-	if a.deployed == nil || !a.deployed.entireCluster {
+	if a.deployed == nil || !a.deployed.IsEntire() {
 		o.Reach = func(pdDirs []string) []ask.Store { return a.AtAll(a.TryReach(pdDirs)) }
 		o.Others = func(storeDirs []string) []ask.Store {
 			return a.reachOrWarn(a.currentStoreDirs(args, storeDirs))
@@ -156,11 +156,11 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 // recorded may be out of date, so it prefers those of a deployment.
 func (a *app) currentStoreDirs(args, recorded []string) []string {
 	t := a.deployed
-	argsAreNodes := t != nil && len(t.namedByArgs) == len(args)
+	argsAreNodes := t != nil && len(t.Named()) == len(args)
 	if !argsAreNodes {
 		return recorded
 	}
-	known, remaining := t.Nodes.Of(deploy.TiKV).Dirs(), t.remaining(deploy.TiKV).Dirs()
+	known, remaining := t.Nodes.Of(deploy.TiKV).Dirs(), t.Remaining(deploy.TiKV).Dirs()
 	isOutOfDate := func(dir string) bool { return !slices.Contains(known, dir) }
 	if len(recorded) == 0 || slices.ContainsFunc(recorded, isOutOfDate) {
 		return remaining

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"strings"
 
@@ -16,14 +18,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/kube"
-	"github.com/tikv-repair/tikv-repair/resume"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // With --tiup or --kube, the operator names a cluster instead of its directories. This file wraps
-// each command: it selects the servers (nodes), and stops them if necessary. It then runs the
-// command with the HOST:DIR arguments and the flags that the operator would otherwise type.
+// each command: package target selects the servers (nodes), and stops them if necessary. The
+// command then runs with the HOST:DIR arguments and the flags that the operator would have typed.
 
 func addDeploymentFlags(f *pflag.FlagSet) {
 	f.String("tiup", "", "take all HOST:DIR from this `cluster` of tiup")
@@ -58,8 +61,7 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 			}
 			return run(cmd, dirs)
 		})
-		a.remindOfHold(cmd)
-		return a.adviseOnNodes(cmd, err)
+		return a.adviseOnNodes(cmd.Context(), err)
 	}
 }
 
@@ -78,22 +80,41 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	if err := a.SetHostFlag(d.Topology().Flag); err != nil {
 		return err
 	}
-	// This sets a.deployed: the deployment, together with the nodes selected for this command.
-	err = a.selectAndStop(cmd, d, args)
-	a.sayLeftOut()
-	if err != nil {
+	t := target.New(d, requestOf(cmd, args), a.targetEnv(cmd))
+	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.RouteTo, t.Shorten
+	ctx := cmd.Context()
+	if err := t.Select(ctx); err != nil {
 		return err
 	}
-	// docs/fleet/kubernetes/repair.sh sets this variable to only stop the servers, or only start
-	// PD.
-	if step := os.Getenv(scriptStepEnv); step != "" && a.deployed.stopsServers() {
-		return a.runScriptStep(cmd.Context(), step)
+	if step := os.Getenv(scriptStepEnv); step != "" && t.StopsServers() {
+		return a.runScriptStep(ctx, step)
 	}
-	dirs, err := a.setArguments(cmd)
-	if err != nil {
+	a.UseDeployment(ctx, t)
+	typed, err := t.Arguments(ctx)
+	// The advice of an error needs the flags, too.
+	if err := cmp.Or(err, a.setFlags(cmd, typed)); err != nil {
 		return err
 	}
-	return run(dirs)
+	return run(typed.Dirs)
+}
+
+// scriptStepEnv is an environment variable. docs/fleet/kubernetes/repair.sh sets it to run only one
+// step of a command:
+//   - "stop": recover only stops the servers.
+//   - "pd": resume only starts PD.
+const scriptStepEnv = "TIKV_REPAIR_SCRIPT_STEP"
+
+// runScriptStep runs instead of the command, when its servers are stopped.
+func (a *app) runScriptStep(ctx context.Context, step string) error {
+	if step != "pd" {
+		return nil
+	}
+	// The pods of lost servers would start together with the others, and bring old data back.
+	t := a.deployed
+	if err := t.NewPDStart(ctx).GiveUpLostVolumes(ctx); err != nil {
+		return err
+	}
+	return t.Start(t.Remaining(deploy.OfPD...)).Run(ctx)
 }
 
 // openDeployment is the only function that knows the kinds of deployments.
@@ -117,142 +138,53 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 	return tiup.Open(a.FS, cmd.Flag("tiup").Value.String(), c)
 }
 
-// adviseOnNodes replaces the advice of err if a node runs or is empty. The deployment then has
-// better advice than the command.
-func (a *app) adviseOnNodes(cmd *cobra.Command, err error) error {
-	cluster, class := a.deployed, console.ClassOf(err)
-	usedNoNode := cluster == nil || (!cluster.entireCluster && cluster.namedByArgs == nil)
-	switch {
-	case usedNoNode: // keep the advice
-	case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
-		// The directory is in use, but not by another run of this tool: its server must stop.
-		return advise(err, cluster.AdviseStop(cluster.scope()))
-	case errors.Is(class, base.ErrNotStore):
-		return a.adviseLost(cmd, err, nil)
+// adviseOnNodes says that servers stay stopped, unless the output already suggests resume. It
+// returns err with the advice of the deployment, if that has any.
+func (a *app) adviseOnNodes(ctx context.Context, err error) error {
+	t := a.deployed
+	if t == nil {
+		return err
+	}
+	if t.LeavesServersHeld() && !a.ResultSays(advice.Program+" resume") {
+		a.Say("the servers stay stopped until you type: %s", t.Command("resume"))
+	}
+	if next := t.AdviseOn(ctx, console.ClassOf(err), err); next != nil {
+		return advise(err, next)
 	}
 	return err
 }
 
-// setArguments returns the directories of a command, and sets the flags that name nodes.
-func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
-	cluster := a.deployed
-	// Suggested commands copy --without from this one. Complete the flag, so that they leave out
-	// the same nodes.
-	if named := cluster.leftOut.Without(cluster.omittedFromAdvice); len(named) > 0 {
-		*listFlag(cmd, "without"), cmd.Flag("without").Changed = cluster.names(named), true
-	}
-	a.Nodes = cluster.describeNodes()
-	if cmd.Name() == "check" && cluster.stopsServers() {
-		a.Nodes.Live = a.describeLive(cmd.Context())
-	}
-	if err := a.setPD(cmd, cluster.pdFlagNodes); err != nil {
-		return nil, err
-	}
-	// The planner needs the nodes in --failed-stores as ids, or as addresses that PD knows.
-	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
-		err = a.resolveFailedWithoutPD(cmd, cluster.argNodes)
-	} else {
-		a.useAddressesOfPD(cmd)
-	}
-	// Note the lost nodes in the user's cache, so that the next command does not wait for them.
-	if cluster.isNewRepair && !isSet(cmd, "dry-run") && len(cluster.leftOut) > 0 {
-		a.writeNote(steps.LastRepair{LostNodes: cluster.leftOut.IDs()})
-	}
-	return append(cluster.argNodes.Dirs(), cluster.otherArgs...), err
-}
-
-// describeNodes returns the cluster as the commands of package look see it.
-func (t *deployed) describeNodes() look.Nodes {
-	nodes := look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
-		PDs: t.remaining(deploy.PD).Dirs(),
-		IDs: map[string]string{}, Gone: t.gone,
-		Excluded:     len(t.namedByWithout.Of(deploy.TiKV)) > 0,
-		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}
-	for _, n := range t.remaining(deploy.TiKV) {
-		nodes.IDs[n.Data.String()] = n.ID()
-	}
-	return nodes
-}
-
-// describeLive tells check about the servers that run. If check is about the entire cluster, it
-// also takes the running members of PD out of cluster.argNodes, and asks PD over the network
-// instead.
-func (a *app) describeLive(ctx context.Context) *look.Live {
-	cluster := a.deployed
-	state := cluster.State()
-	live := &look.Live{Running: state.Running.Dirs(), Holds: state.Holds,
-		HasMoved: cluster.HasMoved,
-		Curl:     cluster.Curl(cluster.firstMember()), Outside: state.Outside}
-	if !cluster.entireCluster {
-		return live
-	}
-	// The files of a running PD cannot be read.
-	for n, m := range a.askMembers(ctx, cluster.argNodes.Of(deploy.PD)) {
-		if m.State == resume.MemberRunning {
-			cluster.argNodes, live.PDRuns = cluster.argNodes.Without(deploy.Nodes{n}), true
-		}
-	}
-	if live.PDRuns {
-		if answer := a.askRunningPD(ctx); answer.ClusterID != 0 {
-			live.PD = answer
-		}
-	}
-	return live
-}
-
-// setPD sets the --pd of a command to the directories of members. It fails if one of these is
-// empty: its disk may just not be mounted, and only the operator can tell.
-func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
-	if wantsStoppedPD(cmd) {
-		return a.setStoppedPD(cmd)
-	}
-	known := a.askMembers(cmd.Context(), members)
-	empty := members.Where(func(n deploy.Node) bool { return known[n].State == resume.MemberEmpty })
-	if len(empty) > 0 {
-		return &base.Error{Class: base.ErrNotStore, Op: "read PD",
-			Path: strings.Join(empty.Dirs(), ", "), Reason: "there are no data of a cluster",
-			Advice: advice.Say("mount the disks; only if they are lost for ever, add: `--without %s`",
-				strings.Join(empty.IDs(), ","))}
-	}
-	return addPDFlags(cmd, members)
-}
-
-// wantsStoppedPD tells whether the command has no --pd and can do without it, but makes use of a
-// member that happens to be stopped.
-func wantsStoppedPD(cmd *cobra.Command) bool {
+// requestOf returns a command line as a value.
+func requestOf(cmd *cobra.Command, args []string) target.Request {
 	has := cmd.Flags().Changed
-	if has("pd") {
-		return false
-	}
-	switch cmd.Name() {
-	case "compare", "mend":
-		return true
-	case "check":
-		return has("for")
-	case "inspect":
-		return has("space")
-	}
-	return false
+	return target.Request{Command: cmd.Name(), Args: args,
+		Without:       *listFlag(cmd, "without"),
+		FailedStores:  *listFlag(cmd, "failed-stores"),
+		TiFlashStores: *listFlag(cmd, "tiflash-stores"),
+
+		DryRun: isSet(cmd, "dry-run"), Space: isSet(cmd, "space"),
+		Checksums: isSet(cmd, "checksums"),
+
+		HasPD: has("pd"), HasFor: has("for"), HasAnswer: has("answer"), HasPlan: has("plan"),
+
+		Writes:            cmd.Flag("yes") != nil,
+		TakesFailedStores: cmd.Flag("failed-stores") != nil,
+		// The usage line of a command for several stores ends with "DIR…" instead.
+		TakesOneStore: strings.HasSuffix(cmd.Use, " DIR")}
 }
 
-// setStoppedPD sets --pd to the members that are stopped, if there are any.
-func (a *app) setStoppedPD(cmd *cobra.Command) error {
-	members := a.deployed.remaining(deploy.PD)
-	known := a.askMembers(cmd.Context(), members)
-	stopped := members.Where(func(n deploy.Node) bool {
-		return known[n].State == resume.MemberStopped
-	})
-	if _, takesOneDir := cmd.Flag("pd").Value.(*console.OnePlace); takesOneDir && len(stopped) > 0 {
-		stopped = stopped[:1]
-		a.Args = append([]string{"--pd=" + stopped.Dirs()[0]}, a.Args...) // for the far end
-	}
-	return addPDFlags(cmd, stopped)
-}
-
-func addPDFlags(cmd *cobra.Command, members deploy.Nodes) error {
-	for _, dir := range members.Dirs() {
+// setFlags gives a command the flags that name nodes.
+func (a *app) setFlags(cmd *cobra.Command, typed target.Arguments) error {
+	*listFlag(cmd, "without"), cmd.Flag("without").Changed = typed.Without, typed.Without != nil
+	*listFlag(cmd, "failed-stores") = typed.FailedStores
+	*listFlag(cmd, "tiflash-stores") = typed.TiFlashStores
+	for _, dir := range typed.PD {
 		if err := cmd.Flags().Set("pd", dir); err != nil {
 			return err
+		}
+		if _, takesOneDir := cmd.Flag("pd").Value.(*console.OnePlace); takesOneDir {
+			a.Args = append([]string{"--pd=" + dir}, a.Args...) // for the far end
+			break
 		}
 	}
 	return nil
@@ -268,4 +200,61 @@ func listFlag(cmd *cobra.Command, flag string) *console.List {
 
 func isSet(cmd *cobra.Command, flag string) bool {
 	return cmd.Flag(flag) != nil && cmd.Flag(flag).Value.String() == "true"
+}
+
+// targetConsole implements target.Hosts and target.Screen for one command.
+type targetConsole struct {
+	*app
+	cmd *cobra.Command
+}
+
+func (a *app) targetEnv(cmd *cobra.Command) target.Env {
+	c := targetConsole{a, cmd}
+	return target.Env{FS: a.FS, CacheDir: a.CacheDir, Now: a.Now, Hosts: c, Screen: c}
+}
+
+func (c targetConsole) Connect(dirs []string) (stores []ask.Store, errs []error) {
+	for _, place := range c.TryReach(dirs) {
+		stores, errs = append(stores, c.At(place)), append(errs, place.Err)
+	}
+	return stores, errs
+}
+
+func (c targetConsole) ReadRepairState(ctx context.Context, dirs []string) backup.State {
+	return c.State(ctx, c.TryReach(dirs))
+}
+
+func (c targetConsole) WriteReports(ctx context.Context, dirs []string, quick bool,
+	out io.Writer) error {
+	args := collectArgs{Now: c.Now(), Quick: quick, RaftLost: isSet(c.cmd, "raft-lost")}
+	_, err := askCollect.All(ctx, c.AtAll(c.TryReach(dirs)), args, out)
+	return err
+}
+
+func (c targetConsole) LogError(what string, err error) { c.Log.Info(what, "error", err.Error()) }
+
+func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(look.RestartDoc(steps)) }
+
+func (c targetConsole) ConfirmStop(stop deploy.Change) error {
+	if err := checkToTS(c.cmd); err != nil {
+		return err
+	}
+	c.showChanges(c.cmd.Name()+" first makes these changes. No data changes yet:", stop)
+	return c.confirm(c.cmd.Name(), "Stop these servers?", isSet(c.cmd, "yes"))
+}
+
+// checkToTS finds a wrong --to-ts. The command would find it only after its servers have stopped.
+func checkToTS(cmd *cobra.Command) error {
+	f := cmd.Flag("to-ts")
+	if f == nil {
+		return nil
+	}
+	switch value := f.Value.String(); {
+	case value == "" && cmd.Name() == "reset":
+		return look.MissingTime("to-ts")
+	case value != "" && value != console.Consistent && value != look.MinResolvedTS:
+		_, err := look.ParseT("to-ts", value)
+		return err
+	}
+	return nil
 }

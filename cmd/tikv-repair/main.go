@@ -1,7 +1,7 @@
 // Command tikv-repair repairs stopped TiKV stores.
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
-// and discard in backup.go. deployment*.go choose the nodes for --tiup and --kube, state.go refuses
+// and discard in backup.go. deployment.go wraps them for --tiup and --kube, state.go refuses
 // commands during an unfinished repair, and released.go keeps the names of earlier versions.
 // Package look has the commands that read.
 package main
@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/internal/target"
 )
 
 // Stamped by -ldflags "-X main.version=… -X main.revision=…".
@@ -41,7 +42,7 @@ func Main() int { return console.Main(version, addCommands) }
 // app is one run of the command line, for the commands that write.
 type app struct {
 	*look.App
-	deployed *deployed // nil without --tiup and --kube
+	deployed *target.Cluster // nil without --tiup and --kube
 }
 
 // addCommands lists the commands in the order in which an operator needs them.

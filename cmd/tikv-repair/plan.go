@@ -69,7 +69,7 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
 		AllocID: o.allocID, Winners: map[uint64]uint64{}}
 	if a.deployed != nil {
-		out.LostNodes = a.deployed.leftOut.IDs()
+		out.LostNodes = a.deployed.LeftOut.IDs()
 	}
 	if err := o.released.applyTo(&out); err != nil {
 		return out, nil, err
@@ -120,7 +120,7 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the
 // planner. pds know their addresses.
 func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport) (err error) {
-	addIDs((*console.List)(&o.failed), a.deployed.stillFailedStores())
+	o.failed = append(o.failed, a.deployed.StillFailedStores()...)
 	if out.FailedStores, err = plan.FindStores(o.failed, pds); err != nil {
 		return console.Usagef("--failed-stores: %v", err)
 	}

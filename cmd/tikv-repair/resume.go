@@ -53,10 +53,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	deployment := a.deployed // nil without --tiup and --kube
 	// resume starts the servers itself (launches) if the command is about the entire deployment, or
 	// if a repair keeps pods stopped (Holds). Otherwise, and with --plan, PD must run already.
-	controlsServers := deployment != nil && (deployment.entireCluster || deployment.State().Holds)
+	controlsServers := deployment != nil && (deployment.IsEntire() || deployment.State().Holds)
 	launches := controlsServers && o.Plan == ""
 	if deployment != nil && !launches {
-		if err := deployment.setPDConnection(cmd.Context(), &o); err != nil {
+		if err := deployment.SetPDConnection(cmd.Context(), &o); err != nil {
 			return err
 		}
 	}

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
@@ -20,27 +18,27 @@ import (
 // after an attempt to resume.
 func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
 	error) {
-	target := a.deployed
-	if err := target.CheckStart(); err != nil {
+	cluster := a.deployed
+	if err := cluster.CheckStart(); err != nil {
 		return nil, err
 	}
-	state := target.State()
+	state := cluster.State()
 	// Busy are directories that another run of this tool has locked. The end of the hold would
 	// delete the helper pods in which that run works.
 	if state.Holds && len(o.Cluster.Busy) > 0 {
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
 			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
 	}
-	if target.isResumeDoneWithPD() || target.isUnrepairedPart(state, o.Cluster.Phase) {
+	if cluster.IsResumeDoneWithPD() || a.isUnrepairedPart(state, o.Cluster.Phase) {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
 
 	l := a.newLaunch(ctx)
-	if err := target.setPDConnection(ctx, &o); err != nil {
+	if err := cluster.SetPDConnection(ctx, &o); err != nil {
 		return nil, err
 	}
 	// An earlier resume has begun to start PD. Repeat that start: it may have been interrupted.
-	if target.entireCluster && state.HasStarted(deploy.PD) && !o.DryRun {
+	if cluster.IsEntire() && state.HasStarted(deploy.PD) && !o.DryRun {
 		if err := l.startPD().Run(ctx); err != nil {
 			return nil, err
 		}
@@ -66,11 +64,12 @@ func isHeldWithoutRepair(state deploy.State, phase backup.Phase) bool {
 }
 
 // isUnrepairedPart tells whether the run is about a part of the cluster without a repaired store.
-func (t *deployed) isUnrepairedPart(state deploy.State, phase backup.Phase) bool {
-	if t.entireCluster {
+func (a *app) isUnrepairedPart(state deploy.State, phase backup.Phase) bool {
+	t := a.deployed
+	if t.IsEntire() {
 		return false
 	}
-	return isHeldWithoutRepair(state, phase) || len(t.argNodes.Of(deploy.TiKV)) == 0
+	return isHeldWithoutRepair(state, phase) || len(t.ArgNodes.Of(deploy.TiKV)) == 0
 }
 
 // meansNoRepair tells whether resume.Run has failed with no repair to resume.
@@ -86,28 +85,4 @@ func meansNoRepair(err error, state deploy.State, phase backup.Phase) bool {
 func cannotReadStore(err error) bool {
 	lockedByServer := errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
 	return base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || lockedByServer
-}
-
-// firstMember returns the member of PD that gets the requests. It prefers a remaining member that
-// runs, then any remaining one. If all are left out, it takes one of those: a new PD has the
-// address of an old member. Without any member, it returns the zero Node.
-func (t *deployed) firstMember() deploy.Node {
-	remaining := t.remaining(deploy.PD)
-	bestFirst := slices.Concat(remaining.Among(t.State().Running), remaining, t.Nodes.Of(deploy.PD))
-	if len(bestFirst) == 0 {
-		return deploy.Node{}
-	}
-	return bestFirst[0]
-}
-
-// setPDConnection gives resume the address of PD and the certificates, unless flags have done so.
-func (t *deployed) setPDConnection(ctx context.Context, o *resume.Options) (err error) {
-	o.URL = cmp.Or(o.URL, t.firstMember().Advertised)
-	if o.Way, err = t.ReachPD(ctx, o.URL); err != nil {
-		return err
-	}
-	if o.CACert+o.Cert+o.Key == "" {
-		o.CACert, o.Cert, o.Key = o.Way.CACert, o.Way.Cert, o.Way.Key
-	}
-	return nil
 }

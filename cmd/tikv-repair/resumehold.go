@@ -52,15 +52,15 @@ func (a *app) prepareHoldEnding() holdEnding {
 	// An earlier resume has started TiKV. It has kept clients held, because people had manual steps
 	// to do first.
 	result.ClusterID, result.Left = earlier.ClusterID, earlier.Left
-	cluster.adaptCurlCommands(result)
-	tidb := cluster.clientsToStart(deploy.EarlyClients...).Among(state.Held)
-	late := cluster.clientsToStart(deploy.LateClients...).Among(state.Held) // TiFlash, TiCDC, ...
+	cluster.AdaptCurlCommands(result)
+	tidb := cluster.ClientsToStart(deploy.EarlyClients...).Among(state.Held)
+	late := cluster.ClientsToStart(deploy.LateClients...).Among(state.Held) // TiFlash, TiCDC, ...
 	const tidbTitle = "Keep applications from connecting to TiDB. resume now makes these changes:"
 	switch {
 	case len(tidb) > 0 && len(late) > 0:
 		// Start only TiDB. The next resume releases the late clients.
 		startTiDB := cluster.Start(tidb)
-		result.Left = append(result.Left, cluster.remainingClientSteps()...)
+		result.Left = append(result.Left, cluster.RemainingClientSteps()...)
 		return holdEnding{tidbTitle, startTiDB, result}
 	case len(tidb) > 0:
 		return holdEnding{tidbTitle, releaseAll, result}
@@ -79,14 +79,4 @@ func (a *app) prepareHoldEnding() holdEnding {
 func (a *app) showManualSteps(steps []restart.Step) {
 	a.SpellSteps(steps)
 	a.ShowDoc(look.RestartDoc(steps))
-}
-
-// isResumeDoneWithPD tells whether resume has done its work on PD, and only the end of the hold is
-// left.
-func (t *deployed) isResumeDoneWithPD() bool {
-	state := t.State()
-	if state.Finishing { // an interrupted run has begun to end the hold
-		return true
-	}
-	return state.HasStarted(deploy.TiKV) && resume.ResultOf(state.Resume) != nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
@@ -19,7 +20,7 @@ import (
 // returns a deploy.Change, which the preview can show, and whose Run carries it out.
 type launch struct {
 	*app
-	pd *deployedPD
+	pd *target.PDStart
 	// stores and tidb are the nodes to start, and clients those to stop first. tidb and clients
 	// are empty for a part of the cluster.
 	stores, tidb, clients deploy.Nodes
@@ -31,10 +32,10 @@ type launch struct {
 
 func (a *app) newLaunch(ctx context.Context) *launch {
 	t := a.deployed
-	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.argNodes.Of(deploy.TiKV)}
-	if t.entireCluster {
-		l.tidb = t.clientsToStart(deploy.EarlyClients...) // TiDB, and the Pump that it may need
-		l.clients = t.remaining(deploy.Clients...)
+	l := &launch{app: a, pd: t.NewPDStart(ctx), stores: t.ArgNodes.Of(deploy.TiKV)}
+	if t.IsEntire() {
+		l.tidb = t.ClientsToStart(deploy.EarlyClients...) // TiDB, and the Pump that it may need
+		l.clients = t.Remaining(deploy.Clients...)
 	}
 	return l
 }
@@ -61,8 +62,8 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		Kept:      state.Resume, // the progress that an earlier resume has saved with Keep
 
 		// Callbacks. TiKV starts the stores; PD and TiDB, below, start their servers likewise.
-		Stopped:     l.pd.readStoppedMembers,
-		Choose:      l.pd.choose,
+		Stopped:     l.pd.ReadStoppedMembers,
+		Choose:      l.pd.Choose,
 		HasMoved:    t.HasMoved,
 		StopClients: l.stopClients,
 		TiKV:        t.Start(l.stores).Run,
@@ -97,11 +98,11 @@ func (l *launch) stopClients(ctx context.Context) error {
 
 func (l *launch) prepareAndStartPD(ctx context.Context) error {
 	// On Kubernetes, lost servers would start with the others. Offer to delete their volumes.
-	if err := l.pd.giveUpLostVolumes(ctx); err != nil {
+	if err := l.pd.GiveUpLostVolumes(ctx); err != nil {
 		return err
 	}
 	// If PD needs a revival, make one member its only one.
-	if err := l.pd.revive(ctx); err != nil {
+	if err := l.pd.Revive(ctx); err != nil {
 		return err
 	}
 	return l.startPD().Run(ctx)
@@ -110,7 +111,7 @@ func (l *launch) prepareAndStartPD(ctx context.Context) error {
 // startPD returns the change that starts PD and its microservices. The remaining members can
 // change while resume reads their directories, so each call lists them anew.
 func (l *launch) startPD() deploy.Change {
-	return l.deployed.Start(l.deployed.remaining(deploy.OfPD...))
+	return l.deployed.Start(l.deployed.Remaining(deploy.OfPD...))
 }
 
 // finalChange returns the change that hands the servers back to the deployment. It is empty while a
@@ -119,14 +120,14 @@ func (l *launch) startPD() deploy.Change {
 // people raise TiDB's counters before applications connect.
 func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 	t := l.deployed
-	waiting := t.clientsToStart(deploy.LateClients...)
+	waiting := t.ClientsToStart(deploy.LateClients...)
 	if restart.Has(steps, restart.KindCounters) {
 		waiting = append(waiting, l.tidb...)
 	}
 	if len(waiting.Among(t.State().Held)) > 0 {
 		return deploy.Change{}
 	}
-	return t.Finish(slices.Concat(t.remaining(deploy.Servers...), l.tidb))
+	return t.Finish(slices.Concat(t.Remaining(deploy.Servers...), l.tidb))
 }
 
 // showPreview shows the steps of resume, and the changes of the deployment among them.
@@ -136,7 +137,7 @@ func (l *launch) showPreview(steps []restart.Step) {
 	startTiDB := t.Restart(l.tidb)
 	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {
 		startTiDB = deploy.Change{}
-		byHand := t.startByHand("", t.Start(l.tidb))
+		byHand := t.StartByHand("", t.Start(l.tidb))
 		d.Line("you start TiDB yourself: %s", byHand.Commands[0])
 	}
 	const title = "resume makes these changes, each at its moment:"
@@ -154,7 +155,7 @@ func (l *launch) showPreview(steps []restart.Step) {
 func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	t := l.deployed
 	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
-		res.Left = slices.Insert(res.Left, 0, t.startByHand(
+		res.Left = slices.Insert(res.Left, 0, t.StartByHand(
 			"Keep applications from connecting to TiDB, and start it", t.Start(l.tidb)))
 	}
 	// TiKV serves by now, so a failed change does not end resume at once. The operator gets its
@@ -163,7 +164,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 		if err == nil {
 			return
 		}
-		step := t.startByHand("Run this line again, without hosts that are lost", c)
+		step := t.StartByHand("Run this line again, without hosts that are lost", c)
 		step.Why = base.Reason(err)
 		res.Left = append(res.Left, step)
 		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
@@ -173,19 +174,9 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	last := l.finalChange(res.Steps)
 	lastErr := last.Run(ctx)
 	reportIfFailed(last, lastErr)
-	if t.entireCluster {
-		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
-			t.LeftToDo(t.leftOut))
+	if t.IsEntire() {
+		res.Left = slices.Concat(res.Left, t.RemainingClientSteps(),
+			t.LeftToDo(t.LeftOut))
 	}
-	t.adaptCurlCommands(res)
-}
-
-// clientsToStart returns the remaining clients of these roles that may start. It skips a client
-// that a scale-out has not started yet (New). It also skips a client that a scale-in is removing
-// (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
-// has to run until PD has moved its replicas away.
-func (t *deployed) clientsToStart(roles ...deploy.Role) deploy.Nodes {
-	return t.remaining(roles...).Where(func(n deploy.Node) bool {
-		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
-	})
+	t.AdaptCurlCommands(res)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -21,7 +22,7 @@ import (
 // has the names of the problems that the operator has accepted with --force.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
 	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet, OneOutput: a.OneOutput,
-		Held: a.deployed.isHolding(), Accepted: map[string]bool{}}
+		Held: a.deployed.IsHolding(), Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
 	}
@@ -81,4 +82,31 @@ func printOutcome[T any](a *app, res *T, err error, render func(*T) *console.Doc
 		return err
 	}
 	return a.OutputDoc(nil, render(res))
+}
+
+func (a *app) showChanges(title string, changes ...deploy.Change) {
+	var d console.Doc
+	addChanges(d.Section("%s", title), changes...)
+	d.Gap()
+	a.ShowDoc(&d)
+}
+
+func addChanges(d *console.Doc, changes ...deploy.Change) {
+	for _, c := range changes {
+		for _, line := range c.Commands {
+			d.Verbatim(line)
+		}
+		for _, effect := range c.Effects {
+			d.Line("%s", effect)
+		}
+	}
+}
+
+// confirm asks a question, and fails unless the answer is yes.
+func (a *app) confirm(command, question string, yes bool) error {
+	if ok, err := a.Ask(question, yes); err != nil || ok {
+		return err
+	}
+	return &base.Error{Class: base.ErrDeclined, Op: command,
+		Reason: "you did not answer yes; nothing was changed"}
 }

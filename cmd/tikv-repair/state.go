@@ -78,3 +78,17 @@ func (a *app) checkBeforeApply(ctx context.Context, stores []console.Store, p *p
 	})
 	return err
 }
+
+// advise returns err with next as its next step. The text and the class stay the same.
+func advise(err error, next advice.Text) error {
+	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
+}
+
+// withNext replaces the advice of an error. first has the new advice. Unwrap lists it first, so
+// that a search of the error tree finds it before the old advice.
+type withNext struct {
+	error
+	first *base.Error
+}
+
+func (e withNext) Unwrap() []error { return []error{e.first, e.error} }

@@ -88,12 +88,12 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 }
 
 // withResume returns s with resume as its next step, if a resume has begun and not finished. The
-// stores do not record that. On Kubernetes the hold does (adviseOnHold), and elsewhere a file in
+// stores do not record that. On Kubernetes the hold does (AdviseOnHold), and elsewhere a file in
 // this user's cache. The cache is not asked if only some stores are repaired (Mixed). The methods
 // of a.deployed work on nil, which means that there is no deployment.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
-	if s.Mixed() || a.deployed.stopsServers() {
-		return a.deployed.adviseOnHold(s)
+	if s.Mixed() || a.deployed.StopsServers() {
+		return a.deployed.AdviseOnHold(s)
 	}
 	var stores []string
 	for _, d := range dirs {

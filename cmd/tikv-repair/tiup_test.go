@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -236,8 +237,8 @@ func TestTiupShortensSuggestions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := deployed{Topology: deploy.Topology{Nodes: c.Nodes}}
-	run.leftOut = c.Nodes.Named("h2", "h3")
+	run := target.Cluster{Topology: deploy.Topology{Nodes: c.Nodes}}
+	run.LeftOut = c.Nodes.Named("h2", "h3")
 	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
 	for want, text := range map[string]advice.Text{
 		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),
@@ -246,7 +247,7 @@ func TestTiupShortensSuggestions(t *testing.T) {
 		"check tidb@h1:/pd":        advice.Say("`check %D`", "tidb@h1:/pd"),
 		"check " + both[0] + " /x": advice.Say("`check %D /x`", both[0]),
 	} {
-		got := fmt.Sprint(advice.Part{Command: run.shorten(text[0].Command)})
+		got := fmt.Sprint(advice.Part{Command: run.Shorten(text[0].Command)})
 		if got != "tikv-repair "+want {
 			t.Errorf("%s, want %s", got, want)
 		}

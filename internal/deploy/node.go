@@ -94,6 +94,18 @@ func (n Node) HasAddress(address string) bool {
 // IsStore tells whether a store of PD is, or was, that of the node.
 func (n Node) IsStore(s pdstate.Store) bool { return n.StoreID == s.ID || n.HasAddress(s.Address) }
 
+func (n Node) isCurrentStore(s pdstate.Store) bool {
+	return n.IsStore(s) && s.State != pdstate.StoreTombstone
+}
+
+// AddressIn returns the address by which PD knows the store of the node.
+func (n Node) AddressIn(known []pdstate.Store) string {
+	if i := slices.IndexFunc(known, n.isCurrentStore); i >= 0 {
+		return known[i].Address
+	}
+	return n.Advertised
+}
+
 // OnHost tells whether name is a name of the node's host.
 func (n Node) OnHost(name string) bool {
 	name = strings.Trim(name, "[]")
@@ -151,4 +163,13 @@ func (ns Nodes) Dirs() (dirs []string) {
 		dirs = append(dirs, n.Data.String())
 	}
 	return dirs
+}
+
+// CurrentStores returns the nodes that PD knows as stores, and not as tombstones. A deployment may
+// still list a node after a scale-in. known are the stores of PD. If there are none, PD could not
+// tell, and all nodes of TiKV are returned.
+func (ns Nodes) CurrentStores(known []pdstate.Store) Nodes {
+	return ns.Of(TiKV).Where(func(n Node) bool {
+		return len(known) == 0 || slices.ContainsFunc(known, n.isCurrentStore)
+	})
 }

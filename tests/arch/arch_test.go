@@ -35,12 +35,14 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "internal/kube", "internal/deploy", "resume", "repair", "examine", "cluster",
+	"cmd": {"tiup", "internal/kube", "internal/target", "internal/deploy", "resume", "repair",
+		"examine", "cluster",
 		"export", "compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
-		"cluster", "examine", "export", "internal/choice",
+		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
+		"internal/deploy",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -85,9 +87,12 @@ var mayImport = map[string][]string{
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
 		"engine/progress", "engine/pd/api"},
 	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
+	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
+		"engine/base", "pdstate", "raftstate"},
 	// Decisions.
-	"internal/pdschema": {"tidb", "mvcc", "pdstate"},
-	"internal/choice":   {"repair", "plan", "engine/base", "mvcc"},
+	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/text", "engine/base", "pdstate"},
+	"internal/pdschema":  {"tidb", "mvcc", "pdstate"},
+	"internal/choice":    {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
 	"internal/smallpages": {},
 	// Leaves of the engine.

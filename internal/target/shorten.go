@@ -1,42 +1,40 @@
-package main
+package target
 
 import (
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
 // Shared code suggests commands with one HOST:DIR for each store. An operator who has typed --tiup
 // or --kube need not type these directories. This file shortens the suggested commands.
 
-// shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
+// Shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
 // same nodes. That flag selects the remaining nodes: all but those that the run leaves out.
 //
 // For example, "undo --tiup prod h1:/data h2:/data" becomes "undo --tiup prod", if these two are
 // the only remaining stores.
-func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
-	if t.needsDirs(command) {
-		return t.withPodNames(command)
+func (c *Cluster) Shorten(command []advice.Arg) []advice.Arg {
+	if c.needsDirs(command) {
+		return c.withPodNames(command)
 	}
 	short := dropFlag(withoutDirs(command), "--pd-url")
 	// recover and reset save their --without, and commands such as resume and undo read it.
-	if t.isNewRepair && slices.Contains(afterRepair, short[0].Text) {
+	if c.request.isNewRepair() && slices.Contains(afterRepair, short[0].Text) {
 		return dropFlag(short, "--without")
 	}
 	return short
 }
 
 // needsDirs tells whether a command would select other nodes if it had no directories.
-func (t *deployed) needsDirs(command []advice.Arg) bool {
-	unnamedStores := t.remaining(deploy.TiKV)
+func (c *Cluster) needsDirs(command []advice.Arg) bool {
+	unnamedStores := c.Remaining(deploy.TiKV)
 	for _, arg := range command {
 		switch {
 		case arg.Kind == advice.Dir:
-			owners := t.remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
+			owners := c.Remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
 			if len(owners) == 0 {
 				return true
 			}
@@ -49,7 +47,7 @@ func (t *deployed) needsDirs(command []advice.Arg) bool {
 		return false
 	}
 	// A command for only some stores must name them. But resume finds held servers itself.
-	resumesHold := command[0].Text == "resume" && t.isHolding()
+	resumesHold := command[0].Text == "resume" && c.IsHolding()
 	return !resumesHold
 }
 
@@ -84,10 +82,10 @@ func dropFlag(command []advice.Arg, flag string) []advice.Arg {
 var flagsWithDir = []string{"--pd", "--other-store", "--from"}
 
 // withPodNames names the directories in a command by their pods, if they have one.
-func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
+func (c *Cluster) withPodNames(command []advice.Arg) []advice.Arg {
 	command = slices.Clone(command)
 	for i, arg := range command {
-		named := t.Nodes.Named(arg.Text)
+		named := c.Nodes.Named(arg.Text)
 		isValue := i > 0 && slices.Contains(flagsWithDir, command[i-1].Text)
 		// A node whose id is just its host name is a pod.
 		if arg.Kind == advice.Dir && !isValue && len(named) == 1 && named[0].ID() == named[0].Host {
@@ -96,17 +94,3 @@ func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
 	}
 	return command
 }
-
-// advise returns err with next as its next step. The text and the class stay the same.
-func advise(err error, next advice.Text) error {
-	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
-}
-
-// withNext replaces the advice of an error. first has the new advice. Unwrap lists it first, so
-// that a search of the error tree finds it before the old advice.
-type withNext struct {
-	error
-	first *base.Error
-}
-
-func (e withNext) Unwrap() []error { return []error{e.first, e.error} }

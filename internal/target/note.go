@@ -1,4 +1,4 @@
-package main
+package target
 
 import (
 	"context"
@@ -26,17 +26,17 @@ type lostNote struct {
 }
 
 // noteFile returns the path and the Topology of the lostNote. The path is "" if there is no cache.
-func (t *deployed) noteFile(cache string) (file, topology string) {
+func (c *Cluster) noteFile(cache string) (file, topology string) {
 	if cache != "" {
-		file = path.Join(cache, t.Flag.Name+"-"+url.PathEscape(t.Flag.Value)+".json")
+		file = path.Join(cache, c.Flag.Name+"-"+url.PathEscape(c.Flag.Value)+".json")
 	}
-	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Source, t.Nodes.IDs())))
+	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, c.Source, c.Nodes.IDs())))
 }
 
-func (a *app) readNote() steps.LastRepair {
-	file, topology := a.deployed.noteFile(a.CacheDir)
+func (c *Cluster) readNote() steps.LastRepair {
+	file, topology := c.noteFile(c.env.CacheDir)
 	const maxSize = 1 << 20
-	b, err := base.ReadText(a.FS, file, maxSize)
+	b, err := base.ReadText(c.env.FS, file, maxSize)
 	if err != nil {
 		return steps.LastRepair{}
 	}
@@ -49,14 +49,14 @@ func (a *app) readNote() steps.LastRepair {
 
 // writeNote saves last as the lostNote. It writes nothing if neither last nor the old note has a
 // lost node. An error is only logged, because the stores have the same facts until discard.
-func (a *app) writeNote(last steps.LastRepair) {
-	file, topology := a.deployed.noteFile(a.CacheDir)
-	if file == "" || len(a.deployed.nodesLostAt(last))+len(a.deployed.notedLost) == 0 {
+func (c *Cluster) writeNote(last steps.LastRepair) {
+	file, topology := c.noteFile(c.env.CacheDir)
+	if file == "" || len(c.nodesLostAt(last))+len(c.notedLost) == 0 {
 		return
 	}
 	note := lostNote{topology, last}
-	if err := note.save(a.FS, file); err != nil {
-		a.Log.Info("lost nodes not noted", "error", err.Error())
+	if err := note.save(c.env.FS, file); err != nil {
+		c.env.LogError("lost nodes not noted", err)
 	}
 }
 
@@ -71,10 +71,10 @@ func (n lostNote) save(fs base.FS, file string) error {
 	return base.ReplacePrivate(fs, file, ".tmp", b)
 }
 
-// route returns the way to a host. If the lostNote calls all stores and members on that host lost,
-// route tells the deployment not to wait long for it.
-func (t *deployed) route(ctx context.Context, at remote.Address) (remote.Route, error) {
-	on := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	allLost := len(on) > 0 && len(on.Without(t.notedLost)) == 0
-	return t.Route(ctx, at, allLost)
+// RouteTo returns the way to a host. If the lostNote calls all stores and members on that host
+// lost, RouteTo tells the deployment not to wait long for it.
+func (c *Cluster) RouteTo(ctx context.Context, at remote.Address) (remote.Route, error) {
+	on := c.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
+	allLost := len(on) > 0 && len(on.Without(c.notedLost)) == 0
+	return c.Route(ctx, at, allLost)
 }

@@ -1,0 +1,79 @@
+package look
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
+	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file describes the cluster of --tiup or --kube to the commands that look.
+
+// init makes each directory answer the questions of package target.
+func init() {
+	Attach(func(a *App, l *ask.Local) {
+		dir := l.Dir()
+		open := func() (*scan.Store, error) {
+			o := a.ReadOptions().PastDamage()
+			o.NoRaft, o.NoRegions = true, true
+			return scan.Open(a.StoreFS(dir), dir, o)
+		}
+		l.Attach(target.Dir{FS: a.FS, Path: dir, Name: a.Locate(dir), Open: open})
+	})
+}
+
+// UseDeployment sets a.Nodes from the nodes that t has selected.
+func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
+	stores := t.Remaining(deploy.TiKV)
+	a.Nodes = Nodes{Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
+		IDs: map[string]string{}, Gone: describeGone(ctx, t),
+		Excluded:     len(t.States.In(nodestate.Excluded).Of(deploy.TiKV)) > 0,
+		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}
+	for _, n := range stores {
+		a.Nodes.IDs[n.Data.String()] = n.ID()
+	}
+	if t.IsCheck() && t.StopsServers() {
+		state := t.State()
+		a.Nodes.Live = &Live{Running: state.Running.Dirs(), Holds: state.Holds,
+			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}
+		a.Nodes.Live.PD, a.Nodes.Live.PDRuns = t.UseRunningPD(ctx)
+	}
+}
+
+// describeGone returns the nodes that check goes on without, and the flags that declare them lost.
+func describeGone(ctx context.Context, t *target.Cluster) Gone {
+	nodes := t.Nodes.Among(t.States.In(nodestate.Gone...)).Among(t.LeftOut)
+	if len(nodes) == 0 {
+		return Gone{}
+	}
+	gone := Gone{Members: len(nodes.Of(deploy.PD)), Class: base.ErrIO}
+	if len(nodes.Without(t.States.In(nodestate.Empty))) == 0 {
+		gone.Class = base.ErrNotStore
+	}
+	known := t.ReadPDSummary(ctx).Stores
+	stores := nodes.CurrentStores(known)
+	// The advice names a host whose stores are all silent, instead of these stores, because
+	// --failed-stores HOST also leaves out its members of PD and its clients.
+	notSilent := slices.Concat(t.Remaining(deploy.TiKV), nodes.Of(deploy.TiKV)).
+		Without(stores.Among(t.States.In(nodestate.Silent)))
+	var silentHosts []string
+	for _, n := range stores {
+		m := MissingStore{Address: n.AddressIn(known), Node: n.ID(), Why: t.States.Of(n).Evidence}
+		if len(notSilent.Named(n.Host)) == 0 {
+			m.Host, silentHosts = n.Host, append(silentHosts, n.Host)
+		}
+		gone.Stores = append(gone.Stores, m)
+	}
+	others := nodes.Without(stores)
+	toName := others.Without(others.Named(silentHosts...))
+	gone.Others, gone.Without = others.IDs(), t.Names(toName)
+	// resume keeps the empty members of PD that were reached: it may need one for a new PD.
+	gone.WithoutAtResume = t.Names(toName.Where(
+		func(n deploy.Node) bool { return n.Role != deploy.PD || t.Sight(n).Err != nil }))
+	return gone
+}

@@ -1,0 +1,83 @@
+package target
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// This file has what resume needs of the cluster, besides the start of PD.
+
+// RemainingClientSteps returns the steps for the clients that resume has not started.
+func (c *Cluster) RemainingClientSteps() (steps []restart.Step) {
+	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 {
+		steps = append(steps, restart.Step{
+			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
+			Why:  "resume has left them out, so they may have their state from before the repair"})
+	}
+	if rest := c.ClientsToStart(deploy.LateClients...); len(rest) > 0 {
+		step := c.StartByHand("After the steps above, start the other clients", c.Start(rest),
+			c.Finish(rest))
+		if c.IsHolding() {
+			step.Warnings = []string{"the operator stays paused until then"}
+		}
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+// StartByHand returns a step with the title what, and the shell commands of changes. On Kubernetes,
+// a change has no such commands. The step then says to run resume again.
+func (c *Cluster) StartByHand(what string, changes ...deploy.Change) restart.Step {
+	step := restart.Step{What: what}
+	for _, c := range changes {
+		step.Commands = append(step.Commands, c.Commands...)
+	}
+	if step.Commands == nil {
+		step.Commands = []string{c.Command("resume").String()}
+	}
+	return step
+}
+
+// AdaptCurlCommands rewrites the curl commands in a result, so that they work on the control host.
+// On Kubernetes, for example, curl has to run in the pod of PD.
+func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
+	curl := c.Curl(c.FirstMember())
+	spell := func(lines []string) {
+		for i, line := range lines {
+			if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
+				lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)
+			}
+		}
+	}
+	spell(res.Changed.Restore)
+	for _, step := range res.Left {
+		spell(step.Commands)
+	}
+}
+
+// ClientsToStart returns the remaining clients of these roles that may start. It skips a client
+// that a scale-out has not started yet (New). It also skips a client that a scale-in is removing
+// (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
+// has to run until PD has moved its replicas away.
+func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
+	return c.Remaining(roles...).Where(func(n deploy.Node) bool {
+		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
+	})
+}
+
+// SetPDConnection gives resume the address of PD and the certificates, unless flags have done so.
+func (c *Cluster) SetPDConnection(ctx context.Context, o *resume.Options) (err error) {
+	o.URL = cmp.Or(o.URL, c.FirstMember().Advertised)
+	if o.Way, err = c.ReachPD(ctx, o.URL); err != nil {
+		return err
+	}
+	if o.CACert+o.Cert+o.Key == "" {
+		o.CACert, o.Cert, o.Key = o.Way.CACert, o.Way.Cert, o.Way.Key
+	}
+	return nil
+}
