@@ -103,7 +103,12 @@ func (osFS) CopyAttrs(name, like string) error {
 	}
 	err := IO("chmod", name, unix.Chmod(name, uint32(mode)))
 	if err == nil && (have.Uid != want.Uid || have.Gid != want.Gid) {
-		if e := os.Chown(name, int(want.Uid), int(want.Gid)); e != nil {
+		// With an fsGroup, Kubernetes gives a pod its files through their group, and leaves their
+		// old owners. The pod may not give a file away, and need not.
+		const groupReadsAndWrites = 0o060
+		groupIsEnough := have.Gid == want.Gid && mode&groupReadsAndWrites == groupReadsAndWrites
+		e := os.Chown(name, int(want.Uid), int(want.Gid))
+		if e != nil && !(groupIsEnough && isAttrRefusal(e)) {
 			err = &Error{Class: ErrIO, Op: "chown", Path: name, Err: e,
 				Advice: advice.Say("run as root or as the owner of %s", like)}
 		}
