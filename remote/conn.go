@@ -10,8 +10,12 @@ import (
 )
 
 // Each end of a link sends a ping if it has heard nothing for pingAfter. After a silence of
-// linkTimeout, it closes the link.
-const pingAfter, linkTimeout = 3 * time.Second, 12 * time.Second
+// linkTimeout, it closes the link. The link must survive a network that stalls for a minute. TCP
+// doubles its pauses meanwhile, so its next attempt can take another minute.
+const pingAfter, linkTimeout = 3 * time.Second, 130 * time.Second
+
+// loginTimeout is how long a host may take for its first answer.
+const loginTimeout = 24 * time.Second
 
 // http2Settings returns the settings that both ends of a link use. It needs no TLS inside ssh.
 func http2Settings() (*http.Protocols, *http.HTTP2Config) {

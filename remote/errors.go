@@ -93,6 +93,24 @@ type refusal struct{}
 func (refusal) Error() string        { return "the login has failed" }
 func (refusal) Is(target error) bool { return target == ErrUnreachable }
 
+// errCut is ErrUnreachable for a link that has broken after its host has answered.
+var errCut error = cut{}
+
+type cut struct{}
+
+func (cut) Error() string        { return "the link is cut" }
+func (cut) Is(target error) bool { return target == ErrUnreachable }
+
+// IsCut tells whether err is that of a link which has broken after its host has answered. Such a
+// host is most likely alive.
+func IsCut(err error) bool { return errors.As(err, new(cut)) }
+
+// cutError returns the error for such a link. reason may be "".
+func (a Address) cutError(reason string) error {
+	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: a.String(), Reason: reason,
+		Err: errCut, Advice: advice.Words("when the host answers, run the same command again")}
+}
+
 // Unreachable tells whether err is an error of the link.
 func Unreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
 

@@ -84,10 +84,11 @@ func (s *Session) connectRelay(ctx context.Context) (*Session, error) {
 	return l.Session, l.err
 }
 
-// sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time.
+// sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time: at
+// the login soon, and later only after linkTimeout.
 // ClearAllForwardings does not cover the agent, with whose keys a host could reach the others.
 var sshOptions = []string{"ClearAllForwardings=yes", "ForwardAgent=no", "ConnectTimeout=12",
-	"ServerAliveInterval=3", "ServerAliveCountMax=3"}
+	"ServerAliveInterval=10", "ServerAliveCountMax=13"}
 
 // Texts by which a failed login is classified. All but noShell are messages of OpenSSH.
 const (
@@ -201,6 +202,8 @@ func (s *Session) loginError(said error) error {
 	case has(unknownKey) && !has("changed"):
 		e.Advice = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new "+
 			"hosts: `--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
+	case has(unknownKey): // the host has answered, with another key
+		e.Advice = advice.Say("make ssh %s work, and run the same command again", s.Login())
 	case s.options.Rsh != "":
 		e.Err = ErrUnreachable
 		e.Advice = advice.Say("make the command of --rsh work, and run the same command again")

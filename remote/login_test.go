@@ -47,7 +47,7 @@ esac
 	dir := t.TempDir()
 	a, b, c := open(t, "h1:"+dir, o), open(t, "h1:"+dir+"/.", o), open(t, "h1:"+t.TempDir(), o)
 	const want = "-T -x -o IdentitiesOnly=yes -o ClearAllForwardings=yes -o ForwardAgent=no " +
-		"-o ServerAliveInterval=3 -o ServerAliveCountMax=3 -o connecttimeout=99 h1 sh"
+		"-o ServerAliveInterval=10 -o ServerAliveCountMax=13 -o connecttimeout=99 h1 sh"
 	if got := calls(); len(got) != 3 || got[2] != want || prompts != 1 {
 		t.Errorf("%d prompts, calls of ssh: %q", prompts, got)
 	}

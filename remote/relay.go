@@ -137,12 +137,12 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 }
 
 // tunnelError returns the error for a far end that has not started. A base.Error stays as it is,
-// unless it is an error of the link. All other errors count as a failed login.
+// unless it is an error of the link. All other errors count as a cut link: the relay has answered.
 func (s *Session) tunnelError(err error) error {
 	if errors.As(err, new(*base.Error)) && !Unreachable(err) {
 		return err
 	}
-	return s.loginError(errors.New(reasonOf(err)))
+	return s.cutError(reasonOf(err))
 }
 
 // tunnel is a call of the relay as the pipes of a session.

@@ -224,6 +224,8 @@ func (c cable) Write(p []byte) (int, error) {
 func (c cable) Close() error { return nil }
 
 func TestBothEndsNoticeCutLink(t *testing.T) {
+	// After a stall of one minute, TCP may need another one to go on.
+	isInTime := func(d time.Duration) bool { return d > 2*time.Minute && d < 135*time.Second }
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
@@ -236,10 +238,10 @@ func TestBothEndsNoticeCutLink(t *testing.T) {
 		at := time.Now().Add(10 * time.Second)
 		time.AfterFunc(time.Until(at), func() { cut.Store(true) })
 		_, err := call(t.Context(), s, "wait", "")
-		if !remote.Unreachable(err) || time.Since(at) > 15*time.Second {
+		if !remote.IsCut(err) || !isInTime(time.Since(at)) {
 			t.Errorf("after %v: %v", time.Since(at), err)
 		}
-		if d := (<-freed).Sub(at); d > 15*time.Second {
+		if d := (<-freed).Sub(at); !isInTime(d) {
 			t.Errorf("the far end has ended after %v", d)
 		}
 	})
@@ -300,7 +302,7 @@ func TestHostCannotRunProgram(t *testing.T) {
 		return remote.Options{Version: "v1", Rsh: tools(t, map[string]string{name: script})}
 	}
 	for want, o := range map[string]remote.Options{
-		"/tikv-repair-linux-riscv64": with("uname", "[ $1 = -s ] && echo Linux || echo riscv64"),
+		"GOARCH=riscv64 go build": with("uname", "[ $1 = -s ] && echo Linux || echo riscv64"),
 		// The file tikv-repair-plan-x.json beside the program is not for the host.
 		"no build for a host":       with("uname", "[ $1 = -s ] && echo plan || echo x.json"),
 		"more than 1 MiB":           {Rsh: `sh -c 'head -c 2000000 /dev/zero; cat >&2'`},
@@ -321,5 +323,13 @@ func TestHostCannotRunProgram(t *testing.T) {
 			remote.Unreachable(err) != strings.HasPrefix(want, "reach") {
 			t.Errorf("want %s: %v; next: %s", want, err, base.Next(err))
 		}
+	}
+}
+
+func TestLoginThatBreaksHasAnswered(t *testing.T) {
+	o := remote.Options{Logins: new(remote.Logins),
+		Rsh: `sh -c 'echo "tikv-repair: home /"; echo Broken pipe >&2; exit 255'`}
+	if err := remote.NewSession(remote.Parse("h1:/data"), o).Open(t.Context()); !remote.IsCut(err) {
+		t.Error(err)
 	}
 }

@@ -3,7 +3,6 @@ package remote
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -14,8 +13,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
@@ -79,6 +76,7 @@ type Session struct {
 
 	noted   atomic.Int64           // bytes of notes
 	refused atomic.Pointer[string] // why this end has closed the link
+	linkErr atomic.Pointer[error]  // see LinkError
 }
 
 // Limits of what a host may send besides the output of calls, in bytes.
@@ -227,18 +225,26 @@ func (s *Session) signal(path, id string) {
 }
 
 // closeWithError closes a link that has failed, and returns the error of its calls.
-func (s *Session) closeWithError() error {
+func (s *Session) closeWithError() (err error) {
+	defer func() { s.linkErr.CompareAndSwap(nil, &err) }()
 	s.conn.Close()
 	if why := s.refused.Load(); why != nil {
-		return Malformed(s.String(), *why, ErrUnreachable)
+		return Malformed(s.String(), *why, errCut)
 	}
 	reason := ""
 	if c, ok := s.conn.pipes.(interface{ lastWords() string }); ok {
 		reason = c.lastWords()
 	}
-	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: s.String(),
-		Reason: cmp.Or(reason, "the link is cut"), Err: ErrUnreachable,
-		Advice: advice.Words("when the host answers, run the same command again")}
+	return s.cutError(reason)
+}
+
+// LinkError returns the error of the first call that has failed because of the link; nil if none
+// has.
+func (s *Session) LinkError() error {
+	if err := s.linkErr.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // Call sends a request. The reader returns the error of the handler in place of io.EOF, and the

@@ -80,13 +80,15 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 		return nil, base.Interrupted(ctx)
 	case errors.As(err, new(*base.Error)):
 		return nil, err
+	case scriptRan && (status == sshFailed || errors.Is(err, os.ErrDeadlineExceeded)):
+		return nil, s.cutError(stderr)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, errors.New("the host does not answer")
 	case strings.Contains(stderr, "unknown flag: "+relayFlag):
 		return nil,
 			s.startError(base.ErrUnsupported, s.options.Program+" is an older release, and "+
 				"this one is "+s.options.Version, installAdvice)
-	case scriptRan && status != sshFailed:
+	case scriptRan:
 		return nil, s.startError(base.ErrIO, cmp.Or(stderr, "the shell has ended"), installAdvice)
 	case usesSSH && status == 1: // of the login shell, such as nologin or false
 		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), stderr))
@@ -125,7 +127,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 	}
 	var sent build
 	if s.options.Prompt == nil { // otherwise someone may be typing a password
-		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
+		_ = c.out.SetReadDeadline(time.Now().Add(loginTimeout))
 	}
 	for left := maxGreeting; left > 0; {
 		raw, err := c.ReadSlice('\n')
@@ -177,7 +179,7 @@ func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn fun
 			return errors.Join(c.out.SetReadDeadline(time.Time{}),
 				c.in.SetWriteDeadline(time.Time{}))
 		}
-		_ = c.out.SetReadDeadline(time.Now().Add(2 * linkTimeout))
+		_ = c.out.SetReadDeadline(time.Now().Add(linkTimeout))
 	}
 	return s.startError(base.ErrIO, "the login prints more than 1 MiB",
 		advice.Words("make the login scripts of that host print less"))
@@ -236,8 +238,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 		if ok, _ := base.Exists(base.NewOS(), name); !ok {
 			return own, s.startError(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),
-				advice.Say("save the build of %s for %s as %s, and run the same command again",
-					s.options.Version, kind, name))
+				adviseBuild(s.options.Version, kind, path.Dir(name)))
 		}
 	}
 	once, _ := hashedBuilds.LoadOrStore(name, sync.OnceValues(func() (build, error) {
@@ -251,6 +252,25 @@ func (s *Session) buildFor(uname string) (build, error) {
 		return build{name, fmt.Sprintf("%x", h.Sum(nil)), n}, base.IO("read", name, err)
 	}))
 	return once.(func() (build, error))()
+}
+
+// adviseBuild returns the command that makes the build for a kind of host, in dir. On a Mac, it
+// makes both builds for Linux, because the next host may need the other one.
+func adviseBuild(version, kind, dir string) advice.Text {
+	kinds := []string{kind}
+	if runtime.GOOS != "linux" && (kind == "linux-amd64" || kind == "linux-arm64") {
+		kinds = []string{"linux-amd64", "linux-arm64"}
+	}
+	var builds []string
+	for _, kind := range kinds {
+		system, arch, _ := strings.Cut(kind, "-")
+		builds = append(builds, fmt.Sprintf(
+			"CGO_ENABLED=0 GOOS=%s GOARCH=%s go build -trimpath -ldflags %s -o %s ./cmd/tikv-repair",
+			system, arch, advice.Quote("-s -w -X main.version="+version),
+			advice.Quote(path.Join(dir, "tikv-repair-"+kind))))
+	}
+	return advice.Words("type this in the sources of " + version + ", and run the same command " +
+		"again\n    " + strings.Join(builds, " && "))
 }
 
 // upload writes a build to the standard input of start.sh, and shows the progress.

@@ -29,6 +29,8 @@ type Net struct {
 	// the link: before the far end sees the call or, with CutAfter, when it has carried it out.
 	CutAt    int
 	CutAfter bool
+	// StaysCut: the host of that session then takes no new link.
+	StaysCut bool
 
 	mu    sync.Mutex
 	calls []Call
@@ -47,7 +49,10 @@ type Call struct {
 func (n *Net) Options() remote.Options { return remote.Options{Link: n.link, Trace: n.trace} }
 
 func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
-	if slices.Contains(n.Down, at.Host) {
+	n.mu.Lock()
+	isCutOff := n.StaysCut && n.cut != nil && n.cut.Session.Host == at.Host
+	n.mu.Unlock()
+	if isCutOff || slices.Contains(n.Down, at.Host) {
 		return nil, errors.New("no route to host")
 	}
 	if slices.Contains(n.Refusing, at.Host) {

@@ -160,12 +160,26 @@ shown 'Type yes' 2
 "$hosts" drop "$work" h4
 cut=$SECONDS status=0
 echo yes >&3
-wait $! || status=$?
+cut_run=$!
+
+begin 'meanwhile, another link stalls for a minute'
+put store0 h3/srv/stalled
+mkfifo stalled
+on ctl script -qefc "$program --progress=none clean h3:/srv/stalled" /dev/null < stalled &> out.stalled &
+exec 4> stalled
+for _ in {1..300}; do grep -q 'Type yes' out.stalled && break || sleep 0.1; done
+"$hosts" drop "$work" h3
+echo yes >&4
+sleep 60
+"$hosts" back "$work" h3
+wait $! || fail "the run has not survived: $(cat out.stalled)"
+exec 4>&-
+wait $cut_run || status=$?
 exec 3>&-
 # The link is cut before the fence, so nothing was written.
-((status == 8 && SECONDS - cut <= 15)) || fail "status $status after $((SECONDS - cut)) s"
-flock -w $((cut + 16 - SECONDS)) h4/srv/kv/LOCK true || fail 'the far end keeps the lock'
-while runs h4 && ((SECONDS - cut <= 16)); do sleep 0.1; done
+((status == 8 && SECONDS - cut <= 135)) || fail "status $status after $((SECONDS - cut)) s"
+flock -w $((cut + 136 - SECONDS)) h4/srv/kv/LOCK true || fail 'the far end keeps the lock'
+while runs h4 && ((SECONDS - cut <= 136)); do sleep 0.1; done
 nothing_left h4
 on h4 ip addr flush dev eth0 # from now on, ssh gives up at once
 on ctl ip route add unreachable 10.0.1.4
