@@ -84,6 +84,8 @@ type Summary struct {
 	Etcd34 bool `json:"etcd_3_4,omitempty"`
 	// MemberIDs are etcd's ids of all members.
 	MemberIDs []uint64 `json:"member_ids,omitempty"`
+	// EtcdMembers describes them. Reports and plans lack it.
+	EtcdMembers []EtcdMember `json:"-"`
 
 	Backend string `json:"backend"`           // the bbolt file that counts
 	Index   uint64 `json:"consistent_index"`  // of the last log entry in it
@@ -151,6 +153,16 @@ type Member struct {
 	ClientURLs []string `json:"client_urls"`
 	// Program is the path of its pd-server; empty: unknown.
 	Program string `json:"program,omitempty"`
+}
+
+// EtcdMember is one entry in etcd's list of members.
+type EtcdMember struct {
+	ID uint64
+	// Name is "" if the member was added, and has never started.
+	Name     string
+	PeerURLs []string
+	// Dir is the given directory that has its data; "": none has.
+	Dir string
 }
 
 // Limit is a limit of PD's schedulers and its value in the persisted configuration.

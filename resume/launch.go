@@ -139,6 +139,9 @@ func (r *run) stepsWhilePDIsStopped(input restart.Input) []restart.Step {
 
 // steps returns the steps of this run. A repair of only PD leaves no backup to discard.
 func (r *run) steps(input restart.Input) []restart.Step {
+	if r.Launcher != nil {
+		input.LateClients = r.Launcher.LateClients
+	}
 	return slices.DeleteFunc(restart.Steps(input),
 		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }

@@ -41,6 +41,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	}
 	for _, m := range k.Etcd.Members {
 		p.MemberIDs = append(p.MemberIDs, m.ID)
+		p.EtcdMembers = append(p.EtcdMembers, m.toPDState(ks))
 		if m.ID == k.Etcd.MemberID {
 			p.Newest.Name, p.Newest.PeerURLs, p.Newest.ClientURLs = m.Name, m.PeerURLs, m.ClientURLs
 			continue
@@ -74,6 +75,17 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 		raiseMaxID(x, &p.MaxID)
 	}
 	return p
+}
+
+// toPDState returns a member with its directory, if that is among ks.
+func (m EtcdMember) toPDState(ks []*Knowledge) pdstate.EtcdMember {
+	out := pdstate.EtcdMember{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs}
+	for _, k := range ks {
+		if k.Etcd.MemberID == m.ID {
+			out.Dir = k.Dir
+		}
+	}
+	return out
 }
 
 func inDir(s Source) string { return s.String() + " in " + s.Dir }

@@ -198,3 +198,22 @@ func (s *stepBuilder) addReplaceMembers() {
 			Done:     s.curlGet("members") + " shows the member again"})
 	}
 }
+
+// addReplaceAbsentMembers is addReplaceMembers for those whose directories were not given. They may
+// be sound, so the operator decides. After a repair, they are no obstacle to service.
+func (s *stepBuilder) addReplaceAbsentMembers() {
+	hasOwnSteps := len(s.faultsCuredBy(pdstate.CureReplace)) > 0
+	if s.route != PDRouteStart || s.input.Repair != nil || hasOwnSteps {
+		return
+	}
+	for _, m := range s.pd.EtcdMembers {
+		if m.Dir != "" {
+			continue
+		}
+		s.add(Step{What: fmt.Sprintf("Only if the member at %s has no data: remove it. Then start it "+
+			"on an empty directory, with --join=%s in place of --initial-cluster",
+			strings.Join(m.PeerURLs, ","), s.url()),
+			Why:      "its directory was not given, and PD refuses a member that it knows already",
+			Commands: []string{s.curl(del("members/id/%d", m.ID))}})
+	}
+}

@@ -35,7 +35,8 @@ type Input struct {
 	ReviveAt string `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
 	// each other in the cluster that they were copied from.
-	PDMoved bool `json:"-"`
+	PDMoved     bool        `json:"-"`
+	LateClients LateClients `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included
@@ -120,6 +121,7 @@ func Steps(in Input) []Step {
 	s.addSetConfigAside()
 	if in.Live == nil {
 		s.addStartPD()
+		s.addReplaceAbsentMembers()
 	}
 	s.addCancelScaleIn()
 	s.addRaiseIDs()

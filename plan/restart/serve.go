@@ -126,24 +126,8 @@ func (s *stepBuilder) addDataChecks() {
 	if r == nil {
 		return
 	}
-	after := func(p Step) { p.Kind = KindAfter; s.add(p) }
-	if s.pd != nil && slices.ContainsFunc(s.pd.Stores, pdstate.Store.TiFlash) {
-		after(Step{What: "Remove all TiFlash replicas with ALTER TABLE … SET TIFLASH REPLICA 0. " +
-			"Empty the data directories of TiFlash, start it, and add the replicas again",
-			Why: "the repair does not change TiFlash, and its data may differ now"})
-	}
-	if r.mayLose() {
-		why := "they may have copied writes that the repair has lost"
-		if r.ToTime != "" {
-			why = "they may have copied changes later than " + r.ToTime +
-				", which the repair removed"
-		}
-		what := "Remove all changefeeds and log backups. Start them again from a new full copy"
-		if r.NoTiDB {
-			what = "If other systems copy the changes of this cluster, give them a new full copy"
-		}
-		after(Step{What: what, Why: why})
-	}
+	s.addReplaceTiFlash()
+	s.addEndCopies()
 	if !r.NoTiDB {
 		s.addCheckTables()
 	}

@@ -31,6 +31,8 @@ type Step struct {
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
+	// NeedsClients: people can do the step only when TiFlash and TiCDC run again.
+	NeedsClients bool `json:"needs_clients,omitempty"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Peers are those that the requests remove, in the same order.

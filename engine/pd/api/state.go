@@ -29,8 +29,9 @@ const singleKey = ""
 // members is PD's list of its members.
 type members struct {
 	Members []struct {
-		ID   uint64 `json:"member_id"`
-		Name string `json:"name"`
+		ID       uint64   `json:"member_id"`
+		Name     string   `json:"name"`
+		PeerURLs []string `json:"peer_urls"`
 	} `json:"members"`
 	Leader struct {
 		Name string `json:"name"`
@@ -179,6 +180,8 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 	}
 	for _, x := range m.Members {
 		e.MemberIDs = append(e.MemberIDs, x.ID)
+		e.EtcdMembers = append(e.EtcdMembers,
+			pdstate.EtcdMember{ID: x.ID, Name: x.Name, PeerURLs: x.PeerURLs})
 	}
 	return &e.Summary, nil
 }

@@ -1,0 +1,88 @@
+package restart
+
+import "github.com/tikv-repair/tikv-repair/pdstate"
+
+// TiFlash, TiCDC and log backups copy the writes of TiKV, so they may have rows that a repair has
+// removed. This file has the steps that end these copies. TiDB runs during them, and TiFlash and
+// TiCDC are still stopped.
+
+// LateClients is what a deployment knows of TiFlash and TiCDC. It is zero without one.
+type LateClients struct {
+	// EmptyTiFlash are the commands after which TiFlash starts without data.
+	EmptyTiFlash []string
+	HasTiCDC     bool
+}
+
+// addReplaceTiFlash adds the steps that give TiFlash new stores. PD accepts a new store at an old
+// address only if the old one was deleted with force, or is a tombstone (tikv/pd release-8.5
+// server/cluster/cluster.go putStoreImpl).
+func (s *stepBuilder) addReplaceTiFlash() {
+	if s.pd == nil {
+		return
+	}
+	var deletions []string
+	for _, store := range s.pd.Stores {
+		if store.TiFlash() && store.State != pdstate.StoreTombstone {
+			deletions = append(deletions, s.curl(del("store/%d?force", store.ID)))
+		}
+	}
+	empty := s.input.LateClients.EmptyTiFlash
+	if len(deletions)+len(empty) == 0 { // a new PD knows no store of TiFlash
+		return
+	}
+	s.add(Step{Kind: KindAfter,
+		What: "Remove the replicas of TiFlash: keep the statements of the first query, and run " +
+			"those of the second",
+		Why:      "the repair does not change TiFlash, and its data may differ now",
+		Commands: []string{listReplicaStatements(oldReplicas), listReplicaStatements("0")}})
+	replace := Step{Kind: KindAfter, What: "Delete the stores of TiFlash in PD, and empty its disks",
+		Commands: append(deletions, empty...)}
+	if len(empty) == 0 {
+		replace.What = "Delete the stores of TiFlash in PD. Then empty all its data directories"
+	}
+	s.add(replace)
+	s.add(Step{Kind: KindAfter, NeedsClients: true,
+		What: "When TiFlash runs again, run the statements that you have kept"})
+}
+
+// oldReplicas are the arguments of CONCAT for the present replicas of a table, with their labels.
+const oldReplicas = `REPLICA_COUNT, IF(LOCATION_LABELS = '', '', CONCAT(' LOCATION LABELS ', ` +
+	`REPLACE(QUOTE(LOCATION_LABELS), ',', QUOTE(','))))`
+
+// listReplicaStatements returns a query with one ALTER TABLE for each table in TiFlash.
+func listReplicaStatements(replicas string) string {
+	return "SELECT CONCAT('ALTER TABLE `', REPLACE(TABLE_SCHEMA, '`', '``'), '`.`', " +
+		"REPLACE(TABLE_NAME, '`', '``'), '` SET TIFLASH REPLICA ', " + replicas +
+		", ';') FROM information_schema.tiflash_replica;"
+}
+
+// addEndCopies adds the steps that end changefeeds and log backups, if the repair may lose writes.
+func (s *stepBuilder) addEndCopies() {
+	r := s.input.Repair
+	if !r.mayLose() {
+		return
+	}
+	step := Step{Kind: KindAfter, Why: "they may have copied writes that the repair has lost",
+		What: "Remove all changefeeds and log backups. Start them again from a new full copy"}
+	if r.ToTime != "" {
+		step.Why = "they may have copied changes later than " + r.ToTime +
+			", which the repair removed"
+	}
+	switch {
+	case s.input.LateClients.HasTiCDC:
+		// "cdc cli changefeed remove" needs a running TiCDC, which would first continue the
+		// changefeeds. So delete their keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow
+		// release-8.5 pkg/etcd/etcd.go ClearAllCDCInfo).
+		keys := map[string][]byte{"key": []byte("/tidb/cdc"), "range_end": []byte("/tidb/cdd")}
+		step.What = "Before TiCDC starts, save its changefeeds, and remove them"
+		step.Commands = []string{s.curl(post("/v3/kv/range", keys)) + " >> changefeeds.json",
+			s.curl(post("/v3/kv/deleterange", keys))}
+		step.Warnings = []string{"that file has the passwords of the sinks"}
+		s.add(step)
+		step = Step{Kind: KindAfter, NeedsClients: true,
+			What: "Make the changefeeds and the log backups anew, from a new full copy"}
+	case r.NoTiDB:
+		step.What = "If other systems copy the changes of this cluster, give them a new full copy"
+	}
+	s.add(step)
+}
