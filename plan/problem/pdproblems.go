@@ -65,6 +65,8 @@ func (p *PDDamage) Where() string    { return p.Dir }
 type PDNew struct {
 	Dir       string `json:"dir"`
 	ClusterID uint64 `json:"cluster_id"` // of the stores
+	// Old are the given directories of PD that fit the stores.
+	Old []string `json:"old_dirs,omitempty"`
 }
 
 func (*PDNew) Name() string       { return "pd-new" }
@@ -113,6 +115,9 @@ func (p *OrphanRegion) Where() string    { return atStore(p.Store) }
 type NewStore struct {
 	Store uint64 `json:"store_id"`
 	Dir   string `json:"dir"`
+	// Address is its own; "": unknown. OldStore has that address in PD; 0: none has.
+	Address  string `json:"address,omitempty"`
+	OldStore uint64 `json:"old_store_id,omitempty"`
 }
 
 func (*NewStore) Name() string       { return "new-store" }

@@ -51,11 +51,18 @@ func (p *RefusedSetting) Severity() Severity {
 }
 func (p *RefusedSetting) Where() string { return p.Path }
 
+// IsOfMovedStore tells whether the problem is only that last_tikv.toml names another directory.
+func (p *RefusedSetting) IsOfMovedStore() bool {
+	return p.MayStart && p.Setting == "storage.data-dir"
+}
+
 // ClusterVersion: PD does not accept stores of a release that is older than the cluster.
 type ClusterVersion struct {
 	Release string `json:"release"`
 	Cluster string `json:"cluster_version"`
 	PD      string `json:"pd,omitempty"`
+	// Nodes have Release in their deployment; none: the operator has named it.
+	Nodes []string `json:"nodes,omitempty"`
 }
 
 func (*ClusterVersion) Name() string       { return "cluster-version" }

@@ -30,6 +30,8 @@ type Store struct {
 	OnlyTiDB   bool     // all data keys begin with m or t
 	Last       Settings // last_tikv.toml
 	MovedFrom  string   // the data directory of the last start, if it is another one
+	// OptionsPath is RocksDB's OPTIONS file, and MultiThreadWrite that option in it; "": absent.
+	OptionsPath, MultiThreadWrite string
 }
 
 // Settings are a configuration file, flattened. Values is nil if the file is not known.
@@ -66,7 +68,7 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	if c.Version == "" {
 		unknown = append(unknown, fmt.Sprintf("the version of the cluster: PD refuses TiKV %s if "+
 			"it is older. Give --pd PD-DIR, or run: pd-ctl config show cluster-version", v))
-	} else if !pdAccepts(c.Version, v) {
+	} else if !PDAccepts(c.Version, v) {
 		ps = append(ps, &problem.ClusterVersion{Release: v.String(), Cluster: c.Version, PD: c.PD})
 	}
 	if rocksDB := v.Line(); s.Line != "" && isOlderRocksDB(rocksDB, s.Line) {
@@ -80,9 +82,23 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	return ps, unknown
 }
 
-// pdAccepts is PD's rule for a store that registers (tikv/pd pkg/versioninfo/versioninfo.go
+// CheckConfig returns the settings in config with which no release starts on a store. It ignores
+// those that config lacks, because their defaults depend on the release.
+func CheckConfig(s Store, config Settings) (ps []problem.Problem) {
+	const mostLenient = "v9.0.0"
+	for _, p := range checkSettings(mostLenient, s, config) {
+		refused := p.(*problem.RefusedSetting)
+		if _, isSet := config.Values[refused.Setting]; isSet || refused.IsOfMovedStore() {
+			refused.Release = ""
+			ps = append(ps, refused)
+		}
+	}
+	return ps
+}
+
+// PDAccepts is PD's rule for a store that registers (tikv/pd pkg/versioninfo/versioninfo.go
 // IsCompatible, server/cluster/cluster.go checkStoreVersion; the same from 5.4 on).
-func pdAccepts(cluster string, v Version) bool {
+func PDAccepts(cluster string, v Version) bool {
 	c := "v" + cluster
 	return semver.Compare(c, string(v)) < 0 || semver.MajorMinor(c) == semver.MajorMinor(string(v))
 }

@@ -7,7 +7,7 @@ type Format string
 //
 // Newer MANIFEST records and newer options of RocksDB are no obstacle, so they are not listed.
 // RocksDB skips such records (tikv/rocksdb db/version_edit.h kTagSafeIgnoreMask). TiKV ignores
-// unknown options in an OPTIONS file (tikv/tikv components/engine_rocks/src/util.rs
+// unknown options in a newer OPTIONS file (tikv/tikv components/engine_rocks/src/util.rs
 // load_latest_options).
 const (
 	TableFormat5 Format = "version 5 of the table format"

@@ -54,6 +54,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 		}
 	}
 	c.checkDefaults()
+	c.checkOldOption()
 	// MovedFrom is the data directory in last_tikv.toml, if the store is elsewhere now.
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
@@ -141,6 +142,18 @@ func (c *settingsCheck) checkDefaults() {
 		c.require("storage.enable-ttl", "true", defaultEnableTTL,
 			"it does not start: API V2 needs TTL",
 			failsToStart)
+	}
+}
+
+// checkOldOption finds an option that the first releases with RocksDB 8.10 have forgotten. RocksDB
+// skips unknown options only in the file of a newer version (tikv/tikv issue 18196).
+func (c *settingsCheck) checkOldOption() {
+	panics := since{"v8.4.0"}.includes(c.v) && !since{"v8.5.2"}.includes(c.v)
+	if panics && c.s.MultiThreadWrite != "" {
+		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
+			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
+			Change: problem.Step(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
+				"from 6.5 to 8.1, which writes this file anew"))})
 	}
 }
 

@@ -38,9 +38,11 @@ type CheckOptions struct {
 	// CheckTogether then reports the gaps between regions.
 	Joined bool
 	// For asks whether a release of TiKV would open the store; nil: none.
-	For     *Target
-	Threads int // 0: one for each core
-	Meter   *scan.Meter
+	For *Target
+	// Installed counts only without For.
+	Installed Installed
+	Threads   int // 0: one for each core
+	Meter     *scan.Meter
 
 	twoPasses bool // for tests: read the SSTs first and then the keys, in two passes
 }
@@ -223,7 +225,7 @@ func (c *checker) chooseSteps() []checkStep {
 	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
 		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
 		c.checkUnlistedSSTs}
-	if c.options.For != nil {
+	if c.options.For != nil || c.options.Installed != (Installed{}) {
 		steps = append(steps, c.checkRelease)
 	}
 	return append(steps, c.checkFileOwner)

@@ -40,6 +40,9 @@ func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 	return r, nil
 }
 
+// IsNew tells whether PD has started on an empty directory, and has made up a new cluster id.
+func (r *PDResult) IsNew() bool { return r.known != nil && !r.known.Bootstrapped }
+
 // KnowTiFlash records in r which stores PD knows as TiFlash. CheckTogether then does not report
 // them as absent. It returns an error if the store of r is itself one of them.
 func (r *CheckResult) KnowTiFlash(members []*PDResult) error {
@@ -71,8 +74,7 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 			// The member cannot be read. OfPD has reported that.
 		case m.ClusterID == first.ClusterID:
 			own = append(own, m.known)
-		case !m.known.Bootstrapped:
-			// PD has started on an empty directory, and has made up a new cluster id.
+		case m.IsNew():
 			t.Problems = append(t.Problems, &problem.PDNew{Dir: m.Dir, ClusterID: first.ClusterID})
 		default:
 			t.Problems = append(t.Problems, &problem.ClusterMix{Clusters: []problem.ClusterDirs{

@@ -75,7 +75,8 @@ func (c *checker) noteFormat(f release.Format, where string) {
 	c.formats[f] = at
 }
 
-// checkRelease checks whether the release of CheckOptions.For opens the store.
+// checkRelease checks whether the release of CheckOptions.For opens the store, or else that of
+// CheckOptions.Installed.
 func (c *checker) checkRelease(ctx context.Context) error {
 	for _, db := range []*rocks.DB{c.store.DB, c.store.RaftDB} {
 		if db != nil {
@@ -119,6 +120,13 @@ func (c *checker) checkRelease(ctx context.Context) error {
 		if rocksDBVersion := c.store.Line().Dialect; rocksDBVersion != "unknown" {
 			s.Line = rocksDBVersion
 		}
+	}
+	if o := c.store.Layout.Options; o != nil {
+		s.OptionsPath, s.MultiThreadWrite = o.Path, o.MultiThreadWrite
+	}
+	if c.options.For == nil {
+		c.checkInstalled(s)
+		return nil
 	}
 	t := *c.options.For
 	if t.clusterID != 0 && t.clusterID != c.store.Ident.ClusterID {

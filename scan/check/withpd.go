@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -68,10 +69,21 @@ func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem
 	for _, s := range stores {
 		if s.ClusterID == e.ClusterID && e.Damaged == "" && s.regionsRead && len(s.regions) == 0 &&
 			len(e.Unknown([]uint64{s.StoreID})) > 0 {
-			out = append(out, &problem.NewStore{Store: s.StoreID, Dir: s.Dir})
+			out = append(out, describeNewStore(e, s))
 		}
 	}
 	return out
+}
+
+// describeNewStore also looks for an old store at the address of s.
+func describeNewStore(e *pd.Evidence, s *CheckResult) *problem.NewStore {
+	p := &problem.NewStore{Store: s.StoreID, Dir: s.Dir, Address: s.Address}
+	for _, old := range e.Summary.Stores {
+		if old.Address == s.Address && old.State != pdstate.StoreTombstone {
+			p.OldStore = old.ID
+		}
+	}
+	return p
 }
 
 // isSuperseded tells whether PD has newer regions for all keys of the replica old, which is on the

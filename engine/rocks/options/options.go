@@ -23,6 +23,9 @@ type Options struct {
 	WALDir string
 	// Collectors are the names of the table property collectors of the column family default.
 	Collectors []string
+	// MultiThreadWrite is the value of enable_multi_thread_write, an option of older releases; "":
+	// the file lacks it.
+	MultiThreadWrite string
 }
 
 // FileNumber returns N of "OPTIONS-N". It returns false for any other name, also for
@@ -155,6 +158,8 @@ func (o *Options) set(section, cf, key, value string) {
 		o.RocksDBVersion = value
 	case section == "DBOptions" && key == "wal_dir":
 		o.WALDir = value
+	case section == "DBOptions" && key == "enable_multi_thread_write":
+		o.MultiThreadWrite = value
 	case section == "CFOptions" && cf == "default" && key == "table_properties_collectors":
 		o.Collectors = strings.Split(value, ":")
 	}
