@@ -37,6 +37,9 @@ type Cluster struct {
 	// aside: see Unlock.
 	ScaleOut string
 	Locked   bool
+
+	// tikvRelease is "" if someone has replaced the program of a store: tiup cluster patch.
+	tikvRelease string
 }
 
 // asideSuffix ends the name of the lock of a scale-out while tiup is not to see it.
@@ -98,6 +101,8 @@ type topology struct {
 		TLS         bool   `yaml:"enable_tls"`
 		SystemdMode string `yaml:"systemd_mode"`
 	}
+	Versions struct{ TiKV string } `yaml:"component_versions"`
+
 	PD          []instance `yaml:"pd_servers"`
 	TSO         []instance `yaml:"tso_servers"`
 	Scheduling  []instance `yaml:"scheduling_servers"`
@@ -130,6 +135,7 @@ type instance struct {
 	DeployDir  string `yaml:"deploy_dir"`
 	DataDir    string `yaml:"data_dir"`
 	Offline    bool
+	Patched    bool
 }
 
 // Load reads the cluster with this name from the files of tiup in home.
@@ -174,6 +180,9 @@ func (c *Cluster) parseMeta(b []byte) (m meta, err error) {
 		return m, err
 	}
 	c.Version = m.Version
+	if !slices.ContainsFunc(m.Topology.TiKV, func(i instance) bool { return i.Patched }) {
+		c.tikvRelease = cmp.Or(m.Topology.Versions.TiKV, m.Version)
+	}
 	if c.Nodes, err = m.nodes(); err != nil {
 		return m, err
 	}

@@ -61,7 +61,13 @@ func (d deployment) ReachPD(_ context.Context, url string) (api.Options, error) 
 	return api.Options{URL: url, CACert: d.CACert, Cert: d.Cert, Key: d.Key}, nil
 }
 
-func (deployment) Curl(deploy.Node) string { return "curl" }
+func (d deployment) Curl(deploy.Node) string {
+	if d.CACert == "" {
+		return "curl"
+	}
+	return "curl --cacert " + advice.Quote(d.CACert) + " --cert " + advice.Quote(d.Cert) +
+		" --key " + advice.Quote(d.Key)
+}
 
 // askUnit asks the host of a server for the state of its systemd unit.
 var askUnit = ask.New("tiup/unit",
@@ -158,7 +164,7 @@ func (d deployment) StopClients(clients deploy.Nodes) deploy.Change {
 }
 
 // GiveUp has nothing to do: tiup starts only the nodes that it is given.
-func (deployment) GiveUp(context.Context, deploy.Nodes, deploy.Nodes) error { return nil }
+func (deployment) GiveUp(context.Context, []deploy.LostServer) error { return nil }
 
 func (d deployment) Start(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "start") }
 
@@ -176,12 +182,7 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	// A node is New if an unfinished scale-out has yet to start it.
 	old := d.Nodes.Where(func(n deploy.Node) bool { return !n.New })
 	if gone := old.Among(out); len(gone) > 0 {
-		steps = append(steps, restart.Step{
-			What:     "If these nodes are lost for ever, let tiup forget them",
-			Why:      "tiup cluster start would start them with their old data",
-			Warnings: []string{"this deletes their directories, if tiup reaches the hosts"},
-			Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
-				strings.Join(gone.IDs(), ",")}.String()}})
+		steps = append(steps, d.Replace(gone))
 	}
 	if len(d.Nodes.Of(deploy.PD).Without(out)) < len(old.Of(deploy.PD)) {
 		steps = append(steps, restart.Step{What: "Then replace the members that PD has lost",
@@ -203,7 +204,7 @@ func (d deployment) Server(n deploy.Node) resume.Server {
 	return s
 }
 
-// HasMoved cannot tell: a host has many names, and the topology has only one of them.
+// HasMoved cannot tell by one URL: a host has many names. Package pdmembers compares all members.
 func (deployment) HasMoved(string) bool { return false }
 
 // ProvidePD returns the steps that install a PD member by hand, because tiup cannot scale out
@@ -216,8 +217,6 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 				"host of " + n.Name + " in " + d.Meta + ", and run resume again for its lines",
 			Why: "no host of PD answers"})
 	}
-	ssh := strings.Join(slices.Concat([]string{"ssh"}, d.SSHFlags(n.Data),
-		[]string{n.Data.Login()}), " ")
 	home := n.Deploy
 	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
 	server := in("bin/pd-server")
@@ -228,7 +227,7 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 	return append(steps, restart.Step{What: "Install PD on that host, and do not start it",
 		Commands: []string{
 			Command{"install", "pd:" + d.Version}.String(),
-			ssh + " " + advice.Quote(install) + " < " + advice.Quote(downloaded),
+			d.onHost(n, install) + " < " + advice.Quote(downloaded),
 			Command{"cluster", "reload", d.Name, "-y", "--skip-restart", "--force"}.String()},
 		Why: "reload writes the configuration, the script and the unit. It passes over lost hosts"})
 }

@@ -9,20 +9,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // This file drives the command check, which changes no store. It has four steps:
@@ -87,6 +83,8 @@ type checkOutput struct {
 	State *backup.State `json:"cluster_state,omitempty"`
 	// Choices are the ways to run recover, if the cluster needs it. The advised one is the last.
 	Choices []choice.JSON `json:"choices,omitempty"`
+	// Steps are for people, if a server cannot start although no store needs a repair.
+	Steps []restart.Step `json:"steps,omitempty"`
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
 }
@@ -114,6 +112,7 @@ type checkRun struct {
 	// From the comparison of the directories:
 	crossCheck check.Together   // the problems between them
 	coverage   examine.Coverage // counts the compared regions
+	setup      setupFindings
 
 	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
 	diagnosis          // the missing stores, and the rehearsed recover
@@ -157,14 +156,16 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	if c.firstErr != nil && len(dirs) == 1 && !a.JSON {
 		return c.firstErr
 	}
-	c.addToPage(a.Page)
+	c.compareWithDeployment()
 	next := c.next()
+	c.addSetupProblems()
+	c.addToPage(a.Page)
 	next.text = a.Fit(next.text) // suggest no flag that the command lacks
 	// DiskFails knows only this machine. hasBadSectors also covers other hosts.
 	if c.hasBadSectors || base.DiskFails(a.FS) != nil {
 		next = nextStep{} // reportFailingDisk gives the advice
 	}
-	c.Choices = next.choices
+	c.Choices, c.Steps = next.choices, next.steps
 	if len(c.Choices) > 1 {
 		a.Page.Offer(a.Spell(next.text))
 	}
@@ -186,6 +187,7 @@ func (a *App) prepareCheck(dirs []string, o checkArgs, safePoint string) (*check
 	a.badSectorClass = base.ErrProblems
 	c.givenDirs, c.deployment = a.names(dirs), a.Nodes
 	o.Joined = c.isCluster(o.Release) // the results of the stores will be compared
+	o.Installed = c.findInstalled()
 	// Live is set on Kubernetes, where servers may still run during a check.
 	if live := c.deployment.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
@@ -210,7 +212,9 @@ func (a *App) exitErrorOfCheck(c *checkRun, next nextStep, dirCount int) error {
 		return c.firstErr
 	case c.firstErr != nil:
 		return a.Told(&base.Error{Class: console.ClassOf(c.firstErr), Op: "check", Reason: verdict})
-	case mark == console.Failed || c.deployment.Gone.Class != nil:
+	case mark == console.Failed || c.deployment.Gone.Class != nil,
+		// Without a deployment, the operator may have given only some of the directories.
+		c.noQuorum && c.hasDeployment() && !c.deployment.Excluded:
 		return a.Told(&base.Error{Class: cmp.Or(c.deployment.Gone.Class, base.ErrProblems),
 			Op:     "check",
 			Reason: verdict, Advice: next.text})
@@ -257,6 +261,7 @@ func (c *checkRun) isSingleStore() bool { return len(c.givenDirs) == 1 && len(c.
 
 // inspectAll fills in the result of a check. It fails only if it is interrupted.
 func (a *App) inspectAll(ctx context.Context, c *checkRun) error {
+	defer a.noteCutLinks(c)
 	members, err := a.checkEach(ctx, c)
 	if err != nil {
 		return err
@@ -275,6 +280,17 @@ func (a *App) inspectAll(ctx context.Context, c *checkRun) error {
 		return a.diagnose(ctx, c)
 	}
 	return a.checkTogether(ctx, c, members)
+}
+
+// noteCutLinks counts a directory as not checked if its link has failed at any call. Many steps of
+// check go on after an error, and their advice would then rest on a part of the cluster.
+func (a *App) noteCutLinks(c *checkRun) {
+	for _, s := range a.TryReach(c.givenDirs) {
+		isNoted := slices.ContainsFunc(c.Failed, func(f failedDir) bool { return f.Dir == s.Name })
+		if s.Session != nil && s.Session.LinkError() != nil && !isNoted {
+			a.noteFailure(c, s.Name, s.Session.LinkError())
+		}
+	}
 }
 
 // addToPage gives all problems to the page of --html.
@@ -318,6 +334,7 @@ func (a *App) checkEach(ctx context.Context, c *checkRun) ([]*check.PDResult, er
 		case o.Err != nil:
 			a.noteFailure(c, o.Dir(), o.Err)
 		default:
+			c.takeSetupProblems(o.Answer.result)
 			r := describeStore(o.Answer.result)
 			c.hasBadSectors = c.hasBadSectors || o.Answer.Holes
 			c.Stores = append(c.Stores, r)
@@ -350,7 +367,7 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 		crossCheck.NotChecked = append(crossCheck.NotChecked, "the files of PD: it runs")
 	} else {
 		// WithPD adds the problems between PD and the stores.
-		crossCheck.WithPD(members, results)
+		crossCheck.WithPD(c.setOtherPDsAside(members), results)
 	}
 	if err := a.diagnose(ctx, c); err != nil {
 		return err
@@ -377,116 +394,4 @@ func (a *App) checkPDs(c *checkRun) (members []*check.PDResult, _ error) {
 		}
 	}
 	return members, nil
-}
-
-// checkArgs say how each store is checked.
-type checkArgs struct {
-	// Quick and Checksums select what is read. Joined: the result will be compared with those of
-	// the other directories of the cluster.
-	Quick, Checksums, Joined bool
-	SafePoint                mvcc.TS
-	Sums                     *scan.SumRule // nil: nobody compares the replicas
-	// Release is the value of --for, and PD what prepareReleaseCheck has read for it.
-	Release string
-	PD      check.TargetPD
-	// MayRun: TiKV may run on a store. Running are the directories on which it is known to run.
-	MayRun  bool
-	Running []string
-}
-
-// prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It
-// refuses a wrong release or configuration before any store is read. If pd names a directory, it
-// fills o.PD from that member.
-func (a *App) prepareReleaseCheck(o *checkArgs, dirs []string, pd string) error {
-	config := a.Keys.Config
-	if slices.ContainsFunc(dirs, func(dir string) bool { return remote.Parse(dir).Remote() }) {
-		config = "" // it is on the hosts
-	}
-	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil {
-		return err
-	}
-	if pd == "" {
-		return nil
-	}
-	place := a.TryReach([]string{pd})[0]
-	member, err := show.AskPDMember(a.Root.Context(), a.At(place))
-	if err != nil {
-		return err
-	}
-	o.PD, err = check.ReadTargetPD(member)
-	return err
-}
-
-// checkAnswer is the answer of one store to askCheck.
-type checkAnswer struct {
-	// result is set by checkStore. It does not travel between hosts: a remote store sends Packed,
-	// from which Locate restores result.
-	result *check.CheckResult
-	Packed *check.Portable
-	// Holes: the disk cannot read some sectors.
-	Holes bool
-}
-
-// Locate implements ask.Located.
-func (c *checkAnswer) Locate(h ask.Host) {
-	if c.isPacked() {
-		c.result = c.Packed.Unpack(h.Locate)
-		c.result.Dir = h.String() // check goes there again, so the host must not choose it
-	}
-}
-
-func (c *checkAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Result != nil }
-
-var askCheck = ask.New("check", checkStore).Checked(
-	func(_ checkArgs, c checkAnswer) bool { return c.isPacked() })
-
-// checkStore checks one store alone. It runs on the host that has the directory.
-func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err error) {
-	a.badSectorClass = base.ErrProblems
-	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
-		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
-		Meter: new(scan.Meter)}
-	if args.Checksums || slices.Contains(args.Running, a.Name) {
-		o.Open = a.allowRunning(o.Open)
-	}
-	if args.Sums != nil {
-		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
-	}
-	// Keep the result of the pass over all rows, for the later steps of this run.
-	o.Open.Pass = a.passOf(a.Dir)
-	if args.Release != "" {
-		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
-			return c, err
-		}
-	}
-	fs := a.StoreFS(a.Dir)
-	defer console.Watch(fs, "check", o.Meter)()
-	// A TiKV in a crash loop locks the store only until its next crash, so retry for a while.
-	err = retryBetweenCrashes(ctx, args.MayRun, func() (err error) {
-		c.result, err = check.Check(ctx, fs, a.Dir, o)
-		return err
-	})
-	// TiKV has kept its lock, so it has not crashed this time. Read it as a running store.
-	if args.MayRun && errors.Is(err, base.ErrInUse) {
-		o.Open = a.allowRunning(o.Open)
-		c.result, err = check.Check(ctx, fs, a.Dir, o)
-	}
-	if err != nil {
-		return c, err
-	}
-	c.result.Problems = a.withFailingDiskAdvice(c.result.Problems)
-	c.Holes = len(a.rescue.Holes()) > 0
-	// At a far end, Name is HOST:DIR. The result must then be packed for the control host.
-	if a.Name != a.Dir {
-		c.Packed = new(c.result.Pack())
-	}
-	return c, nil
-}
-
-func describeStore(r *check.CheckResult) checkedStore {
-	c := checkedStore{CheckResult: r, Findings: problem.Describe(r.Problems)}
-	if len(r.Problems) > 0 {
-		c.Worst = r.Worst().String()
-	}
-	return c
 }

@@ -105,8 +105,11 @@ func (c *checkRun) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bo
 			return true
 		}
 	}
-	return c.giveUpUnlessLast(r, i, "cannot be read")
+	return c.giveUpUnlessLast(r, i, cannotBeRead)
 }
+
+// cannotBeRead is the reason for which check gives up a store that has data.
+const cannotBeRead = "cannot be read"
 
 // giveUpUnlessLast gives up c.usable[i]. The last store cannot be given up, and gets one more try
 // with its ids as flags.

@@ -39,7 +39,7 @@ func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
 		return err
 	}
 	// If PD needs a repair first, recover is not the next command.
-	if !quick.needsRecover() || quick.advisePDRepair() != nil {
+	if quick.hasUncheckedData() || !quick.needsRecover() || quick.advisePDRepair() != nil {
 		return nil
 	}
 	var d console.Doc

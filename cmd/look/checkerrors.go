@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -32,6 +33,11 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 	if hasUselessPlan && (len(c.recovery.Refusals) > 0 || looksLikeJobForRecover) {
 		return c.nextIfRecoverChangesNothing()
 	}
+	if c.hasOnlyPDOfOtherCluster(errors) {
+		return nextStep{text: advice.Say("all stores are of one cluster, and PD is of another: give "+
+			"directories of one cluster; ONLY if the PD of these stores is lost, make a new one by "+
+			"these steps: %s", c.pdStepsWithoutPD()), covers: isError}
+	}
 	if c.isSingleStore() {
 		return c.nextOfSingleStore(errors)
 	}
@@ -40,6 +46,23 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 			c.checkOfAll()), covers: isCuredByRecover}
 	}
 	return c.nextFromAdviceOf(errors)
+}
+
+// hasOnlyPDOfOtherCluster tells whether the stores agree, and all errors are about PD's cluster id.
+func (c *checkRun) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
+	id := c.clusterOfAllStores()
+	fits := func(member checkedPD) bool { return member.ClusterID == id }
+	isOther := func(p problem.Problem) bool { return !hasType[*problem.ClusterMix](p) }
+	return id != 0 && !slices.ContainsFunc(c.PD, fits) && !slices.ContainsFunc(errors, isOther)
+}
+
+// pdStepsWithoutPD returns the command that prints the steps for a lost PD.
+func (c *checkRun) pdStepsWithoutPD() advice.Text {
+	flags := literal("--pd-steps")
+	if c.hasDeployment() {
+		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
+	}
+	return c.command("inspect", flags, c.storeDirs)
 }
 
 func runsWithDamagedFiles(s checkedStore) bool {
@@ -103,7 +126,9 @@ func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
 	why, remaining := c.explainErrorsThatAllowStart()
 	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
 		// The start replaces the advice of the errors that would normally call for recover.
-		return nextStep{text: joinAdvice(why, c.adviseStart()), covers: isCuredByRecover}
+		start := c.nextStart(isCuredByRecover)
+		start.text = joinAdvice(why, start.text)
+		return start
 	}
 	next := advice.Words("recover would change nothing: follow the next step of each error")
 	if c.awaitsResume() {

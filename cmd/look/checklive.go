@@ -37,11 +37,6 @@ type Live struct {
 
 func (l *Live) hasRunningPD() bool { return l != nil && l.PDRuns }
 
-// hasMoved tells whether HasMoved is true for a peer URL in the data of PD.
-func (l *Live) hasMoved(pd *pdstate.Summary) bool {
-	return l != nil && pd != nil && slices.ContainsFunc(pd.Newest.PeerURLs, l.HasMoved)
-}
-
 // isNewStore tells whether a sound store has no region, and the running PD does not know it.
 func (l *Live) isNewStore(s checkedStore) bool {
 	return l != nil && l.PD != nil && s.Counts.Regions == 0 &&

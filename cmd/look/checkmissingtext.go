@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // This file has the advice of check about missing servers: which they are, how to bring them back,
@@ -86,6 +87,18 @@ func (c *checkRun) adviseReplacement() (next advice.Text) {
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, isEmptyNode) {
 		return nil
 	}
+	for _, m := range c.missing {
+		// A node that is only silent may still have its data.
+		if m.ID != 0 && (!m.isGoneNode() || isEmptyNode(m)) {
+			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
+				"PD give it up, so that a new store can start there: %s", m.ID, c.deletionOf(m)))
+		}
+	}
+	return next
+}
+
+// deletionOf returns the command that makes PD give up a store.
+func (c *checkRun) deletionOf(m MissingStore) string {
 	curl, url := "curl", "http://PD-HOST:2379"
 	if c.deployment.Live != nil {
 		curl = c.deployment.Live.Curl
@@ -93,14 +106,25 @@ func (c *checkRun) adviseReplacement() (next advice.Text) {
 	if c.pdSummary != nil && len(c.pdSummary.Newest.ClientURLs) > 0 {
 		url = c.pdSummary.Newest.ClientURLs[0]
 	}
+	request := fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID)
+	return curl + " -X DELETE " + advice.Quote(request)
+}
+
+// stepsForLostPods is adviseReplacement for the stores whose pods cannot get their volumes. Such a
+// pod waits for ever, unless people delete its claim.
+func (c *checkRun) stepsForLostPods() []restart.Step {
+	t := c.deployment.cluster
+	giveUp := restart.Step{
+		What: "ONLY if the volumes of the missing stores are gone for good, let PD give them up",
+		Why:  "their regions have a quorum. A network volume outlives its node, and may come back"}
+	var pods []string
 	for _, m := range c.missing {
-		// A node that is only silent may still have its data.
-		if m.ID != 0 && (!m.isGoneNode() || isEmptyNode(m)) {
-			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
-			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
-				"PD give it up, so that a new store can start there: %s -X DELETE %s",
-				m.ID, curl, request))
+		if m.ID != 0 && m.isGoneNode() && m.Why != NoData {
+			pods, giveUp.Commands = append(pods, m.Node), append(giveUp.Commands, c.deletionOf(m))
 		}
 	}
-	return next
+	if len(pods) == 0 || !t.StopsServers() {
+		return nil
+	}
+	return []restart.Step{giveUp, t.Replace(t.Nodes.Named(pods...))}
 }

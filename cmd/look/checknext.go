@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // This file chooses the one piece of advice with which check ends. It decides by the problems, and
@@ -22,6 +23,8 @@ type nextStep struct {
 	// covers tells whether the step deals with a problem, which then needs no step of its own. It
 	// may be nil.
 	covers func(problem.Problem) bool
+	// steps follow the text. They have commands of other programs.
+	steps []restart.Step
 	// choices is set if the step is recover.
 	choices []choice.JSON
 }
@@ -61,8 +64,8 @@ func (c *checkRun) next() nextStep {
 			choices: c.describeChoices()}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
-		if start := c.adviseStart(); start != nil {
-			return nextStep{text: start, covers: isAboutMissing}
+		if start := c.nextStart(isAboutMissing); start.text != nil {
+			return start
 		}
 	}
 	if len(errors) == 0 {
@@ -80,7 +83,8 @@ func (c *checkRun) advisePDRepair() advice.Text {
 	if c.needsRecover() || c.awaitsResume() {
 		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
 	}
-	next := PDNext(errors, c.givenDirs)
+	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.givenDirs),
+		func(dir string) bool { return slices.Contains(c.setup.otherPDs, dir) }))
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
 		return joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
 	}

@@ -13,16 +13,19 @@ import (
 // With --tiup or --kube, check knows which members are gone: silent, or empty. Without a
 // deployment, it knows only the directories that were typed; the other members may well be sound.
 
-// hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone.
-// c.deployment.PDs has only the remaining members.
+// hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone, or of
+// those that etcd lists. c.deployment.PDs has only the remaining members.
 func (c *checkRun) hasLostPDQuorum() bool {
 	gone := c.deployment.Gone.Members
-	return gone > 0 && gone >= len(c.deployment.PDs)
+	return gone > 0 && gone >= len(c.deployment.PDs) || c.setup.members.NeedsRevival
 }
 
 // adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
 func (c *checkRun) adviseRevival() advice.Text {
 	goneServers := c.adviseBringingServersBack()
+	if goneServers == nil && c.pdSummary != nil {
+		goneServers = advice.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
+	}
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
 		joinAdvice(goneServers, c.deployment.Live.adviseStop()), c.resumeCommand())
 }

@@ -24,8 +24,9 @@ import (
 func (c *checkRun) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
-	warnings := joinAdvice(c.adviseLookIn(), bringBack, c.adviseChoices(), c.adviseQuick(),
-		adviseRefusals(r.Rehearsal), c.deployment.Live.adviseStop())
+	warnings := joinAdvice(c.describeOtherPDs(), c.adviseLookIn(), bringBack, c.adviseChoices(),
+		c.adviseQuick(), c.announceLivingStores(), adviseRefusals(r.Rehearsal),
+		c.deployment.Live.adviseStop())
 	switch {
 	case bringBack == nil: // no server and no raft log is missing
 		return joinAdvice(warnings, advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
@@ -172,6 +173,18 @@ func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
 		// The refusal prints its commands itself. Here they would look like the one to paste.
 		if choices := p.NextStep().WithoutCommands(); choices != nil {
 			next = joinAdvice(next, advice.Say("then: %s", choices.WithFlagsAsWords()))
+		}
+	}
+	return next
+}
+
+// announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
+// at each store that it gives up, and may find a part of the data that check cannot use.
+func (c *checkRun) announceLivingStores() (next advice.Text) {
+	for _, d := range c.unusable {
+		if c.hasDeployment() && d.why == cannotBeRead {
+			next = joinAdvice(next, advice.Words("if "+d.dir+" still opens, the command will "+
+				"refuse: "+new(problem.LivingStore).Name()+". Keep a copy of that store"))
 		}
 	}
 	return next

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // This file has the next step of check while TiKV runs on some stores. The cluster may still serve,
@@ -34,7 +35,14 @@ func (c *checkRun) nextWhileRunning() nextStep {
 	case c.hasLostPDQuorum():
 		return nextStep{text: c.adviseRevival(), covers: isAboutMissing}
 	}
-	return nextStep{text: c.adviseUndamaged(down), covers: isAboutMissing}
+	if next := c.nextForSetup(); next.text != nil {
+		next.covers = func(p problem.Problem) bool {
+			return isAboutMissing(p) || c.isCuredBySetupSteps(p)
+		}
+		return next
+	}
+	return nextStep{text: c.adviseUndamaged(down), steps: c.stepsForLostPods(),
+		covers: isAboutMissing}
 }
 
 // adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these

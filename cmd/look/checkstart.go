@@ -3,40 +3,55 @@ package look
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // This file has the next step of check for stores that need no repair. Mostly that is to start the
 // cluster, but PD may need a majority first.
 
-// adviseStart returns the next step of stores that need no repair; nil if that is not known.
-func (c *checkRun) adviseStart() advice.Text {
-	switch {
+// nextStart returns the next step of stores that need no repair. Its text is nil if that is not
+// known. It replaces the advice of the problems that covers selects, and of those of the setup.
+func (c *checkRun) nextStart(covers func(problem.Problem) bool) nextStep {
+	next := c.chooseStart()
+	next.covers = func(p problem.Problem) bool {
+		hasNoStep := hasType[*problem.ClusterVersion](p) && next.steps == nil
+		return covers(p) || c.isCuredBySetupSteps(p) && !hasNoStep && !c.awaitsResume()
+	}
+	return next
+}
+
+func (c *checkRun) chooseStart() nextStep {
+	say := func(lines ...advice.Text) nextStep { return nextStep{text: joinAdvice(lines...)} }
+	switch forSetup := c.nextForSetup(); {
 	case c.isNarrowCheck(): // it has checked too little to advise a start
-		return nil
+		return say()
 	case len(c.Stores) == 0: // check has read no store
-		return c.advisePDMajority()
+		return say(c.advisePDMajority())
 	case c.awaitsResume():
-		return c.adviseResume()
-	case !c.options.Joined: // one store alone
-		return joinAdvice(c.adviseSoundStore(), c.adviseEndOfHold())
-	case !c.hasRecoverPlan() || c.noQuorum:
+		return say(c.adviseResume())
+	case c.options.Joined && (!c.hasRecoverPlan() || c.noQuorum):
 		// Only a rehearsed plan and a quorum show that the cluster can start.
-		return nil
-	case c.hasLostPDQuorum():
-		return c.adviseRevival()
-	case c.deployment.Live.hasMoved(c.pdSummary):
-		return advice.Say("the stores need no repair, but the volumes of PD come from %s; give PD "+
-			"its new address, and start the cluster: %s", c.pdSummary.Newest.PeerURLs[0],
-			c.resumeCommand())
+		return say()
+	case c.setup.members.Moved:
+		return say(c.describeMissing(), c.adviseMovedStores(), advice.Say("the stores need no "+
+			"repair, but the disks of PD come from %s; give PD its new address, and start the "+
+			"cluster: %s", strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
+	case c.options.Joined && c.hasLostPDQuorum():
+		return say(c.adviseMovedStores(), c.adviseRevival())
+	case forSetup.text != nil:
+		return forSetup
+	case !c.options.Joined: // one store alone
+		return say(c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(), c.adviseEndOfHold())
 	case c.lacksMajorityOfPDDirs():
-		return joinAdvice(c.describeMissing(), c.advisePDMajority())
+		return say(c.describeOtherPDs(), c.describeMissing(), c.advisePDMajority())
 	}
-	if len(c.pdDirs) == 0 && !c.deployment.Live.hasRunningPD() {
-		return joinAdvice(c.advisePlainStart(), c.adviseUncheckedPD())
-	}
-	return joinAdvice(c.advisePlainStart(), c.adviseEndOfHold())
+	next := say(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(), c.adviseFor(),
+		c.advisePlainStart(), c.adviseEndOfHold())
+	next.steps = c.stepsForLostPods()
+	return next
 }
 
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
@@ -52,7 +67,11 @@ func (c *checkRun) advisePlainStart() advice.Text {
 	return advice.Words("nothing to repair: start the cluster")
 }
 
+// adviseUncheckedPD warns of a start without a look at PD; nil if check has seen PD.
 func (c *checkRun) adviseUncheckedPD() advice.Text {
+	if len(c.pdDirs) > 0 || c.deployment.Live.hasRunningPD() {
+		return nil
+	}
 	return advice.Say("PD was not checked. If it is lost, do not let a new PD "+
 		"begin a new cluster. Follow these steps: %s",
 		c.command("inspect", literal("--pd-steps"), c.usableDirs()))
@@ -60,14 +79,17 @@ func (c *checkRun) adviseUncheckedPD() advice.Text {
 
 // resumeCommand returns a resume whose --without names the nodes that are gone or unusable.
 func (c *checkRun) resumeCommand() advice.Text {
-	gone := c.deployment.Gone
+	others := c.nodesToLeaveOut(c.deployment.Gone.WithoutAtResume)
+	return c.command("resume", c.withoutFlag(others), c.storeDirs)
+}
+
+// withoutFlag returns a --without for the stores that are gone, and for other nodes.
+func (c *checkRun) withoutFlag(others []string) []advice.Arg {
 	var goneStores []string
-	for _, m := range gone.Stores {
+	for _, m := range c.deployment.Gone.Stores {
 		goneStores = append(goneStores, cmp.Or(m.Host, m.Node))
 	}
-	otherNodes := c.nodesToLeaveOut(gone.WithoutAtResume)
-	leftOut := slices.Concat(slices.Compact(goneStores), otherNodes)
-	return c.command("resume", listFlagArgs("--without", leftOut), c.storeDirs)
+	return listFlagArgs("--without", slices.Concat(slices.Compact(goneStores), others))
 }
 
 // adviseResume returns the way back to service after a repair that is done. c.lastRepair.Next must

@@ -91,7 +91,9 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 	c.addReadCounts(d)
 	d.Gap()
 	if next.text != nil {
-		Steps(d.Section("Next"), next.text)
+		section := d.Section("Next")
+		Steps(section, next.text)
+		section.Append(RestartDoc(next.steps))
 	}
 	d.Gap()
 	mark, verdict := c.verdict()

@@ -18,9 +18,12 @@ import (
 func init() {
 	Attach(func(a *App, l *ask.Local) {
 		dir := l.Dir()
-		open := func() (*scan.Store, error) {
+		open := func(mayRun bool) (*scan.Store, error) {
 			o := a.ReadOptions().PastDamage()
-			o.NoRaft, o.NoRegions = true, true
+			o.NoRaft, o.Overrides.NoRaft, o.NoRegions = true, true, true
+			if mayRun {
+				o = a.allowRunning(o)
+			}
 			return scan.Open(a.StoreFS(dir), dir, o)
 		}
 		l.Attach(target.Dir{FS: a.FS, Path: dir, Name: a.Locate(dir), Open: open})
@@ -30,7 +33,7 @@ func init() {
 // UseDeployment sets a.Nodes from the nodes that t has selected.
 func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	stores := t.Remaining(deploy.TiKV)
-	a.Nodes = Nodes{Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
+	a.Nodes = Nodes{cluster: t, Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
 		IDs: map[string]string{}, Gone: describeGone(ctx, t),
 		Excluded:     len(t.States.In(nodestate.Excluded).Of(deploy.TiKV)) > 0,
 		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}

@@ -1,6 +1,8 @@
 package look
 
 import (
+	"strings"
+
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -123,7 +125,9 @@ func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 			how.Line("done when: %s", p.Done)
 		}
 		for _, w := range p.Warnings {
-			step.Line("careful: %s", w)
+			warning, commands, _ := strings.Cut(w, "\n")
+			step.Line("careful: %s", warning)
+			step.Verbatim(commands)
 		}
 		if p.Later != "" {
 			how.Verbatim("later: " + p.Later + ": " + p.LaterCommand)

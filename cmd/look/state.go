@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
@@ -73,6 +74,9 @@ type Nodes struct {
 	TiFlashNodes int
 	// Live tells the command check which servers are running. It is set only on Kubernetes.
 	Live *Live
+
+	// cluster is the deployment itself.
+	cluster *target.Cluster
 }
 
 // State returns the state of the repair of the cluster to which the directories belong.

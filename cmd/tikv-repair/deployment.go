@@ -119,7 +119,7 @@ func (a *app) runScriptStep(ctx context.Context, step string) error {
 
 // openDeployment is the only function that knows the kinds of deployments.
 func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
-	c := deploy.Console{Command: cmd.Name(), Say: a.Say, Warn: a.Warn,
+	c := deploy.Console{Command: cmd.Name(), Memory: int64(a.Memory), Say: a.Say, Warn: a.Warn,
 		Ask: func(question string) (bool, error) {
 			const assumeYes = false // --yes does not answer these questions
 			yes, err := a.Ask(question, assumeYes)
@@ -161,6 +161,7 @@ func requestOf(cmd *cobra.Command, args []string) target.Request {
 		Without:       *listFlag(cmd, "without"),
 		FailedStores:  *listFlag(cmd, "failed-stores"),
 		TiFlashStores: *listFlag(cmd, "tiflash-stores"),
+		Force:         *listFlag(cmd, "force"),
 
 		DryRun: isSet(cmd, "dry-run"), Space: isSet(cmd, "space"),
 		Checksums: isSet(cmd, "checksums"),

@@ -140,7 +140,7 @@ func TestUndoOfSomeStores(t *testing.T) {
 
 func TestTiupUndoOfOneStore(t *testing.T) {
 	p := newProd(t, "")
-	p.want(0, "recover --quick --failed-stores h2,h3")
+	p.want(0, recoverProd)
 	for _, step := range [][2]string{{"undo h1:1", "FF"}, {"undo h1:2", "--"}} {
 		_, tried := p.want(0, step[0])
 		if got := fencesIn(p.far, "/store0 /store1"); got != step[1] || len(tried) != 1 {

@@ -28,6 +28,12 @@ func TestPastedOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("paste:1-", fixtures.Sample(40, 300)))
 }
 
+// TestOutagesWithBadLinks plays the same outages while links break, and silent hosts come back.
+func TestOutagesWithBadLinks(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("links:1-", fixtures.Sample(12, 100)))
+}
+
 // TestFlakyOutages plays the same outages on a disk whose reads can fail.
 func TestFlakyOutages(t *testing.T) {
 	fixtures.Long(t)
@@ -178,8 +184,11 @@ func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (st
 		Stderr: &errs, TempDir: "/tmp", CacheDir: "/cache", Now: func() time.Time { return now },
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 }}
-	net := &hosts.Net{Down: n.Silent, Refusing: n.Refusing}
+	net := &hosts.Net{Down: n.Silent, Refusing: n.Refusing, CutAt: n.CutAt, CutAfter: n.CutAfter,
+		StaysCut: n.StaysCut}
 	status = newApp(overNet(e, net)).Run(context.Background(), args)
-	net.Wait()
+	if calls, _ := net.Wait(); n.Calls != nil {
+		*n.Calls = len(calls)
+	}
 	return status, out.String(), errs.String()
 }

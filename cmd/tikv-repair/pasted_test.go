@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"runtime/debug"
@@ -68,7 +69,13 @@ func TestCheckNamesANewStore(t *testing.T) {
 	w.must(many.Delete(fs, "/store2", records...))
 	w.must(many.Put(fs, "/store2",
 		plan.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: ident.Encode()}))
-	w.run(1, "check --verbose /pd"+threeStores, "error new-store", "/pd/api/v1/store/5?force")
+	w.run(1, "check --verbose /pd"+threeStores, "error new-store", "/pd/api/v1/store/5?force",
+		"PD knows store 5 at")
+	config, err := base.ReadFile(fs, "/store2/last_tikv.toml")
+	w.must(err)
+	w.must(base.ReplaceFile(fs, "/store2/last_tikv.toml", ".tmp",
+		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45040")), ""))
+	w.run(1, "check --verbose /pd"+threeStores, "No other store has its address")
 }
 
 func TestCheckGivesTheCasesOfOneStore(t *testing.T) {

@@ -75,7 +75,7 @@ func withClients(t *testing.T) (prod, *replay) {
   pump_servers: [{host: h1}]
   drainer_servers: [{host: h1}]
   tispark_workers: [{host: h1}]`)
-	p.want(0, "recover --quick --failed-stores h2,h3")
+	p.want(0, recoverProd)
 	p.want(0, "clean h1")
 	pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
 	pd.wrote = func(n int) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
@@ -60,15 +61,16 @@ func (a *app) prepareHoldEnding() holdEnding {
 	case len(tidb) > 0 && len(late) > 0:
 		// Start only TiDB. The next resume releases the late clients.
 		startTiDB := cluster.Start(tidb)
-		result.Left = append(result.Left, cluster.RemainingClientSteps()...)
+		result.Left = cluster.WithClientSteps(result.Left)
 		return holdEnding{tidbTitle, startTiDB, result}
 	case len(tidb) > 0:
 		return holdEnding{tidbTitle, releaseAll, result}
 	case len(late) > 0:
 		// Late clients have copies or jobs from before the repair, so the manual steps come first.
 		// Print them now, and not again with the result.
-		a.showManualSteps(result.Left)
-		result.Left = result.Left[:0]
+		before, after := target.SplitAtClients(result.Left)
+		a.showManualSteps(before)
+		result.Left = append(result.Left[:0], after...)
 		const title = "Do the steps above that concern these clients. resume then makes these changes:"
 		return holdEnding{title, releaseAll, result}
 	default:

@@ -60,11 +60,13 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		Holds:     state.Holds,
 		PDStarted: state.HasStarted(deploy.PD),
 		Kept:      state.Resume, // the progress that an earlier resume has saved with Keep
+		LateClients: restart.LateClients{HasTiCDC: len(t.Nodes.Of(deploy.CDC)) > 0,
+			EmptyTiFlash: t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))},
 
 		// Callbacks. TiKV starts the stores; PD and TiDB, below, start their servers likewise.
 		Stopped:     l.pd.ReadStoppedMembers,
 		Choose:      l.pd.Choose,
-		HasMoved:    t.HasMoved,
+		HasMoved:    l.pd.HasMoved,
 		StopClients: l.stopClients,
 		TiKV:        t.Start(l.stores).Run,
 	}
@@ -175,8 +177,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	lastErr := last.Run(ctx)
 	reportIfFailed(last, lastErr)
 	if t.IsEntire() {
-		res.Left = slices.Concat(res.Left, t.RemainingClientSteps(),
-			t.LeftToDo(t.LeftOut))
+		res.Left = append(t.WithClientSteps(res.Left), l.pd.LeftToDo()...)
 	}
 	t.AdaptCurlCommands(res)
 }

@@ -50,7 +50,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 			t.Fatalf("tiup has run: %s", p.ran())
 		}
 	}
-	const repair = "recover --quick --failed-stores h2,h3"
+	const repair = recoverProd
 	p.want(0, repair)
 	p.want(0, "status", "Next tikv-repair resume --tiup prod ",
 		"to go back: tikv-repair undo --tiup prod when", "Result: the repair of 2 stores is done.")
@@ -65,9 +65,10 @@ func TestMixedClusterRefuses(t *testing.T) {
 	p.want(0, repair+" --dry-run -o /plan.json")
 	p.want(0, "apply --plan /plan.json --without h2,h3 h1:1")
 	const finish = "recover --tiup prod --quick --failed-stores 1,5,9"
-	refused("unfinished", "tikv-repair "+finish+" to go back: tikv-repair undo --tiup prod Result")
+	refused("unfinished", "tikv-repair "+finish+" --force=living-store to go back: "+
+		"tikv-repair undo --tiup prod Result")
 	p.want(12, repair+" --to-ts consistent", "next: tikv-repair recover --tiup prod",
-		"--failed-stores 1,5,9; to go back: tikv-repair undo --tiup prod")
+		"--failed-stores 1,5,9 --force=living-store; to go back: tikv-repair undo --tiup prod")
 	p.want(12, "tombstone --regions 6 h1:1", "tikv-repair undo --tiup prod")
 	p.want(0, finish)
 	p.want(0, "status", "Result: the repair of 2 stores is done.")

@@ -55,6 +55,9 @@ topology:
 	return p
 }
 
+// recoverProd gives up h2, although that host answers.
+const recoverProd = "recover --quick --failed-stores h2,h3 --force=living-store"
+
 const prodDir = "/tiup/storage/cluster/clusters/prod/"
 
 // ofTiup adds text to a file of the cluster.
@@ -110,13 +113,21 @@ func TestTiupRefuses(t *testing.T) {
 	p.want(8, "recover", "reach tidb@h3:/store4", "add: --failed-stores h3:5")
 	p.want(8, "status", "h3:/store4: could not be read", "Not reached: tidb@h3:/store4")
 	p.want(8, "undo", "add: --without h3:5")
+	for _, failed := range []string{"h2,h3", "1,5,9", "1,5,9 --without pd", "1,5,9 --without h2"} {
+		p.want(1, "recover --failed-stores "+failed, "living-store: h2:3 (store 1)",
+			"tikv-repair check --tiup prod", "--force=living-store")
+	}
 	p.want(16, "recover --without h9", "has no node h9")
 	p.want(16, "mend", "works on one store: name one of h1:1, h1:2")
 	p.want(16, "mend h1", "name one of h1:1, h1:2")
 	p.want(0, "scan --cf raft --limit 1 h1:2")
 
+	p.empty("/store3")
+	p.want(8, "recover -n", "mount the disks of h2:4", "add: --failed-stores h2:4,h3:5")
+	p.want(10, "compare --without h3", "add: --without h2:4")
+
 	p.program("systemctl", `[ $3 = tikv-2.service ] && echo ActiveState=activating`)
-	p.want(11, "recover --failed-stores h2,h3", "keeps these servers running: h1:2",
+	p.want(11, recoverProd, "keeps these servers running: h1:2",
 		"tiup cluster stop prod -y -N h1:4000 tiup cluster disable prod -y -N h1:4000 "+
 			"tiup cluster stop prod -y -N h1:2379,h1:1,h1:2 "+
 			"tiup cluster disable prod -y -N h1:2379,h1:1,h1:2")
@@ -129,7 +140,7 @@ func TestTiupRefuses(t *testing.T) {
 func TestTiupFromStopToService(t *testing.T) {
 	pd := playPD(t)
 	p := newProd(t, pd.URL)
-	p.want(0, "recover --quick --failed-stores h2,h3",
+	p.want(0, recoverProd,
 		"tikv-repair undo --tiup prod Now:", "tikv-repair resume --tiup prod")
 
 	// PD answers once tiup has started it. The other requests must come before the start of TiKV.
@@ -187,7 +198,7 @@ func TestTiupWithAllOfPDLost(t *testing.T) {
 	if err := p.far.RemoveAll("/pd"); err != nil {
 		t.Fatal(err)
 	}
-	const recover = "recover --quick --failed-stores h2,h3"
+	const recover = recoverProd
 	p.want(10, recover, "only if they are lost for ever, add: --without h1:2379")
 	p.want(0, recover+" --without pd", "(lost: 5, 9)", "2 stores changed") // no region lists 1
 	p.want(0, recover+" --without pd", "Nothing to do")

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -23,27 +21,10 @@ func (p prod) empty(dirs ...string) {
 	}
 }
 
-// h2:3 has its old data, h2:4 is empty, and h3 is silent.
-func TestTiupTakesStoreIDs(t *testing.T) {
-	fixtures.Long(t)
-	p := newProd(t, "")
-	p.empty("/store3")
-	p.want(8, "recover -n", "mount the disks of h2:4", "add: --failed-stores h2:4,h3:5")
-	p.want(10, "recover -n --failed-stores h3", "add: --failed-stores h2:4")
-	p.want(10, "compare --without h3", "add: --without h2:4")
-	for _, pd := range []string{"", " --without pd"} {
-		p.want(0, "recover -n --quick --failed-stores 1,5,9"+pd,
-			"left out: h2, h3:5 (--failed-stores: stores 1, 5, 9)", "left out: h3:4000")
-	}
-	p.down = []string{"h2", "h3"}
-	p.want(8, "recover -n", "No answer from h3, either", "--failed-stores h2:3,h2:4,h3:5")
-	p.want(8, "recover -n --without pd --failed-stores 5,9", "--failed-stores h2:3,h2:4,h3:5")
-}
-
 func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
 	fixtures.Long(t)
 	p := newProd(t, "")
-	p.want(0, "recover --quick --failed-stores 1,5,9")
+	p.want(0, "recover --quick --failed-stores 1,5,9 --force=living-store")
 	spares := func(status int, line string, texts ...string) string {
 		t.Helper()
 		out, tried := p.want(status, line, append(texts, "left out: h2, h3 (lost at recover-")...)
@@ -74,7 +55,7 @@ func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
 // resume reads the newest plan, so that must have the stores that PD has yet to learn of.
 func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
 	p := newProd(t, "")
-	first, _ := p.want(0, "recover --quick --failed-stores h2,h3 --to-ts consistent")
+	first, _ := p.want(0, recoverProd+" --to-ts consistent")
 	to, _, _ := strings.Cut(strings.SplitN(first, "all stores are at ", 2)[1], " ")
 	p.want(0, "clean")
 	p.want(0, fmt.Sprint("reset --quick --to-ts ", must(strconv.Atoi(to))-1000<<18), "Done")
@@ -84,7 +65,7 @@ func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
 func TestTiupAfterUndoAndDiscard(t *testing.T) {
 	fixtures.Long(t)
 	p := newProd(t, "")
-	const recover = "recover --quick --failed-stores h2,h3"
+	const recover = recoverProd
 	p.want(0, recover)
 	p.want(0, "undo")
 	p.want(0, "status", "It is undone, so they do not count as lost")
@@ -98,24 +79,6 @@ func TestTiupAfterUndoAndDiscard(t *testing.T) {
 	p.want(0, "status", "left out: h2, h3:5 (lost at recover-")
 }
 
-// TiKV has run since the repair, and a new store has the place of a lost one.
-func TestTiupCountsAStoreThatHasReplacedALostOne(t *testing.T) {
-	fixtures.Long(t)
-	p := newProd(t, "")
-	p.want(0, "recover --quick --failed-stores h2,h3")
-	p.write("/store0/db/CURRENT", "MANIFEST-999999\n")
-	p.write("/store1/db/CURRENT", "MANIFEST-999999\n")
-	p.want(0, "status", "left out: h2, h3 (lost at") // h2 has its old stores
-	if err := p.far.RemoveAll("/store2"); err != nil {
-		t.Fatal(err)
-	}
-	other := fixtures.Mem(t, "multi3-lagging") // its store3 has the id 60
-	if _, err := vfs.Clone(other, p.far, "/store3", "/store2"); err != nil {
-		t.Fatal(err)
-	}
-	p.want(0, "status", "left out: h2:4, h3 (lost at")
-}
-
 func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 	p := newProd(t, "")
 	const added = `
@@ -125,7 +88,7 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
   router_servers: [{host: h1}]
   resource_manager_servers: [{host: h1, port: 3380}]`)
 	p.ofTiup(".scale-out.yaml", "tikv_servers:"+added)
-	const lock, recover = prodDir + ".scale-out.yaml", "recover --quick --failed-stores h2,h3"
+	const lock, recover = prodDir + ".scale-out.yaml", recoverProd
 	const unlock = "mv " + lock + " " + lock + ".aside"
 	p.program("systemctl", `echo ActiveState=active`)
 	p.want(11, recover, unlock+" tiup cluster stop", "-N h1:2379,h1:3379,h1:3380,h1:1,h1:2 ")

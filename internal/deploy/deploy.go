@@ -41,7 +41,29 @@ type Deployment interface {
 	// AdviseStop returns the next step of a command that has met a running server.
 	AdviseStop(s Scope) advice.Text
 
+	Setup
 	Starter
+}
+
+// Setup is the part of a Deployment with which check compares the disks. Its steps are for people.
+type Setup interface {
+	// Installed returns the release and the configuration with which a store would start.
+	Installed(store Node) Installation
+	// Upgrade returns the step that gives stores a release, such as "v8.5.7".
+	Upgrade(stores Nodes, release string) restart.Step
+	// Rejoin returns the step that lets a node join PD anew, through a member that runs. hasFiles
+	// says that its directory must first be emptied.
+	Rejoin(member, via Node, hasFiles bool) restart.Step
+	// Replace returns the step that removes lost nodes, or gives them new disks.
+	Replace(lost Nodes) restart.Step
+}
+
+// Installation is what a deployment starts on a store. A field is "" if it is not known.
+type Installation struct {
+	Release string
+	// ConfigPath is the configuration file on the store's host. If Config has its text, ConfigPath
+	// only names it.
+	ConfigPath, Config string
 }
 
 // Starter is the part of a Deployment that resume uses. Each Change can be repeated.
@@ -51,9 +73,8 @@ type Starter interface {
 	// StopClients stops clients, and keeps them stopped.
 	StopClients(clients Nodes) Change
 	// GiveUp keeps lost servers from starting with their old data. On Kubernetes, it offers to
-	// delete their volumes. dangerous are the lost servers that PD could not refuse if they
-	// started. If the operator keeps the volume of such a server, GiveUp fails.
-	GiveUp(ctx context.Context, lost, dangerous Nodes) error
+	// delete their volumes.
+	GiveUp(ctx context.Context, lost []LostServer) error
 	// Start starts servers. Restart also makes clients that run already forget their state.
 	Start(nodes Nodes) Change
 	Restart(clients Nodes) Change
@@ -62,6 +83,8 @@ type Starter interface {
 	// LeftToDo returns the steps that remain for the operator, for the nodes that resume has left
 	// out.
 	LeftToDo(out Nodes) []restart.Step
+	// EmptyTiFlash returns the commands after which stopped nodes of TiFlash start without data.
+	EmptyTiFlash(nodes Nodes) []string
 	// KeepResume saves the file in which resume notes its progress. On Kubernetes, another machine
 	// can then continue an interrupted resume.
 	KeepResume(ctx context.Context, state []byte) error
@@ -73,6 +96,17 @@ type Starter interface {
 	// ProvidePD returns the steps after which a member can run a new PD. reachable is true if the
 	// data directory of the member can be reached.
 	ProvidePD(member Node, reachable bool) []restart.Step
+}
+
+// LostServer is a server whose old data the cluster no longer wants.
+type LostServer struct {
+	Node
+	// HasData: a look has found data on its volume. Otherwise the volume could not be read.
+	HasData bool
+	// Store is the id of the store that the look has found; 0: none, or unknown.
+	Store uint64
+	// IsDangerous: PD could not refuse the server. If the operator keeps its volume, GiveUp fails.
+	IsDangerous bool
 }
 
 // Topology names a cluster and its servers.
@@ -144,7 +178,9 @@ func (c Change) Run(ctx context.Context) error {
 // Console is what a deployment needs of the running command.
 type Console struct {
 	// Command is the name of the command.
-	Command   string
+	Command string
+	// Memory is the value of --memory, in bytes.
+	Memory    int64
 	Say, Warn func(format string, args ...any)
 	// Ask asks a question that --yes does not answer. Without a terminal, the answer is no.
 	Ask func(question string) (bool, error)
@@ -154,3 +190,7 @@ type Console struct {
 
 // ErrNoVolume is among the causes of an error of Route if the data directory does not exist.
 var ErrNoVolume = errors.New("the server has no volume")
+
+// ErrNoMount is among the causes of an error of Route if the volume with the data exists, but its
+// node cannot mount it.
+var ErrNoMount = errors.New("the volume cannot be mounted")

@@ -32,9 +32,13 @@ type cluster struct {
 	servers []*server
 	record  record
 	// lostWithClaims are the lost servers whose claims the user has chosen to keep, in this run.
-	lostWithClaims deploy.Nodes
+	lostWithClaims []deploy.LostServer
 	// staleMembers are the members that this run has left out, and that PD still counts.
 	staleMembers deploy.Nodes
+	// unjoined are the members that this run has started, and that have not joined PD.
+	unjoined deploy.Nodes
+	// reclaimPolicy is the one that tidb-operator 1 gives to all volumes; "" under operator 2.
+	reclaimPolicy string
 
 	// The objects of the namespace, as the run has last read them.
 	pods   map[string]*pod

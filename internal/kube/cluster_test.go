@@ -39,7 +39,8 @@ esac`}
 		}
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	d, err := Open(t.Context(), base.NewOS(), "ns/basic@c", deploy.Console{Say: t.Logf})
+	d, err := Open(t.Context(), base.NewOS(), "ns/basic@c",
+		deploy.Console{Say: t.Logf, Memory: 512 << 20})
 	c, _ := d.(*cluster)
 	return c, err
 }
@@ -102,11 +103,13 @@ func TestServersOfASuspendedCluster(t *testing.T) {
 	wantAll(t, fmt.Sprintln(s.Advertised, s.Data, s.ownClaims(), member.Name, member.PeerURL),
 		"basic-tikv-0.basic-tikv-peer.ns.svc.east.test:20160 basic-tikv-0:/var/lib/tikv/data",
 		"[tikv-basic-tikv-0 tikv-wal-basic-tikv-0] basic-pd-0.basic-pd-peer.ns.svc.east.test https://")
-	wantAll(t, string(c.newHelper(s)), `"image":"registry.invalid:5000/tikv:v8.5.7"`,
+	wantAll(t, string(c.newHelper(s, roomy)), `"image":"registry.invalid:5000/tikv:v8.5.7"`,
 		`"nodeSelector":{"disk":"fast","site":"a"}`, `"tolerations":[{"key":"tikv"}]`,
 		`"affinity":{"nodeAffinity":{"x":1}}`, `"serviceAccountName":"kms"`,
-		`"limits":{"cpu":8,"memory":"32Gi"}`, `{"name":"POD","value":"basic-tikv-0"}`,
+		`"limits":{"cpu":8,"memory":"2048Mi"}`, `{"name":"POD","value":"basic-tikv-0"}`,
 		`"secretName":"basic-tikv-cluster-secret"`)
+
+	wantAll(t, string(c.newHelper(s, tight)), `"limits":{"cpu":"1","memory":"768Mi"}`)
 
 	// Only the claim with the data makes a store lost.
 	if err := c.checkReachable(s); !remote.Refused(err) {
@@ -153,7 +156,7 @@ func TestServersOfOperator2(t *testing.T) {
 	s := c.servers[0]
 	wantAll(t, fmt.Sprintln(s.Data, s.Advertised, s.StoreID, s.dataClaim(), s.container().Image),
 		"my-kv-tikv-a1:/disk my-kv-tikv-a1.peers.ns:1 7 data-my-kv-tikv-a1 registry.invalid:5000/tikv:v8.5.7")
-	wantAll(t, string(c.newHelper(s)), `"vault":"on"`, `"image":"own"`, `{"name":"agent"}`,
+	wantAll(t, string(c.newHelper(s, roomy)), `"vault":"on"`, `"image":"own"`, `{"name":"agent"}`,
 		`"mountPath":"/keys"`, `"mountPath":"/disk"`, `"secretName":"key"`)
 }
 

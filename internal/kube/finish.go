@@ -50,6 +50,9 @@ func (c *cluster) endHold(ctx context.Context, held deploy.Nodes) error {
 	if err := c.setPaused(ctx, r.WasPaused); err != nil {
 		return err
 	}
+	if err := c.handOverNodes(ctx, wanted); err != nil {
+		return err
+	}
 	return c.deleteRecord(ctx)
 }
 

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,7 +34,7 @@ type helpers struct {
 	mu sync.Mutex
 	// made are the helpers that this run has made, or has tried to make.
 	made []string
-	// absent has the error of each server whose helper has found no node.
+	// absent has the error of each server whose helper has found no node, or no volume.
 	absent map[string]error
 }
 
@@ -133,6 +134,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 		limit = shortNodePatience
 	}
 	began, made := time.Now(), false
+	var creatingSince time.Time
 	// await repeats this step until it names nothing more to wait for.
 	err = c.await(ctx, func(pods map[string]*pod) (string, error) {
 		p := pods[name]
@@ -143,12 +145,16 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 		case p == nil || !c.isHelper(p):
 			return "", s.cannotReach("someone else has made or deleted the pod "+name,
 				"run the same command again when no such pod exists", remote.ErrRefused)
-		case !made && (p.Deleted != "" || p.hasEnded()):
+		case !made && (p.Deleted != "" || p.hasEnded() || c.needsLargerHelper(ctx, p)):
 			return "the end of the old pod " + name, c.deletePods(ctx, []string{name})
+		}
+		if p.isBeingCreated(helperContainer) && !c.isOnDeadNode(p) {
+			creatingSince = cmp.Or(creatingSince, time.Now())
+			return c.judgeCreation(ctx, s, p, time.Since(creatingSince), probablyDown)
 		}
 		return c.judgeHelper(s, p, time.Since(began), limit)
 	})
-	// Remember that the helper has found no node, so that this run does not wait for it again.
+	// Remember that the helper cannot start, so that this run does not wait for it again.
 	if remote.Unreachable(err) && !remote.Refused(err) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -166,13 +172,26 @@ func (c *cluster) makeHelper(ctx context.Context, s *server) error {
 	}
 	h.made = append(h.made, name)
 	h.mu.Unlock()
-	// After Ctrl-C, the pod must exist before Close looks for it.
-	_, err := send(context.WithoutCancel(ctx), c.kubectl, []json.RawMessage{c.newHelper(s)},
-		"create")
+	create := func(size helperSize) error {
+		// After Ctrl-C, the pod must exist before Close looks for it.
+		_, err := send(context.WithoutCancel(ctx), c.kubectl,
+			[]json.RawMessage{c.newHelper(s, size)}, "create")
+		return err
+	}
+	err := create(roomy)
+	if says(err, "exceeded quota") || says(err, "usage per") { // the second is of a LimitRange
+		err = create(tight)
+	}
 	if err == nil || says(err, "already exists") {
 		return nil
 	}
 	return s.cannotReach(base.Reason(err), base.Advice(err).String(), remote.ErrRefused)
+}
+
+// needsLargerHelper tells whether an idle helper was made for a lower --memory than this run has.
+func (c *cluster) needsLargerHelper(ctx context.Context, p *pod) bool {
+	memory, err := strconv.ParseInt(p.Annotations[memoryAnnotation], 10, 64)
+	return err == nil && memory < c.console.Memory && !c.isInUse(ctx, p.Name)
 }
 
 // hopeless are the reasons of a waiting container that only people can change.
@@ -205,7 +224,8 @@ func (c *cluster) judgeHelper(s *server, p *pod, waited, limit time.Duration) (s
 	why := cmp.Or(scheduled.Message, "no kubelet has taken it")
 	if waited > limit {
 		return "", s.cannotReach("a pod for its volume stays Pending: "+why,
-			"if the volume still exists, "+again, remote.ErrUnreachable)
+			"a network volume outlives its node. If the volume still exists, "+again,
+			remote.ErrUnreachable)
 	}
 	return "the pod " + p.Name + ": " + why, nil
 }
@@ -222,12 +242,13 @@ func (c *cluster) removeHelpers(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	// A deleted pod stays until its kubelet confirms the end. So use force for the helpers that no
-	// kubelet has taken, and for those on dead nodes.
-	withoutKubelet := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return len(c.pods[name].Status.ContainerStatuses) > 0 && !c.isOnDeadNode(c.pods[name])
+	// A deleted pod stays until its kubelet confirms the end. So use force for the helpers that do
+	// not run, and for those on dead nodes. A kubelet may hang at their volumes.
+	stuck := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		p := c.pods[name]
+		return p.statusOf(helperContainer).State.Running != nil && !c.isOnDeadNode(p)
 	})
-	err := errors.Join(c.deletePods(ctx, names), c.deletePods(ctx, withoutKubelet, "--force"))
+	err := errors.Join(c.deletePods(ctx, names), c.deletePods(ctx, stuck, "--force"))
 	if err != nil {
 		return err
 	}

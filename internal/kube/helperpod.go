@@ -2,6 +2,8 @@ package kube
 
 import (
 	"encoding/json"
+	"fmt"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -70,12 +72,42 @@ func (c *cluster) newIdlePod(name string, like *server) pod {
 		GraceSeconds: 1, Containers: []container{own}}}
 }
 
+// helperSize selects the limits of a helper.
+type helperSize int
+
+const (
+	roomy helperSize = iota
+	tight            // for a namespace whose quota has no room for more
+)
+
+// memoryAnnotation has the --memory from which the limit of a helper is derived, in bytes.
+const memoryAnnotation = "tikv-repair/memory"
+
+// limitsOfHelper returns the limits of a helper. A quota counts them beside those of a server that
+// crashes, so the memory follows --memory instead. A limit that the server lacks stays absent.
+func (c *cluster) limitsOfHelper(s *server, size helperSize) amounts {
+	limits := s.container().Resources.Limits
+	// Some lists can exceed --memory: see docs/install.md.
+	memory := 2*c.console.Memory + 1<<30
+	if size == tight {
+		memory = c.console.Memory + 256<<20
+	}
+	needsMemoryOfPD := s.Role == deploy.PD && size == roomy // a revival runs PD in the helper
+	if limits.Memory != nil && !needsMemoryOfPD {
+		limits.Memory = encode(fmt.Sprint(memory>>20, "Mi"))
+	}
+	if limits.CPU != nil && size == tight {
+		limits.CPU = encode("1")
+	}
+	return limits
+}
+
 // newHelper returns the pod that has the volumes of a server: its data, logs, keys and
 // certificates.
-func (c *cluster) newHelper(s *server) json.RawMessage {
+func (c *cluster) newHelper(s *server, size helperSize) json.RawMessage {
 	p := c.newIdlePod(helperPrefix+s.Host, s)
 	p.Labels["app"] = "tikv-repair"
-	p.Annotations = map[string]string{"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+	p.Annotations = maps.Clone(keepNode)
 	p.Spec.NodeName = c.findNodeOfVolume(s)
 	// A PD that runs in the helper calls itself, and verifies its certificate. So the host name of
 	// its peer URL (Loopback) must resolve to the helper.
@@ -89,6 +121,9 @@ func (c *cluster) newHelper(s *server) json.RawMessage {
 	p.Spec.Volumes = append(s.volumes(),
 		volume{"name": encode(files.Name), "emptyDir": json.RawMessage("{}")})
 	own := &p.Spec.Containers[0]
+	if own.Resources.Limits = c.limitsOfHelper(s, size); own.Resources.Limits.Memory != nil {
+		p.Annotations[memoryAnnotation] = fmt.Sprint(c.console.Memory)
+	}
 	own.Mounts = append(slices.Clone(s.container().Mounts), files)
 	own.Env = []variable{{Name: "TMPDIR", Value: files.Path}}
 	// Copy the server's environment. A mount may have the pod's name in its subPathExpr. So a

@@ -62,6 +62,7 @@ func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, running dep
 			return err
 		}
 		if !joined {
+			c.unjoined = append(c.unjoined, joiner)
 			c.console.Warn("%s has not joined PD yet. resume goes on without it", joiner.Host)
 		}
 	}

@@ -2,6 +2,9 @@ package kube
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -34,18 +37,27 @@ func deletionOf(claims []string) []string {
 //
 // After a no, resume may go on if the old data can do no harm. GiveUp fails if one of these servers
 // keeps a claim:
-//   - A server in dangerous. PD could not refuse it if it started with its old data.
+//   - A dangerous server. PD could not refuse it if it started with its old data.
 //   - Any lost store under tidb-operator 2 (clustersV2). That operator would delete the claim which
 //     the user wants to keep.
-func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) error {
+func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error {
+	var lost, mustDelete deploy.Nodes
+	for _, s := range servers {
+		lost = append(lost, s.Node)
+		if s.IsDangerous {
+			mustDelete = append(mustDelete, s.Node)
+		}
+	}
 	claims := c.claimsOf(lost)
 	if len(claims) == 0 {
 		return nil
 	}
-	c.console.Warn("these claims have the old data of lost servers: %s\n"+
+	c.console.Warn("these claims are those of lost servers: %s\n"+
 		"Without them, the pods start with new volumes. A pod on a dead node is deleted by force, so "+
-		"power that node off. To keep the data, first set the reclaim policy of the volumes to Retain.",
-		listOf(claims))
+		"power that node off.", listOf(claims))
+	for _, warning := range append(describeContents(servers), c.describeDeletion(claims)) {
+		c.console.Warn("%s", warning)
+	}
 	yes, err := c.console.Ask("Delete these claims?")
 	if err != nil {
 		return err
@@ -53,14 +65,13 @@ func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) erro
 	if yes {
 		return c.run(ctx, deletionOf(claims)...)
 	}
-	mustDelete := lost.Among(dangerous)
 	why := "if their nodes return, the old data would start, and PD could not refuse them"
 	if stores := lost.Of(deploy.TiKV); c.resource == clustersV2 && len(c.claimsOf(stores)) > 0 {
 		mustDelete = append(mustDelete.Without(stores), stores...)
 		why = "tidb-operator 2 would delete the claims of the lost stores without a question"
 	}
 	if len(c.claimsOf(mustDelete)) == 0 {
-		c.lostWithClaims = lost
+		c.lostWithClaims = servers
 		c.console.Say("the claims stay")
 		return nil
 	}
@@ -70,9 +81,36 @@ func (c *cluster) GiveUp(ctx context.Context, lost, dangerous deploy.Nodes) erro
 			deletionOf(c.claimsOf(mustDelete))...))}
 }
 
+// describeContents says what the volumes of lost servers have.
+func describeContents(servers []deploy.LostServer) (warnings []string) {
+	var stores, members, unseen []string
+	for _, s := range servers {
+		switch {
+		case !s.HasData:
+			unseen = append(unseen, s.Host)
+		case s.Role == deploy.PD:
+			members = append(members, s.Host)
+		case s.Store == 0:
+			stores = append(stores, s.Host)
+		default:
+			stores = append(stores, fmt.Sprintf("%s (store %d)", s.Host, s.Store))
+		}
+	}
+	add := func(format string, pods []string) {
+		if len(pods) > 0 {
+			warnings = append(warnings, fmt.Sprintf(format, listOf(pods)))
+		}
+	}
+	add("the data of a store are STILL THERE on %s. They may have rows that the repair has lost",
+		stores)
+	add("the files of PD are still there on %s", members)
+	add("the volumes of %s cannot be read now, and may still have their data", unseen)
+	return warnings
+}
+
 // LeftToDo returns the steps that people have to do after resume, for the nodes in out, which
-// resume has left out. One step removes the lost members that PD still lists. The other deletes the
-// claims that the user has kept in GiveUp.
+// resume has left out. They are about members that PD still lists or that have not joined, and
+// about the claims that the user has kept in GiveUp.
 func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	left := c.allNodes().Of(deploy.PD).Without(out)
 	if len(c.staleMembers) > 0 {
@@ -85,19 +123,57 @@ func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 		}
 		steps = append(steps, step)
 	}
+	if len(c.unjoined) > 0 {
+		steps = append(steps, restart.Step{
+			What: "Find out why these members have not joined PD: " + listOf(c.unjoined.IDs()),
+			Why:  "until they do, PD survives fewer failures",
+			Run:  advice.Say("`check DIR…`")})
+	}
 	// Suggest a deletion only for those claims, and not for all of out. Any other pod that was left
 	// out has a new claim by now, and may have replicas on it.
-	kept := c.lostWithClaims.Where(func(n deploy.Node) bool {
-		return len(c.claimsOf(deploy.Nodes{n})) > 0
-	})
+	var kept deploy.Nodes
+	for _, s := range c.lostWithClaims {
+		if len(c.claimsOf(deploy.Nodes{s.Node})) > 0 {
+			kept = append(kept, s.Node)
+		}
+	}
 	if len(kept) > 0 {
-		steps = append(steps, restart.Step{
-			What:     "If these pods are lost for ever, power their nodes off, and give them new volumes",
-			Warnings: []string{"this deletes their data, unless the reclaim policy is Retain"},
-			Commands: []string{c.spell(deletionOf(c.claimsOf(kept))...),
-				c.spell(append([]string{"delete", "pod", "--force"}, kept.IDs()...)...)}})
+		step := c.Replace(kept)
+		step.Warnings = append(describeContents(c.lostWithClaims), step.Warnings...)
+		steps = append(steps, step)
 	}
 	return steps
+}
+
+// Replace returns the step that deletes the claims and the pods of some servers.
+func (c *cluster) Replace(nodes deploy.Nodes) restart.Step {
+	step := restart.Step{
+		What: "If these pods are lost for ever, power dead nodes off, and give the pods new volumes"}
+	if claims := c.claimsOf(nodes); len(claims) > 0 {
+		step.Warnings = []string{c.describeDeletion(claims)}
+		step.Commands = []string{c.spell(deletionOf(claims)...)}
+	}
+	step.Commands = append(step.Commands,
+		c.spell(append([]string{"delete", "pod", "--force"}, nodes.IDs()...)...))
+	return step
+}
+
+// EmptyTiFlash returns the command that deletes the claims of TiFlash. Its pods get new ones when
+// the hold ends.
+func (c *cluster) EmptyTiFlash(nodes deploy.Nodes) []string {
+	claims := c.claimsOf(nodes)
+	// Without its pod, only their names show the claims of a client: data0-POD, data1-POD, ...
+	for name, claim := range c.claims {
+		volume, pod, _ := strings.Cut(name, "-")
+		if strings.HasPrefix(volume, "data") && slices.Contains(nodes.IDs(), pod) &&
+			claim.Deleted == "" {
+			claims = append(claims, name)
+		}
+	}
+	if len(claims) == 0 {
+		return nil
+	}
+	return []string{c.spell(deletionOf(slices.Compact(slices.Sorted(slices.Values(claims))))...)}
 }
 
 // ProvidePD returns the steps with which people give a member an empty volume for a new PD. They
@@ -106,7 +182,7 @@ func (c *cluster) ProvidePD(member deploy.Node, _ bool) (steps []restart.Step) {
 	if claims := c.claimsOf(deploy.Nodes{member}); len(claims) > 0 {
 		steps = append(steps, restart.Step{
 			What:     "Power the node of " + member.Host + " off. Delete its claims and its pod",
-			Warnings: []string{"this deletes its data, unless the reclaim policy is Retain"},
+			Warnings: []string{c.describeDeletion(claims)},
 			Commands: []string{c.spell(deletionOf(claims)...),
 				c.spell("patch", "pod", member.Host, "-p", `{"metadata":{"finalizers":null}}`),
 				c.spell("delete", "pod", member.Host, "--force", "--ignore-not-found")}})

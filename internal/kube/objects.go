@@ -222,7 +222,10 @@ type node struct {
 // claim is a PersistentVolumeClaim.
 type claim struct {
 	object
-	Spec   struct{ AccessModes []string }
+	Spec struct {
+		AccessModes []string
+		VolumeName  string
+	}
 	Status struct{ Phase string }
 }
 
@@ -243,4 +246,6 @@ type statefulSet struct {
 		VolumeClaimTemplates []object
 		Retention            struct{ WhenScaled string } `json:"persistentVolumeClaimRetentionPolicy"`
 	}
+	// The revisions differ while an upgrade has not reached all pods.
+	Status struct{ CurrentRevision, UpdateRevision string }
 }

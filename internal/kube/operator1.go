@@ -76,6 +76,7 @@ func suspends(spec json.RawMessage) bool {
 // is paused or suspended, and in c.outside the parts of the cluster that t does not run.
 func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 	c.resource, c.paused = tidbClusters, isTrue(fieldOf(t.Spec, "paused"))
+	c.reclaimPolicy = cmp.Or(stringOf(fieldOf(t.Spec, "pvReclaimPolicy")), retain)
 	if err := c.readSets(ctx); err != nil {
 		return err
 	}

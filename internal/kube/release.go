@@ -16,19 +16,25 @@ import (
 // the same way. A hold of the entire cluster also pauses tidb-operator ("the operator"), and scales
 // the StatefulSets to 0.
 //
-// So release removes the finalizer, and scales the StatefulSet up. A server without a StatefulSet
+// So release scales the StatefulSet up, and removes the finalizer. A server without a StatefulSet
 // also needs letOperatorMakePods.
 //
 // The released servers are those whose hold ends. The wanted servers are those of them that must
 // get a new pod. The others, such as lost servers, may get one too.
 
 // release ends the hold of the released servers, so that at least the wanted ones get new pods.
+// These keep their helpers until handOverNodes.
 func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) error {
 	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
 		return err
 	}
-	blocking := c.findBlockingPods(released)
-	if err := c.removeHelpers(ctx, blocking.helpers); err != nil {
+	// A pod would keep a deleted claim from vanishing, and its server from getting a new one.
+	surviving := wanted.Where(func(n deploy.Node) bool {
+		s := c.serverOf(n.Host)
+		return !s.hasData() || c.claims[s.dataClaim()].hasVolume()
+	})
+	blocking := c.findBlockingPods(released, surviving)
+	if err := c.removeHelpers(ctx, c.helpersOf(released.Without(surviving))); err != nil {
 		return err
 	}
 	if err := c.deletePods(ctx, blocking.leftovers, "--force"); err != nil {
@@ -43,23 +49,24 @@ func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) er
 			return err
 		}
 	}
-	return nil
+	// Kubernetes counts a StatefulSet without replicas and pods as upgraded. All pods would then
+	// get an image or a configuration that its partition has held back. So these pods go last.
+	return c.patchFinalizers(ctx, blocking.survivors, removeFinalizer)
 }
 
 // blockingPods has the names of the pods that keep servers from getting new ones.
 type blockingPods struct {
-	helpers       []string // ours; they mount the volumes of the servers
 	leftovers     []string // they occupy the names of the servers until they are deleted by force
 	withFinalizer []string // they occupy the names until our finalizer is removed
+	survivors     []string // the same, for the old pods of the servers that go on
 }
 
-func (c *cluster) findBlockingPods(released deploy.Nodes) (blocking blockingPods) {
+func (c *cluster) findBlockingPods(released, surviving deploy.Nodes) (blocking blockingPods) {
 	for _, n := range released {
-		if c.isHelper(c.pods[helperPrefix+n.Host]) {
-			blocking.helpers = append(blocking.helpers, helperPrefix+n.Host)
-		}
 		p := c.pods[n.Host]
-		if p.hasFinalizer() {
+		if p.hasFinalizer() && !p.isPlaceholder() && slices.Contains(surviving, n) {
+			blocking.survivors = append(blocking.survivors, n.Host)
+		} else if p.hasFinalizer() {
 			blocking.withFinalizer = append(blocking.withFinalizer, n.Host)
 		}
 		isUndeletedPlaceholder := p != nil && p.isPlaceholder() && p.Deleted == ""

@@ -28,7 +28,7 @@ type server struct {
 	ordinal int
 	// podIdentity has the labels and the owner by which operator 2 knows the pod.
 	podIdentity metadata
-	// settings is the configuration file of a member of PD.
+	// settings is the text of its configuration file; "": unknown.
 	settings string
 }
 

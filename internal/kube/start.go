@@ -98,7 +98,10 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 	if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 		return err
 	}
-	return c.renewHoldIfUnpaused(ctx)
+	if err := c.renewHoldIfUnpaused(ctx); err != nil {
+		return err
+	}
+	return c.handOverNodes(ctx, wanted)
 }
 
 // renewHoldIfUnpaused holds the remaining servers again, because a running tidb-operator may have

@@ -44,13 +44,31 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 	if err := c.checkHold(ctx, r, scope.Nodes); err != nil {
 		return deploy.Change{}, err
 	}
+	if r.Whole && !c.record.Whole {
+		c.warnOfUpgrades(r)
+	}
 	change.Do = func(ctx context.Context) error {
 		if err := c.saveRecord(ctx, r); err != nil {
+			return err
+		}
+		if err := c.protectNodes(ctx); err != nil {
 			return err
 		}
 		return c.hold(ctx)
 	}
 	return change, nil
+}
+
+// warnOfUpgrades names the StatefulSets whose last change has not reached all pods. That change may
+// be the cause of the outage.
+func (c *cluster) warnOfUpgrades(r record) {
+	for _, name := range slices.Sorted(maps.Keys(r.Replicas)) {
+		if status := c.sets[name].Status; status.CurrentRevision != status.UpdateRevision {
+			c.console.Warn("an upgrade of %s is unfinished. resume starts the pods as they are now, "+
+				"but tidb-operator then goes on with it. If it has caused the outage, first take it "+
+				"back: %s", name, c.spell("edit", c.resource, c.name))
+		}
+	}
 }
 
 // planHold returns the record of the hold that a command needs. Servers that are held already stay
@@ -209,7 +227,7 @@ func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) 
 	var helpers []json.RawMessage
 	for _, n := range needed {
 		if s := c.serverOf(n.Host); c.runs(s) {
-			helpers = append(helpers, c.newHelper(s))
+			helpers = append(helpers, c.newHelper(s, tight))
 		}
 	}
 	_, err := send(ctx, c.kubectl, helpers, "create", "--dry-run=server")
@@ -303,11 +321,10 @@ func (c *cluster) isStopped(p *pod) bool {
 	if p == nil || p.Deleted == "" {
 		return false
 	}
-	// c.nodes is nil if the user may not read the nodes of Kubernetes. Then assume a dead node for
-	// each pod that the repair leaves out.
-	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
+	// Nothing waits for a pod that the repair leaves out: a dead disk can keep it from ending.
+	isLeftOut := slices.Contains(c.record.Out, p.Name)
 	endedInHold := p.isHeld() && p.hasEnded()
-	return endedInHold || c.isOnDeadNode(p) || mayBeDead
+	return endedInHold || c.isOnDeadNode(p) || isLeftOut
 }
 
 // newPlaceholder returns a pod that only takes the name of a server. It is like a pod of TiKV, so

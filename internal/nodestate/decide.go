@@ -13,6 +13,7 @@ import (
 const (
 	NoAnswer = "no answer"
 	NoData   = "no data"
+	NoMount  = "cannot be mounted"
 )
 
 // Decide returns the state of each node. The first rule that names a node decides.
@@ -26,6 +27,9 @@ func Decide(f Facts) Verdicts {
 	d.setUnused()
 	d.set(f.Nodes.Where(d.isOnLostHost), OnLostHost, "the stores of the host are lost")
 	d.setBySight()
+	for i, v := range d.verdicts {
+		d.verdicts[i].Living = d.findLife(v)
+	}
 	return d.verdicts
 }
 
@@ -43,7 +47,7 @@ func (d *decision) undecided() deploy.Nodes {
 // set gives a state to those of nodes that have none yet.
 func (d *decision) set(nodes deploy.Nodes, s State, evidence string) {
 	for _, n := range d.undecided().Among(nodes) {
-		d.verdicts = append(d.verdicts, Verdict{n, s, evidence})
+		d.verdicts = append(d.verdicts, Verdict{Node: n, State: s, Evidence: evidence})
 	}
 }
 
@@ -79,8 +83,10 @@ func (d *decision) isStillLost(n deploy.Node) bool {
 	// ever.
 	assumedAbsent := !wasSeen && (n.Role == deploy.TiKV || n.Role == deploy.PD)
 	switch {
-	case d.Last.InPlace || assumedAbsent || sight.isAbsent():
+	case d.Last.InPlace || assumedAbsent || sight.Empty:
 		return true
+	case remote.Unreachable(sight.Err): // a broken link may hide a new server
+		return !sight.HasAnswered
 	case d.Last.Discarded: // the note may be out of date, so it excludes no node that has data
 		return false
 	case n.Role == deploy.TiKV: // a later store has a higher id than all in the repair's plan
@@ -124,7 +130,7 @@ func (d *decision) isOnLostHost(n deploy.Node) bool {
 		if other.Host != n.Host {
 			continue
 		}
-		if !remote.Unreachable(sight.Err) {
+		if !remote.Unreachable(sight.Err) || sight.HasAnswered {
 			return false
 		}
 		hostWasTried = true
@@ -146,6 +152,7 @@ func (d *decision) setBySight() {
 	d.set(append(silent, d.Nodes.Of(deploy.Clients...).Where(func(n deploy.Node) bool {
 		return len(silent.Named(n.Host)) > 0
 	})...), Silent, NoAnswer)
+	d.set(seenAs(Unmountable), Unmountable, NoMount)
 	d.set(seenAs(Empty), Empty, NoData)
 	for _, n := range seenAs(Blocked) {
 		d.set(deploy.Nodes{n}, Blocked, base.Reason(d.Seen[n].Err))

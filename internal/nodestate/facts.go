@@ -66,8 +66,14 @@ func LostAt(last steps.LastRepair, nodes deploy.Nodes) deploy.Nodes {
 type Sight struct {
 	// Err says why the node cannot be asked; nil if it can.
 	Err error `json:"-"`
+	// HasAnswered: the node has answered in this run, even if its link has broken since.
+	HasAnswered bool `json:"-"`
 	// Empty: the directory has no data of TiKV or PD.
 	Empty bool
+	// HasJoinFile: a member of PD has begun to join.
+	HasJoinFile bool
+	// Obstacle says why the look has failed, if that is no damage. A missing key is an example.
+	Obstacle string
 
 	// The fields below are set only if the look has opened the store.
 
@@ -75,7 +81,7 @@ type Sight struct {
 	Runs bool
 	// Store and Cluster are its ids; 0: unknown.
 	Store, Cluster uint64
-	// HasReplicas: it has region records.
+	// HasReplicas: it has region records, which may be damaged.
 	HasReplicas bool
 }
 
@@ -86,11 +92,12 @@ func (s Sight) State() State {
 		return Empty
 	case s.Err == nil:
 		return Usable
-	case remote.Unreachable(s.Err) && !remote.Refused(s.Err):
+	case s.HasAnswered || remote.Refused(s.Err):
+		return Blocked
+	case errors.Is(s.Err, deploy.ErrNoMount):
+		return Unmountable
+	case remote.Unreachable(s.Err):
 		return Silent
 	}
 	return Blocked
 }
-
-// isAbsent tells whether the look has found no data, or no way to them.
-func (s Sight) isAbsent() bool { return s.Empty || remote.Unreachable(s.Err) }

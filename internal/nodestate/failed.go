@@ -1,10 +1,13 @@
 package nodestate
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -39,7 +42,7 @@ func (d *decision) setFailedByID() {
 			failed, found = append(failed, rest[i]), append(found, id)
 		}
 	}
-	gone := rest.Where(func(n deploy.Node) bool { return d.Seen[n].isAbsent() })
+	gone := rest.Where(func(n deploy.Node) bool { return d.Seen[n].State().IsGone() })
 	if len(gone) == len(withoutNode) {
 		failed, found = append(failed, gone...), append(found, withoutNode...)
 	}
@@ -74,4 +77,64 @@ func (d *decision) hasOtherStore(nodes deploy.Nodes, id uint64) bool {
 		sight := d.Seen[n]
 		return sight.HasReplicas && sight.Cluster == d.PD.ClusterID && sight.Store != id
 	})
+}
+
+// findLife returns a problem if the operator gives up a store that runs, or has data that the
+// repair could use. It also does so if the node answers, and hides its data.
+func (d *decision) findLife(v Verdict) *problem.LivingStore {
+	if !d.isNewlyGivenUp(v) {
+		return nil
+	}
+	sight := d.Seen[v.Node]
+	p := &problem.LivingStore{Node: v.Node.ID(), Store: sight.Store, Runs: sight.Runs}
+	switch state := sight.State(); {
+	case state.IsGone():
+		return nil
+	case state == Blocked:
+		p.Obstacle = base.Reason(sight.Err)
+	case sight.Runs && sight.Store == 0: // its files could not be read while it runs
+	case sight.Obstacle != "":
+		p.Obstacle = sight.Obstacle
+	case !d.hasDataOfCluster(sight):
+		return nil
+	}
+	return p
+}
+
+// isNewlyGivenUp tells whether --failed-stores names the store of a node, and no repair has given
+// it up before. --without does not hide such a node.
+func (d *decision) isNewlyGivenUp(v Verdict) bool {
+	n, id, last := v.Node, d.Seen[v.Node].Store, d.Last
+	wasGivenUp := slices.Contains(last.FailedStores, id) ||
+		last.InPlace && slices.Contains(LostAt(last.LastRepair, d.Nodes), n)
+	if !v.State.IsLeftOut() || wasGivenUp && !last.Undone {
+		return false
+	}
+	isItsID := func(failed uint64) bool {
+		return failed == id || id == 0 && slices.Contains(d.NodesOfStore(failed), n)
+	}
+	return v.State == Failed || slices.Contains(d.Operator.FailedStores, n) ||
+		slices.ContainsFunc(d.Operator.FailedIDs, isItsID)
+}
+
+// hasDataOfCluster is false for a store of another cluster, for one that cannot be opened, and for
+// a new one that TiKV has made on an empty disk.
+func (d *decision) hasDataOfCluster(s Sight) bool {
+	if own := d.findClusterID(); own != 0 && s.Cluster != 0 && s.Cluster != own {
+		return false
+	}
+	// An old store may have lost its region records, and still have its rows.
+	isOld := len(d.NodesOfStore(s.Store)) > 0 || slices.Contains(d.Operator.FailedIDs, s.Store)
+	return s.HasReplicas || isOld
+}
+
+// findClusterID returns the id that PD has, or else a store that stays; 0: unknown.
+func (d *decision) findClusterID() (id uint64) {
+	if !d.PD.New {
+		id = d.PD.ClusterID
+	}
+	for _, n := range d.undecided() {
+		id = cmp.Or(id, d.Seen[n].Cluster)
+	}
+	return id
 }

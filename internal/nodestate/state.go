@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // State says whether a command can use a node, and why not.
@@ -32,15 +33,17 @@ const (
 
 	// Silent has not answered.
 	Silent
+	// Unmountable has a node that answers, and a volume that does not.
+	Unmountable
 	// Empty has no data. Its disk may just not be mounted.
 	Empty
 
-	// Blocked is alive, but cannot be asked. For example, its host refuses the login.
+	// Blocked is alive, but cannot be asked. Its host refuses the login, or its link has broken.
 	Blocked
 )
 
 // Gone are the states of a node that may be lost, and may come back. Only the operator can tell.
-var Gone = []State{Silent, Empty}
+var Gone = []State{Silent, Unmountable, Empty}
 
 // IsGone tells whether s is among Gone.
 func (s State) IsGone() bool { return slices.Contains(Gone, s) }
@@ -54,6 +57,8 @@ type Verdict struct {
 	State State
 	// Evidence says in a few words how the state is known, such as "lost at recover-…".
 	Evidence string
+	// Living is set if --failed-stores gives up a store that is not lost.
+	Living *problem.LivingStore
 }
 
 // Verdicts has each node that is not Usable, in the order of the rules that have decided.

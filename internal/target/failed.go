@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -63,6 +65,30 @@ func (c *Cluster) failedIDs() (ids []uint64) {
 		}
 	}
 	return ids
+}
+
+func (c *Cluster) acceptsLivingStores() bool {
+	return slices.Contains(c.request.Force, new(problem.LivingStore).Name())
+}
+
+// refuseLivingStores fails if a store of --failed-stores is not lost, unless --force accepts that.
+func (c *Cluster) refuseLivingStores() error {
+	var living []problem.Problem
+	for _, v := range c.States {
+		if v.Living != nil {
+			living = append(living, v.Living)
+		}
+	}
+	if len(living) == 0 || c.acceptsLivingStores() {
+		return nil
+	}
+	var reasons []string
+	for _, p := range living {
+		reasons = append(reasons, problem.What(p))
+	}
+	return &base.Error{Class: base.ErrProblems, Op: c.request.Command,
+		Reason: living[0].Name() + ": " + strings.Join(reasons, "; ") + "; nothing was written",
+		Advice: problem.Advice(living[0])}
 }
 
 // addFailedAddresses names the nodes of --failed-stores by the addresses that PD knows.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"syscall"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -22,8 +23,9 @@ type Dir struct {
 	FS base.FS
 	// Name is Path as the operator types it.
 	Path, Name string
-	// Open opens a store despite damage, without its raft logs and its regions.
-	Open func() (*scan.Store, error)
+	// Open opens a store despite damage, without its raft logs and its regions. With mayRun, it
+	// also opens one that TiKV has locked.
+	Open func(mayRun bool) (*scan.Store, error)
 }
 
 // depth says how far a look goes.
@@ -39,33 +41,52 @@ var askSight = ask.New("deploy/sight", Dir.look)
 func (d Dir) look(_ context.Context, how depth) (s nodestate.Sight, _ error) {
 	names, err := d.FS.List(d.Path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return s, base.IO("list", d.Path, err)
+		s.Obstacle = describeObstacle(err)
+		return s, nil
 	}
 	s.Empty = !slices.ContainsFunc(names,
 		func(name string) bool { return name == "db" || name == "tablets" || name == "member" })
+	s.HasJoinFile = slices.Contains(names, "join")
 	if s.Empty || how == listDir {
 		return s, nil
 	}
-	store, err := d.Open()
+	const stopped, mayRun = false, true
+	store, err := d.Open(stopped)
+	if s.Runs = errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun); s.Runs {
+		store, err = d.Open(mayRun)
+	}
 	if err != nil {
-		s.Runs = errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
+		s.Obstacle = describeObstacle(err)
 		return s, nil
 	}
 	s.Store, s.Cluster = store.Ident.StoreID, store.Ident.ClusterID
-	s.HasReplicas = store.ReadRegions() == nil && len(store.Regions) > 0
+	regionsErr := store.ReadRegions()
+	s.HasReplicas = regionsErr != nil || len(store.Regions) > 0
 	return s, store.Close()
 }
 
-// look connects to nodes, and adds what it finds in their directories to the facts. An error of the
-// disk is not among them: the command that needs the directory reports it.
-func (c *Cluster) look(ctx context.Context, nodes deploy.Nodes, how depth) {
-	dirs, errs := c.env.Connect(nodes.Dirs())
-	for i, o := range askSight.Try(ctx, dirs, how) {
-		if errs[i] != nil || remote.Unreachable(o.Err) {
-			o.Answer.Err = o.Err
-		}
-		c.facts.Seen[nodes[i]] = o.Answer
+// describeObstacle returns the reason of an error behind which sound data may be. It returns "" for
+// a dead disk, and for damage that keeps a store from opening.
+func describeObstacle(err error) string {
+	if base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || errors.Is(err, syscall.EIO) {
+		return ""
 	}
+	return base.Reason(err)
+}
+
+// look connects to nodes, and adds what it finds in their directories to the facts.
+func (c *Cluster) look(ctx context.Context, nodes deploy.Nodes, how depth) {
+	dirs, _ := c.env.Connect(nodes.Dirs())
+	for i, o := range askSight.Try(ctx, dirs, how) {
+		o.Answer.Err = o.Err
+		c.noteSight(nodes[i], o.Answer)
+	}
+}
+
+func (c *Cluster) noteSight(n deploy.Node, s nodestate.Sight) {
+	c.answered[n] = c.answered[n] || s.Err == nil || remote.IsCut(s.Err)
+	s.HasAnswered = c.answered[n]
+	c.facts.Seen[n] = s
 }
 
 // wasTried tells whether the run has tried to reach a node.
@@ -74,17 +95,27 @@ func (c *Cluster) wasTried(n deploy.Node) bool {
 	return tried
 }
 
-// lookAtFailedIDs collects the facts that link the ids in --failed-stores to nodes.
-func (c *Cluster) lookAtFailedIDs(ctx context.Context) {
-	var candidates deploy.Nodes
+// lookAtFailedStores opens each store that --failed-stores may mean. That links its ids to nodes,
+// and shows whether the stores are really lost.
+func (c *Cluster) lookAtFailedStores(ctx context.Context) {
+	stores, named := c.Nodes.Of(deploy.TiKV), c.facts.Operator.FailedStores
+	if c.facts.Last.InPlace { // nothing waits for a store that is given up already
+		stores = stores.Without(c.lostAtLastRepair())
+	}
+	var byID deploy.Nodes
 	for _, id := range c.facts.Operator.FailedIDs {
 		nodes := c.facts.NodesOfStore(id)
 		if len(nodes) == 0 {
-			nodes = c.Nodes
+			nodes = stores
 		}
-		candidates = append(candidates, nodes...)
+		byID = append(byID, nodes...)
 	}
-	c.look(ctx, c.Remaining(deploy.TiKV).Among(candidates), openStore)
+	if c.acceptsLivingStores() {
+		// A read of a dying disk can hang, so only look whether these hosts answer.
+		c.look(ctx, stores.Among(named), listDir)
+		stores = stores.Without(named)
+	}
+	c.look(ctx, stores.Among(slices.Concat(named, byID)), openStore)
 }
 
 // lookFurtherForCheck collects two more facts that the advice of check needs.
@@ -106,6 +137,6 @@ func (c *Cluster) lookFurtherForCheck(ctx context.Context) {
 	})
 	_, errs := c.env.Connect(clients.Dirs())
 	for i, n := range clients {
-		c.facts.Seen[n] = nodestate.Sight{Err: errs[i]}
+		c.noteSight(n, nodestate.Sight{Err: errs[i]})
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
@@ -71,10 +72,11 @@ func (n lostNote) save(fs base.FS, file string) error {
 	return base.ReplacePrivate(fs, file, ".tmp", b)
 }
 
-// RouteTo returns the way to a host. If the lostNote calls all stores and members on that host
-// lost, RouteTo tells the deployment not to wait long for it.
+// RouteTo returns the way to a host. If a repair has given up all stores and members on that host,
+// RouteTo tells the deployment not to wait long for it.
 func (c *Cluster) RouteTo(ctx context.Context, at remote.Address) (remote.Route, error) {
 	on := c.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	allLost := len(on) > 0 && len(on.Without(c.notedLost)) == 0
+	lost := append(c.States.In(nodestate.Lost, nodestate.OutsideRepair), c.notedLost...)
+	allLost := len(on) > 0 && len(on.Without(lost)) == 0
 	return c.Route(ctx, at, allLost)
 }

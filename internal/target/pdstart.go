@@ -51,6 +51,8 @@ type PDStart struct {
 	revival    *restart.Revival
 	soleMember deploy.Node
 	toRetire   deploy.Nodes
+	// moved is set by ReadStoppedMembers: the members cannot find each other at their addresses.
+	moved bool
 }
 
 // NewPDStart asks the members for their state, and leaves out those that have no data. It does
@@ -106,7 +108,25 @@ func (p *PDStart) ReadStoppedMembers() (*pdstate.Summary, error) {
 			return p.ReadStoppedMembers()
 		}
 	}
+	p.moved = p.cluster.CompareMembers(&e.Summary, nil).Moved
 	return &e.Summary, nil
+}
+
+// HasMoved is for resume.Launcher. It answers for all members that ReadStoppedMembers has read.
+func (p *PDStart) HasMoved(string) bool { return p.moved }
+
+// LeftToDo returns the steps for the nodes that resume has left out. The retired members have sound
+// hosts, and only have to join again. On Kubernetes, they have done so already.
+func (p *PDStart) LeftToDo() (steps []restart.Step) {
+	c := p.cluster
+	if c.StopsServers() {
+		return c.LeftToDo(c.LeftOut)
+	}
+	for _, n := range p.toRetire {
+		const hasFiles = false
+		steps = append(steps, c.Rejoin(n, p.soleMember, hasFiles))
+	}
+	return append(steps, c.LeftToDo(c.LeftOut.Without(p.toRetire))...)
 }
 
 // Choose selects the member on which the revival r will run, and returns its directory and its URL.
@@ -139,10 +159,6 @@ func (p *PDStart) Choose(r restart.Revival) (dir, url string, err error) {
 
 // GiveUpLostVolumes keeps lost servers from starting with their old data. On Kubernetes, their pods
 // would start together with the others. So Deployment.GiveUp offers to delete their volumes.
-// GiveUpLostVolumes passes it two lists:
-//   - lost are the servers whose old data the cluster no longer wants.
-//   - dangerous are those of them that PD could not refuse. If the operator keeps their volumes,
-//     GiveUp fails.
 //
 // GiveUpLostVolumes does nothing under tiup, or if resume has already begun to start PD.
 func (p *PDStart) GiveUpLostVolumes(ctx context.Context) error {
@@ -168,10 +184,17 @@ func (p *PDStart) GiveUpLostVolumes(ctx context.Context) error {
 	if p.revival != nil && p.revival.Dir == "" {
 		dangerous = lost
 	}
-	// A server with an empty directory has no old data to delete.
 	c.look(ctx, lost, listDir)
-	lost = lost.Where(func(n deploy.Node) bool { return c.Sight(n).State() != nodestate.Empty })
-	return c.GiveUp(ctx, lost, dangerous)
+	c.look(ctx, lost.Of(deploy.TiKV), openStore)
+	var servers []deploy.LostServer
+	for _, n := range lost {
+		// A server with an empty directory has no old data to delete.
+		if sight := c.Sight(n); sight.State() != nodestate.Empty {
+			servers = append(servers, deploy.LostServer{Node: n, HasData: sight.Err == nil,
+				Store: sight.Store, IsDangerous: slices.Contains(dangerous, n)})
+		}
+	}
+	return c.GiveUp(ctx, servers)
 }
 
 // Revive carries out the revival, if there is one. It retires the other members first: together

@@ -12,8 +12,22 @@ import (
 
 // This file has what resume needs of the cluster, besides the start of PD.
 
-// RemainingClientSteps returns the steps for the clients that resume has not started.
-func (c *Cluster) RemainingClientSteps() (steps []restart.Step) {
+// SplitAtClients separates the steps that come before the start of TiFlash and TiCDC from the rest.
+func SplitAtClients(steps []restart.Step) (before, after []restart.Step) {
+	for _, step := range steps {
+		if step.NeedsClients {
+			after = append(after, step)
+		} else {
+			before = append(before, step)
+		}
+	}
+	return before, after
+}
+
+// WithClientSteps returns the steps that are left for people, together with those for the clients
+// that resume has not started.
+func (c *Cluster) WithClientSteps(left []restart.Step) []restart.Step {
+	steps, afterStart := SplitAtClients(left)
 	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 {
 		steps = append(steps, restart.Step{
 			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
@@ -27,7 +41,7 @@ func (c *Cluster) RemainingClientSteps() (steps []restart.Step) {
 		}
 		steps = append(steps, step)
 	}
-	return steps
+	return append(steps, afterStart...)
 }
 
 // StartByHand returns a step with the title what, and the shell commands of changes. On Kubernetes,

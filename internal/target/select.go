@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
+	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // This file selects the nodes of a command. A command gets the nodes that its arguments name, or
@@ -52,6 +53,14 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	}
 	c.wanted = slices.Concat(nodes, pdNodes)
 	c.collectFacts(ctx)
+	if err := base.Interrupted(ctx); err != nil {
+		return err
+	}
+	// Proxies cut streams, above all those that are idle while the run waits for another node.
+	isCut := func(n deploy.Node) bool { return remote.IsCut(c.Sight(n).Err) }
+	if cut := c.Nodes.Where(isCut); len(cut) > 0 && !c.hasReconnected {
+		return c.reconnect(ctx, cut)
+	}
 	if c.isPlainCheck() {
 		c.leaveOutGone()
 	}
@@ -59,7 +68,20 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	if c.request.Command == "status" { // it shows the nodes that answer, and names the others
 		return nil
 	}
-	return c.requireReached()
+	if err := c.requireReached(); err != nil {
+		return err
+	}
+	return c.refuseLivingStores()
+}
+
+// reconnect selects the nodes anew, over new links. A run does that only once.
+func (c *Cluster) reconnect(ctx context.Context, cut deploy.Nodes) error {
+	c.env.Say("the link to %s has broken: connecting again", strings.Join(cut.IDs(), ", "))
+	c.hasReconnected = true
+	if err := c.env.Disconnect(); err != nil {
+		return err
+	}
+	return c.selectNodes(ctx)
 }
 
 // decide brings the states up to date with the facts.
@@ -74,20 +96,13 @@ func (c *Cluster) collectFacts(ctx context.Context) {
 	c.lookForLastRepair(ctx, c.wanted.Without(c.LeftOut))
 	c.decide()
 	// The next facts count only from here on: without PD, an id could be matched to a wrong node.
-	//
-	// A hold needs the nodes of the ids even if the arguments name the stores: it must know whether
-	// they are all the stores that remain.
-	operator := &c.facts.Operator
-	operator.FailedHosts = c.failedHosts()
-	if c.IsEntire() || c.StopsServers() {
-		operator.FailedIDs = c.failedIDs()
-	}
+	c.facts.Operator.FailedHosts, c.facts.Operator.FailedIDs = c.failedHosts(), c.failedIDs()
 	isOffline := func(n deploy.Node) bool { return n.Offline }
 	scalesIn := c.IsEntire() && slices.ContainsFunc(c.Remaining(deploy.TiKV), isOffline)
-	if len(operator.FailedIDs) > 0 || scalesIn {
+	if len(c.request.FailedStores) > 0 || scalesIn {
 		c.facts.PD = c.ReadPDSummary(ctx)
 	}
-	c.lookAtFailedIDs(ctx)
+	c.lookAtFailedStores(ctx)
 	c.decide()
 	if c.isPlainCheck() {
 		c.lookFurtherForCheck(ctx)
@@ -110,7 +125,8 @@ func (c *Cluster) leaveOutGone() {
 	if len(c.Remaining(deploy.TiKV).Without(gone)) == 0 {
 		return
 	}
-	for _, err := range c.groupByCause(c.wanted.Among(c.States.In(nodestate.Silent))) {
+	unreached := c.wanted.Among(c.States.In(nodestate.Silent, nodestate.Unmountable))
+	for _, err := range c.groupByCause(unreached) {
 		c.env.PrintError(err)
 	}
 	c.LeftOut = append(c.LeftOut, gone...)

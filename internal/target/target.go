@@ -28,8 +28,8 @@ type Request struct {
 	Command string
 	Args    []string
 	// These are the values of the flags with their names.
-	Without, FailedStores, TiFlashStores []string
-	DryRun, Space, Checksums             bool
+	Without, FailedStores, TiFlashStores, Force []string
+	DryRun, Space, Checksums                    bool
 	// These tell whether --pd, --for, --answer and --plan are given.
 	HasPD, HasFor, HasAnswer, HasPlan bool
 
@@ -92,6 +92,10 @@ type Cluster struct {
 	env     Env
 	request Request
 	selection
+
+	// answered has the nodes that have answered at any time of the run.
+	answered       map[deploy.Node]bool
+	hasReconnected bool
 }
 
 // selection is the result of Select.
@@ -115,7 +119,8 @@ type selection struct {
 
 // New returns a cluster without a selection.
 func New(d deploy.Deployment, r Request, env Env) *Cluster {
-	return &Cluster{Deployment: d, Topology: d.Topology(), env: env, request: r}
+	return &Cluster{Deployment: d, Topology: d.Topology(), env: env, request: r,
+		answered: map[deploy.Node]bool{}}
 }
 
 // IsEntire tells whether the command is about the entire cluster: it has no arguments.

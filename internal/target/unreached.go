@@ -42,10 +42,9 @@ func (c *Cluster) requireReached() error {
 	return c.env.FirstError(errs)
 }
 
-// groupByCause returns one error for the hosts that are silent, and then one for each reason for
-// which hosts refuse the login.
+// groupByCause returns one error for the hosts that are silent, and then one for each other cause.
 func (c *Cluster) groupByCause(unreached deploy.Nodes) (errs []error) {
-	silent := unreached.Where(c.isMissing)
+	silent := unreached.Where(c.isMissing).Without(c.States.In(nodestate.Unmountable))
 	if len(silent) > 0 {
 		errs = append(errs,
 			withOtherHosts(c.Sight(silent[0]).Err, "No answer from %s, either", silent))
@@ -82,10 +81,14 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 	gone := needed.Among(c.States.In(nodestate.Gone...))
 	missing := gone.Where(c.isMissing)
 	switch {
+	case err == nil:
 	case !c.IsEntire() && c.Named() == nil: // the command has used no node
 	case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 		// The directory is in use, but not by another run of this tool: its server must stop.
 		return c.AdviseStop(c.scope())
+	case len(gone) == len(needed) && len(gone) > 0 && !c.IsEntire() && c.IsCheck():
+		return advice.Say("%s; if the data are lost, check all servers for the next steps: %s",
+			base.Advice(err), c.Command("check"))
 	case len(gone) == len(needed): // no node would remain for the command
 	case len(needed.Where(c.isUnreached)) == len(needed): // ssh is more likely at fault
 	case len(missing) > 0 && remote.Unreachable(err) && c.request.Command != "status",

@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
 		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy",
+		"internal/deploy", "internal/pdmembers",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -88,9 +88,11 @@ var mayImport = map[string][]string{
 		"engine/progress", "engine/pd/api"},
 	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
 	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
-		"engine/base", "pdstate", "raftstate"},
+		"internal/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.
-	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/text", "engine/base", "pdstate"},
+	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
+		"engine/base", "pdstate"},
+	"internal/pdmembers": {"internal/deploy", "plan/problem", "pdstate"},
 	"internal/pdschema":  {"tidb", "mvcc", "pdstate"},
 	"internal/choice":    {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.

@@ -24,6 +24,12 @@ func nodeOf(store int) string { return hostOf(store) + ":20160" }
 type Network struct {
 	// Silent hosts do not answer. Refusing ones answer, and refuse the operator's key.
 	Silent, Refusing []string
+	// CutAt is the call, from 1, at which a link breaks; 0: none does. With CutAfter, the host has
+	// carried that call out. With StaysCut, the host takes no new link afterwards.
+	CutAt              int
+	CutAfter, StaysCut bool
+	// Calls gets the number of calls that the command has made; it may be nil.
+	Calls *int
 }
 
 // deploy gives the site its hosts, and writes their topology where tiup keeps it. A server that is

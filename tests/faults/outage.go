@@ -21,6 +21,8 @@ type outage struct {
 	// withTiup: that operator has the cluster of hosts.go. pdURL is then the address of its PD.
 	withTiup bool
 	pdURL    string
+	// hasBadLinks is Seeds.Links.
+	hasBadLinks bool
 }
 
 // blow is one fault of an outage.
@@ -142,6 +144,7 @@ const (
 	ofLull
 	ofAge
 	ofAgedBlows
+	ofLinks
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

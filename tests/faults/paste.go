@@ -19,7 +19,7 @@ const mostRepairs = 2
 // pasting returns the outage with an operator who pastes. PD is lost if that one would not give it.
 // Each odd seed has a cluster of tiup.
 func (o outage) pasting(pdURL string) *outage {
-	o.pastes, o.withTiup, o.pdURL = true, o.seed%2 == 1, pdURL
+	o.pastes, o.withTiup, o.pdURL = true, o.seed%2 == 1 || o.hasBadLinks, pdURL
 	o.repair = firstRepair{way: byRecover, withPD: o.repair.withPD,
 		prefersWinner: o.repair.prefersWinner}
 	return &o
@@ -32,6 +32,11 @@ func (p *person) paste() bool {
 	}
 	if len(p.network.Refusing) > 0 {
 		p.installKey(p.check())
+	}
+	if p.hasBadLinks && len(p.given) > 0 {
+		r := stream(p.seed, ofLinks)
+		p.cutLinksOfCheck(r)
+		p.letHostComeBack(r)
 	}
 	for len(p.given) > 0 {
 		checked := p.check()

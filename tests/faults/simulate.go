@@ -91,6 +91,8 @@ type Seeds struct {
 	Without []int
 	// Pastes: the operator only types check, and pastes its last command.
 	Pastes bool
+	// Links is Pastes with tiup, in which links also break, and silent hosts come back.
+	Links bool
 	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
 	Flaky bool
 	// NoLull: no life ends with a lull. The rest of each life stays the same.
@@ -101,11 +103,12 @@ type Seeds struct {
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// These prefixes begin the text of Seeds with Young, NoLull, Pastes or Flaky.
+// These prefixes begin the text of Seeds with Young, NoLull, Pastes, Links or Flaky.
 const (
 	youngPrefix  = "young:"
 	noLullPrefix = "nolull:"
 	pastePrefix  = "paste:"
+	linksPrefix  = "links:"
 	flakyPrefix  = "flaky:"
 )
 
@@ -125,7 +128,8 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	}
 	o.aimAtAge(stream(seed, ofAgedBlows))
 	o = o.without(s.Without)
-	if s.Pastes {
+	o.hasBadLinks = s.Links
+	if s.Pastes || s.Links {
 		return o.pasting(s.pdURL)
 	}
 	o.flaky = s.Flaky
@@ -135,7 +139,9 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 // String is the inverse of ParseSeeds.
 func (s Seeds) String() string {
 	text := fmt.Sprint(s.First)
-	if s.Pastes {
+	if s.Links {
+		text = linksPrefix + text
+	} else if s.Pastes {
 		text = pastePrefix + text
 	}
 	if s.Flaky {
@@ -159,12 +165,13 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:" or "flaky:", that may follow "nolull:", and all that "young:".
+// Each may follow "paste:", "links:" or "flaky:", that may follow "nolull:", and all that "young:".
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
-	if !s.Pastes {
+	text, s.Links = strings.CutPrefix(text, linksPrefix)
+	if !s.Pastes && !s.Links {
 		text, s.Flaky = strings.CutPrefix(text, flakyPrefix)
 	}
 	seeds, without, _ := strings.Cut(text, "/")
@@ -266,7 +273,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		told[f.kind] = true
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old}
+		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 

@@ -1,0 +1,228 @@
+package look
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/pdmembers"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/release"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// Sound stores are not enough for a start: the release, the configuration and the members of PD
+// must fit them. This file finds the problems of that setup. No repair of the stores cures them, so
+// they stay apart from the other problems until check has chosen its next step.
+
+// setupFindings are the problems of the setup.
+type setupFindings struct {
+	// ofStores has those of single stores, by directory, and ofCluster the others.
+	ofStores  map[string][]problem.Problem
+	ofCluster []problem.Problem
+	// otherPDs are the given directories of PD that belong to another cluster than the stores.
+	otherPDs []string
+	members  pdmembers.Result
+	// steps cure the problems of the cluster.
+	steps []restart.Step
+}
+
+func (s setupFindings) all() []problem.Problem {
+	return slices.Concat(append(slices.Collect(maps.Values(s.ofStores)), s.ofCluster)...)
+}
+
+// findInstalled returns what the deployment starts on each store; nil without one.
+func (c *checkRun) findInstalled() map[string]deploy.Installation {
+	t := c.deployment.cluster
+	if t == nil {
+		return nil
+	}
+	all := map[string]deploy.Installation{}
+	for _, n := range t.ArgNodes.Of(deploy.TiKV) {
+		all[n.Data.String()] = t.Installed(n)
+	}
+	return all
+}
+
+// takeSetupProblems moves the problems of the setup out of the result of a store. With --for, they
+// are the answer itself, and stay.
+func (c *checkRun) takeSetupProblems(r *check.CheckResult) {
+	if c.isNarrowCheck() {
+		return
+	}
+	if c.setup.ofStores == nil {
+		c.setup.ofStores = map[string][]problem.Problem{}
+	}
+	r.Problems = slices.DeleteFunc(r.Problems, func(p problem.Problem) bool {
+		isOfSetup := hasType[*problem.RefusedSetting](p) || hasType[*problem.UnknownFormat](p)
+		if isOfSetup {
+			c.setup.ofStores[r.Dir] = append(c.setup.ofStores[r.Dir], p)
+		}
+		return isOfSetup
+	})
+}
+
+// addSetupProblems gives the problems of the setup to the output.
+func (c *checkRun) addSetupProblems() {
+	for i, s := range c.Stores {
+		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
+		problem.Sort(s.Problems)
+		c.Stores[i] = describeStore(s.CheckResult)
+	}
+	for _, p := range c.setup.ofCluster {
+		c.crossCheck.Add(p)
+	}
+	if c.Together != nil {
+		c.Together.Findings = problem.Describe(c.crossCheck.Problems)
+	}
+}
+
+// clusterOfAllStores returns the cluster id on which all stores agree; 0 if they do not.
+func (c *checkRun) clusterOfAllStores() (id uint64) {
+	for _, s := range c.Stores {
+		if id = cmp.Or(id, s.ClusterID); s.ClusterID != 0 && s.ClusterID != id {
+			return 0
+		}
+	}
+	return id
+}
+
+// setOtherPDsAside lets check go on without the members that belong to another cluster than all
+// stores, and returns the rest. It does so if another given member fits the stores. A deployment
+// can also replace a new PD, but only such a one.
+func (c *checkRun) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
+	id := c.clusterOfAllStores()
+	var fitting []string
+	for _, m := range members {
+		if m.ClusterID == id {
+			fitting = append(fitting, m.Dir)
+		}
+	}
+	if id == 0 || c.isNarrowCheck() {
+		return members
+	}
+	return slices.DeleteFunc(members, func(m *check.PDResult) bool {
+		var p problem.Problem
+		switch {
+		case m.ClusterID == id || m.ClusterID == 0:
+		case m.IsNew() && (fitting != nil || c.hasDeployment()):
+			p = &problem.PDNew{Dir: m.Dir, ClusterID: id, Old: fitting}
+		case fitting != nil && !c.hasDeployment():
+			p = &problem.ClusterMix{Clusters: []problem.ClusterDirs{{ClusterID: id, Dirs: fitting},
+				{ClusterID: m.ClusterID, Dirs: []string{m.Dir}}}}
+		}
+		if p != nil {
+			c.setPDAside(m.Dir, p)
+		}
+		return p != nil
+	})
+}
+
+// setPDAside takes a directory of PD out of the suggested commands. In a deployment, its node then
+// counts like an empty one.
+func (c *checkRun) setPDAside(dir string, why problem.Problem) {
+	without := func(dirs []string) []string { // an early check shares these lists
+		return slices.DeleteFunc(slices.Clone(dirs), func(d string) bool { return d == dir })
+	}
+	c.setup.otherPDs = append(c.setup.otherPDs, dir)
+	c.setup.ofCluster = append(c.setup.ofCluster, why)
+	c.pdDirs = without(c.pdDirs)
+	if d := &c.deployment; d.cluster != nil {
+		ids := d.cluster.Nodes.Named(dir).IDs()
+		d.PDs, d.Gone.Members = without(d.PDs), d.Gone.Members+len(ids)
+		d.Gone.Others = slices.Concat(d.Gone.Others, ids)
+		d.Gone.Without = slices.Concat(d.Gone.Without, ids)
+	}
+}
+
+// compareWithDeployment compares PD's members and its version with the deployment.
+func (c *checkRun) compareWithDeployment() {
+	t := c.deployment.cluster
+	if t == nil || !t.IsEntire() || c.pdSummary == nil || c.isNarrowCheck() {
+		return
+	}
+	c.compareReleases()
+	c.setup.members = t.CompareMembers(c.pdSummary, t.Nodes.Named(c.setup.otherPDs...))
+	c.setup.ofCluster = append(c.setup.ofCluster, c.setup.members.Problems...)
+	c.setup.steps = append(c.setup.steps, t.MemberSteps(c.setup.members)...)
+}
+
+// compareReleases finds the stopped stores whose release PD would refuse.
+func (c *checkRun) compareReleases() {
+	t, demanded := c.deployment.cluster, c.pdSummary.ClusterVersion
+	p := &problem.ClusterVersion{Cluster: demanded}
+	var refused deploy.Nodes
+	for _, n := range t.Remaining(deploy.TiKV).Without(t.State().Running) {
+		v, err := release.Parse(t.Installed(n).Release)
+		if err == nil && demanded != "" && !release.PDAccepts(demanded, v) {
+			refused, p.Release = append(refused, n), v.String()
+		}
+	}
+	if len(refused) > 0 {
+		p.Nodes = t.Names(refused)
+		c.setup.ofCluster = append(c.setup.ofCluster, p)
+		c.setup.steps = append(c.setup.steps, t.Upgrade(refused, "v"+demanded))
+	}
+}
+
+// describeOtherPDs says with which directories of PD check has gone on; nil if it had no choice.
+func (c *checkRun) describeOtherPDs() advice.Text {
+	if len(c.setup.otherPDs) == 0 || len(c.pdDirs) == 0 {
+		return nil
+	}
+	return advice.Words("the PD of these stores is in " + SomeDirs(c.pdDirs) +
+		": never start the one in " + SomeDirs(c.setup.otherPDs))
+}
+
+// nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
+// a server down. Otherwise its text is nil.
+func (c *checkRun) nextForSetup() nextStep {
+	const sound = "the stores need no repair, but not all servers can start"
+	hasOwnStep := func(p problem.Problem) bool { return isError(p) && !c.isCuredBySetupSteps(p) }
+	next := nextStep{steps: c.setup.steps}
+	switch {
+	case slices.ContainsFunc(c.setup.all(), hasOwnStep):
+		next.text = advice.Words(sound + ": follow the next step of each error, and check again")
+	case len(next.steps) > 0:
+		next.text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
+			c.adviseMovedStores(), advice.Words(sound+". They will after these steps:"))
+		next.steps = slices.Concat(next.steps, c.stepsForLostPods())
+	}
+	return next
+}
+
+// isCuredBySetupSteps tells whether the advice for a start deals with a problem.
+func (c *checkRun) isCuredBySetupSteps(p problem.Problem) bool {
+	return isOfMovedStore(p) || isError(p) && slices.Contains(c.setup.ofCluster, p)
+}
+
+func isOfMovedStore(p problem.Problem) bool {
+	setting, ok := problem.Facts(p).(*problem.RefusedSetting)
+	return ok && setting.IsOfMovedStore()
+}
+
+// adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
+// it has last run there.
+func (c *checkRun) adviseMovedStores() advice.Text {
+	moved := slices.DeleteFunc(slices.Clone(c.storeDirs), func(dir string) bool {
+		return !slices.ContainsFunc(c.setup.ofStores[dir], isOfMovedStore)
+	})
+	if len(moved) == 0 {
+		return nil
+	}
+	return advice.Say("TiKV has last run at other paths, so first set last_tikv.toml aside: %s",
+		c.command("clean", c.withoutFlag(c.deployment.Gone.Without), moved))
+}
+
+// adviseFor names the flag that judges a release; nil if check has known the release.
+func (c *checkRun) adviseFor() advice.Text {
+	for _, installed := range c.options.Installed {
+		if _, err := release.Parse(installed.Release); err == nil {
+			return nil
+		}
+	}
+	return advice.Words("if the release of TiKV has changed, check again with --for RELEASE")
+}

@@ -1,0 +1,83 @@
+package tiup
+
+import (
+	"path"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// This file knows what tiup has installed on the hosts, and the commands that change it.
+
+func (d deployment) Installed(n deploy.Node) deploy.Installation {
+	return deploy.Installation{Release: d.tikvRelease,
+		ConfigPath: path.Join(n.Deploy, "conf/tikv.toml")}
+}
+
+// Upgrade is for all nodes, because tiup has one release for them.
+func (d deployment) Upgrade(_ deploy.Nodes, release string) restart.Step {
+	command := Command{"cluster", "upgrade", d.Name, release, "--offline"}
+	if d.tikvRelease != d.Version {
+		command = Command{"cluster", "upgrade", d.Name, d.Version, "--offline", "--tikv-version",
+			release}
+	}
+	return restart.Step{What: "Let tiup install " + release, Commands: []string{command.String()}}
+}
+
+// Rejoin changes the start script, whose --initial-cluster would begin a new cluster. tiup may
+// write that script again: a member with data ignores both flags.
+func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
+	edit := "s,--(initial-cluster|join)=[^ ]*,--join=" + via.Advertised + ","
+	script := "sed -Ei " + advice.Quote(edit) + " " +
+		advice.Quote(path.Join(n.Deploy, "scripts/run_pd.sh"))
+	if hasFiles {
+		script += " && " + setAside(n.Data.Dir)
+	}
+	return restart.Step{What: "Let " + n.ID() + " join PD anew",
+		Commands: append([]string{d.onHost(n, script)},
+			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
+}
+
+func (d deployment) Replace(lost deploy.Nodes) restart.Step {
+	return restart.Step{
+		What:     "If these nodes are lost for ever, let tiup forget them",
+		Why:      "tiup cluster start would start them with their old data",
+		Warnings: []string{"this deletes their directories, if tiup reaches the hosts"},
+		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
+			strings.Join(lost.IDs(), ",")}.String()}}
+}
+
+// onHost returns the command that runs a script on the host of a node.
+func (d deployment) onHost(n deploy.Node, script string) string {
+	line := "ssh"
+	for _, word := range append(d.SSHFlags(n.Data), n.Data.Login(), script) {
+		line += " " + advice.Quote(word)
+	}
+	return line
+}
+
+// setAside returns a script that moves all files of a directory into a new one inside it. The
+// directory itself may be a mount point.
+func setAside(dir string) string {
+	return "cd " + advice.Quote(dir) + ` && find . -mindepth 1 -maxdepth 1 ! -name lost+found ` +
+		`! -name "old.*" -exec mv -t "$(mktemp -d old.XXXXXX)" {} +`
+}
+
+// EmptyTiFlash returns the commands that set the files of TiFlash aside. Its data_dir is a list
+// with commas.
+func (d deployment) EmptyTiFlash(nodes deploy.Nodes) (commands []string) {
+	for _, n := range nodes {
+		for dir := range strings.SplitSeq(n.Data.Dir, ",") {
+			if dir = strings.TrimSpace(dir); dir == "" {
+				continue
+			}
+			if !path.IsAbs(dir) {
+				dir = path.Join(n.Deploy, dir)
+			}
+			commands = append(commands, d.onHost(n, setAside(dir)))
+		}
+	}
+	return commands
+}
