@@ -66,6 +66,10 @@ func TestKubernetes(t *testing.T) {
 		{"restored", kubesim.TiDB{Operator: 1, Paused: true}, restoredAtOtherPaths},
 		{"script 1", one, scriptUnderOperator1},
 		{"script 2", two, scriptUnderOperator2},
+		{"back", one, podsComeBack},
+		{"dead disks", one, disksAreDead},
+		{"upgrade", one, upgradeIsHalted},
+		{"quota", one, quotaIsFull},
 		{"killed", one, killedAtEachCall},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -167,7 +171,8 @@ func storesAreLost(s *site) {
 		checked.Command("recover")+" --yes --force=most-rows-lost").Command("resume")
 	s.sim.ReviveNode(s.T, s.Namespace, lostPods[0])
 	s.staysDown()
-	resumed := s.Want(0, resume+" --yes", "context "+kubesim.User, "the claims stay", "delete pvc")
+	resumed := s.Want(0, resume+" --yes", "context "+kubesim.User, "the claims stay", "delete pvc",
+		"STILL THERE on basic-tikv-2 (store 1)", "MAY DESTROY")
 	s.hasResumed()
 	s.isAsBefore()
 	if s.claimIDs() != claims {
@@ -220,7 +225,8 @@ func suspendedAndUndone(s *site) {
 
 // The cluster has never run: it has no StatefulSet, and no ConfigMap.
 func restoredAtOtherPaths(s *site) {
-	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9"+s.kube, "last_tikv.toml")
+	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9 --force=living-store"+s.kube,
+		"last_tikv.toml")
 	s.Want(0, recovered.Command("clean")+" --yes")
 	s.staysDown()
 	s.Want(0, recovered.Command("resume")+" --yes", "was paused before")

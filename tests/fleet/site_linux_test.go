@@ -55,13 +55,18 @@ func newSite(t *testing.T, sim *kubesim.Cluster, d kubesim.TiDB) *site {
 	t.Cleanup(func() { sim.Remove(t, d.Namespace) })
 	if !d.Paused {
 		s.awaitRunning(slices.Concat(keptPods, lostPods, []string{"basic-pd-0", "basic-tidb-0"})...)
-		for i, pod := range lostPods {
-			s.kubectl("label", "pod", pod, fmt.Sprint("tidb.pingcap.com/store-id=", storeIDs[2+i]))
-		}
+		s.labelLostPods()
 	}
 	s.before = s.Describe(t)
 	s.takeStarts()
 	return s
+}
+
+func (s *site) labelLostPods() {
+	for i, pod := range lostPods {
+		s.kubectl("wait", "--for=create", "pod/"+pod)
+		s.kubectl("label", "pod", pod, fmt.Sprint("tidb.pingcap.com/store-id=", storeIDs[2+i]))
+	}
 }
 
 // installedTool saves the time for copying the program into each pod.

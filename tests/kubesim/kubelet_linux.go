@@ -109,6 +109,7 @@ const longestGrace, backOff = 3 * time.Second, 5 * time.Second
 // supervise runs a container again and again, until its pod is deleted.
 func (c *Cluster) supervise(k *container) {
 	c.report(k, "Pending", 0, `{"waiting":{"reason":"ContainerCreating"}}`)
+	c.awaitMounts(k)
 	for restarts := 0; len(k.deleted) == 0; restarts++ {
 		cmd, err := c.run(k)
 		if err != nil {

@@ -139,7 +139,7 @@ data:
     {{- else if eq .Name "pd"}}
     [ -e /var/lib/pd/member ] || sleep $((10 * ${HOSTNAME##*-})) # members join one at a time
     join=--join=http://basic-pd:2379
-    [ $HOSTNAME != basic-pd-0 ] || [ -e /etc/pd/restored ] || join=
+    [ $HOSTNAME != basic-pd-0 ] || [ -e /etc/pd/bootstrapped ] || join=
     exec /pd-server --data-dir=/var/lib/pd --name={{if eq .Operator 1}}$HOSTNAME{{else}}basic-${HOSTNAME##*-}{{end}} \
       --config=/etc/pd/config-file $join \
       --client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://$host:2379 \
@@ -147,7 +147,7 @@ data:
     {{- else}}
     trap exit TERM; sleep infinity & wait
     {{- end}}
-  {{if .Paused}}restored: ""{{end}}
+  {{if .Paused}}bootstrapped: ""{{end}}
 {{- end}}
 {{- end}}
 

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -179,6 +180,10 @@ func (c *Cluster) operate(d TiDB, made []string) {
 		} else if !suspended && !exists {
 			_ = c.request("POST", resource, text, nil)
 		}
+	}
+	// The real operators let an empty first member begin a PD only if no other member has data.
+	if _, err := os.Stat(c.Volume(d.Namespace, "pd-basic-pd-1") + "/member"); err == nil {
+		_ = c.request("PATCH", "/api/v1"+in+"configmaps/basic-pd", `{"data":{"bootstrapped":""}}`, nil)
 	}
 	time.Sleep(3 * tick)
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"testing"
 )
 
 // spareNode has the pods without a volume, and the new volumes of pods whose node is dead.
@@ -112,4 +113,36 @@ func (c *Cluster) prepareVolume(p *pod, name string) (dir string, err error) {
 			_ = os.Lchown(file, user, user) // a running server may have deleted it
 			return nil
 		}))
+}
+
+// deadDiskMark is a file in a volume that no kubelet can mount.
+const deadDiskMark = "/unmountable"
+
+// KillDisk makes the volume of a claim unmountable. Its node stays alive.
+func (c *Cluster) KillDisk(t testing.TB, namespace, claim string) {
+	must(t, os.WriteFile(c.Volume(namespace, claim)+deadDiskMark, nil, 0o644))
+}
+
+// awaitMounts returns at once, unless the pod has a dead disk. It then names the cause in an event,
+// as a kubelet does, and waits for the deletion of the pod.
+func (c *Cluster) awaitMounts(k *container) {
+	for _, v := range k.Spec.Volumes {
+		if v.PersistentVolumeClaim == nil {
+			continue
+		}
+		claim := v.PersistentVolumeClaim.ClaimName
+		if _, err := os.Stat(c.Volume(k.Namespace, claim) + deadDiskMark); err != nil {
+			continue
+		}
+		c.mu.Lock()
+		volume := "pv-" + c.provided[k.Namespace+"/"+claim]
+		c.mu.Unlock()
+		must(c.t, c.request("POST", "/api/v1/namespaces/"+k.Namespace+"/events", fmt.Sprintf(`{
+			metadata: {name: e-%s}, type: Warning, reason: FailedMount,
+			involvedObject: {kind: Pod, uid: %[1]q, namespace: %s, name: %s},
+			message: 'MountVolume.MountDevice failed for volume %q : cannot read superblock'}`,
+			k.UID, k.Namespace, k.Name, volume), nil))
+		k.delete(<-k.deleted)
+		return
+	}
 }

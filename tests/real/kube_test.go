@@ -37,6 +37,22 @@ func TestKubePDHasNoMajority(t *testing.T) {
 	})
 }
 
+// One of three members has a new volume, while the cluster serves.
+func TestKubeMemberIsEmptied(t *testing.T) {
+	onKubernetes(t, operator1, 3, func(p *pods) {
+		p.bank.close()
+		p.kubectl("delete", "pvc/pd-basic-pd-1", "pod/basic-pd-1")
+		p.await("the member crashes", func() bool {
+			time.Sleep(time.Second)
+			return regexp.MustCompile(`basic-pd-1 .*CrashLoop`).MatchString(p.kubectl("get", "pods"))
+		})
+		checked := p.person.Want(10, "check basic-pd-1 --kube "+p.name())
+		checked = p.person.Want(10, checked.Command("check"), "error pd-emptied")
+		p.pasteLine(checked.Text, `kubectl .*`)
+		p.judge()
+	})
+}
+
 // The only member has got a new volume, and has begun a new cluster.
 func TestKubePDIsWiped(t *testing.T) {
 	onKubernetes(t, operator1, 1, func(p *pods) {
