@@ -56,9 +56,11 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 		return nil, cannotRead(fs, dir, st, badKey, badKey)
 	}
 	k.Etcd = k.etcdOf(st)
-	// etcdOf knows only the leader's client URLs. If this member is another one, also read the
-	// addresses that the members have published through etcd.
-	if k.Leader == nil || k.Leader.ID != st.MemberID {
+	// etcdOf knows only the leader's client URLs, and no name of another member that has joined
+	// later. Each member publishes both through etcd when it starts.
+	lacksName := slices.ContainsFunc(k.Etcd.Members,
+		func(m EtcdMember) bool { return m.Name == "" })
+	if k.Leader == nil || k.Leader.ID != st.MemberID || lacksName {
 		k.Etcd.addPublished(etcd.Published(fs, fs.PathJoin(dir, memberDir)))
 	}
 	if err := k.findFaults(fs, st); err != nil {
