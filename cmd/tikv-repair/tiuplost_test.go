@@ -106,3 +106,15 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 		"start prod -y -N h1:2379,h1:3379,h1:3380 tiup cluster start prod -y -N h1:1,h1:2 "+
 			"tiup cluster restart prod -y -N h1:4000,h1:8250 ")
 }
+
+// A store has got a new address in tiup, and the operator names the one that PD knows.
+func TestTiupFindsALivingStoreByItsOldAddress(t *testing.T) {
+	p := newProd(t, "")
+	fs := base.NewMem(p.control)
+	meta := strings.Replace(string(must(base.ReadFile(fs, prodDir+"meta.yaml"))), ":24030", ":1", 1)
+	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	p.ofTiup("meta.yaml", meta)
+	p.want(1, "recover --failed-stores 127.0.0.1:24030,h3 --without h2:3", "living-store: h2:3")
+}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -57,12 +56,14 @@ func (c *Cluster) failedNonNodes() []string {
 		func(name string) bool { return len(c.storesNamed(name)) > 0 })
 }
 
-// failedIDs returns the store ids in --failed-stores.
+// failedIDs returns the store ids in --failed-stores, and those of the addresses that only PD
+// knows. The command itself reports a value that means no store.
 func (c *Cluster) failedIDs() (ids []uint64) {
+	pd := new(plan.PDReport)
+	pd.Stores = c.facts.PD.Stores
 	for _, name := range c.failedNonNodes() {
-		if id, err := strconv.ParseUint(name, 10, 64); err == nil {
-			ids = append(ids, id)
-		}
+		found, _ := plan.FindStores([]string{name}, []*plan.PDReport{pd})
+		ids = append(ids, found...)
 	}
 	return ids
 }

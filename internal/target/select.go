@@ -95,13 +95,13 @@ func (c *Cluster) decide() {
 func (c *Cluster) collectFacts(ctx context.Context) {
 	c.lookForLastRepair(ctx, c.wanted.Without(c.LeftOut))
 	c.decide()
-	// The next facts count only from here on: without PD, an id could be matched to a wrong node.
-	c.facts.Operator.FailedHosts, c.facts.Operator.FailedIDs = c.failedHosts(), c.failedIDs()
 	isOffline := func(n deploy.Node) bool { return n.Offline }
 	scalesIn := c.IsEntire() && slices.ContainsFunc(c.Remaining(deploy.TiKV), isOffline)
 	if len(c.request.FailedStores) > 0 || scalesIn {
 		c.facts.PD = c.ReadPDSummary(ctx)
 	}
+	// These facts count only from here on: without PD, an id could be matched to a wrong node.
+	c.facts.Operator.FailedHosts, c.facts.Operator.FailedIDs = c.failedHosts(), c.failedIDs()
 	c.lookAtFailedStores(ctx)
 	c.decide()
 	if c.isPlainCheck() {

@@ -30,6 +30,35 @@ func TestPDHasNoMajority(t *testing.T) {
 	c.nothingLost()
 }
 
+// A new PD has started, and the old directory is left. Then another store bootstraps the new PD,
+// and the old directory is lost.
+func TestPDOfAnotherCluster(t *testing.T) {
+	c := newBank(t, threeStores)
+	c.crash()
+	c.noteDisks()
+	check(t, os.Rename(c.path("pd"), c.path("old")))
+	c.startPD()
+	time.Sleep(time.Second) // etcd writes its database a moment later
+	kill(c.pd)
+	checked := c.run(1, append([]string{"check", "pd", "old"}, c.dirs()...)...)
+	if !strings.Contains(checked, "the PD of these stores is in "+c.path("old")) {
+		t.Error("check does not name the directory that fits")
+	}
+
+	c.startPD()
+	other := c.spawn("other", installed.tikv, "--config=tikv.toml", "--data-dir="+c.path("other"),
+		"--pd-endpoints="+c.pdAddress, "--addr="+freeAddress(), "--status-addr="+freeAddress())
+	c.await("PD has another cluster", func() bool { return c.get("stores", new(object)) == nil })
+	time.Sleep(time.Second)
+	kill(other, c.pd)
+	if steps := c.run(0, c.advised()...); !strings.Contains(steps, "pd-recover -") {
+		t.Error("check does not lead to the steps for a lost PD")
+	}
+	c.replacePD()
+	c.restart()
+	c.nothingLost()
+}
+
 // joinPD adds a member to PD.
 func (c *cluster) joinPD(name string) *process {
 	// etcd takes a new member only if the old ones have been connected for five seconds.
