@@ -136,7 +136,9 @@ func (f Facts) judgeAddress(n deploy.Node, m pdstate.EtcdMember,
 	p problem.PDMember) problem.Problem {
 	switch match := compareAddresses(m, n); {
 	case slices.ContainsFunc(m.PeerURLs, f.HasMoved):
-	case match == same || len(f.Members) == 1: // nobody looks for an only member
+	case match == same:
+		return nil
+	case len(f.Members) == 1 && len(f.Nodes) == 1: // no other member looks for it, or will join
 		return nil
 	case match == otherName:
 		p.MayStart = true

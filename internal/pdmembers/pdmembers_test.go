@@ -67,6 +67,7 @@ func TestCompare(t *testing.T) {
 		"ok added":                   "revival",
 		"ok gone emptied":            "revival",
 		"ok unlisted":                "error pd-unlisted, revival",
+		"moved spare":                "error pd-moved, revival, moved",
 		"ok moved gone":              "error pd-moved, revival, moved",
 		"moved moved":                "error pd-moved, error pd-moved, revival, moved",
 	} {
