@@ -205,6 +205,7 @@ func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
 func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
 	prefix := c.Key
 	var newer mvcc.TS // of the Put or Delete after the current record; 0: there is none
+	isHidden := false // one of these newer versions stays
 	for _, v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
 		if err != nil || !v.Stamped {
@@ -215,18 +216,20 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 		}
 		commit, replacedAt, old := v.TS, newer, newer != 0
 		newer = commit
-		if !w.NeedsDefault() {
-			continue
+		isWhole := !w.NeedsDefault()
+		if !isWhole {
+			if isWhole, err = h.hasValue(c, w.StartTS); err != nil {
+				return err
+			}
 		}
-		if has, err := h.hasValue(c, w.StartTS); err != nil {
-			return err
-		} else if has {
+		if isWhole {
+			isHidden = true
 			continue
 		}
 		valueKey := mvcc.AppendTS(bytes.Clone(prefix), w.StartTS)
 		// GC deletes the value of an old version before the version. That is no damage, and counts
-		// only with the option Collected.
-		if old && !h.Collected {
+		// only with the option Collected, or if DropBroken would make it the newest version.
+		if isHidden && !h.Collected {
 			collected, err := h.hasTombstone(valueKey)
 			if err != nil {
 				return err
