@@ -171,6 +171,8 @@ func TestSeedsOfOldClusters(t *testing.T) {
 		"the same, with a store that was long down":     "nolull:paste:7520270/1,2",
 		"a join brings all rows of an emptied SST":      "young:nolull:1314/1",
 		"only a deleted replica has a deleted row":      "young:nolull:7530057",
+		"a lost value hides one that GC has taken":      "nolull:paste:7610919",
+		"an unproven drop makes a certain loss":         "nolull:links:7610936/1,4",
 	} {
 		t.Run(name, func(t *testing.T) { simulate(t, seed) })
 	}

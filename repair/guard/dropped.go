@@ -35,6 +35,13 @@ func (g *guard) isDropped(ctx context.Context, ids space, written mvcc.TS) (bool
 	return g.schema.isDropped(ids, written), nil
 }
 
+// seemsDropped tells whether the schema that isDropped has fetched hints at the drop of a table.
+// Its rows are then a possible loss, and no certain one. A rewind may go before that drop.
+func (g *guard) seemsDropped(table int64) bool {
+	rewinds := g.Plan != nil && g.Plan.ToTS != 0
+	return !rewinds && g.schema != nil && g.schema.seemsDropped(table)
+}
+
 // fetchSchema sets g.schema and g.names, unless an earlier call has done so. After an error it
 // still asks the other stores for their names, and returns the first error.
 func (g *guard) fetchSchema(ctx context.Context) (firstErr error) {

@@ -33,8 +33,8 @@ const (
 	noDoubt doubt = iota
 	// otherRecord: a keeper has another record at the same timestamp, and no majority decides.
 	otherRecord
-	// mayBeDeleted: the rows are old enough for GC, and their table is dropped, or their store is
-	// damaged and may have lost their deletion.
+	// mayBeDeleted: the rows are old enough for GC, and their table seems dropped, or their store
+	// is damaged and may have lost their deletion.
 	mayBeDeleted
 )
 
@@ -66,17 +66,18 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 			}
 		}
 		byDoubt := [...]missingRows{otherRecord: t.rows[disputed], mayBeDeleted: {}}
-		addNewest := func(rows missingRows) {
+		add := func(rows missingRows, mayBeGarbage bool) {
 			d := noDoubt
-			if rows.Newest <= g.SafePoint && (dropped || g.isDamaged(c.from)) {
+			if rows.Newest <= g.SafePoint && mayBeGarbage {
 				d = mayBeDeleted
 			}
 			byDoubt[d].add(rows)
 		}
-		addNewest(t.rows[lost])
+		seemsDropped := dropped || g.seemsDropped(space.table)
+		add(t.rows[lost], seemsDropped || g.isDamaged(c.from))
 		if !dropped {
-			addNewest(old)
-			byDoubt[noDoubt].add(partly)
+			add(old, seemsDropped || g.isDamaged(c.from))
+			add(partly, seemsDropped)
 		}
 		for d, rows := range byDoubt {
 			if rows.Rows > 0 {

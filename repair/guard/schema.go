@@ -87,6 +87,7 @@ func (s *schemaShare) compareWith(other Replica) (hasRead, isAhead bool) {
 
 // joinedSchema is TiDB's schema, as all stores together have it.
 type joinedSchema struct {
+	shares []*schemaShare
 	// tables has the newest definition of each table and partition that exists, by id.
 	tables map[int64]plan.TableName
 	// completeUpTo: the schema has seen the creation of all tables up to this time.
@@ -101,7 +102,7 @@ const firstReservedID = 1 << 40
 // joinSchema joins the shares of all stores. Their newest replicas have all changes of the schema
 // up to the time survivedUpTo.
 func joinSchema(shares []*schemaShare, survivedUpTo mvcc.TS) *joinedSchema {
-	j := &joinedSchema{tables: map[int64]plan.TableName{}}
+	j := &joinedSchema{shares: shares, tables: map[int64]plan.TableName{}}
 	for _, s := range shares {
 		// Table ids ascend, so a later table shows that the schema is new enough. But in a schema
 		// of several regions, that table may just be in a region that is further ahead. And the
@@ -154,10 +155,7 @@ func findReaders(shares []*schemaShare, r Replica) (readers []*schemaShare, lags
 // read these keys, are no further behind, and lack the definition. One alone may have lost it. It
 // is believed only if it shows no damage, and no second store has the definition.
 func (s *schemaShare) hasMissedDrop(table int64, all []*schemaShare) bool {
-	lacking := slices.DeleteFunc(slices.Clone(all), func(o *schemaShare) bool {
-		_, exists := o.tables[table]
-		return exists
-	})
+	lacking := sharesWithout(table, all)
 	isOnlyHolder := len(lacking) == len(all)-1
 	hasCause := false
 	for _, r := range s.replicas {
@@ -169,6 +167,30 @@ func (s *schemaShare) hasMissedDrop(table int64, all []*schemaShare) bool {
 		hasCause = hasCause || lags || s.damaged
 	}
 	return hasCause
+}
+
+// sharesWithout returns the shares that lack the definition of a table.
+func sharesWithout(table int64, all []*schemaShare) []*schemaShare {
+	return slices.DeleteFunc(slices.Clone(all), func(s *schemaShare) bool {
+		_, exists := s.tables[table]
+		return exists
+	})
+}
+
+// seemsDropped tells whether a table has been defined, but only on stores that lag behind one which
+// lacks it. That is no proof: the store that is ahead may have lost the definition.
+func (j *joinedSchema) seemsDropped(table int64) bool {
+	lacking := sharesWithout(table, j.shares)
+	lags := func(r Replica) bool {
+		_, lags := findReaders(lacking, r)
+		return lags
+	}
+	for _, s := range j.shares {
+		if !slices.Contains(lacking, s) && !slices.ContainsFunc(s.replicas, lags) {
+			return false
+		}
+	}
+	return len(lacking) < len(j.shares)
 }
 
 // isDropped tells whether the schema lacks a table or an index, and is not just older than it.

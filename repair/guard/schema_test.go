@@ -42,13 +42,35 @@ func shareOfText(text string) *schemaShare {
 	return newSchemaShare(answer, live, is("damaged"))
 }
 
-// dropsTable tells whether the joined schema of some stores takes table 7 for dropped.
-func dropsTable(stores []string, survivedUpTo mvcc.TS) bool {
+func joinTexts(stores []string, survivedUpTo mvcc.TS) *joinedSchema {
 	var shares []*schemaShare
 	for _, text := range stores {
 		shares = append(shares, shareOfText(text))
 	}
-	return joinSchema(shares, survivedUpTo).isDropped(space{table: 7}, 10)
+	return joinSchema(shares, survivedUpTo)
+}
+
+// dropsTable tells whether the joined schema of some stores takes table 7 for dropped.
+func dropsTable(stores []string, survivedUpTo mvcc.TS) bool {
+	return joinTexts(stores, survivedUpTo).isDropped(space{table: 7}, 10)
+}
+
+func TestTableSeemsDroppedIfOnlyLaggingStoresHaveIt(t *testing.T) {
+	for stores, want := range map[string]bool{
+		"all has lags; all damaged":       true,
+		"all has lags; all has lags; all": true,
+		"left has lags; left":             true,
+		"all; all":                        false,
+		"all has; all":                    false,
+		"all has; all lags":               false,
+		"all has lags; all has; all":      false,
+		"all has lags; all partial":       false,
+		"left has lags; right":            false,
+	} {
+		if got := joinTexts(strings.Split(stores, ";"), 0).seemsDropped(7); got != want {
+			t.Errorf("%s: %v", stores, got)
+		}
+	}
 }
 
 func TestJoinedSchema(t *testing.T) {
