@@ -107,14 +107,38 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 			"tiup cluster restart prod -y -N h1:4000,h1:8250 ")
 }
 
+// tiup has forgotten three of five stores, as after "scale-in --force". So no node is missing.
+func TestTiupCheckFailsWithoutAQuorum(t *testing.T) {
+	p := newProd(t, "")
+	p.down = nil
+	const result = "some regions have no quorum"
+	p.want(0, "check --quick --without h2,h3", result)
+	p.editMeta(func(meta string) string { return meta[:strings.Index(meta, "  - {host: h2")] })
+	p.want(1, "check --quick", result, "--failed-stores")
+}
+
+func TestTiupNamesTheStoreWithoutRaftLogs(t *testing.T) {
+	p := newProd(t, "")
+	p.down = []string{"h2", "h3"}
+	if err := p.far.RemoveAll("/store1/raft-engine"); err != nil {
+		t.Fatal(err)
+	}
+	p.want(8, "check --quick", "missing: the raft logs of tidb@h1:/store1", "--raft-lost")
+}
+
+// editMeta changes tiup's description of the cluster.
+func (p prod) editMeta(edit func(string) string) {
+	fs := base.NewMem(p.control)
+	meta := edit(string(must(base.ReadFile(fs, prodDir+"meta.yaml"))))
+	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
+		p.t.Fatal(err)
+	}
+	p.ofTiup("meta.yaml", meta)
+}
+
 // A store has got a new address in tiup, and the operator names the one that PD knows.
 func TestTiupFindsALivingStoreByItsOldAddress(t *testing.T) {
 	p := newProd(t, "")
-	fs := base.NewMem(p.control)
-	meta := strings.Replace(string(must(base.ReadFile(fs, prodDir+"meta.yaml"))), ":24030", ":1", 1)
-	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
-		t.Fatal(err)
-	}
-	p.ofTiup("meta.yaml", meta)
+	p.editMeta(func(meta string) string { return strings.Replace(meta, ":24030", ":1", 1) })
 	p.want(1, "recover --failed-stores 127.0.0.1:24030,h3 --without h2:3", "living-store: h2:3")
 }

@@ -40,6 +40,10 @@ func (p Portable) Unpack() Problem {
 			u.facts = facts.(Problem)
 		}
 	}
+	// Details has a hint only as a sentence, and ByMend must see its command and flags.
+	if part, ok := u.facts.(*UnreadablePart); ok && part.Hint != nil {
+		part.Hint = Step(Advice(u))
+	}
 	return u
 }
 
