@@ -89,7 +89,7 @@ func (c *checkRun) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 	case i < 0: // the error names no usable store
 		return false
 	case isEmpty:
-		return c.giveUpUnlessLast(r, i, "has no data")
+		return c.giveUpUnlessLast(r, i, hasNoData)
 	}
 	return c.adjustForDamagedStore(r, i)
 }
@@ -108,12 +108,10 @@ func (c *checkRun) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bo
 	return c.giveUpUnlessLast(r, i, cannotBeRead)
 }
 
-// cannotBeRead is the reason for which check gives up a store that has data.
-const cannotBeRead = "cannot be read"
-
 // giveUpUnlessLast gives up c.usable[i]. The last store cannot be given up, and gets one more try
 // with its ids as flags.
-func (c *checkRun) giveUpUnlessLast(r *recoverRehearsal, i int, why string) (changed bool) {
+func (c *checkRun) giveUpUnlessLast(r *recoverRehearsal, i int,
+	why unusableCause) (changed bool) {
 	if len(c.usable) == 1 {
 		return r.setIDFlags(c.usable[i])
 	}
@@ -131,7 +129,7 @@ func (r *recoverRehearsal) setIDFlags(store checkedStore) (areNew bool) {
 }
 
 // giveUpStore moves c.usable[i] to the unusable directories, and updates c.missing.
-func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why string) {
+func (c *checkRun) giveUpStore(r *recoverRehearsal, i int, why unusableCause) {
 	dir := c.usable[i].Dir
 	if dir == r.dirWithoutID { // the guess of its id has not helped
 		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)

@@ -37,10 +37,20 @@ type diagnosis struct {
 	unfit *problem.StoresUnfit
 }
 
+// unusableCause says why no repair can use a directory. It is printed after the directory's name.
+type unusableCause string
+
+const (
+	hasNoData        unusableCause = "has no data"
+	hasNewStore      unusableCause = "has a new store without data"
+	isOfOtherCluster unusableCause = "is of another cluster"
+	cannotBeRead     unusableCause = "cannot be read"
+)
+
 // unusableDir is a given directory that no repair can use.
 type unusableDir struct {
 	dir string
-	why string // follows the name of the directory: "has no data"
+	why unusableCause
 	// empty: it has no data of the cluster, so the right volume may not be mounted.
 	empty bool
 }
@@ -195,15 +205,15 @@ func (a *App) readClusterOfPD(c *checkRun) {
 // classifyStores divides the directories into usable and unusable ones.
 func (c *checkRun) classifyStores(clusterID uint64) {
 	for _, dir := range c.emptyDirs {
-		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
+		c.unusable = append(c.unusable, unusableDir{dir: dir, why: hasNoData, empty: true})
 	}
 	for _, s := range c.Stores {
 		switch {
 		case c.isNewStore(s):
 			c.unusable = append(c.unusable,
-				unusableDir{dir: s.Dir, why: "has a new store without data", empty: true})
+				unusableDir{dir: s.Dir, why: hasNewStore, empty: true})
 		case s.ClusterID != 0 && s.ClusterID != clusterID:
-			c.unusable = append(c.unusable, unusableDir{dir: s.Dir, why: "is of another cluster"})
+			c.unusable = append(c.unusable, unusableDir{dir: s.Dir, why: isOfOtherCluster})
 		default:
 			c.usable = append(c.usable, s)
 		}

@@ -74,7 +74,7 @@ func (c *checkRun) missingServerNames() (names []string) {
 // describeUnusable names the directories that no repair can use; nil if there are none.
 func (c *checkRun) describeUnusable() (out advice.Text) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
-		out = joinAdvice(out, advice.Words(d.dir+" "+d.why))
+		out = joinAdvice(out, advice.Words(d.dir+" "+string(d.why)))
 	}
 	return out
 }

@@ -51,7 +51,12 @@ func (c *checkRun) checkedDirs() (out []checkedDir) {
 		out = append(out, checkedDir{dir: p.Dir, role: "PD", problems: p.Problems})
 	}
 	for _, f := range c.Failed {
-		out = append(out, checkedDir{dir: f.Dir, failed: true})
+		// A link can break after its directory has sent some problems.
+		if i := slices.IndexFunc(out, func(d checkedDir) bool { return d.dir == f.Dir }); i >= 0 {
+			out[i].failed = true
+		} else {
+			out = append(out, checkedDir{dir: f.Dir, failed: true})
+		}
 	}
 	return out
 }
