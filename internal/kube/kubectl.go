@@ -19,8 +19,9 @@ type kubectl struct {
 	context, namespace string
 }
 
-// callTimeout bounds one call. No call waits for a change in the cluster.
-const callTimeout = time.Minute
+// callTimeout bounds one call. No call waits for a change in the cluster. But the network may stall
+// for a minute, and TCP's next attempt can then take another one.
+const callTimeout = 130 * time.Second
 
 // calls bounds the processes that run at once. Each needs about 50 MB.
 var calls = make(chan struct{}, 8)
