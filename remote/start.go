@@ -238,7 +238,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 		if ok, _ := base.Exists(base.NewOS(), name); !ok {
 			return own, s.startError(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),
-				adviseBuild(s.options.Version, kind, path.Dir(name)))
+				adviseBuild(runtime.GOOS, s.options.Version, kind, path.Dir(name)))
 		}
 	}
 	once, _ := hashedBuilds.LoadOrStore(name, sync.OnceValues(func() (build, error) {
@@ -254,11 +254,11 @@ func (s *Session) buildFor(uname string) (build, error) {
 	return once.(func() (build, error))()
 }
 
-// adviseBuild returns the command that makes the build for a kind of host, in dir. On a Mac, it
-// makes both builds for Linux, because the next host may need the other one.
-func adviseBuild(version, kind, dir string) advice.Text {
+// adviseBuild returns the command that makes the build for a kind of host, in dir. If controlOS is
+// not Linux, it makes both builds for Linux, because the next host may need the other one.
+func adviseBuild(controlOS, version, kind, dir string) advice.Text {
 	kinds := []string{kind}
-	if runtime.GOOS != "linux" && (kind == "linux-amd64" || kind == "linux-arm64") {
+	if controlOS != "linux" && (kind == "linux-amd64" || kind == "linux-arm64") {
 		kinds = []string{"linux-amd64", "linux-arm64"}
 	}
 	var builds []string

@@ -27,6 +27,18 @@ func podsComeBack(s *site) {
 	s.Want(0, refused.Command("check"), "nothing to repair")
 }
 
+// Each region keeps its quorum, so the pod only needs a new volume.
+func oneNodeIsLost(s *site) {
+	const pod = "basic-tikv-4"
+	s.sim.KillNodes(s.T, s.Namespace, pod)
+	checked := s.Want(8, "check"+s.kube, "ONLY if the volumes", "/store/9?force", "delete pvc",
+		"tikv-"+pod, "the data stay on the volumes", "delete pod --force "+pod)
+	if checked.Says("--failed-stores") {
+		s.Error("check advises to stop a cluster that serves")
+	}
+	s.isUntouched()
+}
+
 func disksAreDead(s *site) {
 	for _, pod := range lostPods {
 		s.sim.KillDisk(s.T, s.Namespace, "tikv-"+pod)

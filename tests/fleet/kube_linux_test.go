@@ -67,6 +67,7 @@ func TestKubernetes(t *testing.T) {
 		{"script 1", one, scriptUnderOperator1},
 		{"script 2", two, scriptUnderOperator2},
 		{"back", one, podsComeBack},
+		{"one node", one, oneNodeIsLost},
 		{"dead disks", one, disksAreDead},
 		{"upgrade", one, upgradeIsHalted},
 		{"quota", one, quotaIsFull},
