@@ -14,7 +14,8 @@ func TestOneCommandMakesTheMissingBuilds(t *testing.T) {
 		"linux":  build("arm64"),
 		"darwin": build("amd64") + " && " + build("arm64"),
 	} {
-		_, got, _ := strings.Cut(adviseBuild(controlOS, "v1", "linux-arm64", "/my bin").String(), "\n")
+		next := adviseBuild(controlOS, "v1", "linux-arm64", "/my bin")
+		_, got, _ := strings.Cut(next.String(), "\n")
 		if strings.TrimSpace(got) != want {
 			t.Errorf("on %s: %s", controlOS, got)
 		}
