@@ -31,6 +31,11 @@ TAGS := netgo,osusergo
 export CGO_ENABLED ?= 0
 export GOFLAGS += -trimpath -gcflags=all=-dwarf=false -tags=$(TAGS)
 
+# The helper modules take longer to optimise than to run. The last pattern that matches a package counts: the standard library
+# is compiled already, and compression has real work.
+UNOPTIMISED = GOFLAGS="$$GOFLAGS '-gcflags=all=-N -l -dwarf=false' -gcflags=std=-dwarf=false \
+	-gcflags=github.com/klauspost/...=-dwarf=false"
+
 # "make lint" vets, so that tests need not. Tests start a thousand short processes: with a larger heap these have no garbage
 # collection before their first line. The limit keeps the tests of the command line, whose stores are in memory, at that size.
 TEST = GOGC=400 GOMEMLIMIT=3GiB go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
@@ -38,6 +43,7 @@ TEST_FLAGS ?=
 JUDGED_TEST = CGO_ENABLED=1 TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -tags $(TAGS),rocksdb
 
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+LINTERS := '$(CURDIR)/.cache/lint'
 
 # Stock RocksDB of the three lines that TiKV forked.
 ROCKSDBJNI := 6.4.6 6.29.5 8.10.2
@@ -73,7 +79,7 @@ dist: ## on Linux: make binaries, archives, packages and a container image for a
 	@[[ -n "$$SOURCE_DATE_EPOCH" ]] || { echo 'not a git checkout: set VERSION=v1.2.3 and SOURCE_DATE_EPOCH=SECONDS'; exit 1; }
 	rm -rf dist
 	for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(BUILD) -o dist/tikv-repair-linux-$$arch ./cmd/tikv-repair; done
-	cd packaging && CGO_ENABLED=0 go run -trimpath . '$(VERSION)'
+	cd packaging && CGO_ENABLED=0 $(UNOPTIMISED) go run -trimpath . '$(VERSION)'
 
 .PHONY: dist-test
 dist-test: dist ## install and run everything in dist below a temporary directory (root, amd64; man-db, rpm, skopeo, umoci, qemu-user-static)
@@ -128,9 +134,10 @@ lint: ## gofmt, go vet, staticcheck, the rules of tests/arch, and the tests of t
 	if [[ -n "$$unformatted" ]]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 	$(if $(ROCKSDB),,@echo 'SKIPPED: the files with the tag rocksdb (no rocksdb/c.h; install librocksdb-dev)')
 	$(ALL_FILES) go vet ./...
-	$(ALL_FILES) go run $(STATICCHECK) ./...
-	cd $(REAL) && go vet . && go run $(STATICCHECK) .
-	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(TEST) -short .; }
+	GOBIN=$(LINTERS) go install $(STATICCHECK)
+	$(ALL_FILES) $(LINTERS)/staticcheck ./...
+	cd $(REAL) && export $(UNOPTIMISED) && go vet . && $(LINTERS)/staticcheck .
+	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(UNOPTIMISED) $(TEST) -short .; }
 	$(TEST) -count=1 ./tests/arch
 
 # Where nothing runs at the same time there is no race: only packages whose text starts goroutines (of scan: check; of the commands:
@@ -218,7 +225,7 @@ $(RAFTENGINE_JUDGE): $(RAFTENGINE)/Cargo.toml $(RAFTENGINE)/Cargo.lock $(wildcar
 
 $(ETCD_JUDGE): $(ETCD)/go.mod $(ETCD)/go.sum $(wildcard $(ETCD)/*.go)
 	@mkdir -p $(ORACLE_DIR)
-	cd $(ETCD) && go build -trimpath -buildvcs=false -o $(CURDIR)/$@ .
+	cd $(ETCD) && $(UNOPTIMISED) go build -trimpath -buildvcs=false -o $(CURDIR)/$@ .
 
 # Into a directory of its own first: a half-fetched jar must not look like a whole one.
 $(ORACLE_DIR)/rocksdbjni-%.jar:

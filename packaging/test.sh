@@ -81,9 +81,11 @@ make -s -C "$tmp/clone" dist
 diff dist/SHA256SUMS "$tmp/clone/dist/SHA256SUMS"
 echo "ok  the same bytes from another directory"
 
+# Go compiles a published module anew. This binary only prints its version, so it is not optimised.
 module=github.com/tikv-repair/tikv-repair
 GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$PWD.insteadOf" GIT_CONFIG_VALUE_0=https://$module GOPRIVATE=$module \
-  CGO_ENABLED=0 GOBIN=$tmp/gobin go install -trimpath -ldflags='-s -w' "$module/cmd/tikv-repair@$(git rev-parse HEAD)"
+  CGO_ENABLED=0 GOBIN=$tmp/gobin go install -trimpath -ldflags='-s -w' -gcflags="$module/...=-N -l -dwarf=false" \
+  "$module/cmd/tikv-repair@$(git rev-parse HEAD)"
 # Until the version has a tag, Go names the commit.
 [[ -n $(git tag --points-at HEAD) ]] || expected=$("$tmp/gobin/tikv-repair" --version | grep -- "-$(git rev-parse --short=12 HEAD)\$")
 same 'go install' "$tmp/gobin/tikv-repair" --version
