@@ -109,9 +109,7 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	authorities := x509.NewCertPool()
 	authorities.AppendCertsFromPEM([]byte(certificate))
 	trust := &tls.Config{RootCAs: authorities}
-	// Several loops poll at once, and should spend no time on handshakes and gzip.
-	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust,
-		DisableCompression: true, MaxIdleConnsPerHost: 16}}
+	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust}}
 
 	c.Spawn("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
 	c.Spawn("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",

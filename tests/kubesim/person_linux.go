@@ -43,14 +43,14 @@ type Screen struct {
 	Home string
 }
 
-// shim stands before kubectl in PATH. That starts thousands of times, and faster without GC.
+// shim stands before kubectl in PATH.
 const shim = `#!/bin/sh
 PATH=${PATH#*:}
 n=$({ flock 1; echo "$*"; grep -Ec -e "$COUNTED" "$0.calls" >&3; } 3>&1 >> "$0.calls")
 if [ "$AT" != 0 ] && [ "$n" = "$AT" ] && echo "$*" | grep -Eq -e "$COUNTED"; then
   kill -"$SIGNAL" "$TOOL_PID"; exit 1
 fi
-GOGC=off GOMEMLIMIT=256MiB exec kubectl "$@"
+exec kubectl "$@"
 `
 
 // Type runs the tool.
