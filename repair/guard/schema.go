@@ -181,12 +181,19 @@ func sharesWithout(table int64, all []*schemaShare) []*schemaShare {
 // lacks it. That is no proof: the store that is ahead may have lost the definition.
 func (j *joinedSchema) seemsDropped(table int64) bool {
 	lacking := sharesWithout(table, j.shares)
-	lags := func(r Replica) bool {
-		_, lags := findReaders(lacking, r)
-		return lags
-	}
 	for _, s := range j.shares {
-		if !slices.Contains(lacking, s) && !slices.ContainsFunc(s.replicas, lags) {
+		if slices.Contains(lacking, s) {
+			continue
+		}
+		hasCause := false
+		for _, r := range s.replicas { // the definition may be in any of them
+			witnesses, lags := findReaders(lacking, r)
+			if len(witnesses) == 0 {
+				return false
+			}
+			hasCause = hasCause || lags
+		}
+		if !hasCause {
 			return false
 		}
 	}

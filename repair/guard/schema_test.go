@@ -57,15 +57,17 @@ func dropsTable(stores []string, survivedUpTo mvcc.TS) bool {
 
 func TestTableSeemsDroppedIfOnlyLaggingStoresHaveIt(t *testing.T) {
 	for stores, want := range map[string]bool{
-		"all has lags; all damaged":       true,
-		"all has lags; all has lags; all": true,
-		"left has lags; left":             true,
-		"all; all":                        false,
-		"all has; all":                    false,
-		"all has; all lags":               false,
-		"all has lags; all has; all":      false,
-		"all has lags; all partial":       false,
-		"left has lags; right":            false,
+		"all has lags; all damaged":        true,
+		"all has lags; all has lags; all":  true,
+		"left has lags; left":              true,
+		"all; all":                         false,
+		"all has; all":                     false,
+		"all has; all lags":                false,
+		"all has lags; all has; all":       false,
+		"all has lags; all partial":        false,
+		"left has lags; right":             false,
+		"left right has lags; right":       false,
+		"left right has lags; left; right": true,
 	} {
 		if got := joinTexts(strings.Split(stores, ";"), 0).seemsDropped(7); got != want {
 			t.Errorf("%s: %v", stores, got)
