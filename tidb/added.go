@@ -54,6 +54,24 @@ func (c *Column) absentValue() Value {
 	return Value{form, []byte(s)}
 }
 
+// defaultsToToday tells whether the column was added with DEFAULT (CURRENT_DATE). Unlike all other
+// functions, TiDB has stored this one by its name, and evaluates it at each read of an older row.
+func (c *Column) defaultsToToday() bool {
+	return c.Type.hasDate() && c.OriginDefault == "CURRENT_DATE"
+}
+
+// midnightOf returns the beginning of a day as a value of the column.
+func (c *Column) midnightOf(day string) Value {
+	if c.Type.Tp == typeDate {
+		return Value{Text, []byte(day)}
+	}
+	text := appendFraction([]byte(day+" 00:00:00"), 0, int(c.Type.Decimal))
+	if c.Type.Tp == typeTimestamp {
+		text = append(text, utc...)
+	}
+	return Value{Text, text}
+}
+
 // fourDigitYear adds the century to a year of one or two digits. As a text, 0 is the year 2000.
 func fourDigitYear(s string) string {
 	year, err := strconv.ParseUint(s, 10, 16)

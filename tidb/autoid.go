@@ -131,7 +131,7 @@ func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
 func (a AutoID) prefix(id int64) (prefix []byte, signMask uint64) {
 	prefix = rowPrefix(id, 'r')
 	if a.Index != 0 {
-		prefix = binary.BigEndian.AppendUint64(rowPrefix(id, 'i'), uint64(a.Index)^1<<63)
+		prefix = indexPrefix(id, a.Index)
 	}
 	switch {
 	case !a.Flagged: // an unsigned handle has the form of a signed one

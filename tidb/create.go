@@ -1,79 +1,13 @@
 package tidb
 
 import (
-	"encoding/hex"
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 )
 
-// This file writes SQL text: names, literals, and the CREATE statements of tables, views and
-// sequences. TiDB executes a clause inside /*T![feature] ... */, and MySQL takes it for a comment.
-
-// Quote puts a name into backticks.
-func Quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
-
-func quoteAll(names []name) string {
-	var out []string
-	for _, n := range names {
-		out = append(out, Quote(string(n)))
-	}
-	return strings.Join(out, ", ")
-}
-
-// quoteText puts a text into quotes.
-func quoteText(s string) string { return string(AppendSQL(nil, Value{Text, []byte(s)})) }
-
-// AppendSQL appends a value as a literal of SQL.
-func AppendSQL(dst []byte, v Value) []byte {
-	switch v.Form {
-	case Null:
-		return append(dst, "NULL"...)
-	case Number:
-		return append(dst, v.Data...)
-	case Binary:
-		return appendHex(dst, v.Data)
-	}
-	if !utf8.Valid(v.Data) { // latin1 may have any bytes
-		return appendHex(dst, v.Data)
-	}
-	return append(appendEscaped(append(dst, '\''), v.Data, &sqlEscapes), '\'')
-}
-
-var (
-	sqlEscapes = [256]byte{0: '0', '\n': 'n', '\r': 'r', 0x1a: 'Z', '\'': '\'', '"': '"',
-		'\\': '\\'}
-	csvEscapes = [256]byte{0: '0', '\n': 'n', '\r': 'r', '"': '"', '\\': '\\'}
-)
-
-// appendEscaped appends b. If escapes[c] is not 0, it writes a backslash and escapes[c] in place of
-// the byte c.
-func appendEscaped(dst, b []byte, escapes *[256]byte) []byte {
-	from := 0
-	for i, c := range b {
-		if e := escapes[c]; e != 0 {
-			dst = append(append(dst, b[from:i]...), '\\', e)
-			from = i + 1
-		}
-	}
-	return append(dst, b[from:]...)
-}
-
-func appendHex(dst, b []byte) []byte {
-	return append(hex.AppendEncode(append(dst, "x'"...), b), '\'')
-}
-
-// AppendCSV appends a value as TiDB Lightning reads it by default.
-func AppendCSV(dst []byte, v Value) []byte {
-	switch v.Form {
-	case Null:
-		return append(dst, `\N`...)
-	case Number:
-		return append(dst, v.Data...)
-	}
-	return append(appendEscaped(append(dst, '"'), v.Data, &csvEscapes), '"')
-}
+// This file writes the CREATE statements of tables, views and sequences. TiDB executes a clause
+// inside /*T![feature] ... */, and MySQL takes it for a comment.
 
 var typeNames = map[byte]string{typeTiny: "tinyint", typeShort: "smallint", typeLong: "int",
 	typeFloat: "float", typeDouble: "double", typeTimestamp: "timestamp", typeLonglong: "bigint",
@@ -112,7 +46,8 @@ func (t *FieldType) sqlType() string {
 	case typeDecimal:
 		s += fmt.Sprintf("(%d,%d)", t.Flen, max(t.Decimal, 0))
 	case typeFloat, typeDouble:
-		if t.Decimal > 0 {
+		// SHOW CREATE TABLE hides a scale of 0, but TiDB rounds by it.
+		if t.Decimal >= 0 && t.Flen > 0 {
 			s += fmt.Sprintf("(%d,%d)", t.Flen, t.Decimal)
 		}
 	case typeTime, typeDatetime, typeTimestamp:
@@ -136,7 +71,7 @@ func (t *FieldType) sqlType() string {
 }
 
 // CreateTable returns the statement that makes the table. next is the next AUTO_INCREMENT or
-// AUTO_RANDOM number; 0 leaves it out.
+// AUTO_RANDOM number; 0 leaves it out. A negative one stands for an unsigned number from 1<<63 on.
 //
 // It omits the parts that not every cluster supports. TableInfo.Later has statements for them.
 //
@@ -175,7 +110,16 @@ func (t *TableInfo) CreateTable(next int64) string {
 		create, end = "CREATE GLOBAL TEMPORARY TABLE ", " ON COMMIT DELETE ROWS"
 	}
 	return create + Quote(string(t.Name)) + " (\n  " + strings.Join(lines, ",\n  ") + "\n)" +
-		t.optionsClause(next) + t.partitionClause() + end + ";\n"
+		t.optionsClause(next) + t.partitionClause() + end + ";\n" + t.raiseUnsigned(next)
+}
+
+// raiseUnsigned returns the statement for an AUTO_INCREMENT from 1<<63 on, which CREATE TABLE would
+// ignore; "" for a lower one.
+func (t *TableInfo) raiseUnsigned(next int64) string {
+	if next >= 0 || !t.hasAutoIncrement() {
+		return ""
+	}
+	return fmt.Sprintf("ALTER TABLE %s AUTO_INCREMENT=%d;\n", Quote(string(t.Name)), uint64(next))
 }
 
 func (t *TableInfo) columnClause(c *Column) string {
@@ -248,9 +192,9 @@ func (c *Column) defaultClause() string {
 		return " DEFAULT " + value // older grammars take no brackets here
 	case c.DefaultIsExpr:
 		return " DEFAULT (" + value + ")"
-	case value == "CURRENT_TIMESTAMP":
+	case ty.hasDate() && value == "CURRENT_TIMESTAMP":
 		return " DEFAULT CURRENT_TIMESTAMP" + precisionSuffix(ty)
-	case value == "CURRENT_DATE":
+	case ty.hasDate() && value == "CURRENT_DATE":
 		return " DEFAULT (CURRENT_DATE)"
 	}
 	if ty.Tp == typeBit {
@@ -319,7 +263,9 @@ func (f *ForeignKey) clause() string {
 
 // intervals is indexed by TTL.Unit.
 var intervals = []string{"", "MICROSECOND", "SECOND", "MINUTE", "HOUR", "DAY", "WEEK", "MONTH",
-	"QUARTER", "YEAR"}
+	"QUARTER", "YEAR", "SECOND_MICROSECOND", "MINUTE_MICROSECOND", "MINUTE_SECOND",
+	"HOUR_MICROSECOND", "HOUR_SECOND", "HOUR_MINUTE", "DAY_MICROSECOND", "DAY_SECOND", "DAY_MINUTE",
+	"DAY_HOUR", "YEAR_MONTH"}
 
 func (t *TableInfo) optionsClause(nextAutoID int64) string {
 	s := " ENGINE=InnoDB"
@@ -393,7 +339,7 @@ func (t *TableInfo) partitionClause() string {
 		return ""
 	}
 	by := "(" + p.Expr + ")"
-	if len(p.Columns) > 0 {
+	if len(p.Columns) > 0 && !p.ByPrimaryKey {
 		by = "(" + quoteAll(p.Columns) + ")"
 	}
 	switch p.Type {
@@ -494,7 +440,30 @@ func (t *TableInfo) CreateSequence(last *int64) string {
 	}
 	s += ";\n"
 	if last != nil {
-		s += fmt.Sprintf("SELECT SETVAL(%s,%d);\n", Quote(string(t.Name)), *last)
+		s += q.advance(Quote(string(t.Name)), *last)
 	}
 	return s
+}
+
+// advance returns the statements after which a new sequence continues behind last.
+//
+// Source: pingcap/tidb v8.5 pkg/table/tables/tables.go (SetSequenceVal), pkg/ddl/sequence.go.
+func (q *Sequence) advance(name string, last int64) string {
+	direction, end := int64(1), q.Max
+	if q.Increment < 0 {
+		direction, end = -1, q.Min
+	}
+	restartBehind := func(n int64) string {
+		return fmt.Sprintf("ALTER SEQUENCE %s RESTART WITH %d;\n", name, n+direction)
+	}
+	switch {
+	case q.Cycled && q.Cycle: // let it pass its end once
+		return restartBehind(end) + "SELECT NEXTVAL(" + name + ");\n" + restartBehind(last)
+	case last+direction == q.Start: // it is unused
+		return ""
+	case last*direction > 0 && last*direction >= q.Start*direction:
+		return fmt.Sprintf("SELECT SETVAL(%s,%d);\n", name, last)
+	}
+	// SETVAL ignores a number that comes before the start, or before 0.
+	return restartBehind(last)
 }

@@ -74,23 +74,28 @@ func jsonSize(kind byte, v []byte) (int, error) {
 // text and the depth have a limit.
 type jsonText struct {
 	limit int
+	// lostType is set when the text of a scalar does not show its type.
+	lostType bool
 }
 
 // appendJSON appends the text of a JSON value with its type byte.
-func appendJSON(dst, b []byte) ([]byte, error) {
+func appendJSON(dst, b []byte) ([]byte, error) { return new(jsonText).append(dst, b) }
+
+func (t *jsonText) append(dst, b []byte) ([]byte, error) {
 	if len(b) == 0 {
 		return dst, errShort
 	}
-	t := jsonText{len(dst) + 32*len(b)} // a small value can have a long text
+	t.limit = len(dst) + 32*len(b) // a small value can have a long text
 	return t.appendValue(dst, b[0], b[1:], 0)
 }
 
-func (t jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byte, error) {
+func (t *jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byte, error) {
 	n, err := jsonSize(kind, v)
 	if err != nil || depth > maxJSONDepth || len(dst) > t.limit {
 		return dst, errJSON
 	}
 	v = v[:n]
+	t.lostType = t.lostType || losesType(kind, v)
 	number := func() uint64 { return binary.LittleEndian.Uint64(v) }
 	switch kind {
 	case jsonObject, jsonArray:
@@ -126,46 +131,65 @@ func (t jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byt
 	return fmt.Appendf(dst, `"%s"`, durationText(int64(number()), 6)), nil
 }
 
-// appendContainer appends an object or an array: count, size, keys, value entries.
-func (t jsonText) appendContainer(dst, v []byte, object bool, depth int) ([]byte, error) {
-	// Count and size take 4 bytes each. An object then has 6 bytes for each key: offset and length.
-	// Each value has 5 bytes: its type, and its offset or the literal itself.
+// jsonElement is one element of an array or an object. value may have more bytes after its end.
+type jsonElement struct {
+	key   []byte // in an object
+	kind  byte
+	value []byte
+}
+
+// jsonElementAt returns the element i of a container.
+//
+// Count and size take 4 bytes each. An object then has 6 bytes for each key: offset and length.
+// Each value has 5 bytes: its type, and its offset or the literal itself.
+func jsonElementAt(v []byte, object bool, i int) (e jsonElement, err error) {
 	count := int(binary.LittleEndian.Uint32(v))
 	keys, values := 8, 8
 	if object {
 		values += 6 * count
 	}
 	if count > len(v) || values+5*count > len(v) {
-		return dst, errJSON
+		return e, errJSON
 	}
+	if object {
+		at := int(binary.LittleEndian.Uint32(v[keys+6*i:]))
+		size := int(binary.LittleEndian.Uint16(v[keys+6*i+4:]))
+		if at+size > len(v) {
+			return e, errJSON
+		}
+		e.key = v[at : at+size]
+	}
+	entry := v[values+5*i:][:5]
+	e.kind, e.value = entry[0], entry[1:2]
+	if e.kind != jsonLiteral {
+		at := int(binary.LittleEndian.Uint32(entry[1:]))
+		if at > len(v) {
+			return e, errJSON
+		}
+		e.value = v[at:]
+	}
+	return e, nil
+}
+
+// appendContainer appends an object or an array.
+func (t *jsonText) appendContainer(dst, v []byte, object bool, depth int) ([]byte, error) {
 	open, end := byte('['), byte(']')
 	if object {
 		open, end = '{', '}'
 	}
 	dst = append(dst, open)
-	for i := range count {
+	for i := range int(binary.LittleEndian.Uint32(v)) {
+		e, err := jsonElementAt(v, object, i)
+		if err != nil {
+			return dst, err
+		}
 		if i > 0 {
 			dst = append(dst, ", "...)
 		}
 		if object {
-			at := int(binary.LittleEndian.Uint32(v[keys+6*i:]))
-			size := int(binary.LittleEndian.Uint16(v[keys+6*i+4:]))
-			if at+size > len(v) {
-				return dst, errJSON
-			}
-			dst = append(appendJSONString(dst, v[at:at+size]), ": "...)
+			dst = append(appendJSONString(dst, e.key), ": "...)
 		}
-		entry := v[values+5*i:][:5]
-		one := entry[1:2]
-		if entry[0] != jsonLiteral {
-			at := int(binary.LittleEndian.Uint32(entry[1:]))
-			if at > len(v) {
-				return dst, errJSON
-			}
-			one = v[at:]
-		}
-		var err error
-		if dst, err = t.appendValue(dst, entry[0], one, depth+1); err != nil {
+		if dst, err = t.appendValue(dst, e.kind, e.value, depth+1); err != nil {
 			return dst, err
 		}
 	}

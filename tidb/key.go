@@ -52,13 +52,19 @@ func TablesAbove(id int64) (lower, upper []byte) {
 	return tablePrefix(id + 1), tablePrefix(MaxGlobalID + 1)
 }
 
+// IndexRange returns the user keys of an index's entries under the id of a table or a partition.
+func IndexRange(id, index int64) (lower, upper []byte) {
+	return indexPrefix(id, index), indexPrefix(id, index+1)
+}
+
+func indexPrefix(id, index int64) []byte {
+	return binary.BigEndian.AppendUint64(rowPrefix(id, 'i'), uint64(index)^1<<63)
+}
+
 // IndexesAbove holds the entries of a table's or a partition's indexes with ids above a given one.
 // It ends before the temporary indexes, whose ids have upper bits set.
 func IndexesAbove(table, index int64) (lower, upper []byte) {
-	key := func(index int64) []byte {
-		return binary.BigEndian.AppendUint64(rowPrefix(table, 'i'), uint64(index)^1<<63)
-	}
-	return key(index + 1), key(1 << 48)
+	return indexPrefix(table, index+1), indexPrefix(table, 1<<48)
 }
 
 // DatabaseKey reads the id of a database from the user key of its schema.

@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
-	"unicode/utf8"
+	"time"
 )
 
 // RowRange returns the user keys of the rows that are stored under an id: of a table or a
@@ -32,6 +31,22 @@ const (
 	Number
 	Text
 	Binary
+	// Expression is SQL that makes a value for which there is no literal. Only Rows with the Target
+	// ForSQL return it.
+	Expression
+)
+
+// Target says who reads the values of Rows.
+type Target uint8
+
+// The targets.
+const (
+	// ForPeople gives each value as a client shows it.
+	ForPeople Target = iota
+	// ForCSV gives the number of an ENUM or SET if its text does not identify it.
+	ForCSV
+	// ForSQL also gives an Expression for JSON whose text lacks a type.
+	ForSQL
 )
 
 // Value is one value of a row: a number or a text as SQL has it, without quotes, or bytes.
@@ -42,8 +57,20 @@ type Value struct {
 
 // Rows decodes the rows of one table. It is for one goroutine.
 type Rows struct {
-	// Columns are those that a row has values for: public ones that are not computed.
+	// Columns are those for which Decode returns values.
 	Columns []*Column
+
+	// The caller may set Target, Today and Zone. Today is the date, as 2006-01-02, for a
+	// MovingDate. Zone is that of the session which will write the rows; nil: UTC.
+	Target Target
+	Today  string
+	Zone   *time.Location
+
+	// Decode sets Caveats and Offset for each row. After a RepeatedHour, Offset is a zone such as
+	// +02:00, in which the row keeps its times. Otherwise it is "".
+	Caveats []Caveat
+	Offset  string
+
 	// inKey has the place of each column in the key; -1: it is not there.
 	inKey []int
 	// absent has the value of each column for rows that lack it.
@@ -58,12 +85,21 @@ type Rows struct {
 	handle []datum
 }
 
-// NewRows prepares to decode the rows of a table.
+// NewRows prepares to decode the columns of a table that INSERT takes: all but the generated ones.
 func NewRows(t *TableInfo) *Rows {
+	return newRows(t, func(c *Column) bool { return c.Generated == "" })
+}
+
+// NewStoredRows is NewRows with the generated columns that are STORED.
+func NewStoredRows(t *TableInfo) *Rows {
+	return newRows(t, func(c *Column) bool { return c.Generated == "" || c.Stored })
+}
+
+func newRows(t *TableInfo, isWanted func(*Column) bool) *Rows {
 	r := &Rows{}
 	primary := t.Primary()
 	for i, c := range t.Columns {
-		if c.State != Public || c.Hidden || c.Generated != "" {
+		if c.State != Public || c.Hidden || !isWanted(c) {
 			continue
 		}
 		// at is the position of the column in the row key; -1 if the key lacks it, or has only a
@@ -98,6 +134,7 @@ func (m *Misfit) Error() string { return fmt.Sprintf("column %s: %v", m.Column, 
 // Decode returns the values of a row, in the order of Columns. They are valid until the next call.
 // If the only errors are Misfits, the other values are right.
 func (r *Rows) Decode(key, value []byte) ([]Value, error) {
+	r.Caveats, r.Offset = r.Caveats[:0], ""
 	id, handle := SplitRow(key)
 	if id == 0 || len(handle) == 0 {
 		return nil, errors.New("the key is not that of a row")
@@ -124,7 +161,24 @@ func (r *Rows) Decode(key, value []byte) ([]Value, error) {
 			}
 		}
 	}
+	if r.Zone != nil {
+		r.noteRepeatedHours()
+	}
 	return r.values, errors.Join(misfits...)
+}
+
+func (r *Rows) note(c *Column, kind CaveatKind) { r.Caveats = append(r.Caveats, c.Caveat(kind)) }
+
+func (r *Rows) noteRepeatedHours() {
+	for i, c := range r.Columns {
+		if c.Type.Tp != typeTimestamp {
+			continue
+		}
+		if local, shifts := repeatedHour(r.values[i], r.Zone); shifts {
+			r.note(c, RepeatedHour)
+			r.Offset = local.Format("-07:00")
+		}
+	}
 }
 
 // value finds the value of a column: in the row, in the key, or in the schema. ADD COLUMN does not
@@ -141,6 +195,9 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 		d = r.handle[inKey]
 	case state == isNull:
 		return Value{}, nil
+	case r.Today != "" && c.defaultsToToday():
+		r.note(c, MovingDate)
+		return c.midnightOf(r.Today), nil
 	default:
 		if absent.Form == Null && c.Type.has(flagNotNull) {
 			return absent, errors.New("the row has no value, and the column has no default")
@@ -150,83 +207,50 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	if d.kind == kindNull {
 		return Value{}, nil
 	}
-	from := len(r.buf)
+	if d.kind == kindJSON && c.Type.Tp == typeJSON {
+		return r.jsonValue(c, d.b)
+	}
 	form, buf, err := c.Type.appendValue(r.buf, d)
+	v := Value{form, r.keep(buf)}
+	if len(v.Data) > 0 || err != nil || r.Target == ForPeople {
+		return v, err
+	}
+	if n, isShared := c.Type.numberOfEmptyText(); isShared && d.u != n {
+		v = Value{Number, r.keep(strconv.AppendUint(r.buf, d.u, 10))}
+		if r.Target == ForCSV && slices.Contains(c.Type.Elems, string(v.Data)) {
+			r.note(c, NumberedMember) // CSV has no numbers, only texts
+			v = Value{Form: Text}
+		}
+	}
+	return v, nil
+}
+
+// keep takes r.buf with a value appended, and returns this value.
+func (r *Rows) keep(buf []byte) []byte {
+	from := len(r.buf)
 	r.buf = buf
-	return Value{form, buf[from:len(buf):len(buf)]}, err
+	return slices.Clip(buf[from:])
 }
 
-// Where returns the condition that finds a row by its key. Columns and values are those of Rows.
-func (t *TableInfo) Where(columns []*Column, values []Value, key []byte) string {
-	var parts []string
-	for i, c := range columns {
-		switch {
-		case c.Type.has(flagPrimary) && c.Type.Tp == typeFloat:
-			parts = append(parts, c.Equals(values[i]))
-		case c.Type.has(flagPrimary):
-			parts = append(parts, Quote(string(c.Name))+"="+string(AppendSQL(nil, values[i])))
-		}
+// jsonValue returns the text of stored JSON, or an Expression if r.Target takes one that is better.
+func (r *Rows) jsonValue(c *Column, stored []byte) (Value, error) {
+	var text jsonText
+	buf, err := text.append(r.buf, stored)
+	v := Value{Text, r.keep(buf)}
+	if err != nil || !text.lostType {
+		return v, err
 	}
-	if len(parts) == 0 { // the hidden number of a row without a primary key
-		_, handle := SplitRow(key)
-		return fmt.Sprintf("_tidb_rowid=%d", int64(binary.BigEndian.Uint64(handle)^1<<63))
+	expression, ok := jsonExpression(stored, v.Data)
+	if !ok {
+		r.note(c, OpaqueJSON)
+		return v, nil
 	}
-	return strings.Join(parts, " AND ")
+	r.note(c, TypedJSON)
+	if r.Target == ForSQL {
+		v = Value{Expression, expression}
+	}
+	return v, nil
 }
-
-// Compares tells whether Equals can compare the column, outside of the primary key.
-func (c *Column) Compares() bool { return c.Type.Tp != typeVector && !c.Type.has(flagPrimary) }
-
-// Mixes tells whether an UPDATE may assign v to the column through a CASE with other values. A CASE
-// converts its results to one common type, which could change v.
-func (c *Column) Mixes(v Value) bool {
-	switch c.Type.Tp {
-	case typeTiny, typeShort, typeInt24, typeLong, typeLonglong, typeDecimal, typeDate,
-		typeDatetime, typeTimestamp:
-		return true
-	case typeVarchar, typeVarString, typeString, typeTinyBlob, typeMediumBlob, typeLongBlob,
-		typeBlob:
-		return strings.HasPrefix(c.Type.Charset, "utf8") && utf8.Valid(v.Data)
-	}
-	return false
-}
-
-// Equals returns the condition that the column has a value. If a server compares it in another way,
-// the condition is false.
-func (c *Column) Equals(v Value) string {
-	name, value := Quote(string(c.Name)), string(AppendSQL(nil, v))
-	if v.Form == Null {
-		return name + "<=>" + value
-	}
-	switch c.Type.Tp {
-	case typeFloat: // servers compare it as a double
-		if f, err := strconv.ParseFloat(string(v.Data), 32); err == nil {
-			value = strconv.FormatFloat(f, 'e', -1, 64)
-		}
-	case typeVarchar, typeVarString, typeString, typeTinyBlob, typeMediumBlob, typeLongBlob,
-		typeBlob:
-		if strings.HasPrefix(c.Type.Charset, "utf8") { // a collation takes 'Ann' for 'ann'
-			name = "BINARY " + name
-		}
-	case typeBit:
-		name += "+0"
-		value = strconv.FormatUint(binary.BigEndian.Uint64(resizeBigEndian(v.Data, 8)), 10)
-	case typeJSON: // MariaDB skips these comments: its JSON is text
-		value = "/*!80000 CAST(*/" + value + "/*!80000 AS JSON)*/"
-	}
-	return name + "<=>" + value
-}
-
-// ComputedKey tells whether a generated column is in the primary key. Rows do not have it, so Where
-// would find too many.
-func (t *TableInfo) ComputedKey() bool {
-	return slices.ContainsFunc(t.Columns, func(c *Column) bool {
-		return c.State == Public && c.Generated != "" && c.Type.has(flagPrimary)
-	})
-}
-
-// OnUpdateNow tells whether UPDATE sets the column to the present time, unless it names the column.
-func (c *Column) OnUpdateNow() bool { return c.Type.has(flagOnUpdateNow) }
 
 // readHandle reads the end of a row key into r.handle: eight bytes are an integer, more are the
 // columns of the primary key.

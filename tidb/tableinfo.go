@@ -127,6 +127,10 @@ func (t *FieldType) has(flag uint64) bool { return t.Flag&flag != 0 }
 // isText tells whether the values are strings in a character set.
 func (t *FieldType) isText() bool { return t.isString() && t.Charset != "binary" }
 
+func (t *FieldType) hasDate() bool {
+	return t.Tp == typeDate || t.Tp == typeDatetime || t.Tp == typeTimestamp
+}
+
 func (t *FieldType) isString() bool {
 	switch t.Tp {
 	case typeVarchar, typeVarString, typeString, typeTinyBlob, typeBlob, typeMediumBlob,
@@ -166,6 +170,8 @@ type Partitioning struct {
 	Type    int    `json:"type"`
 	Expr    string `json:"expr"`
 	Columns []name `json:"columns"`
+	// ByPrimaryKey is true for PARTITION BY KEY (), where TiDB has filled in Columns.
+	ByPrimaryKey bool `json:"is_empty_columns"`
 	// If false, TiDB ignored the partitions and keeps all rows under the id of the table.
 	Enable      bool         `json:"enable"`
 	Num         uint64       `json:"num"`
@@ -223,6 +229,9 @@ type Sequence struct {
 	Increment int64  `json:"sequence_increment"`
 	CacheSize int64  `json:"sequence_cache_value"`
 	Comment   string `json:"sequence_comment"`
+	// Cycled is true if the sequence has passed its end. Its steps then count from Min or Max, and
+	// not from Start. TiDB keeps this in the counter SequenceCycle.
+	Cycled bool `json:"-"`
 }
 
 // Check is a CHECK constraint.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -145,6 +146,16 @@ func (t *FieldType) appendBitEnumOrSet(dst []byte, u uint64) (Form, []byte, erro
 		}
 	}
 	return Text, append(dst, strings.Join(in, ",")...), nil
+}
+
+// numberOfEmptyText returns the number that TiDB stores for the empty text. isShared is true for an
+// ENUM or a SET with an empty member. Then two values have that text: this member, and 0.
+func (t *FieldType) numberOfEmptyText() (n uint64, isShared bool) {
+	i := slices.Index(t.Elems, "")
+	if t.Tp == typeEnum {
+		return uint64(i + 1), i >= 0
+	}
+	return 0, t.Tp == typeSet && i >= 0
 }
 
 // appendTime appends a date and time from its packed form.

@@ -99,7 +99,7 @@ func (t *table) build() (*Table, error) {
 		}
 		// Set the values for rows from before ADD COLUMN only now. They may be invalid UTF-8, which
 		// JSON would not preserve.
-		for i, c := range info.Columns {
+		for i, c := range info.Columns[:len(t.Cols)] {
 			absent := t.stored[t.Cols[i]].originDefault
 			if c.Type.Tp == mysql.TypeBit {
 				c.OriginDefaultBit = absent
@@ -172,16 +172,18 @@ func (t *table) info(key map[string]int, clustered bool) object {
 			integer = true
 		}
 	}
+	indexes, hidden := t.secondaryIndexes()
 	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": tableInfoVersion,
-		"charset": charset, "collate": collate, "cols": cols,
+		"charset": charset, "collate": collate, "cols": append(cols, hidden...),
+		"constraint_info": t.checks(), "auto_random_bits": t.autoRandomBits(),
 		"pk_is_handle": clustered && integer, "is_common_handle": clustered && !integer}
 	if len(key) > 0 && !(clustered && integer) {
-		info["index_info"] = []object{{"idx_name": "PRIMARY", "is_primary": true, "is_unique": true,
-			"state": tidb.Public, "idx_cols": t.keyColumns()}}
+		indexes = append(indexes, object{"idx_name": "PRIMARY", "is_primary": true,
+			"is_unique": true, "state": tidb.Public, "idx_cols": t.keyColumns()})
 	}
+	info["index_info"] = indexes
 	if t.Partition != nil {
-		n := max(int(t.Partition.Num), len(t.Partition.Definitions))
-		info["partition"] = object{"enable": true, "num": n, "definitions": make([]object, n)}
+		info["partition"] = t.partitioning()
 	}
 	return info
 }
@@ -238,9 +240,9 @@ func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string
 		case ast.ColumnOptionAutoIncrement:
 			tp.Flag |= uint64(mysql.AutoIncrementFlag)
 		case ast.ColumnOptionGenerated:
-			// The rows only depend on whether the column is generated, so "x" stands for the
-			// expression.
-			col["generated_expr_string"], col["generated_stored"] = "x", o.Stored
+			col["generated_expr_string"], col["generated_stored"] = expressionText(o.Expr), o.Stored
+		case ast.ColumnOptionOnUpdate:
+			tp.Flag |= uint64(mysql.OnUpdateNowFlag)
 		case ast.ColumnOptionCollate:
 			tp.Collate = o.StrValue
 			tp.Charset, _, _ = strings.Cut(o.StrValue, "_")

@@ -1,0 +1,46 @@
+package ddl
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// A table has a caveat if TiDB keeps a result in which the session has a say.
+func TestCaveats(t *testing.T) {
+	for rest, want := range map[string]string{
+		"g date AS (DATE(ts)) STORED)":                       "{zone column g}",
+		"g date AS (DATE(ts)))":                              "",
+		"g date AS (DATE(TS)) UNIQUE)":                       "{zone column g}",
+		"g int AS (HOUR(ts))) PARTITION BY HASH (g)":         "{zone column g}",
+		"v text AS (CONCAT(ts)), g text AS (MD5(v)) STORED)": "{zone column g}",
+		"g timestamp AS (dt) STORED)":                        "{zone column g}",
+		"g text AS (FROM_UNIXTIME(n)) STORED)":               "{zone column g}",
+		"g datetime AS (j->>'$.at') STORED)":                 "{zone column g}",
+		"KEY k ((MD5(ts))))":                                 "{zone index k}",
+		"CONSTRAINT c CHECK (HOUR(ts) > 8))":                 "{zone constraint c}",
+		"CONSTRAINT c CHECK (HOUR(dt) > 8))":                 "",
+		"KEY (ts)) PARTITION BY KEY (ts)":                    "{zone the partition key}",
+		"KEY (ts)) PARTITION BY HASH (UNIX_TIMESTAMP(ts))":   "",
+		"g int AS (WEEK(dt)) STORED)":                        "{mode column g}",
+		"g int AS (u - 1) STORED)":                           "{mode column g}",
+		"g double AS (n / 3) STORED)":                        "{mode column g}",
+		"g int AS (n - `day`) STORED)":                       "",
+		"g text AS (j->>'$.ts/''`ts` date') STORED)":         "",
+		"KEY k ((CAST(j->'$.days' AS date ARRAY))))":         "",
+	} {
+		s := Schema{Memory: 1 << 20}
+		err := s.Read(strings.NewReader("CREATE TABLE t (ts timestamp, dt datetime, n int, "+
+			"`day` int, u int unsigned, j json, "+rest+";"), "db")
+		if err != nil {
+			t.Fatal(rest, err)
+		}
+		tables, err := s.Tables()
+		if err != nil {
+			t.Fatal(rest, err)
+		}
+		if got := fmt.Sprint(tables[0].Forms[0].Caveats()); got != "["+want+"]" {
+			t.Errorf("%s: %s, want %s", rest, got, want)
+		}
+	}
+}
