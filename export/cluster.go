@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 
@@ -33,13 +34,16 @@ type Cluster struct {
 	// Blind is true if no store has the GC safe point, so that nobody can tell whether GC has
 	// deleted rows.
 	Blind bool
+	// Zone is the time zone in which the applications have written; nil: UTC. See UseZone.
+	Zone *time.Location
 
 	// handles is the range of rows that Where has set.
 	handles tidb.Handles
 	// prefix begins all user keys of the keyspace that Keyspace has chosen; nil: no keyspace.
 	prefix []byte
-	// Tables sets policies, statistics and tables from the schema. policies has the statements that
-	// create the placement policies, by name.
+	// Tables sets the next fields from the schema. policies has the statements that create the
+	// placement policies, by name.
+	databases  []tidb.Database
 	policies   map[string]string
 	statistics *tidb.TableInfo  // of mysql.stats_meta
 	tables     map[int64]*Table // by id
@@ -162,11 +166,16 @@ func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
 	return out, nil
 }
 
-// sourceHash identifies the input of a dump: the stores, the bounds, and any given schema. A later
-// run may keep the finished files only if its hash is the same.
-func (c *Cluster) sourceHash() string {
+// sourceHash identifies the input of a dump: the stores, the bounds, any given schema, and the zone
+// if a table needs one. A later run may keep the finished files only if its hash is the same.
+func (c *Cluster) sourceHash(tables []*Table) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%x %x %x %q %x", c.prefix, c.Lower, c.Upper, c.handles, c.Source())
+	if slices.ContainsFunc(slices.Concat(c.All(), tables), func(t *Table) bool {
+		return c.zoneFor(t) != nil
+	}) {
+		fmt.Fprint(h, " ", c.Zone)
+	}
 	if c.schemaGiven { // the same rows give other values with other statements
 		for _, id := range slices.Sorted(maps.Keys(c.tables)) {
 			t := c.tables[id]

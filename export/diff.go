@@ -85,11 +85,26 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 // as Unfit.
 func Diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
+	return diffRows(ctx, from, to, t, strict, newDecoders(from, to, t, tidb.NewRows), fn)
+}
+
+// newDecoders returns the decoders for the earlier and the later rows of a table.
+func newDecoders(from, to *Cluster, t *Table,
+	newRows func(*tidb.TableInfo) *tidb.Rows) [2]*tidb.Rows {
 	before := t.Info
 	if old := from.tables[t.Info.ID]; old != nil {
 		before = t.Info.Before(old.Info)
 	}
-	decoders := [2]*tidb.Rows{tidb.NewRows(before), tidb.NewRows(t.Info)}
+	decoders := [2]*tidb.Rows{newRows(before), newRows(t.Info)}
+	for _, rows := range decoders {
+		rows.Today = to.today()
+	}
+	return decoders
+}
+
+// diffRows is Diff with the caller's decoders.
+func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, decoders [2]*tidb.Rows,
+	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	n := &Changes{Table: t}
 	return n, to.eachChange(ctx, from, []*Table{t}, strict, n, func(what Change,
 		was, now *cluster.Row) error {
@@ -112,7 +127,6 @@ func Diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
 func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer) (*Changes, error) {
 	out := bufio.NewWriter(w)
 	columns := tidb.NewRows(t.Info).Columns
-	text := func(v tidb.Value) string { return string(tidb.AppendSQL(nil, v)) }
 	c, err := Diff(ctx, from, to, t, tolerateDamage, func(what Change, v [2][]tidb.Value,
 		key []byte) error {
 		// v has the row at the earlier and at the later time. A side is nil if the row does not
@@ -130,7 +144,7 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 			fmt.Fprintf(out, ", %s:", t.where(columns, shown, key))
 			for i, c := range columns {
 				if was, now := v[earlier][i], v[later][i]; !isSameValue(was, now) {
-					fmt.Fprintf(out, " %s %s -> %s", c.Name, text(was), text(now))
+					fmt.Fprintf(out, " %s %s -> %s", c.Name, literal(was), literal(now))
 				}
 			}
 		default:
@@ -151,7 +165,7 @@ func columnsText(columns []*tidb.Column, values []tidb.Value, omit []bool) strin
 	var parts []string
 	for i, c := range columns {
 		if omit == nil || !omit[i] {
-			parts = append(parts, string(c.Name)+"="+string(tidb.AppendSQL(nil, values[i])))
+			parts = append(parts, string(c.Name)+"="+literal(values[i]))
 		}
 	}
 	return strings.Join(parts, " ")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -42,6 +44,8 @@ type Options struct {
 	Meter   *scan.Meter
 	// ChunkSize is the least size of the SSTs whose rows one thread reads, and one file gets.
 	ChunkSize int64
+	// AllDatabases makes Write also create the users' databases that have none of the tables.
+	AllDatabases bool
 }
 
 // Done is the result of dumping one table.
@@ -56,6 +60,8 @@ type Done struct {
 	// Missing estimates the number of rows in Gaps.
 	Missing Estimate
 
+	// caveats are those that the rows have shown.
+	caveats caveats
 	// minHandle and maxHandle bound the integer handles that add has seen, with the sign bit
 	// flipped as in a key. They are 0 if the rows have no such handles.
 	minHandle, maxHandle uint64
@@ -75,6 +81,9 @@ type job struct {
 //	db.t-schema.sql           CREATE TABLE, with comments on the flaws of the rows
 //	db.t.000000000.sql        the rows of the first chunk of keys
 //	db.t.000000000.unfit.tsv  the rows of that chunk that do not fit the columns
+//	db.t.000000000.note.json  the caveats of that chunk, for a rerun
+//	db.t-client.txt           tells load.sh that only the client loads this table exactly
+//	warnings.txt              the lines of Warnings, which load.sh shows first
 //	db.t-later.txt            statements for after the load, such as placement policies
 //
 // Write cuts the tables into chunks, and writes these in parallel. A file gets its final name only
@@ -86,10 +95,10 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		return nil, err
 	}
 	f := folder{fs: fs, dir: dir}
-	if err := f.prepare(c.T, o.Format, c.sourceHash()); err != nil {
+	if err := f.prepare(c.T, o.Format, c.sourceHash(tables)); err != nil {
 		return nil, err
 	}
-	if err := f.writeSchemas(c, tables); err != nil {
+	if err := f.writeSchemas(c, tables, o); err != nil {
 		return nil, err
 	}
 	all, err := c.Cut(ctx, o.ChunkSize, selected.spans...)
@@ -115,7 +124,7 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 	var mu sync.Mutex
 	err = c.readInParallel(ctx, chunks, c.Threads(o.Threads), func(_ context.Context, i int,
 		r *cluster.Reader) error {
-		w, err := f.write(jobs[i], o, r)
+		w, err := f.write(c, jobs[i], o, r)
 		if err != nil {
 			return err
 		}
@@ -123,6 +132,7 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		mu.Lock()
 		defer mu.Unlock()
 		jobs[i].done.add(w.written, w.unfitRows)
+		jobs[i].done.caveats.add(w.caveats...)
 		return nil
 	})
 	if err == nil {
@@ -136,7 +146,8 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 	if err := errors.Join(err, syncErr); err != nil {
 		return nil, err
 	}
-	return c.finishResults(ctx, tables, done), nil
+	results := c.finishResults(ctx, tables, done)
+	return results, f.writeWarnings(c, results, o.Format)
 }
 
 // Count counts the rows of the tables.
@@ -269,7 +280,7 @@ func (f *folder) prepare(t mvcc.TS, format Format, source string) error {
 	if string(was) != id {
 		return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
 			Reason: "the folder has a dump of another time, format or schema, or from other " +
-				"directories",
+				"directories, or in another zone",
 			Advice: advice.Say("name an empty folder with `-o`")}
 	}
 	return nil
@@ -286,16 +297,25 @@ func (f *folder) put(name, content string) error {
 
 // writeSchemas writes the statements that make databases, tables, views and sequences. Lightning
 // would take other files for rows if their names ended with .sql.
-func (f *folder) writeSchemas(c *Cluster, tables []*Table) error {
+func (f *folder) writeSchemas(c *Cluster, tables []*Table, o Options) error {
 	files := map[string]string{"load.sh": c.loadScript(tables)}
-	for _, t := range tables {
-		database, name := databaseFile(t.DB.Name), t.fileName()
-		files[database+"-schema-create.sql"] = t.DB.Create()
+	addDatabase := func(db tidb.Database) {
+		name := databaseFile(db.Name)
+		files[name+"-schema-create.sql"] = db.Create()
 		// In a comment, the server reads the statement. TiDB takes no name with ` from the client.
-		files[database+"-use.txt"] = "/*! USE " + tidb.Quote(t.DB.Name) + " */;\n"
-		if t.DB.Policy != "" {
-			files[database+"-later.txt"] = c.policies[t.DB.Policy] + t.DB.Later()
+		files[name+"-use.txt"] = "/*! USE " + tidb.Quote(db.Name) + " */;\n"
+		if db.Policy != "" {
+			files[name+"-later.txt"] = c.policies[db.Policy] + db.Later()
 		}
+	}
+	for _, db := range c.databases {
+		if o.AllDatabases && !plan.SystemDB(db.Name) {
+			addDatabase(db)
+		}
+	}
+	for _, t := range tables {
+		addDatabase(t.DB)
+		name := t.fileName()
 		switch {
 		case t.Info.View != nil:
 			files[name+"-schema.sql"] = sqlHead + t.Info.ViewTable()
@@ -304,7 +324,7 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table) error {
 		case t.Info.Sequence != nil:
 			files[name+"-sequence.txt"] = sqlHead + t.Create()
 		default:
-			files[name+"-import.txt"] = t.importInto()
+			files[name+"-import.txt"] = c.importInto(t)
 		}
 		if statements := t.Info.Later(); statements != "" {
 			policies := t.Info.Policies()
@@ -342,6 +362,55 @@ func (f *folder) writeDefinitions(c *Cluster, tables []*Table, kinds ...cluster.
 	return nil
 }
 
+// writeWarnings writes the caveats of the tables, for load.sh.
+func (f *folder) writeWarnings(c *Cluster, done []*Done, format Format) error {
+	for _, d := range done {
+		if format != SQL || !slices.ContainsFunc(d.caveats, needsClient) {
+			continue
+		}
+		err := f.put(d.Table.fileName()+"-client.txt", "While this file exists, load.sh sends "+
+			"the table through the client. warnings.txt says why.\n")
+		if err != nil {
+			return err
+		}
+	}
+	var text strings.Builder
+	for _, line := range c.Warnings(done, format) {
+		text.WriteString(tidb.Comment(line))
+	}
+	if text.Len() == 0 {
+		return nil
+	}
+	return f.put("warnings.txt", text.String())
+}
+
+// noteSuffix ends the name of the file with the caveats of a job's rows. Most jobs have none.
+const noteSuffix = ".note.json"
+
+func (f *folder) saveCaveats(j job, all caveats) error {
+	text, err := json.Marshal(all)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	return f.put(j.name+noteSuffix, string(text))
+}
+
+// loadCaveats adds the caveats that an earlier run has saved to those of the job's table.
+func (f *folder) loadCaveats(j job) error {
+	path := f.path(j.name + noteSuffix)
+	text, err := base.ReadFile(f.fs, path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var all caveats
+	err = json.Unmarshal(text, &all)
+	j.done.caveats.add(all...)
+	return base.IO("read", path, err)
+}
+
 // paths returns the file of a job, and the one for its rows that do not fit.
 func (f *folder) paths(j job, format Format) (rows, unfit string) {
 	return f.path(j.name + "." + string(format)), f.path(j.name + ".unfit.tsv")
@@ -359,11 +428,11 @@ func (f *folder) keepIfFinished(j job, format Format) (bool, error) {
 	}
 	j.done.Kept++
 	j.done.Unfit += int64(bytes.Count(lines, []byte("\n")))
-	return true, err
+	return true, errors.Join(err, f.loadCaveats(j))
 }
 
 // write writes the file of a job, and beside it one with the rows that do not fit.
-func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
+func (f *folder) write(c *Cluster, j job, o Options, r *cluster.Reader) (*writer, error) {
 	final, unfit := f.paths(j, o.Format)
 	rows, err := base.CreatePrivate(f.fs, final+partSuffix)
 	if err != nil {
@@ -373,7 +442,7 @@ func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 	if err != nil {
 		return nil, errors.Join(err, rows.Close())
 	}
-	out := newWriter(j.done.Table, o, rows, bad)
+	out := c.newWriter(j.done.Table, o, rows, bad)
 	err = r.Next(out.writeRow)
 	closeErr := errors.Join(out.finish(), rows.Sync(), rows.Close(), bad.Sync(), bad.Close())
 	if err != nil {
@@ -383,6 +452,9 @@ func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 		return nil, base.IO("write", final, closeErr)
 	}
 	// The file of the rows comes last, because it marks the job as finished.
+	if err := f.saveCaveats(j, out.caveats); err != nil {
+		return nil, err
+	}
 	if err := f.publish(unfit, out.unfitRows); err != nil {
 		return nil, err
 	}

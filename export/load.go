@@ -12,8 +12,8 @@ import (
 //go:embed load.sh
 var loader string
 
-// loadScript returns load.sh with two variables filled in: the old cluster's collation setting, and
-// whether a table has CHECK constraints.
+// loadScript returns load.sh with its variables filled in: the old cluster's collation setting,
+// whether a table has CHECK constraints, and the SQL mode.
 func (c *Cluster) loadScript(tables []*Table) string {
 	checks := ""
 	for _, t := range tables {
@@ -21,8 +21,8 @@ func (c *Cluster) loadScript(tables []*Table) string {
 			checks = "1"
 		}
 	}
-	return strings.Replace(loader, "collations='' checks=''",
-		"collations='"+c.collations+"' checks='"+checks+"'", 1)
+	return strings.Replace(loader, "collations='' checks='' sql_mode=''",
+		"collations='"+c.collations+"' checks='"+checks+"' sql_mode='"+sqlMode+"'", 1)
 }
 
 // Needs returns advice on the collation setting that a new cluster needs to load the dump. It
@@ -57,11 +57,15 @@ func (c *Cluster) noteCollation(values []tidb.Value) {
 
 // importInto returns the session settings, and the beginning of an IMPORT INTO. Without the
 // settings, TiDB would refuse zero dates. Without the list of columns, it would expect values for
-// generated columns, too.
-func (t *Table) importInto() string {
+// generated columns, too. load.sh also takes the zone for Lightning from here.
+func (c *Cluster) importInto(t *Table) string {
 	var names []string
 	for _, c := range tidb.NewRows(t.Info).Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
 	}
-	return t.session() + "IMPORT INTO " + t.quotedName() + " (" + strings.Join(names, ",") + ")\n"
+	session := t.session()
+	if zone := c.zoneFor(t); zone != nil {
+		session += setZone(zoneName(zone))
+	}
+	return session + "IMPORT INTO " + t.quotedName() + " (" + strings.Join(names, ",") + ")\n"
 }

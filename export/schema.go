@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,11 +88,15 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		return nil, nil, err
 	}
 	policiesErr := c.readPolicies(ctx)
-	c.tables = map[int64]*Table{}
+	c.databases, c.tables = slices.Collect(maps.Values(databases)), map[int64]*Table{}
 	for _, t := range out {
 		c.tables[t.Info.ID] = t
 		if strings.EqualFold(t.Name(), "mysql.stats_meta") {
 			c.statistics = t.Info
+		}
+		if q := t.Info.Sequence; q != nil {
+			rounds := counters[counter{"SequenceCycle", t.Info.ID}]
+			q.Cycled = rounds != nil && *rounds > 0
 		}
 		for _, k := range countersOf(t.Info) {
 			if err := counterErrs[counter{k, t.Info.ID}]; err != nil {

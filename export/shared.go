@@ -9,7 +9,7 @@ import (
 // This file batches the SQL of an Undo, so that several rows share one statement.
 
 // rowStatement is the DELETE, UPDATE or INSERT that takes back the change of one row. It is kept in
-// parts, so that statementBatch can join several rows. The zero value is no statement.
+// parts, so that statementBatch can join several rows.
 type rowStatement struct {
 	// head and tail are the text before and after the rows, such as "DELETE FROM t WHERE ".
 	head, tail string
@@ -21,6 +21,9 @@ type rowStatement struct {
 	set, values []string
 	key         string // the condition that finds the row by its key alone
 	alone       bool   // the values cannot stand in a CASE
+	keep        string // more assignments, the same for all rows with this set
+	// batch keeps the UPDATEs of single columns apart, so that those of one column can be joined.
+	batch int
 }
 
 // statementBatch joins the statements of up to maxBatchRows consecutive rows into one. With a
@@ -74,7 +77,7 @@ func (s *statementBatch) flush() {
 		s.w.WriteString(" END")
 	}
 	if len(first.set) > 0 {
-		s.w.WriteString(" WHERE ")
+		s.w.WriteString(first.keep + " WHERE ")
 	}
 	var rows []string
 	for _, p := range s.rows {

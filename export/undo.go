@@ -2,15 +2,13 @@ package export
 
 import (
 	"bufio"
-	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -24,8 +22,8 @@ import (
 // If one is missing, it rolls back. So a single row that somebody has written since stops the
 // entire script, and a second run changes nothing.
 //
-// With KeepNewer, values that somebody has written since stay, and all others come back. Only rows
-// whose change touches a unique key must still be as they were at the later time.
+// With KeepNewer, values that somebody has written since stay, and all others come back, column by
+// column. Only rows whose change touches a unique key must still exist.
 type Undo struct {
 	From, To *Cluster // the data at the earlier and at the later time
 	Tables   []*Table
@@ -38,8 +36,11 @@ type Undo struct {
 
 	KeepNewer bool
 
-	// out buffers the script. Print sets it.
-	out *bufio.Writer
+	// Print sets out, which buffers the script, and foreignKeys.
+	out         *bufio.Writer
+	foreignKeys []*foreignKey
+	// zone is that of the session at the end of the script so far.
+	zone *time.Location
 	// wantSum is the value that the SQL variable @tikv_repair must reach for the script to commit.
 	// Each writeCheck adds to it.
 	wantSum int64
@@ -48,57 +49,12 @@ type Undo struct {
 	optionalRows int64
 }
 
-// tableUndo has the facts from which the statements for one table are made. Undo.prepare sets all
-// fields, in one pass over the table's changes.
-type tableUndo struct {
-	*Table
-	name    string // with the database, in backticks
-	columns []*tidb.Column
-	// count has all rows that differ, including those that cannot be taken back.
-	count *Changes
-	rows  [3]int64 // by Change: those that the statements take back
-	// unique has the columns that are part of a unique key.
-	unique   map[*tidb.Column]bool
-	computed bool // a unique key has a generated column
-	// moved counts the rows whose change touches a unique key. The script deletes and inserts these
-	// rows instead of updating them, so that rows can swap values.
-	moved int64
-	// restoredKeys has the keyCondition of each row that gets its earlier values back. It is filled
-	// only if the primary key is not clustered: then an added row can have the same primary key.
-	restoredKeys map[string]bool
-	// cache has all undoable changes, and cacheSize their approximate bytes. cache is nil if they
-	// exceed maxCacheSize.
-	cache     []change
-	cacheSize int
-
-	keepNewer bool
-}
-
-// change is one row that differs between the two times.
-type change struct {
-	what Change
-	// values has the row on both sides, with the indexes earlier and later. A side is nil
-	// if the row does not exist then, or does not decode.
-	values [2][]tidb.Value
-	// key is the user key of the row.
-	key []byte
-}
-
-// maxCacheSize is how many bytes of changes are kept for each table. Above it, they are read again
-// for each kind of statement.
-const maxCacheSize = 32 << 20
-
 // Print writes the statements, and returns the changes of each table.
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
-	u.out = bufio.NewWriter(w)
+	u.out, u.foreignKeys = bufio.NewWriter(w), u.To.foreignKeys()
 	// Read all changes before anything is written. Keep the tables that have rows to take back.
 	var tables []*tableUndo
 	for _, t := range u.Tables {
-		if t.Info.ComputedKey() {
-			return nil, &base.Error{Class: base.ErrUnsupported, Op: "make the statements",
-				Reason: "the primary key of " + t.Name() + " has a generated column",
-				Advice: advice.Say("name the other tables with `--table`")}
-		}
 		x, err := u.prepare(ctx, t)
 		if err != nil {
 			return nil, err
@@ -121,9 +77,14 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		u.out.WriteString(incompleteComments(append(lines,
 			"these statements may take back only a part.")))
 	}
-	u.writeHeader(append(scope, u.About...), tables)
+	u.writeHeader(slices.Concat(scope, u.About, u.describeCaveats(tables)), tables)
 	if len(tables) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
+	}
+	for _, x := range tables {
+		if err := u.writeProbe(ctx, x); err != nil {
+			return nil, err
+		}
 	}
 	if err := u.writeChanges(ctx, tables); err != nil {
 		return nil, err
@@ -134,6 +95,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 			return nil, err
 		}
 	}
+	u.switchZone(nil)
 	if err := u.writeForeignKeyChecks(ctx, tables); err != nil {
 		return nil, err
 	}
@@ -144,7 +106,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 // writeChanges writes the DELETEs first, and the INSERTs last: a new row may hold a unique value
 // that an old one needs.
 func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
-	if err := u.writeStatements(ctx, tables, deleteStatement); err != nil {
+	if err := u.writeStatements(ctx, tables, deleteRow); err != nil {
 		return err
 	}
 	// The check of the moved rows needs the state right after the DELETEs.
@@ -157,237 +119,66 @@ func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
 			return err
 		}
 	}
-	if err := u.writeStatements(ctx, tables, updateStatement); err != nil {
-		return err
+	steps := []step{updateRow, insertRow}
+	if u.KeepNewer {
+		steps = []step{updateRow, updateLinked, updateColumns, insertRow}
 	}
-	return u.writeStatements(ctx, tables, insertStatement)
-}
-
-// writeStatements writes one kind of statement for the changes of all tables.
-func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo,
-	statementOf func(*tableUndo, change) rowStatement) error {
-	for _, x := range tables {
-		out := &statementBatch{w: u.out}
-		err := u.eachChange(ctx, x, func(c change) {
-			if p := statementOf(x, c); p.head != "" {
-				out.add(p)
-			}
-		})
-		out.flush()
-		if err != nil {
+	for _, s := range steps {
+		if err := u.writeStatements(ctx, tables, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// prepare reads the changes of a table, counts them, and caches them if they fit in memory.
-func (u *Undo) prepare(ctx context.Context, t *Table) (x *tableUndo, err error) {
-	x = &tableUndo{Table: t, name: t.quotedName(), columns: tidb.NewRows(t.Info).Columns,
-		restoredKeys: map[string]bool{}, cache: []change{}, keepNewer: u.KeepNewer}
-	x.unique, x.computed = t.Info.Unique()
-	keyedByHandle := t.Info.PKIsHandle || t.Info.IsCommonHandle || t.Info.HiddenKey()
-	x.count, err = Diff(ctx, u.From, u.To, t, failOnDamage, func(what Change,
-		values [2][]tidb.Value, key []byte) error {
-		c := change{what, values, key}
-		if !c.isUndoable() {
-			return nil
-		}
-		x.rows[what]++
-		if x.isMoved(c) {
-			x.moved++
-		}
-		if what != Added && !keyedByHandle {
-			x.restoredKeys[t.Info.Where(x.columns, values[earlier], key)] = true
-		}
-		if x.cache != nil {
-			c = c.clone(&x.cacheSize)
-			x.cache = append(x.cache, c)
-		}
-		if x.cacheSize > maxCacheSize {
-			x.cache = nil
-		}
-		return nil
-	})
-	return x, err
-}
-
-// eachChange calls fn for each undoable change of a table, from the cache or from the stores.
-func (u *Undo) eachChange(ctx context.Context, x *tableUndo, fn func(change)) error {
-	if x.cache != nil {
-		for _, c := range x.cache {
-			fn(c)
-		}
-		return nil
-	}
-	_, err := Diff(ctx, u.From, u.To, x.Table, failOnDamage, func(what Change,
-		values [2][]tidb.Value, key []byte) error {
-		if c := (change{what, values, key}); c.isUndoable() {
-			fn(c)
-		}
-		return nil
-	})
-	return err
-}
-
-// isUndoable tells whether the script takes a change back. The row must decode at each time at
-// which it exists. A changed row must also differ in a column; it does not if only a dropped column
-// has changed.
-func (c change) isUndoable() bool {
-	switch c.what {
-	case Added:
-		return c.values[later] != nil
-	case Deleted:
-		return c.values[earlier] != nil
-	}
-	return c.values[earlier] != nil && c.values[later] != nil && len(c.changedColumns()) > 0
-}
-
-// changedColumns returns the indexes of the columns whose value has changed.
-func (c change) changedColumns() (out []int) {
-	for i := range c.values[later] {
-		if !isSameValue(c.values[earlier][i], c.values[later][i]) {
-			out = append(out, i)
-		}
-	}
-	return out
-}
-
-// clone returns a deep copy of c, and adds its approximate bytes to size.
-func (c change) clone(size *int) change {
-	c.key = bytes.Clone(c.key)
-	for i, values := range c.values {
-		c.values[i] = nil
-		for _, v := range values {
-			c.values[i] = append(c.values[i], tidb.Value{Form: v.Form, Data: bytes.Clone(v.Data)})
-			const valueOverhead = 32
-			*size += len(v.Data) + valueOverhead
-		}
-	}
-	return c
-}
-
-// isMoved tells whether c is an update that may touch a unique key.
-func (x *tableUndo) isMoved(c change) bool {
-	if c.what != Changed {
-		return false
-	}
-	for _, i := range c.changedColumns() {
-		if x.computed || x.unique[x.columns[i]] {
-			return true
-		}
-	}
-	return false
-}
-
-func (t *Table) quotedName() string {
-	return tidb.Quote(t.DB.Name) + "." + tidb.Quote(string(t.Info.Name))
-}
-
-// keyCondition returns the SQL condition that finds the row by its key. side is earlier or later.
-func (x *tableUndo) keyCondition(c change, side int) string {
-	return x.Info.Where(x.columns, c.values[side], c.key)
-}
-
-// deleteStatement returns the DELETE for an added or a moved row, and no statement for others.
-func deleteStatement(x *tableUndo, c change) (stmt rowStatement) {
-	if c.what != Added && !x.isMoved(c) {
-		return stmt
-	}
-	stmt = rowStatement{head: "DELETE FROM " + x.name + " WHERE ", separator: orRow,
-		row: x.keyCondition(c, later) + x.valueCondition(c.values[later], nil)}
-	// Count the moved rows that the DELETE really finds, for writeMovedCheck.
-	if c.what == Changed {
-		stmt.tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
-	}
-	return stmt
-}
-
-// updateStatement returns the UPDATE for a changed row that is not moved, and no statement for
-// others.
-func updateStatement(x *tableUndo, c change) (stmt rowStatement) {
-	if c.what != Changed || x.isMoved(c) {
-		return stmt
-	}
-	written := x.columnsToRestore(c)
-	stmt = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
-		key: x.keyCondition(c, later)}
-	for i, column := range x.columns {
-		// Name a column with ON UPDATE CURRENT_TIMESTAMP too, or the server would set it to the
-		// present time.
-		pinsTime := column.OnUpdateNow() && !x.keepNewer
-		if slices.Contains(written, i) || pinsTime {
-			stmt.set = append(stmt.set, tidb.Quote(string(column.Name)))
-			stmt.values = append(stmt.values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
-			// The UPDATEs of several rows are joined with a CASE. If a CASE could convert this
-			// value (Mixes is false), the row needs a statement of its own.
-			stmt.alone = stmt.alone || !column.Mixes(c.values[earlier][i])
-		}
-	}
-	// The row must still have its later values: in the restored columns with keepNewer, and
-	// otherwise in all columns, for which nil stands.
-	if !x.keepNewer {
-		written = nil
-	}
-	stmt.row = stmt.key + x.valueCondition(c.values[later], written)
-	return stmt
-}
-
-// columnsToRestore returns the indexes of the columns that must get their earlier values. With
-// keepNewer, it leaves out columns with ON UPDATE CURRENT_TIMESTAMP, unless only those changed.
-func (x *tableUndo) columnsToRestore(c change) (out []int) {
-	out = c.changedColumns()
-	if x.keepNewer {
-		rest := slices.DeleteFunc(slices.Clone(out), func(i int) bool {
-			return x.columns[i].OnUpdateNow()
+// writeStatements writes one step for the changes of all tables.
+func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo, statementsOf step) error {
+	for _, x := range tables {
+		u.switchZone(x.zone)
+		batches := slices.Repeat([]statementBatch{{w: u.out}}, 1+len(x.columns))
+		err := u.eachChange(ctx, x, func(c change) {
+			for _, stmt := range statementsOf(x, c) {
+				batches[stmt.batch].add(stmt)
+			}
 		})
-		if len(rest) > 0 {
-			return rest
+		if err != nil {
+			return err
+		}
+		for i := range batches {
+			batches[i].flush()
 		}
 	}
-	return out
+	return nil
 }
 
-// insertStatement returns the INSERT for a deleted or a moved row, and no statement for others. The
-// INSERT does nothing if the row's primary key or a unique key is taken.
-func insertStatement(x *tableUndo, c change) (stmt rowStatement) {
-	if c.what != Deleted && !x.isMoved(c) {
-		return stmt
+// switchZone gives the session a zone, unless it has it; nil is UTC.
+func (u *Undo) switchZone(zone *time.Location) {
+	if zone != u.zone {
+		u.out.WriteString(setZone(zoneName(zone)))
+		u.zone = zone
 	}
-	var names, values []string
-	for i, column := range x.columns {
-		names = append(names, tidb.Quote(string(column.Name)))
-		values = append(values, string(tidb.AppendSQL(nil, c.values[earlier][i])))
-	}
-	// Give the row its old hidden row id. The key has that id with the sign bit flipped.
-	if x.Info.HiddenKey() {
-		_, handle := tidb.SplitRow(c.key)
-		names = append(names, "_tidb_rowid")
-		values = append(values, fmt.Sprint(int64(binary.BigEndian.Uint64(handle)^1<<63)))
-	}
-	into, row := "INSERT INTO "+x.name+" ("+strings.Join(names, ",")+") ", strings.Join(values, ",")
-	return rowStatement{head: into + "VALUES\n", row: "(" + row + ")", separator: ",\n",
-		tail: "\nON DUPLICATE KEY UPDATE " + names[0] + "=" + names[0]}
 }
 
-// valueCondition returns " AND " and a comparison with values for each column whose index is in
-// places; for all columns if places is nil. It skips columns that SQL cannot compare.
-func (x *tableUndo) valueCondition(values []tidb.Value, places []int) string {
-	var b strings.Builder
-	add := func(i int) {
-		if x.columns[i].Compares() {
-			b.WriteString(" AND " + x.columns[i].Equals(values[i]))
+// describeCaveats returns a line for each part of the tables that needs the right zone, or that
+// does not come back as it was. It also passes the lines to u.Warn.
+func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
+	for _, x := range tables {
+		for _, caveat := range slices.Concat(x.Info.Caveats(), x.inexact) {
+			switch caveat.Kind {
+			case tidb.ByMode: // the probe tests it, and it nearly always passes
+			case tidb.ByZone:
+				lines = append(lines, x.describe(caveat, "it depends on the time zone. If "+
+					zoneName(x.zone)+" does not fit the rows, the script changes nothing. Then "+
+					"give the application's zone with --time-zone ZONE"))
+			default:
+				lines = append(lines, x.describe(caveat, u.To.explain(caveat, SQL)))
+			}
 		}
 	}
-	for _, i := range places {
-		add(i)
+	for _, line := range lines {
+		u.Warn(line)
 	}
-	if places == nil {
-		for i := range values {
-			add(i)
-		}
-	}
-	return b.String()
+	return lines
 }
 
 // describeScope returns the first lines of the script: which transactions it takes back, and which
@@ -465,21 +256,24 @@ func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 		"SET @tikv_repair=0, @tikv_repair_rows=0, @tikv_repair_moved=0, @tikv_repair_was=0;\n")
 }
 
+// writePrepare prepares one of two statements: the first if all checks so far have passed. TiDB has
+// no SIGNAL, so the script fails by preparing its error message as a statement.
+func (u *Undo) writePrepare(ifPassed, ifFailed string) {
+	fmt.Fprintf(u.out, "SET @tikv_repair_end=IF(@tikv_repair=%d,%s,%s);\n"+
+		"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, quoteText(ifPassed),
+		quoteText(ifFailed))
+}
+
 // writeCommit writes the end of the script, which commits if all checks have passed. Otherwise the
-// script rolls back and fails. TiDB has no SIGNAL, so the script fails by preparing its error
-// message as a statement. This also works with clients that continue after an error.
+// script rolls back and fails. This also works with clients that continue after an error.
 func (u *Undo) writeCommit() {
 	why := "nothing was changed: a row was written since. See --keep-newer"
 	if u.KeepNewer {
 		why = "nothing was changed: a unique key or a foreign key needs newer rows"
 	}
-	prepare := func(ifPassed, ifFailed string) {
-		fmt.Fprintf(u.out, "SET @tikv_repair_end=IF(@tikv_repair=%d,'%s','%s');\n"+
-			"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, ifPassed, ifFailed)
-	}
-	prepare("COMMIT", "ROLLBACK")
+	u.writePrepare("COMMIT", "ROLLBACK")
 	u.out.WriteString("EXECUTE tikv_repair;\n")
-	prepare("DO 0", why)
+	u.writePrepare("DO 0", why)
 	if u.KeepNewer {
 		fmt.Fprintf(u.out, "SELECT CONCAT(@tikv_repair_rows,' of %d') AS `rows as they were`;\n",
 			u.optionalRows)

@@ -155,16 +155,18 @@ func TestMariaDBKeepsNewer(t *testing.T) {
 		notes  = "n\t10\t4\n"
 	)
 	for _, c := range []struct{ since, rows, want string }{
-		{"select 1", "6 of 6", places + "c\t1\tAnn\nc\t2\tBob\no\t1\t1\topen\no\t5\t2\topen\n" + notes},
+		{"select 1", "13 of 13", places + "c\t1\tAnn\nc\t2\tBob\no\t1\t1\topen\no\t5\t2\topen\n" + notes},
 		// The order has another customer, and its state comes back.
 		{"update customers set name='BOB' where id=2; update orders set customer=3 where id=5;" +
-			"update customers set name='Cyd' where id=3", "4 of 6",
+			"update customers set name='Cyd' where id=3", "11 of 13",
 			places + "c\t1\tAnn\nc\t2\tBOB\nc\t3\tCyd\no\t1\t1\topen\no\t5\t3\topen\n" + notes},
-		{"insert into customers values (1,'Eve'); delete from orders", "4 of 6",
+		{"insert into customers values (1,'Eve'); delete from orders", "11 of 13",
 			places + "c\t1\tEve\nc\t2\tBob\no\t1\t1\topen\n" + notes},
 		// These rows change a unique key.
 		{"delete from places where id=8", "", ""},
-		{"update places set pos=77 where id=8", "", ""},
+		{"insert into places values (10,5)", "", ""},
+		{"update places set pos=77 where id=8", "12 of 13", strings.Replace(places, "80", "77", 1) +
+			"c\t1\tAnn\nc\t2\tBob\no\t1\t1\topen\no\t5\t2\topen\n" + notes},
 	} {
 		db.Run(t, []byte("drop database if exists Audit;"+after+c.since))
 		if c.want == "" {
@@ -187,4 +189,36 @@ func try(db *mariadb.Server, sql string, args ...string) string {
 		return ""
 	}
 	return fmt.Sprint(string(out), err)
+}
+
+// For each subset of columns that somebody has written since, exactly the others come back.
+func TestMariaDBKeepsNewerByColumn(t *testing.T) {
+	db := mariadb.Start(t)
+	columns := column(2, 1, "pos", intType, "") + "," + column(3, 2, "a", intType, "") + "," +
+		column(4, 3, "b", intType, "")
+	for _, unique := range []string{"", uniquePos} {
+		puts := []put{define(7000, "t", columns, unique, shop.Begin)}
+		live, want := "", ""
+		for id := range 8 { // its bits say which columns are newer
+			puts = append(puts, put{handleKey(7000, int64(id)), row(2, id, 3, id, 4, id), shop.T1},
+				put{handleKey(7000, int64(id)), row(2, 10+id, 3, 10+id, 4, 10+id), shop.T2})
+			pos, a, b := id&1, id>>1&1, id>>2
+			live += fmt.Sprintf("insert into t values (%d,%d,%d,%d);", id, 10+id+10*pos, 10+id+10*a,
+				10+id+10*b)
+			want += fmt.Sprintf("%d\t%d\t%d\t%d\n", id, id+20*pos, id+20*a, id+20*b)
+		}
+		_, s := storeWith(t, puts...)
+		old, _ := tablesAt(t, s, shop.T1)
+		now, tables := tablesAt(t, s, shop.T2, "t")
+		undo := printed(t, &Undo{From: old, To: now, Tables: tables, KeepNewer: true})
+		db.Run(t, []byte("create or replace database Audit; use Audit; create table t "+
+			"(id int primary key, pos int unique, a int, b int);"+live))
+		for range 2 {
+			said := try(db, undo)
+			got := db.Run(t, nil, "-e", "select * from Audit.t order by id")
+			if got != want || !strings.Contains(said, "1 of 8") {
+				t.Errorf("unique %t: %s\n%s", unique != "", said, got)
+			}
+		}
+	}
 }

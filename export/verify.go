@@ -3,7 +3,6 @@ package export
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,11 +30,17 @@ type conditionBatch struct {
 	// conditions are those that add has collected since the last flush; size is their total length.
 	conditions []string
 	size       int
+	// source is the table or partition of these rows.
+	source string
 	// write is called by flush with the joined conditions and their number.
-	write func(where string, n int)
+	write func(source, where string, n int)
 }
 
-func (g *conditionBatch) add(condition string) {
+func (g *conditionBatch) add(source, condition string) {
+	if source != g.source {
+		g.flush()
+		g.source = source
+	}
 	g.conditions, g.size = append(g.conditions, condition), g.size+len(condition)
 	if len(g.conditions) == maxBatchRows || g.size > maxStatement/4 {
 		g.flush()
@@ -44,9 +49,13 @@ func (g *conditionBatch) add(condition string) {
 
 func (g *conditionBatch) flush() {
 	if len(g.conditions) > 0 {
-		g.write("("+strings.Join(g.conditions, ") OR (")+")", len(g.conditions))
+		g.write(g.source, "("+strings.Join(g.conditions, ") OR (")+")", len(g.conditions))
 	}
 	g.conditions, g.size = nil, 0
+}
+
+func countQuery(source, where string) string {
+	return "SELECT COUNT(*) FROM " + source + " WHERE " + where
 }
 
 // sqlTrue is the result of a condition that holds.
@@ -60,9 +69,11 @@ func (u *Undo) writeCheck(n int, query string) {
 
 // writeAddition writes SQL that adds the result of a query to a variable. It needs two statements:
 // in a single one, TiDB v8.5 reads the variable as 0 if the query has a subquery.
+//
+// If the query fails and the client continues, the variable becomes NULL, and stays so.
 func (u *Undo) writeAddition(variable, query string) {
-	fmt.Fprintf(u.out, "SET @tikv_repair_one=(%s);\nSET %s=%s+@tikv_repair_one;\n", query, variable,
-		variable)
+	fmt.Fprintf(u.out, "SET @tikv_repair_one=(%s);\n"+
+		"SET %[2]s=%[2]s+@tikv_repair_one, @tikv_repair_one=NULL;\n", query, variable)
 }
 
 // writeRowCheck is writeCheck for rows that somebody may have written since. With KeepNewer, the
@@ -76,36 +87,50 @@ func (u *Undo) writeRowCheck(n int, query string) {
 	u.writeAddition("@tikv_repair_rows", query)
 }
 
-// buildMovedRowQueries calls emit for each batch of n moved rows, with a query that counts how many
-// of them have their earlier values.
-func (u *Undo) buildMovedRowQueries(ctx context.Context, x *tableUndo,
-	emit func(n int, query string)) error {
-	there := &conditionBatch{write: func(where string, n int) {
-		emit(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
+// newCounter returns a batch that calls emit with a query which counts its n rows.
+func newCounter(emit func(n int, query string)) *conditionBatch {
+	return &conditionBatch{write: func(source, where string, n int) {
+		emit(n, countQuery(source, where))
 	}}
-	err := u.eachChange(ctx, x, func(c change) {
-		if x.isMoved(c) {
-			there.add(x.keyCondition(c, earlier) + x.valueCondition(c.values[earlier], nil))
-		}
-	})
-	there.flush()
-	return err
+}
+
+// movedBackCondition holds if the script has done its duty for a moved row. A row that may keep
+// newer values must only exist.
+func (x *tableUndo) movedBackCondition(c change) string {
+	if x.mayMerge(c) {
+		return x.keyCondition(c, earlier)
+	}
+	return x.rowCondition(c, earlier, x.compared)
 }
 
 // writeMovedCheck writes a check that fails if somebody has deleted one of the n moved rows since:
-// the INSERT would bring it back. Either the script has just deleted all n rows, or all have their
-// earlier values because this is a second run.
+// the INSERT would bring it back. Either the script has just found all n rows, or all are back
+// already because this is a second run.
 //
-// The script has counted the deleted rows in @tikv_repair_moved. The queries written here count the
-// rows with their earlier values in @tikv_repair_was.
+// The script has counted the rows that it deleted in @tikv_repair_moved. The queries written here
+// add those that stay for their newer values. They count the rows that are back in
+// @tikv_repair_was.
 func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64) error {
+	back := newCounter(func(_ int, query string) { u.writeAddition("@tikv_repair_was", query) })
+	staying := newCounter(func(_ int, query string) {
+		u.writeAddition("@tikv_repair_moved", query+" FOR UPDATE")
+	})
 	for _, x := range tables {
-		err := u.buildMovedRowQueries(ctx, x, func(_ int, query string) {
-			u.writeAddition("@tikv_repair_was", query)
+		u.switchZone(x.zone)
+		err := u.eachChange(ctx, x, func(c change) {
+			if !x.isMoved(c) {
+				return
+			}
+			back.add(x.source(c), x.movedBackCondition(c))
+			if x.mayMerge(c) {
+				staying.add(x.source(c), x.keyCondition(c, later))
+			}
 		})
 		if err != nil {
 			return err
 		}
+		back.flush()
+		staying.flush()
 	}
 	u.writeCheck(sqlTrue, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
 	return nil
@@ -117,43 +142,42 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 	// A moved row is inserted again with the columns that are known here. It would lose its values
 	// in columns that were added since. So check that the table has exactly the known columns.
 	if x.moved > 0 {
-		name := func(s string) string {
-			return string(tidb.AppendSQL(nil, tidb.Value{Form: tidb.Text, Data: []byte(s)}))
-		}
 		var names []string
 		for _, c := range x.Info.Columns {
 			if c.State == tidb.Public && !c.Hidden {
-				names = append(names, name(string(c.Name)))
+				names = append(names, quoteText(string(c.Name)))
 			}
 		}
 		u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
 			"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
-			strings.Join(names, ","), len(names), name(x.DB.Name), name(string(x.Info.Name))))
+			strings.Join(names, ","), len(names), quoteText(x.DB.Name),
+			quoteText(string(x.Info.Name))))
 	}
-	there := &conditionBatch{write: func(where string, n int) {
-		u.writeRowCheck(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+where)
-	}}
-	gone := &conditionBatch{write: func(where string, n int) {
-		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, x.name, where))
+	u.switchZone(x.zone)
+	there, movedBack := newCounter(u.writeRowCheck), newCounter(u.writeCheck)
+	gone := &conditionBatch{write: func(source, where string, n int) {
+		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, source, where))
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
+		if x.isMoved(c) {
+			movedBack.add(x.source(c), x.movedBackCondition(c))
+		}
 		switch {
-		case x.isMoved(c): // buildMovedRowQueries checks these rows
+		case x.isMoved(c) && !x.keepNewer: // movedBack compares all its columns
 		case c.what == Changed:
-			there.add(x.keyCondition(c, earlier) +
-				x.valueCondition(c.values[earlier], x.columnsToRestore(c)))
+			there.add(x.source(c), x.rowCondition(c, earlier, c.changed))
 		case c.what == Deleted:
-			there.add(x.keyCondition(c, earlier) + x.valueCondition(c.values[earlier], nil))
+			there.add(x.source(c), x.rowCondition(c, earlier, x.compared))
 		// An added row must be gone. But if a restored row has the same primary key, that key must
 		// exist, and the check of the restored row covers it.
 		case !x.restoredKeys[x.keyCondition(c, later)]:
-			gone.add(x.keyCondition(c, later))
+			gone.add(x.source(c), x.keyCondition(c, later))
 		}
 	})
 	there.flush()
 	gone.flush()
-	movesErr := u.buildMovedRowQueries(ctx, x, u.writeCheck)
-	return errors.Join(err, movesErr)
+	movedBack.flush()
+	return err
 }
 
 // foreignKey is a foreign key with its tables.
@@ -163,11 +187,18 @@ type foreignKey struct {
 	changes         bool     // ON DELETE or ON UPDATE changes children
 }
 
+// has tells whether a column of a table is on one of the two sides of the foreign key.
+func (r *foreignKey) has(t *Table, c *tidb.Column) bool {
+	isColumn := func(name string) bool { return strings.EqualFold(name, string(c.Name)) }
+	return r.child.Info.ID == t.Info.ID && slices.ContainsFunc(r.columns, isColumn) ||
+		r.parent.Info.ID == t.Info.ID && slices.ContainsFunc(r.refers, isColumn)
+}
+
 // writeForeignKeyChecks writes the checks that the script leaves no child row without its parent.
 // The server's own checks are off: they would depend on the order of the statements, and CASCADE
 // would delete other rows.
 func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) error {
-	for _, fk := range u.To.foreignKeys() {
+	for _, fk := range u.foreignKeys {
 		var notNull, joinOn []string
 		for i, c := range fk.columns {
 			column := "c." + tidb.Quote(c)
@@ -177,9 +208,9 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) e
 		// seen saves repeated checks. It is bounded to save memory: a repetition does no harm.
 		const maxSeen = 1 << 20
 		seen := map[string]bool{}
-		orphans := &conditionBatch{write: func(where string, _ int) {
+		orphans := &conditionBatch{write: func(child, where string, _ int) {
 			u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=0 FROM %s AS c WHERE (%s) AND %s "+
-				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", fk.child.quotedName(), where,
+				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", child, where,
 				strings.Join(notNull, " AND "), fk.parent.quotedName(),
 				strings.Join(joinOn, " AND ")))
 		}}
@@ -192,7 +223,7 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) e
 					if !ok || seen[condition] {
 						return
 					}
-					orphans.add(condition)
+					orphans.add(fk.child.quotedName(), condition)
 					if len(seen) < maxSeen {
 						seen[condition] = true
 					}
@@ -228,7 +259,7 @@ func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 		at := slices.IndexFunc(columns, func(c *tidb.Column) bool {
 			return strings.EqualFold(string(c.Name), n)
 		})
-		if at < 0 { // a generated column: any child may be meant
+		if at < 0 { // a virtual column: any child may be meant
 			differs = true
 			continue
 		}
@@ -236,8 +267,7 @@ func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 			return "", false
 		}
 		differs = differs || !isSameValue(c.values[earlier][at], c.values[later][at])
-		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+
-			string(tidb.AppendSQL(nil, values[at])))
+		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+literal(values[at]))
 	}
 	if len(parts) == 0 {
 		parts = []string{"TRUE"}

@@ -2,6 +2,7 @@ package export
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -19,7 +20,10 @@ import (
 // times are in UTC.
 const sqlHead = "/*!40014 SET FOREIGN_KEY_CHECKS=0*/;\n/*!40101 SET NAMES utf8mb4*/;\n" +
 	"/*!40103 SET TIME_ZONE='+00:00'*/;\n" +
-	"/*!40101 SET SQL_MODE='NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'*/;\n"
+	"/*!40101 SET SQL_MODE='" + sqlMode + "'*/;\n"
+
+// sqlMode lets a server take each value that a row can have.
+const sqlMode = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
 
 // maxStatement is the size of an INSERT after which a new one begins.
 const maxStatement = 1 << 20
@@ -46,6 +50,8 @@ type writer struct {
 	head string
 	rows *tidb.Rows
 	size int // of the current statement; 0: none
+	// zone is the one in which the table is written, and sessionZone the one that was last set.
+	zone, sessionZone string
 	// buf is scratch space for the text of one row.
 	buf   []byte
 	meter *scan.Meter
@@ -53,12 +59,15 @@ type writer struct {
 	// writeRow counts the rows for w in written, and the rows for unfit in unfitRows.
 	written   cluster.Tally
 	unfitRows int64
+	caveats   caveats
 }
 
-func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
+func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 	f := opts.Format
+	rows := tidb.NewRows(t.Info)
+	rows.Target, rows.Today, rows.Zone = tidb.ForSQL, c.today(), c.zoneFor(t)
 	result := &writer{out: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
-		rows: tidb.NewRows(t.Info), meter: opts.Meter}
+		rows: rows, meter: opts.Meter, zone: zoneName(rows.Zone), sessionZone: utcOffset}
 	var names, quoted []string
 	for _, c := range result.rows.Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
@@ -69,6 +78,7 @@ func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 		strings.Join(names, ",") + ") VALUES\n"
 	result.head = t.session()
 	if f == CSV {
+		rows.Target = tidb.ForCSV
 		result.head = strings.Join(quoted, ",") + "\r\n"
 	}
 	return result
@@ -99,12 +109,16 @@ func (w *writer) writeRow(r *cluster.Row) error {
 		}
 	}
 	w.written.Add(r)
+	w.caveats.add(w.rows.Caveats...)
 	if w.written.Rows%meterStep == 0 {
 		w.meter.Rows.Add(meterStep)
 	}
 	// In SQL, rows share an INSERT until it has maxStatement bytes. w.size is 0 if none is open.
 	appendValue := tidb.AppendSQL
 	w.buf = w.buf[:0]
+	if w.rows.Zone != nil && w.format == SQL {
+		w.switchZone(cmp.Or(w.rows.Offset, w.zone))
+	}
 	switch {
 	case w.format == CSV:
 		appendValue = tidb.AppendCSV
@@ -129,6 +143,17 @@ func (w *writer) writeRow(r *cluster.Row) error {
 	}
 	_, err = w.out.Write(w.buf)
 	return err
+}
+
+// switchZone ends the open INSERT and sets a zone, unless the session has it.
+func (w *writer) switchZone(zone string) {
+	if zone == w.sessionZone {
+		return
+	}
+	if w.size > 0 {
+		w.buf, w.size = append(w.buf, ";\n"...), 0
+	}
+	w.buf, w.sessionZone = append(w.buf, setZone(zone)...), zone
 }
 
 // finish ends the open INSERT, and flushes the output.
@@ -157,7 +182,7 @@ func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io
 	if err != nil {
 		return nil, err
 	}
-	out, known := newWriter(t, opts, w, unfit), c.Incomplete(tables).Lines()
+	out, known := c.newWriter(t, opts, w, unfit), c.Incomplete(tables).Lines()
 	if opts.Format == SQL {
 		if _, err := io.WriteString(w, incompleteComments(known)+out.head+t.Create()); err != nil {
 			return nil, err
@@ -183,6 +208,7 @@ func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io
 		_, err = io.WriteString(w, incompleteComments(newFlaws))
 	}
 	done[t].add(out.written, out.unfitRows)
+	done[t].caveats = out.caveats
 	return c.finishResults(ctx, tables, done)[0], err
 }
 

@@ -32,6 +32,7 @@ type diffOptions struct {
 	// sql is --format sql: print the statements that take the changes back.
 	sql       bool
 	keepNewer bool
+	timeZone  zoneFlag
 	// keys has --key-from and --key-to.
 	keys *keyRange
 }
@@ -54,6 +55,9 @@ func (a *App) diffCmd() *cobra.Command {
 		}
 		if o.keepNewer && format != string(export.SQL) {
 			return console.Usagef("--keep-newer needs --format sql")
+		}
+		if o.timeZone.zone != nil && format != string(export.SQL) {
+			return console.Usagef("--time-zone needs --format sql")
 		}
 		if safePoint != "" && timeErr == nil {
 			o.safePoint, timeErr = ParseSafePoint(safePoint)
@@ -90,6 +94,7 @@ func (a *App) diffCmd() *cobra.Command {
 	f.StringVar(&safePoint, "safe-point", "", "GC safe point `T`, if no directory has it")
 	addTableFlags(cmd, &o.tables)
 	addSchemaFlags(cmd)
+	addZoneFlag(cmd, &o.timeZone)
 	o.keys = addKeyRangeFlags(cmd)
 	a.addReadFlags(f)
 	return cmd
@@ -162,6 +167,9 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	}
 	if onlyTxn != nil {
 		later.Only(onlyTxn)
+	}
+	if err := later.UseZone(ctx, o.timeZone.zone); err != nil {
+		return err
 	}
 	var changes []*export.Changes
 	switch {

@@ -24,6 +24,7 @@ type dumpOptions struct {
 	out        console.Directory
 	tables     []string
 	dropped    bool
+	timeZone   zoneFlag
 }
 
 // dumpCmd returns the command dump, which exports the data of some stores as of a time T. The
@@ -40,6 +41,9 @@ func (a *App) dumpCmd() *cobra.Command {
 			return console.Usagef("-o, --table, --include-dropped and --where-handle need " +
 				"--format sql or csv")
 		}
+		if o.timeZone.zone != nil {
+			return console.Usagef("--time-zone needs --format sql or csv")
+		}
 		return a.dump(cmd, args, &o)
 	})
 	f := cmd.Flags()
@@ -53,6 +57,7 @@ func (a *App) dumpCmd() *cobra.Command {
 	f.StringVar(&o.handles, "where-handle", "",
 		"only rows with these `numbers` in their keys: 100..200")
 	addSchemaFlags(cmd)
+	addZoneFlag(cmd, &o.timeZone)
 	f.StringVar(&o.from, "from", "", "first user `key`, in hex")
 	f.StringVar(&o.to, "to", "", "user `key` to stop before, in hex")
 	a.addReadFlags(f)

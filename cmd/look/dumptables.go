@@ -37,12 +37,18 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return err
 		}
 		c.Lower, c.Upper = lower, upper
+		if err := c.UseZone(cmd.Context(), o.timeZone.zone); err != nil {
+			return err
+		}
 		meter := new(scan.Meter)
 		stopProgress := console.Watch(a.FS, cmd.Name(), meter)
 		counts, err := a.exportTables(cmd.Context(), c, tables, o, meter)
 		stopProgress()
 		if err != nil {
 			return err
+		}
+		for _, line := range c.Warnings(counts, export.Format(o.format)) {
+			a.Warn("%s", line)
 		}
 		// If the operator has chosen the time, a replica that may lag behind it is an error. For
 		// --at consistent, readT has looked for such replicas already.
@@ -73,7 +79,7 @@ func (a *App) spanFinderOf(cmd *cobra.Command, query tableQuery) spanFinder {
 func (a *App) exportTables(ctx context.Context, c *export.Cluster, tables []*export.Table,
 	o *dumpOptions, meter *scan.Meter) ([]*export.Done, error) {
 	options := export.Options{Threads: a.threads(), Meter: meter, ChunkSize: chunkSize,
-		Format: export.Format(o.format)}
+		Format: export.Format(o.format), AllDatabases: len(o.tables) == 0}
 	if err := c.Where(o.handles); err != nil { // limits c to these rows
 		return nil, console.Usagef(
 			"--where-handle is a range such as 100..200, 100.. or ..200: %v", err)

@@ -3,6 +3,7 @@ package look
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -178,4 +179,27 @@ func keyspace(cmd *cobra.Command) (*uint32, error) {
 		return nil, console.Usagef("--keyspace %d: a keyspace id has 24 bits", id)
 	}
 	return &id, nil
+}
+
+// zoneFlag is the value of --time-zone.
+type zoneFlag struct {
+	zone *time.Location // nil: not given
+}
+
+func addZoneFlag(cmd *cobra.Command, f *zoneFlag) {
+	cmd.Flags().Var(f, "time-zone", "`zone` in which generated columns were written")
+}
+
+func (f *zoneFlag) Set(name string) (err error) {
+	f.zone, err = export.ParseZone(name)
+	return err
+}
+
+func (f *zoneFlag) Type() string { return "string" }
+
+func (f *zoneFlag) String() string {
+	if f.zone == nil {
+		return ""
+	}
+	return f.zone.String()
 }

@@ -75,9 +75,10 @@ func (r *realTiDB) selected(when string) map[string][]sqlRow {
 }
 
 var (
-	csvValue  = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[^,\r\n]+`)
-	sqlValue  = regexp.MustCompile(`x?'(?:[^'\\]|\\.)*'|[^(),;\n]+`)
-	sqlColumn = regexp.MustCompile("`(?:[^`]|``)*`")
+	csvValue   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[^,\r\n]+`)
+	sqlValue   = regexp.MustCompile(`x?'(?:[^'\\]|\\.)*'|[^(),;\n]+`)
+	sqlComment = regexp.MustCompile(`/\*T! .*? \*/`)
+	sqlColumn  = regexp.MustCompile("`(?:[^`]|``)*`")
 )
 
 // dumped reads a file that dump wrote.
@@ -85,7 +86,7 @@ func (r *realTiDB) dumped(name string) (rows []sqlRow) {
 	file, values, null := string(r.file(name)), csvValue, `\N`
 	if strings.HasSuffix(name, ".sql") {
 		_, file, _ = strings.Cut(file, "` (")
-		values, null = sqlValue, "NULL"
+		file, values, null = sqlComment.ReplaceAllString(file, ""), sqlValue, "NULL"
 	}
 	head, body, _ := strings.Cut(file, "\n")
 	columns := csvValue.FindAllString(head, -1)
@@ -109,6 +110,8 @@ func (r *realTiDB) dumped(name string) (rows []sqlRow) {
 				row[column] = string(b)
 			case f[0] == '"' || f[0] == '\'':
 				row[column] = unescapeSQL.Replace(f[1 : len(f)-1])
+			case f == "0" && r.types[strings.Split(name, ".")[1]][column] == "enum":
+				row[column] = "" // as SELECT shows it
 			default:
 				row[column] = f
 			}
@@ -129,8 +132,9 @@ func spelled(sqlType, v string) string {
 		if err != nil {
 			return v
 		}
-		if sqlType == "float" && math.Abs(f) < 1e-15 { // SELECT prints six digits of these
-			return fmt.Sprintf("%.5e", f)
+		// SELECT prints six digits of these.
+		if sqlType == "float" && (math.Abs(f) < 1e-15 || math.Abs(f) >= 1e15) {
+			return fmt.Sprintf("%.5e", float32(f))
 		}
 		return fmt.Sprint(f)
 	case "json", "vector":
