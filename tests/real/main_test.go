@@ -26,11 +26,23 @@ import (
 const checkout = "../.."
 
 var (
-	seeds  = flag.String("seeds", "1-4", "seeds of TestSeeded: FIRST-LAST, or one")
+	seeds  = flag.String("seeds", "1-4", "seeds of the scenarios that take some: FIRST-LAST, or one")
 	story  = flag.Bool("story", false, "print all steps of a scenario, also if it passes")
 	tool   = flag.String("tool", checkout+"/bin/tikv-repair", "the binary to judge")
 	shrunk = flag.Bool("shrunk", false, "give the scenarios with TiDB fewer rows and regions")
 )
+
+// chosenSeeds returns the seeds of the flag.
+func chosenSeeds(t *testing.T) (all []int) {
+	var first, last int
+	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &first, &last); n == 0 {
+		t.Fatalf("-seeds %s is not FIRST-LAST", *seeds)
+	}
+	for seed := first; seed <= max(first, last); seed++ {
+		all = append(all, seed)
+	}
+	return all
+}
 
 // programs are the paths of the servers and tools. All but pd and tikv are "" if they are missing.
 type programs struct{ pd, tikv, ctl, tidb, tpc string }

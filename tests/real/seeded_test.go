@@ -15,12 +15,8 @@ var losses = []string{"empty-region", "unreadable-keys", "wal-damage", "damaged-
 // TestSeeded mixes lag, splits, merges, lost stores and damaged files. A seed fixes the steps, but
 // not the timing of the servers: to see a failure again, use its archive.
 func TestSeeded(t *testing.T) {
-	var first, last int
-	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &first, &last); n == 0 {
-		t.Fatalf("-seeds %s is not FIRST-LAST", *seeds)
-	}
 	t.Parallel()
-	for seed := first; seed <= max(first, last); seed++ {
+	for _, seed := range chosenSeeds(t) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := newBank(t, []layout{fiveStores, threeStores, threeStores}[seed%3])
 			steps := c.trouble()
