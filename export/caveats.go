@@ -80,6 +80,9 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 	case tidb.OpaqueJSON:
 		return "its JSON has values that no SQL can make, such as those of a BLOB column. They " +
 			"come back as strings, as SELECT shows them. Check queries that rely on their type"
+	case tidb.ForeignText:
+		return "some texts have characters that its character set lacks, and TiDB would store ? " +
+			"for them. First change the column to utf8mb4"
 	case tidb.MovingDate:
 		return "for rows from before its ADD COLUMN, TiDB answers the date of each read. They " +
 			"get " + c.today() + ". UPDATE them if they need another date"

@@ -140,7 +140,7 @@ func (x *tableUndo) noteInexact(c change) {
 		written = c.changed
 	}
 	for _, i := range written {
-		for _, kind := range []tidb.CaveatKind{tidb.OpaqueJSON, tidb.MovingDate} {
+		for _, kind := range []tidb.CaveatKind{tidb.OpaqueJSON, tidb.ForeignText, tidb.MovingDate} {
 			if c.has(earlier, x.columns[i], kind) {
 				x.inexact.add(x.columns[i].Caveat(kind))
 			}

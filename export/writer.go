@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -225,6 +226,9 @@ func (t *Table) Create() string {
 	if t.Last == nil {
 		const unknownNextID = 0
 		return t.Info.CreateTable(unknownNextID)
+	}
+	if uint64(*t.Last) == math.MaxUint64 { // there is no next number
+		return t.Info.CreateTable(*t.Last)
 	}
 	return t.Info.CreateTable(*t.Last + 1)
 }

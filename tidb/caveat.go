@@ -37,6 +37,8 @@ const (
 	TypedJSON CaveatKind = "typed-json"
 	// OpaqueJSON is JSON that no expression can make, such as a copy of a BLOB column.
 	OpaqueJSON CaveatKind = "opaque-json"
+	// ForeignText has characters that its character set lacks. TiDB's check for that can be off.
+	ForeignText CaveatKind = "foreign-text"
 	// MovingDate is a column that the row lacks, and for which TiDB answers the date of each read.
 	MovingDate CaveatKind = "moving-date"
 	// NumberedMember is a value of an ENUM or SET that only its number identifies, while another

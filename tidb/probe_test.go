@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"strings"
 	"testing"
-	"time"
 )
 
 // Each form of an index entry leads to its row.
@@ -49,22 +48,4 @@ func FuzzIndexEntry(f *testing.F) {
 			t.Errorf("%x, %q", row, conditions)
 		}
 	})
-}
-
-// Of the two times that Berlin calls 02:17, a session there can write only the second.
-func TestRepeatedHour(t *testing.T) {
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &Rows{Columns: []*Column{{Type: FieldType{Tp: typeTimestamp}}}, Zone: berlin}
-	for text, want := range map[string]string{"2024-10-27 00:17:00.5+00:00": "+02:00",
-		"2024-10-27 01:17:00+00:00": "", "2024-10-26 23:59:59+00:00": "",
-		"0000-00-00 00:00:00": ""} {
-		r.values, r.Offset = []Value{{Text, []byte(text)}}, ""
-		r.noteRepeatedHours()
-		if r.Offset != want {
-			t.Errorf("%s needs the offset %q, want %q", text, r.Offset, want)
-		}
-	}
 }

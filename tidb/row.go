@@ -212,6 +212,9 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	}
 	form, buf, err := c.Type.appendValue(r.buf, d)
 	v := Value{form, r.keep(buf)}
+	if d.kind == kindBytes && len(v.Data) > 0 && c.Type.exceedsCharset(v.Data) {
+		r.note(c, ForeignText)
+	}
 	if len(v.Data) > 0 || err != nil || r.Target == ForPeople {
 		return v, err
 	}

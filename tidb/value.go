@@ -22,6 +22,10 @@ var (
 var integerBits = map[byte]int{typeTiny: 8, typeShort: 16, typeInt24: 24, typeLong: 32,
 	typeLonglong: 64}
 
+// roundsTwice is the one FLOAT that its shortest text does not bring back: a server reads that text
+// as a DOUBLE first.
+const roundsTwice float32 = 7.038531e-26
+
 // appendValue appends the text of a stored value.
 func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 	switch t.Tp {
@@ -42,7 +46,7 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 			return Null, dst, errMisfit
 		}
 		bits := 64
-		if t.Tp == typeFloat {
+		if t.Tp == typeFloat && float32(math.Abs(d.f)) != roundsTwice {
 			bits = 32
 		}
 		format := byte('f')
@@ -146,6 +150,18 @@ func (t *FieldType) appendBitEnumOrSet(dst []byte, u uint64) (Form, []byte, erro
 		}
 	}
 	return Text, append(dst, strings.Join(in, ",")...), nil
+}
+
+// exceedsCharset tells whether a text has characters that ascii, or the utf8 of three bytes, lacks.
+func (t *FieldType) exceedsCharset(text []byte) bool {
+	const firstOfFourBytes = 0xF0
+	switch t.Charset {
+	case "ascii":
+		return slices.Max(text) >= utf8.RuneSelf
+	case "utf8":
+		return slices.Max(text) >= firstOfFourBytes
+	}
+	return false
 }
 
 // numberOfEmptyText returns the number that TiDB stores for the empty text. isShared is true for an

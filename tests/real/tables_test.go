@@ -23,7 +23,7 @@ func typeOf(name, added, values string) sqlType {
 var sqlTypes = []sqlType{
 	typeOf("bigint unsigned", "7", "0 | 18446744073709551615 | 9223372036854775808"),
 	typeOf("mediumint", "'1.6'", "-8388608 | 0 | 65536"),
-	typeOf("float", "0.1", "0.1 | 1e-45 | 3.402823466e38 | 16777217"),
+	typeOf("float", "0.1", "0.1 | 1e-45 | 3.402823466e38 | 16777217 | 7.038530691851209e-26"),
 	typeOf("double", "1e20", "0.1 | 5e-324 | -1.7976931348623157e308"),
 	typeOf("double(12,0)", "2.6", "2.6 | -7 | 0"),
 	typeOf("decimal(40,20)", "1.005", "0 | -0.00000000000000000001 | 99999999999999999999.5"),
@@ -160,13 +160,14 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 		do("DELETE FROM %s WHERE id>5", name)
 	}
 
+	// Each UPDATE assigns at. If ON UPDATE did, TiDB 8.5 would leave the index of g wrong.
 	i := r.Intn(len(types))
 	values := slices.Clone(types[i].values)
 	r.Shuffle(len(values), func(a, b int) { values[a], values[b] = values[b], values[a] })
 	update := fmt.Sprintf("UPDATE %s SET mark=mark+10, c%d=%s, at=%s", name, i, values[0],
 		pick(r, []string{"at", pick(r, moments)}))
 	t.wrong = pick(r, []string{update, update, update, "DELETE FROM " + name + " WHERE id>1",
-		"UPDATE " + name + " SET id=id+11", insert(6)})
+		"UPDATE " + name + " SET id=id+11, at=at", insert(6)})
 	if t.wrong == update && r.Intn(3) > 0 {
 		t.since = fmt.Sprintf("UPDATE %s SET c%d=%s, at=at WHERE id>3", name, i, values[1])
 	}
