@@ -24,16 +24,19 @@ func (all *caveats) add(more ...tidb.Caveat) {
 	}
 }
 
-// needsClient tells whether the files of SQL cure a caveat by a comment. A server runs these
-// comments, but Lightning and IMPORT INTO skip them.
+// needsClient tells whether only a server can load the rows of a caveat. It runs the comments in
+// the files of SQL, which Lightning and IMPORT INTO skip.
 func needsClient(c tidb.Caveat) bool {
-	return c.Kind == tidb.TypedJSON || c.Kind == tidb.RepeatedHour
+	return c.Kind == tidb.TypedJSON || c.Kind == tidb.RepeatedHour || c.Kind == tidb.GeneratedYear
 }
+
+// allCaveats returns those of the table's definition, and those of its rows.
+func (d *Done) allCaveats() []tidb.Caveat { return append(d.Table.Info.Caveats(), d.caveats...) }
 
 // Warnings returns a line for each part of the dumped tables that a load may change.
 func (c *Cluster) Warnings(done []*Done, f Format) (lines []string) {
 	for _, d := range done {
-		for _, caveat := range slices.Concat(d.Table.Info.Caveats(), d.caveats) {
+		for _, caveat := range d.allCaveats() {
 			lines = append(lines, d.Table.describe(caveat, c.explain(caveat, f)))
 		}
 		for _, id := range d.Table.Info.AutoIDs() {
@@ -75,6 +78,8 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 	case tidb.RepeatedHour:
 		return "some times are in an hour that " + zoneName(c.Zone) + " has twice. Lightning and " +
 			"IMPORT INTO would shift them." + cure
+	case tidb.GeneratedYear:
+		return "the importer of TiDB 8.5 crashes at a generated YEAR." + cure
 	case tidb.NumberedMember:
 		return "CSV cannot tell its member '' from the number 0." + cure
 	case tidb.OpaqueJSON:

@@ -365,7 +365,7 @@ func (f *folder) writeDefinitions(c *Cluster, tables []*Table, kinds ...cluster.
 // writeWarnings writes the caveats of the tables, for load.sh.
 func (f *folder) writeWarnings(c *Cluster, done []*Done, format Format) error {
 	for _, d := range done {
-		if format != SQL || !slices.ContainsFunc(d.caveats, needsClient) {
+		if format != SQL || !slices.ContainsFunc(d.allCaveats(), needsClient) {
 			continue
 		}
 		err := f.put(d.Table.fileName()+"-client.txt", "While this file exists, load.sh sends "+

@@ -74,15 +74,15 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	// Find the matches of each statement. candidates has the tables that fit each id.
 	matches, candidates := make([][]match, len(given)), map[int64][]string{}
 	for i, t := range given {
+		ids, named := known[strings.ToLower(t.Name())]
 		rows := slices.DeleteFunc(slices.Clone(samples), func(s sample) bool {
 			// Obey --table-id: skip the ids of other tables and, if this table has ids, all others.
 			name := owner(known, s.id)
-			ids, named := known[strings.ToLower(t.Name())]
 			ofOtherTable := name != "" && !strings.EqualFold(name, t.Name())
 			notListed := named && !slices.Contains(ids, s.id)
 			return ofOtherTable || notListed
 		})
-		matches[i] = matchesOf(t, rows)
+		matches[i] = matchesOf(t, rows, named)
 		for _, m := range matches[i] {
 			for _, s := range m.samples {
 				candidates[s.id] = append(candidates[s.id], t.Name())
@@ -152,7 +152,9 @@ func owner(known map[string][]int64, id int64) string {
 
 // matchesOf returns the ways to match a table with the samples, which are sorted by id. TiDB gives
 // the partitions of a table ids that follow one another. Rows with more of the columns fit better.
-func matchesOf(t *ddl.Table, samples []sample) (out []match) {
+//
+// If the operator has named the ids, they may be far apart, as after REORGANIZE PARTITION.
+func matchesOf(t *ddl.Table, samples []sample, named bool) (out []match) {
 	bestScore := 0
 	// A statement may leave open whether rows are stored under the primary key. Try each form.
 	for _, info := range t.Forms {
@@ -169,7 +171,8 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 			// An id close enough to the start of the last match is another partition of it.
 			if len(out) > 0 {
 				last := &out[len(out)-1]
-				if last.info == info && s.id-last.samples[0].id < partitions {
+				isNear := named || s.id-last.samples[0].id < partitions
+				if last.info == info && isNear && int64(len(last.samples)) < partitions {
 					last.samples, last.score = append(last.samples, s), max(last.score, score)
 					continue
 				}

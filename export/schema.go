@@ -66,7 +66,11 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 			n, parseErr := strconv.ParseInt(string(value), 10, 64)
 			if err := cmp.Or(readErr, parseErr); err != nil {
 				counterErrs[counter{kind, id}] = err
-			} else {
+				return
+			}
+			// A table that has moved to another database can have a counter in both.
+			other := counters[counter{kind, id}]
+			if other == nil || uint64(n) > uint64(*other) {
 				counters[counter{kind, id}] = &n
 			}
 			return
@@ -147,7 +151,10 @@ func countersOf(t *tidb.TableInfo) []string {
 	case t.AutoRandomBits > 0:
 		return []string{"TARID"}
 	}
-	return []string{"IID", "TID"} // with AUTO_ID_CACHE=1, TID counts the hidden row ids
+	if slices.ContainsFunc(t.AutoIDs(), func(id tidb.AutoID) bool { return id.Apart }) {
+		return []string{"IID", "TID"} // TID counts the hidden row ids
+	}
+	return []string{"TID"} // after a rename, there can be an IID of 0
 }
 
 func compareNames(a, b *Table) int {

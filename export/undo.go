@@ -166,6 +166,7 @@ func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 		for _, caveat := range slices.Concat(x.Info.Caveats(), x.inexact) {
 			switch caveat.Kind {
 			case tidb.ByMode: // the probe tests it, and it nearly always passes
+			case tidb.GeneratedYear: // concerns only importers
 			case tidb.ByZone:
 				lines = append(lines, x.describe(caveat, "it depends on the time zone. If "+
 					zoneName(x.zone)+" does not fit the rows, the script changes nothing. Then "+

@@ -26,6 +26,8 @@ const (
 	ByMode CaveatKind = "mode"
 	// LocalDefault is a default of a TIMESTAMP that an early TiDB 2 has stored without its zone.
 	LocalDefault CaveatKind = "local-default"
+	// GeneratedYear is a generated column of the type YEAR, at which Lightning 8.5 crashes.
+	GeneratedYear CaveatKind = "generated-year"
 	// Definer is the account with whose rights a view runs, unless each cluster has it.
 	Definer CaveatKind = "definer"
 )
@@ -66,6 +68,9 @@ func (t *TableInfo) Caveats() (all []Caveat) {
 	for _, c := range t.Columns {
 		if kind := t.resultDependence(c); kind != "" {
 			all = append(all, t.resultCaveat(c, kind))
+		}
+		if c.Generated != "" && c.Type.Tp == typeYear {
+			all = append(all, t.resultCaveat(c, GeneratedYear))
 		}
 		if c.hasLocalDefault() {
 			all = append(all, c.Caveat(LocalDefault))

@@ -92,8 +92,8 @@ func (c *Column) Equals(v Value) string {
 		if c.Type.isText() { // a collation takes 'Ann' for 'ann'
 			name = "BINARY " + name
 		}
-	case typeVector: // by its text, which tells -0 from 0
-		name, value = "VEC_AS_TEXT("+name+")", "VEC_AS_TEXT(VEC_FROM_TEXT("+value+"))"
+	case typeVector:
+		value = "VEC_FROM_TEXT(" + value + ")"
 	case typeEnum, typeSet:
 		n, isShared := c.Type.numberOfEmptyText()
 		if isShared && len(v.Data) == 0 {
@@ -111,13 +111,16 @@ func (c *Column) Equals(v Value) string {
 }
 
 // ShowsJSON returns the condition that a JSON column has the text of a value. It also holds for
-// OpaqueJSON, for which Equals does not.
+// OpaqueJSON, for which Equals does not. TiKV prints JSON in its own way, but has no JSON_PRETTY.
 func (c *Column) ShowsJSON(v Value) string {
-	return "BINARY CONCAT(" + Quote(string(c.Name)) + ")<=>CONCAT(" + asJSON(v) + ")"
+	return "BINARY JSON_PRETTY(" + Quote(string(c.Name)) + ")<=>JSON_PRETTY(" + asJSON(v) + ")"
 }
 
 // asJSON returns a value with the type JSON. MariaDB skips the comments: its JSON is text.
 func asJSON(v Value) string {
+	if v.Form == Expression { // a subquery stays in TiDB: TiKV refuses some paths
+		return "(SELECT " + string(v.Data) + ")"
+	}
 	return "/*!80000 CAST(*/" + string(AppendSQL(nil, v)) + "/*!80000 AS JSON)*/"
 }
 

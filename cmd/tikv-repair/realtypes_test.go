@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 // realTypes is the fixture tidb-types. A real TiDB takes back the SQL that these tests pin: see
@@ -22,6 +24,7 @@ type realTypes struct {
 	answers map[string]struct {
 		DB, Name, Kind, Create string
 		Columns                []string // expressions
+		Next                   uint64   // of the counter
 		Rows                   [][]string
 	}
 }
@@ -102,7 +105,6 @@ func TestRealTypesAreEqualOrNamed(t *testing.T) {
 		{"shop.typed.000000000.sql", `,'$',CAST('17' AS UNSIGNED)`},
 		{"shop.down-sequence.txt", "RESTART WITH 2;"},
 		{"shop.wheel-sequence.txt", "WITH 4;\nSELECT NEXTVAL(`wheel`);\nALTER"},
-		{"shop.high-schema.sql", "AUTO_INCREMENT=1000000000000"},
 		{"shop.bykey-schema.sql", "BY KEY () "},
 		{"shop.emptyenum.000000000.sql", "(1,0,''),\n(2,'',1),"},
 		{"shop.whole-schema.sql", "double(17,0)"},
@@ -111,6 +113,16 @@ func TestRealTypesAreEqualOrNamed(t *testing.T) {
 	} {
 		if got := string(r.file("/out/" + c.file)); !strings.Contains(got, c.want) {
 			t.Errorf("%s lacks %s:\n%s", c.file, c.want, got)
+		}
+	}
+	for name, a := range r.answers {
+		// With AUTO_ID_CACHE=1, TiDB has answered from its memory, which is behind the disk.
+		if a.Kind != "BASE TABLE" || a.Next <= 1 || a.Name == "dense" {
+			continue
+		}
+		create := r.file("/out/" + name + "-schema.sql")
+		if !regexp.MustCompile(fmt.Sprintf(`(INCREMENT|BASE)=%d\b`, a.Next)).Match(create) {
+			t.Errorf("TiDB goes on with %d, and not:\n%s", a.Next, create)
 		}
 	}
 	r.run(16, dump+" --time-zone +08:00", r.dirs...) // it would keep the files of another zone
@@ -142,5 +154,23 @@ func TestRealTypesAreTakenBack(t *testing.T) {
 		if !regexp.MustCompile(c.want).MatchString(script) {
 			t.Errorf("%s: no %s in:\n%s", c.name, c.want, script)
 		}
+	}
+}
+
+// With --schema, the client may write AUTO_RANDOM, and named partitions may have any ids.
+func TestRealTypesWithGivenSchema(t *testing.T) {
+	r := newRealTypes(t)
+	schema := "USE shop;" + r.answers["shop.ranges"].Create + ";" + r.answers["shop.random"].Create
+	err := base.WriteFileSync(base.NewMem(r.mem), "/schema.sql", []byte(schema), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, said := r.run(0, fmt.Sprintf("dump --format sql --at %d -o /out --schema /schema.sql "+
+		"--table-id shop.ranges=191,195,196,193 --table-id shop.random=231", r.facts.End),
+		r.dirs...)
+	if !strings.Contains(said, "7 rows of 2 tables") ||
+		!strings.Contains(said, "counter of AUTO") ||
+		!strings.Contains(string(r.file("/out/shop.random.000000000.sql")), "explicit_insert=1") {
+		t.Error(said)
 	}
 }

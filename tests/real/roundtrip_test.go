@@ -231,7 +231,7 @@ func (c *sqlBank) readDatabase(d *seededDatabase) facts {
 		"WHERE table_schema = ? AND table_name LIKE 't%' ORDER BY 1", d.name))
 	all["view"] = fmt.Sprint(c.number("SELECT n FROM v1"))
 	for i := range sequences {
-		// As a restart does, an ALTER makes TiDB forget the values in its cache.
+		// As a restart does, this makes TiDB forget the values in its cache.
 		c.exec(fmt.Sprintf("ALTER SEQUENCE s%d NOCACHE", i))
 		next := fmt.Sprintf("SELECT NEXTVAL(s%d)", i)
 		all[next] = fmt.Sprint(c.number(next))

@@ -98,8 +98,11 @@ func column[T any](c *sqlBank, query string, args ...any) (all []T) {
 		all = append(all, *new(T))
 		err = rows.Scan(&all[len(all)-1])
 	}
-	if err != nil || rows.Err() != nil {
-		c.Fatalf("%s: %v", query, cmp.Or(err, rows.Err()))
+	if err == nil {
+		err = rows.Err()
+	}
+	if err != nil {
+		c.Fatalf("%s: %v", query, err)
 	}
 	return all
 }

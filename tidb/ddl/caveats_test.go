@@ -23,6 +23,7 @@ func TestCaveats(t *testing.T) {
 		"KEY (ts)) PARTITION BY KEY (ts)":                    "{zone the partition key}",
 		"KEY (ts)) PARTITION BY HASH (UNIX_TIMESTAMP(ts))":   "",
 		"g int AS (WEEK(dt)) STORED)":                        "{mode column g}",
+		"g year AS (n))":                                     "{generated-year column g}",
 		"g int AS (u - 1) STORED)":                           "{mode column g}",
 		"g double AS (n / 3) STORED)":                        "{mode column g}",
 		"g int AS (n - `day`) STORED)":                       "",
