@@ -135,7 +135,7 @@ func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
 func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo, statementsOf step) error {
 	for _, x := range tables {
 		u.switchZone(x.zone)
-		batches := slices.Repeat([]statementBatch{{w: u.out}}, 1+len(x.columns))
+		batches := slices.Repeat([]statementBatch{{w: u.out}}, len(x.columns))
 		err := u.eachChange(ctx, x, func(c change) {
 			for _, stmt := range statementsOf(x, c) {
 				batches[stmt.batch].add(stmt)

@@ -222,3 +222,21 @@ func TestMariaDBKeepsNewerByColumn(t *testing.T) {
 		}
 	}
 }
+
+// With --schema, no statement can name the partitions of two rows that share a _tidb_rowid.
+func TestTwinsWithoutPartitionNames(t *testing.T) {
+	_, s := storeWith(t, put{metaKey("DB:50", "Table:7000"), []byte(`{"id":7000,"name":"t",
+		"state":5,"partition":{"enable":true,"definitions":[{"id":7001},{"id":7002}]},"cols":[` +
+		column(2, 0, "p", intType, "") + "," + column(3, 1, "v", intType, "") + `]}`), shop.Begin},
+		put{handleKey(7001, 1), row(2, 1, 3, 7), shop.T1},
+		put{handleKey(7001, 1), row(2, 1, 3, 0), shop.T2},
+		put{handleKey(7002, 1), row(2, 2, 3, 8), shop.T1},
+		put{handleKey(7002, 1), row(2, 2, 3, 0), shop.T2})
+	old, _ := tablesAt(t, s, shop.T1)
+	now, tables := tablesAt(t, s, shop.T2, "t")
+	now.schemaGiven = true
+	undo := printed(t, &Undo{From: old, To: now, Tables: tables, KeepNewer: true})
+	if !strings.Contains(undo, "SET `v`=8 WHERE _tidb_rowid=1 AND `p`<=>2 AND `v`<=>0;") {
+		t.Error(undo)
+	}
+}

@@ -89,7 +89,7 @@ func (x *tableUndo) restoreIfUnwritten(c change, columns []int) []rowStatement {
 func (x *tableUndo) restore(c change, columns []int, keySide int, condition string) rowStatement {
 	key := x.keyCondition(c, keySide)
 	stmt := rowStatement{head: "UPDATE " + x.source(c) + " SET ", separator: orRow, key: key,
-		row: key + condition}
+		row: key + condition, alone: x.mayShareKeys}
 	for i, column := range x.columns {
 		name, value := tidb.Quote(string(column.Name)), c.values[earlier][i]
 		switch {

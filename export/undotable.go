@@ -32,6 +32,9 @@ type tableUndo struct {
 	zone           *time.Location // in which the script writes the table; nil: UTC
 	needsPartition bool
 	keepNewer      bool
+	// mayShareKeys is true if only its partition identifies a row, and --schema cannot name that.
+	// A row is then found by all its values, in a statement of its own.
+	mayShareKeys bool
 
 	// Undo.prepare sets the other fields, in one pass over the table's changes.
 
@@ -75,6 +78,7 @@ func (u *Undo) newTableUndo(t *Table) *tableUndo {
 	x := &tableUndo{Table: t, columns: tidb.NewStoredRows(t.Info).Columns,
 		probe: tidb.NewProbe(t.Info), zone: u.To.zoneFor(t), keepNewer: u.KeepNewer,
 		needsPartition: t.Info.NeedsPartition(), restoredKeys: map[string]bool{}, cache: []change{}}
+	x.mayShareKeys = u.To.schemaGiven && t.Info.HiddenKey() && len(t.Info.RowIDs()) > 1
 	x.unique, x.computed = t.Info.Unique()
 	for i, c := range x.columns {
 		if c.Generated == "" || slices.Contains(x.probe.Stored, c) {
@@ -267,6 +271,6 @@ func (x *tableUndo) isMoved(c change) bool {
 // mayMerge tells whether a changed row may end with a mix of earlier and newer values. A moved row
 // with another primary key may not: once other rows have moved back, its keys can be theirs.
 func (x *tableUndo) mayMerge(c change) bool {
-	return x.keepNewer && c.what == Changed &&
+	return x.keepNewer && c.what == Changed && !x.mayShareKeys &&
 		(!x.isMoved(c) || x.keyCondition(c, earlier) == x.keyCondition(c, later))
 }
