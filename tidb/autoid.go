@@ -101,8 +101,8 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 				a.Index, a.Global, a.Flagged = x.ID, x.Global, true
 			}
 		}
-		width, isInteger := integerBits[c.Type.Tp]
-		if !isInteger {
+		width := integerBits[c.Type.Tp]
+		if width == 0 {
 			a.Unordered, width = true, 64
 		}
 		const noShardBits = 0

@@ -18,8 +18,8 @@ var (
 	errNotText = errors.New("the stored text is not UTF-8")
 )
 
-// integerBits is the size of the integers of a type.
-var integerBits = map[byte]int{typeTiny: 8, typeShort: 16, typeInt24: 24, typeLong: 32,
+// integerBits is the size of the integers of a type; 0 for other types.
+var integerBits = [256]int{typeTiny: 8, typeShort: 16, typeInt24: 24, typeLong: 32,
 	typeLonglong: 64}
 
 // roundsTwice is the one FLOAT that its shortest text does not bring back: a server reads that text
