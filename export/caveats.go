@@ -24,10 +24,13 @@ func (all *caveats) add(more ...tidb.Caveat) {
 	}
 }
 
-// needsClient tells whether only a server can load the rows of a caveat. It runs the comments in
-// the files of SQL, which Lightning and IMPORT INTO skip.
+// needsClient tells whether only INSERT statements bring the rows of a caveat back.
 func needsClient(c tidb.Caveat) bool {
-	return c.Kind == tidb.TypedJSON || c.Kind == tidb.RepeatedHour || c.Kind == tidb.GeneratedYear
+	switch c.Kind {
+	case tidb.TypedJSON, tidb.RepeatedHour, tidb.GeneratedYear, tidb.EmptyMember:
+		return true
+	}
+	return false
 }
 
 // allCaveats returns those of the table's definition, and those of its rows.
@@ -80,8 +83,8 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 			"IMPORT INTO would shift them." + cure
 	case tidb.GeneratedYear:
 		return "the importer of TiDB 8.5 crashes at a generated YEAR." + cure
-	case tidb.NumberedMember:
-		return "CSV cannot tell its member '' from the number 0." + cure
+	case tidb.EmptyMember:
+		return "CSV and IMPORT INTO cannot tell its member '' from the number 0." + cure
 	case tidb.OpaqueJSON:
 		return "its JSON has values that no SQL can make, such as those of a BLOB column. They " +
 			"come back as strings, as SELECT shows them. Check queries that rely on their type"

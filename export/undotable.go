@@ -170,7 +170,7 @@ func (u *Undo) readChanges(ctx context.Context, x *tableUndo,
 	fn func(change) error) (*Changes, error) {
 	decoders := newDecoders(u.From, u.To, x.Table, tidb.NewStoredRows)
 	for _, rows := range decoders {
-		rows.Target, rows.Zone = tidb.ForSQL, x.zone
+		rows.ForSQL, rows.Zone = true, x.zone
 	}
 	return diffRows(ctx, u.From, u.To, x.Table, failOnDamage, decoders, func(what Change,
 		values [2][]tidb.Value, key []byte) error {

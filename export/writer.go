@@ -66,7 +66,7 @@ type writer struct {
 func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 	f := opts.Format
 	rows := tidb.NewRows(t.Info)
-	rows.Target, rows.Today, rows.Zone = tidb.ForSQL, c.today(), c.zoneFor(t)
+	rows.ForSQL, rows.Today, rows.Zone = f == SQL, c.today(), c.zoneFor(t)
 	result := &writer{out: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
 		rows: rows, meter: opts.Meter, zone: zoneName(rows.Zone), sessionZone: utcOffset}
 	var names, quoted []string
@@ -79,7 +79,6 @@ func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer 
 		strings.Join(names, ",") + ") VALUES\n"
 	result.head = t.session()
 	if f == CSV {
-		rows.Target = tidb.ForCSV
 		result.head = strings.Join(quoted, ",") + "\r\n"
 	}
 	return result

@@ -43,9 +43,8 @@ const (
 	ForeignText CaveatKind = "foreign-text"
 	// MovingDate is a column that the row lacks, and for which TiDB answers the date of each read.
 	MovingDate CaveatKind = "moving-date"
-	// NumberedMember is a value of an ENUM or SET that only its number identifies, while another
-	// member has this number for its name.
-	NumberedMember CaveatKind = "numbered-member"
+	// EmptyMember is a value of an ENUM or SET with an empty member. Only its number identifies it.
+	EmptyMember CaveatKind = "empty-member"
 	// RepeatedHour is a TIMESTAMP that a session in Rows.Zone takes for another one, because the
 	// clocks have shown this time twice.
 	RepeatedHour CaveatKind = "repeated-hour"

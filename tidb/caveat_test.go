@@ -26,26 +26,26 @@ func TestRepeatedHour(t *testing.T) {
 
 // A value comes back as it was, or has a caveat.
 func TestCaveatsOfValues(t *testing.T) {
+	const sql, csv = true, false
 	enum := FieldType{Tp: typeEnum, Elems: []string{"", "0"}}
 	json := FieldType{Tp: typeJSON}
 	for _, c := range []struct {
 		column       FieldType
-		target       Target
+		forSQL       bool
 		stored, want string
 		kind         CaveatKind
 	}{
-		{enum, ForPeople, "\x00", "''", ""},
-		{enum, ForSQL, "\x00", "0", ""},
-		{enum, ForSQL, "\x01", "''", ""},
-		{enum, ForCSV, "\x00", "''", NumberedMember},
-		{json, ForCSV, "\x0d\xfd\x01a", `'\"base64:type253:YQ==\"'`, TypedJSON},
-		{json, ForSQL, "\x0d\xfc\x01a", `'\"base64:type252:YQ==\"'`, OpaqueJSON},
-		{FieldType{Tp: typeBlob, Charset: "utf8"}, ForSQL, "€", "'€'", ""},
-		{FieldType{Tp: typeBlob, Charset: "utf8"}, ForSQL, "🙂", "'🙂'", ForeignText},
-		{FieldType{Tp: typeBlob, Charset: "ascii"}, ForSQL, "€", "'€'", ForeignText},
+		{enum, sql, "\x00", "0", EmptyMember},
+		{enum, sql, "\x01", "''", ""},
+		{enum, csv, "\x00", "''", EmptyMember},
+		{json, csv, "\x0d\xfd\x01a", `'\"base64:type253:YQ==\"'`, TypedJSON},
+		{json, sql, "\x0d\xfc\x01a", `'\"base64:type252:YQ==\"'`, OpaqueJSON},
+		{FieldType{Tp: typeBlob, Charset: "utf8"}, sql, "€", "'€'", ""},
+		{FieldType{Tp: typeBlob, Charset: "utf8"}, sql, "🙂", "'🙂'", ForeignText},
+		{FieldType{Tp: typeBlob, Charset: "ascii"}, sql, "€", "'€'", ForeignText},
 	} {
 		r := NewRows(&TableInfo{Columns: []*Column{{ID: 1, State: Public, Type: c.column}}})
-		r.Target = c.target
+		r.ForSQL = c.forSQL
 		row := append([]byte{0x80, 0, 1, 0, 0, 0, 1, byte(len(c.stored)), 0}, c.stored...)
 		values, err := r.Decode(append(rowPrefix(1, 'r'), "12345678"...), row)
 		if err != nil {

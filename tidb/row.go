@@ -31,22 +31,8 @@ const (
 	Number
 	Text
 	Binary
-	// Expression is SQL that makes a value for which there is no literal. Only Rows with the Target
-	// ForSQL return it.
+	// Expression is SQL that makes a value for which there is no literal: see Rows.ForSQL.
 	Expression
-)
-
-// Target says who reads the values of Rows.
-type Target uint8
-
-// The targets.
-const (
-	// ForPeople gives each value as a client shows it.
-	ForPeople Target = iota
-	// ForCSV gives the number of an ENUM or SET if its text does not identify it.
-	ForCSV
-	// ForSQL also gives an Expression for JSON whose text lacks a type.
-	ForSQL
 )
 
 // Value is one value of a row: a number or a text as SQL has it, without quotes, or bytes.
@@ -60,11 +46,13 @@ type Rows struct {
 	// Columns are those for which Decode returns values.
 	Columns []*Column
 
-	// The caller may set Target, Today and Zone. Today is the date, as 2006-01-02, for a
-	// MovingDate. Zone is that of the session which will write the rows; nil: UTC.
-	Target Target
-	Today  string
-	Zone   *time.Location
+	// ForSQL makes Decode return what a server needs for TypedJSON and for an EmptyMember: an
+	// Expression, and a Number. Otherwise each value is as a client shows it.
+	ForSQL bool
+	// Today is the date, as 2006-01-02, for a MovingDate. Zone is that of the session which will
+	// write the rows; nil: UTC.
+	Today string
+	Zone  *time.Location
 
 	// Decode sets Caveats and Offset for each row. After a RepeatedHour, Offset is a zone such as
 	// +02:00, in which the row keeps its times. Otherwise it is "".
@@ -215,14 +203,13 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	if d.kind == kindBytes && len(v.Data) > 0 && c.Type.exceedsCharset(v.Data) {
 		r.note(c, ForeignText)
 	}
-	if len(v.Data) > 0 || err != nil || r.Target == ForPeople {
+	if len(v.Data) > 0 || err != nil {
 		return v, err
 	}
 	if n, isShared := c.Type.numberOfEmptyText(); isShared && d.u != n {
-		v = Value{Number, r.keep(strconv.AppendUint(r.buf, d.u, 10))}
-		if r.Target == ForCSV && slices.Contains(c.Type.Elems, string(v.Data)) {
-			r.note(c, NumberedMember) // CSV has no numbers, only texts
-			v = Value{Form: Text}
+		r.note(c, EmptyMember)
+		if r.ForSQL {
+			v = Value{Number, r.keep(strconv.AppendUint(r.buf, d.u, 10))}
 		}
 	}
 	return v, nil
@@ -235,7 +222,7 @@ func (r *Rows) keep(buf []byte) []byte {
 	return slices.Clip(buf[from:])
 }
 
-// jsonValue returns the text of stored JSON, or an Expression if r.Target takes one that is better.
+// jsonValue returns the text of stored JSON, or an Expression if SQL needs one.
 func (r *Rows) jsonValue(c *Column, stored []byte) (Value, error) {
 	var text jsonText
 	buf, err := text.append(r.buf, stored)
@@ -249,7 +236,7 @@ func (r *Rows) jsonValue(c *Column, stored []byte) (Value, error) {
 		return v, nil
 	}
 	r.note(c, TypedJSON)
-	if r.Target == ForSQL {
+	if r.ForSQL {
 		v = Value{Expression, expression}
 	}
 	return v, nil

@@ -88,6 +88,7 @@ func (r *realTiDB) dumped(name string) (rows []sqlRow) {
 		_, file, _ = strings.Cut(file, "` (")
 		file, values, null = sqlComment.ReplaceAllString(file, ""), sqlValue, "NULL"
 	}
+	types := r.types[strings.Split(name, ".")[1]]
 	head, body, _ := strings.Cut(file, "\n")
 	columns := csvValue.FindAllString(head, -1)
 	if values == sqlValue {
@@ -110,8 +111,8 @@ func (r *realTiDB) dumped(name string) (rows []sqlRow) {
 				row[column] = string(b)
 			case f[0] == '"' || f[0] == '\'':
 				row[column] = unescapeSQL.Replace(f[1 : len(f)-1])
-			case f == "0" && r.types[strings.Split(name, ".")[1]][column] == "enum":
-				row[column] = "" // as SELECT shows it
+			case types[column] == "enum" || types[column] == "set":
+				row[column] = "" // a number stands for an empty text
 			default:
 				row[column] = f
 			}

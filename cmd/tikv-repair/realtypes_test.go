@@ -48,21 +48,13 @@ func (r *realTypes) answered(name string) (rows []sqlRow) {
 	r.types[a.Name] = map[string]string{}
 	for _, cells := range a.Rows {
 		row := sqlRow{}
-		cell := func(expression string) (text string, isNull bool) {
-			b, err := hex.DecodeString(cells[slices.Index(a.Columns, expression)])
-			return string(b), err != nil
-		}
 		for _, m := range columnLine.FindAllStringSubmatch(a.Create, -1) {
-			column, rest := m[1], m[3]
-			text, isNull := cell("`" + column + "`")
-			switch {
-			case isNull || strings.Contains(rest, "GENERATED"):
-				continue
-			case text == "" && m[2] == "set": // an empty member needs its number
-				text, _ = cell("`" + column + "`+0")
-				text = strings.TrimPrefix(text, "0")
+			column, sqlType, rest := m[1], m[2], m[3]
+			text, err := hex.DecodeString(cells[slices.Index(a.Columns, "`"+column+"`")])
+			isNull := err != nil
+			if !isNull && !strings.Contains(rest, "GENERATED") {
+				row[column], r.types[a.Name][column] = string(text), sqlType
 			}
-			row[column], r.types[a.Name][column] = text, m[2]
 		}
 		rows = append(rows, row)
 	}
@@ -94,7 +86,8 @@ func TestRealTypesAreEqualOrNamed(t *testing.T) {
 	for range 2 { // the second run reads no rows
 		_, said := r.run(0, dump, r.dirs...)
 		named := regexp.MustCompile(`\w+, column \w+`).FindAllString(said, -1)
-		if !slices.Equal(named, []string{"adddate, column d", "days, column day", "typed, column j",
+		if !slices.Equal(named, []string{"adddate, column d", "days, column day",
+			"emptyenum, column e", "emptyenum, column s", "typed, column j",
 			"u_day, column day", "u_stamp, column j", "u_virtual, column day"}) {
 			t.Errorf("dump names %q", named)
 		}
