@@ -48,7 +48,7 @@ func TestSQLRoundTrip(t *testing.T) {
 	c.replaceByEmptyCluster()
 	c.exec("SET GLOBAL time_zone='Europe/Lisbon'")
 	c.write("lightning.toml", fmt.Sprintf(lightningConfig, c.path("sorted"), port(c.address),
-		c.pdAddress))
+		c.number("SELECT status_port FROM information_schema.tidb_servers_info"), c.pdAddress))
 	c.env = append(c.env, "CONFIG=lightning.toml", "TMPDIR="+c.dir,
 		"PATH="+filepath.Dir(lightning)+":"+os.Getenv("PATH"))
 	type way struct{ mode, format string }
@@ -75,6 +75,7 @@ analyze = "off"
 [tidb]
 host = "127.0.0.1"
 port = %s
+status-port = %d
 user = "root"
 pd-addr = %q
 `
