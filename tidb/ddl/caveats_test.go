@@ -30,18 +30,31 @@ func TestCaveats(t *testing.T) {
 		"g text AS (j->>'$.ts/''`ts` date') STORED)":         "",
 		"KEY k ((CAST(j->'$.days' AS date ARRAY))))":         "",
 	} {
-		s := Schema{Memory: 1 << 20}
-		err := s.Read(strings.NewReader("CREATE TABLE t (ts timestamp, dt datetime, n int, "+
-			"`day` int, u int unsigned, j json, "+rest+";"), "db")
-		if err != nil {
-			t.Fatal(rest, err)
-		}
-		tables, err := s.Tables()
-		if err != nil {
-			t.Fatal(rest, err)
-		}
-		if got := fmt.Sprint(tables[0].Forms[0].Caveats()); got != "["+want+"]" {
+		table := readOneTable(t, "CREATE TABLE t (ts timestamp, dt datetime, n int, `day` int, "+
+			"u int unsigned, j json, "+rest+";")
+		if got := fmt.Sprint(table.Forms[0].Caveats()); got != "["+want+"]" {
 			t.Errorf("%s: %s, want %s", rest, got, want)
 		}
 	}
+}
+
+func TestClientTakesCreate(t *testing.T) {
+	const value = `'a\0\r\n'`
+	create := readOneTable(t, "CREATE TABLE t (b binary(4) DEFAULT "+value+");").Create
+	if !strings.Contains(create, value) {
+		t.Errorf("%q", create)
+	}
+}
+
+func readOneTable(t *testing.T, statement string) *Table {
+	t.Helper()
+	s := Schema{Memory: 1 << 20}
+	if err := s.Read(strings.NewReader(statement), "db"); err != nil {
+		t.Fatal(statement, err)
+	}
+	tables, err := s.Tables()
+	if err != nil {
+		t.Fatal(statement, err)
+	}
+	return tables[0]
 }

@@ -70,6 +70,9 @@ func sql(n interface {
 	return b.String(), err
 }
 
+// forClient escapes the bytes of a string that the mysql client would refuse or drop.
+var forClient = strings.NewReplacer("\x00", `\0`, "\r\n", `\r\n`)
+
 // build returns the finished table. Rows are encoded differently if the primary key is clustered.
 // If the statement says neither CLUSTERED nor NONCLUSTERED, Table.Forms gets a schema for each
 // case. build writes each schema as TiDB's JSON, and parses it like a stored one.
@@ -79,7 +82,7 @@ func (t *table) build() (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.Create = create + ";\n"
+	out.Create = forClient.Replace(create) + ";\n"
 	key, clustered := t.primaryKey()
 	forms := []bool{true, false} // for each form, whether its primary key is clustered
 	switch {
