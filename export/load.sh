@@ -129,7 +129,8 @@ run_lightning() {
 # makes sure that no other table is dropped.
 create_views() {
   printf '%s\n' ./*-schema-view.sql > "$work/left"
-  until cmp -s "$work/left" "$work/tried"; do
+  : > "$work/tried"
+  until [ "$(cat "$work/left")" = "$(cat "$work/tried")" ]; do
     mv "$work/left" "$work/tried"
     while IFS= read -r view; do
       [ -f "$view" ] || continue
