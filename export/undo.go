@@ -89,14 +89,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	if err := u.writeChanges(ctx, tables); err != nil {
 		return nil, err
 	}
-	// The script commits only if these checks pass.
-	for _, x := range tables {
-		if err := u.writeTableChecks(ctx, x); err != nil {
-			return nil, err
-		}
-	}
-	u.switchZone(nil)
-	if err := u.writeForeignKeyChecks(ctx, tables); err != nil {
+	if err := u.writeFinalChecks(ctx, tables); err != nil {
 		return nil, err
 	}
 	u.writeCommit()
@@ -254,27 +247,29 @@ func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 	u.out.WriteString(sqlHead + random + hidden +
 		"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;\n" +
 		"/*T! SET @@tidb_txn_mode='pessimistic' */;\nSET autocommit=0;\nSTART TRANSACTION;\n" +
+		"SET @tikv_repair_why='';\n" +
 		"SET @tikv_repair=0, @tikv_repair_rows=0, @tikv_repair_moved=0, @tikv_repair_was=0;\n")
 }
 
-// writePrepare prepares one of two statements: the first if all checks so far have passed. TiDB has
-// no SIGNAL, so the script fails by preparing its error message as a statement.
+// writePrepare prepares one of two statements: the first if all checks so far have passed. Both are
+// expressions of SQL.
 func (u *Undo) writePrepare(ifPassed, ifFailed string) {
 	fmt.Fprintf(u.out, "SET @tikv_repair_end=IF(@tikv_repair=%d,%s,%s);\n"+
-		"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, quoteText(ifPassed),
-		quoteText(ifFailed))
+		"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, ifPassed, ifFailed)
+}
+
+// writeStop ends the script if a check has failed, with the message of writeCause. TiDB has no
+// SIGNAL, so the script fails by preparing that message as a statement.
+func (u *Undo) writeStop() {
+	u.writePrepare("'DO 0'", "CONCAT('nothing was changed: ',@tikv_repair_why)")
 }
 
 // writeCommit writes the end of the script, which commits if all checks have passed. Otherwise the
 // script rolls back and fails. This also works with clients that continue after an error.
 func (u *Undo) writeCommit() {
-	why := "nothing was changed: a row was written since. See --keep-newer"
-	if u.KeepNewer {
-		why = "nothing was changed: a unique key or a foreign key needs newer rows"
-	}
-	u.writePrepare("COMMIT", "ROLLBACK")
+	u.writePrepare("'COMMIT'", "'ROLLBACK'")
 	u.out.WriteString("EXECUTE tikv_repair;\n")
-	u.writePrepare("DO 0", why)
+	u.writeStop()
 	if u.KeepNewer {
 		fmt.Fprintf(u.out, "SELECT CONCAT(@tikv_repair_rows,' of %d') AS `rows as they were`;\n",
 			u.optionalRows)

@@ -113,30 +113,31 @@ func TestMariaDBTakesBack(t *testing.T) {
 	undo := undoOf(t, world(t), shop.T1, shop.T2, worldTables...)
 	const before = "p\t0\t1\np\t1\t2\np\t2\t3\np\t3\t4\np\t4\t5\np\t8\t80\np\t9\t90\n" +
 		"c\t1\tAnn\nc\t2\tBob\no\t1\t1\topen\no\t5\t2\topen\nn\t10\t4\n"
+	const written = "a row was written since"
 	for _, c := range []struct {
 		what, since string
-		works       bool
+		cause       string // "": the script works
 	}{
-		{"nobody has written", "", true},
-		{"other rows", "insert into customers values (4,'Di'); insert into orders values (9,4,'x')", true},
-		{"a new customer has an order", "insert into orders values (9,3,'paid')", false},
-		{"a name has another case", "update customers set name='BOB' where id=2", false},
-		{"a position changed", "update places set pos=77 where id=8", false},
-		{"a row that moved is gone", "delete from places where id=8", false},
-		{"a position is taken", "insert into places values (10,5)", false},
-		{"a deleted row is there again", "insert into customers values (1,'Eve')", false},
-		{"a new row is another one", "update customers set name='Cyd' where id=3", false},
-		{"a column was added", "alter table places add note text default 'mine'", false},
+		{"nobody has written", "", ""},
+		{"other rows", "insert into customers values (4,'Di'); insert into orders values (9,4,'x')", ""},
+		{"a new customer has an order", "insert into orders values (9,3,'paid')", "its parent"},
+		{"a name has another case", "update customers set name='BOB' where id=2", written},
+		{"a position changed", "update places set pos=77 where id=8", written},
+		{"a row that moved is gone", "delete from places where id=8", written},
+		{"a position is taken", "insert into places values (10,5)", written},
+		{"a deleted row is there again", "insert into customers values (1,'Eve')", written},
+		{"a new row is another one", "update customers set name='Cyd' where id=3", written},
+		{"a column was added", "alter table places add note text default 'mine'", "other columns"},
 	} {
 		db.Run(t, []byte("drop database if exists Audit;"+after+c.since))
 		was := db.Run(t, nil, "-e", everything)
 		for _, client := range [][]string{{"--force"}, {}, {}} {
 			err := try(db, undo, client...)
 			got := db.Run(t, nil, "-e", everything)
-			if !c.works && (err == "" || got != was) {
+			if c.cause != "" && (!strings.Contains(err, c.cause) || got != was) {
 				t.Errorf("%s: %q\n%s", c.what, err, got)
 			}
-			if c.works && err != "" || c.since == "" && got != before {
+			if c.cause == "" && err != "" || c.since == "" && got != before {
 				t.Errorf("%s: %q\n%s", c.what, err, got)
 			}
 		}
@@ -238,5 +239,18 @@ func TestTwinsWithoutPartitionNames(t *testing.T) {
 	undo := printed(t, &Undo{From: old, To: now, Tables: tables, KeepNewer: true})
 	if !strings.Contains(undo, "SET `v`=8 WHERE _tidb_rowid=1 AND `p`<=>2 AND `v`<=>0;") {
 		t.Error(undo)
+	}
+}
+
+// No zone helps if an index lacks the entry with which the script would test it.
+func TestMissingIndexEntryIsNamed(t *testing.T) {
+	columns := column(2, 1, "pos", intType, `,"generated_expr_string":"a / 2"`) + "," +
+		column(3, 2, "a", intType, "")
+	_, s := storeWith(t, define(7000, "t", columns, uniquePos, shop.Begin),
+		put{handleKey(7000, 1), row(3, 8), shop.T1}, put{handleKey(7000, 1), nil, shop.T2})
+	probe, _, _ := strings.Cut(undoOf(t, s, shop.T1, shop.T2, "t"), "\nPREPARE ")
+	if !strings.Contains(probe, "index pos of Audit.t lacks the entry") ||
+		strings.Contains(probe, "give diff") || strings.Contains(probe, "`Audit`.`t`") {
+		t.Error(probe)
 	}
 }

@@ -85,9 +85,15 @@ func (u *Undo) writeProbe(ctx context.Context, x *tableUndo) error {
 		}
 	}
 	fmt.Fprintf(u.out, "DROP TEMPORARY TABLE %s;\n", x.probeTable())
-	u.writePrepare("DO 0", fmt.Sprintf("nothing was changed: give diff the --time-zone in which "+
-		"%s was written. Its generated columns would differ in %s, or with the SQL_MODE of this "+
-		"file", x.Name(), zoneName(x.zone)))
+	cause := fmt.Sprintf("give diff the --time-zone in which %s was written. Its generated "+
+		"columns would differ in %s, or with the SQL_MODE of this file", x.Name(), zoneName(x.zone))
+	if index := x.incompleteIndex; index != nil {
+		cause = fmt.Sprintf("index %s of %s lacks the entry of a row, so no zone can be tested. "+
+			"Take the old rows from dump --format sql --at %s", index.Name, x.Name(), u.From.T)
+		u.Warn("the script will change nothing: " + cause)
+	}
+	u.writeCause(cause)
+	u.writeStop()
 	return nil
 }
 
@@ -184,6 +190,7 @@ func (u *Undo) writeProbedRows(x *tableUndo, rows []*probedRow) {
 		number := fmt.Sprint(len(checks.conditions))
 		inserts.add(insertInto(table, names, append([]string{number}, row.inputs...)))
 		if len(row.unread) > 0 {
+			x.incompleteIndex = row.unread[0]
 			row.conditions = []string{"FALSE /* an index has no entry for this row */"}
 		}
 		checks.add(table, probeName+"="+number+" AND "+strings.Join(row.conditions, " AND "))

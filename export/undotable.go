@@ -35,6 +35,8 @@ type tableUndo struct {
 	// mayShareKeys is true if only its partition identifies a row, and --schema cannot name that.
 	// A row is then found by all its values, in a statement of its own.
 	mayShareKeys bool
+	// incompleteIndex is one in which Undo.writeProbe has not found the entry of a row; nil: none.
+	incompleteIndex *tidb.Index
 
 	// Undo.prepare sets the other fields, in one pass over the table's changes.
 

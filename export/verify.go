@@ -67,6 +67,12 @@ func (u *Undo) writeCheck(n int, query string) {
 	u.writeAddition("@tikv_repair", query)
 }
 
+// writeCause gives the checks since its last call their message. That of the first failure stays.
+func (u *Undo) writeCause(cause string) {
+	fmt.Fprintf(u.out, "SET @tikv_repair_why=IF(@tikv_repair=%d OR @tikv_repair_why<>'',"+
+		"@tikv_repair_why,%s);\n", u.wantSum, quoteText(cause))
+}
+
 // writeAddition writes SQL that adds the result of a query to a variable. It needs two statements:
 // in a single one, TiDB v8.5 reads the variable as 0 if the query has a subquery.
 //
@@ -136,23 +142,45 @@ func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64
 	return nil
 }
 
+// writeFinalChecks writes the checks that follow all changes.
+func (u *Undo) writeFinalChecks(ctx context.Context, tables []*tableUndo) error {
+	for _, x := range tables {
+		if err := u.writeTableChecks(ctx, x); err != nil {
+			return err
+		}
+	}
+	if u.KeepNewer {
+		u.writeCause("a unique key needs newer rows")
+	} else {
+		u.writeCause("a row was written since. See --keep-newer")
+	}
+	for _, x := range tables {
+		if x.moved > 0 {
+			u.writeColumnCheck(x)
+		}
+	}
+	u.switchZone(nil)
+	return u.writeForeignKeyChecks(ctx, tables)
+}
+
+// writeColumnCheck writes the check that a table has exactly the known columns. A moved row is
+// inserted again with these. It would lose its values in columns that were added since.
+func (u *Undo) writeColumnCheck(x *tableUndo) {
+	var names []string
+	for _, c := range x.Info.Columns {
+		if c.State == tidb.Public && !c.Hidden {
+			names = append(names, quoteText(string(c.Name)))
+		}
+	}
+	u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
+		"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
+		strings.Join(names, ","), len(names), quoteText(x.DB.Name), quoteText(string(x.Info.Name))))
+	u.writeCause(x.Name() + " has other columns now, whose values would be lost")
+}
+
 // writeTableChecks writes the checks that the changed and deleted rows of a table have their
 // earlier values, and that the added rows are gone.
 func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
-	// A moved row is inserted again with the columns that are known here. It would lose its values
-	// in columns that were added since. So check that the table has exactly the known columns.
-	if x.moved > 0 {
-		var names []string
-		for _, c := range x.Info.Columns {
-			if c.State == tidb.Public && !c.Hidden {
-				names = append(names, quoteText(string(c.Name)))
-			}
-		}
-		u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
-			"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
-			strings.Join(names, ","), len(names), quoteText(x.DB.Name),
-			quoteText(string(x.Info.Name))))
-	}
 	u.switchZone(x.zone)
 	there, movedBack := newCounter(u.writeRowCheck), newCounter(u.writeCheck)
 	gone := &conditionBatch{write: func(source, where string, n int) {
@@ -241,6 +269,10 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) e
 			}
 		}
 		orphans.flush()
+		if len(seen) > 0 {
+			u.writeCause("a row of " + fk.child.Name() + " would lack its parent in " +
+				fk.parent.Name())
+		}
 	}
 	return nil
 }
