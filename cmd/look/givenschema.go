@@ -105,7 +105,7 @@ func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 		return matched.Tables, err
 	}
 	if n := a.statements.Others; n > 0 {
-		a.Warn("--schema has %s: load them from there, after the tables",
+		a.Warn("--schema has %s: load them from there, sequences before the tables",
 			text.Plural(n, "view, sequence or stored program",
 				"views, sequences or stored programs"))
 	}
