@@ -1,5 +1,7 @@
+import java.io.BufferedReader;
 import java.io.BufferedWriter;
 import java.io.IOException;
+import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -27,7 +29,6 @@ import org.rocksdb.RocksDBException;
 import org.rocksdb.RocksIterator;
 import org.rocksdb.Slice;
 import org.rocksdb.Statistics;
-import org.rocksdb.StatsLevel;
 import org.rocksdb.TickerType;
 import org.rocksdb.WALRecoveryMode;
 
@@ -107,10 +108,23 @@ public final class Oracle {
   public static void main(String[] args) {
     try {
       RocksDB.loadLibrary();
-      new Oracle(args).run();
+      if (args.length > 0) {
+        new Oracle(args).run();
+      } else {
+        serve();
+      }
     } catch (Exception e) {
       System.err.println(e.getClass().getSimpleName() + ": " + e.getMessage());
       System.exit(1);
+    }
+  }
+
+  /** Takes each line of standard input as a command line, separated by tabs. Each answer ends with the line {@code end}. */
+  private static void serve() throws Exception {
+    BufferedReader requests = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    for (String line = requests.readLine(); line != null; line = requests.readLine()) {
+      new Oracle(line.split("\t")).run();
+      System.out.println("end");
     }
   }
 
@@ -138,7 +152,6 @@ public final class Oracle {
         BloomFilter bloom = new BloomFilter(10, false);
         DBOptions dbOptions = newDBOptions();
         ColumnFamilyOptions plain = familyOptions(bloom)) {
-      statistics.setStatsLevel(StatsLevel.ALL);
       dbOptions.setParanoidChecks(true).setWalRecoveryMode(WALRecoveryMode.PointInTimeRecovery).setStatistics(statistics);
       List<ColumnFamilyDescriptor> descriptors = new ArrayList<>();
       for (byte[] name : names) {

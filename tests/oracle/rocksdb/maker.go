@@ -27,7 +27,7 @@ func Make(tb testing.TB, v Version, dir string, cfs []string, ops []Op) {
 	if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 		tb.Fatal(err)
 	}
-	args := java(tb, v, tmp, "Maker", append([]string{dir, file}, cfs...)...)
+	args := java(tb, v, "Maker", append([]string{dir, file}, cfs...)...)
 	if _, err := run("java", args...); err != nil {
 		tb.Fatalf("RocksDB %s: %v", v, err)
 	}

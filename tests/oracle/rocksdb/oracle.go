@@ -151,7 +151,7 @@ func classes(v Version) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	args := append([]string{"-cp", jarFile, "-d", tmp}, sources...)
+	args := append([]string{"-J-XX:TieredStopAtLevel=1", "-cp", jarFile, "-d", tmp}, sources...)
 	if _, err := run("javac", args...); err != nil {
 		return "", err
 	}
@@ -246,7 +246,7 @@ func ReadFS(tb testing.TB, v Version, fs vfs.FS, dir string, o Options) (*Result
 }
 
 // java returns the arguments that start a class of this directory with a version of RocksDB.
-func java(tb testing.TB, v Version, tmp, class string, args ...string) []string {
+func java(tb testing.TB, v Version, class string, args ...string) []string {
 	tb.Helper()
 	jarFile, err := jar(v)
 	if err != nil {
@@ -256,9 +256,8 @@ func java(tb testing.TB, v Version, tmp, class string, args ...string) []string 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ErrorFile=" +
-		filepath.Join(tmp, "hs_err.log"),
-		"-Djava.io.tmpdir=" + tmp, "-Djava.library.path=" + classDir,
+	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+ErrorFileToStderr",
+		"-Djava.library.path=" + classDir,
 		"-cp", jarFile + string(filepath.ListSeparator) + classDir,
 		class}, args...)
 }
@@ -266,7 +265,7 @@ func java(tb testing.TB, v Version, tmp, class string, args ...string) []string 
 func readCopy(tb testing.TB, v Version, tmp, db string, o Options) (*Result, error) {
 	tb.Helper()
 	out := filepath.Join(tmp, "rows.tsv")
-	args := java(tb, v, tmp, "Oracle", db, "out="+out)
+	args := []string{db, "out=" + out}
 	if o.ReadWrite {
 		args = append(args, "mode=rw")
 	}
@@ -304,7 +303,7 @@ func readCopy(tb testing.TB, v Version, tmp, db string, o Options) (*Result, err
 		}
 		args = append(args, "ask="+file)
 	}
-	stdout, err := run("java", args...)
+	stdout, err := askOracle(tb, v, args)
 	if err != nil {
 		return nil, fmt.Errorf("RocksDB %s: %w", v, err)
 	}
