@@ -27,6 +27,8 @@ all:
 END
 export ANSIBLE_PIPELINING=1 ANSIBLE_HOME=$t/ansible PYTHONWARNINGS=ignore
 export ANSIBLE_BECOME_ALLOW_SAME_USER=1
+export COMPILED_MODULES=$t/python PYTHONPATH=$t/python
+install -D -t "$t/python" tests/fleet/sitecustomize.py
 inventory=(-i "$FLEET/ansible/inventory.yml" -i "$t/here.yml")
 play() {
   "$ANSIBLE_BIN/ansible-playbook" "${inventory[@]}" --become-password-file "$t/password" \

@@ -94,6 +94,8 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	must(t, os.Setenv("PATH", bin+":"+os.Getenv("PATH")))
 	must(t, os.Setenv("KUBECONFIG", c.path("kubeconfig")))
 	must(t, os.Setenv("KUBECACHEDIR", c.path("cache")))
+	// A third of kubectl's time goes into parsing its English help texts. It has few French ones.
+	must(t, os.Setenv("LANG", "fr_FR.UTF-8"))
 	must(t, shell(`mount -t proc proc /proc; mount -t tmpfs -o mode=755 none /run
 		mkdir $1; cd $1; mkdir hosts
 		echo 127.0.0.1 localhost > hosts/all; mount --bind hosts/all /etc/hosts

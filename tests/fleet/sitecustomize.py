@@ -1,0 +1,24 @@
+"""Lets Python compile each file of Ansible's modules only once.
+
+Each task gets its module as sources in a ZIP file. Compiling them takes most of its time.
+"""
+import hashlib
+import marshal
+import os
+import zipimport
+
+compile_source = zipimport._compile_source
+
+
+def compile_once(path, source):
+    cached = os.path.join(os.environ["COMPILED_MODULES"], hashlib.sha1(source).hexdigest())
+    if not os.path.exists(cached):
+        part = f"{cached}.{os.getpid()}"  # the tasks of several hosts run at once
+        with open(part, "wb") as file:
+            marshal.dump(compile_source(path, source), file)
+        os.replace(part, cached)
+    with open(cached, "rb") as file:
+        return marshal.loads(file.read())
+
+
+zipimport._compile_source = compile_once
