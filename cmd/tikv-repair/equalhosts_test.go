@@ -54,7 +54,7 @@ func TestFixturesOnHosts(t *testing.T) {
 					line += " --pd h4:/pd"
 				}
 			}
-			local := cloneMem(t, s.far)
+			local := fixtures.Clone(t, s.far)
 			force := " --force=" + strings.Join(forceable(), ",")
 			for _, line := range []string{line + " -n --verbose", line + force + " -y --json"} {
 				var here strings.Builder

@@ -160,7 +160,7 @@ func TestRowOfOneStore(t *testing.T) {
 	says(t, mem, 2, dumpAll+threeStores, "store 4 has 1 committed row", "the majority lacks")
 	says(t, mem, 1, recover+threeStores, "rows-deleted", "--winner", "--force")
 
-	forced := cloneMem(t, mem)
+	forced := fixtures.Clone(t, mem)
 	says(t, forced, 0, recover+" --force=rows-deleted"+threeStores)
 	if says(t, forced, 0, dumpAll+threeStores) != without {
 		t.Error("--force has not given the rows of the majority")
@@ -183,7 +183,7 @@ func TestNoMajority(t *testing.T) {
 	says(t, two, 1, "check"+left, "no-majority")
 	says(t, two, 2, dumpAll+left, "no majority shows which one is right")
 	says(t, two, 1, recover+left, "no-majority", "6F6464 at ", "--winner")
-	forced := cloneMem(t, two)
+	forced := fixtures.Clone(t, two)
 	says(t, forced, 0, recover+" --force=no-majority"+left, "no majority shows", "Done in")
 	says(t, forced, 0, "check"+left)
 	says(t, two, 0, fmt.Sprintf("%s --winner %d=4%s", recover, region, left),
@@ -226,7 +226,7 @@ func TestUnreadRowsAreNamed(t *testing.T) {
 	t.Parallel()
 	const recover = "recover --yes --pd /pd --failed-stores 1,5,9 /store0 /store1"
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
-	says(t, cloneMem(t, mem), 0, recover+" --quick", "were not compared.\n",
+	says(t, fixtures.Clone(t, mem), 0, recover+" --quick", "were not compared.\n",
 		"check /store0 /store1")
 	out := says(t, mem, 0, recover, "hold the same data")
 	if strings.Contains(out, "not compared") {

@@ -73,6 +73,10 @@ func scripts(t *testing.T) testscript.Params {
 	return testscript.Params{
 		Dir:           "../../tests/cli",
 		UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
+		Setup: func(env *testscript.Env) error {
+			env.Setenv("GOGC", os.Getenv("GOGC")) // see TEST in the Makefile
+			return nil
+		},
 		Condition: func(name string) (bool, error) {
 			if name != "root" {
 				return false, errors.New("unknown condition " + name)

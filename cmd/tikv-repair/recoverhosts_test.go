@@ -69,18 +69,10 @@ func newCutCluster(t *testing.T) (c *cutCluster, before, after *vfs.MemFS) {
 			commits[len(commits)-len(commits)/16].CommitTS)}
 	before = fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
 	c.old, _ = c.state(before)
-	after = cloneMem(t, before)
+	after = fixtures.Clone(t, before)
 	c.must(after, c.repair)
 	c.repaired, _ = c.state(after)
 	return c, before, after
-}
-
-func cloneMem(t *testing.T, from *vfs.MemFS) *vfs.MemFS {
-	to := vfs.NewMem()
-	if _, err := vfs.Clone(from, to, "/", "/"); err != nil {
-		t.Fatal(err)
-	}
-	return to
 }
 
 // must runs a command from a new control host.
@@ -119,7 +111,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 	next func(far *vfs.MemFS, begun bool) map[string]string) {
 	t := c.t
 	run := func(n *hosts.Net, out io.Writer) (*vfs.MemFS, int) {
-		s := twoSides{vfs.NewMem(), cloneMem(t, from)}
+		s := twoSides{vfs.NewMem(), fixtures.Clone(t, from)}
 		return s.far, newApp(s.env(n, out, "")).Run(t.Context(), strings.Fields(line))
 	}
 	whole := new(hosts.Net)
@@ -179,7 +171,7 @@ func TestLinkIsCutDuringRecover(t *testing.T) {
 	c, before, _ := newCutCluster(t)
 	c.cutEverywhere(before, c.repair, func(far *vfs.MemFS, begun bool) map[string]string {
 		if begun {
-			back := cloneMem(t, far)
+			back := fixtures.Clone(t, far)
 			c.must(back, c.undo)
 			if got, _ := c.state(back); !maps.Equal(got, c.old) {
 				t.Fatalf("undo: %s", cmp.Diff(c.old, got))

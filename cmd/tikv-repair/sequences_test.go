@@ -45,7 +45,7 @@ const sequencePD = "h9:/pd"
 func (e *explorer) run(w world, n *hosts.Net, line string) (world, int, string) {
 	s, out := twoSides{vfs.NewMem(), w.far}, new(strings.Builder)
 	if !strings.HasPrefix(line, "status") && !strings.HasPrefix(line, "check") {
-		s.far = cloneMem(e.T, w.far)
+		s.far = fixtures.Clone(e.T, w.far)
 	}
 	env := s.env(n, out, "yes")
 	e.clock += time.Second // each repair has its own id

@@ -53,7 +53,7 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 	for _, line := range lines {
 		var out strings.Builder
 		n := new(hosts.Net)
-		status := newApp(twoSides{s.control, cloneMem(t, s.far)}.env(n, &out, "yes")).Run(
+		status := newApp(twoSides{s.control, fixtures.Clone(t, s.far)}.env(n, &out, "yes")).Run(
 			t.Context(), strings.Fields(line+" h1:/store0 h2:/store1 h3:/store2"))
 		calls, _ := n.Wait()
 		if status > 1 || strings.HasPrefix(line, "reset") &&

@@ -207,7 +207,9 @@ func plannedSides(t *testing.T) (fresh func() twoSides) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func() twoSides { return twoSides{cloneMem(t, s.control), cloneMem(t, s.far)} }
+	return func() twoSides {
+		return twoSides{fixtures.Clone(t, s.control), fixtures.Clone(t, s.far)}
+	}
 }
 
 const secret = "only for the control host"

@@ -42,31 +42,10 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// clone copies a file system, and gives it a temporary directory. vfs.Clone does the same,
-// but takes three times as long.
+// clone copies a file system, and gives it a temporary directory.
 func clone(t testing.TB, from *vfs.MemFS) *vfs.MemFS {
-	to := vfs.NewMem()
+	to := fixtures.Clone(t, from)
 	must(t, to.MkdirAll("/tmp", 0o755))
-	buf := make([]byte, 1<<20)
-	var copyDir func(dir string)
-	copyDir = func(dir string) {
-		names, err := from.List(dir)
-		must(t, errors.Join(err, to.MkdirAll(dir, 0o755)))
-		for _, name := range names {
-			path := from.PathJoin(dir, name)
-			if info, err := from.Stat(path); err == nil && info.IsDir() {
-				copyDir(path)
-				continue
-			}
-			in, err := from.Open(path)
-			must(t, err)
-			out, err := to.Create(path, base.DiskWriteCategory)
-			must(t, err)
-			_, err = io.CopyBuffer(out, in, buf)
-			must(t, errors.Join(err, in.Close(), out.Close()))
-		}
-	}
-	copyDir("/")
 	return to
 }
 

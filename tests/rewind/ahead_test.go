@@ -30,7 +30,7 @@ func TestResetWithoutQuestion(t *testing.T) {
 		mem := shapedMem(t, name, shape)
 		o.Threads, o.Memory = 1, 64<<20
 		run := func(ask bool) (*agent.Rewind, map[string]string) {
-			mem := cloneMem(t, mem)
+			mem := fixtures.Clone(t, mem)
 			o := o
 			o.Ask = ask
 			res := reset(t, fixtures.Disk(errorfs.Wrap(mem, errorfs.InjectorFunc(

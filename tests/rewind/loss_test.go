@@ -110,7 +110,7 @@ func TestUnreadableRowsAreNamed(t *testing.T) {
 		quick := to(at)
 		quick.Quick = true
 		for _, o := range []resets.Options{quick, forced(to(at), "unreadable-rows")} {
-			if res := reset(t, fixtures.Disk(cloneMem(t, c.mem)), dataDir,
+			if res := reset(t, fixtures.Disk(fixtures.Clone(t, c.mem)), dataDir,
 				o); res.State != commit.StateDone {
 				t.Errorf("%s: %+v", what, res)
 			}

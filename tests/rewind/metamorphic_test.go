@@ -61,7 +61,7 @@ func TestMetamorphic(t *testing.T) {
 						what := fmt.Sprintf("%s at %s (%v), %d threads, %d KiB, copy %v, "+
 							"interrupted %v", name, ts, sh, threads, memory>>10, !noCopy,
 							interrupted)
-						fs := fixtures.Disk(errorfs.Wrap(cloneMem(t, mem),
+						fs := fixtures.Disk(errorfs.Wrap(fixtures.Clone(t, mem),
 							errorfs.InjectorFunc(func(op errorfs.Op) error {
 								if op.Kind == errorfs.OpCreate && strings.Contains(op.Path,
 									scan.SpillDirName) {

@@ -267,7 +267,7 @@ func stranger(t *testing.T, name string, flush bool) *vfs.MemFS {
 	}
 	db.Close()
 
-	out := cloneMem(t, mem)
+	out := fixtures.Clone(t, mem)
 	ok(out.RemoveAll(dataDir + "/db"))
 	if done, err := vfs.Clone(vfs.Default, out, dir, dataDir+"/db"); err != nil || !done {
 		t.Fatal(done, err)
@@ -325,7 +325,7 @@ func TestRewindOfWhatRocksDBWrote(t *testing.T) {
 					t.Run(ts.String(), func(t *testing.T) { b.oneMoment(t, ts) })
 				}
 				at := named(t, name)[1]
-				after := cloneMem(t, mem)
+				after := fixtures.Clone(t, mem)
 				reset(t, fixtures.Disk(after), dataDir, to(at))
 				judge(t, after, at, oracle.V8_10)
 			})

@@ -46,7 +46,7 @@ func TestRawV2(t *testing.T) {
 	was := tree(t, mem, dataDir)
 	for i, ts := range named(t, "raw-v2") {
 		want := fixtures.ExpectAt(t, "raw-v2", uint64(ts))
-		mem := cloneMem(t, mem)
+		mem := fixtures.Clone(t, mem)
 		fs := fixtures.Disk(mem)
 		o := to(ts)
 		// The last moment has nothing above it.

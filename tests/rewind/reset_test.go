@@ -85,7 +85,7 @@ func TestResetInAnyShape(t *testing.T) {
 }
 
 func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
-	mem := cloneMem(t, b.mem)
+	mem := fixtures.Clone(t, b.mem)
 	fs := fixtures.Disk(mem)
 	res := reset(t, fs, dataDir, to(ts))
 	problems := problemNames(res.Problems)

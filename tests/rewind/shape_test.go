@@ -412,13 +412,3 @@ func shapedMem(t testing.TB, name string, sh shape) *vfs.MemFS {
 	sh.apply(t, mem)
 	return mem
 }
-
-// cloneMem copies a file system in memory.
-func cloneMem(t testing.TB, from vfs.FS) *vfs.MemFS {
-	t.Helper()
-	to := vfs.NewMem()
-	if ok, err := vfs.Clone(from, to, "/", "/"); err != nil || !ok {
-		t.Fatalf("clone: %v %v", ok, err)
-	}
-	return to
-}

@@ -30,7 +30,7 @@ func TestFenceInFileThatStays(t *testing.T) {
 		mem := shapedMem(t, name, plain())
 		for _, ts := range named(t, name) {
 			found := int64(0)
-			fs := fixtures.Disk(cloneMem(t, mem))
+			fs := fixtures.Disk(fixtures.Clone(t, mem))
 			res := reset(t, fs, dataDir, to(ts))
 			s := open(t, fs, dataDir)
 			vis := contentOf(t, s)[scan.CFWrite]

@@ -104,7 +104,7 @@ func TestVerifyFindsWhatIsWrong(t *testing.T) {
 		}, []string{"records-decode"}, []string{"records-decode"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			mem := cloneMem(t, good)
+			mem := fixtures.Clone(t, good)
 			sh := plain()
 			sh.edit = c.edit
 			sh.apply(t, mem)
@@ -118,7 +118,7 @@ func TestVerifyFindsWhatIsWrong(t *testing.T) {
 	}
 	// A version above T that a tombstone hides is there all the same: TiKV's garbage collection
 	// would see it.
-	mem := cloneMem(t, good)
+	mem := fixtures.Clone(t, good)
 	sh := plain()
 	sh.junk, sh.junkAbove = 0.05, at
 	sh.apply(t, mem)
