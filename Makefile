@@ -140,15 +140,16 @@ lint: ## gofmt, go vet, staticcheck, the rules of tests/arch, and the tests of t
 	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(UNOPTIMISED) $(TEST) -short .; }
 	$(TEST) -count=1 ./tests/arch
 
-# Where nothing runs at the same time there is no race: only packages whose text starts goroutines (of scan: check; of the commands:
-# those with a progress report), and the rewind as a whole. Skipped are tests with --threads=1.
+# Where nothing runs at the same time there is no race: only packages whose code starts goroutines (of scan: check; of the commands:
+# those with a progress report), the tests of other packages that do, and the rewind as a whole. Skipped are tests with --threads=1.
 # With GORACE, the detector reuses its memory for large buffers, and does not map it anew.
 .PHONY: race
 race: export GORACE ?= clear_shadow_mmap_threshold=67108864
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
-	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
+	@pkgs=$$(grep -rlE --include='*.go' --exclude='*_test.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
-	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/check ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -run 'Parallel|Concurrent' ./engine/rocks/sst ./engine/titan
 	CGO_ENABLED=1 $(TEST) -race -run StoresWorkSideBySide ./tests/quorum
 
 .PHONY: fuzz
