@@ -1,6 +1,6 @@
 """Lets Python compile each file of Ansible's modules only once.
 
-Each task gets its module as sources in a ZIP file. Compiling them takes most of its time.
+Each task gets its module as sources in a ZIP file, for which Python keeps no bytecode.
 """
 import hashlib
 import marshal
