@@ -27,6 +27,7 @@ all:
 END
 export ANSIBLE_PIPELINING=1 ANSIBLE_HOME=$t/ansible PYTHONWARNINGS=ignore
 export ANSIBLE_BECOME_ALLOW_SAME_USER=1
+unset PYTHONUNBUFFERED # Python would read each module from its pipe byte by byte
 export COMPILED_MODULES=$t/python PYTHONPATH=$t/python
 install -D -t "$t/python" tests/fleet/sitecustomize.py
 inventory=(-i "$FLEET/ansible/inventory.yml" -i "$t/here.yml")

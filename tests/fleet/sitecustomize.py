@@ -1,7 +1,9 @@
-"""Lets Python compile each file of Ansible's modules only once.
+"""Shortens the start of Ansible's hundreds of processes.
 
-Each task gets its module as sources in a ZIP file, for which Python keeps no bytecode.
+Each task gets its module as sources in a ZIP file, for which Python keeps no bytecode. With
+this file it compiles each source only once.
 """
+import gc
 import hashlib
 import marshal
 import os
@@ -22,3 +24,4 @@ def compile_once(path, source):
 
 
 zipimport._compile_source = compile_once
+gc.disable()  # no process lives long enough to need it

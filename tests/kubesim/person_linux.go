@@ -46,10 +46,13 @@ type Screen struct {
 // shim stands before kubectl in PATH.
 const shim = `#!/bin/sh
 PATH=${PATH#*:}
-n=$({ flock 1; echo "$*"; grep -Ec -e "$COUNTED" "$0.calls" >&3; } 3>&1 >> "$0.calls")
-if [ "$AT" != 0 ] && [ "$n" = "$AT" ] && echo "$*" | grep -Eq -e "$COUNTED"; then
-  kill -"$SIGNAL" "$TOOL_PID"; exit 1
+if [ "$AT" != 0 ] && echo "$*" | grep -Eq -e "$COUNTED"; then
+  n=$({ flock 1; echo "$*"; grep -Ec -e "$COUNTED" "$0.calls" >&3; } 3>&1 >> "$0.calls")
+  if [ "$n" = "$AT" ]; then kill -"$SIGNAL" "$TOOL_PID"; exit 1; fi
+else
+  echo "$*" >> "$0.calls"
 fi
+export ` + quickStart + `
 exec kubectl "$@"
 `
 
