@@ -88,8 +88,8 @@ func (u *Undo) writeProbe(ctx context.Context, x *tableUndo) error {
 	cause := fmt.Sprintf("give diff the --time-zone in which %s was written. Its generated "+
 		"columns would differ in %s, or with the SQL_MODE of this file", x.Name(), zoneName(x.zone))
 	if index := x.incompleteIndex; index != nil {
-		cause = fmt.Sprintf("index %s of %s lacks the entry of a row, so no zone can be tested. "+
-			"Take the old rows from dump --format sql --at %s", index.Name, x.Name(), u.From.T)
+		cause = fmt.Sprintf("index %s of %s lacks the entry of a row, so no zone can be tested. %s",
+			index.Name, x.Name(), u.adviseDump())
 		u.Warn("the script will change nothing: " + cause)
 	}
 	u.writeCause(cause)

@@ -73,6 +73,11 @@ func (u *Undo) writeCause(cause string) {
 		"@tikv_repair_why,%s);\n", u.wantSum, quoteText(cause))
 }
 
+// adviseDump returns the next step for rows that no script can restore.
+func (u *Undo) adviseDump() string {
+	return fmt.Sprintf("Take the old rows from dump --format sql --at %s", u.From.T)
+}
+
 // writeAddition writes SQL that adds the result of a query to a variable. It needs two statements:
 // in a single one, TiDB v8.5 reads the variable as 0 if the query has a subquery.
 //
@@ -150,7 +155,7 @@ func (u *Undo) writeFinalChecks(ctx context.Context, tables []*tableUndo) error 
 		}
 	}
 	if u.KeepNewer {
-		u.writeCause("a unique key needs newer rows")
+		u.writeCause("a unique key needs newer rows. " + u.adviseDump())
 	} else {
 		u.writeCause("a row was written since. See --keep-newer")
 	}
@@ -175,7 +180,7 @@ func (u *Undo) writeColumnCheck(x *tableUndo) {
 	u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
 		"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
 		strings.Join(names, ","), len(names), quoteText(x.DB.Name), quoteText(string(x.Info.Name))))
-	u.writeCause(x.Name() + " has other columns now, whose values would be lost")
+	u.writeCause(x.Name() + " has other columns now, whose values would be lost. " + u.adviseDump())
 }
 
 // writeTableChecks writes the checks that the changed and deleted rows of a table have their
@@ -271,7 +276,7 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) e
 		orphans.flush()
 		if len(seen) > 0 {
 			u.writeCause("a row of " + fk.child.Name() + " would lack its parent in " +
-				fk.parent.Name())
+				fk.parent.Name() + ". Restore a deleted parent first, or delete the newer child")
 		}
 	}
 	return nil

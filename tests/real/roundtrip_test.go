@@ -95,8 +95,7 @@ func TestSQLTakeBack(t *testing.T) {
 			c.execIn(d, "BEGIN", since)
 			want[table] = c.readRows(d, table.name)
 			c.execIn(d, "ROLLBACK", table.wrong)
-			commits[table] = mvcc.TS(
-				c.number("SELECT JSON_EXTRACT(@@tidb_last_txn_info, '$.commit_ts')"))
+			commits[table] = c.lastCommit()
 			c.exec(since)
 		}
 	}
@@ -127,6 +126,44 @@ func TestSQLTakeBack(t *testing.T) {
 	if stopped == 0 {
 		c.Error("no table has needed its zone")
 	}
+}
+
+// A script that would break a foreign key, or lose the values of a new column, changes nothing. It
+// names the cause and the next step, and it works once that cause is gone.
+func TestSQLScriptStops(t *testing.T) {
+	client, _ := exec.LookPath("mysql")
+	need(t, "mysql", client)
+	c, d := newEmptyTiDB(t, oneStore), &seededDatabase{name: "test", zone: "+00:00"}
+	c.db.SetMaxOpenConns(1)
+	c.execIn(d, "CREATE TABLE parent (id int PRIMARY KEY, u int UNIQUE)",
+		"CREATE TABLE child (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES parent (id))",
+		"INSERT INTO parent VALUES (1,1), (2,2)", "INSERT INTO child VALUES (1,1)")
+	for _, x := range []struct{ table, wrong, since, step, cure string }{
+		{"child", "DELETE FROM child", "DELETE FROM parent WHERE id=1",
+			"Restore a deleted parent", "INSERT INTO parent VALUES (1,1)"},
+		{"parent", "INSERT INTO parent VALUES (3,3)", "INSERT INTO child VALUES (3,3)",
+			"delete the newer child", "DELETE FROM child WHERE id=3"},
+		{"parent", "UPDATE parent SET u=9 WHERE id=2", "ALTER TABLE parent ADD note int",
+			"would be lost. Take the old rows from dump", "ALTER TABLE parent DROP note"},
+	} {
+		want := c.readRows(d, x.table)
+		c.execIn(d, x.wrong)
+		commit := c.lastCommit()
+		c.exec(x.since)
+		time.Sleep(pastRecent)
+		if said := c.takeBack(d, x.table, commit, want, nil); !strings.Contains(said, x.step) {
+			c.Errorf("after %s, the script says %q, want %q", x.since, said, x.step)
+		}
+		c.exec(x.cure)
+		if said := c.takeBack(d, x.table, commit, want, nil); said != "" {
+			c.Errorf("after %s: %s", x.cure, said)
+		}
+	}
+}
+
+// lastCommit returns the commit timestamp of the session's last transaction.
+func (c *sqlBank) lastCommit() mvcc.TS {
+	return mvcc.TS(c.number("SELECT JSON_EXTRACT(@@tidb_last_txn_info, '$.commit_ts')"))
 }
 
 // takeBack makes and runs the script for a transaction, and returns its error. The table must then
