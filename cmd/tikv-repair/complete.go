@@ -8,8 +8,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// completeValues tells the shell which values some flags can have.
+// completeValues calls registerValues if a shell asks for completions. That takes longer than to
+// make all commands, and cobra keeps the registered flags until the process ends.
 func completeValues(root *cobra.Command) {
+	begin := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Name() == cobra.ShellCompRequestCmd {
+			registerValues(root)
+		}
+		return begin(cmd, args)
+	}
+}
+
+// registerValues tells the shell which values some flags can have.
+func registerValues(root *cobra.Command) {
 	values := map[string]cobra.CompletionFunc{
 		"force":    fixedCompletions(problem.Names()...),
 		"cf":       fixedCompletions("default", "lock", "write", "raft"),
