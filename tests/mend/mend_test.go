@@ -300,7 +300,7 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 func (w *world) clone(t testing.TB) *world {
 	t.Helper()
 	n := &world{w.store, vfs.NewMem()}
-	_, err := vfs.Clone(w.mem, n.mem, w.dir, w.dir)
+	err := fixtures.ClonePath(w.mem, n.mem, w.dir)
 	must(t, err)
 	return n
 }

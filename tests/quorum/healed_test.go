@@ -75,8 +75,7 @@ var damages = []struct {
 // damaged is a cluster that was read before its files were damaged.
 func damaged(t testing.TB, name string, damage []func(testing.TB, *vfs.MemFS)) subset {
 	t.Helper()
-	a := &archive{name: name, mem: fixtures.Mem(t, name)}
-	a.read(t, fixtures.Stores(t, name))
+	a := undamaged(t, name)
 	for _, d := range damage {
 		d(t, a.mem)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -36,9 +37,27 @@ type archive struct {
 
 func load(t testing.TB, name string) *archive {
 	t.Helper()
-	a := &archive{name: name, mem: fixtures.Mem(t, name), history: historyOf(t, name),
-		facts: fixtures.Facts(t, name)}
-	a.read(t, storeDirs(t, a.mem))
+	a := undamaged(t, name)
+	a.history, a.facts = historyOf(t, name), fixtures.Facts(t, name)
+	return a
+}
+
+var undamagedArchives sync.Map // name -> archive without mem
+
+// undamaged returns a fixture in a new file system. All tests share what was read from its stores.
+func undamaged(t testing.TB, name string) *archive {
+	t.Helper()
+	mem := fixtures.Mem(t, name)
+	if known, ok := undamagedArchives.Load(name); ok {
+		a := known.(archive)
+		a.mem = mem
+		return &a
+	}
+	a := &archive{name: name, mem: mem}
+	a.read(t, storeDirs(t, mem))
+	shared := *a
+	shared.mem = nil
+	undamagedArchives.Store(name, shared)
 	return a
 }
 
@@ -106,9 +125,7 @@ func (s subset) copyOf(t testing.TB) *vfs.MemFS {
 	t.Helper()
 	to := vfs.NewMem()
 	for _, d := range s.survive {
-		if ok, err := vfs.Clone(s.mem, to, d, d); err != nil || !ok {
-			t.Fatal(ok, err)
-		}
+		must(t, fixtures.ClonePath(s.mem, to, d))
 	}
 	return to
 }
