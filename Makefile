@@ -222,6 +222,8 @@ test-all: oracle-deps ## the tests of test, exhaustive, crash and oracle, each o
 .PHONY: oracle-deps
 oracle-deps: $(ORACLE_JARS) $(RAFTENGINE_JUDGE) $(ETCD_JUDGE) ## fetch real RocksDB (rocksdbjni, Maven Central), build real raft-engine (crates.io) and etcd
 
+# All clones share the compiled crates, as they share Go's packages. Cargo before 1.91 ignores the variable.
+$(RAFTENGINE_JUDGE): export CARGO_BUILD_BUILD_DIR ?= {cargo-cache-home}/build/tikv-repair
 $(RAFTENGINE_JUDGE): $(RAFTENGINE)/Cargo.toml $(RAFTENGINE)/Cargo.lock $(wildcard $(RAFTENGINE)/src/*.rs)
 	cargo build --release --locked --manifest-path $(RAFTENGINE)/Cargo.toml
 	@touch $@

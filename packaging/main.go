@@ -28,6 +28,8 @@ const (
 	share    = "../.cache/share" // documentation, laid out as below /usr/share
 	homepage = "https://github.com/tikv-repair/tikv-repair"
 	summary  = "Repair stopped TiKV stores"
+	// The best level of gzip takes several times as long, for a few percent.
+	gzipLevel = 4
 )
 
 var (
@@ -82,7 +84,7 @@ func file(source, name string, mode fs.FileMode) *files.Content {
 // writeArchive makes an archive to unpack in /usr/local.
 func writeArchive(arch string) {
 	write(binary(arch)+".tar.gz", func(w io.Writer) {
-		gz := gzip.NewWriter(w)
+		gz := must(gzip.NewWriterLevel(w, gzipLevel))
 		writeTar(gz, installedFiles(arch, "", "share/zsh/site-functions"))
 		check(gz.Close())
 	})
@@ -90,13 +92,15 @@ func writeArchive(arch string) {
 
 // writePackage makes a deb or an rpm. zsh is the directory of zsh's completions on such a system.
 func writePackage(format, arch, zsh string) {
+	compression := fmt.Sprint("gzip:", gzipLevel)
 	info := nfpm.WithDefaults(&nfpm.Info{
 		Name: "tikv-repair", Arch: arch, Platform: "linux", Version: version, MTime: commitTime,
 		Section: "admin", Priority: "optional", License: "Apache-2.0", Homepage: homepage,
 		Maintainer: "tikv-repair <" + homepage + ">", Description: summary,
 		Overridables: nfpm.Overridables{
 			Contents: installedFiles(arch, "/usr/", zsh),
-			RPM:      nfpm.RPM{BuildHost: "localhost"},
+			Deb:      nfpm.Deb{Compression: compression},
+			RPM:      nfpm.RPM{BuildHost: "localhost", Compression: compression},
 		},
 	})
 	write(binary(arch)+"."+format, func(w io.Writer) {

@@ -46,6 +46,8 @@ boot() {
     echo "* $(< ../hostkey.pub)" > /etc/ssh/ssh_known_hosts
     printf 'User tidb\nIdentityFile "%s"\nBatchMode yes\nUserKnownHostsFile /dev/null\n' \
       "$dir/key" > /etc/ssh/ssh_config
+    # Each login copies the program. Processors have instructions for this cipher.
+    echo 'Ciphers aes128-gcm@openssh.com' >> /etc/ssh/ssh_config
   else
     printf 'tidb:x:2379:2379::/%s:/bin/bash\n' home/tidb >> /etc/passwd
     echo 'tidb:*:20000::::::' >> /etc/shadow

@@ -113,7 +113,8 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	authorities := x509.NewCertPool()
 	authorities.AppendCertsFromPEM([]byte(certificate))
 	trust := &tls.Config{RootCAs: authorities}
-	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust, MaxIdleConnsPerHost: 64}}
+	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust,
+		MaxIdleConnsPerHost: 64}}
 
 	c.Spawn("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
 	c.Spawn("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",
