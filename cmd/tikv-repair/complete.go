@@ -8,8 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// completeValues calls registerValues if a shell asks for completions. That takes longer than to
-// make all commands, and cobra keeps the registered flags until the process ends.
+// completeValues calls registerValues only if a shell asks for completions. It would slow down each
+// start, and cobra keeps the registered flags until the process ends.
 func completeValues(root *cobra.Command) {
 	begin := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {

@@ -62,18 +62,14 @@ type Cluster struct {
 	image map[string]string
 	api   *http.Client
 
-	pods     *mirror[*pod]
-	claims   *mirror[claim]
-	services *mirror[service]
-
 	mu sync.Mutex
 	// containers are those that the kubelet has taken, by the uid of their pod.
 	containers map[string]*container
 	// starts has NAMESPACE/POD for each start of a container.
 	starts []string
-	// addresses has the address of each NAMESPACE/POD, and proxied the services that listen.
+	// addresses has the address of each NAMESPACE/POD, and services the services that listen.
 	addresses map[string]string
-	proxied   map[string]bool
+	services  map[string]bool
 	// volumes has the directory of each NAMESPACE/CLAIM, and provided the uid of that claim.
 	volumes  map[string]string
 	provided map[string]string
@@ -93,7 +89,7 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 		t.Fatal("call Isolate first: Start changes mounts and the network")
 	}
 	c := &Cluster{t: t, dir: "/run/kubesim", image: image, containers: map[string]*container{},
-		addresses: map[string]string{}, proxied: map[string]bool{}, volumes: map[string]string{},
+		addresses: map[string]string{}, services: map[string]bool{}, volumes: map[string]string{},
 		provided: map[string]string{}, dead: map[string]bool{}}
 	must(t, os.Setenv("PATH", bin+":"+os.Getenv("PATH")))
 	must(t, os.Setenv("KUBECONFIG", c.path("kubeconfig")))
@@ -113,8 +109,7 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	authorities := x509.NewCertPool()
 	authorities.AppendCertsFromPEM([]byte(certificate))
 	trust := &tls.Config{RootCAs: authorities}
-	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust,
-		MaxIdleConnsPerHost: 64}}
+	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: trust}}
 
 	c.Spawn("etcd", "--data-dir=etcd", "--unsafe-no-fsync")
 	c.Spawn("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",
@@ -123,7 +118,6 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 		"--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-issuer=test", "--service-account-key-file=tls.key",
 		"--service-account-signing-key-file=tls.key",
-		"--enable-priority-and-fairness=false",
 		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition")
 	Await(t, "the API server", func() bool { return c.request("GET", "/readyz", "", nil) == nil })
 	common := []string{"--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"}
@@ -137,9 +131,6 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	go func() {
 		t.Error(http.ListenAndServeTLS(":10250", c.path("tls.crt"), c.path("tls.key"), c.streams()))
 	}()
-	c.pods = startMirror[*pod](c, "/api/v1/pods")
-	c.claims = startMirror[claim](c, "/api/v1/persistentvolumeclaims")
-	c.services = startMirror[service](c, "/api/v1/services")
 	go repeat(t, c.sync)
 	return c
 }
@@ -179,23 +170,18 @@ func (c *Cluster) write(name, text string) {
 	must(c.t, os.WriteFile(c.path(name), []byte(text), 0o755))
 }
 
-// send calls the API server. A body is YAML, or the JSON of a merge patch.
-func (c *Cluster) send(method, path, body string) (*http.Response, error) {
+// request calls the API server. A body is YAML, or the JSON of a merge patch.
+func (c *Cluster) request(method, path, body string, answer any) error {
 	req, err := http.NewRequest(method, "https://"+gateway+":6443"+path, strings.NewReader(body))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	req.Header.Set("Authorization", "Bearer admin")
 	req.Header.Set("Content-Type", "application/yaml")
 	if method == "PATCH" {
 		req.Header.Set("Content-Type", "application/merge-patch+json")
 	}
-	return c.api.Do(req)
-}
-
-// request calls send, and decodes the answer.
-func (c *Cluster) request(method, path, body string, answer any) error {
-	resp, err := c.send(method, path, body)
+	resp, err := c.api.Do(req)
 	if err != nil {
 		return err
 	}

@@ -65,10 +65,14 @@ type container struct {
 func (c *Cluster) sync() {
 	c.provision()
 	c.proxyServices()
+	var pods struct{ Items []*pod }
+	if c.request("GET", "/api/v1/pods", "", &pods) != nil {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	gone := maps.Clone(c.containers)
-	for _, p := range c.pods.list() {
+	for _, p := range pods.Items {
 		delete(gone, p.UID)
 		if p.Spec.NodeName == "" || c.dead[p.Spec.NodeName] {
 			continue
@@ -167,17 +171,15 @@ func (c *Cluster) report(k *container, phase string, restarts int, state string)
 }
 
 // makeRoot is the start of the first process of a container. The start scripts need bash as sh.
-// put only notes a mount, so that one process can make them all.
 const makeRoot = `[ $$ = 1 ]; mount --make-rprivate /
-mkdir -p $ROOT/usr/bin $ROOT/etc $ROOT/tmp $ROOT/local; cd $ROOT; chmod $TMP_MODE tmp
-[ -h bin ] || ln -s usr/bin usr/lib usr/lib64 .
-echo proc $ROOT/proc proc X-mount.mkdir > ../fstab
+mkdir -p $ROOT; cd $ROOT; mkdir -p usr etc dev proc tmp local; chmod $TMP_MODE tmp
+for dir in bin lib lib64; do [ -h $dir ] || ln -s usr/$dir $dir; done
 put() {
-  if [ ! -d $1 ]; then [ -d .${2%/*} ] || mkdir -p .${2%/*}; : > .$2; fi
-  echo $1 $ROOT$2 none rbind,X-mount.mkdir >> ../fstab
+  if [ -d $1 ]; then mkdir -p .$2; elif [ ! -e .$2 ]; then mkdir -p .${2%/*}; : > .$2; fi
+  mount --rbind $1 .$2
 }
-put /usr /usr; put $ROOT/local /usr/local/bin; put /dev /dev
-put /etc/alternatives /etc/alternatives; put /bin/bash /bin/sh
+put /usr /usr; put local /usr/local/bin; put /dev /dev; put /etc/alternatives /etc/alternatives
+put /bin/bash /bin/sh; mount -t proc proc proc
 `
 
 // run starts a container, and returns when its file system is ready.
@@ -203,7 +205,7 @@ func (c *Cluster) run(k *container) (*exec.Cmd, error) {
 		}
 		put(dir, m.MountPath)
 	}
-	script += `mount --all --fstab ../fstab; echo >&3; exec "$@" 3>&-`
+	script += `echo >&3; exec "$@" 3>&-`
 	cmd := k.command([]string{"--net=" + k.network(), "sh", "-ec", script, "sh"}, spec.Command)
 	cmd.Env = append(cmd.Env, "ROOT="+k.root, "TMP_MODE=1777")
 	if spec.SecurityContext.ReadOnlyRootFilesystem {
@@ -235,8 +237,7 @@ func (k *container) command(enter, program []string) *exec.Cmd {
 		slices.Concat(enter, []string{"chroot", user, k.root}, program)...)
 	cmd.Env = []string{"PATH=/tools:/usr/local/bin:/usr/sbin:/usr/bin", "HOSTNAME=" + k.Name,
 		"KUBERNETES_SERVICE_HOST=" + gateway, "KUBERNETES_SERVICE_PORT=6443",
-		"GOGC=" + os.Getenv("GOGC"), // see TEST in the Makefile
-		"GRPC_DNS_RESOLVER=native"}  // TiKV's own resolver would wait for a name server
+		"GRPC_DNS_RESOLVER=native"} // TiKV's own resolver would wait for a name server
 	fields := map[string]string{"metadata.name": k.Name, "metadata.namespace": k.Namespace}
 	for _, v := range k.main().Env {
 		cmd.Env = append(cmd.Env,

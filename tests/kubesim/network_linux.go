@@ -37,23 +37,25 @@ func (c *Cluster) addHost(namespace, name, address string) {
 		c.dir, namespace, name, address))
 }
 
-type service struct {
-	metadata `json:"metadata"`
-	Spec     struct {
-		ClusterIP string
-		Selector  map[string]string
-		Ports     []struct{ Port int }
-	}
-}
-
 // proxyServices lets each new service lead to the first of its pods that listens.
 func (c *Cluster) proxyServices() {
-	for _, s := range c.services.list() {
-		if c.proxied[s.UID] || s.Spec.ClusterIP == "None" || s.Spec.Selector == nil {
+	var services struct {
+		Items []struct {
+			Metadata metadata
+			Spec     struct {
+				ClusterIP string
+				Selector  map[string]string
+				Ports     []struct{ Port int }
+			}
+		}
+	}
+	_ = c.request("GET", "/api/v1/services", "", &services) // the next round tries again
+	for _, s := range services.Items {
+		if c.services[s.Metadata.UID] || s.Spec.ClusterIP == "None" || s.Spec.Selector == nil {
 			continue
 		}
-		c.proxied[s.UID] = true
-		c.addHost(s.Namespace, s.Name, s.Spec.ClusterIP)
+		c.services[s.Metadata.UID] = true
+		c.addHost(s.Metadata.Namespace, s.Metadata.Name, s.Spec.ClusterIP)
 		port := strconv.Itoa(s.Spec.Ports[0].Port)
 		listener, err := net.Listen("tcp", net.JoinHostPort(s.Spec.ClusterIP, port))
 		must(c.t, err)
@@ -61,7 +63,8 @@ func (c *Cluster) proxyServices() {
 			for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 				go func() {
 					defer client.Close()
-					_ = forward(client, port, c.findSelected(s.Namespace, s.Spec.Selector)...)
+					_ = forward(client, port,
+						c.findSelected(s.Metadata.Namespace, s.Spec.Selector)...)
 				}()
 			}
 		}()

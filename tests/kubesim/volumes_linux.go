@@ -37,17 +37,17 @@ func (c *Cluster) Volume(namespace, claim string) string {
 	return c.volumes[key]
 }
 
-type claim struct {
-	metadata `json:"metadata"`
-}
-
 var podOfClaim = regexp.MustCompile(`\w+-(tikv|pd)-\w+$`)
 
 // provision gives each new claim a local volume.
 func (c *Cluster) provision() {
+	var claims struct{ Items []struct{ Metadata metadata } }
+	// The next round tries again.
+	_ = c.request("GET", "/api/v1/persistentvolumeclaims", "", &claims)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, m := range c.claims.list() {
+	for _, item := range claims.Items {
+		m := item.Metadata
 		if c.provided[m.key()] == m.UID {
 			continue
 		}

@@ -300,8 +300,7 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 func (w *world) clone(t testing.TB) *world {
 	t.Helper()
 	n := &world{w.store, vfs.NewMem()}
-	err := fixtures.ClonePath(w.mem, n.mem, w.dir)
-	must(t, err)
+	must(t, fixtures.ClonePath(w.mem, n.mem, w.dir))
 	return n
 }
 
