@@ -254,3 +254,34 @@ func TestMissingIndexEntryIsNamed(t *testing.T) {
 		t.Error(probe)
 	}
 }
+
+// Different values can have the same text. The script takes back each change between them.
+func TestValuesWithTheSameText(t *testing.T) {
+	const blob, itsText = "\x0d\xfc\x01a", "\x0c\x13base64:type252:YQ=="
+	for _, c := range []struct {
+		columnType string
+		values     []any
+	}{
+		{`{"Tp":247,"Elems":["2","","0"]}`, []any{nil, 0, 1, 2, 3}},       // ENUM
+		{`{"Tp":248,"Elems":["","1","0"]}`, []any{nil, 0, 1, 2, 3, 4, 5}}, // SET
+		{`{"Tp":245}`, []any{nil, blob, itsText}},                         // JSON
+	} {
+		puts := []put{define(7000, "t", column(2, 1, "v", c.columnType, ""), "", shop.Begin)}
+		var changes [][2]any
+		for _, was := range c.values {
+			for _, now := range c.values {
+				key := handleKey(7000, int64(len(changes)))
+				puts = append(puts, put{key, row(2, was), shop.T1}, put{key, row(2, now), shop.T2})
+				changes = append(changes, [2]any{was, now})
+			}
+		}
+		_, s := storeWith(t, puts...)
+		undo := undoOf(t, s, shop.T1, shop.T2, "t")
+		for id, values := range changes {
+			updated := regexp.MustCompile(fmt.Sprintf("\nUPDATE .*`id`=%d ", id)).MatchString(undo)
+			if updated != (values[0] != values[1]) {
+				t.Errorf("%s, %#v: updated: %t", c.columnType, values, updated)
+			}
+		}
+	}
+}

@@ -214,11 +214,23 @@ func (x *tableUndo) changedColumns(c change) (out []int) {
 		return nil
 	}
 	for _, i := range x.writable {
-		if !isSameValue(c.values[earlier][i], c.values[later][i]) {
+		if c.differs(i, x.columns[i]) {
 			out = append(out, i)
 		}
 	}
 	return out
+}
+
+// differs tells whether the column at position i has different values on the two sides. Equal texts
+// do not prove equal values: an ENUM can have the number 0 and the member '0', and JSON shows a
+// BLOB as a string. One side then has a caveat.
+func (c change) differs(i int, column *tidb.Column) bool {
+	for _, kind := range []tidb.CaveatKind{tidb.EmptyMember, tidb.OpaqueJSON} {
+		if c.has(earlier, column, kind) != c.has(later, column, kind) {
+			return true
+		}
+	}
+	return !isSameValue(c.values[earlier][i], c.values[later][i])
 }
 
 // isUndoable tells whether the script takes a change back. The row must decode at each time at

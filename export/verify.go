@@ -303,7 +303,7 @@ func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 		if values[at].Form == tidb.Null {
 			return "", false
 		}
-		differs = differs || !isSameValue(c.values[earlier][at], c.values[later][at])
+		differs = differs || c.differs(at, columns[at])
 		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+literal(values[at]))
 	}
 	if len(parts) == 0 {
