@@ -2,6 +2,7 @@ package export
 
 import (
 	"bufio"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -15,12 +16,14 @@ type rowStatement struct {
 	head, tail string
 	row        string // the condition that finds the row, or its values
 	separator  string // between two rows
+	key        string // the condition that finds the row by its key alone
+	alone      bool   // the row needs a statement of its own
+	// unlessIn is a table, or "". The statement runs only if that has none of the keys of its rows.
+	unlessIn string
 
 	// The remaining fields are for UPDATE only. set has the quoted columns, and values their new
 	// values.
 	set, values []string
-	key         string // the condition that finds the row by its key alone
-	alone       bool   // the values cannot stand in a CASE
 	keep        string // more assignments, the same for all rows with this set
 	// batch keeps the UPDATEs of single columns apart, so that those of one column can be joined.
 	batch int
@@ -59,25 +62,47 @@ func (s *statementBatch) flush() {
 	if len(s.rows) == 0 {
 		return
 	}
+	if table := s.rows[0].unlessIn; table != "" {
+		s.writeUnlessIn(table)
+	} else {
+		s.w.WriteString(s.join() + ";\n")
+	}
+	s.rows, s.size = nil, 0
+}
+
+// writeUnlessIn writes SQL that runs the statement only if a table has none of the collected rows.
+func (s *statementBatch) writeUnlessIn(table string) {
+	var keys []string
+	for _, p := range s.rows {
+		keys = append(keys, p.key)
+	}
+	fmt.Fprintf(s.w, "SET @tikv_repair_insert=IF((%s)=0,\n%s,'DO 0');\n"+
+		"PREPARE tikv_repair_insert FROM @tikv_repair_insert;\nEXECUTE tikv_repair_insert;\n",
+		countQuery(table, strings.Join(keys, orRow)), quoteText(s.join()))
+}
+
+// join returns the collected rows as one statement.
+func (s *statementBatch) join() string {
+	var b strings.Builder
 	first, several := s.rows[0], len(s.rows) > 1
-	s.w.WriteString(first.head)
+	b.WriteString(first.head)
 	for i, column := range first.set {
 		if i > 0 {
-			s.w.WriteString(", ")
+			b.WriteString(", ")
 		}
-		s.w.WriteString(column + "=")
+		b.WriteString(column + "=")
 		if !several {
-			s.w.WriteString(first.values[i])
+			b.WriteString(first.values[i])
 			continue
 		}
-		s.w.WriteString("CASE")
+		b.WriteString("CASE")
 		for _, p := range s.rows {
-			s.w.WriteString(" WHEN " + p.key + " THEN " + p.values[i])
+			b.WriteString(" WHEN " + p.key + " THEN " + p.values[i])
 		}
-		s.w.WriteString(" END")
+		b.WriteString(" END")
 	}
 	if len(first.set) > 0 {
-		s.w.WriteString(first.keep + " WHERE ")
+		b.WriteString(first.keep + " WHERE ")
 	}
 	var rows []string
 	for _, p := range s.rows {
@@ -86,8 +111,8 @@ func (s *statementBatch) flush() {
 		}
 		rows = append(rows, p.row)
 	}
-	s.w.WriteString(strings.Join(rows, first.separator) + first.tail + ";\n")
-	s.rows, s.size = nil, 0
+	b.WriteString(strings.Join(rows, first.separator) + first.tail)
+	return b.String()
 }
 
 const orRow = " OR "

@@ -285,3 +285,12 @@ func TestValuesWithTheSameText(t *testing.T) {
 		}
 	}
 }
+
+// TiDB does not see that a hidden row id is taken, so the script must look before its INSERT.
+func TestHiddenRowIDMustBeFree(t *testing.T) {
+	undo := undoOf(t, world(t), shop.T1, shop.T2, "notes")
+	if !strings.Contains(undo, "`notes` WHERE _tidb_rowid=4)=0,\n'INSERT INTO") ||
+		strings.Contains(undo, "\nINSERT") {
+		t.Error(undo)
+	}
+}

@@ -123,6 +123,11 @@ func insertRow(x *tableUndo, c change) []rowStatement {
 		values = append(values, fmt.Sprint(int64(binary.BigEndian.Uint64(handle)^1<<63)))
 	}
 	stmt := insertInto(x.source(c), names, values)
+	if x.Info.HiddenKey() {
+		// TiDB does not skip a hidden row id that is taken: ON DUPLICATE KEY fails, and IGNORE
+		// overwrites the row. With KeepNewer, a row that is there must not keep the others out.
+		stmt.key, stmt.unlessIn, stmt.alone = x.keyCondition(c, earlier), x.source(c), x.keepNewer
+	}
 	if len(x.probe.Stored) > 0 {
 		// ON DUPLICATE KEY would compute the results of the newer row that is in the way.
 		stmt.head = strings.Replace(stmt.head, "INSERT", "INSERT IGNORE", 1)

@@ -222,10 +222,10 @@ func (x *tableUndo) changedColumns(c change) (out []int) {
 }
 
 // differs tells whether the column at position i has different values on the two sides. Equal texts
-// do not prove equal values: an ENUM can have the number 0 and the member '0', and JSON shows a
-// BLOB as a string. One side then has a caveat.
+// do not prove equal values: an ENUM can have the number 0 and the member '0', JSON shows a BLOB
+// as a string, and a default can be the date of each read. One side then has a caveat.
 func (c change) differs(i int, column *tidb.Column) bool {
-	for _, kind := range []tidb.CaveatKind{tidb.EmptyMember, tidb.OpaqueJSON} {
+	for _, kind := range []tidb.CaveatKind{tidb.EmptyMember, tidb.OpaqueJSON, tidb.MovingDate} {
 		if c.has(earlier, column, kind) != c.has(later, column, kind) {
 			return true
 		}

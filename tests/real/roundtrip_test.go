@@ -114,10 +114,13 @@ func TestSQLTakeBack(t *testing.T) {
 				}
 				flags = []string{"--keep-newer", "--time-zone"}
 			}
-			if strings.Contains(takeBack(append(flags, "-11:00")...), "give diff the --time-zone") {
+			// If a wrong zone does not stop the script, a second run must change nothing.
+			zone := "-11:00"
+			if strings.Contains(takeBack(append(flags, zone)...), "give diff the --time-zone") {
+				zone = d.zone
 				stopped++
 			}
-			if said := takeBack(append(flags, d.zone)...); said != "" {
+			if said := takeBack(append(flags, zone)...); said != "" {
 				c.Errorf("%s.%s: %s", d.name, table.name, said)
 			}
 		}
@@ -128,7 +131,7 @@ func TestSQLTakeBack(t *testing.T) {
 	}
 }
 
-// A script that would break a foreign key, or lose the values of a new column, changes nothing. It
+// A script that would break a foreign key, or lose a new column or row, changes nothing. It
 // names the cause and the next step, and it works once that cause is gone.
 func TestSQLScriptStops(t *testing.T) {
 	client, _ := exec.LookPath("mysql")
@@ -137,7 +140,10 @@ func TestSQLScriptStops(t *testing.T) {
 	c.db.SetMaxOpenConns(1)
 	c.execIn(d, "CREATE TABLE parent (id int PRIMARY KEY, u int UNIQUE)",
 		"CREATE TABLE child (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES parent (id))",
-		"INSERT INTO parent VALUES (1,1), (2,2)", "INSERT INTO child VALUES (1,1)")
+		"INSERT INTO parent VALUES (1,1), (2,2)", "INSERT INTO child VALUES (1,1)",
+		"CREATE TABLE heap (id int, g double AS (id/7) STORED, KEY (id))",
+		"INSERT INTO heap (id) VALUES (1)", "SET tidb_opt_write_row_id=1",
+		"SET GLOBAL tidb_txn_assertion_level=OFF") // as in a cluster from before 6.0
 	for _, x := range []struct{ table, wrong, since, step, cure string }{
 		{"child", "DELETE FROM child", "DELETE FROM parent WHERE id=1",
 			"Restore a deleted parent", "INSERT INTO parent VALUES (1,1)"},
@@ -145,6 +151,8 @@ func TestSQLScriptStops(t *testing.T) {
 			"delete the newer child", "DELETE FROM child WHERE id=3"},
 		{"parent", "UPDATE parent SET u=9 WHERE id=2", "ALTER TABLE parent ADD note int",
 			"would be lost. Take the old rows from dump", "ALTER TABLE parent DROP note"},
+		{"heap", "DELETE FROM heap", "INSERT INTO heap (id, _tidb_rowid) VALUES (2,1)",
+			"See --keep-newer", "DELETE FROM heap"},
 	} {
 		want := c.readRows(d, x.table)
 		c.execIn(d, x.wrong)

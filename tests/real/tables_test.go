@@ -169,7 +169,9 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 	t.wrong = pick(r, []string{update, update, update, "DELETE FROM " + name + " WHERE id>1",
 		"UPDATE " + name + " SET id=id+11, at=at", insert(6)})
 	if t.wrong == update && r.Intn(3) > 0 {
-		t.since = fmt.Sprintf("UPDATE %s SET c%d=%s, at=at WHERE id>3", name, i, values[1])
+		// TiDB skips an UPDATE between two values with the same text, so the way leads over NULL.
+		const write = "UPDATE %s SET c%d=%s, at=at WHERE id>3;"
+		t.since = fmt.Sprintf(write, name, i, "NULL") + fmt.Sprintf(write, name, i, values[1])
 	}
 	return t
 }
