@@ -232,12 +232,15 @@ func TestTwinsWithoutPartitionNames(t *testing.T) {
 		put{handleKey(7001, 1), row(2, 1, 3, 7), shop.T1},
 		put{handleKey(7001, 1), row(2, 1, 3, 0), shop.T2},
 		put{handleKey(7002, 1), row(2, 2, 3, 8), shop.T1},
-		put{handleKey(7002, 1), row(2, 2, 3, 0), shop.T2})
+		put{handleKey(7002, 1), row(2, 2, 3, 0), shop.T2},
+		put{handleKey(7001, 2), row(2, 1, 3, 5), shop.T1},
+		put{handleKey(7002, 2), row(2, 2, 3, 6), shop.T1}, put{handleKey(7002, 2), nil, shop.T2})
 	old, _ := tablesAt(t, s, shop.T1)
 	now, tables := tablesAt(t, s, shop.T2, "t")
 	now.schemaGiven = true
 	undo := printed(t, &Undo{From: old, To: now, Tables: tables, KeepNewer: true})
-	if !strings.Contains(undo, "SET `v`=8 WHERE _tidb_rowid=1 AND `p`<=>2 AND `v`<=>0;") {
+	if !strings.Contains(undo, "SET `v`=8 WHERE _tidb_rowid=1 AND `p`<=>2 AND `v`<=>0;") ||
+		!strings.Contains(undo, "VALUES\n(2,6,2)") { // although its twin is there
 		t.Error(undo)
 	}
 }

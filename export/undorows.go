@@ -123,12 +123,15 @@ func insertRow(x *tableUndo, c change) []rowStatement {
 		values = append(values, fmt.Sprint(int64(binary.BigEndian.Uint64(handle)^1<<63)))
 	}
 	stmt := insertInto(x.source(c), names, values)
-	if x.Info.HiddenKey() {
-		// TiDB does not skip a hidden row id that is taken: ON DUPLICATE KEY fails, and IGNORE
-		// overwrites the row. With KeepNewer, a row that is there must not keep the others out.
-		stmt.key, stmt.unlessIn, stmt.alone = x.keyCondition(c, earlier), x.source(c), x.keepNewer
+	ignores := len(x.probe.Stored) > 0
+	// TiDB does not skip a hidden row id that is taken: ON DUPLICATE KEY fails, and IGNORE
+	// overwrites the row. So the script looks first. If it could find the row of another partition,
+	// it looks only to prevent the overwriting.
+	if x.Info.HiddenKey() && (ignores || !x.mayShareKeys) {
+		stmt.key, stmt.unlessIn = x.keyCondition(c, earlier), x.source(c)
+		stmt.alone = x.keepNewer // a row that is there must not keep the others out
 	}
-	if len(x.probe.Stored) > 0 {
+	if ignores {
 		// ON DUPLICATE KEY would compute the results of the newer row that is in the way.
 		stmt.head = strings.Replace(stmt.head, "INSERT", "INSERT IGNORE", 1)
 	} else {
