@@ -108,6 +108,11 @@ SUITES = go list ./tests/... | grep -vE '/tests/(arch|fixtures|promise|runbooks)
 test: ## run the quick tests of the program, its docs and its promises, and samples of their loops (needs only Go)
 	$(TEST) -short $$(go list ./... | grep -vxFf <($(SUITES)))
 
+# A released script is skipped if today's version has all its commands. So today's scripts run, too.
+.PHONY: promises
+promises: ## play the pages and scripts of all releases, and look for their flags and fields (needs only Go)
+	$(TEST) -count=1 -run '^Test(Released|Scripts$$)' ./cmd/tikv-repair ./tests/runbooks
+
 # tests/real/README.md explains the variables.
 SEEDS ?= 1-4
 RUN   ?= .
@@ -189,11 +194,15 @@ golden: ## rewrite committed golden files from what the code does now; then read
 	echo go test -count=1 $$pkgs -rewrite; go test -count=1 $$pkgs -rewrite
 
 .PHONY: bench
-bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, g++; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan
+bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, g++; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
 	@mkdir -p .cache/bench/bin
 	go build -o .cache/bench/bin/bench ./tests/bench
 	.cache/bench/bin/bench
-	$(if $(BENCH_SHAPES),,$(MAKE) bench-plan)
+	$(if $(BENCH_SHAPES),,$(MAKE) bench-plan bench-open)
+
+.PHONY: bench-open
+bench-open: ## open a store of 100,000 SSTs, in at most three times the processor time of reading their ends
+	$(TEST) -count=1 -v -run '^TestManyTables$$' ./cmd/tikv-repair -timed
 
 .PHONY: bench-plan
 bench-plan: build ## plan for 1,000 stores and a million regions: plain, with activity, and with --to-ts consistent

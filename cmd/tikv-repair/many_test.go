@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"io"
 	"os"
 	"os/exec"
@@ -16,6 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
+
+var assertsTime = flag.Bool("timed", false, "assert processor times, as make bench does")
 
 // A store of 100,000 tables opens and answers at the cost of its MANIFEST and one read a table, and
 // no more descriptors are open than a shell allows. What exactly is read is seen in tests/many.
@@ -48,6 +51,10 @@ func TestManyTables(t *testing.T) {
 	ts := mvcc.TS(fixtures.Facts(t, "single-levels").T3)
 	if err := many.Link(base.NewOS(), dir, ts, manyTables); err != nil {
 		t.Fatal(err)
+	}
+	if !*assertsTime {
+		inspect()
+		return
 	}
 	cpu := leastOfThree(inspect) - start
 	// How fast a machine is says nothing about the tool: the measure is what it takes to open each

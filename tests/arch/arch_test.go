@@ -360,7 +360,7 @@ func TestNothingLeftBehind(t *testing.T) {
 	machine := regexp.MustCompile(`(^|[^A-Za-z0-9_.)}])/(wo` + `rk|fa` + `rm|ro` + `ot|ho` +
 		`me|Us` + `ers|tmp/f` + `x)/[a-zA-Z0-9_]`)
 	for _, s := range sources(t, ".go", ".java", ".rs", ".sh", ".md", ".toml", ".conf", ".yml",
-		".yaml", ".txt", ".txtar", "Makefile", ".ci/run", ".ci/fuzz", ".ci/once") {
+		".yaml", ".txt", ".txtar", "Makefile", ".ci/run", ".ci/fuzz", ".ci/nightly") {
 		for i, line := range bytes.Split(s.text, []byte("\n")) {
 			for what, re := range map[string]*regexp.Regexp{"unfinished": unfinished,
 				"a path of one machine": machine} {

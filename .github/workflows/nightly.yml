@@ -1,0 +1,31 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [fuzz, fleet, hosts, browser, tour, dist, race, outages, long, suites]
+    runs-on: ubuntu-latest
+    # .ci/nightly needs Debian with Go, and installs all other tools itself.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged # fleet and hosts create namespaces
+    timeout-minutes: 360
+    env:
+      GOTOOLCHAIN: auto # the version in go.mod
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # packages take their version from the tags
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/nightly ${{ matrix.stage }}
