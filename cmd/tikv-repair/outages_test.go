@@ -5,9 +5,12 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -41,16 +44,47 @@ func TestFlakyOutages(t *testing.T) {
 }
 
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
-func simulate(t *testing.T, text string) {
+func simulate(t *testing.T, text string) { faults.Simulate(t, parseSeeds(t, text), runInMemory) }
+
+func parseSeeds(t *testing.T, text string) faults.Seeds {
 	seeds, err := faults.ParseSeeds(text)
 	if err != nil {
 		t.Fatalf("seeds %q: %v", text, err)
 	}
-	faults.Simulate(t, seeds, runInMemory)
+	return seeds
 }
 
-// Each of these seeds has shown a defect that no other test has. A change of what the simulator
-// draws gives them other outages, which prove nothing about these defects: then find new seeds.
+// pinnedStories has the story of each seed that has shown a defect.
+const pinnedStories = "testdata/outages.txtar"
+
+// simulatePinned plays a seed that has shown a defect. It fails if the simulator now draws another
+// outage, because that one proves nothing about the defect.
+//
+// PIN_OUTAGES=1 adds the story of a new seed. It never replaces a story.
+func simulatePinned(t *testing.T, seed string) {
+	pinned, err := txtar.ParseFile(pinnedStories)
+	if err != nil {
+		t.Fatal(err)
+	}
+	story := parseSeeds(t, seed).Story(t)
+	i, found := slices.BinarySearchFunc(pinned.Files, seed,
+		func(f txtar.File, name string) int { return cmp.Compare(f.Name, name) })
+	switch {
+	case !found && os.Getenv("PIN_OUTAGES") == "":
+		t.Fatalf("%s lacks %s: add it with PIN_OUTAGES=1", pinnedStories, seed)
+	case !found:
+		pinned.Files = slices.Insert(pinned.Files, i, txtar.File{Name: seed, Data: []byte(story)})
+		if err := os.WriteFile(pinnedStories, txtar.Format(pinned), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	case string(pinned.Files[i].Data) != story:
+		t.Fatalf("%s draws another outage. Keep the old one, or find a new seed for the defect.\n"+
+			"pinned:\n%s\ndrawn:\n%s", seed, pinned.Files[i].Data, story)
+	}
+	t.Run("play", func(t *testing.T) { simulate(t, seed) })
+}
+
+// Each of these seeds has shown a defect that no other test has.
 func TestSeedsThatFailed(t *testing.T) {
 	fixtures.Long(t)
 	for name, seed := range map[string]string{
@@ -152,7 +186,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"damage uncovers a deleted row":                      "paste:7520982/1,3",
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, "young:nolull:"+seed)
+			simulatePinned(t, "young:nolull:"+seed)
 		})
 	}
 }
@@ -174,7 +208,7 @@ func TestSeedsOfOldClusters(t *testing.T) {
 		"a lost value hides one that GC has taken":      "nolull:paste:7610919",
 		"an unproven drop makes a certain loss":         "nolull:links:7610936/1,4",
 	} {
-		t.Run(name, func(t *testing.T) { simulate(t, seed) })
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
 

@@ -11,7 +11,7 @@
 //	operator.go  a person who types a repair, and then does what the program prints
 //	flaky.go     reads that fail once, and must not change the plan
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
-//	simulate.go  runs seeds, and shrinks one that fails
+//	simulate.go  runs seeds, and shrinks one that fails; story.go tells what a seed draws
 //
 // Both share the faults (files.go, records.go), and a model of TiKV (tikv.go, served.go). The
 // simulator needs the command line, so its test is TestOutages in cmd/tikv-repair.
