@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -187,35 +188,52 @@ func (o *outage) cutOffIdleRegion(r *rand.Rand) {
 	o.loseSite(l.ids[survivor])
 }
 
-// judgeCertainty demands that a loss which a repair calls certain is one.
+// judgeCertainty demands that each loss which a repair calls certain is one.
 func (v *verdict) judgeCertainty() {
+	rows := keysOf(v.life.history)
+	for p := range v.life.undecided {
+		rows = append(rows, p.row)
+	}
 	for _, s := range v.readStatements() {
 		losses := s.losses()
 		if losses == nil {
 			continue
 		}
-		claim := slices.IndexFunc(losses.Ranges, v.claimsLostRow)
-		isLost := func(row string) bool {
-			return losses.At([]byte(row)).Fate == plan.FateLost && v.lacksVersion(row)
+		isTrue := map[claim]bool{}
+		for _, row := range rows {
+			r := losses.At([]byte(row))
+			if r != nil && r.Fate == plan.FateLost && v.lacksVersion(row, r.Missing) {
+				isTrue[claimOf(*r)] = true
+			}
 		}
-		rows := keysOf(v.life.history)
-		for p := range v.life.undecided {
-			rows = append(rows, p.row)
-		}
-		if claim >= 0 && !slices.ContainsFunc(rows, isLost) {
-			r := losses.Ranges[claim]
-			v.find(falseLoss, "%s (%s): %s", r.Name, r.Keys, r.Cause)
+		for _, r := range losses.Ranges {
+			if v.claimsLostRow(r) && !isTrue[claimOf(r)] {
+				v.find(falseLoss, "%s (%s): %s", r.Name, r.Keys, r.Cause)
+			}
 		}
 	}
 }
 
+// claim is equal for the ranges of a loss statement that state one loss together. For example, a
+// damaged SST has a range in each region, and only some of these need to lack a row.
+type claim struct {
+	table        string
+	cause        plan.LossCause
+	since, until mvcc.TS
+}
+
+func claimOf(r plan.LossRange) claim { return claim{r.Name, r.Cause, r.Since, r.Until} }
+
 // claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
-// Keys without any replica are lost, whether they had rows or not. And some fixtures have torn
-// transactions, whose missing rows are in no history.
+// Keys without any replica are lost, whether they had rows or not.
 func (v *verdict) claimsLostRow(r plan.LossRange) bool {
-	isExcused := r.Cause == plan.LossTorn && (r.Since < v.life.end || v.isUnknownGarbage(r.Since))
+	isExcused := r.Cause == plan.LossTorn && v.mayLookTorn(r.Since)
 	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !isExcused
 }
+
+// mayLookTorn tells whether a transaction just after a time can lack keys in healthy stores. Some
+// fixtures have torn transactions, whose missing rows are in no history.
+func (v *verdict) mayLookTorn(t mvcc.TS) bool { return t < v.life.end || v.isUnknownGarbage(t) }
 
 // isUnknownGarbage tells whether GC has reached a time, although the program assumes that it has
 // not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/faults.md
@@ -225,21 +243,10 @@ func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
 		t > consistent.Before(v.life.now, consistent.Reach)
 }
 
-// isDueToGC tells whether a refusal is true of healthy stores, because T is below the safe point.
-// GC may have taken the values of T. And if only a store that was long down still has rows of T, a
-// shrunk cap can forbid to bring them over.
-func (p *person) isDueToGC(problem string) bool {
-	age := p.life.age
-	if p.toTS == 0 || p.toTS >= p.life.safePoint {
-		return false
-	}
-	return problem == "unreadable-rows" && age.valuesFirst ||
-		problem == "rows-deleted" && age.longDown && age.caps != 0
-}
-
-// lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for.
-func (v *verdict) lacksVersion(row string) bool {
-	if v.life.isDropped(row, min(v.at, v.life.safePoint)) {
+// lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for, from
+// the time that a loss names.
+func (v *verdict) lacksVersion(row string, named plan.Missing) bool {
+	if v.isUnreachable(row) {
 		return false
 	}
 	for p := range v.life.undecided { // a repair may commit it on one replica, and then lose it
@@ -249,6 +256,7 @@ func (v *verdict) lacksVersion(row string) bool {
 	}
 	return slices.ContainsFunc(v.life.history[row], func(x version) bool {
 		t := min(max(x.commit, v.life.safePoint), v.at)
-		return !v.life.history.at(row, t).readsAs(v.served.at(row, t))
+		return named.Since < x.commit && x.commit <= cmp.Or(named.Until, mvcc.MaxTS) &&
+			!v.life.history.at(row, t).readsAs(v.served.at(row, t))
 	})
 }

@@ -11,6 +11,7 @@
 //	operator.go  a person who types a repair, and then does what the program prints
 //	flaky.go     reads that fail once, and must not change the plan
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
+//	excuses.go   the keys and times for which a flag or a warning excuses a wrong row
 //	simulate.go  runs seeds, and shrinks one that fails; story.go tells what a seed draws
 //
 // Both share the faults (files.go, records.go), and a model of TiKV (tikv.go, served.go). The

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -45,15 +46,6 @@ const (
 	badStatus          findingKind = "a wrong exit status"
 	crash              findingKind = "a panic"
 )
-
-// aboutT are the problems that only the choice of T, or the age of PD, causes. They are no alarm
-// about the stores.
-var aboutT = []string{"safe-point-above-t", "unknown-safe-point", "pd-behind-store",
-	"most-rows-lost", "nothing-left", "above-min-resolved", "torn-transactions",
-	"ingested-after-t"}
-
-// givesUpCommits are the problems by which an operator gives up commits that a given store has.
-var givesUpCommits = []string{"rows-deleted", "no-majority", "certain-loss"}
 
 // replicaAlarms are the problems that call a replica wrong.
 var replicaAlarms = []string{"odd-replica", "no-majority", "rows-deleted"}
@@ -99,9 +91,9 @@ func (p *person) flagged() bool {
 			lost++
 		}
 	}
-	return p.choseWinner || len(p.moreArgs) > 0 || len(p.failed) > lost ||
+	return len(p.chosenRegions) > 0 || len(p.moreArgs) > 0 || len(p.failed) > lost ||
 		slices.ContainsFunc(p.forced,
-			func(name string) bool { return !slices.Contains(aboutT, name) && !p.isDueToGC(name) })
+			func(name string) bool { return !p.isAboutT(name) && !p.isDueToGC(name) })
 }
 
 // firstChange returns a file of the given stores that is not as it was; "" if there is none.
@@ -142,13 +134,13 @@ type statement struct {
 	Plan struct {
 		ToTS        mvcc.TS `json:"to_ts"`
 		Losses      *plan.Losses
+		Problems    []problem.JSON
 		Consistency struct {
-			Collected   bool `json:"maybe_collected"`
-			Silent      plan.Tables
-			SilentSince mvcc.TS  `json:"silent_since_ts"`
-			SetBy       plan.Lag `json:"set_by"`
+			plan.Consistency
+			SetBy plan.Lag `json:"set_by"` // zero without a lag
 		}
 	}
+	Stores []struct{ Problems []problem.JSON }
 	Losses *plan.Losses
 }
 
@@ -203,24 +195,20 @@ func (v *verdict) differing(a, b map[slot]string) (out []slot) {
 		}
 		differs := at.cf == scan.CFLock ||
 			!ours.at(row, mvcc.MaxTS).readsAs(theirs.at(row, mvcc.MaxTS))
+		// A later GC than the known one can explain a missing record, but not a different one.
+		from := v.furthestGC()
+		if a[at] != "" && b[at] != "" {
+			from = v.life.safePoint
+		}
 		for _, old := range slices.Concat(ours[row], theirs[row]) {
-			t := max(old.commit, v.believedSafePoint())
+			t := max(old.commit, from)
 			differs = differs || !ours.at(row, t).readsAs(theirs.at(row, t))
 		}
-		if differs && !v.life.isDropped(row, v.at) {
+		if differs && !v.isUnreachable(row) && !v.looksDestroyed(row) {
 			out = append(out, at)
 		}
 	}
 	return out
-}
-
-// believedSafePoint returns the time up to which GC may have gone, for all that the program was
-// told. With lost stores, PD may have lost its majority, and with it the last safe point.
-func (v *verdict) believedSafePoint() mvcc.TS {
-	if len(v.failed) == 0 && (v.statesSafePoint || v.withPD && !v.life.oldPD) {
-		return v.life.safePoint
-	}
-	return mvcc.MaxTS
 }
 
 // isRight tells whether a client gets the true row.
@@ -228,7 +216,7 @@ func (v *verdict) isRight(row string, want, got version) bool {
 	switch {
 	case got.commit > v.at:
 		return false
-	case got.readsAs(want), v.life.isDropped(row, v.at):
+	case got.readsAs(want), v.isUnreachable(row), v.looksDestroyed(row):
 		return true
 	case got.commit > want.commit: // the repair has committed a lock, as a client would
 		return v.life.undecided[prewrite{row, got.start}]
@@ -249,13 +237,19 @@ func (v *verdict) judgeRow(row string, want, got version) {
 		return
 	}
 	held := len(v.holders(row, want)) > 0 && !v.mayBeDeleted(row, want, got)
-	if held && !v.choseWinner && !slices.ContainsFunc(v.forced,
-		func(name string) bool { return slices.Contains(givesUpCommits, name) }) {
+	if held && !v.isGivenUp(row) {
 		tell(commitGone, "")
 	}
 	fate := v.namedFate(row, want, held)
-	if fate == plan.FateComplete {
+	switch {
+	case fate == plan.FateComplete:
 		tell(lossNotNamed, "")
+	case v.isGivenUp(row), v.warnsOfGC(row, want, held):
+	case v.hasReturned(row, want, got) &&
+		!slices.ContainsFunc(v.namedRanges(row, want, held), explainsReturn):
+		tell(lossNotNamed, ": a deleted row is back")
+	case fate == plan.FatePossible && v.isTorn(row, want) && !v.warnsOfTear(row):
+		tell(lossNotNamed, ": its transaction is torn")
 	}
 	if v.allSay("Data loss: none") {
 		tell(falseClaim, `: "Data loss: none"`)
@@ -395,15 +389,32 @@ func (v *verdict) isUnseenImport(x version) bool {
 
 // namedFate returns the worst fate that a repair has stated for a version. held: a disk has it.
 func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
+	if v.warnsOfGC(row, missing, held) {
+		return plan.FatePossible
+	}
 	fate := plan.FateComplete
-	for _, s := range v.readStatements() {
-		// Nothing shows which rows GC has thinned on all stores. So one sentence names them all. An
-		// operator who accepts an old PD, or an unknown safe point, is told the same.
-		if !held && v.at < v.life.safePoint && (s.Plan.Consistency.Collected ||
-			slices.Contains(v.forced, "pd-behind-store") ||
-			slices.Contains(v.forced, "unknown-safe-point")) {
-			return plan.FatePossible
+	for _, r := range v.namedRanges(row, missing, held) {
+		if r.Fate != plan.FateIdle {
+			return r.Fate
 		}
+		fate = r.Fate
+	}
+	return fate
+}
+
+// warnsOfGC tells whether GC can have taken a version of T, and a repair has warned of that.
+// Nothing shows which rows GC has thinned on all stores. So one sentence names them all. An
+// operator who accepts an old PD is told the same.
+func (v *verdict) warnsOfGC(row string, missing version, held bool) bool {
+	warns := func(s statement) bool { return s.Plan.Consistency.Collected }
+	return !held && v.at < v.life.safePoint && v.life.isGarbage(row, missing) &&
+		(slices.Contains(v.forced, "pd-behind-store") ||
+			slices.ContainsFunc(v.readStatements(), warns))
+}
+
+// namedRanges returns the ranges of the loss statements that have the key and time of a version.
+func (v *verdict) namedRanges(row string, missing version, held bool) (out []*plan.LossRange) {
+	for _, s := range v.readStatements() {
 		losses := s.losses()
 		if losses == nil {
 			continue
@@ -415,10 +426,7 @@ func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
 		if missing.commit <= r.Since && r.Since != 0 && (held || !v.isUnseenImport(missing)) {
 			continue
 		}
-		if r.Fate != plan.FateIdle {
-			return r.Fate
-		}
-		fate = r.Fate
+		out = append(out, r)
 	}
-	return fate
+	return out
 }

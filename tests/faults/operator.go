@@ -54,7 +54,7 @@ type person struct {
 
 	leftOut []string // nodes of tiup, for --without
 
-	choseWinner bool // in any repair
+	chosenRegions []uint64 // those with a --winner, in any repair
 
 	repairs  []doneRepair
 	findings []finding
@@ -385,7 +385,7 @@ func (p *person) addWinner(message string) bool {
 	if _, chosen := p.winners[region]; chosen || err != nil {
 		return false
 	}
-	p.winners[region], p.choseWinner = store, true
+	p.winners[region], p.chosenRegions = store, append(p.chosenRegions, region)
 	return true
 }
 

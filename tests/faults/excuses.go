@@ -1,0 +1,245 @@
+package faults
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// A flag or a warning can excuse a wrong row, or a refusal. This file limits each such excuse to
+// the keys and the time that the program has named, and that the true history bears out.
+
+// detailsOf returns the details of all problems of one name that the repairs have stated.
+func detailsOf[T any](v *verdict, name string) (out []T) {
+	for _, s := range v.readStatements() {
+		problems := slices.Clone(s.Plan.Problems)
+		for _, store := range s.Stores {
+			problems = append(problems, store.Problems...)
+		}
+		for _, p := range problems {
+			if p.Name == name {
+				var details T
+				must(v.t, json.Unmarshal(p.Details, &details))
+				out = append(out, details)
+			}
+		}
+	}
+	return out
+}
+
+// isBetween tells whether a row is in a key range. An empty end is the end of all keys.
+func isBetween(row string, start, end []byte) bool {
+	return string(start) <= row && plan.StartBeforeEnd([]byte(row), end)
+}
+
+// isGivenUp tells whether the operator has given up the commits of a row: with --winner for its
+// region, or with --force for a problem that names its region or its keys.
+func (v *verdict) isGivenUp(row string) bool {
+	type ofRegion struct {
+		ID uint64 `json:"region_id"`
+	}
+	regions := slices.Clone(v.chosenRegions)
+	for _, name := range v.forced {
+		switch name {
+		case "no-majority", "certain-loss":
+			for _, region := range detailsOf[ofRegion](v, name) {
+				regions = append(regions, region.ID)
+			}
+		case "rows-deleted":
+			for _, deleted := range detailsOf[problem.RowsDeleted](v, name) {
+				if slices.ContainsFunc(deleted.Ranges,
+					func(r problem.KeyRows) bool { return isBetween(row, r.Start, r.End) }) {
+					return true
+				}
+			}
+		}
+	}
+	return slices.ContainsFunc(regions, func(id uint64) bool { return v.isInRegion(row, id) })
+}
+
+// isInRegion tells whether a replica of a region has the keys of a row. If the judge can read no
+// replica, the range in the fixture counts.
+func (v *verdict) isInRegion(row string, id uint64) bool {
+	hasReplica := false
+	for _, d := range v.readDisks() {
+		for _, r := range d.replicas {
+			if r.ID == id && (slot{key: row}).in(r.Region) {
+				return true
+			}
+			hasReplica = hasReplica || r.ID == id
+		}
+	}
+	return !hasReplica && slices.ContainsFunc(v.life.open,
+		func(r *openRegion) bool { return r.ID == id && slot{key: row}.in(r.Region) })
+}
+
+// isUnreachable tells whether a row is in a dropped table that nobody can bring back. FLASHBACK
+// TABLE can do that until the safe point passes the drop.
+func (v *verdict) isUnreachable(row string) bool {
+	return v.life.isDropped(row, min(v.at, v.life.safePoint))
+}
+
+// looksDestroyed tells whether a fault has hit a row of a dropped table, and GC may have passed the
+// last write of that row. The program takes such damage for the work of GC, even if the safe point
+// is before the drop. docs/faults.md names that limit.
+func (v *verdict) looksDestroyed(row string) bool {
+	isDamaged := func(d *disk) bool { return !slices.Equal(d.rows[row], d.salvageable[row]) }
+	return v.life.isDropped(row, v.at) && v.life.history.at(row, v.at).commit <= v.furthestGC() &&
+		(v.falsified[row] || slices.ContainsFunc(v.readDisks(), isDamaged))
+}
+
+// isGarbage tells whether GC may delete a version: no reader from the safe point on gets it.
+func (l *life) isGarbage(row string, x version) bool {
+	visible := l.history.at(row, l.safePoint)
+	return l.isDropped(row, l.safePoint) || x.commit < visible.commit || x == visible && x.deleted
+}
+
+// believedSafePoint returns the time up to which GC may have gone, for all that the program was
+// told.
+func (v *verdict) believedSafePoint() mvcc.TS {
+	if v.statesSafePoint || v.withPD && !v.life.oldPD {
+		return v.life.safePoint
+	}
+	return mvcc.MaxTS
+}
+
+// furthestGC is believedSafePoint for a comparison of replicas. With lost stores, PD may have lost
+// its majority, and with it the last safe point.
+func (v *verdict) furthestGC() mvcc.TS {
+	if len(v.failed) > 0 {
+		return mvcc.MaxTS
+	}
+	return v.believedSafePoint()
+}
+
+// warnsOfTear tells whether the verdict of a repair on transactions names the table of a row. A
+// possible loss alone does not tell the operator that the rest of a transaction has stayed.
+func (v *verdict) warnsOfTear(row string) bool {
+	table := plan.TableOf([]byte(row))
+	namesRow := func(t plan.Tables) bool {
+		return t.Regions > 0 && (table == 0 || slices.Contains(t.IDs, table))
+	}
+	return slices.ContainsFunc(v.readStatements(), func(s statement) bool {
+		c := s.Plan.Consistency
+		return slices.ContainsFunc([]plan.Tables{c.TornIn, c.Behind, c.Unproven, c.Silent,
+			c.Sampled, c.Incomplete, c.GivenUp}, namesRow)
+	})
+}
+
+// hasReturned tells whether the cluster serves a deleted row that only outdated replicas had.
+func (v *verdict) hasReturned(row string, want, got version) bool {
+	holders := v.holders(row, got)
+	return got.exists() && !want.exists() && len(holders) > 0 &&
+		!slices.ContainsFunc(holders, func(d *disk) bool { return !v.isBehind(d, row) })
+}
+
+// explainsReturn tells whether a range of a loss statement accounts for a deleted row that is back.
+// It does if it names the time of the lost writes, because the deletion is one of them.
+func explainsReturn(r *plan.LossRange) bool {
+	return r.Since != 0
+}
+
+// isAboutT tells whether a problem is true, and is due only to the choice of T or the age of PD.
+// Such a problem is no alarm about the stores.
+func (p *person) isAboutT(name string) bool {
+	l := p.life
+	switch name {
+	case "pd-behind-store":
+		return l.oldPD
+	case "safe-point-above-t":
+		return p.rewoundTo() < l.safePoint
+	case "most-rows-lost":
+		return 2*l.countRows(p.rewoundTo()) < l.countRows(mvcc.MaxTS)
+	case "nothing-left":
+		return l.countRows(p.rewoundTo()) == 0
+	case "torn-transactions":
+		v := &verdict{person: p}
+		return len(p.landed) > 0 || allPass(detailsOf[problem.TornTransactions](v, name),
+			func(torn problem.TornTransactions) bool { return v.mayLookTorn(torn.Since - 1) })
+	case "ingested-after-t":
+		return allPass(detailsOf[problem.IngestedAfterT](&verdict{person: p}, name), l.hasImport)
+	}
+	return false
+}
+
+// allPass tells whether a list has elements, and each of them passes a test.
+func allPass[T any](list []T, passes func(T) bool) bool {
+	return len(list) > 0 && !slices.ContainsFunc(list, func(x T) bool { return !passes(x) })
+}
+
+// rewoundTo returns the T that the operator has typed, or else the earliest one that a repair has
+// chosen; the end of time if there is none.
+func (p *person) rewoundTo() mvcc.TS {
+	if p.repair.toTS != 0 {
+		return p.repair.toTS
+	}
+	t := mvcc.MaxTS
+	for _, s := range (&verdict{person: p}).readStatements() {
+		if s.Plan.ToTS != 0 {
+			t = min(t, s.Plan.ToTS)
+		}
+	}
+	return t
+}
+
+// countRows counts the rows that exist at a time.
+func (l *life) countRows(t mvcc.TS) (n int) {
+	for row := range l.history {
+		if l.history.at(row, t).exists() {
+			n++
+		}
+	}
+	return n
+}
+
+// hasImport tells whether an import has written rows at the time that a problem names.
+func (l *life) hasImport(p problem.IngestedAfterT) bool {
+	for row := range l.history {
+		if x := l.history.at(row, p.Oldest); x.commit == p.Oldest && x.start == x.commit {
+			return true
+		}
+	}
+	return false
+}
+
+// isDueToGC tells whether a refusal is true of healthy stores, because it names only rows whose
+// version at T is garbage. GC may have taken their values. And if only a store that was long down
+// still has such rows, a shrunk cap can forbid to bring them over.
+func (p *person) isDueToGC(name string) bool {
+	l, v := p.life, &verdict{person: p}
+	if p.toTS == 0 || p.toTS >= l.safePoint {
+		return false
+	}
+	countGarbage := func(start, end []byte) (n int64) {
+		for row := range l.history {
+			x := l.history.at(row, p.toTS)
+			if x.commit != 0 && isBetween(row, start, end) && l.isGarbage(row, x) {
+				n++
+			}
+		}
+		return n
+	}
+	isGarbageValue := func(text string) bool {
+		key, err := hex.DecodeString(text)
+		must(p.t, err)
+		row, _, _ := mvcc.SplitLogKey(key[1:])
+		return l.isGarbage(string(row), l.history.at(string(row), p.toTS))
+	}
+	switch {
+	case name == "unreadable-rows" && l.age.valuesFirst:
+		stated := detailsOf[problem.UnreadableRows](v, name)
+		return allPass(stated, func(u problem.UnreadableRows) bool {
+			return u.Rows <= countGarbage(nil, nil) && allPass(u.Keys, isGarbageValue)
+		})
+	case name == "rows-deleted" && l.age.longDown && l.age.caps != 0:
+		return allPass(detailsOf[problem.RowsDeleted](v, name), func(d problem.RowsDeleted) bool {
+			return allPass(d.Ranges,
+				func(r problem.KeyRows) bool { return r.Rows <= countGarbage(r.Start, r.End) })
+		})
+	}
+	return false
+}

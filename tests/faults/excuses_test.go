@@ -1,0 +1,250 @@
+package faults
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The cluster of these tests has one row in each of the tables 1 and 2. Each table has the region
+// of its number. The first transaction writes both rows, and the second one only row1.
+var (
+	row1, row2 = firstRowOf(1), firstRowOf(2)
+	oldPut     = version{start: 9, commit: 10, value: "first"}
+	newPut     = version{start: 29, commit: 30, value: "second"}
+)
+
+func firstRowOf(table byte) string {
+	const high = "\x80\x00\x00\x00\x00\x00\x00" // the first seven bytes of a small id
+	key := fmt.Appendf(nil, "t%s%c_r%s\x01", high, table, high)
+	return string(mvcc.EncodeBytes(nil, key))
+}
+
+// hearing is a verdict on a made-up repair.
+type hearing struct {
+	*verdict
+	said statement
+}
+
+// newHearing returns a repair that knows the safe point 20, and has said nothing yet.
+func newHearing(t *testing.T) *hearing {
+	l := &life{origin: new(origin), safePoint: 20,
+		history: rows{row1: {newPut, oldPut}, row2: {oldPut}}}
+	p := &person{site: &site{t: t, outage: &outage{life: l}, falsified: map[string]bool{}}}
+	h := &hearing{verdict: &verdict{person: p, at: mvcc.MaxTS, served: rows{}}}
+	p.withPD = true
+	p.repairs = []doneRepair{{statement: func() string {
+		text, err := json.Marshal(h.said)
+		must(t, err)
+		return string(text)
+	}}}
+	return h
+}
+
+func (h *hearing) addDisk(applied uint64, has rows) {
+	d := &disk{rows: has, salvageable: has}
+	for _, id := range []uint64{1, 2} {
+		keys := plan.TableSpan(int64(id))
+		d.replicas = append(d.replicas,
+			replica{raftstate.Region{ID: id, StartKey: keys.Start, EndKey: keys.End}, applied})
+	}
+	h.disks = append(h.disks, d)
+}
+
+// nameLosses states one loss for table 1, and perhaps one for table 2.
+func (h *hearing) nameLosses(losses ...plan.Missing) {
+	h.said.Losses = new(plan.Losses)
+	for i, m := range losses {
+		h.said.Losses.Ranges = append(h.said.Losses.Ranges,
+			plan.LossRange{Span: plan.TableSpan(int64(i + 1)), Name: fmt.Sprint(i + 1), Missing: m})
+	}
+}
+
+// force lets the repair state a problem, and the operator accept it.
+func (h *hearing) force(p problem.Problem) {
+	details, err := json.Marshal(p)
+	must(h.t, err)
+	h.said.Plan.Problems = []problem.JSON{{Name: p.Name(), Details: details}}
+	h.forced = []string{p.Name()}
+}
+
+// expect judges once, and demands exactly some findings.
+func (h *hearing) expect(judge func(), want ...findingKind) {
+	h.t.Helper()
+	h.findings, h.statements = nil, nil
+	judge()
+	if !slices.EqualFunc(h.findings, want,
+		func(f finding, kind findingKind) bool { return f.kind == kind }) {
+		h.t.Errorf("got %v, want %v", h.findings, want)
+	}
+}
+
+// expectOfRow is expect for a row that the cluster serves.
+func (h *hearing) expectOfRow(row string, got version, want ...findingKind) {
+	h.t.Helper()
+	h.expect(func() {
+		if right := h.life.history.at(row, h.at); !h.isRight(row, right, got) {
+			h.judgeRow(row, right, got)
+		}
+	}, want...)
+}
+
+// expectDifference compares a replica that has some versions of row1 with an intact one.
+func (h *hearing) expectDifference(want bool, versions ...version) {
+	h.t.Helper()
+	recordsOf := func(versions []version) map[slot]string {
+		records := map[slot]string{}
+		for _, x := range versions {
+			w := mvcc.Write{Type: mvcc.WritePut, StartTS: x.start, HasShortValue: true,
+				ShortValue: []byte(x.value)}
+			records[writeSlot(row1, x.commit)] = string(w.Append(nil))
+		}
+		return records
+	}
+	got := h.differing(recordsOf(h.life.history[row1]), recordsOf(versions))
+	if (len(got) > 0) != want {
+		h.t.Errorf("the replicas differ in %v, want a difference: %t", got, want)
+	}
+}
+
+func (h *hearing) expectFlagged(p problem.Problem, want bool) {
+	h.t.Helper()
+	h.force(p)
+	if h.flagged() != want {
+		h.t.Errorf("%s %+v counts as a flag: %t", p.Name(), p, !want)
+	}
+}
+
+func deletedIn(table int64) *problem.RowsDeleted {
+	keys := plan.TableSpan(table)
+	return &problem.RowsDeleted{
+		Ranges: []problem.KeyRows{{Start: keys.Start, End: keys.End, Rows: 1}}}
+}
+
+var possibleLoss = plan.Missing{Fate: plan.FatePossible, Cause: plan.LossStores}
+
+func TestExcuseOfDroppedTable(t *testing.T) {
+	h := newHearing(t)
+	h.addDisk(1, h.life.history)
+	h.life.dropped, h.life.droppedAt = 1, 40
+	for _, c := range []struct {
+		safePoint        mvcc.TS
+		isHit, isExcused bool
+	}{{20, true, false}, {35, false, false}, {35, true, true}, {40, false, true}} {
+		h.life.safePoint, h.falsified[row1] = c.safePoint, c.isHit
+		h.expectDifference(!c.isExcused)
+		if h.isRight(row1, newPut, version{}) != c.isExcused {
+			t.Errorf("a missing row is misjudged: %+v", c)
+		}
+	}
+}
+
+func TestExcuseOfLostStore(t *testing.T) {
+	h := newHearing(t)
+	h.failed = []uint64{3}
+	h.expectDifference(false, newPut)
+	h.expectDifference(true, newPut, version{start: 9, commit: 10, value: "wrong"})
+
+	// Only a replica that lags has the rows. GC can have taken a deletion of the older one.
+	h.addDisk(1, h.life.history)
+	h.addDisk(2, rows{})
+	h.falsified[row1], h.falsified[row2] = true, true
+	h.expectOfRow(row2, version{})
+	h.expectOfRow(row1, version{}, commitGone, lossNotNamed)
+}
+
+func TestExcuseOfFlag(t *testing.T) {
+	for _, accept := range []func(*hearing){
+		func(h *hearing) { h.force(deletedIn(1)) },
+		func(h *hearing) { h.force(&problem.CertainLoss{Region: 1}) },
+		func(h *hearing) { h.force(&problem.NoMajority{Replicas: problem.Replicas{Region: 1}}) },
+		func(h *hearing) {
+			h.prefersWinner, h.winners = true, map[uint64]uint64{}
+			h.addWinner("--winner 1=7")
+		},
+	} {
+		h := newHearing(t)
+		h.addDisk(1, h.life.history)
+		h.nameLosses(possibleLoss, possibleLoss)
+		accept(h)
+		h.expectOfRow(row1, version{})
+		h.expectOfRow(row2, version{}, commitGone)
+	}
+}
+
+func TestExcuseOfTear(t *testing.T) {
+	h := newHearing(t)
+	h.served[row1] = h.life.history[row1]
+	h.nameLosses(possibleLoss, possibleLoss)
+	h.said.Plan.Consistency.Silent = plan.Tables{Regions: 1, IDs: []int64{1}}
+	h.expectOfRow(row2, version{}, lossNotNamed)
+	h.said.Plan.Consistency.Silent.IDs = []int64{2}
+	h.expectOfRow(row2, version{})
+}
+
+func TestExcuseOfReturnedRow(t *testing.T) {
+	h := newHearing(t)
+	h.life.history.add(row2, version{start: 14, commit: 15, deleted: true})
+	h.addDisk(1, rows{row2: {oldPut}})
+	h.addDisk(2, rows{})
+	h.nameLosses(possibleLoss, possibleLoss)
+	h.expectOfRow(row2, oldPut, lossNotNamed)
+	h.nameLosses(possibleLoss, plan.Missing{Fate: plan.FatePossible, Since: 12})
+	h.expectOfRow(row2, oldPut)
+}
+
+func TestExcuseOfWarningAboutGC(t *testing.T) {
+	h := newHearing(t)
+	h.at, h.life.safePoint, h.said.Plan.Consistency.Collected = 15, 35, true
+	h.expectOfRow(row1, version{})
+	h.expectOfRow(row2, version{}, lossNotNamed)
+}
+
+func TestExcuseOfCertainLoss(t *testing.T) {
+	h := newHearing(t)
+	h.served = rows{row1: {oldPut}, row2: {oldPut}}
+	certain := plan.Missing{Fate: plan.FateLost, Cause: plan.LossEntries}
+	h.nameLosses(certain, possibleLoss)
+	h.expect(h.judgeCertainty)
+	h.nameLosses(certain, certain)
+	h.expect(h.judgeCertainty, falseLoss)
+	certain.Since = newPut.commit
+	h.nameLosses(certain, possibleLoss)
+	h.expect(h.judgeCertainty, falseLoss)
+}
+
+func TestExcuseOfT(t *testing.T) {
+	h := newHearing(t)
+	aboutT := []problem.Problem{&problem.SafePointAboveT{}, &problem.PDBehindStore{},
+		&problem.MostRowsLost{}, &problem.NothingLeft{}, &problem.TornTransactions{Since: 4},
+		&problem.IngestedAfterT{Oldest: 7}}
+	h.repair.toTS = 25
+	for _, p := range aboutT {
+		h.expectFlagged(p, true)
+	}
+	h.repair.toTS, h.life.oldPD, h.life.end = 5, true, 4
+	h.life.history.add(row2, version{start: 7, commit: 7})
+	for _, p := range aboutT {
+		h.expectFlagged(p, false)
+	}
+}
+
+func TestExcuseOfRefusalDueToGC(t *testing.T) {
+	h := newHearing(t)
+	h.toTS, h.life.safePoint = 15, 35
+	h.life.age = age{valuesFirst: true, longDown: true, caps: 1}
+	unreadable := func(row string) problem.Problem {
+		key := "z" + valueSlot(row, oldPut.start).key
+		return &problem.UnreadableRows{Rows: 1, Keys: []string{fmt.Sprintf("%X", key)}}
+	}
+	h.expectFlagged(unreadable(row1), false)
+	h.expectFlagged(unreadable(row2), true)
+	h.expectFlagged(deletedIn(1), false)
+	h.expectFlagged(deletedIn(2), true)
+}
