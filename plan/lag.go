@@ -20,6 +20,8 @@ const (
 	SignStoreEnds LagSign = "store-ends"
 	// SignFallsQuiet: a busy replica gets no more writes, while its store goes on.
 	SignFallsQuiet LagSign = "writes-stop"
+	// SignCommonStop: many busy replicas of a store get no more writes from the same moment on.
+	SignCommonStop LagSign = "common-stop"
 	// SignLacks: a raft log or another replica shows writes that the replica lacks.
 	SignLacks LagSign = "lacks-writes"
 	// SignLocked: the replica has locks of a transaction that commits after the replica's last

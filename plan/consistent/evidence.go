@@ -66,6 +66,8 @@ type Replica struct {
 	LastStarted mvcc.TS
 	// Quiet is true if its log shows that it has heard from its leader after its last write.
 	Quiet bool
+	// EmptyLog is true if it has no log entries that could show that.
+	EmptyLog bool
 }
 
 // wasBusy tells whether the replica was written all the time until its mark.

@@ -45,6 +45,10 @@ func TestWhereReplicasEnd(t *testing.T) {
 	on2 := func(r Range) Range { r.Store = 2; return r }
 	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
 	of := func(ranges ...Range) Evidence { return Evidence{Ranges: ranges} }
+	stop := func(n int, d time.Duration, goOn int) Evidence {
+		return of(append(slices.Repeat([]Range{hot(d)}, n),
+			slices.Repeat([]Range{hot(0)}, goOn)...)...)
+	}
 	for _, c := range []struct {
 		what   string
 		e      Evidence
@@ -64,8 +68,20 @@ func TestWhereReplicasEnd(t *testing.T) {
 		{"nor does a write that was under way", of(lacks(hot(0), 0), hot(9*m)), ago(slack), 1},
 		{"nor a store that has stopped", of(on2(hot(0)), lacks(hot(m), m-s), hot(9*m)),
 			ago(m + slack), 1},
-		{"but a store that catches up does", of(hot(0), lacks(hot(m), m-s), hot(9*m)),
+		{"nor a store that catches up", of(hot(0), lacks(hot(m), m-s), hot(9*m)),
+			ago(m + slack), 1},
+		{"except for the seconds before its lag", of(hot(0), lacks(hot(m), m-s), hot(m+5*s)),
+			ago(m + 5*s + prewriteDelay), 0},
+		{"or if several of its regions stop together",
+			of(hot(0), lacks(hot(m), m-s), hot(9*m), hot(9*m), hot(9*m)),
 			ago(9*m + prewriteDelay), 0},
+		{"a lag of seconds, and a forgotten lock",
+			Evidence{Ranges: []Range{hot(0), quiet(locked(rare(9*m), 9*m-s))},
+				Behind: []Replica{{Mark: ago(8 * s), Lacks: ago(7 * s)}}}, ago(8*s + slack), 1},
+		{"many busy regions stop together", stop(10, 40*s, 10), ago(40*s + prewriteDelay), 0},
+		{"a few", stop(3, 40*s, 3), ago(slack), 3},
+		{"a small share", stop(10, 40*s, 500), ago(slack), 10},
+		{"many, an hour ago", stop(10, h, 10), ago(slack), 10},
 		{"a forgotten lock", of(hot(0), locked(rare(12*m), 12*m-s)), ago(slack), 1},
 		{"of a minute ago", of(hot(0), locked(rare(m), m-s)), ago(slack), 1},
 		{"of a long transaction, and the log was compacted since",
@@ -81,7 +97,13 @@ func TestWhereReplicasEnd(t *testing.T) {
 			Evidence{Ranges: []Range{on2(hot(0)), rare(h)},
 				Behind: []Replica{{Mark: ago(h), Lacks: ago(0)}}}, ago(h + prewriteDelay), 0},
 		{"nothing shows it", of(on2(hot(0)), rare(h)), ago(prewriteDelay), 1},
-		{"a store has stopped", of(on2(hot(0)), rare(m), rare(3*m)), ago(m + slack), 0},
+		{"a store has only idle regions", of(on2(hot(0)), rare(m), rare(3*m)),
+			ago(prewriteDelay), 1},
+		{"and a forgotten lock", of(on2(hot(0)), locked(rare(h), h-s)), ago(prewriteDelay), 1},
+		{"or one batch that has ended", of(on2(hot(0)), hot(m), rare(3*m)), ago(prewriteDelay), 1},
+		{"it ends in the last seconds", of(on2(hot(0)), rare(5*s), rare(m)), ago(5*s + slack), 0},
+		{"a busy store has stopped", of(on2(hot(0)), hot(m), hot(m), hot(m), rare(3*m)),
+			ago(m + slack), 0},
 		{"that explains what it lacks", of(on2(hot(0)), rare(m), lacks(rare(3*m), 50*s)),
 			ago(m + slack), 0},
 		{"a store lags in one region: the others end with it",
@@ -94,8 +116,8 @@ func TestWhereReplicasEnd(t *testing.T) {
 			ago(25*m + prewriteDelay), 0},
 		{"the first write for a year is missing", of(hot(0), lacks(rare(year), 10*s)),
 			ago(10*s + slack), 0},
-		{"a lock of a committed transaction", of(hot(0), locked(rare(m), 10*s)),
-			ago(m + prewriteDelay), 0},
+		{"a lock of a committed transaction", of(hot(0), locked(rare(5*m), 8*s)),
+			ago(8*s) - 1, 1},
 		{"of one that has just committed", of(rare(0), locked(rare(m), s)), ago(s) - 1, 0},
 		{"another store has heard of the region later",
 			of(on2(hot(0)), Range{Replica: Replica{Mark: ago(m)}, Others: []uint64{2}}),

@@ -37,7 +37,7 @@ func Price(c *plan.Consistency) string { return DescribePrice(c.Price, c.TS, c.N
 // replicas with recent writes are proven complete until then.
 func SafePrice(c *plan.Consistency) string { return DescribePrice(c.SafePrice, c.SafeTS, c.Newest) }
 
-// SilentPrice says what a rewind to c.SilentSince deletes. That T is before each suspected lag.
+// SilentPrice says what a rewind to c.SilentSince deletes. That T is before a suspected lag.
 func SilentPrice(c *plan.Consistency) string {
 	return DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)
 }
@@ -67,6 +67,8 @@ func Sign(l *plan.Lag) string {
 		return fmt.Sprintf("store %d ends there, and the cluster may have gone on", l.Store)
 	case plan.SignFallsQuiet:
 		return replica + " was busy, and then got no more writes. Its work may also have ended"
+	case plan.SignCommonStop:
+		return fmt.Sprintf("busy regions on store %d stop there together, as if cut off", l.Store)
 	case plan.SignLocked:
 		return replica + " ends among the locks of a transaction"
 	case plan.SignUndecided:

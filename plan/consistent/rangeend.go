@@ -52,6 +52,9 @@ func (m *model) rangeEnd(rng *Range) End {
 	}
 	if end.Heard, end.Silent = m.lastHeard(r, store); end.Silent {
 		end.Suspected = end.Proven
+		if !m.isOverdue(r) { // the suspicion is about its entire store
+			end.Suspected = max(end.Proven, Before(store.ts, maxUnseenLag+prewriteDelay))
+		}
 	}
 
 	switch sign, lags := m.ownSignOfLag(r); {
@@ -70,14 +73,17 @@ func (m *model) rangeEnd(rng *Range) End {
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
 	}
 
-	commit := m.recentLock(r)
+	commit, isHalf := m.recentLock(r), m.mayHaveHalfTransaction(r)
+	if isHalf {
+		commit = r.Locked
+	}
 	if commit != 0 {
 		// The replica may have only some keys of that transaction.
 		if limit := max(end.Proven, commit-1); limit < end.Believed {
 			end.Believed, end.cause = limit, Cause{plan.SignLocked, rng.Store, &rng.Span}
 		}
 	}
-	if hasOlderLock := r.Locked != commit; hasOlderLock && !end.Silent {
+	if hasOlderLock := r.Locked != commit; (hasOlderLock || isHalf) && !end.Silent {
 		end.Silent, end.Suspected = true, max(end.Proven, m.endIfLockIsLag(r))
 	}
 	return end

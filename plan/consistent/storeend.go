@@ -2,7 +2,6 @@ package consistent
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -13,18 +12,19 @@ import (
 // show that. So all replicas of a store are believed to end where the first of them shows a lag.
 // This file finds that time for each store.
 //
-// A lag is proven if the replica is known to lack a write. That moves the end as far as needed.
+// Two kinds of evidence move the end by minutes. A lag is proven if the replica is known to lack a
+// write. And it is likely if many busy replicas stop together: see together.go.
 //
-// A lag is only suspected if a busy replica falls silent, or has a leftover lock. Both happen daily
-// in a healthy cluster, so they count only in the last seconds of the store (suspicionReach). That
-// changes if the store is known to have got the entries of some regions much later than those of
-// others. A suspicion then counts for up to 10 minutes (Reach).
+// A lag is only suspected if a busy replica falls silent, if it has a leftover lock, or if a store
+// without load ends early. All that happens daily in a healthy cluster. So a suspicion counts only
+// in the last seconds (suspicionReach) before the evidence, or before the end of the cluster.
 //
 // For example, on one store:
 //
-//	11:58  the busy replica A falls silent           3. only after 2, this moves the end here
-//	11:59  replica B ends, and lacks the next write  2. a proven lag moves the end here
-//	12:00  the newest mark of any replica            1. without a lag, the store ends here
+//	11:50:00  the busy replica A falls silent           4. too early: the plan only offers this T
+//	11:58:57  the busy replica B falls silent           3. only after 2, this moves the end here
+//	11:59:00  replica C ends, and lacks the next write  2. a proven lag moves the end here
+//	12:00:00  the newest mark of any replica            1. without a lag, the store ends here
 
 // stopWindow says when a lag began: the replica stopped at an unknown moment between two times.
 type stopWindow struct {
@@ -40,8 +40,8 @@ type storeEnd struct {
 	// mayMissWrites is true if the cluster may have gone on after ts. Only then does ts limit the
 	// believed ends of the store's ranges.
 	mayMissWrites bool
-	// silent is true if the store shows no lag, and its newest mark is more than Reach before the
-	// newest commit. Its work may just have ended.
+	// silent is true if the store shows no lag, and its newest mark is before its horizon. Its work
+	// may just have ended.
 	silent bool
 	cause  Cause // the sign that has set ts
 }
@@ -61,14 +61,25 @@ type model struct {
 func newModel(e *Evidence) *model {
 	m := &model{Evidence: e, storeEnds: map[uint64]storeEnd{}, horizons: map[uint64]mvcc.TS{},
 		pauseFactor: pauseFactorFor(countBusy(e.Ranges))}
-	proven := m.provenLags()
-	for id := range e.Stores {
-		m.storeEnds[id] = m.endByProvenLags(id, proven[id])
-		m.horizons[id] = m.horizonOf(id)
+	lags, brokenOff := m.provenLags(), m.brokenOffByStore()
+	for id, s := range e.Stores {
+		if stop, ok := m.commonStop(id, m.firstStop(id, lags[id]).ts, brokenOff[id]); ok {
+			lags[id] = append(lags[id], stop)
+		}
+		end, trustedUntil := m.firstStop(id, lags[id]), max(s.Last, e.Newest)
+		hasEvidence := len(lags[id]) > 0 || m.stopsUnderLoad(s, brokenOff[id])
+		if hasEvidence {
+			trustedUntil = end.ts
+		}
+		m.horizons[id] = Before(trustedUntil, suspicionReach)
+		end.silent = end.ts < m.horizons[id]
+		endsEarly := s.Last < Before(e.Newest, maxUnseenLag)
+		end.mayMissWrites = !end.silent && (hasEvidence || s.Streaming || endsEarly)
+		m.storeEnds[id] = end
 	}
 	// Suspected lags need a second pass: the horizons depend on the ends above.
-	for id, lags := range m.withSuspectedLags(proven) {
-		m.storeEnds[id] = m.revisedEnd(id, lags)
+	for id, suspected := range m.suspectedLags() {
+		m.storeEnds[id] = m.revisedEnd(id, append(lags[id], suspected...))
 	}
 	return m
 }
@@ -77,13 +88,9 @@ func newModel(e *Evidence) *model {
 func (m *model) provenLags() map[uint64][]stopWindow {
 	lags := map[uint64][]stopWindow{}
 	note := func(r Replica, keys *plan.Span) {
-		sign := r.signBesideLock()
-		if m.lockShowsLag(r) {
-			r.Lacks = min(r.oldestMissingTS(), r.Locked)
-		}
 		if r.lacksWrites() {
 			l := m.provenStop(r)
-			l.cause = Cause{sign, r.Store, keys}
+			l.cause = Cause{plan.SignLacks, r.Store, keys}
 			lags[r.Store] = append(lags[r.Store], l)
 		}
 	}
@@ -104,10 +111,12 @@ func (r Replica) signBesideLock() plan.LagSign {
 	return plan.SignLocked
 }
 
-// lockShowsLag tells whether the locks of a replica count as a missing write: their commit.
-func (m *model) lockShowsLag(r Replica) bool {
+// mayHaveHalfTransaction tells whether a replica probably has only some keys of a long transaction.
+// T then goes before the commit, which deletes them. The locks do not tell when they have arrived,
+// so they are no reason to go back to the start of the transaction.
+func (m *model) mayHaveHalfTransaction(r Replica) bool {
 	return r.endsInTransaction() && !m.isCommitUnderWay(r) &&
-		r.Locked >= Before(m.Stores[r.Store].Last, Reach)
+		r.Locked >= Before(m.horizons[r.Store], Reach)
 }
 
 // recentLock returns a commit after the horizon of which a replica has only locks; 0: none.
@@ -120,15 +129,6 @@ func (m *model) recentLock(r Replica) mvcc.TS {
 	return 0
 }
 
-// horizonOf returns the horizon of a store, from the end that its proven lags give it.
-func (m *model) horizonOf(store uint64) mvcc.TS {
-	lastSeconds := Before(m.Stores[store].Last, suspicionReach)
-	if end := m.storeEnds[store].ts; end < lastSeconds {
-		return Before(end, Reach)
-	}
-	return lastSeconds
-}
-
 // isCommitUnderWay tells whether the locks of a replica are those of a commit in the last moments
 // of its store. These are no sign of a lag.
 func (m *model) isCommitUnderWay(r Replica) bool {
@@ -136,26 +136,14 @@ func (m *model) isCommitUnderWay(r Replica) bool {
 	return Before(last, commitDelay) < r.Locked && r.Locked <= last
 }
 
-// endByProvenLags returns the end of a store, without regard to replicas that only fell silent.
-func (m *model) endByProvenLags(store uint64, proven []stopWindow) storeEnd {
-	s, end := m.Stores[store], m.firstStop(store, proven)
-	switch {
-	case len(proven) > 0:
-		end.mayMissWrites = true
-	case s.Last < Before(m.Newest, Reach):
-		end.silent = true // without a proof, so long a silence is no lag: the work may have ended
-	default:
-		endsAmidWrites, endsEarly := s.Streaming, s.Last < Before(m.Newest, maxUnseenLag)
-		end.mayMissWrites = endsAmidWrites || endsEarly
-	}
-	return end
-}
-
-// withSuspectedLags returns the proven lags, and the suspected ones after the horizon.
-func (m *model) withSuspectedLags(proven map[uint64][]stopWindow) map[uint64][]stopWindow {
-	lags := maps.Clone(proven)
+// suspectedLags returns the suspected lags after the horizons, by store.
+func (m *model) suspectedLags() map[uint64][]stopWindow {
+	lags := map[uint64][]stopWindow{}
 	for i := range m.Ranges {
 		r, keys := m.Ranges[i].withProvenMark(), &m.Ranges[i].Span
+		if m.storeEnds[r.Store].silent {
+			continue // its end is itself a suspicion, and too early to count
+		}
 		suspect := func(sign plan.LagSign, latest mvcc.TS) {
 			earliest := max(r.Mark, m.horizons[r.Store])
 			lags[r.Store] = append(lags[r.Store],

@@ -74,9 +74,11 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 	sayIf(c.OldVersion, "an older version made the reports: run collect again")
 	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
 	// Unproven tables were being written, and show no sign of lag. This weakest doubt is named only
-	// if none of the above applies (Holds).
+	// if none of the above applies (Holds), or beside a suspicion: it has the less likely ones.
 	sayIf(c.Holds() && c.Unproven.Regions != 0,
 		"no torn one was found, but a replica may lag unseen in: %s", tableNames(c.Unproven))
+	sayIf(c.Silent.Regions != 0 && c.Unproven.Regions != 0, "a replica may also lag in: %s",
+		tableNames(c.Unproven))
 	sayIf(c.Holds() && c.Sampled.Regions != 0, "only a sample of the transactions in the raft "+
 		"logs was checked. Another one may be torn in: %s", tableNames(c.Sampled))
 	return out
@@ -85,8 +87,12 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 // Suspicion returns the sentence about the Silent tables. Only the operator can tell whether their
 // clients have stopped, or their replicas lag.
 func Suspicion(c *plan.Consistency) string {
-	return fmt.Sprintf("writes end abruptly, or with a leftover lock, in: %s. That may be a lag "+
-		"since %s", tableNames(c.Silent), c.SilentSinceTime)
+	since := "since " + c.SilentSinceTime
+	if c.SilentSince == 0 {
+		since = "from before the GC safe point"
+	}
+	return fmt.Sprintf("writes end abruptly, or with a leftover lock, in: %s. That may be a lag %s",
+		tableNames(c.Silent), since)
 }
 
 // Lost returns the sentence about tables without an intact replica. They lack rows "at every time":

@@ -27,7 +27,8 @@ import (
 // recent writes.
 func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
-		Pause: time.Duration(a.PauseMS) * time.Millisecond, Quiet: p.Quiet()}
+		Pause: time.Duration(a.PauseMS) * time.Millisecond, Quiet: p.Quiet(),
+		EmptyLog: len(p.Log) == 0}
 }
 
 // storeEnds describes the last write of each store, by store id.
