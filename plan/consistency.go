@@ -92,9 +92,10 @@ type Consistency struct {
 	SafePrice *Price  `json:"safe_price,omitempty"`
 	// Idle are the tables that are taken to be complete, because they show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
-	// Silent are the tables that were being written until SilentSince, long before the others.
-	// Either their work has ended, perhaps with a leftover lock, or they lag. SilentPrice is what
-	// a rewind to that time deletes.
+	// Silent are the tables whose writes end long before those of the others. Either their work has
+	// ended, perhaps with a leftover lock, or they lag. SilentSince is the T before the likeliest
+	// of these lags, and tables with an older one are Unproven. It is 0 if GC has passed them all.
+	// SilentPrice is what a rewind to that time deletes.
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`

@@ -76,6 +76,8 @@ type Data struct {
 	// tables has the ids of the tables in the ranges. Tables sorts them, and removes repetitions.
 	tables []int64
 	keys   []plan.Span // all ranges, as long as none has a table
+	// marksParts: the name of a partitioned table alone means all of it. See TableParts.
+	marksParts bool
 }
 
 // Catalog returns the known tables.
@@ -96,8 +98,15 @@ func (f *Facts) DataIn(start, end raftstate.Key) string {
 }
 
 // Tables names the data in the ranges of some regions.
-func (f *Facts) Tables(spans []plan.Span) plan.Tables {
-	d := f.Data()
+func (f *Facts) Tables(spans []plan.Span) plan.Tables { return f.Data().describe(spans) }
+
+// TableParts is Tables for a statement that is false of the rest of a table, such as "it was idle".
+// If the ranges leave out a partition, it does not name the entire table.
+func (f *Facts) TableParts(spans []plan.Span) plan.Tables {
+	return (&Data{f: f, marksParts: true}).describe(spans)
+}
+
+func (d *Data) describe(spans []plan.Span) plan.Tables {
 	for _, s := range spans {
 		d.Add(s.Start, s.End)
 	}
@@ -171,6 +180,11 @@ func (d *Data) names() (out []string) {
 		switch {
 		case len(out) == most:
 			more++
+		case next > i+1 && d.marksParts && d.lacksPartitionOf(t):
+			out = append(out, "parts of "+t.DB+"."+t.Name)
+		case t.Partition == "" && d.marksParts && d.lacksPartitionOf(t):
+			// No other keys have the id of a partitioned table itself.
+			out = append(out, "any global index of "+t.DB+"."+t.Name)
 		case next > i+1:
 			out = append(out, t.DB+"."+t.Name)
 		default:
@@ -181,6 +195,18 @@ func (d *Data) names() (out []string) {
 		out = append(out, text.Plural(more, "more table", "more tables"))
 	}
 	return out
+}
+
+// lacksPartitionOf tells whether a table has a partition outside of d.tables, which must be sorted.
+func (d *Data) lacksPartitionOf(t plan.TableName) bool {
+	for id, other := range d.f.input.Tables {
+		if other.Partition != "" && other.DB == t.DB && other.Name == t.Name {
+			if _, has := slices.BinarySearch(d.tables, id); !has {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // addTable adds the table of an encoded key.

@@ -27,7 +27,7 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 	df.catalog.Parts(x.span(), func(part plan.Span, table int64) {
 		writes, found := activityOfPart(activity, part, table)
 		writes = df.jobs.withoutEnded(writes)
-		active := found && consistent.BeingWritten(writes, receivedUntil)
+		active := found && df.isActive(writes, receivedUntil)
 		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := &doubt{
@@ -42,6 +42,17 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 		}
 		df.doubts = append(df.doubts, d)
 	})
+}
+
+// isActive tells whether the writes to a table were still going on at a time. People change
+// accounts, grants and settings now and then. The pause between two such changes is no rhythm, so
+// these tables are active only for the seconds after a write.
+func (df *doubtFinder) isActive(writes plan.TableActivity, at mvcc.TS) bool {
+	if plan.SystemDB(df.reports.Tables[writes.Table].DB) &&
+		plan.OwnerOf(df.reports.TableName(writes.Table)) == plan.OwnerSystem {
+		writes.PauseMS = 0
+	}
+	return consistent.BeingWritten(writes, at)
 }
 
 // receivedUntil returns until when the replica of x is believed to have received entries, at
@@ -110,8 +121,7 @@ func (df *doubtFinder) activeTables() map[int64]bool {
 	active := map[int64]bool{}
 	for _, replica := range df.reports.Activity {
 		for _, writes := range replica.Tables {
-			if consistent.BeingWritten(df.jobs.withoutEnded(writes),
-				df.lastWriteOf(replica.StoreID)) {
+			if df.isActive(df.jobs.withoutEnded(writes), df.lastWriteOf(replica.StoreID)) {
 				active[writes.Table] = true
 			}
 		}
@@ -121,7 +131,7 @@ func (df *doubtFinder) activeTables() map[int64]bool {
 	for key, times := range df.lastWritesOfReplicas() {
 		writes := plan.TableActivity{Table: key.table, Last: times.Mark(),
 			PauseMS: times.Pause().Milliseconds()}
-		if consistent.BeingWritten(writes, df.lastWriteOf(key.store)) {
+		if df.isActive(writes, df.lastWriteOf(key.store)) {
 			active[key.table] = true
 		}
 	}

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -62,8 +63,17 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 		end := cmp.Or(ends.At(d.piece.start), &consistent.End{Believed: mvcc.MaxTS})
 		class := classOfDoubt(d, end, newestKept, lagsMatter)
 		byClass[class] = append(byClass[class], d)
-		if class == doubtSilent {
-			verdict.SilentSince = min(cmp.Or(verdict.SilentSince, newestKept), end.Suspected)
+	}
+	if suspects := byClass[doubtSilent]; len(suspects) > 0 {
+		verdict.SilentSince = rv.likeliestLag(suspects, ends, newestKept)
+		// Silent names the tables that the offered T would cure.
+		byClass[doubtSilent] = nil
+		for _, d := range suspects {
+			class := doubtSilent
+			if ends.At(d.piece.start).Suspected < verdict.SilentSince {
+				class = doubtUnproven
+			}
+			byClass[class] = append(byClass[class], d)
 		}
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
@@ -73,6 +83,21 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 	verdict.Written = rv.tablesOf(doubtsWithRecentWrites(doubts))
 	rv.listDoubtfulTables(verdict, byClass)
 	rv.offerCautiousT(verdict, cautiousTime(relevant))
+}
+
+// likeliestLag returns the T to offer for some doubts of the class doubtSilent; 0 if all are below
+// the GC safe point. That limit does not hold if even the newest kept commit is below it: these
+// stores were cut off, and GC may never have reached them.
+func (rv *review) likeliestLag(suspects []*doubt, ends *consistent.Time,
+	newestKept mvcc.TS) mvcc.TS {
+	safePoint, _, _ := rv.SafePoint()
+	byPiece := map[*piece]mvcc.TS{}
+	for _, d := range suspects {
+		if t := ends.At(d.piece.start).Suspected; t >= safePoint || newestKept < safePoint {
+			byPiece[d.piece] = t
+		}
+	}
+	return consistent.Likeliest(slices.Collect(maps.Values(byPiece)))
 }
 
 // doubtsBefore returns the doubts whose missing writes can be older than ts. Imported rows can have
@@ -134,7 +159,7 @@ func (rv *review) listDoubtfulTables(verdict *plan.Consistency, byClass map[doub
 	if silent := byClass[doubtSilent]; len(silent) > 0 {
 		verdict.Silent = rv.tablesOf(silent)
 	}
-	verdict.Idle = rv.tablesOf(idle)
+	verdict.Idle = rv.nameDoubts(idle, rv.TableParts)
 	if rv.txns.tearsSampled && len(idle) > 0 {
 		verdict.Sampled = verdict.Idle
 	}
@@ -186,7 +211,10 @@ func (rv *review) offerCautiousT(verdict *plan.Consistency, cautiousT mvcc.TS) {
 // keys outside of tables only if there is nothing else to name.
 // A doubt about the entire range of a replica counts as one about tables, because it may
 // span several.
-func (rv *review) tablesOf(doubts []*doubt) plan.Tables {
+func (rv *review) tablesOf(doubts []*doubt) plan.Tables { return rv.nameDoubts(doubts, rv.Tables) }
+
+// nameDoubts is tablesOf with a choice of how to name keys.
+func (rv *review) nameDoubts(doubts []*doubt, name func([]plan.Span) plan.Tables) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
@@ -201,7 +229,7 @@ func (rv *review) tablesOf(doubts []*doubt) plan.Tables {
 	if len(tables) == 0 {
 		tables = others
 	}
-	t := rv.Tables(plan.Union(tables))
+	t := name(plan.Union(tables))
 	t.Regions = len(regions)
 	return t
 }
