@@ -67,6 +67,8 @@ type SchemaTable struct {
 	Indexes    []SchemaIndex     `json:"indexes,omitempty"`
 	MaxIndexID int64             `json:"max_index_id,omitempty"`
 	AutoIDs    []tidb.AutoID     `json:"auto_ids,omitempty"`
+	// SequenceInfo is the definition of a Sequence; nil in the answers of older releases.
+	SequenceInfo *tidb.Sequence `json:"sequence_info,omitempty"`
 	// Info is TiDB's TableInfo, if tidb.IsJobTable is true for the name.
 	Info json.RawMessage `json:"info,omitempty"`
 }
@@ -95,6 +97,8 @@ type Counter struct {
 	Value   int64  `json:"value"`
 	// Written is the commit_ts of Value.
 	Written mvcc.TS `json:"written_ts,omitempty"`
+	// Later is the last value that the counter of a sequence has got after SchemaQuery.At, if any.
+	Later *int64 `json:"later_value,omitempty"`
 }
 
 // FullName returns the name with that of the database.

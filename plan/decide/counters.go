@@ -74,15 +74,28 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	if len(rv.reports.Tables) == 0 || rv.Alone() {
 		return nil, nil
 	}
-	if late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
+	mayBeBehind := !late.isEmpty() || rv.doubtsCountersIn(plan.SchemaSpan)
+	if !mayBeBehind && !rv.rewinds() { // any rewind can take a sequence back
 		return nil, nil
 	}
-	needsAnswer := rv.opt.Consistent // --to-ts consistent
+	needsAnswer := rv.opt.Consistent && mayBeBehind // it can move the T of --to-ts consistent
 	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
 		schema: rv.askSchema(rv.lastTS(), needsAnswer)}
-	if c.schema == nil {
-		return &restart.Counters{Unanswered: true}, c.lags
+	if c.schema != nil {
+		c.checkSequences()
 	}
+	if mayBeBehind && (c.schema == nil || !c.checkIDs()) {
+		return &restart.Counters{Unanswered: true, Rewound: c.Rewound}, c.lags
+	}
+	if c.Holds() && len(c.Unchecked)+len(c.Rewound) == 0 {
+		return nil, c.lags
+	}
+	return &c.Counters, c.lags
+}
+
+// checkIDs looks for rows and tables with ids above their counters. It returns false if an answer
+// is missing.
+func (c *counterCheck) checkIDs() (answered bool) {
 	// Collect the spans of the ids above each counter. They should have no rows.
 	c.spans = []plan.Span{plan.SpanOfUserKeys(tidb.TablesAbove(c.schema.NextGlobalID))}
 	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
@@ -96,18 +109,12 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	}
 	// Ask the stores for the first and the last row of each span.
 	edges := c.seek(c.spans, c.written)
-	if edges == nil {
-		return &restart.Counters{Unanswered: true}, c.lags
-	}
-	if answered := c.seekBelowMax(edges); !answered {
-		return &restart.Counters{Unanswered: true}, c.lags
+	if edges == nil || !c.seekBelowMax(edges) {
+		return false
 	}
 	c.checkGlobalID(edges[0])
 	c.checkTables(edges)
-	if c.Holds() && len(c.Unchecked) == 0 {
-		return nil, c.lags
-	}
-	return &c.Counters, c.lags
+	return true
 }
 
 // seek returns the first and the last row of each span; nil if a store has not answered yet. A
@@ -183,9 +190,6 @@ func (rv *review) doubtsCountersOf(x *piece) bool {
 
 // addTable adds the keys of a table that have ids above its counters.
 func (c *counterCheck) addTable(t *plan.SchemaTable) {
-	if t.Sequence && c.review.doubtsCountersIn(plan.SpanOfUserKeys(tidb.TableRange())) {
-		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
-	}
 	// An import raises the counters after its ingests. A rewind can undo that, and keep the rows.
 	imported := slices.ContainsFunc(t.RowIDs(),
 		func(id int64) bool { return plan.Touches(c.ingested, plan.TableSpan(id)) })

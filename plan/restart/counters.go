@@ -16,6 +16,9 @@ type Counters struct {
 	// that the repair cannot check. Both lists have the tables of users first.
 	Behind    []Counter `json:"behind,omitempty"`
 	Unchecked []Counter `json:"unchecked,omitempty"`
+	// Rewound are the sequences that have given out numbers after T. The rewind deletes the rows
+	// with these numbers, but cannot call them back from the world outside.
+	Rewound []Counter `json:"rewound,omitempty"`
 	// Unread is true if the repair cannot read NextGlobalID, from which TiDB takes the ids of
 	// databases, tables and DDL jobs. Its record is lost, or in a snapshot that is not applied yet.
 	Unread bool `json:"unread,omitempty"`
@@ -38,10 +41,13 @@ type Counter struct {
 	Value   uint64 `json:"value,omitempty"`
 	Highest uint64 `json:"highest_id,omitempty"`
 	SQL     string `json:"sql,omitempty"`
+	// MayBeFurther: lost writes may have moved a Rewound sequence further than SQL does.
+	MayBeFurther bool `json:"may_be_further,omitempty"`
 }
 
 // Holds tells whether the counters have passed the check: the stores have answered, NextGlobalID
-// was readable, and no counter is known to be too low. It ignores Unchecked, and is true for nil.
+// was readable, and no counter is known to be too low. It ignores Unchecked and Rewound, and is
+// true for nil.
 func (c *Counters) Holds() bool {
 	if c == nil {
 		return true
@@ -98,6 +104,9 @@ func (c *Counters) Steps() (steps []Step) {
 		}
 		add(KindCounters, p)
 	}
+	if len(c.Rewound) > 0 {
+		add(KindAfter, c.sequenceStep())
+	}
 	const how = ". SHOW TABLE t NEXT_ROW_ID shows a counter. ALTER TABLE t AUTO_INCREMENT = n " +
 		"or AUTO_RANDOM_BASE = n raises it, and SELECT SETVAL(s, n) raises a sequence"
 	if c.Unanswered || c.Unread {
@@ -114,6 +123,19 @@ func (c *Counters) Steps() (steps []Step) {
 			Why: "they may have gone back, and the repair cannot check them" + how})
 	}
 	return steps
+}
+
+// sequenceStep returns the step that moves the Rewound sequences on.
+func (c *Counters) sequenceStep() Step {
+	p := Step{What: "advance " + text.Plural(len(c.Rewound), "sequence", "sequences"),
+		Why: "TiDB would repeat the numbers that it gave out after T"}
+	for _, x := range c.Rewound {
+		p.Commands = append(p.Commands, x.SQL)
+		if x.MayBeFurther {
+			p.Warnings = []string{"lost commits may have taken more numbers: add a margin"}
+		}
+	}
+	return p
 }
 
 func (c *Counters) uncheckedNames() string {

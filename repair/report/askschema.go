@@ -30,9 +30,28 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 		if value == nil { // the key does not exist at that time
 			return nil
 		}
-		return asUnreadable(addToSchema(&s, r.user, value, written))
+		n := len(s.Counters)
+		err = asUnreadable(addToSchema(&s, r.user, value, written))
+		if len(s.Counters) > n && s.Counters[n].Kind == tidb.SequenceCounter {
+			s.Counters[n].Later = lastNumberAfter(r, q.At)
+		}
+		return err
 	})
 	return s, err
+}
+
+// lastNumberAfter returns the last number that a counter has got after a time, even if it was then
+// deleted; nil if there is none. A number always fits into its write record.
+func lastNumberAfter(r *keptRow, ts mvcc.TS) *int64 {
+	for _, v := range r.versions {
+		if v.commit <= ts {
+			break
+		}
+		if n, err := strconv.ParseInt(string(v.ShortValue), 10, 64); err == nil {
+			return &n
+		}
+	}
+	return nil
 }
 
 // addToSchema adds one key of the schema. It fails if the value does not decode.
@@ -76,7 +95,8 @@ func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
 	}
 	t := plan.SchemaTable{ID: info.ID, DBID: db, Name: string(info.Name),
 		Public: info.State == tidb.Public, NoRows: !info.HasRows(),
-		Sequence: info.Sequence != nil, MaxIndexID: info.MaxIndexID, AutoIDs: info.AutoIDs()}
+		Sequence: info.Sequence != nil, SequenceInfo: info.Sequence, MaxIndexID: info.MaxIndexID,
+		AutoIDs: info.AutoIDs()}
 	if tidb.IsJobTable(t.Name) {
 		t.Info = bytes.Clone(value)
 	}
