@@ -44,7 +44,7 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 		w.compacted, err = true, nil
 	}
 	return plan.Collected{Destroyed: w.destroyedSpans(), Trace: w.chooseTrace(snapshot),
-		Searched: true}, err
+		EarlyCompaction: w.compactedEarly, Searched: true}, err
 }
 
 // gcWalk is the state of one call of Collected. It gathers the traces of GC in the write column
@@ -70,6 +70,8 @@ type gcWalk struct {
 	// compacted is set when an SST, or the deletion of one, may be the work of a compaction that
 	// knew a safe point above t.
 	compacted bool
+	// compactedEarly is set when a compaction has written versions above t before earliestGC.
+	compactedEarly bool
 	// unknownDeleted is set by addTombstone if a flush has dropped the record below a tombstone.
 	// That record may have been a row.
 	unknownDeleted bool
@@ -174,8 +176,13 @@ func (w *gcWalk) addSST(sst datedSST) error {
 		return err
 	}
 	// An SST that no flush has written may come from a compaction that knew a safe point above t.
-	predatesGC := onlyOldVersions && sst.createdBefore(w.earliestGC)
-	if !flushed && !predatesGC {
+	switch early := sst.createdBefore(w.earliestGC); {
+	case flushed, early && onlyOldVersions:
+	case early && sst.props.Created != 0 && sst.hasOnlyVersionsUpTo(w.earliestGC-1):
+		// Its own versions agree with the clock. They are not read, but date later tombstones.
+		w.compactedEarly = true
+		w.firstSeqAfterT = min(w.firstSeqAfterT, sst.file.LargestSeq)
+	default:
 		w.compacted = true
 	}
 	return nil

@@ -132,9 +132,10 @@ func (c *checkRun) adviseIfClusterIsDown() advice.Text {
 	if c.lacksClusterID() {
 		return joinAdvice(down, adviseIDs)
 	}
-	var flags []advice.Arg
+	// The last store of a cluster may lag. The flag costs nothing if it does not.
+	flags := literal("--to-ts", "consistent")
 	if slices.ContainsFunc(c.errors(), isRaftMissing) {
-		flags = literal("--raft-lost")
+		flags = append(flags, literal("--raft-lost")...)
 	}
 	return advice.Say("%s; if these are all gone for good, recover asks for their ids: %s", down,
 		c.command("recover", flags, c.storeDirs))

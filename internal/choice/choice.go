@@ -166,9 +166,25 @@ func prefersRewind(keep, rewind Choice) bool {
 	if rewind.Fails() || slices.ContainsFunc(added, isFatal) {
 		return false
 	}
-	// most-rows-lost only guards against a mistyped T.
-	risksRows := func(p problem.JSON) bool { return p.Name != new(problem.MostRowsLost).Name() }
+	risksRows := func(p problem.JSON) bool {
+		switch p.Name {
+		case new(problem.MostRowsLost).Name(): // it only guards against a mistyped T
+			return false
+		case new(problem.UnknownSafePoint).Name(): // it asks for a fact that was lost with PD
+			return rewind.mayPassGC()
+		}
+		return true
+	}
 	return keep.StaysWrong().Torn > 0 || !slices.ContainsFunc(added, risksRows)
+}
+
+// mayPassGC tells whether anything shows that the T of a rewind is below the unknown safe point: T
+// is older than the ten minutes that TiDB keeps at least, or the plan names rows that GC has taken.
+func (c Choice) mayPassGC() bool {
+	isCollected := func(r plan.LossRange) bool { return r.Cause == plan.LossCollected }
+	return c.Price.T < consistent.Before(c.Price.Newest, consistent.Reach) ||
+		c.Plan != nil && c.Plan.Losses != nil &&
+			slices.ContainsFunc(c.Plan.Losses.Ranges, isCollected)
 }
 
 // Signs are the findings of check that speak for a repair.

@@ -69,6 +69,8 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		"a restore": {rewindMeets(nil, restore), keep, rewind, "without --force=job-at-t"},
 		"a raw key": {rewindMeets(nil, &problem.RawData{Beside: true}), keep, rewind,
 			"without --force=raw-data"},
+		"no PD": {rewindMeets(nil, &problem.UnknownSafePoint{}), rewind, rewind,
+			"may be torn"},
 		"a fatal problem": {rewindMeets(nil, &problem.PlanFault{}), keep, keep, "because of"},
 		"an error":        {rewindMeets(errors.New("no way")), keep, keep, "would fail: no way"},
 	} {

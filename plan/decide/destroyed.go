@@ -47,13 +47,20 @@ func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcChe
 // addTrace notes the trace that a store has reported. gcMayHaveRun and schemaInDoubt follow from
 // these traces alone. They warn of deletions beyond the ranges that the stores can name.
 func (gc *gcCheck) addTrace(store uint64, answer *plan.Collected) {
-	gc.traces[store] = answer.Trace
+	trace := answer.Trace
+	// Only --to-ts consistent relies on how long GC waits, unless GC is known to have passed T.
+	safePoint, _, _ := gc.SafePoint()
+	isHarmless := gc.opt.Consistent && safePoint <= gc.opt.ToTS
+	if answer.EarlyCompaction && !isHarmless && trace != problem.GCRepaired {
+		trace = problem.GCCompaction
+	}
+	gc.traces[store] = trace
 	// Without a search, the lack of a trace proves nothing.
-	if answer.Trace == problem.GCNone && !answer.Searched {
+	if trace == problem.GCNone && !answer.Searched {
 		gc.traces[store] = problem.GCUnsearched
 	}
 	gc.gcMayHaveRun[store] = gc.traces[store] != problem.GCNone
-	gc.schemaInDoubt = gc.schemaInDoubt || answer.Trace.Seen()
+	gc.schemaInDoubt = gc.schemaInDoubt || trace.Seen()
 }
 
 // addDestroyed adds the ranges that a store may have destroyed after T.
