@@ -11,10 +11,7 @@ import (
 )
 
 // In a healthy cluster, batches end, and killed clients leave locks. Both look like a lag. This
-// file adds them to a life, and demands that they cost only seconds.
-
-// mostWithoutLag is the most that the consistent T may delete if no survivor lags.
-const mostWithoutLag = 10 * time.Second
+// file adds them to a life, and rewinds.go demands that they cost only seconds.
 
 // lull is the end of a life. Some regions get no more writes, and one goes on.
 type lull struct {
@@ -103,49 +100,4 @@ func (o *outage) loseSite(survivor uint64) {
 func (l *lull) String() string {
 	return fmt.Sprintf("a lull of %s (a batch has ended: %t; a lock is left: %t)", l.length,
 		l.fallsQuiet, l.forgotten.start != 0)
-}
-
-// judgePrice demands that a T which the program has chosen is near the end, if no survivor lags.
-func (v *verdict) judgePrice() {
-	if v.life.lull == nil || v.at == mvcc.MaxTS || v.repair.toTS != 0 || v.survivorLags() {
-		return
-	}
-	// Records that GC has deleted look like a tear, if the program is not told the safe point.
-	if v.readStatements()[0].Plan.Consistency.SetBy.Torn > 0 && !v.statesSafePoint &&
-		v.isUnknownGarbage(v.life.safePoint-1) {
-		return
-	}
-	if price := v.life.now.Time().Sub(v.at.Time()); price > mostWithoutLag {
-		v.find(needlessLoss, "T is %s before the end", price)
-	}
-}
-
-// judgeOffers demands that a repair which takes a lull for a possible lag offers a T before it.
-func (v *verdict) judgeOffers() {
-	if v.life.lull == nil {
-		return
-	}
-	for _, s := range v.readStatements() {
-		if c := s.Plan.Consistency; c.Silent.Regions > 0 && c.SilentSince == 0 {
-			v.find(noOffer, "in %s", c.Silent.Names)
-		}
-	}
-}
-
-// survivorLags tells whether a given store is damaged, ends early, or lacks a commit. In some
-// fixtures, replicas lag from the beginning.
-func (v *verdict) survivorLags() bool {
-	l := v.life
-	for _, i := range v.given {
-		if _, goesOn := l.lull.steady.PeerOn(l.ids[i]); !goesOn || l.stores[i].downAt < l.now {
-			return true
-		}
-	}
-	for row, versions := range l.rows {
-		if newest := versions[0]; newest == l.history[row][0] && newest.exists() &&
-			!l.isDropped(row, l.now) && len(v.holders(row, newest)) == 0 {
-			return true
-		}
-	}
-	return !v.undamaged()
 }
