@@ -35,9 +35,11 @@ func TestCheckOfTheLastStoreHasTheRewind(t *testing.T) {
 		"recover --to-ts consistent")
 }
 
+// tickets is the id of a sequence in the fixture tidb-tables.
+const tickets, advanceTickets = 175, "SELECT SETVAL(`shop`.`tickets`,900142);"
+
 // A rewind names a sequence only if it takes its counter back.
 func TestRewoundSequence(t *testing.T) {
-	const tickets, sql = 175, "SELECT SETVAL(`shop`.`tickets`,900142);"
 	for name, c := range map[string]struct {
 		value              string
 		written            time.Duration // after T
@@ -63,8 +65,17 @@ func TestRewoundSequence(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if c.rewound > 0 {
-			contains(t, tool(t, dir, 0, reset...), sql, "Done and verified")
-			contains(t, tool(t, dir, 0, "inspect", "--pd-steps", "."), sql)
+			contains(t, tool(t, dir, 0, reset...), advanceTickets, "Done and verified")
+			contains(t, tool(t, dir, 0, "inspect", "--pd-steps", "."), advanceTickets)
 		}
 	}
+}
+
+// The lost stores may have given out more numbers than the survivor knows.
+func TestRewoundSequenceAfterALoss(t *testing.T) {
+	dir, _, _, _ := survivors(t)
+	_, schema := apartFromSchema(t, dir, 180)
+	must(t, many.Put(disk, schema, counter("SID", tickets, "900142", after(end, time.Second))))
+	contains(t, tool(t, dir, 0, append(slices.Clone(withoutT), "--to-ts", end.String(),
+		"--safe-point", "1")...), advanceTickets, "add a margin")
 }
