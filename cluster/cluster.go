@@ -97,8 +97,8 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		c.Members = append(c.Members, &Member{Store: s})
 	}
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
-		// The last argument makes the store apply its unapplied entries in memory.
-		if m.Info, err = askDescribe.Of(ctx, m, !o.Applied); err != nil {
+		q := describeQuery{ApplyLog: !o.Applied, FindBlank: len(stores) > 1}
+		if m.Info, err = askDescribe.Of(ctx, m, q); err != nil {
 			return err
 		}
 		// A replica that the caller suspects counts as having gaps at any key.

@@ -38,6 +38,8 @@ type Local struct {
 	// rollBack takes back the entries that were applied in memory. describe sets it, and reset
 	// calls and clears it.
 	rollBack func() error
+	// appliedSeq is the last sequence number before these entries.
+	appliedSeq uint64
 
 	// raw is the form of the store's raw data. describe sets it.
 	raw scan.RawMode
@@ -65,14 +67,23 @@ func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
 // dataFamilies are the column families with the rows of clients.
 var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
-// describe returns the store with its replicas. It must be the first question. With applyLog, the
-// store first applies its unapplied log entries in memory.
-func (l *Local) describe(_ context.Context, applyLog bool) (_ *Info, err error) {
+// describeQuery is the argument of askDescribe.
+type describeQuery struct {
+	// ApplyLog makes the store first apply its unapplied log entries in memory.
+	ApplyLog bool
+	// FindBlank sets Replica.Blank. That can cost a read for each region, and matters only for the
+	// choice between stores.
+	FindBlank bool
+}
+
+// describe returns the store with its replicas. It must be the first question.
+func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error) {
 	s := l.store
-	l.rollBack = s.Savepoint()
+	l.rollBack, l.appliedSeq = s.Savepoint(), s.DB.LastSeq
 	var ahead map[uint64]*replay.Ahead
-	if applyLog && s.Raft != nil {
-		undo, regions := l.rollBack, slices.Clone(s.Regions) // ReadAhead moves their apply states
+	if q.ApplyLog && s.Raft != nil {
+		undo, regions := l.rollBack, s.Regions
+		s.Regions = slices.Clone(regions) // ReadAhead moves their apply states
 		l.rollBack = func() error { s.Regions = regions; return undo() }
 		if ahead, err = replay.ReadAhead(s); err != nil {
 			return nil, err
@@ -85,7 +96,7 @@ func (l *Local) describe(_ context.Context, applyLog bool) (_ *Info, err error) 
 	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		Raw: l.raw, AsOf: s.AsOf, Files: l.hashSSTList(), Tablets: s.Layout.Tablets,
 		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
-	if info.Replicas, err = l.describeReplicas(ahead); err != nil {
+	if info.Replicas, err = l.describeReplicas(ahead, q.FindBlank); err != nil {
 		return nil, err
 	}
 	if l.raw == scan.RawNone {
@@ -135,7 +146,8 @@ func (l *Local) hashSSTList() uint64 {
 // If a replica may lack applied records, its Gaps says why, and its GapSpans at which keys. There
 // are two causes: an earlier mend has kept the replica although it had lost records, or the files
 // are damaged now.
-func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
+func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
+	findBlank bool) (out []Replica, err error) {
 	s := l.store
 	// The backups show which replicas an earlier mend has kept with gaps. Ignore an error: the
 	// backups may belong to another user.
@@ -182,7 +194,7 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica,
 		// with version 1, for which RangeVersion returns Recreated.
 		mayBeRecreated := p.Region.Epoch.ConfVer == 1 ||
 			plan.RangeVersion(&p.Region) == plan.Recreated
-		if mayBeRecreated && r.ID != 0 && len(p.Children) == 0 {
+		if findBlank && mayBeRecreated && r.ID != 0 && len(p.Children) == 0 {
 			filled, err := s.HasRecords(r.Bounds())
 			if err != nil {
 				return nil, err

@@ -22,6 +22,8 @@ type Snapshot struct {
 	*Cluster
 	T mvcc.TS
 
+	// commitsAfter limits the search for the commit records of locks to the newer ones.
+	commitsAfter mvcc.TS
 	// undecided has the transactions whose outcome no store knows. At sets it.
 	undecided []Locked
 
@@ -47,6 +49,12 @@ type CommitQuery struct {
 	Until  mvcc.TS
 }
 
+// commitSearch is a CommitQuery that skips the commits up to After.
+type commitSearch struct {
+	CommitQuery
+	After mvcc.TS
+}
+
 // Unresolved returns the newest write records of the cluster. It ignores locks, which is enough for
 // the schema.
 func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.MaxTS} }
@@ -57,7 +65,12 @@ func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.
 //
 // The transactions are looked up in batches, so a lock costs no round trip of its own.
 func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
-	s := &Snapshot{Cluster: c, T: t}
+	return c.resolveLocks(ctx, t, 0)
+}
+
+// resolveLocks implements At. It may miss a commit up to after, if the primary key lacks it.
+func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot, error) {
+	s := &Snapshot{Cluster: c, T: t, commitsAfter: after}
 	// Each store lists its locks. Locked.Keys counts only those in the ranges that the store
 	// serves, that is, of which it has the best replica.
 	served, locked := c.chunks(bestLayer, spanOf(nil, nil)), make([][]Locked, len(c.Members))
@@ -268,7 +281,8 @@ func (e *evidence) lookUp(ctx context.Context) (bool, error) {
 func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvcc.TS]mvcc.TS,
 	error) {
 	slices.Sort(starts)
-	q, commits := CommitQuery{slices.Compact(starts), s.T}, map[mvcc.TS]mvcc.TS{}
+	q := commitSearch{CommitQuery{slices.Compact(starts), s.T}, s.commitsAfter}
+	commits := map[mvcc.TS]mvcc.TS{}
 	var mu sync.Mutex
 	err := s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		found, err := askCommits.Of(ctx, m, q)
@@ -320,6 +334,6 @@ func (l *Local) lookup(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, e
 }
 
 // findCommits searches all keys for commit records, and returns commit_ts by start_ts.
-func (l *Local) findCommits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
-	return l.store.FindCommits(q.Starts, q.Until)
+func (l *Local) findCommits(_ context.Context, q commitSearch) (map[mvcc.TS]mvcc.TS, error) {
+	return l.store.FindCommitsAfter(q.Starts, q.After, q.Until)
 }

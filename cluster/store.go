@@ -63,6 +63,7 @@ var (
 	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).writeRows))
 	askVersions = ask.NewStream("read/versions", ask.Writes((*Local).writeVersions))
 	askChanges  = ask.NewStream("read/changes", ask.Writes((*Local).writeChanges))
+	askNewer    = ask.NewStream("read/newer", ask.Writes((*Local).writeNewer))
 )
 
 // Query selects the keys of Spans, as a reader at T sees them.

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -62,8 +64,9 @@ func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) 
 // eachVersion calls fn for the versions of one span of a query. It reuses the Row between calls. A
 // damaged value sets Row.Err, and does not end the scan. track shows the progress, and may be nil.
 func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
-	fn func(*Row) error) error {
-	var values *scan.Values // reads long values; each of the two passes below opens its own
+	fn func(*Row) error) (err error) {
+	values := &versionValues{store: l.store, upper: s.Upper}
+	defer func() { err = cmp.Or(err, values.close()) }()
 	var r Row
 	emitVersion := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
 		if !q.has(w.StartTS, commit) {
@@ -71,14 +74,9 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		}
 		r = Row{Key: user, CommitTS: commit, StartTS: w.StartTS,
 			Deleted: w.Type == mvcc.WriteDelete}
-		switch {
-		case q.NoValues:
-		case !w.NeedsDefault():
-			r.Value = w.ShortValue
-		default:
-			r.Value, _, r.Err = values.Get(mvcc.DataKey(user, w.StartTS))
-			if r.Err != nil && !base.Unreadable(r.Err) {
-				return r.Err
+		if !q.NoValues {
+			if err := values.fill(&r, w); err != nil {
+				return err
 			}
 		}
 		return fn(&r)
@@ -88,8 +86,6 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 	if err != nil {
 		return err
 	}
-	values = l.store.Values(s.Upper)
-	const recordsPerCheck = 1024 // how often to report progress, and look for an interrupt
 	records := 0
 	var interruptErr, emitErr error
 	for more := in.First(); more && interruptErr == nil && emitErr == nil; more = in.Next() {
@@ -116,7 +112,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		emitErr = emitVersion(user, w, commit)
 	}
 	track.End()
-	if err := errors.Join(interruptErr, emitErr, in.Err(), in.Close(), values.Close()); err != nil {
+	if err := errors.Join(interruptErr, emitErr, in.Err(), in.Close()); err != nil {
 		return err
 	}
 	if !q.Locks {
@@ -127,7 +123,48 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 	if err != nil {
 		return err
 	}
-	values = l.store.Values(s.Upper) // a new reader, because a reader only moves forward
-	err = v.EachCommit(s.Lower, s.Upper, emitVersion)
-	return errors.Join(err, values.Close())
+	return v.EachCommit(s.Lower, s.Upper, emitVersion)
+}
+
+// recordsPerCheck is how often a scan of versions reports progress, and looks for an interrupt.
+const recordsPerCheck = 1024
+
+// versionValues reads the values of versions. A long value is stored under the start_ts of its
+// transaction. Pessimistic transactions can commit in another order than they began, so these keys
+// do not always ascend, as scan.Values needs it.
+type versionValues struct {
+	store *scan.Store
+	upper []byte       // of all keys
+	long  *scan.Values // nil before the first long value
+	last  []byte       // the key that long has read last
+}
+
+// fill sets the value of a version, which is valid until the next call. If the value is damaged or
+// missing, it sets r.Err instead.
+func (v *versionValues) fill(r *Row, w mvcc.Write) error {
+	if !w.NeedsDefault() {
+		r.Value = w.ShortValue
+		return nil
+	}
+	key := mvcc.DataKey(r.Key, w.StartTS)
+	if v.long == nil || bytes.Compare(key, v.last) < 0 {
+		if err := v.close(); err != nil {
+			return err
+		}
+		v.long = v.store.Values(v.upper)
+	}
+	v.last = key
+	var found bool
+	if r.Value, found, r.Err = v.long.Get(key); !found && r.Err == nil {
+		r.Err = &base.Error{Class: base.ErrCorrupt, Op: "read", Path: v.store.Layout.KVDir,
+			CF: scan.CFDefault, Key: key, Reason: "the value of a version is missing"}
+	}
+	return base.IgnoreUnreadable(r.Err)
+}
+
+func (v *versionValues) close() error {
+	if v.long == nil {
+		return nil
+	}
+	return v.long.Close()
 }

@@ -143,11 +143,17 @@ func (s *Store) eachRecord(it ikey.Iter, fn func(k ikey.Key, value []byte)) (err
 // FindCommits returns the commit_ts of those transactions that have a commit record up to until, at
 // any key of the store. starts are their start_ts, sorted.
 func (s *Store) FindCommits(starts []mvcc.TS, until mvcc.TS) (map[mvcc.TS]mvcc.TS, error) {
+	return s.FindCommitsAfter(starts, 0, until)
+}
+
+// FindCommitsAfter is FindCommits for the commits in (after, until]. It reads no older SSTs.
+func (s *Store) FindCommitsAfter(starts []mvcc.TS, after, until mvcc.TS) (map[mvcc.TS]mvcc.TS,
+	error) {
 	found := map[mvcc.TS]mvcc.TS{}
 	if len(starts) == 0 {
 		return found, nil
 	}
-	err := s.EachVersion(starts[0], until, func(v *Version) {
+	err := s.EachVersion(max(starts[0], after), until, func(v *Version) {
 		if _, ok := slices.BinarySearch(starts, v.StartTS); ok && v.Commits() {
 			found[v.StartTS] = v.TS
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -402,3 +403,13 @@ func (s *Store) Value(cf string, kind ikey.Kind, user, value []byte) ([]byte, er
 
 // HasRawV2 reports whether the store may hold API V2 raw entries.
 func (s *Store) HasRawV2() bool { return s.Ident.APIVersion == raftstate.APIV2 }
+
+// MayBeEncrypted is false if the store certainly has no dictionary of encrypted files or of keys.
+func (s *Store) MayBeEncrypted() bool {
+	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
+		if there, err := base.Exists(s.FS, s.FS.PathJoin(s.Layout.Dir, name)); there || err != nil {
+			return true
+		}
+	}
+	return false
+}
