@@ -56,15 +56,40 @@ func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error
 		return err
 	}
 	tmp := name + OutputSuffix
-	if err := writeAndRename(fs, tmp, name, write); err != nil {
+	if err := writeAndPublish(fs, tmp, name, write, RenameSync); err != nil {
 		_ = cleanup.Remove(tmp) // err already has the first error
 		return err
 	}
 	return nil
 }
 
-// writeAndRename writes the private file tmp, and renames it to name, durably.
-func writeAndRename(fs FS, tmp, name string, write func(io.Writer) error) error {
+// WriteNewOutput is WriteOutput for a file that must not exist yet. It replaces nothing.
+func WriteNewOutput(fs, cleanup FS, name string, write func(io.Writer) error) error {
+	tmp := name + OutputSuffix
+	err := writeAndPublish(fs, tmp, name, write, linkNew)
+	if err != nil {
+		_ = cleanup.Remove(tmp) // err already has the first error
+	}
+	return err
+}
+
+// linkNew gives a file a name that must be free, durably. Unlike a rename, a link fails if the name
+// exists.
+func linkNew(fs FS, from, to string) error {
+	linkErr := fs.Link(from, to)
+	if linkErr == nil {
+		_ = fs.Remove(from) // a second name does no harm
+		return SyncDir(fs, fs.PathDir(to))
+	}
+	if there, err := Exists(fs, to); there || err != nil || errors.Is(linkErr, os.ErrExist) {
+		return IO("create", to, linkErr)
+	}
+	return RenameSync(fs, from, to) // the file system may have no hard links
+}
+
+// writeAndPublish writes the private file tmp durably, and lets publish give it its name.
+func writeAndPublish(fs FS, tmp, name string, write func(io.Writer) error,
+	publish func(fs FS, from, to string) error) error {
 	f, err := CreatePrivate(fs, tmp)
 	if err != nil {
 		return err
@@ -77,7 +102,7 @@ func writeAndRename(fs FS, tmp, name string, write func(io.Writer) error) error 
 	if err := Finish(f, nil); err != nil {
 		return IO("write", tmp, err)
 	}
-	return RenameSync(fs, tmp, name)
+	return publish(fs, tmp, name)
 }
 
 // WriteOutputBytes is WriteOutput for contents in memory.
