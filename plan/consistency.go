@@ -147,9 +147,26 @@ type Tables struct {
 
 // Price is what a rewind deletes.
 type Price struct {
+	// Commits counts transactions. If it is 0 although rows change, they were not counted.
 	Commits   int64 `json:"commits"`
 	Estimated bool  `json:"estimated,omitempty"`
+
+	// The other fields are set once the stores have previewed the rewind.
+
+	// Rows counts the rows that these commits have changed, without index entries. UserRows is the
+	// part of them in the tables of users.
+	Rows          int64 `json:"rows,omitempty"`
+	UserRows      int64 `json:"user_rows,omitempty"`
+	IndexEntries  int64 `json:"index_entries,omitempty"`
+	RowsEstimated bool  `json:"rows_estimated,omitempty"`
+	// RawEntries counts the deleted versions of RawKV in API V2.
+	RawEntries int64 `json:"raw_entries,omitempty"`
+	// Newest is the last of the commits.
+	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 }
+
+// IsFree tells whether the rewind deletes no committed data.
+func (p *Price) IsFree() bool { return p.Commits+p.Rows+p.IndexEntries+p.RawEntries == 0 }
 
 // InDoubt returns the ids of the tables whose rows and indexes may differ.
 func (c *Consistency) InDoubt() []int64 {

@@ -74,6 +74,11 @@ type Plan struct {
 	SameRows *SameRows `json:"same_rows,omitempty"`
 	// Consistency says whether transactions stay whole. It is nil in plans of older versions.
 	Consistency *Consistency `json:"consistency,omitempty"`
+	// Price is what the rewind deletes; nil if the stores have not previewed it.
+	Price *Price `json:"price,omitempty"`
+	// DeletedRows is the file of the control host in which the repair saves the deleted rows before
+	// it fences the first store; "": none.
+	DeletedRows string `json:"deleted_rows_file,omitempty"`
 	// OpenJobs may have too few or too many ingested rows after the repair.
 	OpenJobs []restart.OpenJob `json:"open_jobs,omitempty"`
 	// JobsTakenBack are the DDL jobs and the imports that began after ToTS, the oldest first.

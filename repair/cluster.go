@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -30,6 +31,8 @@ type ClusterOptions struct {
 	PDDirs []ask.Store // the repair sets their region-meta aside
 	DryRun bool
 	Quick  bool // skip old data: look for no damage there, and do not read the values at T
+	// DeletedRows says where a rewind saves the rows that it deletes.
+	DeletedRows receipt.Options
 	// RaftLost means that a missing raft directory is lost for good.
 	RaftLost bool
 	// OnlyFence ends the run when all stores are fenced. To finish the repair, call Cluster
@@ -84,6 +87,8 @@ type ClusterResult struct {
 	// Loss counts the rows and versions that a rewind deletes. It is nil unless this run has
 	// made the plan.
 	Loss *Loss `json:"loss,omitempty"`
+	// DeletedRows says where these versions are saved; nil if the repair deletes none.
+	DeletedRows *receipt.Receipt `json:"deleted_rows,omitempty"`
 	// Losses is the loss statement of the plan, with the rows that the guard has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	Dirs   []string     `json:"-"` // of all stores

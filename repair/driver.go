@@ -6,6 +6,7 @@
 //	examine.go  compare their replicas
 //	plan.go     collect the reports, and let the planner decide
 //	prepare.go  let each store plan its part; guard.go and loss.go judge what it deletes
+//	price.go    count the versions that a rewind deletes, and save them
 //	run.go      show, ask, fence, write, examine again, release
 //
 // recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
@@ -27,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -79,6 +81,8 @@ type attempt struct {
 	pdsWithMeta []ask.Store
 	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
 	guardFinished bool
+	// receipt is the file for the rows that the rewind deletes; nil: they are not saved.
+	receipt *receipt.File
 }
 
 // clusterStore is a store with its latest answers. driver.close clears the answers.
@@ -114,12 +118,16 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 // `verify` and `release`. After a crash or a cut link, the same call continues, on any machine:
 // every store that it has begun to change has the plan in its backup.
 func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
+	if err := o.DeletedRows.Check(); err != nil {
+		return nil, err
+	}
 	d := newDriver(stores, o)
 	defer d.close()
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
-		atOnce:    d.storesAtOnce(),
-		rehearses: o.Rehearsal != nil,
-		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
+		beforeFence: d.saveReceipt,
+		atOnce:      d.storesAtOnce(),
+		rehearses:   o.Rehearsal != nil,
+		Options:     agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
 	}
@@ -166,7 +174,9 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 	if err := d.open(ctx); err != nil {
 		return err
 	}
-	if !d.mode.planIsFixed {
+	if d.mode.planIsFixed {
+		d.recallReceipt()
+	} else {
 		if err := d.examineBeforePlan(ctx); err != nil {
 			return err
 		}
@@ -175,6 +185,7 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 			return err
 		}
 		if d.result.DoneBefore {
+			d.recallReceipt()
 			return nil
 		}
 		if err := d.makePlan(ctx); err != nil {

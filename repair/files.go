@@ -68,7 +68,8 @@ func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Summar
 // hash. It returns the summary for the operator.
 func (d *driver) finishPlanFile(reports *plan.Input) *Summary {
 	p := d.plan
-	sum := &Summary{Plan: p, Reports: reports, Loss: d.result.Loss}
+	sum := &Summary{Plan: p, Reports: reports, Loss: d.result.Loss,
+		DeletedRows: d.result.DeletedRows}
 	for _, m := range d.members {
 		addProblems(p, m.Result.Problems)
 		if sum.Loss != nil && m.Preview != nil {

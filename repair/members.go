@@ -134,3 +134,11 @@ func (d *driver) excludeStuck(stuck []plan.RegionStore) {
 		d.options.Plan.Stuck = append(d.options.Plan.Stuck, replica)
 	}
 }
+
+// memberStores returns the members as stores.
+func (d *driver) memberStores() (stores []ask.Store) {
+	for _, m := range d.members {
+		stores = append(stores, m)
+	}
+	return stores
+}

@@ -31,6 +31,8 @@ type Options struct {
 	// OnlyFence ends the run after "fence". A later run without OnlyFence finishes the repair.
 	OnlyFence bool
 
+	// beforeFence is called when nothing else keeps the run from writing; may be nil.
+	beforeFence func() error
 	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
 	rehearses bool
 	atOnce    int // stores of a host that write side by side; 0: one
@@ -49,8 +51,8 @@ type Member struct {
 	// guardProblems are set by guardRows. The store's own answers lack them, so update adds them to
 	// each new result.
 	guardProblems []problem.JSON
-	// amendedPlan is set by driver.show if the plan has changed since the store got it. fence sends
-	// it to the store.
+	// amendedPlan is set by driver.sealPlan if the plan has changed since the store got it. fence
+	// sends it to the store.
 	amendedPlan *agent.SentPlan
 }
 
@@ -85,8 +87,8 @@ type Planner func(context.Context, *Options) ([]*Member, error)
 //	commit   and verify each store
 //	release  all stores
 //
-// Nothing is written before "fence", or if no store changes. A run that is interrupted later leaves
-// fences; the same command continues, and undo takes everything back.
+// No store is written before "fence", or if no store changes. A run that is interrupted later
+// leaves fences; the same command continues, and undo takes everything back.
 //
 // state is one of the commit.State constants. It is "" with OnlyFence, and after most errors other
 // than a refusal.
@@ -137,6 +139,11 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if o.DryRun {
 		err := ask.Each(ctx, members, o.atOnce, measure)
 		return endWith(commit.StateDryRun, err)
+	}
+	if o.beforeFence != nil {
+		if err := o.beforeFence(); err != nil {
+			return "", err
+		}
 	}
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return m.fence(ctx, o.Force)

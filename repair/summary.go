@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/space"
@@ -21,6 +22,8 @@ type Summary struct {
 	Stores []*agent.Result
 	// Loss is the data that readers lose by a rewind; nil without one.
 	Loss *Loss
+	// DeletedRows says where the rewind saves the rows that it deletes; nil if there are none.
+	DeletedRows *receipt.Receipt
 	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.
 	EnoughSpace bool
 	// Takes estimates the time from the operator's yes to the end; 0: unknown.
@@ -39,6 +42,7 @@ func (d *driver) show() {
 		return
 	}
 	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
+		DeletedRows:  d.result.DeletedRows,
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	for _, m := range d.members {
 		if m.Changes || d.mode.isMend || len(m.Result.Problems) > 0 {
@@ -46,7 +50,15 @@ func (d *driver) show() {
 		}
 	}
 	d.summary.checkSpace()
-	if d.reports != nil { // this run has made the plan, and changes it no more
+	d.sealPlan()
+	if d.options.Show != nil {
+		d.options.Show(d.summary)
+	}
+}
+
+// sealPlan renews the hash of the plan, and arranges that all stores get this form of it.
+func (d *driver) sealPlan() {
+	if d.reports != nil { // this run has made the plan
 		d.plan.Seal()
 	}
 	// A store may have got the plan before its last changes, and then has another hash.
@@ -56,9 +68,6 @@ func (d *driver) show() {
 		if m.Result.PlanHash != d.plan.Hash {
 			m.amendedPlan = amended
 		}
-	}
-	if d.options.Show != nil {
-		d.options.Show(d.summary)
 	}
 }
 

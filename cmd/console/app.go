@@ -35,7 +35,9 @@ type Env struct {
 	TempDir        string
 	// CacheDir is where the runs of one user leave notes for each other; "": nowhere.
 	CacheDir string
-	Now      func() time.Time
+	// OutputDirs are the places for a file that the operator has not named, the best one first.
+	OutputDirs []string
+	Now        func() time.Time
 	// Every calls do at intervals of d, until stop has returned.
 	Every func(d time.Duration, do func()) (stop func())
 	// Columns returns the width of the terminal on stderr; 0 if it is unknown.

@@ -50,6 +50,11 @@ func Main(version string, add func(*App)) (status int) {
 	if cache, err := os.UserCacheDir(); err == nil {
 		e.CacheDir = filepath.Join(cache, "tikv-repair")
 	}
+	for _, find := range []func() (string, error){os.Getwd, os.UserHomeDir} {
+		if dir, err := find(); err == nil {
+			e.OutputDirs = append(e.OutputDirs, dir)
+		}
+	}
 	// A reader that goes away, such as head, must not end a repair half way.
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

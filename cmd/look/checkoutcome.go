@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -21,7 +22,7 @@ func (a *App) rehearsalOptions(c *checkRun, command string, out *choice.Rehearsa
 		Plan: plan.Options{PlanID: command + "-rehearsal", Tool: a.Version,
 			SafePoint: c.options.SafePoint, Forced: forced},
 		PD: c.pdReport, Now: c.compareOptions.Now, Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version,
+		Version: a.Version, DeletedRows: receipt.Options{FS: a.FS, Dirs: a.OutputDirs},
 		Show: func(s *repair.Summary) {
 			// While PD runs, an unknown GC safe point is no refusal. The real command stops PD, and
 			// then reads the safe point.

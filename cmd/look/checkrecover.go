@@ -20,22 +20,41 @@ import (
 //   - --without has the nodes of a deployment that recover must not open. They are silent or empty
 //     (Gone.Without), or check has found their directories unusable.
 
-// adviseRecover returns the warnings about recover, followed by its command line.
+// adviseRecover returns the warnings about recover, followed by its command line. If there are
+// several choices, it lists them. The advised command is always the last one.
 func (c *checkRun) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
-	warnings := joinAdvice(c.describeOtherPDs(), c.adviseLookIn(), bringBack, c.adviseChoices(),
-		c.adviseQuick(), c.announceLivingStores(), adviseRefusals(r.Rehearsal),
-		c.deployment.Live.adviseStop())
+	next := joinAdvice(c.describeOtherPDs(), c.adviseLookIn(), bringBack)
+	warnings, refusals := joinAdvice(c.adviseQuick(), c.announceLivingStores()),
+		adviseRefusals(r.Rehearsal)
+	var decision advice.Text
 	switch {
-	case bringBack == nil: // no server and no raft log is missing
-		return joinAdvice(warnings, advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
-			c.commandOf(r.Trial)))
+	case len(r.others) > 0:
+		decision = joinAdvice(advice.Words("choose:"),
+			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
 	case r.possibleIdentities != nil:
-		return joinAdvice(warnings, c.adviseForEachCandidate())
+	case bringBack == nil: // no server and no raft log is missing
+		decision = advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
+			c.commandOf(r.Trial))
+	default:
+		decision = advice.Say("%s: %s", r.purpose(), c.commandOf(r.Trial))
 	}
-	return joinAdvice(warnings, advice.Say("ONLY if they are gone for good, %s: %s", r.purpose(),
-		c.commandOf(r.Trial)))
+	if len(r.others) == 0 {
+		warnings = joinAdvice(r.Explain(), warnings, refusals)
+	}
+	warnings = joinAdvice(warnings, c.deployment.Live.adviseStop())
+	// The condition directly follows the names of the missing servers.
+	const condition = "ONLY if they are gone for good, "
+	switch {
+	case r.possibleIdentities != nil:
+		return joinAdvice(next, warnings, decision, c.adviseForEachCandidate())
+	case bringBack == nil:
+		return joinAdvice(next, warnings, decision)
+	case warnings == nil:
+		return joinAdvice(next, advice.Say(condition+"%s", decision))
+	}
+	return joinAdvice(next, advice.Words(condition+"go on:"), warnings, decision)
 }
 
 func (r *recoverRehearsal) purpose() string {
@@ -137,22 +156,9 @@ func (c *checkRun) nodesToLeaveOut(gone []string) []string {
 	return names
 }
 
-// adviseChoices offers the other choices, and then explains the advised one.
-func (c *checkRun) adviseChoices() advice.Text {
-	r := c.recovery
-	var lines []advice.Text
-	for _, other := range r.others {
-		if other.Kind == choice.Earlier {
-			lines = append(lines, r.Suspicion())
-		}
-		lines = append(lines, other.Offer(c.commandOf(other.Trial)))
-	}
-	return joinAdvice(append(lines, r.Explain(len(r.others) > 0)...)...)
-}
-
 // describeChoices returns the choices for --json.
 func (c *checkRun) describeChoices() []choice.JSON {
-	return choice.Describe(append(slices.Clip(c.recovery.others), c.recovery.Choice), c.commandOf)
+	return choice.Describe(c.recovery.choices(), c.commandOf)
 }
 
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.

@@ -58,6 +58,11 @@ func (r *recoverRehearsal) choose(f choice.Facts, rehearse func(choice.Trial) ch
 	r.others, r.Choice = all[:len(all)-1], all[len(all)-1]
 }
 
+// choices returns all choices, the advised one last.
+func (r *recoverRehearsal) choices() []choice.Choice {
+	return append(slices.Clip(r.others), r.Choice)
+}
+
 func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // rehearseRecover rehearses one command line.

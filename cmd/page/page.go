@@ -116,6 +116,14 @@ func (p *Page) Loss(l *repair.Loss) {
 	}
 }
 
+// About returns the word before the figures of Lost if they are estimates, and else "".
+func (p *Page) About() string {
+	if p.loss != nil && p.loss.Inexact {
+		return "about "
+	}
+	return ""
+}
+
 var (
 	//go:embed page.html
 	pageHTML string

@@ -65,26 +65,30 @@ func countTile(name, mood string, n int64, one, many string) tile {
 	return tile{name, text.Number(n), noun(n, one, many), mood}
 }
 
-// deletedTile says how much the rewind deletes. It prefers p.loss, the versions that the stores
-// have counted. Without that, a plan with --to-ts consistent may know the number of commits
-// (Price).
+// deletedTile says how much the rewind deletes: its commits, or its versions if only these were
+// counted.
 func (p *Page) deletedTile() tile {
 	const name = "Deleted after T"
-	switch c := p.plan.Verdict(); {
-	case p.loss == nil && p.plan.Consistent && c != nil && c.Price != nil:
-		t := countTile(name, "error", c.Price.Commits, "commit", "commits")
-		if c.Price.Estimated {
-			t.Unit += ", estimated"
-		}
-		return t
+	price := p.plan.Price
+	if c := p.plan.Verdict(); price == nil && p.loss == nil && p.plan.Consistent && c != nil {
+		price = c.Price
+	}
+	var t tile
+	switch {
+	case price != nil && price.Commits > 0:
+		t = countTile(name, "error", price.Commits, "commit", "commits")
 	case p.loss == nil:
 		return tile{name, "Not counted", "", "warning"}
+	case p.loss.Logical.Versions+p.loss.Logical.RawEntries == 0:
+		return tile{name, "Nothing", "", "ok"}
+	default: // a raw entry of API V2 is a version, too
+		t = countTile(name, "error", p.loss.Logical.Versions+p.loss.Logical.RawEntries,
+			"version", "versions")
 	}
-	// A raw entry of API V2 is a version, too.
-	if n := p.loss.Logical.Versions + p.loss.Logical.RawEntries; n > 0 {
-		return countTile(name, "error", n, "version", "versions")
+	if price != nil && price.Estimated {
+		t.Name += ", about"
 	}
-	return tile{name, "Nothing", "", "ok"}
+	return t
 }
 
 // lossTiles returns the tiles for the loss statement: one for a certain loss, and one for a
@@ -172,6 +176,9 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 	made := p.plan
 	if rewound := preview.Rewound(made, p.loss); rewound != "" {
 		add("Deleted", sentence(rewound))
+	}
+	if made.DeletedRows != "" {
+		add("File for these rows", made.DeletedRows)
 	}
 	for _, f := range losses {
 		add(lossNames[f.Name], f.Text)

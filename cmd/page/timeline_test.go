@@ -71,6 +71,7 @@ func timeLines() map[string]timeCase {
 			Time: noon(0).RFC3339()}},
 		noon(6*second), noon(-second), noon(2*second))
 	rewound.Loss(&repair.Loss{Newest: noon(6 * second), Logical: repair.Counts{Versions: 1500,
+		Rows: 700,
 		Times: rewrite.Histogram{Shift: 9, Counts: map[int64]int64{
 			noon(0).Physical() >> 9: 1200, noon(6*second).Physical() >> 9: 300}}}})
 	torn := ending(&plan.Plan{Consistency: &plan.Consistency{State: plan.TxnsTorn, Torn: 1,
@@ -156,8 +157,8 @@ func timeLines() map[string]timeCase {
 			13 stores [kept 0+54] [deleted 54+0] [end 54+0] 1ms to 13ms after T
 			stores 29, 30 [kept 0+54] [deleted 54+40] [end 94+0] 20h0m after T
 			[30] Feb 3 00:00 [54] Feb 3 12:00 [78] Feb 4 00:00`},
-		"thousand": {thousand, "Lost stores: 4 of 1,004" + backToT +
-			"12,345,678 commits, estimated; Other data loss: None; Transactions: Likely whole", `
+		"thousand": {thousand, "Lost stores: 4 of 1,004" + strings.TrimSuffix(backToT, ": ") +
+			", about: 12,345,678 commits; Other data loss: None; Transactions: Likely whole", `
 			Time line 2026-02-03 UTC
 			[flag t 29.9] T
 			200 stores [kept 0+29.9] [end 14+0] [end 29.9+0] up to 2s before T
@@ -247,7 +248,7 @@ func TestSentences(t *testing.T) {
 			Name: fmt.Sprint("shop.t", i), Missing: plan.Missing{Fate: plan.FateLost}})
 	}
 	page, _ := written(t, p)
-	for _, want := range []string{"<dd>1,500 versions of 0 rows, the last 6s</dd>",
+	for _, want := range []string{"<dd>The changes of 700 rows, the last 6s</dd>",
 		"<summary>2 more</summary><p>shop.t5: ", " after <time>2026-02-03T11:59:58.000Z</time>",
 		"<dd>Proven whole</dd>", "<dd>It is T. Going back to it deletes all later commits</dd>"} {
 		if !strings.Contains(page, want) {

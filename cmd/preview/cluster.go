@@ -41,12 +41,11 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		problems.notes = append(problems.notes, notIn(all, lostRecords(store))...)
 	}
 	return r.fitToScreen(func(s *screen) {
+		s.isRefused = len(problems.blocking) > 0
 		s.addTitle(p, MissingStores(all))
 		const entireCluster = "" // the heading names no store
-		s.addLoss(p, sum.Loss, entireCluster)
-		// The shortest form of a refused preview has no room to explain T.
-		isShortest, isRefused := s.listLimit == 0, len(problems.blocking) > 0
-		if !isShortest || !isRefused {
+		s.addLoss(p, sum.Loss, sum.DeletedRows, entireCluster)
+		if !s.showsOnlyRefusal() {
 			s.explainT(p)
 		}
 		s.addDamage(problems.damage)
@@ -70,7 +69,7 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 }
 
 // explainT says why --to-ts consistent has chosen its T. SetBy is the sign of a lagging replica
-// that has decided it. If that lag has torn no known transaction, explainT also offers the command
+// that has decided it. If that lag has torn no known transaction, --verbose also offers the command
 // without a rewind. It adds nothing for a T that the operator has typed.
 func (s *screen) explainT(p *plan.Plan) {
 	if !p.Consistent || p.ToTS == 0 || p.Consistency == nil || p.Consistency.SetBy == nil {
@@ -82,9 +81,10 @@ func (s *screen) explainT(p *plan.Plan) {
 		d.Line("Without the rewind, at least %s torn.",
 			text.Count(lag.Torn, "transaction is", "transactions are"))
 	} else if s.WithT != nil {
-		d.Line("No torn transaction was found. To keep all commits, at the risk of an unseen one:")
+		d.Line("No torn transaction was found. The rewind guards against an unseen one.")
 		const noRewind = ""
-		d.Command("%s", s.WithT(noRewind))
+		d.Verbose().Line("To keep all commits, at that risk:")
+		d.Verbose().Command("%s", s.WithT(noRewind))
 	}
 }
 
@@ -261,6 +261,6 @@ func Question(sum *repair.Summary) string {
 		return "Change " + storeCount(sum.Plan.Busy()) + "?"
 	}
 	c := logicalCounts(sum.Loss)
-	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no version")
+	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no commit")
 	return fmt.Sprintf("Delete %s, and keep %s?", what, countRows(c, c.RowsAtT, c.IndexAtT))
 }

@@ -85,6 +85,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 		d.Verdict(console.OK, "The stores need no repair.")
 		return d
 	case unchanged && res.DoneBefore:
+		addDeleted(d, res)
 		return addNothingToDo(d, "plan %s did the same on these stores, and they are unchanged since",
 			res.PlanID)
 	case unchanged && p.ToTS != 0:
@@ -112,8 +113,12 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	addFacts(&loss, slices.DeleteFunc(Losses(p, tablesPerLine), func(f Fact) bool {
 		return f.Name == Unlikely
 	}))
+	title := "Data loss"
+	if addDeleted(d, res) {
+		title = "Other data loss"
+	}
 	if loss.String() != "" {
-		d.Section("Data loss").Append(&loss)
+		d.Section("%s", title).Append(&loss)
 	}
 	d.Gap()
 	d.Append(r.Transactions(p))
@@ -122,6 +127,17 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	d.Title("Now:")
 	d.Append(next())
 	return d
+}
+
+// addDeleted says what a finished rewind has deleted, and where these rows are. It returns false if
+// it has deleted nothing.
+func addDeleted(d *console.Doc, res *repair.ClusterResult) bool {
+	rewound := Rewound(res.Plan, res.Loss)
+	if rewound != "" {
+		addReceipt(d.Section("Deleted: %s", rewound), res.Plan, res.DeletedRows,
+			"run undo before TiKV starts, and repeat with --deleted-rows FILE")
+	}
+	return rewound != ""
 }
 
 // addCoverage says what the examination of the result has covered.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -90,10 +91,14 @@ func factsFromSummary(p *plan.Plan) (out []Fact) {
 }
 
 // addLoss adds the loss statement of a plan, and its verdict on transactions. rewindLoss counts the
-// versions that the rewind deletes; it may be nil. scope extends the heading if these counts are
-// not about the entire cluster: " on this store".
-func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, scope string) {
+// versions that the rewind deletes, and saved is their receipt. Both may be nil. scope extends the
+// heading if these counts are not about the entire cluster: " on this store".
+func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, saved *receipt.Receipt,
+	scope string) {
 	rewound, facts := Rewound(p, rewindLoss), Losses(p, s.listLimit)
+	if scope != "" { // the price in the plan is that of the cluster
+		rewound = Rewound(&plan.Plan{ToTS: p.ToTS}, rewindLoss)
+	}
 	var section *console.Doc
 	verdict := ""
 	hasOpenChecks := len(facts) > 0 && facts[0].Name == Unchecked
@@ -112,7 +117,10 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, scope string) {
 		section = s.Section("Data loss: none")
 	}
 	if rewindLoss != nil && rewound != "" {
-		s.addRewoundVersions(section, &rewindLoss.Logical)
+		s.addRewoundVersions(section, rewindLoss)
+	}
+	if !s.showsOnlyRefusal() {
+		addReceipt(section, p, saved, "add --deleted-rows FILE")
 	}
 	s.addJobsTakenBack(section, p.JobsTakenBack)
 	if rewound != "" && len(facts) > 0 {

@@ -38,6 +38,8 @@ type screen struct {
 	Run
 	// listLimit is how many entries a list shows without --verbose. fitToScreen sets it.
 	listLimit int
+	// isRefused: problems keep the command from running, so they matter more than its price.
+	isRefused bool
 }
 
 // fitToScreen returns a document that build fills when it is printed. If the text is too long for
@@ -54,6 +56,9 @@ func (r Run) fitToScreen(build func(*screen)) *console.Doc {
 
 // isRoomy tells whether explanations have room.
 func (s *screen) isRoomy() bool { return s.listLimit > 2 }
+
+// showsOnlyRefusal tells whether this is the shortest form of a refused preview.
+func (s *screen) showsOnlyRefusal() bool { return s.isRefused && s.listLimit == 0 }
 
 // ifRoomy returns d, or its part for --verbose if the screen is full.
 func (s *screen) ifRoomy(d *console.Doc) *console.Doc {

@@ -71,7 +71,7 @@ func TestDisasterFitsAScreen(t *testing.T) {
 		t.Errorf("%d lines:\n%s", n, text)
 	}
 	has(t, text, "Recover 27 of 30 stores (lost: 1, 5, 9), back to",
-		"Data loss: 880,410 versions of 412,380 rows, the last 18m9s",
+		"Data loss: the changes of 2,000 rows of your tables, the last 18m9s",
 		"shop.t0: about 1,000 rows; no replica is left", " more: about 19",
 		"4,800 regions rebuilt from the best replica: 2 of 3 replicas are lost",
 		"Damage in 27 files", "26 more files", "(and 13 more", "error empty-region, all keys",
@@ -105,8 +105,8 @@ func TestNoneOnlyIfWhole(t *testing.T) {
 
 func TestQuestion(t *testing.T) {
 	for want, l := range map[string]repair.Loss{
-		"Delete no version, and keep 1 row?": {Logical: repair.Counts{RowsAtT: 1}},
-		"Delete 1 version of 1 row, the last 1.5s, and keep 184 rows?": {Newest: at + second*3/2,
+		"Delete no commit, and keep 1 row?": {Logical: repair.Counts{RowsAtT: 1}},
+		"Delete the changes of 1 row, the last 1.5s, and keep 184 rows?": {Newest: at + second*3/2,
 			Counts:  repair.Counts{Versions: 3, Rows: 3, RowsAtT: 552},
 			Logical: repair.Counts{Versions: 1, Rows: 1, RowsAtT: 184}},
 		"Delete 2 raw entries, the last 3 days, and keep about 1,000 rows?": {
@@ -143,7 +143,7 @@ func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 	l := &repair.Loss{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
 		Tables: []*rewrite.TableLoss{{Name: "meta", Versions: 9, Rows: 3},
 			{Name: "bank.notes", ID: 112, Versions: 6, Rows: 6, IndexEntries: 2}}}}
-	has(t, Rewound(&plan.Plan{ToTS: at}, l), "6 versions of 4 rows and 2 index entries in your tables")
+	has(t, Rewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
 	tables := RewoundTables(&l.Logical)
 	if tables[0].Name != "bank.notes" || tables[1].Name != plan.SchemaName {
 		t.Errorf("%s, and then %s", tables[0].Name, tables[1].Name)

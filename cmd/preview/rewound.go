@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -17,70 +18,66 @@ import (
 
 // This file describes the versions newer than T, which a rewind deletes on purpose.
 
-// Rewound says in one line what the rewind of a plan deletes; "" if nothing. l is nil if the stores
-// have not counted it.
+// Rewound says in one line what the rewind of a plan deletes; "" if nothing. l may be nil. It
+// counts only if the plan has no price.
 func Rewound(p *plan.Plan, l *repair.Loss) string {
-	counts := logicalCounts(l)
+	price := p.Price
+	if price == nil && l != nil {
+		price = l.Price()
+	}
 	switch {
-	case p.ToTS == 0: // no rewind
+	case p.ToTS == 0, price != nil && price.IsFree():
 		return ""
-	case counts == nil && p.Consistent: // the planner has chosen T
+	case price != nil:
+		return consistent.DescribePrice(price, p.ToTS, price.Newest)
+	case p.Consistent: // the planner has chosen T, and has estimated its price
 		return consistent.Price(p.Consistency)
-	case counts == nil:
-		return "all commits after T"
-	case counts.Versions+counts.RawEntries == 0:
-		return ""
 	}
-	var what []string
-	if counts.Versions > 0 {
-		what = append(what, describeVersions(counts))
-	}
-	if counts.RawEntries > 0 {
-		what = append(what, text.Count(counts.RawEntries, "raw entry", "raw entries"))
-	}
-	newest := l.Newest
-	if p.Consistent { // as in the price, which includes commits that have only locks yet
-		newest = p.Consistency.Newest
-	}
-	return strings.Join(what, " and ") + ", the last " + text.Between(p.ToTS, newest)
+	return "all commits after T"
 }
 
-// describeVersions counts the deleted versions and their rows. If users' tables have any, it counts
-// only those.
-func describeVersions(c *repair.Counts) string {
-	all := rewrite.TableLoss{Versions: c.Versions, Rows: c.Rows}
-	var users rewrite.TableLoss
-	hasOthers := false
-	for _, t := range RewoundTables(c) {
-		all.IndexEntries += t.IndexEntries
-		if plan.OwnerOf(t.Name) < plan.OwnerSystem {
-			users.Add(t)
-		} else {
-			hasOthers = true
-		}
+// addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
+// nil. howToSave is the step that saves them after all.
+func addReceipt(d *console.Doc, p *plan.Plan, r *receipt.Receipt, howToSave string) {
+	rows := "The deleted rows"
+	if p.Price != nil && p.Price.RawEntries > 0 {
+		rows += ", but no raw entries,"
 	}
-	sum, where := all, ""
-	if users.Versions > 0 && hasOthers {
-		sum, where = users, " in your tables"
+	switch {
+	case r == nil:
+	case r.Saved:
+		d.Line("%s are saved in %s", rows, r.File)
+	case r.File != "":
+		d.Line("%s will be saved in %s", rows, r.File)
+	case r.NeedsFlag():
+		d.Line("The deleted rows are NOT saved: %s. To save them, %s.", r.Why(), howToSave)
+	default:
+		d.Line("The deleted rows are not saved: %s.", r.Why())
 	}
-	return text.Count(sum.Versions, "version", "versions") + " of " +
-		countKeys(sum.TableRows(), sum.IndexEntries) + where
 }
 
-// RewoundTables returns the tables that lose versions, those of users first.
-func RewoundTables(c *repair.Counts) []*rewrite.TableLoss {
-	tables := slices.Clone(c.Tables)
+// RewoundTables returns the tables that lose versions: those of users first, and then by their
+// rows. A table has one entry for all its partitions.
+func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
 	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
-	hasTiDB := slices.ContainsFunc(tables,
+	hasTiDB := slices.ContainsFunc(c.Tables,
 		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
-	for i, t := range tables {
+	nameOf := func(t *rewrite.TableLoss) string {
 		if hasTiDB && t.Name == mvcc.KeyMeta {
-			tables[i] = new(*t)
-			tables[i].Name = plan.SchemaName
+			return plan.SchemaName
 		}
+		return cmp.Or(t.PartitionOf, t.Name)
+	}
+	for _, parts := range groupBy(c.Tables, nameOf) {
+		sum := &rewrite.TableLoss{Name: nameOf(parts[0]), ID: parts[0].ID}
+		for _, part := range parts {
+			sum.Add(part)
+		}
+		tables = append(tables, sum)
 	}
 	slices.SortStableFunc(tables, func(a, b *rewrite.TableLoss) int {
-		return cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name))
+		return cmp.Or(cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name)),
+			cmp.Compare(b.TableRows(), a.TableRows()))
 	})
 	return tables
 }
@@ -139,24 +136,39 @@ func logicalCounts(l *repair.Loss) *repair.Counts {
 	return &l.Logical
 }
 
-// addRewoundVersions adds the versions that a rewind deletes, by table and by time.
-func (s *screen) addRewoundVersions(d *console.Doc, c *repair.Counts) {
+// tablesPriced is how many tables a preview lists without --verbose.
+const tablesPriced = 10
+
+// addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
+// without index entries, and so are those of the receipt.
+func (s *screen) addRewoundVersions(d *console.Doc, loss *repair.Loss) {
+	c, about := &loss.Logical, ""
+	if loss.Inexact {
+		about = "about "
+	}
 	table := func(d *console.Doc, all []*rewrite.TableLoss, maxTables int) {
 		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
 		for _, l := range sumUpFrom(all, maxTables, text.Number(len(all)-maxTables)+" more") {
-			t.Add(l.Name, text.Number(l.TableRows()), text.Number(l.Versions))
+			t.Add(l.Name, about+text.Number(l.TableRows()), about+text.Number(l.RowVersions()))
 		}
 	}
 	all := RewoundTables(c)
-	firstHousekeeping := slices.IndexFunc(all,
-		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) == plan.OwnerHousekeeping })
-	brief := sumUpFrom(all, firstHousekeeping, plan.HousekeepingName)
-	table(d.Brief(), brief, min(s.listLimit+2, 5))
+	summed, name := plan.OwnerHousekeeping, plan.HousekeepingName
+	if !s.isRoomy() {
+		summed, name = plan.OwnerSystem, "TiDB's own tables"
+	}
+	firstSummed := slices.IndexFunc(all,
+		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) >= summed })
+	most := tablesPriced
+	if s.showsOnlyRefusal() {
+		most = 2
+	}
+	table(d.Brief(), sumUpFrom(all, firstSummed, name), most)
 	table(d.Verbose(), all, verboseLimit)
 	if bars := c.Times.Buckets(32); len(bars) > 1 {
 		s.ifRoomy(d).Verbatim(chart(bars))
 	}
-	today := text.Number(c.RowsNow - c.IndexNow)
+	today := about + text.Number(c.RowsNow-c.IndexNow)
 	if c.Estimated {
 		today = "about " + text.Number(c.RowsNow)
 	}

@@ -48,7 +48,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 			to = ", back to " + p.ToTime + " (" + p.ToTS.String() + ")"
 		}
 		s.Title("Apply %s to store %d%s", p.PlanID, res.StoreID, to)
-		s.addLoss(p, loss, scope)
+		s.addLoss(p, loss, nil, scope)
 		s.addDamage(problems.damage)
 		var changes, checks console.Doc
 		s.addEdits(&changes, res.Lines, describeEdit)

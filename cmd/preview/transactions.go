@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // This file words the verdict on transactions, a plan.Consistency. It has three levels:
@@ -43,18 +44,41 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 		if c.Incomplete.Regions > 0 {
 			what += " in the rows that are left"
 		}
+		// After a repair that leaves a proven tear, the rewind is the next step.
+		if isNextStep := when != "" && c.Torn > 0; !isNextStep && r.leavesChoicesToCheck() {
+			d.Brief().Line("For %s, repeat with --to-ts consistent%s.", what, when)
+			d = d.Verbose()
+		}
 		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
 		d.Command("%s", r.Consistent)
 		r.announceRefusals(d, c)
 	} else if c.SilentSince != 0 {
 		d.Line("That is usual after a batch, or a killed client. You can go on, and check these " +
 			"tables later.")
+		if r.leavesChoicesToCheck() && when == "" {
+			d.Brief().Line("If their writes went on, choose the earlier T of check or --verbose.")
+		}
+		d = r.placeOfOffers(d)
 		r.offerT(d, c.SilentSince, fmt.Sprintf("If their writes went on, return to that time%s. "+
 			"That deletes %s:", when, consistent.SilentPrice(c)))
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
 		r.offerProof(d, p, when)
 	}
+}
+
+// leavesChoicesToCheck tells whether the screen has the price of only its own command. A repair by
+// files has no check that could list the others.
+func (r Run) leavesChoicesToCheck() bool {
+	return r.Command == agent.CommandRecover || r.Command == agent.CommandReset
+}
+
+// placeOfOffers returns the part of d for the commands and prices of other times.
+func (r Run) placeOfOffers(d *console.Doc) *console.Doc {
+	if r.leavesChoicesToCheck() {
+		return d.Verbose()
+	}
+	return d
 }
 
 // offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
@@ -74,6 +98,7 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	if c.Sampled.Regions > 0 { // that doubt stays at any T
 		gain = "for a proof in the busy tables"
 	}
+	d = r.placeOfOffers(d)
 	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, %s, return to %s%s. That deletes %s:",
 		gain, c.SafeTime, when, consistent.SafePrice(c)))
 	r.announceRefusals(d, c)

@@ -111,7 +111,7 @@ func TestTrafficOfRecover(t *testing.T) {
 	few, sentSmall, storedSmall := cost(2, 10)
 	more, sent, stored := cost(20, 300_000)
 	t.Logf("%d calls; %d of %d bytes, and %d of %d", few, sentSmall, storedSmall, sent, stored)
-	if more != few || sent*100 > stored {
+	if more > few || sent*100 > stored { // the large rewind saves no rows, and so takes fewer
 		t.Errorf("the larger store takes %d calls and %d bytes", more, sent)
 	}
 }

@@ -179,7 +179,7 @@ func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) console.Env {
 	clock := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	return console.Env{
 		Version: version, FS: base.NewMem(mem), Stdin: strings.NewReader(""), Stdout: stdout,
-		Stderr:  stderr,
+		Stderr: stderr, OutputDirs: []string{"/"},
 		TempDir: "/tmp", Now: func() time.Time { return clock },
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 },

@@ -174,11 +174,14 @@ func TestRewindSaysWhy(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
-	w.run(0, "check /pd /store0 /store1 /store2", "command deletes 242 commits, the last 8.4s",
-		"to go before that lag, at the price of 453 commits, the last 11.3s")
+	w.run(0, "check /pd /store0 /store1 /store2", "A. Keep all commits",
+		"B. Go before a suspected lag", "Deletes 453 commits with 426 rows, the last 11.3s",
+		"C. Advised. Make transactions whole. Deletes 242 commits with 236 rows, the last 8.4s")
 	w.run(0, recover+" --to-ts consistent", "Why this T: a transaction has locks",
 		"not provable: writes end abruptly, or with a leftover lock, in: table 70, table 71",
-		"To keep all commits", "tikv-repair "+recover+" --progress")
+		"!tikv-repair recover")
+	w.run(0, recover+" --to-ts consistent --verbose", "To keep all commits",
+		"tikv-repair "+recover+" --verbose")
 }
 
 func TestTiupTakesNoHostThatAnswersForLost(t *testing.T) {

@@ -35,7 +35,8 @@ type planOptions struct {
 	// pd are the directories of --pd, and out is the file of -o.
 	pd  []string
 	out string
-	// quick is a flag of recover and reset.
+	// deletedRows and quick are flags of recover and reset.
+	deletedRows        string
 	quick              bool
 	raftLost           bool   // recover
 	storeID, clusterID uint64 // recover

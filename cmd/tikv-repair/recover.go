@@ -2,10 +2,13 @@ package main
 
 import (
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -28,6 +31,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	f := cmd.Flags()
 	o.add(f)
 	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
+	o.addDeletedRows(f)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")
@@ -40,10 +44,35 @@ func (a *app) recoverCmd() *cobra.Command {
 	return cmd
 }
 
+func (o *planOptions) addDeletedRows(f *pflag.FlagSet) {
+	f.StringVar(&o.deletedRows, "deleted-rows", "",
+		"`file` for the rows that a rewind deletes, or: none")
+}
+
+// receiptOptions reads --deleted-rows.
+func (a *app) receiptOptions(o *planOptions) (r receipt.Options, err error) {
+	r = receipt.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
+	switch {
+	case o.out != "" && r.IsDemanded():
+		return r, console.Usagef("apply saves no deleted rows: leave out -o, or --deleted-rows")
+	case o.out != "":
+		return receipt.Options{}, nil
+	case r.File == "-":
+		return r, console.Usagef("--deleted-rows cannot write to standard output: name a file")
+	case r.IsDemanded():
+		r.File, err = base.Abs(r.File)
+	}
+	return r, err
+}
+
 // repairCluster runs recover or reset. It turns the flags into the options of the driver, runs the
 // repair, and prints its result.
 func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	o *planOptions) error {
+	deletedRows, err := a.receiptOptions(o)
+	if err != nil {
+		return err
+	}
 	stores, err := a.reachOnce(dirs)
 	if err != nil {
 		return err
@@ -64,7 +93,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	options := repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,
 		DryRun: o.dryRun, Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
-		ClusterID: o.clusterID}
+		ClusterID: o.clusterID, DeletedRows: deletedRows}
 	if len(dirs) > 1 {
 		options.Step = a.sayStep
 	}
@@ -81,8 +110,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			}
 		}
 	}
-	// screen renders the preview and the result. It may suggest another T, so it gets the
-	// operator's command line with --to-ts replaced (WithT).
+	// screen renders the preview and the result. With --verbose it may suggest another T, so it
+	// gets the operator's command line with --to-ts replaced (WithT).
 	screen := a.screen(command, planner.Forced)
 	screen.Consistent = console.WithT(a.Args, console.Consistent)
 	if command == "recover" {

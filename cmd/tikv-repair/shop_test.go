@@ -42,7 +42,7 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 	screen, _ := s.run(0, "check /pd /store0")
 	for _, shown := range []string{screen, string(s.file("/page.html"))} {
 		inOrder(t, shown, "14 transactions stay TORN, in shop.accounts",
-			"deletes 21 commits, the last 22.5s", "it needs --force=job-at-t")
+			"Deletes 21 commits with 25 rows of your tables, the last 22.5s", "It needs --force=job-at-t")
 	}
 	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
 	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
@@ -61,7 +61,7 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		t.Errorf("PD fits the schema before the rewind:\n%s", screen)
 	}
 	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
-	inOrder(t, screen, "shop.items 500 1,000", "mysql.user", plan.HousekeepingName,
+	inOrder(t, screen, "shop.items 500 500", "mysql.user", plan.HousekeepingName,
 		"Taken back: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
 		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
 			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")

@@ -89,8 +89,12 @@ var lossStatement = regexp.MustCompile(`(?s)Data loss.*?\nTransactions: [^\n]*`)
 
 func (s carried) sameLoss(local, planned string) {
 	s.Helper()
-	if want := lossStatement.FindString(local); want == "" ||
-		lossStatement.FindString(planned) != want {
+	// plan calls the same figures estimates, and saves no rows.
+	differences := regexp.MustCompile(`about |The deleted rows .*`)
+	words := func(screen string) []string {
+		return strings.Fields(differences.ReplaceAllString(lossStatement.FindString(screen), ""))
+	}
+	if want := words(local); len(want) == 0 || !slices.Equal(words(planned), want) {
 		s.Errorf("one command:\n%s\nplan:\n%s", local, planned)
 	}
 }

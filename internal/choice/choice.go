@@ -74,6 +74,15 @@ type Price struct {
 	*plan.Price         // nil: they were not counted
 }
 
+// setPrice takes the price that the command's own preview will state. If the rehearsal has not got
+// that far, it takes the planner's estimate.
+func (c *Choice) setPrice(estimate Price) {
+	c.Price = &estimate
+	if p := c.Plan; p != nil && p.Price != nil {
+		c.Price = &Price{p.ToTS, p.Price.Newest, p.Price}
+	}
+}
+
 // StaysWrong returns the verdict on transactions after the command; nil if it is not known.
 func (c Choice) StaysWrong() *plan.Consistency {
 	if c.Plan == nil {
@@ -117,7 +126,7 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 	if consistent.Cures(f.Plain.Plan) {
 		rewind := rehearseRewind(Trial{Kind: Consistent}, rehearse)
 		found := cmp.Or(rewind.StaysWrong(), keep.StaysWrong())
-		rewind.Price = &Price{found.TS, found.Newest, found.Price}
+		rewind.setPrice(Price{found.TS, found.Newest, found.Price})
 		choices = []Choice{keep, rewind}
 		if !prefersRewind(keep, rewind) {
 			slices.Reverse(choices)
@@ -126,7 +135,7 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 	advised := choices[len(choices)-1]
 	if v := advised.StaysWrong(); v != nil && v.SilentSince != 0 && advised.ChangesStores() {
 		earlier := rehearseRewind(Trial{Kind: Earlier, T: v.SilentSince}, rehearse)
-		earlier.Price = &Price{v.SilentSince, v.Newest, v.SilentPrice}
+		earlier.setPrice(Price{v.SilentSince, v.Newest, v.SilentPrice})
 		choices = slices.Insert(choices, len(choices)-1, earlier)
 	}
 	return choices

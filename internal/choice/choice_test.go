@@ -43,12 +43,7 @@ func commandOf(t Trial) advice.Text {
 
 // screen returns all that check says about the choices.
 func screen(all []Choice) string {
-	var lines []advice.Text
-	others, advised := all[:len(all)-1], all[len(all)-1]
-	for _, c := range others {
-		lines = append(lines, c.Offer(commandOf(c.Trial)))
-	}
-	return fmt.Sprint(append(lines, advised.Explain(len(others) > 0)...))
+	return fmt.Sprint(List(all, commandOf, nil))
 }
 
 // Whatever the rewind meets, both choices are shown, with the tears and the price.

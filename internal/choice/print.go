@@ -51,28 +51,68 @@ func (c Choice) isNoRepair() bool { return c.Kind == KeepAll && !c.ChangesStores
 
 func (p *Price) String() string { return consistent.DescribePrice(p.Price, p.T, p.Newest) }
 
-// Offer words a choice that is not the advice, in one step. command may be nil.
-func (c Choice) Offer(command advice.Text) advice.Text {
-	offer := "to keep all commits, although " + c.describeRisk()
-	switch c.Kind {
-	case Consistent:
-		offer = "to make transactions whole, at the price of " + c.Price.String()
-	case Earlier:
-		offer = "to go before that lag, at the price of " + c.Price.String()
+// List words several choices as a list, each with its price and its command. The advised one is the
+// last. command returns the command line of a choice, or nil. refusals are the steps that announce
+// the refusals of the advised command.
+func List(choices []Choice, command func(Trial) advice.Text,
+	refusals advice.Text) (steps []advice.Text) {
+	advised := choices[len(choices)-1]
+	for i, c := range choices {
+		words, line := fmt.Sprintf("%c. ", 'A'+i), command(c.Trial)
+		isAdvised := i == len(choices)-1
+		if isAdvised {
+			words += "Advised. "
+		}
+		words += strings.Join(c.describe(advised), ". ")
+		switch {
+		case isAdvised && refusals != nil:
+			steps, words = append(steps, advice.Words(words), refusals), "run"
+		case isAdvised:
+		case c.Fails():
+			words, line = words+". It would fail: "+base.Reason(c.Err), nil
+		case c.isNoRepair():
+			words, line = words+". That needs no repair", nil
+		case len(c.Refusals) > 0:
+			words += ". It refuses " + c.describeRefusals()
+		}
+		if line != nil {
+			steps = append(steps, advice.Say("%s: %s", words, line))
+		} else if !isAdvised || refusals == nil {
+			steps = append(steps, advice.Words(words))
+		}
 	}
-	offer = "another choice: " + offer
-	switch {
-	case c.Fails():
-		return advice.Words(offer + ". It would fail: " + base.Reason(c.Err))
-	case c.isNoRepair():
-		return advice.Words(offer + ", repair nothing")
-	case len(c.Refusals) > 0:
-		offer += ". It refuses " + c.describeRefusals()
+	return steps
+}
+
+// describe returns the sentences of a choice in a list: its purpose, its price, what stays wrong,
+// and the problems that it accepts.
+func (c Choice) describe(advised Choice) []string {
+	if c.Kind == KeepAll {
+		return []string{"Keep all commits, although " + c.describeRisk()}
 	}
-	if command == nil {
-		return advice.Words(offer)
+	purpose := "Make transactions whole"
+	if c.Kind == Earlier {
+		purpose = "Go before a suspected lag: " + consistent.Suspicion(advised.StaysWrong())
 	}
-	return advice.Say("%s: %s", offer, command)
+	price := "Deletes " + c.Price.String()
+	if c.Plan != nil && c.Plan.DeletedRows != "" {
+		price += ", and saves these rows"
+	}
+	sentences := []string{purpose, price}
+	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
+		sentences = append(sentences, "Even then, "+c.describeRisk())
+	}
+	for _, p := range c.Accepts {
+		job := jobOf(p)
+		then := "TiDB then finishes it"
+		if sql := job.CancelSQL(); sql != "" {
+			then = "Afterwards, run " + sql + ", and check the table"
+		}
+		sentences = append(sentences,
+			fmt.Sprintf("It needs --force=%s, because T is inside %s", p.Name, job.JobNames()),
+			then)
+	}
+	return sentences
 }
 
 // describeRisk says what may stay wrong without a rewind.
@@ -97,39 +137,14 @@ func (r Rehearsal) describeRefusals() string {
 	return "without " + strings.Join(slices.Compact(slices.Sorted(slices.Values(flags))), " ")
 }
 
-// Suspicion names the tables that may lag after the command, although no evidence shows it; nil if
-// there are none.
-func (c Choice) Suspicion() advice.Text {
-	if v := c.StaysWrong(); v != nil && v.Silent.Regions > 0 {
-		return advice.Words(consistent.Suspicion(v))
+// Explain returns the warning before a command that is the only choice; nil if it needs none.
+func (c Choice) Explain() advice.Text {
+	if c.Kind != KeepAll {
+		return advice.Words("the command may delete the commits of the last seconds, to make " +
+			"transactions whole")
+	}
+	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
+		return advice.Words("after the command, " + c.describeRisk())
 	}
 	return nil
-}
-
-// Explain returns the sentences before the advised command: its price, what stays wrong, and the
-// problems that it accepts. hasOthers says that it is not the only choice.
-func (c Choice) Explain(hasOthers bool) (lines []advice.Text) {
-	say := func(words string) { lines = append(lines, advice.Words(words)) }
-	command := "the command"
-	if hasOthers {
-		command = "the last command"
-	}
-	if c.Price != nil {
-		say("to make transactions whole, " + command + " deletes " + c.Price.String())
-	} else if c.Kind != KeepAll {
-		say(command + " may delete the commits of the last seconds, to make transactions whole")
-	}
-	if v := c.StaysWrong(); v != nil && v.Torn > 0 || c.Kind == KeepAll && hasOthers {
-		say("after " + command + ", " + c.describeRisk())
-	}
-	for _, p := range c.Accepts {
-		job := jobOf(p)
-		then := "TiDB then finishes it"
-		if sql := job.CancelSQL(); sql != "" {
-			then = "Afterwards, run " + sql + ", and check the table"
-		}
-		say(fmt.Sprintf("it needs --force=%s, because T is inside %s. %s", p.Name,
-			job.JobNames(), then))
-	}
-	return lines
 }

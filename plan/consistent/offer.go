@@ -1,8 +1,10 @@
 package consistent
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -42,17 +44,51 @@ func SilentPrice(c *plan.Consistency) string {
 	return DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)
 }
 
-// DescribePrice says what a rewind from the newest commit to at deletes. p may be nil.
+// DescribePrice says what a rewind from the newest commit to at deletes: "18 commits with 40 rows
+// of your tables, the last 1.5s". All screens use these words. p may be nil.
 func DescribePrice(p *plan.Price, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"
 	}
-	about := ""
-	if p.Estimated {
-		about = "about "
+	if p.IsFree() {
+		return "no commit"
 	}
-	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
-		text.Between(at, newest))
+	var parts []string
+	if commits := describeCommits(p); commits != "" {
+		parts = append(parts, commits)
+	}
+	if p.RawEntries > 0 {
+		parts = append(parts, text.Count(p.RawEntries, "raw entry", "raw entries"))
+	}
+	return strings.Join(parts, " and ") + ", the last " + text.Between(at, cmp.Or(p.Newest, newest))
+}
+
+// describeCommits counts the transactions of a price and their rows; "" if it has neither.
+func describeCommits(p *plan.Price) string {
+	commits := text.Count(p.Commits, "commit", "commits")
+	if p.Estimated {
+		commits = "about " + commits
+	}
+	var rows string
+	switch {
+	case p.UserRows > 0:
+		rows = text.Count(p.UserRows, "row", "rows") + " of your tables"
+	case p.Rows > 0:
+		rows = text.Count(p.Rows, "row", "rows")
+	case p.IndexEntries > 0:
+		rows = text.Count(p.IndexEntries, "index entry", "index entries")
+	case p.Commits > 0:
+		return commits
+	default:
+		return ""
+	}
+	if p.RowsEstimated {
+		rows = "about " + rows
+	}
+	if p.Commits == 0 {
+		return "the changes of " + rows
+	}
+	return commits + " with " + rows
 }
 
 // Sign describes the evidence of a lagging replica that has determined the consistent time. The

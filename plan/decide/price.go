@@ -8,9 +8,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
-// The price of a rewind is the number of commits that it deletes. Only the stores can count them,
-// so the planner needs two runs. In the first, rv.ask adds the question to the plan, and returns
-// false. In the second, the answers are there, and rv.ask returns true.
+// The planner estimates how many commits a rewind deletes, to compare times. The estimate includes
+// transactions that have only locked keys, and log entries that TiKV would refuse. For the T of a
+// plan, the preview replaces it by the exact price.
+//
+// Only the stores can count, so the planner needs two runs. In the first, rv.ask adds the question
+// to the plan, and returns false. In the second, the answers are there, and rv.ask returns true.
 
 func (rv *review) priceQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
@@ -58,10 +61,10 @@ func (rv *review) setPrice(c *plan.Consistency) {
 	}
 }
 
-// commitsAfter counts the commits after a time, from the answers to its priceQuestion.
+// commitsAfter estimates the commits after a time, from the answers to its priceQuestion.
 func (rv *review) commitsAfter(at mvcc.TS) *plan.Price {
 	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
-	// keeps only one of 2^Level transactions, and its count is then an estimate.
+	// keeps only one of 2^Level transactions.
 	var all txn.Sample
 	for _, a := range rv.Answers(rv.priceQuestion(at).ID) {
 		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
@@ -74,5 +77,5 @@ func (rv *review) commitsAfter(at mvcc.TS) *plan.Price {
 			all.Add(start)
 		}
 	}
-	return &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
+	return &plan.Price{Commits: all.Count(), Estimated: all.Count() > 0}
 }

@@ -164,6 +164,7 @@ func applyPartToView(ctx context.Context, s *openedStore, o CollectOptions,
 		return nil, change.mismatchError("the plan has no part for this store",
 			advice.Say("make the plan again"))
 	}
+	change.pricesAlone = true
 	local := ask.NewLocal(change.dir())
 	w := &writer{fs: s.FS, dir: local.Dir(),
 		options: &Options{Command: "collect", DryRun: true, Now: o.Now}}

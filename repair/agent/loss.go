@@ -79,6 +79,8 @@ func (sc *storeChange) addLossProblems() {
 	if p.RewoundBefore != nil {
 		sc.Problems = append(sc.Problems, p.RewoundBefore)
 	}
-	sc.Problems = slices.Concat(sc.Problems, rewrite.Unreadable(p.Unreadable, id, sc.dir()),
-		rewrite.RowLoss(&p.All, id, p.ToTS, p.NewestCommitTS))
+	sc.Problems = slices.Concat(sc.Problems, rewrite.Unreadable(p.Unreadable, id, sc.dir()))
+	if p.All.LosesMostRecords() {
+		sc.Problems = append(sc.Problems, rewrite.RowLoss(&p.All, id, p.ToTS, p.NewestCommitTS)...)
+	}
 }

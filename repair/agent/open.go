@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -97,7 +98,9 @@ type Opened struct {
 	Possible []uint64
 	// Unread: Salvage has not read the SSTs.
 	Unread bool
-	Load   Load // how much the job has to read; only Open sets it
+	// Encrypted: the store has encryption at rest, or has had it.
+	Encrypted bool
+	Load      Load // how much the job has to read; only Open sets it
 	// Warnings are no reason to refuse. Notes are the warnings that are usual after a restore.
 	Warnings, Notes []string
 	// DroppedTails describes the incomplete ends of files, as a killed process leaves them.
@@ -117,7 +120,7 @@ func (a *agent) state() *Opened {
 		APIVersion:  int32(s.Ident.APIVersion),
 		Damaged:     len(s.Damage()) > 0 || s.IdentLost || s.heal != nil,
 		RegionsLost: s.RegionsLost() || a.job.Mend != nil, Possible: s.possible,
-		Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
+		Encrypted: s.MayBeEncrypted(), Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
 		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
 }
 
@@ -228,16 +231,24 @@ func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 	c := compare.Attach(a.local, s.Store, a.job.Threads)
 	// Tell the comparison at which keys damage has left gaps. s.heal describes only the old state,
 	// so it no longer applies once Prepare has set a.change.
-	if a.change == nil && s.heal != nil {
-		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
-			why, gaps := s.heal.Gaps(r)
-			for _, g := range gaps {
-				keys = append(keys, g.Span)
-			}
-			return why, keys
-		}
+	if a.change == nil {
+		tellGaps(c, s.heal)
 	}
 	return ask.None{}, nil
+}
+
+// tellGaps tells a reader at which keys a healing has found gaps. h may be nil.
+func tellGaps(c *cluster.Local, h *heal.Healing) {
+	if h == nil {
+		return
+	}
+	c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
+		why, gaps := h.Gaps(r)
+		for _, g := range gaps {
+			keys = append(keys, g.Span)
+		}
+		return why, keys
+	}
 }
 
 // id returns the id of the store for a message, even if its regions cannot be read.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -134,7 +135,7 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 func (a *agent) startChange(ctx context.Context, args Preparation) {
 	change := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
 	change.quick, change.alone, change.raftLost = a.job.Quick, a.job.Alone, a.job.RaftLost
-	change.noPrompt = args.Unasked
+	change.noPrompt, change.pricesAlone = args.Unasked, args.OnePart
 	change.Result.PDDirs, change.Result.RepairDirs = args.PDDirs, args.Dirs
 	a.change = change
 	a.writer.attachReaders(a.local, change)
@@ -150,12 +151,13 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
-// attachReaders makes a store answer the guard, package rewindlimits and MakePreview. The answers
-// describe the data as the change leaves them.
+// attachReaders makes a store answer the guard, MakePreview, and the packages rewindlimits and
+// price. The answers describe the data as the change leaves them.
 func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
 	rewindlimits.Attach(local, change.Store)
-	local.Attach(reader{w, change})
+	tellGaps(cluster.Attach(local, change.Store, change.threads), change.heal)
+	local.Attach(reader{w, change, local})
 }
 
 // reader answers MakePreview. A directory answers a question only if the receiver of its method was
@@ -164,6 +166,7 @@ func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 type reader struct {
 	writer *writer // only for its options, and to describe the change or an error
 	change *storeChange
+	local  *ask.Local
 }
 
 // MakePreview reads the rows that the plan rewinds, and completes the change.
@@ -176,6 +179,11 @@ func (r reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
 	r.writer.options.Say = ask.SayOf(ctx)
 	if err := r.change.completePreview(ctx, r.writer.options); err != nil {
 		return nil, r.writer.explainStop(err)
+	}
+	if r.change.pricesAlone {
+		if err := r.change.priceAlone(ctx, r.local); err != nil {
+			return nil, r.writer.explainStop(err)
+		}
 	}
 	return r.writer.describeChange(), nil
 }

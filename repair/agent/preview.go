@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/price"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -23,6 +25,9 @@ type Preview struct {
 	*Rewind
 	// All counts all keys of the store. Served counts those of which it has the best replica.
 	All, Served rewrite.Tally
+	// Price also has the versions in unapplied entries and behind locks. It is nil if the driver
+	// counts these for all stores together.
+	Price *price.Count `json:",omitempty"`
 	// Unreadable are the rows whose values at T cannot be read, by region.
 	Unreadable rewrite.LostValues
 	// RewoundBefore is nil unless an earlier rewind has deleted versions that were visible at T.
@@ -35,6 +40,17 @@ type Preview struct {
 	SecondsNeeded             float64
 	// Unchanged: the store is already at T, and the rewind would write nothing.
 	Unchanged bool
+}
+
+// Records returns the numbers of the rewind's own pass over the write records.
+func (p *Preview) Records() price.Count { return price.Count{All: p.All, Once: p.Served} }
+
+// Estimate returns the best numbers that the store has by itself.
+func (p *Preview) Estimate() price.Count {
+	if p.Price == nil {
+		return p.Records()
+	}
+	return *p.Price
 }
 
 // Takes returns SecondsNeeded; 0 without a preview.
@@ -81,6 +97,20 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	}
 	sc.Result.Preview, sc.Result.Rewind = p, r
 	return nil
+}
+
+// priceAlone adds the versions in unapplied entries and behind locks to the preview, as far as this
+// store alone knows that they are committed. self answers for the store.
+func (sc *storeChange) priceAlone(ctx context.Context, self ask.Store) (err error) {
+	p := sc.Result.Preview
+	if p == nil {
+		return nil
+	}
+	served := servedSpans(sc.plan, sc.Store)
+	isServed := func(key []byte) bool { return plan.HasKey(served, mvcc.EncodeBytes(nil, key)) }
+	p.Price, err = price.Find(ctx, []ask.Store{self}, p.Records(),
+		price.Options{T: p.ToTS, IsServed: isServed})
+	return err
 }
 
 // describeRewind returns the counts of a rewind to t. newest is the store's newest commit.

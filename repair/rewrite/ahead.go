@@ -10,7 +10,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -69,11 +68,8 @@ func (w *Rewriter) newAhead(ctx context.Context) *aheadWriter {
 	if !w.options.Ahead || w.spill.Dir == "" || w.options.Damaged != nil {
 		return nil
 	}
-	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
-		// A new file of an encrypted store changes the dictionary.
-		if there, err := base.Exists(s.FS, s.FS.PathJoin(s.Layout.Dir, name)); there || err != nil {
-			return nil
-		}
+	if s.MayBeEncrypted() { // a new file of such a store changes the dictionary
+		return nil
 	}
 	bounds, err := s.TimeBounds(scan.CFWrite)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -22,9 +23,10 @@ type LockEdit struct {
 	// lineIndex has the index in Lines for each decision and reason. count maintains both.
 	lineIndex map[LockLine]int
 	// spools has the new records, by column family.
-	spools map[string]*rocks.Spool
-	spill  rocks.Spill // the directory and the memory limit of the spools
-	last   []byte      // the last key that was added to the lock column family
+	spools  map[string]*rocks.Spool
+	spill   rocks.Spill    // the directory and the memory limit of the spools
+	last    []byte         // the last key that was added to the lock column family
+	rowsAtT *scan.RowProbe // tells whether a committed lock adds a row, or only changes one
 }
 
 // maxLockLines is the maximum number of reasons that a preview lists.
@@ -33,7 +35,7 @@ const maxLockLines = 1000
 func (w *Rewriter) newLockEdit() *LockEdit {
 	s := w.store
 	e := &LockEdit{lineIndex: map[LockLine]int{}, spools: map[string]*rocks.Spool{},
-		spill:  s.Spill(),
+		spill: s.Spill(), rowsAtT: s.NewRowProbe(w.options.T),
 		counts: tallies{spans: w.options.Served}}
 	for _, cf := range []string{scan.CFLock, scan.CFWrite, scan.CFDefault} {
 		e.spools[cf] = rocks.NewSpool(s.FS, e.spill, "locks-"+cf)
@@ -63,7 +65,7 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 		}
 		return e.Locks.add(d)
 	})
-	return ps, cmp.Or(err, values.close())
+	return ps, cmp.Or(err, values.close(), e.Locks.rowsAtT.Close())
 }
 
 // DecideLocksBy is DecideLocks with verdicts from the evidence of all stores. It looks up no
@@ -71,7 +73,8 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
-	return w.store.DecideLocksBy(w.options.T, verdicts, e.Locks.add)
+	ps, err := w.store.DecideLocksBy(w.options.T, verdicts, e.Locks.add)
+	return ps, cmp.Or(err, e.Locks.rowsAtT.Close())
 }
 
 // add turns the decision about one lock into new records. Decisions must come in key order. It
@@ -94,6 +97,9 @@ func (e *LockEdit) add(d txn.LockDecision) error {
 	switch {
 	case d.Act == txn.Commit:
 		t.LocksCommitted++
+		if err := e.countRowOfLock(&t.Tally, e.last, d.Record()); err != nil {
+			return err
+		}
 		return e.addRecord(scan.CFWrite, ikey.Key{User: mvcc.DataKey(d.UserKey, d.CommitTS),
 			Kind: ikey.KindPut}, d.Record().Append(nil))
 	case ownsDefaultRow(d):
@@ -104,6 +110,21 @@ func (e *LockEdit) add(d txn.LockDecision) error {
 	}
 	t.LocksRemoved++
 	return nil
+}
+
+// countRowOfLock counts the row that a committed lock adds or deletes. Clients see that change
+// before the rewind, too.
+func (e *LockEdit) countRowOfLock(t *Tally, row []byte, write mvcc.Write) error {
+	if write.Type != mvcc.WritePut && write.Type != mvcc.WriteDelete {
+		return nil
+	}
+	existed, err := e.rowsAtT.Exists(row)
+	added := int64(plan.Btoi(write.Type == mvcc.WritePut) - plan.Btoi(existed))
+	t.RowsOfLocks += added
+	t.RowsNow += added
+	t.IndexAtT += added * countIfIndex(row)
+	t.IndexNow += added * countIfIndex(row)
+	return err
 }
 
 func (e *LockEdit) addRecord(cf string, k ikey.Key, value []byte) error {

@@ -29,6 +29,13 @@ func RowLoss(e *Tally, store uint64, t, newest mvcc.TS) []problem.Problem {
 	return []problem.Problem{&problem.MostRowsLost{RowLoss: l}}
 }
 
+// LosesMostRecords tells whether a rewind leaves less than half of the rows that have write
+// records, even if each committed lock adds a row. Only then is RowLoss a reason to refuse: scripts
+// rely on this threshold. t must come from the rewind's own pass.
+func (t *Tally) LosesMostRecords() bool {
+	return 2*(t.RowsAtT+t.LocksCommitted) < t.RowsNow-t.RowsOfLocks
+}
+
 // Unreadable returns one problem for all rows in l, whose values at T are missing or damaged; nil
 // if there are none. As examples, the problem has the first key of each of at most ten regions.
 func Unreadable(l LostValues, store uint64, dir string) []problem.Problem {

@@ -27,7 +27,10 @@ func (w *Rewriter) countRawKV(ctx context.Context, e *Effect) error {
 	// counts keeps two tallies: one for the key ranges in Options.Served, and one for the rest.
 	// counts.of returns the tally of a key.
 	counts := tallies{spans: w.options.Served}
-	defer counts.addTo(e)
+	defer func() {
+		counts.served.Raw, counts.rest.Raw = new(*counts.served.flush()), new(*counts.rest.flush())
+		counts.addTo(e)
+	}()
 	n := 0
 	var row []byte      // prefix of the row that was counted last
 	countedAtT := false // this row has an entry at or below T

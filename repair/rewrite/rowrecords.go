@@ -156,6 +156,7 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 		r.rewind.Before.See(write)
 	}
 	t.countRemoved(ts, int64(len(key)+len(value)), r.rowTable)
+	r.rowTable.IndexVersions += countIfIndex(r.row)
 	if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
 		if !r.removedData {
 			t.RowsChanged++

@@ -20,14 +20,17 @@ type Tally struct {
 	RowsNow         int64   // rows that a reader finds today
 	RowsAtT         int64   // rows that a reader finds at T, without LocksCommitted
 	IndexNow        int64   // the index entries among RowsNow, without those of an estimate
-	IndexAtT        int64   // the same for RowsAtT
+	IndexAtT        int64   // the same for RowsLeft
 	Estimated       bool    // RowsNow and RowsAtT include an estimate; their difference is exact
 	Below           bool    // some row has a version at or below T
 	Oldest, Newest  mvcc.TS // of the removed versions; 0 without any
 	LocksCommitted  int64
 	LocksRemoved    int64
+	RowsOfLocks     int64 // rows that LocksCommitted add, minus those that they delete
 	Tables          map[string]*TableLoss
 	Histogram       Histogram
+	// Raw is the share of API V2's raw entries in all these numbers; nil: there is none.
+	Raw *Tally `json:",omitempty"`
 }
 
 // TableLoss counts the versions that a rewind deletes in one table, or in another part of the key
@@ -38,8 +41,12 @@ type TableLoss struct {
 	Versions int64  `json:"versions"`
 	Rows     int64  `json:"rows"`
 	Bytes    int64  `json:"bytes"`
+	// PartitionOf is the name of the table, if this is a partition.
+	PartitionOf string `json:"partition_of,omitempty"`
 	// IndexEntries is the part of Rows that is in indexes.
 	IndexEntries int64 `json:"index_entries,omitempty"`
+	// IndexVersions is the part of Versions that is in indexes.
+	IndexVersions int64 `json:"index_versions,omitempty"`
 }
 
 // Add adds the numbers of o.
@@ -48,10 +55,14 @@ func (l *TableLoss) Add(o *TableLoss) {
 	l.Rows += o.Rows
 	l.Bytes += o.Bytes
 	l.IndexEntries += o.IndexEntries
+	l.IndexVersions += o.IndexVersions
 }
 
 // TableRows is Rows without the index entries.
 func (l *TableLoss) TableRows() int64 { return l.Rows - l.IndexEntries }
+
+// RowVersions is Versions without those of index entries.
+func (l *TableLoss) RowVersions() int64 { return l.Versions - l.IndexVersions }
 
 // Add adds the numbers of o.
 func (t *Tally) Add(o *Tally) {
@@ -65,6 +76,7 @@ func (t *Tally) Add(o *Tally) {
 	t.IndexAtT += o.IndexAtT
 	t.LocksCommitted += o.LocksCommitted
 	t.LocksRemoved += o.LocksRemoved
+	t.RowsOfLocks += o.RowsOfLocks
 	t.Estimated = t.Estimated || o.Estimated
 	t.Below = t.Below || o.Below
 	if o.Oldest != 0 && (t.Oldest == 0 || o.Oldest < t.Oldest) {
@@ -75,10 +87,24 @@ func (t *Tally) Add(o *Tally) {
 		t.table(from.Name, from.ID).Add(from)
 	}
 	t.Histogram.merge(o.Histogram)
+	if o.Raw != nil {
+		t.Raw = cmp.Or(t.Raw, new(Tally))
+		t.Raw.Add(o.Raw)
+	}
+}
+
+// AddRemoved counts versions of one table that have the commit_ts ts.
+func (t *Tally) AddRemoved(ts mvcc.TS, l *TableLoss) {
+	t.VersionsRemoved += l.Versions
+	t.RowsChanged += l.Rows
+	t.BytesRemoved += l.Bytes
+	t.Oldest, t.Newest = min(cmp.Or(t.Oldest, ts), ts), max(t.Newest, ts)
+	t.table(l.Name, l.ID).Add(l)
+	t.Histogram.add(ts, l.Versions)
 }
 
 // RowsLeft counts the rows that a reader finds after the rewind.
-func (t *Tally) RowsLeft() int64 { return t.RowsAtT + t.LocksCommitted }
+func (t *Tally) RowsLeft() int64 { return t.RowsAtT + t.RowsOfLocks }
 
 func (t *Tally) table(name string, id int64) *TableLoss {
 	if t.Tables == nil {

@@ -36,17 +36,18 @@ const maxColumns = 100
 // inside an entry everything goes.
 var mayImport = map[string][]string{
 	"cmd": {"tiup", "internal/kube", "internal/target", "internal/deploy", "resume", "repair",
-		"examine", "cluster",
+		"examine", "cluster", "internal/receipt",
 		"export", "compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
 		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy", "internal/pdmembers",
+		"internal/deploy", "internal/pdmembers", "internal/receipt",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
-	"cmd/preview":  {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc"},
+	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
+		"internal/receipt"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
@@ -54,7 +55,10 @@ var mayImport = map[string][]string{
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
 		"internal/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
-		"pdstate", "raftstate", "internal/pdschema"},
+		"pdstate", "raftstate", "internal/pdschema", "internal/price", "internal/receipt"},
+	"internal/receipt": {"internal/price", "cluster", "plan/text", "engine/base", "engine/progress",
+		"tidb", "mvcc"},
+	"internal/price": {"repair/rewrite", "cluster", "plan", "engine/base", "tidb", "mvcc"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},

@@ -84,12 +84,12 @@ func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 	}
 	receive(t, dir+"/s1", true, s1)
 	receive(t, dir+"/s4", true, s4)
-	out := tool(t, dir, 0, lost...)
+	out := tool(t, dir, 0, append(lost, "--verbose")...)
 	_, last, _ := strings.Cut(out, "\nPlan: ")
 	safe := after(end, 5*time.Minute+37500*time.Millisecond) + 1
 	if verified(out) || strings.Count(last, "ADMIN CHECK") != 1 ||
 		!strings.Contains(last, "ADMIN CHECK TABLE `shop`.`key_mixed`;") ||
-		!strings.Contains(last, "That deletes 11 commits") ||
+		!strings.Contains(last, "That deletes about 11 commits") ||
 		!strings.Contains(last, "--to-ts "+safe.String()+"\n") {
 		t.Error("the last lines lack the doubt, its check or the safe time")
 	}

@@ -57,7 +57,7 @@ func TestRewindIntoDDL(t *testing.T) {
 	contains(t, tool(t, dir, refused, "reset", "--yes", "--to-ts", mvcc.TS(at).String(),
 		"--safe-point", "1", "data"),
 		"job-at-t", "DDL job 113 (CREATE TABLE) on shop.numbers",
-		"which deletes 928 commits", "--to-ts "+before.String(), "which deletes 920 commits",
+		"which deletes about 928 commits", "--to-ts "+before.String(), "which deletes about 920 commits",
 		"--to-ts "+mvcc.TS(behind).String())
 	contains(t, tool(t, dir, 0, "inspect", "--limits", "--verbose", "data"), before.String()+" = "+
 		before.RFC3339()+" "+mvcc.TS(behind).String()+" DDL job 113")
@@ -148,8 +148,11 @@ func TestConsistentTimeInJob(t *testing.T) {
 				for i := range stream.n {
 					ts := after(end, time.Duration(i+1)*200*time.Millisecond) +
 						mvcc.TS(2*stream.table)
-					key := row(stream.table, i)
-					log = append(log, prewrite(ts, key, key), commit(ts, ts+1, key))
+					key, primary := row(stream.table, i), row(stream.table, i)
+					if i == 250 { // this transaction is torn, and so proves the lag
+						primary = row(only4, i)
+					}
+					log = append(log, prewrite(ts, key, primary), commit(ts, ts+1, key))
 				}
 				s, err := scan.Open(disk, dir+store, scan.Options{})
 				must(t, err)
@@ -162,11 +165,11 @@ func TestConsistentTimeInJob(t *testing.T) {
 			}
 			if name == "costly" {
 				contains(t, tool(t, dir, refused, lost...), "job-at-t",
-					"--to-ts "+(begin-1).String(), "which deletes 353 commits")
+					"--to-ts "+(begin-1).String(), "which deletes about 353 commits")
 				return
 			}
 			contains(t, tool(t, dir, 0, lost...), "T is just before DDL job 500",
-				(begin - 1).String(), "112 versions of 112 rows in your tables")
+				(begin - 1).String(), "112 rows of your tables")
 			dump := tool(t, dir, 0, "dump", "--at", later, "s1", "s4")
 			if a, b := count(dump, only1), count(dump, only4); a != 219 || b != 219 {
 				t.Errorf("%d and %d rows, want the 219 from before the job", a, b)

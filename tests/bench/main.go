@@ -206,8 +206,10 @@ func (b *runner) build() error {
 	}
 	b.gendb, b.peer = filepath.Join(bin, "gendb"), filepath.Join(bin, "peer")
 	b.load = filepath.Join(bin, "load")
-	b.ours = env("BENCH_BINARY", filepath.Join("bin", "tikv-repair"))
 	var err error
+	if b.ours, err = filepath.Abs(env("BENCH_BINARY", "bin/tikv-repair")); err != nil {
+		return err
+	}
 	if b.self, err = os.Executable(); err != nil {
 		return err
 	}
@@ -262,6 +264,13 @@ func once(dir, work, name string, args ...string) (usage, error) {
 func run(name string, args ...string) (usage, error) {
 	syscall.Sync()
 	cmd := exec.Command(name, args...)
+	// A rewind saves its deleted rows in the current directory, and would reuse an earlier file.
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return usage{}, err
+	}
+	defer os.RemoveAll(dir)
+	cmd.Dir = dir
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	read, written, err := transferred()

@@ -114,7 +114,7 @@ left v857-restored3 "  tikv: { vars: { data_dir: '$d/{{ inventory_hostname }}' }
   '    hosts: { store0: , store1: , store2: } }'
 ends 2 play plan.yml -e to_ts=471206527097896961
 says most-rows-lost
-says '567 versions of 455 rows and 21 index entries' # as reset counts them
+says '433 commits with about 464 rows' # as reset counts them
 [[ ! -e $WORK/plan.json ]] || fail 'a refused plan can be applied'
 unchanged store0 store1 store2
 gone

@@ -94,7 +94,7 @@ func (c *cluster) keepingAllCommits(repair []string) []string {
 	if !slices.Contains(repair, "--to-ts") {
 		return repair
 	}
-	preview := c.run(0, append(repair, "--dry-run")...)
+	preview := c.run(0, append(repair, "--dry-run", "--verbose")...)
 	offer := regexp.MustCompile(`To keep all commits.*\s+tikv-repair (.+)`)
 	line := offer.FindStringSubmatch(preview)
 	if line == nil {

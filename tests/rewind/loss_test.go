@@ -62,7 +62,7 @@ func TestRowLossIsRefused(t *testing.T) {
 		t    mvcc.TS
 		want string
 	}{
-		{first - 1, "nothing-left: the rewind would delete every row and index entry (360): " +
+		{first - 1, "nothing-left: the rewind would delete every row and index entry (369): " +
 			"T, 2026-11-21T"},
 		{first - 365*86_400_000<<18, "is before the first commit, 2026-11-21T04:47:36.705Z; " +
 			"T is more than 365 days before the newest commit"},

@@ -1,0 +1,341 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// savedVersion is a line of a receipt.
+type savedVersion struct {
+	CommitTS                  mvcc.TS `json:"commit_ts"`
+	Transaction               mvcc.TS
+	Table, Change, Key, Value string
+	KeyDecoded                mvcc.KeyInfo `json:"key_decoded"`
+	Row                       map[string]any
+}
+
+func (s *site) readReceipt(path string) (all []savedVersion) {
+	for line := range bytes.Lines(s.file(path)) {
+		var v savedVersion
+		if err := json.Unmarshal(line, &v); err != nil {
+			s.Fatalf("%s: %v", line, err)
+		}
+		all = append(all, v)
+	}
+	return all
+}
+
+// priced is the part of a repair's --json that is about its price.
+type priced struct {
+	Plan        *plan.Plan
+	Loss        *repair.Loss
+	DeletedRows receipt.Receipt `json:"deleted_rows"`
+}
+
+func (s *site) runPriced(line string) (p priced) {
+	s.Helper()
+	out, _ := s.run(0, line+" --yes --json", s.dirs...)
+	if err := json.Unmarshal([]byte(out), &p); err != nil {
+		s.Fatal(err)
+	}
+	return p
+}
+
+// dumpRows returns the newest values by key, both in hex, without index entries.
+func (s *site) dumpRows() map[string]string {
+	out, _ := s.run(0, fmt.Sprint("dump --at ", mvcc.MaxTS), s.dirs...)
+	rows := map[string]string{}
+	for line := range strings.Lines(strings.ToUpper(out)) {
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
+		key := fields[0]
+		if isIndex := len(key) > 22 && key[:2] == "74" && key[18:22] == "5F69"; !isIndex {
+			rows[key] = fields[1]
+		}
+	}
+	return rows
+}
+
+// The rows after a rewind, and its receipt, give the rows of a repair without the rewind. The price
+// has the numbers of that receipt.
+func TestReceiptMakesUpForTheRewind(t *testing.T) {
+	const consistent = "consistent"
+	rewinds := map[string]string{"wide-lost2-sudden-1": consistent,
+		"wide-lost3-both-lag-3": consistent, "juicefs-catching-up": consistent,
+		"tidb-torn-in-job": consistent, "tidb-mistakes": "2026-12-30T12:48:31.647Z",
+		"tidb-tables": "471397455505915905", "tidb-types": "471501697910046722"}
+	for _, name := range banks {
+		rewinds[name] = consistent
+	}
+	for name, to := range rewinds {
+		t.Run(name, func(t *testing.T) {
+			if name != "tidb-torn-in-job" {
+				fixtures.Long(t)
+			}
+			t.Parallel()
+			plain, s := newSite(t, name), newSite(t, name)
+			plain.runPriced("recover" + s.failed())
+			want := plain.dumpRows()
+			res := s.runPriced("recover --safe-point 1 --force=job-at-t,most-rows-lost --to-ts=" +
+				to + s.failed())
+			rows, said := s.dumpRows(), res.Loss.Logical
+			if left, now := said.RowsAtT-said.IndexAtT, said.RowsNow-said.IndexNow; int(left) !=
+				len(rows) || int(now) != len(want) {
+				t.Errorf("the preview has %d rows of %d, the dumps %d of %d", left, now, len(rows),
+					len(want))
+			}
+			saved := s.readReceipt(res.DeletedRows.File)
+			for _, v := range slices.Backward(saved) {
+				rows[v.Key] = v.Value
+				if v.Change == "delete" {
+					delete(rows, v.Key)
+				}
+				if strings.HasPrefix(v.Table, "shop.") && v.Change == "put" && v.Row == nil {
+					t.Errorf("no columns: %+v", v)
+				}
+			}
+			if !maps.Equal(rows, want) {
+				t.Errorf("%d rows with the receipt differ from the %d without a rewind", len(rows),
+					len(want))
+			}
+			comparePrice(t, res, saved)
+		})
+	}
+}
+
+// comparePrice demands that a price is exact, and counts the versions of its receipt.
+func comparePrice(t *testing.T, res priced, saved []savedVersion) {
+	lines, keys, txns := map[int64]int64{}, map[string]bool{}, map[mvcc.TS]bool{}
+	for _, v := range saved {
+		lines[v.KeyDecoded.TableID]++
+		keys[v.Key], txns[v.Transaction] = true, true
+	}
+	for _, table := range res.Loss.Logical.Tables {
+		lines[table.ID] -= table.RowVersions()
+	}
+	maps.DeleteFunc(lines, func(_, n int64) bool { return n == 0 })
+	p := res.Plan.Price
+	onlyInIndexes := p.Commits - int64(len(txns))
+	if len(lines) > 0 || p.Estimated || p.RowsEstimated || int(p.Rows) != len(keys) ||
+		onlyInIndexes < 0 || onlyInIndexes > res.Loss.Logical.Versions-int64(len(saved)) {
+		t.Errorf("the price is %+v; the receipt has %d rows, %d commits, and more lines in %v", p,
+			len(keys), len(txns), lines)
+	}
+}
+
+// tornShop is the advised repair of tidb-torn-in-job.
+const tornShop = "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd"
+
+func TestScreensAgreeOnThePrice(t *testing.T) {
+	s := newSite(t, "tidb-torn-in-job")
+	checked, _ := s.run(0, "check /pd", s.dirs...)
+	out, _ := s.run(0, tornShop+" --yes --html /page.html", s.dirs...)
+	preview, result, _ := strings.Cut(out, "\nPlan: ")
+	const cost, file = "21 commits with 25 rows of your tables", "/deleted-rows-"
+	for name, screen := range map[string]string{"check": checked, "preview": preview,
+		"result": result, "page": string(s.file("/page.html"))} {
+		if !strings.Contains(screen, cost) || name != "check" && !strings.Contains(screen, file) {
+			t.Errorf("%s lacks the price or the file:\n%.3000s", name, screen)
+		}
+	}
+	words := strings.Join(strings.Fields(preview), " ")
+	if !strings.Contains(words, "shop.transfers 16 16") || !strings.Contains(words, "shop.notes") ||
+		strings.Contains(words, " partition ") || strings.Contains(out, "tikv-repair recover") {
+		t.Errorf("the tables are wrong, or another command is offered:\n%s", out)
+	}
+}
+
+// smallRewind returns a fixture with one store, and the command that rewinds it.
+func smallRewind(t *testing.T, name string) (*site, string) {
+	return newSite(t, name), fmt.Sprint("reset --safe-point 1 --to-ts ", fixtures.Facts(t, name).T2)
+}
+
+func (s *site) listReceipts() []string {
+	return slices.DeleteFunc(must(s.mem.List("/")),
+		func(name string) bool { return !strings.Contains(name, ".jsonl") })
+}
+
+func TestReceiptReplacesNoFile(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	first := s.runPriced(reset + " --dry-run").DeletedRows
+	if first.Saved || len(s.listReceipts()) > 0 {
+		t.Fatalf("a dry run has saved %+v", first)
+	}
+	if err := base.WriteOutputBytes(base.NewMem(s.mem), first.File, []byte("mine")); err != nil {
+		t.Fatal(err)
+	}
+	before := fixtures.Tree(t, s.mem, "/", "")
+	for file, why := range map[string]string{first.File: "it exists", "/data": "it exists",
+		"/data/rows": "a data directory", "/data/snap/rows": "a data directory",
+		"/nowhere/rows": "does not exist", "-": "standard output"} {
+		_, said := s.run(16, reset+" --yes --deleted-rows "+file, s.dirs...)
+		if !strings.Contains(said, why) {
+			t.Errorf("%s: %s", file, said)
+		}
+	}
+	fixtures.SameTree(t, "after the refusals", fixtures.Tree(t, s.mem, "/", ""), before)
+
+	second := s.runPriced(reset).DeletedRows
+	s.run(0, "undo --yes", s.dirs...)
+	again := s.runPriced(reset + " --deleted-rows " + second.File).DeletedRows
+	s.run(0, "discard --yes", s.dirs...)
+	if !second.Saved || again != second || string(s.file(first.File)) != "mine" ||
+		len(s.readReceipt(second.File)) == 0 || len(s.listReceipts()) != 2 {
+		t.Errorf("%+v, then %+v, in %v", second, again, s.listReceipts())
+	}
+}
+
+func TestReceiptIsPrivateAndOutsideOfTheStore(t *testing.T) {
+	store, home := filepath.Join(fixtures.Dir(t, "single-default"), "data"), t.TempDir()
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(filepath.Join(store, "snap"), link); err != nil {
+		t.Fatal(err)
+	}
+	_, reset := smallRewind(t, "single-default")
+	var out bytes.Buffer
+	env := memEnv(vfs.NewMem(), &out, &out)
+	env.FS, env.OutputDirs = base.NewOS(), []string{store, link, home}
+	status := newApp(env).Run(t.Context(), append(strings.Fields(reset), "--yes", store))
+	files := must(os.ReadDir(home))
+	if status != 0 || len(files) != 1 || must(files[0].Info()).Mode() != 0o600 {
+		t.Errorf("status %d, %v\n%s", status, files, &out)
+	}
+}
+
+// Wherever the power fails, the same command leaves one complete file, and names it.
+func TestReceiptSurvivesAPowerCut(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	reset += " --threads 1"
+	s.mem = fixtures.CrashMem(t, "single-default")
+	var cuts []*vfs.MemFS
+	var writes atomic.Int64 // since the file was created
+	s.inject = func(op errorfs.Op) error {
+		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite &&
+			(writes.Load() > 0 || strings.Contains(op.Path, ".jsonl")) {
+			if n := int(writes.Add(1)); n < 12 || fixtures.Takes(n, 16) {
+				cuts = append(cuts, s.mem.CrashClone(vfs.CrashCloneCfg{}), fixtures.Clone(t, s.mem))
+			}
+		}
+		return nil
+	}
+	want := s.runPriced(reset).DeletedRows
+	content := s.file(want.File)
+	s.inject = nil
+	for i, mem := range cuts {
+		s.mem = mem
+		if got := s.runPriced(reset).DeletedRows; got != want ||
+			!bytes.Equal(s.file(want.File), content) || len(s.listReceipts()) != 1 {
+			t.Fatalf("cut %d of %d: %+v in %v", i, len(cuts), got, s.listReceipts())
+		}
+	}
+}
+
+func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	s.inject = func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	before := fixtures.Tree(t, s.mem, "/", "")
+	s.run(8, reset+" --yes --deleted-rows /rows.jsonl", s.dirs...)
+	fixtures.SameTree(t, "after the failure", fixtures.Tree(t, s.mem, "/", ""), before)
+	for _, run := range []string{"first", "second"} {
+		out, _ := s.run(0, reset+" --yes", s.dirs...)
+		_, result, _ := strings.Cut(out, "Deleted: ")
+		if !strings.Contains(result, "NOT saved") || len(s.listReceipts()) > 0 {
+			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
+		}
+	}
+}
+
+// addNewerRows gives a store rows of one size, in one transaction after all others.
+func (s *site) addNewerRows(rows, size int) {
+	var records []plan.Record
+	start := mvcc.TS(s.facts.End)
+	for i := range rows {
+		key := fmt.Appendf(nil, "newer%07d", i)
+		w := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
+		records = append(records,
+			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)},
+			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, start),
+				Value: make([]byte, size)})
+	}
+	if err := many.Put(base.NewMem(s.mem), s.dirs[0], records...); err != nil {
+		s.Fatal(err)
+	}
+}
+
+func TestRewindsWithoutADefaultReceipt(t *testing.T) {
+	fixtures.Long(t)
+	for _, c := range []struct {
+		fixture, flags string
+		rows, size     int
+		want           string
+	}{
+		{fixture: "single-default", flags: " --deleted-rows none", want: "not saved: the command"},
+		{fixture: "single-encrypted", want: "NOT saved: the stores are encrypted"},
+		{fixture: "single-default", rows: price.MaxListed, size: 1, want: "changes of about 100,"},
+		{fixture: "single-default", rows: 32, size: 1 << 20, want: "records or 32 MiB"},
+	} {
+		s, reset := smallRewind(t, c.fixture)
+		if fixtures.IsEncrypted(c.fixture) {
+			s.dirs = append(s.dirs, "--master-key-file=/master.key")
+		}
+		reset += " --force=most-rows-lost"
+		if c.rows > 0 {
+			s.addNewerRows(c.rows, c.size)
+		}
+		out, _ := s.run(0, reset+" --yes"+c.flags, s.dirs...)
+		if strings.Count(out, c.want) != 2 || len(s.listReceipts()) > 0 {
+			t.Errorf("%+v leaves %v:\n%s", c, s.listReceipts(), out)
+		}
+		s.run(0, "undo --yes", s.dirs...)
+		res := s.runPriced(reset + " --deleted-rows /rows.jsonl")
+		comparePrice(t, res, s.readReceipt("/rows.jsonl"))
+	}
+}
+
+// A pessimistic transaction that began first can commit last. Its long value is then stored after
+// that of the older version.
+func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	end, key := mvcc.TS(s.facts.End), []byte("k")
+	var records []plan.Record
+	for i := range mvcc.TS(2) {
+		w := mvcc.Write{Type: mvcc.WritePut, StartTS: end + i}
+		records = append(records,
+			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, end+9-i), Value: w.Append(nil)},
+			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, end+i), Value: []byte{byte(i)}})
+	}
+	if err := many.Put(base.NewMem(s.mem), s.dirs[0], records...); err != nil {
+		t.Fatal(err)
+	}
+	saved := slices.DeleteFunc(s.readReceipt(s.runPriced(reset).DeletedRows.File),
+		func(v savedVersion) bool { return v.Key != "6B" })
+	if len(saved) != 2 || saved[0].Value != "00" || saved[1].Value != "01" {
+		t.Errorf("%+v", saved)
+	}
+}

@@ -1,0 +1,178 @@
+// Package price counts what a rewind takes from clients: each Put and Delete that was committed
+// after T, whether it is in an SST, a write-ahead log, an unapplied entry, or behind a lock.
+//
+// The rewind itself meets only the records that it deletes from RocksDB. It drops unapplied entries
+// and locks unread. So this package reads the stores as a cluster without the rewind would serve
+// them. Package receipt saves the same versions.
+package price
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+)
+
+// MaxListed is the number of write records after T up to which the versions are listed one by one.
+// A larger rewind does not read its SSTs a second time, and its price is an estimate.
+const MaxListed = 100_000
+
+// Count has the numbers of a rewind.
+type Count struct {
+	// All counts a version on each replica, and Once only once.
+	All, Once rewrite.Tally
+	// Txns has the transactions of the versions; nil if they were not listed.
+	Txns *txn.Sample
+	// Exact is false if these numbers are estimates.
+	Exact bool
+	// RowBytes is the size of the keys and values of rows, if it is below Options.SizeLimit.
+	RowBytes int64
+	// Schema defines the tables of the versions, as far as it is known.
+	Schema Schema `json:"-"`
+	// Damage is the error that has kept the versions from being listed.
+	Damage error `json:"-"`
+}
+
+// Options of Find.
+type Options struct {
+	T mvcc.TS
+	// ListAll lifts MaxListed.
+	ListAll bool
+	// SizeLimit bounds the values that are read for Count.RowBytes.
+	SizeLimit int64
+	// IsServed selects the user keys for Count.Once; nil: all.
+	IsServed func(key []byte) bool
+	// InTurn asks the stores of a host one after the other.
+	InTurn bool
+}
+
+// Find returns the price of a rewind. records has the numbers of the rewind's own pass over the
+// stores. If damage hides the versions, they are the estimate. The stores must answer the questions
+// of package cluster.
+func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*Count, error) {
+	c := &counter{Options: o, tables: map[tableID]bool{}}
+	query := cluster.NewerOptions{SizeLimit: o.SizeLimit}
+	perStore := records.All.VersionsRemoved / int64(len(stores))
+	if o.ListAll || max(records.Once.VersionsRemoved, perStore) <= MaxListed {
+		c.All, c.Once, c.Txns = keptBy(&records.All), keptBy(&records.Once), new(txn.Sample)
+	} else {
+		c.All.Add(&records.All)
+		c.Once.Add(&records.Once)
+		query = cluster.NewerOptions{OnlyPending: true}
+	}
+	err := Read(ctx, stores, o, func(newer cluster.Newer) (err error) {
+		c.Exact = c.Txns != nil && !newer.MayLackVersions()
+		if err := newer.Each(ctx, query, c.add); err != nil {
+			return err
+		}
+		c.Schema, err = readSchema(ctx, newer, o.T, c.tables)
+		return err
+	})
+	isHidden := base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)
+	if isHidden && !errors.Is(err, ErrViewChanged) {
+		records.Damage = err
+		return &records, nil
+	}
+	return &c.Count, err
+}
+
+// ErrViewChanged means that a store still shows log entries that Read has applied in memory. The
+// repair must end, or it would write them.
+var ErrViewChanged = errors.New("cannot take back the log entries that were applied in memory")
+
+// Read lets fn read the versions after o.T, and leaves the stores as they were.
+func Read(ctx context.Context, stores []ask.Store, o Options,
+	fn func(cluster.Newer) error) (err error) {
+	defer func() {
+		if resetErr := cluster.Reset(ctx, stores); resetErr != nil {
+			err = fmt.Errorf("%w: %w", ErrViewChanged, resetErr)
+		}
+	}()
+	c, err := cluster.Open(ctx, stores, cluster.Options{InTurn: o.InTurn})
+	if err != nil {
+		return err
+	}
+	newer, err := c.NewerThan(ctx, o.T)
+	if err != nil {
+		return err
+	}
+	return fn(newer)
+}
+
+// keptBy returns a tally without its deleted versions, as if the stores were at T already.
+func keptBy(t *rewrite.Tally) rewrite.Tally {
+	kept := *t
+	kept.VersionsRemoved, kept.RowsChanged, kept.BytesRemoved, kept.Tables = 0, 0, 0, nil
+	kept.Oldest, kept.Newest, kept.Histogram = 0, 0, rewrite.Histogram{}
+	kept.RowsNow, kept.IndexNow = t.RowsLeft(), t.IndexAtT
+	if raw := t.Raw; raw != nil { // raw entries belong to no transaction, and are not listed
+		kept.Add(&rewrite.Tally{RowsNow: raw.RowsNow - raw.RowsAtT, BytesRemoved: raw.BytesRemoved,
+			Oldest: raw.Oldest, Newest: raw.Newest, Tables: raw.Tables, Histogram: raw.Histogram})
+	}
+	return kept
+}
+
+// counter adds versions to a Count.
+type counter struct {
+	Count
+	Options
+	tables map[tableID]bool // that have a version
+
+	// key is that of the last version. inAll and inOnce say how often each tally has its row.
+	key           []byte
+	inAll, inOnce int64
+}
+
+// add counts the next version. They must come by key, the newest first.
+func (c *counter) add(v *cluster.NewerVersion) error {
+	if !bytes.Equal(v.Key, c.key) {
+		c.key, c.inAll, c.inOnce = append(c.key[:0], v.Key...), 0, 0
+	}
+	key := mvcc.DescribeUserKey(v.Key)
+	addVersion(&c.All, key, v, v.Replicas, max(0, v.Replicas-c.inAll))
+	c.inAll = max(c.inAll, v.Replicas)
+
+	// In an estimate, the records have the versions that the best replica has applied.
+	isInRecords := c.Txns == nil && !v.OnBest
+	if isInRecords || c.IsServed != nil && !c.IsServed(v.Key) {
+		return nil
+	}
+	addVersion(&c.Once, key, v, 1, 1-c.inOnce)
+	c.inOnce = 1
+	if c.Txns != nil {
+		c.Txns.Add(v.StartTS)
+	}
+	if key.TableID != 0 {
+		c.tables[tableOf(v.Key, key)] = true
+	}
+	if key.Kind != mvcc.KeyIndex {
+		c.RowBytes += int64(len(v.Key)) + v.ValueSize
+	}
+	return nil
+}
+
+// addVersion counts a version on some replicas. On newest of them, it is the newest version of its
+// row, and so decides whether clients find the row today.
+func addVersion(t *rewrite.Tally, key mvcc.KeyInfo, v *cluster.NewerVersion,
+	replicas, newest int64) {
+	loss := rewrite.TableLoss{Name: key.Space(), Versions: replicas, Rows: newest,
+		Bytes: replicas * v.RecordSize}
+	if key.KeyspaceID == nil {
+		loss.ID = key.TableID
+	}
+	added := newest * int64(plan.Btoi(!v.Deleted)-plan.Btoi(v.Existed))
+	t.RowsNow += added
+	if key.Kind == mvcc.KeyIndex {
+		loss.IndexVersions, loss.IndexEntries = replicas, newest
+		t.IndexNow += added
+	}
+	t.AddRemoved(v.CommitTS, &loss)
+}

@@ -1,0 +1,144 @@
+package price
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// Schema has the definitions that some tables have had since T, the newest first. A rewind can take
+// back a CREATE, an ALTER or a DROP, so no single time knows all its rows.
+type Schema map[tableID][]*Definition
+
+// tableID is the id under which the rows of a table or a partition are stored.
+type tableID struct {
+	keyspace string // the prefix of its keys; "" outside of API V2
+	id       int64
+}
+
+func tableOf(user []byte, key mvcc.KeyInfo) tableID {
+	return tableID{string(user[:len(user)-len(tidb.Bare(user))]), key.TableID}
+}
+
+// Definition is a table or a partition from one commit on.
+type Definition struct {
+	plan.TableName
+	Info *tidb.TableInfo
+}
+
+// At returns the definition under which a version of a user key was committed; nil if no
+// definition has its table.
+func (s Schema) At(user []byte, commit mvcc.TS) (found *Definition) {
+	for _, found = range s[tableOf(user, mvcc.DescribeUserKey(user))] {
+		if found.CommitTS <= commit {
+			break
+		}
+	}
+	return found
+}
+
+// Names returns the last name of each table and partition outside of keyspaces, by its id.
+func (s Schema) Names() map[int64]plan.TableName {
+	names := map[int64]plan.TableName{}
+	for table, all := range s {
+		if table.keyspace == "" {
+			names[table.id] = all[0].TableName
+		}
+	}
+	return names
+}
+
+// readSchema reads the definitions of the wanted tables since t. It skips those that are damaged.
+func readSchema(ctx context.Context, newer cluster.Newer, t mvcc.TS,
+	wanted map[tableID]bool) (Schema, error) {
+	schema, isRead := Schema{}, map[string]bool{}
+	for table := range wanted {
+		if isRead[table.keyspace] {
+			continue
+		}
+		isRead[table.keyspace] = true
+		r := schemaReader{schema: schema, keyspace: table.keyspace, t: t, wanted: wanted,
+			databases: map[int64]string{}}
+		if err := base.IgnoreUnreadable(r.read(ctx, newer)); err != nil {
+			return nil, err
+		}
+	}
+	for _, all := range schema {
+		slices.SortStableFunc(all,
+			func(a, b *Definition) int { return cmp.Compare(b.CommitTS, a.CommitTS) })
+	}
+	return schema, nil
+}
+
+// schemaReader adds the definitions of one keyspace to a schema.
+type schemaReader struct {
+	schema    Schema
+	keyspace  string
+	t         mvcc.TS
+	wanted    map[tableID]bool
+	databases map[int64]string
+}
+
+func (r *schemaReader) read(ctx context.Context, newer cluster.Newer) error {
+	spanOf := func(lower, upper []byte) cluster.Span {
+		return newer.Span(append([]byte(r.keyspace), lower...),
+			append([]byte(r.keyspace), upper...))
+	}
+	spans := []cluster.Span{spanOf(tidb.DatabaseRange()), spanOf(tidb.TableRange())}
+	var reachedT string // the last key whose version at T has come; its older ones do not matter
+	return newer.Versions(ctx, spans, cluster.Window{Until: mvcc.MaxTS, Locks: true},
+		func(v *cluster.Row) error {
+			if v.CommitTS <= r.t {
+				if string(v.Key) == reachedT {
+					return nil
+				}
+				reachedT = string(v.Key)
+			}
+			r.add(v)
+			return nil
+		})
+}
+
+// add takes a version of a key of the schema. Databases must come before their tables.
+func (r *schemaReader) add(v *cluster.Row) {
+	key := tidb.Bare(v.Key)
+	if id, ok := tidb.DatabaseKey(key); ok {
+		if db, err := tidb.ParseDatabase(v.Value); err == nil {
+			r.databases[id] = db.Name
+		}
+		return
+	}
+	db, id, ok := tidb.TableKey(key)
+	if !ok || r.databases[db] == "" {
+		return
+	}
+	// Decoding takes long, and most tables are not wanted.
+	hasPartitions := bytes.Contains(v.Value, []byte(`"definitions"`))
+	if !hasPartitions && !r.wanted[tableID{r.keyspace, id}] {
+		return
+	}
+	info, err := tidb.ParseTableInfo(v.Value)
+	if err != nil {
+		return
+	}
+	partitions := map[int64]string{id: ""}
+	if p := info.Partition; p != nil {
+		for _, d := range slices.Concat(p.Definitions, p.Adding, p.Dropping) {
+			partitions[d.ID] = string(d.Name)
+		}
+	}
+	for id, partition := range partitions {
+		if table := (tableID{r.keyspace, id}); r.wanted[table] {
+			name := plan.TableName{ID: id, DB: r.databases[db], Name: string(info.Name),
+				Partition: partition, CommitTS: v.CommitTS}
+			r.schema[table] = append(r.schema[table], &Definition{name, info})
+		}
+	}
+}

@@ -1,0 +1,180 @@
+package receipt
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Check fails if the file that the operator has named is in no usable directory. It is quick, so
+// that a repair can refuse before it reads the stores.
+func (o Options) Check() error {
+	if !o.IsDemanded() {
+		return nil
+	}
+	return checkDir(o.FS, o.FS.PathDir(o.File))
+}
+
+// checkDir fails unless dir exists, and is outside of all data directories. People delete these,
+// or copy them to other hosts.
+func checkDir(fs base.FS, dir string) error {
+	if st, err := fs.Stat(dir); err != nil || !st.IsDir() {
+		return refusePlace(dir, "this directory does not exist, or cannot be used")
+	}
+	path, err := base.RealPath(fs, dir)
+	if err != nil {
+		return err
+	}
+	for ; path != fs.PathDir(path); path = fs.PathDir(path) {
+		if isDataDir(fs, path) {
+			return refusePlace(path, "this is a data directory")
+		}
+	}
+	return nil
+}
+
+// isDataDir tells whether dir is that of a store, of its raft log or its write-ahead logs, or of
+// PD. It need not belong to this repair.
+func isDataDir(fs base.FS, dir string) bool {
+	for _, mark := range []string{"db/CURRENT", "db/LOCK", "member/snap"} {
+		if _, err := fs.Stat(fs.PathJoin(dir, mark)); err == nil {
+			return true
+		}
+	}
+	names, _ := fs.List(dir) // a parent directory need not be readable
+	return slices.ContainsFunc(names, func(name string) bool {
+		// The engines number their logs with leading zeros, such as 000012.log.
+		kind := strings.TrimLeft(name, "0123456789")
+		return strings.HasPrefix(name, "0") && (kind == ".raftlog" || kind == ".log")
+	})
+}
+
+func refusePlace(path, reason string) error {
+	return &base.Error{Class: base.ErrUsage, Op: "save the deleted rows in", Path: path,
+		Reason: reason, Advice: advice.Words("name another file with --deleted-rows")}
+}
+
+// File is the receipt of one rewind, before it is written.
+//
+// No file is ever replaced. But the same rewind of the same stores gives the same bytes. So a run
+// that repeats a killed or an undone one takes over its file.
+type File struct {
+	Options
+	T mvcc.TS
+	// Write writes the content. It can be called several times.
+	Write func(io.Writer) error
+
+	sum []byte // of the content; nil until it has been written once
+}
+
+// Choose returns the path that Save tries first. It writes nothing.
+func (f *File) Choose() (path string, err error) {
+	return f.tryPaths(func(string, bool) error { return nil })
+}
+
+// Save writes the file durably, reads it back, and returns its path.
+func (f *File) Save() (path string, err error) {
+	return f.tryPaths(func(path string, isWritten bool) error {
+		if isWritten { // the earlier run may have been killed before these steps
+			_ = f.FS.Remove(path + base.OutputSuffix)
+			return base.SyncDir(f.FS, f.FS.PathDir(path))
+		}
+		if err := base.WriteNewOutput(f.FS, progress.Unrefused(f.FS), path, f.writeTo); err != nil {
+			return err
+		}
+		if same, err := f.isIn(path); err != nil || same {
+			return err
+		}
+		return base.IO("read back", path, errors.New("the file differs from what was written"))
+	})
+}
+
+// tryPaths calls use for a path in one directory after the other, until it succeeds. isWritten says
+// that the path has the content already.
+func (f *File) tryPaths(use func(path string, isWritten bool) error) (string, error) {
+	dirs := f.Dirs
+	if f.IsDemanded() {
+		dirs = []string{f.FS.PathDir(f.File)}
+	}
+	var firstErr error
+	for _, dir := range dirs {
+		path, isWritten, err := f.findPath(dir)
+		if err == nil {
+			err = use(path, isWritten)
+		}
+		if err == nil || EndsRepair(err) {
+			return path, err
+		}
+		firstErr = cmp.Or(firstErr, err)
+	}
+	return "", cmp.Or(firstErr, errors.New("there is no current directory"))
+}
+
+// EndsRepair tells whether an error of a File is about more than that file.
+func EndsRepair(err error) bool {
+	return base.IsInterrupted(err) || errors.Is(err, price.ErrViewChanged)
+}
+
+// findPath returns a path in dir that is free, or has the content already.
+func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
+	if err := checkDir(f.FS, dir); err != nil {
+		return "", false, err
+	}
+	path = cmp.Or(f.File, f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s.jsonl", f.T)))
+	for number := 2; ; number++ {
+		st, err := f.FS.Stat(path)
+		if errors.Is(err, os.ErrNotExist) {
+			return path, false, nil
+		} else if err != nil {
+			return "", false, base.IO("stat", path, err)
+		}
+		if st.Mode().IsRegular() {
+			if same, err := f.isIn(path); same || err != nil {
+				return path, same, err
+			}
+		}
+		if f.IsDemanded() {
+			return "", false, refusePlace(path, "it exists, and has other content")
+		}
+		path = f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s-%d.jsonl", f.T, number))
+	}
+}
+
+// writeTo writes the content, and sets f.sum.
+func (f *File) writeTo(w io.Writer) error {
+	hash := sha256.New()
+	if err := f.Write(io.MultiWriter(w, hash)); err != nil {
+		return err
+	}
+	f.sum = hash.Sum(nil)
+	return nil
+}
+
+// isIn tells whether an existing file has the content.
+func (f *File) isIn(path string) (bool, error) {
+	if f.sum == nil {
+		if err := f.writeTo(io.Discard); err != nil {
+			return false, err
+		}
+	}
+	in, err := f.FS.Open(path)
+	if err != nil {
+		return false, base.IO("open", path, err)
+	}
+	defer in.Close()
+	hash := sha256.New()
+	_, err = io.Copy(hash, in)
+	return bytes.Equal(hash.Sum(nil), f.sum), base.IO("read", path, err)
+}

@@ -1,0 +1,121 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// This file has the two steps that read the versions which a rewind deletes. priceRewind counts
+// them for the preview. saveReceipt writes them into a file, after the operator's yes and before
+// the first fence. So a run that continues a fenced repair finds the file complete.
+
+// priceRewind sets the loss of a new rewind and the price in its plan, and chooses the file for the
+// deleted rows.
+func (d *driver) priceRewind(ctx context.Context) (err error) {
+	count := new(sumPreviews(d.members, (*agent.Preview).Estimate))
+	if !d.mode.fromFiles {
+		if count, err = price.Find(ctx, d.memberStores(), *count, d.priceOptions()); err != nil {
+			return err
+		}
+	}
+	d.result.Loss = describeLoss(d.plan, d.reports, d.members, count)
+	p := d.plan
+	p.Price = d.result.Loss.Price()
+	if c := p.Consistency; c != nil && c.Price != nil && c.TS == p.ToTS {
+		if count.Txns == nil { // only the planner has estimated the commits
+			p.Price.Commits = c.Price.Commits
+		}
+		c.Price, p.Verdict().Price = p.Price, p.Price
+	}
+	if p.Price.Rows == 0 {
+		return nil
+	}
+	return d.chooseReceipt(ctx, count)
+}
+
+func (d *driver) priceOptions() price.Options {
+	wish := d.options.DeletedRows
+	o := price.Options{T: d.plan.ToTS, ListAll: wish.IsDemanded(), InTurn: d.options.Threads == 1}
+	if wish.File == "" { // the size decides about the file
+		o.SizeLimit = receipt.MaxBytes
+	}
+	return o
+}
+
+// chooseReceipt decides whether the deleted rows are saved, and where.
+func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
+	lines := count.Once.VersionsRemoved
+	for _, t := range count.Once.Tables {
+		lines -= t.IndexVersions
+	}
+	encrypted := slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })
+	if why := d.options.DeletedRows.FindObstacle(count, lines, encrypted); why != "" {
+		d.result.DeletedRows = &receipt.Receipt{NotSaved: why}
+		return nil
+	}
+	if count.Damage != nil {
+		return d.noteReceipt("", count.Damage)
+	}
+	write := func(w io.Writer) error {
+		return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
+			n, err := receipt.WriteLines(ctx, newer, count.Schema, w)
+			if err == nil && n != lines {
+				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d", lines, n)
+			}
+			return err
+		})
+	}
+	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS, Write: write}
+	return d.noteReceipt(d.receipt.Choose())
+}
+
+// noteReceipt puts the path of the file into the plan and the result, or the error that has
+// prevented it. It returns that error only if the repair must not go on.
+func (d *driver) noteReceipt(path string, err error) error {
+	if err == nil {
+		d.plan.DeletedRows, d.result.DeletedRows = path, &receipt.Receipt{File: path}
+		return nil
+	}
+	d.plan.DeletedRows, d.result.DeletedRows, d.receipt = "", receipt.Failure(err), nil
+	if d.options.DeletedRows.IsDemanded() || receipt.EndsRepair(err) {
+		return err
+	}
+	return nil
+}
+
+// saveReceipt writes the file that chooseReceipt has chosen, if any.
+func (d *driver) saveReceipt() error {
+	if d.receipt == nil {
+		return nil
+	}
+	announced := d.plan.DeletedRows
+	d.options.Step("saving the deleted rows")
+	if err := d.noteReceipt(d.receipt.Save()); err != nil {
+		return err
+	}
+	d.result.DeletedRows.Saved = d.plan.DeletedRows != ""
+	if d.plan.DeletedRows != announced {
+		d.sealPlan()
+	}
+	return nil
+}
+
+// recallReceipt puts the receipt into the result of a run that has not made its plan.
+func (d *driver) recallReceipt() {
+	switch p := d.plan; {
+	case p.ToTS == 0 || p.Price != nil && p.Price.Rows == 0:
+	case d.options.Given != nil:
+		d.result.DeletedRows = &receipt.Receipt{NotSaved: receipt.ByPlan}
+	case p.DeletedRows == "":
+		d.result.DeletedRows = &receipt.Receipt{NotSaved: receipt.Continued}
+	default:
+		d.result.DeletedRows = &receipt.Receipt{File: p.DeletedRows, Saved: true}
+	}
+}
