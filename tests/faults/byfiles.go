@@ -24,7 +24,7 @@ func (p *person) repairByFiles() screen {
 		}
 		end.stdout += applied.stdout
 	}
-	p.repairs = append(p.repairs, doneRepair{end: end, statement: func() string {
+	p.repairs = append(p.repairs, doneRepair{end: end, byFiles: true, statement: func() string {
 		return fmt.Sprintf(`{"plan":%s}`, store{p.t, p.mem, ""}.read(planFile))
 	}})
 	return end

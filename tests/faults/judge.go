@@ -158,6 +158,7 @@ func (p *person) judgeResult() {
 			v.at = min(v.at, cmp.Or(s.Plan.ToTS, mvcc.MaxTS))
 		}
 	}
+	v.judgeReceipts()
 	v.judgePrice()
 	v.judgeOffers()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())

@@ -67,6 +67,7 @@ type doneRepair struct {
 	end       screen
 	statement func() string
 	readAll   bool
+	byFiles   bool
 }
 
 func newPerson(s *site, program Program) *person {
