@@ -37,6 +37,15 @@ total() {
     awk -F, "NR > 1 { sum += $2 } END { print sum + 0 }"
 }
 
+# These two print the id, the account and the amount of each transfer: in the store, and in the receipt.
+transfers() {
+  "$bin" --quiet dump --at 18446744073709551615 --format csv --table shop.transfers store0 2> /dev/null |
+    tail -n +2 | tr -d '\r' | sort -n
+}
+saved_transfers() {
+  sed -nE 's/.*"shop.transfers".*"account":"([^"]*)","amount":"([^"]*)","id":"([^"]*)".*/\3,\1,\2/p' deleted-rows-*.jsonl
+}
+
 # A transfer raises the versions of two accounts. One row of transfers has no account, and is none.
 # shellcheck disable=SC2016 # awk expands these
 books() {
@@ -52,6 +61,7 @@ play() {
   cd "$work/lost"
   say "1. A shop on TiDB has lost two of its three stores, during an ADD INDEX. Its books:"
   if books; then exit 1; fi
+  transfers > "$work/before"
 
   say "2. check shows the choices, and ends with the next command."
   run 0 '/^Next/,$p' check pd store0
@@ -60,6 +70,8 @@ play() {
   run 0 '/^Recover/,/^Transactions/p; /^When TiDB/,/ADMIN CHECK/p; /^Done/p' $(pasted) --yes
   say "The books now:"
   books
+  saved_transfers | sort -n - <(transfers) | cmp - "$work/before"
+  echo "  right: with the $(saved_transfers | wc -l | xargs) transfers in the saved file, these are exactly the rows from before"
 
   say "4. Until TiKV starts, undo takes the repair back."
   run 0 '$p' undo --yes store0
