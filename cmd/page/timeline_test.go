@@ -223,7 +223,7 @@ func TestTimeLine(t *testing.T) {
 }
 
 func TestOneFigureInEachTile(t *testing.T) {
-	figure := regexp.MustCompile(`^[A-Za-z ]+: ([A-Z][a-z]+( [a-z]+)?|` +
+	figure := regexp.MustCompile(`^[A-Za-z ]+(, about)?: ([A-Z][a-z]+( [a-z]+)?|` +
 		`[\d,]+( of [\d,]+| [a-z, ]+)?|[\d:.]{12} [\d-]{10} UTC)$`)
 	cases := timeLines()
 	cases["real"] = timeCase{page: recovered(t, 1, 5, 9)}

@@ -57,7 +57,8 @@ func TestRewindIntoDDL(t *testing.T) {
 	contains(t, tool(t, dir, refused, "reset", "--yes", "--to-ts", mvcc.TS(at).String(),
 		"--safe-point", "1", "data"),
 		"job-at-t", "DDL job 113 (CREATE TABLE) on shop.numbers",
-		"which deletes about 928 commits", "--to-ts "+before.String(), "which deletes about 920 commits",
+		"which deletes about 928 commits", "--to-ts "+before.String(),
+		"which deletes about 920 commits",
 		"--to-ts "+mvcc.TS(behind).String())
 	contains(t, tool(t, dir, 0, "inspect", "--limits", "--verbose", "data"), before.String()+" = "+
 		before.RFC3339()+" "+mvcc.TS(behind).String()+" DDL job 113")
@@ -152,7 +153,7 @@ func TestConsistentTimeInJob(t *testing.T) {
 					if i == 250 { // this transaction is torn, and so proves the lag
 						primary = row(only4, i)
 					}
-					log = append(log, prewrite(ts, key, primary), commit(ts, ts+1, key))
+					log = append(log, prewrite(ts, primary, key), commit(ts, ts+1, key))
 				}
 				s, err := scan.Open(disk, dir+store, scan.Options{})
 				must(t, err)

@@ -146,7 +146,8 @@ func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
 	for _, row := range keysOf(saved, held) {
 		for i, x := range saved[row] {
 			truth := v.life.history.at(row, x.commit)
-			lostValue := x.broken && truth.commit == x.commit && !v.undamaged()
+			lostValue := x.broken && truth.commit == x.commit &&
+				(!v.undamaged() || v.life.isGarbage(row, truth))
 			// A fault under a good checksum looks true, unless more disks contradict it.
 			looksTrue := v.falsified[row] &&
 				(truth.commit != x.commit || v.countVotes(row, x) >= len(v.holders(row, truth)))
