@@ -339,3 +339,12 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 		t.Errorf("%+v", saved)
 	}
 }
+
+// In each of these outages, the simulator has found a wrong price or receipt.
+func TestSeedsOfReceipts(t *testing.T) {
+	for name, seed := range map[string]string{
+		"one damaged raft state prevents the file": "young:8810234",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

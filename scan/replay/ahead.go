@@ -133,7 +133,13 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 			continue
 		}
 		raft, err := s.RaftStateOf(r.ID)
-		if err != nil {
+		if base.Unreadable(err) { // that costs only the unapplied entries of this replica
+			s.Met(err)
+			a.done[r.ID] = &Ahead{State: r.State, Stopped: &Stop{
+				Index:  raftstate.Derive(nil, r.Apply).Applied + 1,
+				Reason: "the raft state is damaged"}}
+			continue
+		} else if err != nil {
 			return nil, err
 		}
 		l := &unappliedLog{region: r, view: ownLog(s, r.ID),
