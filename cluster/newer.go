@@ -120,9 +120,12 @@ func (n Newer) joinReplicas(streams []*newerStream) *NewerVersion {
 		return nil
 	}
 	countVotes := func(v *NewerVersion) (votes int) {
+		if v.Err != nil || v.StartTS > v.CommitTS { // such a record is certainly wrong
+			return 0
+		}
 		for _, o := range found {
-			votes += plan.Btoi(v.Err == nil && o.Err == nil && v.Deleted == o.Deleted &&
-				v.StartTS == o.StartTS && bytes.Equal(v.Value, o.Value))
+			votes += plan.Btoi(o.Err == nil && v.Deleted == o.Deleted && v.StartTS == o.StartTS &&
+				bytes.Equal(v.Value, o.Value))
 		}
 		return votes
 	}

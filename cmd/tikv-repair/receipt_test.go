@@ -344,6 +344,7 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 func TestSeedsOfReceipts(t *testing.T) {
 	for name, seed := range map[string]string{
 		"one damaged raft state prevents the file": "young:8810234",
+		"a start_ts after its commit wins a tie":   "young:nolull:8810323/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
