@@ -40,14 +40,18 @@ func (m *model) brokenOffByStore() map[uint64][]*Range {
 	return byStore
 }
 
-// stopsUnderLoad tells whether a store has ended, within Reach, while several of its ranges were
-// being written. A store with only idle regions also ends early, and so does one with one batch.
+// stopsUnderLoad tells whether a store has ended, within Reach, in the middle of its work. A store
+// with only idle regions also ends early, and so does one with one batch. So either several of its
+// ranges were being written, or it lacks the commit of its last locks, which another store has.
 func (m *model) stopsUnderLoad(s Store, brokenOff []*Range) bool {
-	written := 0
+	written, lacksCommit := 0, false
 	for _, r := range brokenOff {
 		written += plan.Btoi(r.Mark >= Before(s.Last, Window))
+		lacksCommit = lacksCommit || max(r.Locked, r.LastLocked) > Before(s.Last, commitDelay)
 	}
-	return s.Streaming && written >= severalRegions && s.Last >= Before(m.Newest, Reach)
+	endsEarly := s.Last < Before(m.Newest, maxUnseenLag)
+	wasWorking := s.Streaming && written >= severalRegions || endsEarly && lacksCommit
+	return wasWorking && s.Last >= Before(m.Newest, Reach)
 }
 
 // commonStop returns the first time at which many busy ranges of a store have stopped together. It
