@@ -15,7 +15,7 @@ import (
 const (
 	// manyRegions is how many busy regions must stop together to show a lag.
 	manyRegions = 8
-	// severalRegions are enough on a store with another sign: it is proven to lag, or ends early.
+	// severalRegions are enough on a store that is proven to lag.
 	severalRegions = 3
 	// At least one in leastShare of the busy regions must stop. Among thousands, some always stop
 	// together by chance.
@@ -40,18 +40,16 @@ func (m *model) brokenOffByStore() map[uint64][]*Range {
 	return byStore
 }
 
-// stopsUnderLoad tells whether a store has ended, within Reach, in the middle of its work. A store
-// with only idle regions also ends early, and so does one with one batch. So either several of its
-// ranges were being written, or it lacks the commit of its last locks, which another store has.
+// stopsUnderLoad tells whether a store has ended early, within Reach, in the middle of its work. A
+// store with only idle regions also ends early. But it still hears from their leaders, which
+// compact each log some seconds after its last write. So a log must break off at the store's end:
+// with a write, or with locks whose commit only another store has.
 func (m *model) stopsUnderLoad(s Store, brokenOff []*Range) bool {
-	written, lacksCommit := 0, false
-	for _, r := range brokenOff {
-		written += plan.Btoi(r.Mark >= Before(s.Last, Window))
-		lacksCommit = lacksCommit || max(r.Locked, r.LastLocked) > Before(s.Last, commitDelay)
+	isAtEnd := func(r *Range) bool {
+		return max(r.Mark, r.Locked, r.LastLocked) >= Before(s.Last, Window)
 	}
-	endsEarly := s.Last < Before(m.Newest, maxUnseenLag)
-	wasWorking := s.Streaming && written >= severalRegions || endsEarly && lacksCommit
-	return wasWorking && s.Last >= Before(m.Newest, Reach)
+	endsEarly := Before(m.Newest, Reach) <= s.Last && s.Last < Before(m.Newest, maxUnseenLag)
+	return endsEarly && slices.ContainsFunc(brokenOff, isAtEnd)
 }
 
 // commonStop returns the first time at which many busy ranges of a store have stopped together. It
