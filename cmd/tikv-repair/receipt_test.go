@@ -340,11 +340,12 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 	}
 }
 
-// In each of these outages, the simulator has found a wrong price or receipt.
+// In each of these outages, the simulator has found a wrong price, loss or receipt.
 func TestSeedsOfReceipts(t *testing.T) {
 	for name, seed := range map[string]string{
-		"one damaged raft state prevents the file": "young:8810234",
-		"a start_ts after its commit wins a tie":   "young:nolull:8810323/1",
+		"one damaged raft state prevents the file":  "young:8810234",
+		"GC has hit only a replica that is deleted": "young:nolull:8810754",
+		"a start_ts after its commit wins a tie":    "young:nolull:8810323/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

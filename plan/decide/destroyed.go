@@ -90,6 +90,12 @@ func (gc *gcCheck) wasDestroyedBeforeT(d plan.Destroyed) bool {
 
 // keptParts returns the parts of a destroyed range in the replicas that the store keeps.
 func (gc *gcCheck) keptParts(store uint64, d plan.Destroyed) (parts []destroyedPart) {
+	isDeleted := func(x piece) bool {
+		return x.hasReplica() && gc.planDeletes(x.group.peerOn(store))
+	}
+	if slices.ContainsFunc(gc.keys.piecesOf(d.Start, d.End), isDeleted) {
+		d.Rows = 0 // they may all be in that replica, and another store may still have them
+	}
 	for _, kept := range gc.keptOn(store, d.Span) {
 		d.Span = kept
 		parts = append(parts, gc.cutByObject(d)...)
