@@ -25,12 +25,17 @@ import (
 // A larger rewind does not read its SSTs a second time, and its price is an estimate.
 const MaxListed = 100_000
 
+// An estimate ignores the locks if there is at most one for every fewLocks records.
+const fewLocks = 50
+
 // Count has the numbers of a rewind.
 type Count struct {
 	// All counts a version on each replica, and Once only once.
 	All, Once rewrite.Tally
 	// Txns has the transactions of the versions; nil if they were not listed.
 	Txns *txn.Sample
+	// DropsEntries: the rewind deletes unapplied entries, which the records do not show.
+	DropsEntries bool
 	// Exact is false if these numbers are estimates.
 	Exact bool
 	// RowBytes is the size of the keys and values of rows, if it is below Options.SizeLimit.
@@ -61,9 +66,14 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 	c := &counter{Options: o, tables: map[tableID]bool{}}
 	query := cluster.NewerOptions{SizeLimit: o.SizeLimit}
 	perStore := records.All.VersionsRemoved / int64(len(stores))
-	if o.ListAll || max(records.Once.VersionsRemoved, perStore) <= MaxListed {
+	switch {
+	case o.ListAll || max(records.Once.VersionsRemoved, perStore) <= MaxListed:
 		c.All, c.Once, c.Txns = keptBy(&records.All), keptBy(&records.Once), new(txn.Sample)
-	} else {
+		query.OnlyPending = records.All.VersionsRemoved == 0 // the SSTs have nothing to list
+	case !records.DropsEntries &&
+		records.Once.LocksRemoved*fewLocks <= records.Once.VersionsRemoved:
+		return &records, nil
+	default:
 		c.All.Add(&records.All)
 		c.Once.Add(&records.Once)
 		query = cluster.NewerOptions{OnlyPending: true}

@@ -43,7 +43,9 @@ type Preview struct {
 }
 
 // Records returns the numbers of the rewind's own pass over the write records.
-func (p *Preview) Records() price.Count { return price.Count{All: p.All, Once: p.Served} }
+func (p *Preview) Records() price.Count {
+	return price.Count{All: p.All, Once: p.Served, DropsEntries: p.RegionsNeutralised > 0}
+}
 
 // Estimate returns the best numbers that the store has by itself.
 func (p *Preview) Estimate() price.Count {
