@@ -344,6 +344,7 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 func TestSeedsOfReceipts(t *testing.T) {
 	for name, seed := range map[string]string{
 		"one damaged raft state prevents the file":  "young:8810234",
+		"only the price names a table":              "young:8810984/1,2,3,4",
 		"GC has hit only a replica that is deleted": "young:nolull:8810754",
 		"a start_ts after its commit wins a tie":    "young:nolull:8810323/1",
 	} {

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/price"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -49,12 +50,13 @@ func (c column) MarshalJSON() ([]byte, error) {
 	return json.Marshal(string(c.Data))
 }
 
-// WriteLines writes the versions of rows, and returns their number.
+// WriteLines writes the versions of rows, and returns their number. As in the price, reported names
+// the tables that the schema lacks: only a replica that lags may still know them.
 func WriteLines(ctx context.Context, newer cluster.Newer, schema price.Schema,
-	w io.Writer) (n int64, err error) {
+	reported map[int64]plan.TableName, w io.Writer) (n int64, err error) {
 	out := bufio.NewWriterSize(w, 64<<10)
 	lines := json.NewEncoder(out)
-	d := describer{schema, map[*tidb.TableInfo]*tidb.Rows{}}
+	d := describer{schema, reported, map[*tidb.TableInfo]*tidb.Rows{}}
 	err = newer.Each(ctx, cluster.NewerOptions{Rows: true}, func(v *cluster.NewerVersion) error {
 		n++
 		return base.IO("write", "the deleted rows", lines.Encode(d.describe(&v.Row)))
@@ -68,6 +70,7 @@ func WriteLines(ctx context.Context, newer cluster.Newer, schema price.Schema,
 // describer turns versions into lines.
 type describer struct {
 	schema   price.Schema
+	reported map[int64]plan.TableName
 	decoders map[*tidb.TableInfo]*tidb.Rows
 }
 
@@ -77,8 +80,14 @@ func (d describer) describe(v *cluster.Row) line {
 	l := line{CommitTS: v.CommitTS, CommitTime: v.CommitTS.RFC3339(), Transaction: v.StartTS,
 		Table: key.Space(), Change: "put", Key: text.Hex(v.Key), KeyDecoded: key}
 	table := d.schema.At(v.Key, v.CommitTS)
+	var name plan.TableName
 	if table != nil {
-		l.Table, l.Partition = table.DB+"."+table.Name, table.Partition
+		name = table.TableName
+	} else if key.KeyspaceID == nil {
+		name = d.reported[key.TableID]
+	}
+	if name.Name != "" {
+		l.Table, l.Partition = name.DB+"."+name.Name, name.Partition
 	}
 	switch {
 	case v.Deleted:

@@ -56,7 +56,7 @@ var mayImport = map[string][]string{
 		"internal/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
 		"pdstate", "raftstate", "internal/pdschema", "internal/price", "internal/receipt"},
-	"internal/receipt": {"internal/price", "cluster", "plan/text", "engine/base", "engine/progress",
+	"internal/receipt": {"internal/price", "cluster", "plan", "engine/base", "engine/progress",
 		"tidb", "mvcc"},
 	"internal/price": {"repair/rewrite", "cluster", "plan", "engine/base", "tidb", "mvcc"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",
