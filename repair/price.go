@@ -67,7 +67,8 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 		return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
 			n, err := receipt.WriteLines(ctx, newer, count.Schema, d.reports.Tables, w)
 			if err == nil && n != lines {
-				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d", lines, n)
+				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
+					lines, n)
 			}
 			return err
 		})

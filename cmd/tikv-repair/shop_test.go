@@ -42,7 +42,8 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 	screen, _ := s.run(0, "check /pd /store0")
 	for _, shown := range []string{screen, string(s.file("/page.html"))} {
 		inOrder(t, shown, "14 transactions stay TORN, in shop.accounts",
-			"Deletes 21 commits with 25 rows of your tables, the last 22.5s", "It needs --force=job-at-t")
+			"Deletes 21 commits with 25 rows of your tables, the last 22.5s",
+			"It needs --force=job-at-t")
 	}
 	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
 	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
