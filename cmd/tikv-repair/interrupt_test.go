@@ -71,7 +71,9 @@ func TestInterrupt(t *testing.T) {
 			}
 		}
 		var res agent.Result
-		out, err := exec.Command("tikv-repair", args...).Output()
+		cmd := exec.Command("tikv-repair", args...)
+		cmd.Dir = t.TempDir() // for the file of deleted rows
+		out, err := cmd.Output()
 		if err == nil {
 			err = json.Unmarshal(out, &res)
 		}
@@ -93,6 +95,7 @@ func TestInterrupt(t *testing.T) {
 func interruptAt(t *testing.T, at string, args []string) (status int, sent bool) {
 	t.Helper()
 	cmd := exec.Command("tikv-repair", args...)
+	cmd.Dir = t.TempDir() // for the file of deleted rows
 	talk, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

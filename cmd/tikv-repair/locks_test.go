@@ -67,6 +67,7 @@ func TestManyLocks(t *testing.T) {
 		peak := filepath.Join(t.TempDir(), "peak")
 		cmd := exec.Command("tikv-repair-peak", append(args, "--progress=none", "--threads=4",
 			"--memory", memory)...)
+		cmd.Dir = t.TempDir()                                      // for the file of deleted rows
 		cmd.Env = append(os.Environ(), peakFile+"="+peak, "GOGC=") // as users have it
 		var out, errs bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, &errs

@@ -31,6 +31,7 @@ func TestManyTables(t *testing.T) {
 		args = append(args, "--json", "--progress=none", dir)
 		cmd := exec.Command("sh", append([]string{"-c", `ulimit -n 512 && exec tikv-repair "$@"`,
 			"sh"}, args...)...)
+		cmd.Dir = t.TempDir() // for the file of deleted rows
 		var out, errs bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, &errs
 		began := time.Now()

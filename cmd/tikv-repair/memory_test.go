@@ -185,6 +185,7 @@ func within(t *testing.T, mib int, res any, args ...string) {
 	args = append(args, "--yes", "--json", "--progress=none", "--threads", "16", "--memory",
 		fmt.Sprintf("%dMiB", mib))
 	cmd := exec.Command(installInOneWrite(t), args...)
+	cmd.Dir = t.TempDir()                                      // for the file of deleted rows
 	cmd.Env = append(os.Environ(), peakFile+"="+peak, "GOGC=") // as users have it
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

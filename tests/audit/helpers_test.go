@@ -71,6 +71,7 @@ func tool(t *testing.T, dir string, status int, args ...string) string {
 	cmd := exec.Command(program, args...)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(cmd.Environ(), "HOME="+t.TempDir()) // gets the deleted rows if dir is a store
 	out, err := cmd.Output()
 	if args[0] != "dump" {
 		t.Logf("$ tikv-repair %s\n%s", strings.Join(args, " "), out)

@@ -14,6 +14,7 @@ store=$work/data
 stores=("$store")
 expect=$work/expect
 bin=$PWD/bin/tikv-repair
+cd "$work" # a rewind saves its deleted rows here
 
 # Timestamps of the fixture: what clients read at each of them was recorded while the cluster was alive.
 t=470610471291715601

@@ -21,6 +21,7 @@ func TestClosedPipe(t *testing.T) {
 	}
 	cmd := exec.Command(program, "reset", "--to-ts", "470610469876137985", "--safe-point", "1",
 		"--yes", data)
+	cmd.Dir = t.TempDir() // for the file of deleted rows
 	cmd.Stdout, cmd.Stderr = w, w
 	if err := r.Close(); err != nil {
 		t.Fatal(err)
