@@ -175,7 +175,9 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 		return err
 	}
 	if d.mode.planIsFixed {
-		d.recallReceipt()
+		if err := d.recallReceipt(); err != nil {
+			return err
+		}
 	} else {
 		if err := d.examineBeforePlan(ctx); err != nil {
 			return err
@@ -185,8 +187,7 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 			return err
 		}
 		if d.result.DoneBefore {
-			d.recallReceipt()
-			return nil
+			return d.recallReceipt()
 		}
 		if err := d.makePlan(ctx); err != nil {
 			return err

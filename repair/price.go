@@ -56,8 +56,8 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 		lines -= t.IndexVersions
 	}
 	encrypted := slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })
-	if why := d.options.DeletedRows.FindObstacle(count, lines, encrypted); why != "" {
-		d.result.DeletedRows = &receipt.Receipt{NotSaved: why}
+	if unsaved := d.options.DeletedRows.FindObstacle(count, lines, encrypted); unsaved != nil {
+		d.result.DeletedRows = unsaved
 		return nil
 	}
 	if count.Damage != nil {
@@ -109,14 +109,13 @@ func (d *driver) saveReceipt() error {
 }
 
 // recallReceipt puts the receipt into the result of a run that has not made its plan.
-func (d *driver) recallReceipt() {
+func (d *driver) recallReceipt() (err error) {
 	switch p := d.plan; {
 	case p.ToTS == 0 || p.Price != nil && p.Price.Rows == 0:
 	case d.options.Given != nil:
 		d.result.DeletedRows = &receipt.Receipt{NotSaved: receipt.ByPlan}
-	case p.DeletedRows == "":
-		d.result.DeletedRows = &receipt.Receipt{NotSaved: receipt.Continued}
 	default:
-		d.result.DeletedRows = &receipt.Receipt{File: p.DeletedRows, Saved: true}
+		d.result.DeletedRows, err = d.options.DeletedRows.Recall(p.DeletedRows)
 	}
+	return err
 }

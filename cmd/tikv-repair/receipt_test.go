@@ -251,6 +251,31 @@ func TestReceiptSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
+func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	first := s.runPriced(reset).DeletedRows
+	_, said := s.run(16, reset+" --yes --deleted-rows /other.jsonl", s.dirs...)
+	if !strings.Contains(said, first.File) {
+		t.Error(said)
+	}
+	if err := s.mem.Remove(first.File); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.runPriced(reset).DeletedRows; got.Saved || got.NotSaved != receipt.Missing {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestDamageAdvisesNoReceipt(t *testing.T) {
+	options := receipt.Options{FS: base.NewMem(vfs.NewMem())}
+	for _, encrypted := range []bool{false, true} {
+		got := options.FindObstacle(&price.Count{Damage: base.ErrCorrupt}, 1, encrypted)
+		if got.NotSaved != receipt.Damaged || got.NeedsFlag() {
+			t.Errorf("%+v", got)
+		}
+	}
+}
+
 func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	s.inject = func(op errorfs.Op) error {

@@ -7,8 +7,11 @@
 package receipt
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/price"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -39,7 +42,7 @@ type Receipt struct {
 	File     string `json:"file,omitempty"`
 	Saved    bool   `json:"saved"`
 	NotSaved Reason `json:"not_saved,omitempty"`
-	// Error explains Failed.
+	// Error explains Failed, Missing and Damaged.
 	Error string `json:"error,omitempty"`
 }
 
@@ -55,27 +58,53 @@ const (
 	Failed    Reason = "failed"
 	// Continued: an earlier run has begun the rewind without a file.
 	Continued Reason = "continued"
+	// Missing: the file of an earlier run was moved or deleted, or is on another machine.
+	Missing Reason = "missing"
+	// Damaged: the versions cannot be listed.
+	Damaged Reason = "damaged"
 )
 
 // Failure returns the receipt of a file that could not be made.
 func Failure(err error) *Receipt { return &Receipt{NotSaved: Failed, Error: err.Error()} }
 
-// FindObstacle returns why a rewind gets no file; "" if it gets one. lines is the number of its
-// versions without index entries.
-func (o Options) FindObstacle(c *price.Count, lines int64, encrypted bool) Reason {
+// FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one. lines is
+// the number of its versions without index entries.
+func (o Options) FindObstacle(c *price.Count, lines int64, encrypted bool) *Receipt {
 	switch {
 	case o.FS == nil:
-		return ByPlan
+		return &Receipt{NotSaved: ByPlan}
 	case o.File == None:
-		return Declined
+		return &Receipt{NotSaved: Declined}
 	case o.IsDemanded():
-		return ""
+		return nil
+	case c.Damage != nil:
+		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
 	case encrypted: // the file is not
-		return Encrypted
-	case c.Damage == nil && (c.Txns == nil || lines > price.MaxListed || c.RowBytes > MaxBytes):
-		return TooLarge
+		return &Receipt{NotSaved: Encrypted}
+	case c.Txns == nil || lines > price.MaxListed || c.RowBytes > MaxBytes:
+		return &Receipt{NotSaved: TooLarge}
 	}
-	return ""
+	return nil
+}
+
+// Recall returns the receipt of a rewind that an earlier run has begun. saved is the file of that
+// run, or "". It fails if the operator names another file: the stores may lack the rows by now.
+func (o Options) Recall(saved string) (*Receipt, error) {
+	if o.IsDemanded() && o.File != saved {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "save the deleted rows in", Path: o.File,
+			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
+			Advice: advice.Words("leave out --deleted-rows, or run undo first")}
+	}
+	if saved == "" {
+		return &Receipt{NotSaved: Continued}, nil
+	}
+	if o.FS != nil {
+		if _, err := o.FS.Stat(saved); err != nil {
+			return &Receipt{NotSaved: Missing,
+				Error: "the first run wrote " + saved + ", which is not on this machine"}, nil
+		}
+	}
+	return &Receipt{File: saved, Saved: true}, nil
 }
 
 // Why words NotSaved.
@@ -98,5 +127,5 @@ func (r *Receipt) Why() string {
 
 // NeedsFlag tells whether --deleted-rows FILE would save rows that the operator may miss.
 func (r *Receipt) NeedsFlag() bool {
-	return r.NotSaved != "" && r.NotSaved != Declined && r.NotSaved != ByPlan
+	return slices.Contains([]Reason{Encrypted, TooLarge, Failed, Continued, Missing}, r.NotSaved)
 }
