@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/rowjson"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -60,8 +61,8 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	for _, t := range tables {
 		columns := tidb.NewRows(t.Info).Columns
 		add := func(what Change, values [2][]tidb.Value, key []byte) error {
-			before, after := byColumn(columns, values[earlier]), byColumn(columns, values[later])
-			return list.add(what, t.Name(), key, before, after)
+			return list.add(what, t.Name(), key, rowjson.New(columns, values[earlier]),
+				rowjson.New(columns, values[later]))
 		}
 		counts, err := Diff(ctx, from, to, t, tolerateDamage, add)
 		all = append(all, counts)
@@ -96,24 +97,4 @@ func hexValue(r *cluster.Row) any {
 		return nil
 	}
 	return text.Hex(r.Value)
-}
-
-// byColumn returns the values of a row by name. Numbers are strings, because readers of JSON round
-// a BIGINT or a DECIMAL.
-func byColumn(columns []*tidb.Column, values []tidb.Value) map[string]any {
-	if values == nil {
-		return nil
-	}
-	row := map[string]any{}
-	for i, c := range columns {
-		var v any
-		switch values[i].Form {
-		case tidb.Number, tidb.Text:
-			v = string(values[i].Data)
-		case tidb.Binary:
-			v = map[string]string{"hex": text.Hex(values[i].Data)}
-		}
-		row[string(c.Name)] = v
-	}
-	return row
 }

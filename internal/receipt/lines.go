@@ -5,11 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"unicode/utf8"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/internal/rowjson"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -26,28 +26,13 @@ type line struct {
 	Partition   string  `json:"partition,omitempty"`
 	Change      string  `json:"change"` // put, delete
 	// Row is absent for a Delete, and if the value fits no schema.
-	Row        map[string]column `json:"row,omitempty"`
-	Key        string            `json:"key"`
-	KeyDecoded mvcc.KeyInfo      `json:"key_decoded"`
+	Row        rowjson.Row  `json:"row,omitempty"`
+	Key        string       `json:"key"`
+	KeyDecoded mvcc.KeyInfo `json:"key_decoded"`
 	// Value has the stored bytes, also beside Row: a schema that lags does not know all columns.
 	Value *string `json:"value,omitempty"`
 	// Unreadable replaces Row and Value if damage has taken the value from all replicas.
 	Unreadable bool `json:"unreadable,omitempty"`
-}
-
-// column is a value of a row, in the form of diff --json. A number is a string, because readers of
-// JSON round a BIGINT or a DECIMAL.
-type column tidb.Value
-
-// MarshalJSON implements json.Marshaler.
-func (c column) MarshalJSON() ([]byte, error) {
-	switch {
-	case c.Form == tidb.Null:
-		return []byte("null"), nil
-	case c.Form == tidb.Binary || !utf8.Valid(c.Data):
-		return json.Marshal(map[string]string{"hex": text.Hex(c.Data)})
-	}
-	return json.Marshal(string(c.Data))
 }
 
 // WriteLines writes the versions of rows, and returns their number. As in the price, reported names
@@ -104,7 +89,7 @@ func (d describer) describe(v *cluster.Row) line {
 }
 
 // decodeRow returns the columns of a row by name; nil if the row does not fit its table.
-func (d describer) decodeRow(table *tidb.TableInfo, v *cluster.Row) map[string]column {
+func (d describer) decodeRow(table *tidb.TableInfo, v *cluster.Row) rowjson.Row {
 	if d.decoders[table] == nil {
 		d.decoders[table] = tidb.NewRows(table)
 	}
@@ -113,9 +98,5 @@ func (d describer) decodeRow(table *tidb.TableInfo, v *cluster.Row) map[string]c
 	if err != nil {
 		return nil
 	}
-	row := make(map[string]column, len(values))
-	for i, c := range rows.Columns {
-		row[string(c.Name)] = column(values[i])
-	}
-	return row
+	return rowjson.New(rows.Columns, values)
 }
