@@ -172,25 +172,6 @@ func (d deployment) Restart(nodes deploy.Nodes) deploy.Change { return d.change(
 
 func (d deployment) Finish(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "enable") }
 
-// LeftToDo returns the steps that bring tiup's topology up to date after resume. out are the nodes
-// that the repair has left out.
-func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
-	if d.ScaleOut != "" {
-		steps = append(steps, restart.Step{What: "Finish the scale-out",
-			Commands: d.FinishScaleOut()})
-	}
-	// A node is New if an unfinished scale-out has yet to start it.
-	old := d.Nodes.Where(func(n deploy.Node) bool { return !n.New })
-	if gone := old.Among(out); len(gone) > 0 {
-		steps = append(steps, d.Replace(gone))
-	}
-	if len(d.Nodes.Of(deploy.PD).Without(out)) < len(old.Of(deploy.PD)) {
-		steps = append(steps, restart.Step{What: "Then replace the members that PD has lost",
-			Commands: []string{Command{"cluster", "scale-out", d.Name, "FILE"}.String()}})
-	}
-	return steps
-}
-
 // Server returns where tiup has put the program, the configuration and the certificates of a PD
 // member.
 func (d deployment) Server(n deploy.Node) resume.Server {

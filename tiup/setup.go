@@ -40,15 +40,6 @@ func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
 			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
 }
 
-func (d deployment) Replace(lost deploy.Nodes) restart.Step {
-	return restart.Step{
-		What:     "If these nodes are lost for ever, let tiup forget them",
-		Why:      "tiup cluster start would start them with their old data",
-		Warnings: []string{"this deletes their directories, if tiup reaches the hosts"},
-		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
-			strings.Join(lost.IDs(), ",")}.String()}}
-}
-
 // onHost returns the command that runs a script on the host of a node.
 func (d deployment) onHost(n deploy.Node, script string) string {
 	line := "ssh"
