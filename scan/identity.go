@@ -178,7 +178,7 @@ func (s *Store) identOfBackup() (id raftstate.StoreIdent, from string, err error
 		}
 		if r.ClusterID != 0 && r.StoreID != 0 {
 			return raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: r.StoreID},
-				"the backup " + tx.Backup(), nil
+				"the undo files in " + tx.Backup(), nil
 		}
 	}
 	return id, "", nil

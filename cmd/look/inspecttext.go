@@ -209,7 +209,7 @@ func addStoreFields(d *console.Doc, s *show.Inspection) {
 	}
 	addLockFields(d, s.Locks)
 	for _, k := range s.Backups {
-		d.Field("repair", "%s, %s, begun %s, backup of %s", k.PlanID, k.State, k.Started,
+		d.Field("repair", "%s, %s, begun %s, undo files of %s", k.PlanID, k.State, k.Started,
 			bytesText(k.Bytes))
 	}
 }

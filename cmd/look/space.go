@@ -62,7 +62,7 @@ func (a *App) printSpace(dirs []string) error {
 			if backup.State == "done" {
 				neededBy = "undo"
 			}
-			d.Line("%s: a backup that %s needs. To delete it: %s",
+			d.Line("%s: undo files that %s needs. To delete them: %s",
 				console.Bytes(uint64(backup.Bytes)),
 				neededBy, backup.Advice)
 		}

@@ -36,7 +36,7 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 		// Most directories have files moved into the backup. Some get an entry in file.dict.
 		moved := slices.DeleteFunc(slices.Clone(dirs), changesOnlyKeyDict)
 		for _, g := range groupBy(moved, movedName) {
-			changes.Item(console.Removed, "%s moved into the backup: %s", movedName(g[0]),
+			changes.Item(console.Removed, "%s moved to the undo files: %s", movedName(g[0]),
 				nameDirs(g))
 		}
 		withKeys := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
@@ -235,7 +235,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 			written = append(written, dir)
 		}
 		for _, path := range dir.WrittenAgain {
-			d.Line("The server wrote this file again; clean moved it into the backup, too: %s",
+			d.Line("The server wrote this file again; clean moved it to the undo files, too: %s",
 				path)
 		}
 	}
@@ -261,7 +261,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 			dirOf))
 	}
 	for _, dir := range written {
-		d.Verbose().Line("The backup is in %s", dir.Backup)
+		d.Verbose().Line("The undo files are in %s", dir.Backup)
 	}
 	if slices.ContainsFunc(written, func(d *clean.Dir) bool { return d.Kind == "pd" }) {
 		d.Section("For the other steps with PD, before you start TiKV:").

@@ -195,7 +195,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 
 func addUndoStep(d *console.Doc, res *agent.Result, dir string) {
 	d.Section("To go back, until you start TiKV:").Line("`undo %D`", dir)
-	d.Verbose().Line("The backup is in %s", res.Backup)
+	d.Verbose().Line("The undo files are in %s", res.Backup)
 }
 
 // StoreEnd returns the closing lines of mend, and of the commands that edit single regions.

@@ -83,10 +83,10 @@ func DiscardEnd(all []Undone) *console.Doc {
 			}
 		}
 		if len(without) == len(g) {
-			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, maxDirsNamed),
+			d.Line("Nothing to do: %s has no undo files of %s.", joinFirst(without, maxDirsNamed),
 				g[0].RepairID)
 		} else {
-			d.Line("Deleted the backup of %s: %s, %s.", g[0].RepairID,
+			d.Line("Deleted the undo files of %s: %s, %s.", g[0].RepairID,
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
 		}
 		for _, u := range g {

@@ -138,7 +138,7 @@ func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) erro
 		return err
 	}
 	if err := commit.Ask("apply", o.pd[0], func() (bool, error) {
-		return a.Ask("Move region-meta of PD into the backup?", o.yes)
+		return a.Ask("Move region-meta of PD to the undo files?", o.yes)
 	}); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 }
 
 func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions) error {
-	options, err := a.resolveBackupFlags(args, flags, "Delete this backup for good?")
+	options, err := a.resolveBackupFlags(args, flags, "Delete these undo files for good?")
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 		if len(chosen) > 1 {
 			where = ", in " + text.Plural(dirs, "directory", "directories")
 		}
-		a.Say("%s, %s, begun %s, state %s; backup of %s, %s%s", b.RepairID,
+		a.Say("%s, %s, begun %s, state %s; undo files of %s, %s%s", b.RepairID,
 			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started,
 			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
 			console.Bytes(uint64(bytes)), where)

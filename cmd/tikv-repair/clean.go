@@ -24,7 +24,7 @@ func (a *app) cleanCmd() *cobra.Command {
 		}
 		o.Preview = func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) }
 		o.Confirm = func() (bool, error) {
-			return a.Ask("Move these files into the backup?", yes)
+			return a.Ask("Move these files to the undo files?", yes)
 		}
 		res, err := a.cleanAll(cmd.Context(), args, o)
 		return printOutcome(a, res, err, preview.CleanEnd)

@@ -60,7 +60,7 @@ func TestCleanPD(t *testing.T) {
 	mem := fixtures.Mem(t, "multi3-merging-early", fixtures.WithPD())
 	before := files(t, mem, "/pd/region-meta")
 	out, _ := runOn(t, mem, 0, "clean", "-n", "/pd")
-	contains(t, out, "region-meta moved into the backup: /pd",
+	contains(t, out, "region-meta moved to the undo files: /pd",
 		"to compare the 40 regions of /pd with the stores, give their data directories")
 	out, _ = runOn(t, mem, 0, "clean", "--yes", "/store0", "/pd", "/store1", "/store2")
 	contains(t, out, "are older): PD would work with them, too")

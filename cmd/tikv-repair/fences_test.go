@@ -156,7 +156,7 @@ func TestUndoRefusesIfANeighbourLacksItsBackup(t *testing.T) {
 	if err := c.mem.RemoveAll("/store1/tikv-repair"); err != nil {
 		t.Fatal(err)
 	}
-	contains(t, c.run(12, "undo -y /store0"), "/store1", "its backup is gone")
+	contains(t, c.run(12, "undo -y /store0"), "/store1", "its undo files are gone")
 	c.fences(threeStores, "---")
 }
 

@@ -216,7 +216,7 @@ var (
 	planLine    = regexp.MustCompile(`(?m)^Plan: .*\n`)
 	commandLine = regexp.MustCompile(`^ *(next:? +|\$ )?(tikv-repair|curl|pd-ctl|for r in|ALTER|` +
 		`tiup|ADMIN|SELECT) |^ *(\$|later:) `)
-	verdictLine = regexp.MustCompile(`^(error: |Result: |Done|Dry run|Nothing|Deleted the backup|` +
+	verdictLine = regexp.MustCompile(`^(error: |Result: |Done|Dry run|Nothing|Deleted the undo|` +
 		`Written to|Next: |conclusion |\S+ is at |\S+: all that can be read)`)
 	// These end with facts or with steps, and judge nothing.
 	noVerdict = regexp.MustCompile(`^(inspect( --pd-steps)? +(/|$)|plan |release )`)

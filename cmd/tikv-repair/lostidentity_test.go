@@ -51,7 +51,7 @@ func TestLostIdentity(t *testing.T) {
 		add  func(*vfs.MemFS) // nil: the backup is there
 		from string           // "": nothing has the id of the cluster
 	}{
-		{"backup", nil, "the backup /data/tikv-repair/shop"},
+		{"backup", nil, "the undo files in /data/tikv-repair/shop"},
 		{"log", func(mem *vfs.MemFS) {
 			write(mem, log, start(7, address)+start(id.ClusterID, address)+start(8, "10.0.0.9:1"))
 		}, "TiKV's log " + log},

@@ -87,7 +87,7 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 		Preview: func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) },
 		Confirm: func() (bool, error) {
 			return a.Ask("Move the damaged LevelDBs of "+strings.Join(dirs, ", ")+
-				" into the backup? PD makes new ones.", yes)
+				" to the undo files? PD makes new ones.", yes)
 		}})
 	if err != nil {
 		return nil, err

@@ -228,7 +228,7 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 			rows[k].dirs, rows[k].bytes = append(rows[k].dirs, s.Dir), rows[k].bytes+b.SavedBytes
 		}
 	}
-	t := d.Table("repair", "back to", "state", "backup", "directories").Right(3)
+	t := d.Table("repair", "back to", "state", "undo files", "directories").Right(3)
 	t.Limit = repairsShown
 	for _, k := range order {
 		r := rows[k]
@@ -237,7 +237,7 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 }
 
 func addOperationTable(d *console.Doc, b *backup.Backup) {
-	d.Line("%s, begun %s, ended %s; %s in the backup", b.Command, cmp.Or(b.Started, "never"),
+	d.Line("%s, begun %s, ended %s; %s kept for undo", b.Command, cmp.Or(b.Started, "never"),
 		cmp.Or(b.Ended, "never"), text.Plural(b.SavedFiles, "file", "files"))
 	t := d.Table("id", "region", "kind")
 	for _, o := range b.Operations {

@@ -28,7 +28,7 @@ var insteadOf = map[string]advice.Text{
 	"mend":    withoutStore,
 	"clean":   withoutStore,
 	"undo":    advice.Say("there is nothing to undo: tikv-repair never changes such a store"),
-	"discard": advice.Say("there is no backup: tikv-repair never changes such a store"),
+	"discard": advice.Say("there are no undo files: tikv-repair never changes such a store"),
 	"verify":  advice.Say("to find damage: `check DIR`"),
 	"inspect": advice.Say("leave --space out: `inspect DIR`"),
 }

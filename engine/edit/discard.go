@@ -51,14 +51,14 @@ func (t *Tx) MayDiscard() error {
 	}
 	if t.isOwnFence(f) {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
-			Reason: "the store still has the fence of this repair: the backup is still needed",
+			Reason: "the store still has the fence of this repair, and needs its undo files",
 			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
 	}
 	switch t.J.State {
 	case Done, Undone, Discarding, Unreadable, "":
 	default:
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
-			Reason: fmt.Sprintf("the repair is unfinished (%s): the backup is still needed",
+			Reason: fmt.Sprintf("the repair is unfinished (%s): it still needs its undo files",
 				t.J.State),
 			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
 	}
@@ -67,7 +67,7 @@ func (t *Tx) MayDiscard() error {
 
 // removeBackup deletes the backup, and the journal last.
 func (t *Tx) removeBackup() error {
-	defer progress.Begin(t.fs, "removing the backup").End()
+	defer progress.Begin(t.fs, "removing the undo files").End()
 	// Beside are the parts of the backup on other file systems. Only the journal lists them.
 	for _, b := range t.J.Beside {
 		if err := progress.Stopped(t.fs); err != nil {

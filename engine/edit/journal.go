@@ -1,7 +1,7 @@
 // Package edit changes the files of one stopped data directory. A run can be killed at
 // any instruction, and every change can be undone. An edit has five steps:
 //
-//	begin    make the backup directory, the plan, the journal and the fence
+//	begin    make the undo directory, the plan, the journal and the fence
 //	stage    write the new files under names that no engine reads
 //	save     make hard links of all files that the new version no longer refers to
 //	publish  truncate files, rename the new files, replace CURRENT last

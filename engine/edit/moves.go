@@ -191,7 +191,7 @@ func (t *Tx) moveDirs(back bool) error {
 			inStore = false
 		}
 		if !inStore && !inBackup {
-			return t.changedError(p, "the directory is missing, and it is not in the backup")
+			return t.changedError(p, "the directory is missing, and it is not among the undo files")
 		}
 		from, to, pending := p, b, inStore
 		if back {

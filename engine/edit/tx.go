@@ -108,7 +108,7 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	}
 	root := fs.PathJoin(t.dir, BackupRoot)
 	if st, err := fs.Stat(root); err == nil && !st.IsDir() {
-		return nil, &base.Error{Class: base.ErrUsage, Op: "make the backup directory", Path: root,
+		return nil, &base.Error{Class: base.ErrUsage, Op: "make the undo directory", Path: root,
 			Reason: "there is a file with this name; nothing was written",
 			Advice: advice.Words("mv " + root + " " + t.dir + "/..   (if it is the program, " +
 				"run it from there)")}
@@ -145,7 +145,7 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 	file := fs.PathJoin(t.backup, "journal.json")
 	err := readJSON(fs, file, &t.J)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open backup", Path: t.backup,
+		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
 			Reason: fmt.Sprintf("there is no journal of plan %s", planID),
 			Advice: advice.Say("`status %D`", dataDir)}
 	}
@@ -153,7 +153,7 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 		return nil, err
 	}
 	if t.J.Format != journalFormat || t.J.PlanID != planID {
-		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open backup", Path: t.backup,
+		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
 			Advice: advice.Words("use the version of tikv-repair that wrote the journal")}
 	}

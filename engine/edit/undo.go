@@ -46,7 +46,7 @@ func (t *Tx) MayUndo() error {
 		return nil
 	case Discarding:
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: t.backup,
-			Reason: "a discard has begun: the backup is incomplete",
+			Reason: "a discard has begun: the undo files are incomplete",
 			Advice: advice.Say("`discard %D`", t.dir)}
 	}
 	if err := t.CheckUndo(); err != nil {

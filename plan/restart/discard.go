@@ -17,7 +17,7 @@ func (s *stepBuilder) addDiscardBackups() {
 	}
 	// Run becomes "tikv-repair discard --plan-id ID DIR1 DIR2": %D expands to the data directories.
 	step := Step{Kind: KindAfter, Discards: true,
-		What: "When you have checked your data, delete the backups",
+		What: "When you have checked your data, delete the undo files",
 		Why:  "they pin the old SSTs, so TiKV cannot free their space. TiKV and PD may run",
 		Run:  advice.Say("`discard %s %D`", planIDFlag, s.input.Backups)}
 	if len(s.input.Backups) == 0 { // the directories are unknown, so print a placeholder

@@ -72,10 +72,10 @@ func TestCheck(t *testing.T) {
 	}{
 		"half of the replicas fit": {three().destroy(2, 50), ""},
 		"all do not": {three().destroy(2, 100),
-			"store 2: 500GiB are free, but new replicas take about 400GiB, while the backup pins " +
-				"about 300GiB. With less than 200GiB free, PD adds no replica (low-space-ratio); " +
+			"store 2: 500GiB are free, but new replicas take about 400GiB, while the undo " +
+				"files pin about 300GiB. With less than 200GiB free, PD adds no replica (low-space-ratio); " +
 				"free 100GiB more; or check your data as soon as TiKV serves, and then delete " +
-				"the backup: tikv-repair discard DIR…"},
+				"the undo files: tikv-repair discard DIR…"},
 		"with another ratio they do": {three().destroy(2, 100).with(func(w *world) {
 			w.in.PD = []*plan.PDReport{{LowSpaceRatio: 0.95}}
 		}), ""},
@@ -95,14 +95,14 @@ func TestCheck(t *testing.T) {
 		"a rewind needs no replicas": {three().rewind(400 * gib), ""},
 		"but TiKV's reserve": {three().rewind(450 * gib).with(func(w *world) {
 			w.disk(3).Reserve, w.disk(3).Placeholder, w.disk(3).Free = 5*gib, 10*gib, 490*gib
-		}), "store 3: 490GiB are free, but new files take 450GiB, while the backup pins about " +
+		}), "store 3: 490GiB are free, but new files take 450GiB, while the undo files pin about " +
 			"450GiB. With less than 50GiB free, TiKV refuses writes (storage.reserve-space); " +
 			"free 10GiB more; or check your data as soon as TiKV serves, and then delete the " +
 			"backup: tikv-repair discard DIR…"},
 		"two stores share a file system": {three().rewind(300 * gib).with(func(w *world) {
 			w.disk(3).ID = w.disk(1).ID
 		}), "stores 1, 3: 500GiB are free on their file system, but new files take 600GiB, while " +
-			"the backup pins about 600GiB; free 100GiB more"},
+			"the undo files pin about 600GiB; free 100GiB more"},
 		"the backup does not count against the capacity": {three().destroy(2, 10).with(
 			func(w *world) { w.disk(2).Capacity = 400 * gib }), ""},
 		"the capacity is too small": {three().destroy(2, 100).with(func(w *world) {

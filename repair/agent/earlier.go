@@ -146,7 +146,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 	}
 	switch p, err := record.decodeClusterPlan(); {
 	case err != nil:
-		return nil, refuse("cannot read the plan in its backup: %v", err)
+		return nil, refuse("cannot read the plan in its undo files: %v", err)
 	case !r.matchesPlan(p):
 		return nil, refuse("the store is fenced by plan %s, which was made with other arguments",
 			fence.PlanID)

@@ -147,8 +147,8 @@ func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Lin
 	}
 	if r.Live() {
 		ssts := commit.SaveSSTs(sc.Store, r, &sc.sstsToBackUp)
-		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
-			"keeps %s)", text.Plural(ssts, "SST", "SSTs"))
+		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the undo files "+
+			"keep %s)", text.Plural(ssts, "SST", "SSTs"))
 	}
 	return nil
 }

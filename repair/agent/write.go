@@ -192,7 +192,7 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 		return err
 	}
 	fs := p.Store.FS
-	say("fencing the store, backup in %s", edit.BackupDir(fs, p.dir(), r.RepairID))
+	say("fencing the store, undo files in %s", edit.BackupDir(fs, p.dir(), r.RepairID))
 	if p.Idle {
 		p.Tx, err = edit.Begin(fs, p.dir(), r.RepairID, r.Command, file, nil, r.Written)
 	} else {

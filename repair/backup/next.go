@@ -82,8 +82,8 @@ func (r *clusterRepair) adviseUnmixed(s State) advice.Text {
 	case Undone:
 		return r.adviseUndone(s)
 	case InService: // TiKV has run since the repair
-		return advice.Say("%s; this deletes the backup: wait until all is well. Undo is no longer "+
-			"possible", r.discardCommand())
+		return advice.Say("%s; this deletes the undo files: wait until all is well. Undo is no "+
+			"longer possible", r.discardCommand())
 	case Untouched:
 		return r.adviseUntouched(s)
 	}
@@ -99,7 +99,7 @@ func (r *clusterRepair) adviseUndone(s State) advice.Text {
 	case s.NotGiven > 0: // s.Undo names the other stores by their recorded places
 		return advice.Say("%s; %s", s.Undo, undoOthersText(s))
 	}
-	return advice.Say("%s; this deletes the backup. With or without it, %s as usual",
+	return advice.Say("%s; this deletes the undo files. With or without them, %s as usual",
 		r.discardCommand(), r.startText())
 }
 
@@ -110,7 +110,7 @@ func (r *clusterRepair) adviseUntouched(s State) advice.Text {
 	case r.hasJournal(dirJournal.isBegunAndNotUndone):
 		return advice.Say("%s; this closes a repair that has stopped before its first change", s.Undo)
 	case r.RepairID != "":
-		return advice.Say("%s; this deletes the rest of a backup", r.discardCommand())
+		return advice.Say("%s; this deletes the remaining undo files", r.discardCommand())
 	}
 	return advice.Say("`check %D`", r.allDirNames())
 }
@@ -125,7 +125,7 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
 			joinCommandLine(advice.Say("`recover`"), pds, stores), r.undoOffer(s))
 	}
-	undoOrDiscard := advice.Say("%s; when all is well, delete the backup: %s", r.undoOffer(s),
+	undoOrDiscard := advice.Say("%s; when all is well, delete the undo files: %s", r.undoOffer(s),
 		r.discardCommand())
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:

@@ -180,7 +180,7 @@ func (s *storeSearch) checkStoreWithoutBackup(ctx context.Context, d *groupDir) 
 
 func (g *group) backupGoneError(d *groupDir, storeID uint64) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.repairID, Path: d.Dir(),
-		Reason: fmt.Sprintf("the repair has also changed store %d, and its backup is gone; "+
+		Reason: fmt.Sprintf("the repair has also changed store %d, and its undo files are gone; "+
 			"nothing was written", storeID),
 		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
 }
@@ -207,8 +207,8 @@ func (g *group) checkAllCanBeFenced() error {
 	}
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.repairID,
 		Path: g.unfenceableDir,
-		Reason: "this store has no backup of the repair any more, so it cannot be fenced until the " +
-			"others are undone; nothing was written",
+		Reason: "this store has no undo files of the repair any more, so it cannot be fenced " +
+			"until the others are undone; nothing was written",
 		Advice: advice.Say("undo all stores at once: `undo %D`", all)}
 }
 

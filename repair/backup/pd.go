@@ -178,6 +178,6 @@ func (g *group) noteSkippedPD(pd recordedPD, dir, reason string) {
 		next = g.options.Spell(next)
 	}
 	pd.store.notes = append(pd.store.notes,
-		advice.Say("%s keeps its old region-meta in the backup "+
+		advice.Say("%s keeps its old region-meta among the undo files "+
 			"(%s). When it can be reached, and PD is stopped: %s", dir, reason, next).String())
 }

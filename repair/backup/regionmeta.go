@@ -75,8 +75,8 @@ func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
 // metaFailureNote says that undo, or discard, has failed for the region-meta of a directory.
 func metaFailureNote(discard bool, dir string, err error) string {
 	if discard {
-		return advice.Say("the backup of region-meta is still there: %v. When PD is stopped: "+
+		return advice.Say("the undo files of region-meta are still there: %v. When PD is stopped: "+
 			"`discard %D`", err, dir).String()
 	}
-	return fmt.Sprintf("PD works without its old region-meta, which stays in the backup: %v", err)
+	return fmt.Sprintf("PD works without its old region-meta, which stays an undo file: %v", err)
 }

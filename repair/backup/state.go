@@ -69,7 +69,7 @@ func (s State) Mixed() bool { return s.Phase == Unfinished || s.Phase == PartlyU
 // String returns the state as a part of a sentence.
 func (s State) String() string {
 	if s.Phase == Untouched {
-		return "no repair was done here, or its backup has been discarded"
+		return "no repair was done here, or its undo files have been discarded"
 	}
 	if s.Rejected != "" {
 		return fmt.Sprintf("the repair %s has failed a check: %s", s.RepairID, s.Rejected)

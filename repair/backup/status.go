@@ -272,7 +272,8 @@ func MarkText(fs base.FS, dir string) (string, error) {
 	case err != nil || f == nil:
 		return "", err
 	case f.Ours:
-		return engine.PanicMark + " is the fence of " + f.PlanID + ", but its backup is lost", nil
+		return engine.PanicMark + " is the fence of " + f.PlanID +
+			", but its undo files are lost", nil
 	}
 	return engine.PanicMark + " is TiKV's: TiKV has found damage, and does not start while the " +
 		"file exists", nil

@@ -376,7 +376,7 @@ func (l *directory) verifyUntouched(p *plan.Plan) error {
 	if now, err := report.Fingerprint(s); err != nil {
 		return err
 	} else if now != part.Fingerprint {
-		return refuse("the store has no backup of this plan, and differs from its report")
+		return refuse("the store has no undo files of this plan, and differs from its report")
 	}
 	return nil
 }
@@ -450,9 +450,10 @@ func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*ed
 			return txs[i], nil
 		}
 	}
-	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "find a backup",
+	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "find undo files",
 		Path:   fs.PathJoin(dir, edit.BackupRoot),
-		Reason: "this directory has no backup of a repair", Advice: advice.Say("`status %D`", dir)}
+		Reason: "this directory has no undo files of a repair",
+		Advice: advice.Say("`status %D`", dir)}
 }
 
 // withoutJournal returns a repair whose journal is missing or unreadable, or the given error.

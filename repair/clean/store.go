@@ -137,11 +137,11 @@ func (c *target) noteEarlierClean() error {
 		if t.J.Command != Command || t.J.State != edit.Done {
 			continue
 		}
-		note := "repair " + t.J.PlanID + " has moved this file to its backup before; TiKV has " +
-			"written it again since"
+		note := "repair " + t.J.PlanID + " has moved this file to its undo files before; " +
+			"TiKV has written it again since"
 		if t.Check() == nil { // no engine was opened since that clean
-			note = "repair " + t.J.PlanID + " has moved this file to its backup before; a start " +
-				"of TiKV that was stopped has written it again"
+			note = "repair " + t.J.PlanID + " has moved this file to its undo files before; " +
+				"a start of TiKV that was stopped has written it again"
 		}
 		c.result.Notes = append(c.result.Notes, note)
 		return nil

@@ -243,7 +243,7 @@ func (c *Change) stageTitan(tx *edit.Tx) error {
 
 // backUp saves the files that no new file replaces. SSTs.Stage has saved the others.
 func (c *Change) backUp(tx *edit.Tx) error {
-	ph := progress.Begin(c.Store.FS, "saving files for the backup").Items(len(c.Save)+len(c.Remove),
+	ph := progress.Begin(c.Store.FS, "saving files for undo").Items(len(c.Save)+len(c.Remove),
 		"files")
 	defer ph.End()
 	each := func(paths []string, keep func(string) error) error {

@@ -111,7 +111,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 	return &agent.Line{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
-			"next start (the backup keeps %s)", text.Plural(ssts, "SST", "SSTs")),
+			"next start (the undo files keep %s)", text.Plural(ssts, "SST", "SSTs")),
 		Before:   r.State.State.String(),
 		After:    raftstate.Tombstone.String(),
 		Replaced: !isLastReplica, // PD can make a new replica only from another one

@@ -155,7 +155,7 @@ func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o 
 		}
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "compute the steps for PD",
-		Reason: "no backup has a readable plan of the repair " + id, Err: err,
+		Reason: "no undo file is a readable plan of the repair " + id, Err: err,
 		Advice: advice.Say("start no TiKV. Take the repair back with `undo --plan-id %s %D`, "+
 			"and run it again", id, d.names())}
 }

@@ -182,7 +182,7 @@ func Inspect(s *scan.Store) *Inspection {
 		in.PanicMark = &PanicMarkInfo{PlanID: fence.PlanID, Text: string(fence.Raw)}
 	}
 	txs, err := edit.List(s.FS, l.Dir)
-	noteError("backups", err)
+	noteError("undo files", err)
 	for _, t := range txs {
 		in.Backups = append(in.Backups, BackupInfo{t.J.PlanID, t.J.Command, string(t.J.State),
 			t.J.Started, t.Bytes()})

@@ -66,7 +66,7 @@ run undo --yes "$store"
 same $end $end "at the end, again"
 run status "$store"
 
-say "7. What remains is the backup. Dropping it frees the space."
+say "7. What remains are the undo files. Dropping them frees the space."
 run discard --yes "$store"
 
 fleet=$work/fleet
