@@ -83,15 +83,12 @@ func (m *savedState) stepsForPeople() []restart.Step {
 			s.Run = m.Discard
 		}
 		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
-			s.Kind == restart.KindJob {
+			s.Kind == restart.KindJob || s.Kind == restart.KindRestore {
 			left = append(left, s)
 		}
 	}
 	for _, s := range slices.Concat(m.Steps, m.Earlier) {
-		if s.Later != "" {
-			left = append(left, restart.Step{What: "Later, " + s.Later,
-				Commands: []string{s.LaterCommand}})
-		}
+		left = append(left, s.Reversal()...)
 	}
 	return left
 }

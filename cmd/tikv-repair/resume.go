@@ -97,7 +97,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
 	if res != nil {
-		a.SpellSteps(res.Left) // add hosts and flags to the commands that are left to the operator
+		res.Left = a.spellClosing(res.Left)
 	}
 	return printOutcome(a, res, err, resumeDoc)
 }
@@ -120,9 +120,17 @@ func resumeDoc(r *resume.Result) *console.Doc {
 		d.Title("Left for you:")
 		d.Append(look.RestartDoc(r.Left))
 	}
-	if c := r.Changed; len(c.Settings) > 0 {
+	isLeft := func(command string) bool {
+		return slices.ContainsFunc(r.Left,
+			func(s restart.Step) bool { return slices.Contains(s.Commands, command) })
+	}
+	settings := strings.Join(r.Changed.Settings, ", ")
+	if rest := slices.DeleteFunc(slices.Clone(r.Changed.Restore), isLeft); len(rest) > 0 {
 		d.Section("PD has other values than before for %s. To restore them later:",
-			strings.Join(c.Settings, ", ")).Verbatim(strings.Join(c.Restore, "\n"))
+			settings).Verbatim(strings.Join(rest, "\n"))
+	} else if settings != "" {
+		d.Gap()
+		d.Line("Until then, PD has other values than before for %s.", settings)
 	} else if r.State == resume.StateDone {
 		d.Gap()
 		d.Line("PD has its old settings.")

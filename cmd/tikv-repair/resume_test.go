@@ -205,9 +205,8 @@ func TestResume(t *testing.T) {
 			status, out := runApp(t, args...)
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. ") ||
-				!strings.HasSuffix(out, "than before for max-replicas. To restore them later:\n"+
-					"  curl -X POST "+pd.URL+"/pd/api/v1/config/replicate "+
-					`-d '{"max-replicas":3}'`+"\n\nDone: all regions have a leader.\n") {
+				!strings.Contains(out, `/config/replicate -d '{"max-replicas":3}'`+"\n") ||
+				!strings.HasSuffix(out, "for max-replicas.\n\nDone: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
 			if got := pd.writes; !slices.Equal(got, want[len(want)-min(len(got), len(want)):]) ||

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/closing"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -177,7 +178,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	lastErr := last.Run(ctx)
 	reportIfFailed(last, lastErr)
 	if t.IsEntire() {
-		res.Left = append(t.WithClientSteps(res.Left), l.pd.LeftToDo()...)
+		res.Left = closing.Order(t.WithClientSteps(res.Left), t.WithScaleOut(ctx, l.pd.LeftToDo()))
 	}
 	t.AdaptCurlCommands(res)
 }

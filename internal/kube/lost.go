@@ -139,6 +139,7 @@ func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	}
 	if len(kept) > 0 {
 		step := c.Replace(kept)
+		step.Kind, step.Nodes = restart.KindForget, kept.IDs()
 		step.Warnings = append(describeContents(c.lostWithClaims), step.Warnings...)
 		steps = append(steps, step)
 	}

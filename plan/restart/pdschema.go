@@ -29,7 +29,7 @@ func (s *stepBuilder) addFitSchema() (later []Step) {
 		s.pd.Rules = c.Rules
 	}
 	if len(c.BySQL) > 0 {
-		later = append(later, Step{Kind: KindAfter, Commands: c.SQL,
+		later = append(later, Step{Kind: KindRestore, Commands: c.SQL,
 			What: "When their stores run, let TiDB correct PD: " + pdschema.List(c.BySQL),
 			Why:  "PD knows no store with the labels that these rules ask for"})
 	}

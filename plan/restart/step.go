@@ -35,6 +35,8 @@ type Step struct {
 	NeedsClients bool `json:"needs_clients,omitempty"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
+	// Nodes are the ids of the lost nodes that a step of KindForget or KindScaleOut is about.
+	Nodes []string `json:"nodes,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
 }
@@ -80,6 +82,12 @@ const (
 	KindJob Kind = "job"
 	// KindAfter has the operator check the data or delete the backups, when the cluster serves.
 	KindAfter Kind = "after"
+	// KindForget has the operator remove lost nodes from the deployment, with their disks.
+	KindForget Kind = "forget"
+	// KindScaleOut has the operator add nodes in place of the lost ones.
+	KindScaleOut Kind = "scale-out"
+	// KindRestore has the operator revert a temporary step, such as a lower max-replicas.
+	KindRestore Kind = "restore"
 )
 
 // Has tells whether one of the steps is of a kind.
@@ -89,6 +97,15 @@ func Has(steps []Step, k Kind) bool {
 
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
+
+// Reversal returns the steps with which the operator reverts a temporary step; none for others.
+func (p Step) Reversal() []Step {
+	if p.Later == "" {
+		return nil
+	}
+	return []Step{{Kind: KindRestore, What: strings.ToUpper(p.Later[:1]) + p.Later[1:],
+		Commands: []string{p.LaterCommand}}}
+}
 
 // Short returns the short form of Steps, for an operator who uses resume. The command resume
 // replaces all steps from the first request to PD on.

@@ -36,7 +36,7 @@ const maxColumns = 100
 // inside an entry everything goes.
 var mayImport = map[string][]string{
 	"cmd": {"tiup", "internal/kube", "internal/target", "internal/deploy", "resume", "repair",
-		"examine", "cluster", "internal/receipt",
+		"examine", "cluster", "internal/receipt", "internal/closing",
 		"export", "compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
@@ -96,6 +96,8 @@ var mayImport = map[string][]string{
 	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
 		"internal/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.
+	"internal/closing": {"internal/deploy", "plan/restart", "engine/base", "engine/pd/api",
+		"pdstate"},
 	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
 		"engine/base", "pdstate"},
 	"internal/pdmembers": {"internal/deploy", "plan/problem", "pdstate"},

@@ -1,0 +1,75 @@
+// Package closing has the steps that follow resume: the deployment forgets its lost nodes, gets
+// new ones, and PD gets its old replicas back. They can take days, so the package also finds out
+// which of them are still open.
+package closing
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// Order returns the steps in the order in which the operator can paste them. ofNodes are those of
+// the deployment, which end with the scale-in and the scale-out.
+//
+// Only steps for which the applications wait come before the scale-in: until then, a lost PD that
+// returns can take over a store. The scale-out may wait for hardware, and starts new clients, so
+// it follows the other steps.
+func Order(steps, ofNodes []restart.Step) []restart.Step {
+	urgent := 0
+	for i, s := range steps {
+		if s.Kind == restart.KindCounters || s.Kind == restart.KindJob {
+			urgent = i + 1
+		}
+	}
+	rank := func(s restart.Step) int {
+		switch {
+		case s.Kind == restart.KindScaleOut:
+			return 1
+		case s.Kind == restart.KindRestore:
+			return 2
+		case s.Discards:
+			return 3
+		}
+		return 0
+	}
+	all := slices.Insert(slices.Clone(steps), urgent, ofNodes...)
+	slices.SortStableFunc(all, func(a, b restart.Step) int { return cmp.Compare(rank(a), rank(b)) })
+	return all
+}
+
+// Guard puts the command status before each line that can delete or start a lost disk. status
+// fails if such a disk is back. spell adds the flags that reach the hosts to a command.
+func Guard(steps []restart.Step, status advice.Text, spell advice.Speller) (all []restart.Step) {
+	all = []restart.Step{}
+	for _, s := range steps {
+		if s.Run != nil {
+			s.Run = spell(s.Run)
+		}
+		if s.Kind == restart.KindForget || s.Kind == restart.KindScaleOut {
+			s.Commands = []string{spell(status).String() + " && " + strings.Join(s.Commands, " && ")}
+		}
+		if all = append(all, s); s.Kind == restart.KindForget {
+			spell = omitWithout(spell)
+			all = append(all, restart.Step{Run: spell(status),
+				What: "If a lost host ever answers again, run this at once. It also lists open steps"})
+		}
+	}
+	return all
+}
+
+// omitWithout returns a speller that leaves out --without, which fails for a forgotten node.
+func omitWithout(spell advice.Speller) advice.Speller {
+	return func(t advice.Text) advice.Text {
+		t = slices.Clone(spell(t))
+		for i, part := range t {
+			if at := slices.Index(part.Command, advice.Arg{Text: "--without"}); at >= 0 {
+				t[i].Command = slices.Concat(part.Command[:at], part.Command[at+2:])
+			}
+		}
+		return t
+	}
+}
