@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -106,6 +107,8 @@ func (t *lastLines) String() string {
 			return l
 		}
 	}
+	// Behind a jump host, this line of ssh would push the cause out.
+	lines = slices.DeleteFunc(lines, func(l string) bool { return l == "stdio forwarding failed" })
 	return strings.Join(lines[max(0, len(lines)-3):], "; ")
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 
@@ -98,6 +99,25 @@ const (
 	remoteCommand    = "Cannot execute command-line and remote command"
 	noShell          = "the login has ended without running sh"
 )
+
+// signsOfSilence are the only messages, in lower case, which show that a host has not answered: a
+// timeout, no route, or an unknown name. Each other failure may come from a host that is alive, such
+// as one that is still booting.
+var signsOfSilence = []string{"connection timed out", "operation timed out", "no route",
+	"network is unreachable", "host is unreachable", "host is down", "could not resolve hostname",
+	"name or service not known"}
+
+// showsSilence tells whether the message of a failed login is among the signsOfSilence.
+func showsSilence(said string) bool {
+	// ssh waits for a banner once the host has accepted the connection. But behind a jump host, which
+	// ssh calls UNKNOWN, that is how each timeout looks.
+	if strings.Contains(said, "banner exchange") && !strings.Contains(said, "UNKNOWN port") {
+		return false
+	}
+	said = strings.ToLower(said)
+	return slices.ContainsFunc(signsOfSilence,
+		func(sign string) bool { return strings.Contains(said, sign) })
+}
 
 // loginCommand returns the shell command that reaches the host, and whether its program is ssh. %h
 // in Options.Rsh stands for the user and host; without it, they are appended.
@@ -202,14 +222,13 @@ func (s *Session) loginError(said error) error {
 	case has(unknownKey) && !has("changed"):
 		e.Advice = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new "+
 			"hosts: `--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
-	case has(unknownKey): // the host has answered, with another key
-		e.Advice = advice.Say("make ssh %s work, and run the same command again", s.Login())
-	case s.options.Rsh != "":
-		e.Err = ErrUnreachable
+	case s.options.Rsh != "" && !has(unknownKey):
 		e.Advice = advice.Say("make the command of --rsh work, and run the same command again")
 	default:
-		e.Err = ErrUnreachable
 		e.Advice = advice.Say("make ssh %s work, and run the same command again", s.Login())
+	}
+	if s.route.Rsh == "" && showsSilence(said.Error()) {
+		e.Err = ErrUnreachable
 	}
 	return e
 }

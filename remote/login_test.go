@@ -100,6 +100,31 @@ func TestFailedLoginNamesCause(t *testing.T) {
 	}
 }
 
+func TestOnlyListedErrorsMeanSilence(t *testing.T) {
+	const connect, banner = "ssh: connect to host h1 port 22: ",
+		"Connection timed out during banner exchange\nConnection to "
+	const closed = "kex_exchange_identification: Connection closed by remote host"
+	const jump = "channel 0: open failed: connect failed: %s\nstdio forwarding failed\n" + closed +
+		"\nConnection closed by UNKNOWN port 65535"
+	for isSilent, messages := range map[bool][]string{
+		true: {connect + "Connection timed out", connect + "No route to host",
+			connect + "Network is unreachable", "ssh: Could not resolve hostname h1: unknown",
+			banner + "UNKNOWN port 65535 timed out", fmt.Sprintf(jump, "No route to host")},
+		false: {connect + "Connection refused", closed, banner + "10.0.0.1 port 22 timed out",
+			"System is booting up. Unprivileged users are not permitted to log in yet.",
+			"Unable to negotiate with 10.0.0.1 port 22: no matching host key type found",
+			fmt.Sprintf(jump, "Connection refused"), "a message of tomorrow", ""},
+	} {
+		for _, said := range messages {
+			o, _ := standIn(t, "echo '"+said+"' >&2; exit 255")
+			err := remote.NewSession(remote.Parse("h1:/kv"), o).Open(t.Context())
+			if !remote.Unreachable(err) || remote.Refused(err) == isSilent {
+				t.Errorf("%q: %v", said, err)
+			}
+		}
+	}
+}
+
 func TestFarEndKeepsOnlyLostFilesOfRoot(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
