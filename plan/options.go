@@ -18,6 +18,9 @@ type Options struct {
 	FailedStores []uint64
 	// LostNodes are the nodes of a deployment that the operator has left out, for later commands.
 	LostNodes []string
+	// LivingNodes are the stores among them that have answered, so that a later answer is no news.
+	// It is not nil if Forced has living-store, except in the plans of older releases.
+	LivingNodes []string
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind

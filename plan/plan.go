@@ -47,7 +47,8 @@ type Plan struct {
 	Alone        bool     `json:"alone,omitempty"`
 	Mend         *Mended  `json:"mend,omitempty"` // the decisions of a mend; else nil
 	FailedStores []uint64 `json:"failed_stores"`
-	LostNodes    []string `json:"lost_nodes,omitempty"` // from Options.LostNodes
+	LostNodes    []string `json:"lost_nodes,omitempty"`  // from Options.LostNodes
+	LivingNodes  []string `json:"living_nodes,omitzero"` // from Options.LivingNodes
 	// ByHand are the operator's decisions about single regions.
 	ByHand []ByHand `json:"by_hand,omitempty"`
 

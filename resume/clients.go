@@ -16,29 +16,33 @@ import (
 // stopped, because PD still shows a stopped client for a while.
 //
 // If all kept stores are up, an interrupted run has started TiKV already. Then it names no client:
-// the clients may have started after TiKV, as they should.
-func (r *run) findLiveClients(ctx context.Context) (names []string, err error) {
+// the clients may have started after TiKV, as they should. lost counts the named clients on lost
+// hosts.
+func (r *run) findLiveClients(ctx context.Context) (names []string, lost int, err error) {
 	all, err := r.pd.Registered(ctx)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	for _, c := range all {
 		if r.Launcher == nil || !slices.Contains(r.Launcher.Clients, c.Address) {
 			names = append(names, fmt.Sprintf("%s %q", c.Program, c.Address))
 		}
+		if r.Launcher != nil && slices.Contains(r.Launcher.LostClients, c.Address) {
+			lost++
+		}
 	}
 	if len(names) == 0 && len(r.saved.TiFlash) == 0 {
-		return nil, nil
+		return nil, 0, nil
 	}
 	stores, err := r.pd.Stores(ctx)
 	up := func(s api.Store) bool { return s.Reported && s.State == "Up" }
 	if len(filterStores(stores, r.saved.keptStores(), up)) == len(r.saved.keptStores()) {
-		return nil, err // TiKV runs already
+		return nil, 0, err // TiKV runs already
 	}
 	for _, id := range filterStores(stores, r.saved.TiFlash, up) {
 		names = append(names, fmt.Sprintf("TiFlash on store %d", id))
 	}
-	return names, err
+	return names, lost, err
 }
 
 // awaitClients waits until PD shows no client that would work with its state from before the
@@ -48,10 +52,15 @@ func (r *run) awaitClients(ctx context.Context) error {
 		return nil
 	}
 	var live []string
+	var lost int
 	explain := func() string {
 		names := strings.Join(live[:min(len(live), maxNamed)], ", ")
 		if len(live) > maxNamed {
 			names += fmt.Sprintf(" and %d more", len(live)-maxNamed)
+		}
+		if lost == len(live) {
+			return "PD still lists " + names + " of a lost host. You need do nothing: its lease " +
+				"ends within a minute. If it lasts longer, that host is alive, so stop the client"
 		}
 		return "PD shows " + names + ". Stop them, and keep them stopped. PD forgets a stopped " +
 			"client within a minute"
@@ -61,7 +70,7 @@ func (r *run) awaitClients(ctx context.Context) error {
 		waitCondition{what: "waiting until the clients have stopped", unit: "clients",
 			explain: explain,
 			check: func(ctx context.Context) (left int, err error) {
-				live, err = r.findLiveClients(ctx)
+				live, lost, err = r.findLiveClients(ctx)
 				if len(live) > 0 && !said {
 					r.Say("TiKV must not start yet: %s", explain())
 					said = true

@@ -22,6 +22,8 @@ type Launcher struct {
 	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
 	StopClients func(context.Context) error
 	Clients     []string
+	// LostClients are the addresses of the clients on hosts that are left out.
+	LostClients []string
 	// LateClients completes the steps for the clients that people start.
 	LateClients restart.LateClients
 	// HasMoved tells whether a member of PD with this peer URL comes from another deployment.

@@ -40,6 +40,8 @@ type Cluster struct {
 
 	// tikvRelease is "" if someone has replaced the program of a store: tiup cluster patch.
 	tikvRelease string
+	// forgotten are lost nodes that a scale-in has removed from Nodes.
+	forgotten deploy.Nodes
 }
 
 // asideSuffix ends the name of the lock of a scale-out while tiup is not to see it.
@@ -59,9 +61,10 @@ func (c *Cluster) FinishScaleOut() []string {
 // SSHFlags returns the arguments with which ssh reaches a host of the cluster. They leave the rest
 // of the user's configuration in force, and so the check of host keys.
 func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
-	i := slices.IndexFunc(c.Nodes, func(n deploy.Node) bool { return n.Data.Host == at.Host })
+	nodes := slices.Concat(c.Nodes, c.forgotten)
+	i := slices.IndexFunc(nodes, func(n deploy.Node) bool { return n.Data.Host == at.Host })
 	// Behind NAT, several hosts have one name and different ports.
-	exact := slices.IndexFunc(c.Nodes, func(n deploy.Node) bool { return n.Data == at })
+	exact := slices.IndexFunc(nodes, func(n deploy.Node) bool { return n.Data == at })
 	if exact >= 0 {
 		i = exact
 	}
@@ -71,7 +74,7 @@ func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
 	if c.SSHKey != "" {
 		flags = []string{"-i", c.SSHKey}
 	}
-	if port := c.Nodes[i].SSHPort; port != 22 {
+	if port := nodes[i].SSHPort; port != 22 {
 		flags = append(flags, "-p", strconv.Itoa(port))
 	}
 	return flags

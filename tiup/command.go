@@ -75,35 +75,3 @@ func lastError(out []byte) string {
 	}
 	return lastLine
 }
-
-// Unit names a server in systemd.
-type Unit struct {
-	Name string
-	User bool // of systemctl --user
-}
-
-// UnitState says whether systemd would start a server.
-type UnitState struct {
-	// Active: the server runs, or it has crashed and systemd starts it again.
-	Active bool
-	// Enabled: it starts at the next boot.
-	Enabled bool
-}
-
-// State asks the systemd of this machine. If there is none, nothing is active or enabled.
-func (u Unit) State(ctx context.Context) (s UnitState) {
-	args := []string{"show", "--property=ActiveState,UnitFileState", u.Name}
-	if u.User {
-		args = append(args, "--user")
-	}
-	out, _ := exec.CommandContext(ctx, "systemctl", args...).Output()
-	for line := range strings.FieldsSeq(string(out)) {
-		switch line {
-		case "ActiveState=active", "ActiveState=activating", "ActiveState=reloading":
-			s.Active = true
-		case "UnitFileState=enabled":
-			s.Enabled = true
-		}
-	}
-	return s
-}

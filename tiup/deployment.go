@@ -3,11 +3,9 @@ package tiup
 import (
 	"context"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
@@ -16,12 +14,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// deployment implements deploy.Deployment for a cluster that tiup manages. The tool does not stop
-// TiKV and PD for a repair: it prints the tiup commands, and the operator runs them. tiup stores no
-// state of a repair, so State, KeepResume and Close do nothing.
+// deployment implements deploy.Deployment and deploy.Systemd for a cluster that tiup manages. tiup
+// stores no state of a repair, so KeepResume and Close do nothing.
 type deployment struct {
 	*Cluster
 	console deploy.Console
+	// units has the nodes whose hosts have answered AskUnits.
+	units map[deploy.Node]deploy.Unit
 }
 
 // Open returns the cluster with this name.
@@ -30,7 +29,7 @@ func Open(fs base.FS, name string, console deploy.Console) (deploy.Deployment, e
 	if err != nil {
 		return nil, err
 	}
-	return deployment{c, console}, nil
+	return deployment{Cluster: c, console: console, units: map[deploy.Node]deploy.Unit{}}, nil
 }
 
 func (d deployment) Topology() deploy.Topology {
@@ -38,7 +37,13 @@ func (d deployment) Topology() deploy.Topology {
 		Flag: advice.Flag{Name: "tiup", Value: d.Name}}
 }
 
-func (deployment) State() deploy.State { return deploy.State{} }
+var _ deploy.Systemd = deployment{}
+
+func (d deployment) State() deploy.State {
+	return deploy.State{Running: d.Nodes.Where(func(n deploy.Node) bool { return d.units[n].Runs })}
+}
+
+func (d deployment) Recall(nodes deploy.Nodes) { d.forgotten = nodes }
 
 func (deployment) KeepResume(context.Context, []byte) error { return nil }
 
@@ -67,65 +72,6 @@ func (d deployment) Curl(deploy.Node) string {
 	}
 	return "curl --cacert " + advice.Quote(d.CACert) + " --cert " + advice.Quote(d.Cert) +
 		" --key " + advice.Quote(d.Key)
-}
-
-// askUnit asks the host of a server for the state of its systemd unit.
-var askUnit = ask.New("tiup/unit",
-	func(_ *ask.Local, ctx context.Context, u Unit) (UnitState, error) { return u.State(ctx), nil })
-
-// Stop stops nothing itself. It fails if the systemd unit of a server in s.Nodes is active. The
-// lock of the data directory would not show that: a server in a crash loop holds no lock most of
-// the time. systemd would start it as soon as the repair is done.
-//
-// If the command covers all remaining stores (s.Whole), Stop also warns of units that start at
-// boot.
-func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, error) {
-	stores, err := d.console.Reach(s.Nodes)
-	if err != nil {
-		return deploy.Change{}, err
-	}
-	states := make([]UnitState, len(stores))
-	err = ask.Each(ctx, stores, ask.InTurn,
-		func(ctx context.Context, i int, at ask.Store) (err error) {
-			name := s.Nodes[i].Unit()
-			states[i], err = askUnit.Of(ctx, at, Unit{Name: name, User: d.UserUnits})
-			return err
-		})
-	if err != nil {
-		return deploy.Change{}, err
-	}
-	state := func(n deploy.Node) UnitState { return states[slices.Index(s.Nodes, n)] }
-	active := s.Nodes.Where(func(n deploy.Node) bool { return state(n).Active })
-	if len(active) > 0 {
-		return deploy.Change{}, &base.Error{Class: base.ErrInUse, Op: d.console.Command,
-			Reason: "systemd keeps these servers running: " + strings.Join(active.IDs(), ", ") +
-				"; nothing was written"}
-	}
-	enabled := s.Nodes.Where(func(n deploy.Node) bool { return state(n).Enabled })
-	if len(enabled) > 0 && s.Whole {
-		d.console.Warn("a reboot would start servers too early. To prevent it:\n  %s",
-			d.Command("disable", enabled))
-	}
-	return deploy.Change{}, nil
-}
-
-// AdviseStop returns the tiup commands with which the operator stops the servers. If the command
-// covers all remaining stores (s.Whole), they stop and disable the clients and the servers, except
-// those in s.Out. Otherwise they stop only the servers that the operator has named.
-func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
-	// Clients, such as TiDB, get separate commands, because tiup aborts a command at a host that
-	// does not answer.
-	left := d.Nodes.Without(s.Out)
-	lines := slices.Concat(d.change(left.Of(deploy.Clients...), "stop", "disable").Commands,
-		d.change(left.Of(deploy.Servers...), "stop", "disable").Commands)
-	if !s.Whole {
-		lines = d.change(s.Named, "stop").Commands
-	}
-	if d.Locked { // tiup stops nothing while an unfinished scale-out has its lock
-		lines = slices.Insert(lines, 0, d.Unlock())
-	}
-	return advice.Words("stop the servers with these lines, and run the same command again\n    " +
-		strings.Join(lines, "\n    "))
 }
 
 // change returns the change that runs "tiup cluster VERB" on the nodes, for each verb in turn.

@@ -40,10 +40,29 @@ func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
 			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
 }
 
+// Shelve puts a data directory beside the directories that a scale-in deletes.
+func (d deployment) Shelve(nodes deploy.Nodes, suffix string) (commands []string) {
+	for _, n := range nodes {
+		beside := n.Data.Dir
+		if strings.HasPrefix(beside, n.Deploy+"/") {
+			beside = n.Deploy
+		}
+		commands = append(commands,
+			d.onHost(n, "mv -T "+advice.Quote(n.Data.Dir)+" "+advice.Quote(beside+suffix)))
+	}
+	return commands
+}
+
+// RestoreMember sets all present files aside. A second call fails before it changes anything.
+func (d deployment) RestoreMember(n deploy.Node, kept string) string {
+	return d.onHost(n, "cd "+advice.Quote(n.Data.Dir)+" && test -d "+advice.Quote(kept+"/member")+
+		" && "+setAside(".")+" && mv old.*/"+advice.Quote(kept)+"/* .")
+}
+
 // onHost returns the command that runs a script on the host of a node.
-func (d deployment) onHost(n deploy.Node, script string) string {
+func (d deployment) onHost(n deploy.Node, script string, sshFlags ...string) string {
 	line := "ssh"
-	for _, word := range append(d.SSHFlags(n.Data), n.Data.Login(), script) {
+	for _, word := range append(append(sshFlags, d.SSHFlags(n.Data)...), n.Data.Login(), script) {
 		line += " " + advice.Quote(word)
 	}
 	return line

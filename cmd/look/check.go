@@ -188,7 +188,7 @@ func (a *App) prepareCheck(dirs []string, o checkArgs, safePoint string) (*check
 	c.givenDirs, c.deployment = a.names(dirs), a.Nodes
 	o.Joined = c.isCluster(o.Release) // the results of the stores will be compared
 	o.Installed = c.findInstalled()
-	// Live is set on Kubernetes, where servers may still run during a check.
+	// Live is set if servers may still run during a check.
 	if live := c.deployment.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
 	}
@@ -234,7 +234,7 @@ func (c *checkRun) isCluster(release string) bool {
 	// The deployment has no other server.
 	case len(c.deployment.Stores) == 1 && len(c.deployment.PDs) == 0:
 		return true
-	case c.deployment.Live != nil: // on Kubernetes, PD may run, or other nodes may be gone
+	case c.deployment.Live != nil: // PD may run, or other nodes may be gone
 		return c.deployment.Live.PDRuns || c.deployment.Gone.Class != nil
 	}
 	return false

@@ -14,9 +14,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// Live describes a cluster on Kubernetes at the time of a check. There, only a repair stops the
-// servers. So check meets servers that run, and others that crash and restart again and again. For
-// any other cluster, the Live is nil; all methods accept that.
+// Live describes a cluster whose supervisor is at work during a check: Kubernetes, or systemd with
+// active units. So check meets servers that run, and others that crash and restart again and again.
+// For any other cluster, the Live is nil; all methods accept that.
 type Live struct {
 	// Running are the directories of the servers that run, and have not just crashed.
 	Running []string

@@ -26,8 +26,11 @@ func (c *checkRun) adviseRevival() advice.Text {
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = advice.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
 	}
+	if c.deployment.cluster.StopsServers() { // under tiup, resume prints the lines for that
+		goneServers = joinAdvice(goneServers, c.deployment.Live.adviseStop())
+	}
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
-		joinAdvice(goneServers, c.deployment.Live.adviseStop()), c.resumeCommand())
+		goneServers, c.resumeCommand())
 }
 
 // lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.

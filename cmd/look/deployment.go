@@ -40,7 +40,7 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	for _, n := range stores {
 		a.Nodes.IDs[n.Data.String()] = n.ID()
 	}
-	if t.IsCheck() && t.StopsServers() {
+	if t.IsCheck() && t.MayRun() {
 		state := t.State()
 		a.Nodes.Live = &Live{Running: state.Running.Dirs(), Holds: state.Holds,
 			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}

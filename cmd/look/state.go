@@ -72,7 +72,7 @@ type Nodes struct {
 	Excluded bool
 	// TiFlashNodes is the number of TiFlash's nodes.
 	TiFlashNodes int
-	// Live tells the command check which servers are running. It is set only on Kubernetes.
+	// Live tells the command check which servers are running. It is nil if none can run.
 	Live *Live
 
 	// cluster is the deployment itself.

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
@@ -67,6 +68,9 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 
 // runDeployed finds the directories of a command, stops their servers if it writes, and runs it.
 func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []string) error) error {
+	if _, err := parseForce(*listFlag(cmd, "force")); err != nil { // before any server stops
+		return err
+	}
 	d, err := a.openDeployment(cmd)
 	if err != nil {
 		return err
@@ -80,7 +84,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	if err := a.SetHostFlag(d.Topology().Flag); err != nil {
 		return err
 	}
-	t := target.New(d, requestOf(cmd, args), a.targetEnv(cmd))
+	t := target.New(d, a.requestOf(cmd, args), a.targetEnv(cmd))
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.RouteTo, t.Shorten
 	ctx := cmd.Context()
 	if err := t.Select(ctx); err != nil {
@@ -128,10 +132,7 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 			}
 			return yes, err
 		},
-		Reach: func(nodes deploy.Nodes) ([]ask.Store, error) {
-			places, err := a.Reach(nodes.Dirs())
-			return a.AtAll(places), err // a handle for calls to each directory
-		}}
+		Reach: func(nodes deploy.Nodes) []ask.Store { return a.AtAll(a.TryReach(nodes.Dirs())) }}
 	if f := cmd.Flag("kube"); f.Changed {
 		return kube.Open(cmd.Context(), a.FS, f.Value.String(), c)
 	}
@@ -148,14 +149,30 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	if t.LeavesServersHeld() && !a.ResultSays(advice.Program+" resume") {
 		a.Say("the servers stay stopped until you type: %s", t.Command("resume"))
 	}
+	a.showDisabledUnits(ctx, err)
 	if next := t.AdviseOn(ctx, console.ClassOf(err), err); next != nil {
 		return advise(err, next)
 	}
 	return err
 }
 
+// showDisabledUnits ends the output with the way to enable units, unless it has one already.
+func (a *app) showDisabledUnits(ctx context.Context, err error) {
+	leadsOn := func(command string) bool { return a.ResultSays(advice.Program + " " + command) }
+	if leadsOn("resume") || a.deployed.IsCheck() && leadsOn("recover") ||
+		a.ResultSays("tiup cluster enable") {
+		return
+	}
+	mayStart := err == nil || errors.Is(err, base.ErrDeclined) || resume.FoundNoRepair(err)
+	if steps := a.deployed.StepsForDisabledUnits(ctx, mayStart); len(steps) > 0 {
+		var d console.Doc
+		d.Section("systemd").Append(look.RestartDoc(steps))
+		a.ShowDoc(&d)
+	}
+}
+
 // requestOf returns a command line as a value.
-func requestOf(cmd *cobra.Command, args []string) target.Request {
+func (a *app) requestOf(cmd *cobra.Command, args []string) target.Request {
 	has := cmd.Flags().Changed
 	return target.Request{Command: cmd.Name(), Args: args,
 		Without:       *listFlag(cmd, "without"),
@@ -164,7 +181,7 @@ func requestOf(cmd *cobra.Command, args []string) target.Request {
 		Force:         *listFlag(cmd, "force"),
 
 		DryRun: isSet(cmd, "dry-run"), Space: isSet(cmd, "space"),
-		Checksums: isSet(cmd, "checksums"),
+		Checksums: isSet(cmd, "checksums"), Asks: a.Answers && !isSet(cmd, "yes"),
 
 		HasPD: has("pd"), HasFor: has("for"), HasAnswer: has("answer"), HasPlan: has("plan"),
 
@@ -236,12 +253,12 @@ func (c targetConsole) LogError(what string, err error) { c.Log.Info(what, "erro
 
 func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(look.RestartDoc(steps)) }
 
-func (c targetConsole) ConfirmStop(stop deploy.Change) error {
+func (c targetConsole) ConfirmStop(stop deploy.Change, question string) error {
 	if err := checkToTS(c.cmd); err != nil {
 		return err
 	}
 	c.showChanges(c.cmd.Name()+" first makes these changes. No data changes yet:", stop)
-	return c.confirm(c.cmd.Name(), "Stop these servers?", isSet(c.cmd, "yes"))
+	return c.confirm(c.cmd.Name(), question, isSet(c.cmd, "yes"))
 }
 
 // checkToTS finds a wrong --to-ts. The command would find it only after its servers have stopped.

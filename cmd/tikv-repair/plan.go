@@ -70,7 +70,7 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
 		AllocID: o.allocID, Winners: map[uint64]uint64{}}
 	if a.deployed != nil {
-		out.LostNodes = a.deployed.LeftOut.IDs()
+		out.LostNodes, out.LivingNodes = a.deployed.LeftOut.IDs(), a.deployed.ListLivingNodes()
 	}
 	if err := o.released.applyTo(&out); err != nil {
 		return out, nil, err

@@ -42,6 +42,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
 	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
+	f.Var(new(console.List), "force", "accept this `problem`: living-store")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "show the steps, and send nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)

@@ -125,7 +125,7 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 			pd.refuse, pd.asked = n+1, nil // the run ends before the replicas are complete
 		}
 	}
-	p.want(3, "resume", `PD shows TiCDC "h3:8300". Stop`, "TiDB has not started")
+	p.want(3, "resume", `TiCDC "h3:8300" of a lost host`, "TiDB has not started")
 	inOrder(t, p.ran(), "stop"+allClients, "stop"+allClients, "disable"+allClients, "DELETE",
 		"stop"+allClients, "disable"+allClients, tikvStarts, tidbStarts, addReplicas)
 

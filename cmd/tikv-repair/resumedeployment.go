@@ -52,6 +52,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	case err != nil:
 		return res, err
 	case res.State == resume.StateDone:
+		cluster.NoteStart()
 		l.finish(ctx, res)
 	}
 	return res, nil

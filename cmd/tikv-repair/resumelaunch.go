@@ -56,11 +56,12 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	t, state := l.deployed, l.deployed.State()
 	launcher := &resume.Launcher{
 		// Facts about the deployment.
-		Stores:    len(t.Nodes.Of(deploy.TiKV)),
-		Clients:   l.clients.IDs(),
-		Holds:     state.Holds,
-		PDStarted: state.HasStarted(deploy.PD),
-		Kept:      state.Resume, // the progress that an earlier resume has saved with Keep
+		Stores:      len(t.Nodes.Of(deploy.TiKV)),
+		Clients:     l.clients.IDs(),
+		LostClients: t.LeftOut.Of(deploy.Clients...).IDs(),
+		Holds:       state.Holds,
+		PDStarted:   state.HasStarted(deploy.PD),
+		Kept:        state.Resume, // the progress that an earlier resume has saved with Keep
 		LateClients: restart.LateClients{HasTiCDC: len(t.Nodes.Of(deploy.CDC)) > 0,
 			EmptyTiFlash: t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))},
 
@@ -90,7 +91,11 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	return launcher
 }
 
+// stopClients also stops the lost servers that answer, because these could serve old data.
 func (l *launch) stopClients(ctx context.Context) error {
+	if err := l.deployed.StopLostServers().Run(ctx); err != nil {
+		return err
+	}
 	err := l.deployed.StopClients(l.clients).Run(ctx)
 	if err == nil || ctx.Err() != nil {
 		return err
@@ -146,8 +151,8 @@ func (l *launch) showPreview(steps []restart.Step) {
 	const title = "resume makes these changes, each at its moment:"
 	switch {
 	case restart.Has(steps, restart.KindStart):
-		addChanges(d.Section(title), t.StopClients(l.clients), l.startPD(), t.Start(l.stores),
-			startTiDB, l.finalChange(steps))
+		addChanges(d.Section(title), t.StopLostServers(), t.StopClients(l.clients), l.startPD(),
+			t.Start(l.stores), startTiDB, l.finalChange(steps))
 	case restart.Has(steps, restart.KindStartClients):
 		addChanges(d.Section(title), l.startPD(), startTiDB, l.finalChange(steps))
 	}

@@ -40,6 +40,7 @@ func newProd(t *testing.T, pdURL string) prod {
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
+	p.program("sudo", `[ $1 != -n ] || shift; exec "$@"`)
 	meta := `
 topology:
   pd_servers:
@@ -127,10 +128,8 @@ func TestTiupRefuses(t *testing.T) {
 	p.want(10, "compare --without h3", "add: --without h2:4")
 
 	p.program("systemctl", `[ $3 = tikv-2.service ] && echo ActiveState=activating`)
-	p.want(11, recoverProd, "keeps these servers running: h1:2",
-		"tiup cluster stop prod -y -N h1:4000 tiup cluster disable prod -y -N h1:4000 "+
-			"tiup cluster stop prod -y -N h1:2379,h1:1,h1:2 "+
-			"tiup cluster disable prod -y -N h1:2379,h1:1,h1:2")
+	p.want(11, recoverProd, "keeps these servers running: h1:2", "may not run systemctl",
+		"ssh -t tidb@h1 'set -- pd-2379 tikv-1 tikv-2 tidb-4000; sudo systemctl disable --now")
 	p.want(11, "tombstone --regions 6 h1:2", "again tiup cluster stop prod -y -N h1:2")
 	if p.ran() != "" {
 		t.Errorf("tiup has run: %s", p.ran())

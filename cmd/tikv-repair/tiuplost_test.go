@@ -28,7 +28,8 @@ func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
 	spares := func(status int, line string, texts ...string) string {
 		t.Helper()
 		out, tried := p.want(status, line, append(texts, "left out: h2, h3 (lost at recover-")...)
-		if !slices.Equal(tried, []string{"h1"}) || strings.Contains(out, "--without") {
+		asksAgain := slices.Contains([]string{"check", "status", "resume"}, strings.Fields(line)[0])
+		if slices.Equal(tried, []string{"h1"}) == asksAgain || strings.Contains(out, "--without") {
 			t.Errorf("%s has tried %s:\n%s", line, tried, out)
 		}
 		return out
@@ -91,7 +92,8 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 	const lock, recover = prodDir + ".scale-out.yaml", recoverProd
 	const unlock = "mv " + lock + " " + lock + ".aside"
 	p.program("systemctl", `echo ActiveState=active`)
-	p.want(11, recover, unlock+" tiup cluster stop", "-N h1:2379,h1:3379,h1:3380,h1:1,h1:2 ")
+	p.want(11, recover+" --yes", "pd-2379 router-3379 resource-manager-3380 tikv-1 tikv-2 tidb")
+	p.want(11, "mend h1:1", unlock+" tiup cluster stop")
 	p.program("systemctl", "")
 	out, _ := p.want(0, recover, "left out: h1:6 (a scale-out has yet to start them)")
 	if strings.Contains(out, "Start PD as usual") {

@@ -1,8 +1,8 @@
 // Package deploy is what the commands know of the tool that runs a cluster: which servers exist,
 // and how to reach, stop and start them. Packages tiup and internal/kube implement it.
 //
-// The two differ in who stops the servers. With tiup, the operator does that before a repair. On
-// Kubernetes, the repair stops the pods itself, and holds them stopped until the command resume.
+// The two differ in how servers stay stopped. With tiup, their units are disabled: see Systemd. On
+// Kubernetes, the repair holds the pods until the command resume, and records that in the cluster.
 // "Clients" are the servers that use TiKV, such as TiDB.
 package deploy
 
@@ -121,9 +121,9 @@ type Topology struct {
 	Source string
 }
 
-// State is what a deployment itself knows of a repair. It is zero if people stop the servers.
+// State is what a deployment itself knows of a repair. tiup knows only Running.
 type State struct {
-	// Stops is true if this program can stop the servers. People then need not stop them first.
+	// Stops is true if each command that writes stops its servers, and holds them until resume.
 	Stops bool
 	// Running are the servers that run, and have not just crashed.
 	Running Nodes
@@ -157,6 +157,8 @@ type Scope struct {
 	Named Nodes
 	// Whole is true if Nodes has all stores that are not in Out.
 	Whole bool
+	// IsRepair: the command is recover or reset.
+	IsRepair bool
 }
 
 // Change is a change of a deployment. The zero value changes nothing.
@@ -184,8 +186,9 @@ type Console struct {
 	Say, Warn func(format string, args ...any)
 	// Ask asks a question that --yes does not answer. Without a terminal, the answer is no.
 	Ask func(question string) (bool, error)
-	// Reach returns the data directories of some nodes.
-	Reach func(Nodes) ([]ask.Store, error)
+	// Reach returns the data directories of some nodes. If a host does not answer, each question to
+	// its directories fails.
+	Reach func(Nodes) []ask.Store
 }
 
 // ErrNoVolume is among the causes of an error of Route if the data directory does not exist.

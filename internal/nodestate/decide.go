@@ -83,7 +83,7 @@ func (d *decision) isStillLost(n deploy.Node) bool {
 	// ever.
 	assumedAbsent := !wasSeen && (n.Role == deploy.TiKV || n.Role == deploy.PD)
 	switch {
-	case d.Last.InPlace || assumedAbsent || sight.Empty:
+	case d.Last.InPlace || assumedAbsent || sight.Empty || d.hasLostStore(n):
 		return true
 	case remote.Unreachable(sight.Err): // a broken link may hide a new server
 		return !sight.HasAnswered
@@ -91,6 +91,8 @@ func (d *decision) isStillLost(n deploy.Node) bool {
 		return false
 	case n.Role == deploy.TiKV: // a later store has a higher id than all in the repair's plan
 		return !sight.Runs && sight.Store <= d.Last.Highest
+	case n.Role == deploy.PD && d.isMember(n), n.Role != deploy.PD && d.hasNewStoreOn(n.Host):
+		return false
 	}
 	return d.Last.BindsIfReturned
 }

@@ -49,6 +49,7 @@ var sights = map[string]Sight{
 	"new":     {Store: 99, Cluster: clusterID},
 	"later":   {Store: 99, Cluster: clusterID, HasReplicas: true},
 	"alien":   {Store: 98, Cluster: 1, HasReplicas: true},
+	"twin":    {Store: storeID, Cluster: 1, HasReplicas: true},
 	"empty":   {Empty: true},
 	"noclaim": {Err: errors.Join(remote.ErrUnreachable, deploy.ErrNoVolume)},
 	"nomount": {Err: errors.Join(remote.ErrUnreachable, deploy.ErrNoMount)},
@@ -69,9 +70,15 @@ var statements = map[string]func(f *Facts){
 	"nopd":    func(f *Facts) { f.PD = pdstate.Summary{} },
 	"lost": func(f *Facts) {
 		f.Last.LastRepair = steps.LastRepair{ID: "r", LostNodes: f.Nodes[:1].IDs(),
-			FailedStores: []uint64{storeID}, Highest: storeID, InPlace: true}
+			FailedStores: []uint64{storeID}, Highest: storeID, ClusterID: clusterID, InPlace: true}
 	},
-	"ran":     func(f *Facts) { f.Last.InPlace = false },
+	"ran":       func(f *Facts) { f.Last.InPlace, f.Last.Started = false, true },
+	"accepted":  func(f *Facts) { f.Last.LivingNodes = f.Last.LostNodes },
+	"forgotten": func(f *Facts) { f.Forgotten, f.Nodes = f.Nodes[:1], f.Nodes[1:] },
+	"restored":  func(f *Facts) { f.KeptPD = f.PD },
+	"replaced": func(f *Facts) {
+		f.KeptPD.Stores = []pdstate.Store{{ID: 99, Address: f.Nodes[0].Advertised}}
+	},
 	"discard": func(f *Facts) { f.Last.InPlace, f.Last.Discarded = false, true },
 	"undone":  func(f *Facts) { f.Last.InPlace, f.Last.Undone = false, true },
 	"status":  func(f *Facts) { f.Last.BindsIfUndone = true },
@@ -114,7 +121,7 @@ lost               L    L    L     L      L   L     L     L     L       L       
 lost+id            L    L    L     L      L   L     L     L     L       L       L      L   L
 lost+failed        F    F    F     F      F   F     F     F     F       F       F      F   F
 lost+named         .    .    .     .      .   .     .     E     E       M       S      B   B
-lost+ran           L    .    L     L      .   .     .     L     L       L       L      B   L
+lost+ran           L    L    L     L      .   .     .     L     L       L       L      B   L
 lost+ran+failed    F    F    F!    F      F   F!    F     F     F       F       F      F!  F!
 lost+discard       .    .    .     .      .   .     .     L     L       L       L      B   L
 lost+undone        .    .    .     .      .   .     .     E     E       M       S      B   B

@@ -15,6 +15,8 @@ import (
 type Facts struct {
 	// Nodes are all servers of the deployment.
 	Nodes deploy.Nodes
+	// Forgotten are nodes that the last repair has given up, and that are no longer among Nodes.
+	Forgotten deploy.Nodes
 	// OutsideHold are the nodes that the repair in progress leaves out.
 	OutsideHold deploy.Nodes
 
@@ -22,6 +24,9 @@ type Facts struct {
 	Last     LastRepair
 	// PD is zero if PD cannot tell, or was not asked.
 	PD pdstate.Summary
+	// KeptPD is the same from only the members that the last repair has kept. Lost members that are
+	// back may have formed a second PD.
+	KeptPD pdstate.Summary
 	// Seen has the nodes that the run has tried to reach.
 	Seen map[deploy.Node]Sight
 }
@@ -45,6 +50,8 @@ type LastRepair struct {
 	steps.LastRepair
 	// Discarded: the stores have no backup of it, so only a note on the control host knows it.
 	Discarded bool
+	// Started: TiKV is known to have run on a repaired store, so undo is impossible.
+	Started bool
 	// BindsIfUndone is set for the commands about its backup. They leave out the nodes that took no
 	// part in it, although these no longer count as lost.
 	BindsIfUndone bool
@@ -72,6 +79,8 @@ type Sight struct {
 	Empty bool
 	// HasJoinFile: a member of PD has begun to join.
 	HasJoinFile bool
+	// BeforeRevivals names the directories in which revivals of PD have kept the old files.
+	BeforeRevivals []string
 	// Obstacle says why the look has failed, if that is no damage. A missing key is an example.
 	Obstacle string
 

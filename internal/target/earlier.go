@@ -18,24 +18,28 @@ import (
 
 // lookForLastRepair looks at nodes, and adds the last repair to the facts.
 func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
-	note := c.readNote()
+	note, forgotten := c.readNote()
+	if len(forgotten) > 0 {
+		c.facts.Forgotten = forgotten
+		c.systemd.Recall(forgotten)
+	}
 	c.notedLost = c.nodesLostAt(note).Without(c.Named())
-	last := c.findLastRepair(ctx, nodes)
+	last, started := c.findLastRepair(ctx, nodes)
 	discarded := isBackupDiscarded(note, last)
 	switch {
 	case !discarded && c.IsEntire():
 		c.writeNote(last)
 	case discarded && note.ID != "":
 		// Only the note still knows the repair, and it cannot rule out that TiKV has run since.
-		last = note
+		last, started = note, !note.InPlace
 		last.InPlace = false
 	}
-	c.facts.Last = nodestate.LastRepair{LastRepair: last, Discarded: discarded,
+	c.facts.Last = nodestate.LastRepair{LastRepair: last, Discarded: discarded, Started: started,
 		BindsIfUndone: slices.Contains(backupCommands, c.request.Command),
 		// Under tiup, resume takes a returned member of PD back itself, if it needs one. On
 		// Kubernetes, the hold records the lost nodes instead, and new servers get their names.
 		BindsIfReturned: !c.StopsServers() && slices.Contains(afterRepair, c.request.Command)}
-	if !discarded && !last.InPlace { // TiKV may have run, and new stores may have replaced these
+	if !last.InPlace { // TiKV may have run, and new stores may have replaced these
 		c.look(ctx, c.nodesLostAt(last).Of(deploy.TiKV).Where(c.wasTried), openStore)
 	}
 }
@@ -43,11 +47,12 @@ func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
 // findLastRepair returns the newest repair that the stores know. To avoid a wait for dead hosts, it
 // first skips the nodes that the note calls lost. It tries them only if the other stores do not
 // confirm the note.
-func (c *Cluster) findLastRepair(ctx context.Context, nodes deploy.Nodes) steps.LastRepair {
+func (c *Cluster) findLastRepair(ctx context.Context,
+	nodes deploy.Nodes) (last steps.LastRepair, started bool) {
 	survivors := nodes.Without(c.notedLost)
-	last := c.askForLastRepair(ctx, survivors)
+	last, started = c.askForLastRepair(ctx, survivors)
 	if c.confirmsNote(last) || len(survivors) == len(nodes) {
-		return last
+		return last, started
 	}
 	return c.askForLastRepair(ctx, nodes)
 }
@@ -72,9 +77,9 @@ var askLastRepair = ask.New("deploy/last-repair",
 	})
 
 // askForLastRepair looks at nodes, and returns the newest repair that any of their stores knows.
-// Its ID is "" if there is none.
-func (c *Cluster) askForLastRepair(ctx context.Context, nodes deploy.Nodes) steps.LastRepair {
-	var last steps.LastRepair
+// Its ID is "" if there is none. started says that TiKV has run since on at least one store.
+func (c *Cluster) askForLastRepair(ctx context.Context,
+	nodes deploy.Nodes) (last steps.LastRepair, started bool) {
 	c.look(ctx, nodes, listDir)
 	stores := nodes.Of(deploy.TiKV)
 	endpoints, _ := c.env.Connect(stores.Dirs())
@@ -89,9 +94,10 @@ func (c *Cluster) askForLastRepair(ctx context.Context, nodes deploy.Nodes) step
 	for i, o := range answers {
 		if o.Err == nil && o.Answer.ID == last.ID {
 			last.LostStores = slices.DeleteFunc(last.LostStores, stores[i].HasAddress)
+			started = started || last.ID != "" && !o.Answer.InPlace && !o.Answer.Undone
 		}
 	}
-	return last
+	return last, started
 }
 
 func (c *Cluster) nodesLostAt(last steps.LastRepair) deploy.Nodes {

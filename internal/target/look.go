@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -47,6 +49,8 @@ func (d Dir) look(_ context.Context, how depth) (s nodestate.Sight, _ error) {
 	s.Empty = !slices.ContainsFunc(names,
 		func(name string) bool { return name == "db" || name == "tablets" || name == "member" })
 	s.HasJoinFile = slices.Contains(names, "join")
+	s.BeforeRevivals = slices.DeleteFunc(names,
+		func(name string) bool { return !strings.HasPrefix(name, resume.KeptPrefix) })
 	if s.Empty || how == listDir {
 		return s, nil
 	}

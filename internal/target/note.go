@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
@@ -21,9 +22,13 @@ import (
 // After discard, the stores no longer know these nodes, and only the note does. A noted node that
 // answers and has data then counts as a part of the cluster again.
 type lostNote struct {
-	// Topology is a hash of the deployment's nodes. If these change, readNote ignores the note.
+	// Topology is a hash of the deployment's nodes. If these change, only Nodes still counts.
 	Topology string
 	steps.LastRepair
+	// Nodes are the lost nodes of the cluster at Source. After a scale-in, nothing else knows the
+	// way to their hosts.
+	Source string
+	Nodes  deploy.Nodes
 }
 
 // noteFile returns the path and the Topology of the lostNote. The path is "" if there is no cache.
@@ -34,28 +39,42 @@ func (c *Cluster) noteFile(cache string) (file, topology string) {
 	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, c.Source, c.Nodes.IDs())))
 }
 
-func (c *Cluster) readNote() steps.LastRepair {
+// readNote returns the noted repair, and the lost nodes that the deployment has forgotten.
+func (c *Cluster) readNote() (last steps.LastRepair, forgotten deploy.Nodes) {
 	file, topology := c.noteFile(c.env.CacheDir)
 	const maxSize = 1 << 20
 	b, err := base.ReadText(c.env.FS, file, maxSize)
-	if err != nil {
-		return steps.LastRepair{}
+	var note lostNote
+	if err != nil || json.Unmarshal(b, &note) != nil {
+		return last, nil
 	}
-	var n lostNote
-	if err := json.Unmarshal(b, &n); err != nil || n.Topology != topology {
-		return steps.LastRepair{}
+	if note.Topology == topology {
+		last = note.LastRepair
 	}
-	return n.LastRepair
+	if note.Source == c.Source && c.systemd != nil {
+		forgotten = note.Nodes.Without(note.Nodes.Named(c.Nodes.IDs()...))
+	}
+	return last, forgotten
+}
+
+// NoteStart notes that TiKV has started. If the repaired stores are silent later, the note then
+// still shows that a returned store must not serve.
+func (c *Cluster) NoteStart() {
+	if last := c.facts.Last.LastRepair; last.InPlace && c.IsEntire() {
+		last.InPlace = false
+		c.writeNote(last)
+	}
 }
 
 // writeNote saves last as the lostNote. It writes nothing if neither last nor the old note has a
 // lost node. An error is only logged, because the stores have the same facts until discard.
 func (c *Cluster) writeNote(last steps.LastRepair) {
 	file, topology := c.noteFile(c.env.CacheDir)
-	if file == "" || len(c.nodesLostAt(last))+len(c.notedLost) == 0 {
+	lost := nodestate.LostAt(last, slices.Concat(c.Nodes, c.facts.Forgotten))
+	if file == "" || len(lost)+len(c.notedLost) == 0 {
 		return
 	}
-	note := lostNote{topology, last}
+	note := lostNote{topology, last, c.Source, lost}
 	if err := note.save(c.env.FS, file); err != nil {
 		c.env.LogError("lost nodes not noted", err)
 	}
@@ -75,8 +94,9 @@ func (n lostNote) save(fs base.FS, file string) error {
 // RouteTo returns the way to a host. If a repair has given up all stores and members on that host,
 // RouteTo tells the deployment not to wait long for it.
 func (c *Cluster) RouteTo(ctx context.Context, at remote.Address) (remote.Route, error) {
-	on := c.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	lost := append(c.States.In(nodestate.Lost, nodestate.OutsideRepair), c.notedLost...)
+	on := append(c.Nodes.Of(deploy.TiKV, deploy.PD), c.facts.Forgotten...).Named(at.Host)
+	lost := slices.Concat(c.States.In(nodestate.Lost, nodestate.OutsideRepair), c.notedLost,
+		c.facts.Forgotten)
 	allLost := len(on) > 0 && len(on.Without(lost)) == 0
 	return c.Route(ctx, at, allLost)
 }

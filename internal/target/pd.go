@@ -7,7 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -21,6 +23,8 @@ import (
 type member struct {
 	// State is stopped, running, empty or broken. It is "" if the member has not answered.
 	State resume.MemberState
+	// refusal is set if its host answers, and does not let the run ask.
+	refusal error
 	// Installed is true if the host has pd-server, and its configuration file if it needs one.
 	Installed bool
 }
@@ -34,8 +38,7 @@ var askMember = ask.New("deploy/member",
 		return m, err
 	})
 
-// askMembers asks nodes of PD for their state. A node that does not answer, or answers with an
-// error, has no entry in the result.
+// askMembers asks nodes of PD for their state. A node that does not tell it has the State "".
 func (c *Cluster) askMembers(ctx context.Context, nodes deploy.Nodes) map[deploy.Node]member {
 	dirs, _ := c.env.Connect(nodes.Dirs())
 	servers := map[string]resume.Server{}
@@ -46,6 +49,8 @@ func (c *Cluster) askMembers(ctx context.Context, nodes deploy.Nodes) map[deploy
 	for i, o := range askMember.Try(ctx, dirs, servers) {
 		if o.Err == nil {
 			all[nodes[i]] = o.Answer
+		} else if remote.Refused(o.Err) || remote.IsCut(o.Err) {
+			all[nodes[i]] = member{refusal: o.Err}
 		}
 	}
 	return all
@@ -94,8 +99,13 @@ func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.Summary {
 	if live := c.askRunningPD(ctx); live.ClusterID != 0 {
 		return *live
 	}
+	return c.readStoppedPD(ctx, c.Remaining(deploy.PD))
+}
+
+// readStoppedPD returns what the directories of some members know; empty if none can be read.
+func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate.Summary {
 	var members []*show.PDMember
-	dirs, _ := c.env.Connect(c.Remaining(deploy.PD).Dirs())
+	dirs, _ := c.env.Connect(nodes.Dirs())
 	for _, dir := range dirs {
 		if m, err := show.AskPDMember(ctx, dir); err == nil {
 			members = append(members, m)
@@ -119,7 +129,9 @@ func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.Summary {
 	}
 	c.livePD = new(pdstate.Summary)
 	running := c.State().Running.Of(deploy.PD)
-	if 2*len(running) <= len(c.Nodes.Of(deploy.PD)) {
+	// After a revival, the deployment still lists the lost members, but PD does not.
+	members := c.Nodes.Of(deploy.PD).Without(c.States.In(nodestate.Lost))
+	if 2*len(running) <= len(members) {
 		return c.livePD
 	}
 	// Prefer a member that is not left out.

@@ -83,8 +83,10 @@ func (c *Cluster) unexcludedMembers() deploy.Nodes {
 // readmitMembers takes the members back into the run that are left out, but have answered and have
 // usable data. An example is a host that was down during the repair, and is up again. It returns
 // whether it has taken any member back.
+//
+// A member that has returned with a lost store stays out: it may know newer regions than the repair.
 func (p *PDStart) readmitMembers() bool {
-	back := p.cluster.LeftOut.Where(func(n deploy.Node) bool {
+	back := p.cluster.LeftOut.Without(p.cluster.returns.Members).Where(func(n deploy.Node) bool {
 		state := p.members[n].State
 		return state != "" && !state.Lost()
 	})
@@ -135,6 +137,9 @@ func (p *PDStart) LeftToDo() (steps []restart.Step) {
 // If no suitable member has PD installed, Choose prints the steps that provide one, and fails.
 func (p *PDStart) Choose(r restart.Revival) (dir, url string, err error) {
 	c := p.cluster
+	if err := p.refuseHiddenMembers(); err != nil {
+		return "", "", err
+	}
 	// r.Dir is the directory of the member with the newest data, which is then the only candidate.
 	// It is "" if no member has data. A new PD is then made in any empty or broken directory.
 	candidates := c.Remaining(deploy.PD).Named(r.Dir)
@@ -155,6 +160,23 @@ func (p *PDStart) Choose(r restart.Revival) (dir, url string, err error) {
 	p.toRetire = c.Remaining(deploy.PD).Without(installed[:1])
 	c.LeftOut = slices.Concat(c.LeftOut.Without(installed[:1]), p.toRetire)
 	return p.soleMember.Data.String(), p.soleMember.Advertised, nil
+}
+
+// refuseHiddenMembers fails if the host of a lost member answers, and hides whether PD runs there.
+// A revival would knock a running PD out.
+func (p *PDStart) refuseHiddenMembers() error {
+	c := p.cluster
+	for _, n := range c.LeftOut {
+		isAccepted := c.acceptsLivingStores() ||
+			len(c.Nodes.Named(c.facts.Last.LivingNodes...).Named(n.Host)) > 0
+		if err := p.members[n].refusal; err != nil && !isAccepted && !c.IsHolding() {
+			return &base.Error{Class: base.ErrIO, Op: "resume",
+				Reason: "PD may run on " + n.ID() + ": " + base.Reason(err),
+				Advice: advice.Say("%s; only if that member cannot start, add: `--without %s`",
+					base.Advice(err), n.ID())}
+		}
+	}
+	return nil
 }
 
 // GiveUpLostVolumes keeps lost servers from starting with their old data. On Kubernetes, their pods

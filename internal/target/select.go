@@ -29,7 +29,7 @@ func (c *Cluster) Select(ctx context.Context) error {
 	if stopped, err := c.stopIfNeeded(ctx); err != nil || !stopped {
 		return err
 	}
-	// The stopped servers are now reached through helper pods, and their files are not locked.
+	// The files are no longer locked. On Kubernetes, they are now reached through helper pods.
 	return c.selectNodes(ctx)
 }
 
@@ -60,6 +60,9 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	isCut := func(n deploy.Node) bool { return remote.IsCut(c.Sight(n).Err) }
 	if cut := c.Nodes.Where(isCut); len(cut) > 0 && !c.hasReconnected {
 		return c.reconnect(ctx, cut)
+	}
+	if err := c.refuseReturns(); err != nil {
+		return err
 	}
 	if c.isPlainCheck() {
 		c.leaveOutGone()
@@ -95,6 +98,8 @@ func (c *Cluster) decide() {
 func (c *Cluster) collectFacts(ctx context.Context) {
 	c.lookForLastRepair(ctx, c.wanted.Without(c.LeftOut))
 	c.decide()
+	c.lookForReturns(ctx)
+	c.lookAtUnits(ctx)
 	isOffline := func(n deploy.Node) bool { return n.Offline }
 	scalesIn := c.IsEntire() && slices.ContainsFunc(c.Remaining(deploy.TiKV), isOffline)
 	if len(c.request.FailedStores) > 0 || scalesIn {

@@ -2,22 +2,23 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// A command that writes needs stopped servers. Under tiup, people stop them, and the tool only
-// checks that. On Kubernetes, the tool stops them after a confirmation. That begins a hold: the
-// servers stay stopped until resume.
+// A command that writes needs stopped servers. Under tiup, recover and reset stop them after a
+// confirmation, and the other commands only check. On Kubernetes, each of them stops its servers.
+// That begins a hold: the servers stay stopped until resume.
 //
 // So a stop has a purpose even if no server runs: the hold keeps Kubernetes from starting one.
 
-// stopIfNeeded stops the selected servers, if the command needs that. If it has stopped any, it has
-// also ended all sessions.
+// stopIfNeeded stops the selected servers, if the command needs that.
 func (c *Cluster) stopIfNeeded(ctx context.Context) (stopped bool, _ error) {
 	needed, err := c.needsStop(ctx)
 	if err != nil || !needed {
@@ -33,13 +34,49 @@ func (c *Cluster) stopIfNeeded(ctx context.Context) (stopped bool, _ error) {
 	if err := c.checkFailedStores(); err != nil {
 		return false, err
 	}
-	if err := c.env.ConfirmStop(stop); err != nil {
+	if err := c.refuseUnaskedStop(); err != nil {
 		return false, err
 	}
-	if err := c.env.Disconnect(); err != nil {
+	if err := c.env.ConfirmStop(stop, c.describeService(ctx)+"Stop these servers?"); err != nil {
 		return false, err
+	}
+	if c.StopsServers() { // the sessions run in the pods that will end
+		if err := c.env.Disconnect(); err != nil {
+			return false, err
+		}
 	}
 	return true, stop.Run(ctx)
+}
+
+// describeService returns the sentence before the question: whether the stop causes an outage.
+func (c *Cluster) describeService(ctx context.Context) string {
+	running, all := len(c.State().Running.Of(deploy.TiKV)), len(c.Nodes.Of(deploy.TiKV))
+	switch {
+	case !c.HasAllStores():
+		return ""
+	case running == 0:
+		return "None of these stores serves. "
+	case !c.hasPDLeader(ctx):
+		return "The cluster does not serve: no leader of PD answers. "
+	case running < all:
+		return fmt.Sprintf("The cluster MAY STILL SERVE: PD and %d of %d stores run. ", running, all)
+	}
+	return "The cluster STILL SERVES. "
+}
+
+// hasPDLeader tells whether PD works. Under tiup, the members on silent hosts may run all the same,
+// so even a minority gets a moment to answer.
+func (c *Cluster) hasPDLeader(ctx context.Context) bool {
+	if c.askRunningPD(ctx).ClusterID != 0 {
+		return true
+	}
+	if c.systemd == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	_, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, c.FirstMember())
+	return err == nil
 }
 
 // planStop returns the change that would stop the selected servers. It fails if people have yet to

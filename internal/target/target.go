@@ -30,6 +30,8 @@ type Request struct {
 	// These are the values of the flags with their names.
 	Without, FailedStores, TiFlashStores, Force []string
 	DryRun, Space, Checksums                    bool
+	// Asks: a person will answer questions, because there is a terminal and no --yes.
+	Asks bool
 	// These tell whether --pd, --for, --answer and --plan are given.
 	HasPD, HasFor, HasAnswer, HasPlan bool
 
@@ -82,13 +84,15 @@ type Screen interface {
 	FirstError([]error) error
 	ShowSteps([]restart.Step)
 	// ConfirmStop fails unless the operator wants the servers to be stopped.
-	ConfirmStop(deploy.Change) error
+	ConfirmStop(stop deploy.Change, question string) error
 }
 
 // Cluster is a deployment, together with the nodes that one command uses.
 type Cluster struct {
 	deploy.Deployment
 	deploy.Topology
+	// systemd is the Deployment again; nil on Kubernetes.
+	systemd deploy.Systemd
 	env     Env
 	request Request
 	selection
@@ -113,13 +117,16 @@ type selection struct {
 	wanted deploy.Nodes
 	// notedLost are the nodes that the lostNote calls lost. The note may be out of date.
 	notedLost deploy.Nodes
+	// returns are the lost nodes that answer again. Only lookForReturns finds them.
+	returns nodestate.Returns
 	// livePD caches the answer of askRunningPD; nil before its first call.
 	livePD *pdstate.Summary
 }
 
 // New returns a cluster without a selection.
 func New(d deploy.Deployment, r Request, env Env) *Cluster {
-	return &Cluster{Deployment: d, Topology: d.Topology(), env: env, request: r,
+	systemd, _ := d.(deploy.Systemd)
+	return &Cluster{Deployment: d, Topology: d.Topology(), systemd: systemd, env: env, request: r,
 		answered: map[deploy.Node]bool{}}
 }
 
@@ -149,7 +156,7 @@ func (c *Cluster) HasAllStores() bool {
 // scope returns the part of the cluster that the run is about.
 func (c *Cluster) scope() deploy.Scope {
 	return deploy.Scope{Nodes: slices.Concat(c.ArgNodes, c.pdFlagNodes), Out: c.LeftOut,
-		Named: c.Named(), Whole: c.HasAllStores()}
+		Named: c.Named(), Whole: c.HasAllStores(), IsRepair: c.request.isNewRepair()}
 }
 
 // Command returns a command for the deployment, without other arguments.

@@ -83,6 +83,7 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 	switch {
 	case err == nil:
 	case !c.IsEntire() && c.Named() == nil: // the command has used no node
+	case errors.Is(err, errUnasked): // it has these lines already
 	case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 		// The directory is in use, but not by another run of this tool: its server must stop.
 		return c.AdviseStop(c.scope())

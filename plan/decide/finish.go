@@ -26,7 +26,7 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 		return cmp.Or(bytes.Compare(a.Range.Start, b.Range.Start), cmp.Compare(a.ID, b.ID))
 	})
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: in.opt.PlanID, Tool: in.opt.Tool,
-		Made: in.opt.Made, LostNodes: in.opt.LostNodes,
+		Made: in.opt.Made, LostNodes: in.opt.LostNodes, LivingNodes: in.opt.LivingNodes,
 		ClusterID: in.Store(in.StoreIDs()[0]).ClusterID,
 		ToTS:      in.opt.ToTS, Consistent: in.opt.Consistent, Alone: in.Alone(),
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(in.opt.FailedStores))),

@@ -4,7 +4,8 @@ import "cmp"
 
 // These problems show only if a deployment, tiup or tidb-operator, is compared with the disks.
 
-// LivingStore: --failed-stores names a store that is not lost.
+// LivingStore: --failed-stores names a store that is not lost, or a repair has given up a store
+// that is back.
 type LivingStore struct {
 	Node  string `json:"node"`
 	Store uint64 `json:"store_id,omitempty"` // 0: unknown
@@ -17,6 +18,15 @@ type LivingStore struct {
 func (*LivingStore) Name() string       { return "living-store" }
 func (*LivingStore) Severity() Severity { return Error }
 func (p *LivingStore) Where() string    { return p.Node }
+
+// RunningServers: a repair under tiup would stop servers, and cannot ask.
+type RunningServers struct {
+	Nodes []string `json:"nodes"`
+}
+
+func (*RunningServers) Name() string       { return "running-servers" }
+func (*RunningServers) Severity() Severity { return Error }
+func (*RunningServers) Where() string      { return "" }
 
 // PDMember has the facts of the problems about one member of PD.
 type PDMember struct {

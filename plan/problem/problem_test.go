@@ -30,6 +30,7 @@ func examples() []Problem {
 		&StaleLock{Store: 1, Key: "AB", StartTS: 6, CommitTS: 7},
 		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
 		&NewStore{Store: 1, Dir: "d"}, &LivingStore{Node: "h:1"},
+		&RunningServers{Nodes: []string{"h:1"}},
 		&PDMoved{}, &PDUnjoined{}, &PDEmptied{}, &PDRemoved{}, &PDUnlisted{},
 		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 9}}, More: 1,

@@ -38,9 +38,8 @@ func (s *stepBuilder) addRaiseIDs() {
 		return
 	}
 	step := Step{What: fmt.Sprintf("Raise the ids that PD gives out to %d", s.newID), Why: why,
-		Done: s.curlGet(recoveringMarker) + ` shows "marked": false`,
-		Warnings: []string{"send all three requests: PD accepts the id only while the marker is " +
-			"set, and TiKV must not start while it is set"}}
+		Done: "after all three requests, " + s.curlGet(recoveringMarker) +
+			` shows "marked": false. TiKV must not start before that`}
 	unset := del(recoveringMarker)
 	unset.Always = true // delete the marker even if PD refuses the id
 	s.addRequests(&step, pdstate.Request{Method: "POST", Path: recoveringMarker},

@@ -1,12 +1,15 @@
 package steps
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
@@ -22,6 +25,11 @@ type LastRepair struct {
 	// LostNodes and FailedStores are those of the plan.
 	LostNodes    []string
 	FailedStores []uint64
+	// LivingNodes are the lost stores that have answered during the repair.
+	LivingNodes []string
+	ClusterID   uint64
+	// KeptUntil is the time after which only the lost stores may have commits.
+	KeptUntil mvcc.TS
 	// Highest is the highest store id in the plan. A store that joins later has a higher one.
 	Highest uint64
 	// InPlace: TiKV has not run since the repair began.
@@ -87,7 +95,14 @@ func readClusterRepair(fs base.FS, tx *edit.Tx, olderEdits []*edit.Tx) (LastRepa
 // store does not count as lost if a store of the plan has it, too.
 func lastRepairOf(p *backup.Outline) LastRepair {
 	r := LastRepair{Made: p.Made, LostNodes: p.LostNodes, FailedStores: p.FailedStores,
-		Highest: slices.Max(append([]uint64{0}, p.FailedStores...))}
+		Highest:     slices.Max(append([]uint64{0}, p.FailedStores...)),
+		LivingNodes: p.LivingNodes, ClusterID: p.ClusterID, KeptUntil: p.ToTS}
+	if p.LivingNodes == nil && slices.Contains(p.Forced, new(problem.LivingStore).Name()) {
+		r.LivingNodes = p.LostNodes // an older release has not noted which ones
+	}
+	if c := p.Consistency; c != nil {
+		r.KeptUntil = cmp.Or(p.ToTS, c.TS, c.Newest)
+	}
 	for _, s := range p.Stores {
 		r.Highest = max(r.Highest, s.StoreID)
 	}

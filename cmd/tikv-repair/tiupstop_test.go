@@ -1,0 +1,99 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// runUnits gives all hosts a systemd whose units run, and are enabled.
+func (p prod) runUnits() {
+	p.program("systemctl", `case $1 in
+show)
+  unit=$0-${3%.service}
+  [ -e $unit.kill ] || echo ActiveState=active
+  [ -e $unit.disable ] && echo UnitFileState=disabled || echo UnitFileState=enabled ;;
+disable | kill) for word; do case $word in ?*-[0-9]*) : > $0-$word.$1 ;; esac; done ;;
+esac`)
+}
+
+// wantKilled fails unless exactly these units were disabled and killed. They must be sorted.
+func (p prod) wantKilled(units ...string) {
+	p.t.Helper()
+	for _, action := range []string{".disable", ".kill"} {
+		var got []string
+		for _, file := range must(filepath.Glob(p.bin + "/*" + action)) {
+			got = append(got, file[len(p.bin+"/systemctl-"):len(file)-len(action)])
+		}
+		if !slices.Equal(got, units) {
+			p.t.Fatalf("%s: %s, not %s", action, got, units)
+		}
+	}
+}
+
+// newLostSite returns a prod without h2 and h3.
+func newLostSite(t *testing.T, pdURL string) prod {
+	p := newProd(t, pdURL)
+	p.down = []string{"h2", "h3"}
+	return p
+}
+
+const (
+	recoverSite    = "recover --quick --failed-stores h2,h3"
+	nodesOfH1      = "prod -y -N h1:2379,h1:1,h1:2,h1:4000"
+	startAndEnable = "$ tiup cluster start " + nodesOfH1 + " $ tiup cluster enable " + nodesOfH1
+)
+
+var unitsOfH1 = []string{"pd-2379", "tidb-4000", "tikv-1", "tikv-2"}
+
+func TestTiupStopsOnlyForAPersonOrANamedProblem(t *testing.T) {
+	p := newLostSite(t, playPD(t).URL)
+	p.runUnits()
+	p.want(8, "check --quick", "asks, and then stops the whole cluster", "--failed-stores h2,h3")
+	p.want(11, recoverSite+" --yes", "running-servers: ", "--force=running-servers")
+	p.want(11, "clean --without h2,h3")
+	p.want(16, recoverSite+" --yes --force=running-servers,typo")
+	p.want(16, recoverSite+" --to-ts noon")
+	p.want(0, recoverSite+" --dry-run --force=running-servers")
+	p.wantKilled()
+
+	out, _ := p.want(0, recoverSite+" --yes --force=running-servers", "tikv-repair resume")
+	p.wantKilled(unitsOfH1...)
+	cleaned, _ := p.want(0, "clean")
+	if strings.Contains(out+cleaned, "cluster start") || p.ran() != "" {
+		t.Errorf("only resume may start the servers:\n%s\n%s\n%s", out, cleaned, p.ran())
+	}
+}
+
+func TestTiupSaysHowToEnableUnits(t *testing.T) {
+	pd := playPD(t)
+	const members = "GET /pd/api/v1/members"
+	pd.answers[members] = pd.answers[members][1:] // the first says that PD is starting
+	p := newLostSite(t, pd.URL)
+	p.runUnits()
+	const declined = 32 // the preview gets a no
+	p.want(declined, recoverSite, "MAY STILL SERVE: PD and 2 of 5 stores run. Stop these servers?",
+		startAndEnable)
+	p.wantKilled(unitsOfH1...)
+	p.want(1, recoverSite+" --to-ts 2020-01-01T00:00:00Z", "tiup cluster enable "+nodesOfH1)
+	p.want(0, recoverSite)
+	p.want(0, "undo", startAndEnable)
+	p.want(0, "status", startAndEnable)
+}
+
+func TestTiupPrintsLinesThatKill(t *testing.T) {
+	p := newLostSite(t, playPD(t).URL)
+	p.runUnits()
+	out, _ := p.want(11, recoverSite+" --yes")
+	p.program("ssh", `exec /bin/sh -c "$3"`)
+	line := exec.Command("/bin/sh", "-c", regexp.MustCompile(`ssh -t .*'`).FindString(out))
+	line.Stderr = os.Stderr
+	if err := line.Run(); err != nil {
+		t.Fatal(err)
+	}
+	p.wantKilled(unitsOfH1...)
+}
