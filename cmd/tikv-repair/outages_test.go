@@ -220,8 +220,8 @@ func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (st
 		Stderr: &errs, TempDir: "/tmp", CacheDir: "/cache", Now: func() time.Time { return now },
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 }, OutputDirs: []string{"/"}}
-	net := &hosts.Net{Down: n.Silent, Refusing: n.Refusing, CutAt: n.CutAt, CutAfter: n.CutAfter,
-		StaysCut: n.StaysCut}
+	net := &hosts.Net{Down: n.Silent, Refusing: n.Refusing, Booting: n.Booting,
+		CutAt: n.CutAt, CutAfter: n.CutAfter, StaysCut: n.StaysCut}
 	status = newApp(overNet(e, net)).Run(context.Background(), args)
 	if calls, _ := net.Wait(); n.Calls != nil {
 		*n.Calls = len(calls)

@@ -9,6 +9,7 @@
 //	schema.go    TiDB's schema; age.go and lull.go add the states of old and of quiet clusters
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	operator.go  a person who types a repair, and then does what the program prints
+//	returns.go   a lost host comes back after the repair
 //	flaky.go     reads that fail once, and must not change the plan
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
 //	excuses.go   the keys and times for which a flag or a warning excuses a wrong row

@@ -23,7 +23,8 @@ func nodeOf(store int) string { return hostOf(store) + ":20160" }
 // Network has the hosts that a command cannot use.
 type Network struct {
 	// Silent hosts do not answer. Refusing ones answer, and refuse the operator's key.
-	Silent, Refusing []string
+	// Booting ones answer with a message that the program does not know.
+	Silent, Refusing, Booting []string
 	// CutAt is the call, from 1, at which a link breaks; 0: none does. With CutAfter, the host has
 	// carried that call out. With StaysCut, the host takes no new link afterwards.
 	CutAt              int

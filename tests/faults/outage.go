@@ -145,6 +145,7 @@ const (
 	ofAge
 	ofAgedBlows
 	ofLinks
+	ofReturns
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

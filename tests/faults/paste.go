@@ -56,6 +56,9 @@ func (p *person) paste() bool {
 		if !p.runPasted(command, checked) {
 			return false
 		}
+		if p.withTiup && len(p.repairs) == 1 {
+			p.letLostHostReturn(stream(p.seed, ofReturns), command)
+		}
 	}
 	return false
 }

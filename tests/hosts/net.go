@@ -22,7 +22,8 @@ type Net struct {
 	// Far serves one session until the pipes end.
 	Far func(at remote.Address, pipes io.ReadWriteCloser)
 	// Down are the hosts that cannot be reached. Refusing ones answer, and refuse the key.
-	Down, Refusing []string
+	// Booting ones take no login yet.
+	Down, Refusing, Booting []string
 	// Delay is added to each round trip.
 	Delay time.Duration
 	// CutAt is the number of the call, counted from 1 over all sessions, at which its session loses
@@ -57,6 +58,9 @@ func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
 	}
 	if slices.Contains(n.Refusing, at.Host) {
 		return nil, errors.New(at.Login() + ": Permission denied (publickey)")
+	}
+	if slices.Contains(n.Booting, at.Host) {
+		return nil, errors.New("System is booting up")
 	}
 	near, far := net.Pipe()
 	n.ends.Go(func() { n.Far(at, far) })
