@@ -159,11 +159,11 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 	return appendBytes(dst, key)
 }
 
-// hasGarbage tells whether a key has a Put or a Delete that is not required. A Put whose long
-// value is missing or unreadable does not count.
+// hasGarbage tells whether a key has a Put or a Delete that is not required. A Put without its long
+// value counts, too: GC may have taken that value, but a wrong start_ts also looks like this.
 func (k gcView) hasGarbage() bool {
 	for i := range k.versions {
-		if !k.isRequired(i) && k.isReadableChange(i) {
+		if !k.isRequired(i) && k.isPutOrDelete(i) {
 			return true
 		}
 	}
