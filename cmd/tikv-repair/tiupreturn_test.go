@@ -75,7 +75,11 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 	p.want(0, recoverSite)
 	p.want(0, "clean")
 	p.want(0, "resume")
-	p.commitOn("kept", "/store0", "/store1")
+	for _, dir := range []string{"/store0", "/store1"} {
+		if err := many.Start(base.NewMem(p.far), dir); err != nil {
+			t.Fatal(err)
+		}
+	}
 	p.commitOn("\xAB\xCD\xEF", lost...)
 	wantSteps := func(line string) {
 		t.Helper()

@@ -8,8 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // After a pasted repair, a lost host comes back with its disk: before TiKV has started, or later.
@@ -73,10 +72,7 @@ func (p *person) returnBeforeStart(back int) {
 func (p *person) returnAfterStart(back int) {
 	p.tell("TiKV has started")
 	for _, i := range p.given {
-		s := p.store(i)
-		s.look(func(o *scan.Store) {
-			s.commit(o.DB, change{cf: scan.CFLock, key: mvcc.LockKey([]byte("started"))})
-		})
+		must(p.t, many.Start(p.store(i).fs(), p.life.dirs[i]))
 	}
 	s := p.wantRefusal(back, "undo is impossible", "status")
 	dir := p.life.dirs[back]

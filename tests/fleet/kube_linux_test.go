@@ -172,8 +172,12 @@ func storesAreLost(s *site) {
 		checked.Command("recover")+" --yes --force=most-rows-lost").Command("resume")
 	s.sim.ReviveNode(s.T, s.Namespace, lostPods[0])
 	s.staysDown()
-	resumed := s.Want(0, resume+" --yes", "context "+kubesim.User, "the claims stay", "delete pvc",
-		"STILL THERE on basic-tikv-2 (store 1)", "MAY DESTROY")
+	for _, line := range []string{"check" + s.kube, "status" + s.kube, resume + " --yes"} {
+		s.Want(1, line, "living-store", "basic-tikv-2 (store 1) has its data", "tikv-repair undo")
+	}
+	s.staysDown()
+	resumed := s.Want(0, resume+" --yes --force=living-store", "context "+kubesim.User,
+		"the claims stay", "delete pvc", "STILL THERE on basic-tikv-2 (store 1)", "MAY DESTROY")
 	s.hasResumed()
 	s.isAsBefore()
 	if s.claimIDs() != claims {
