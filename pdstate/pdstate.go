@@ -113,9 +113,10 @@ type Summary struct {
 	// OwnDefaultRule: the rule pd/default differs from the replication configuration. Then a change
 	// of max-replicas does not change the rule.
 	OwnDefaultRule bool `json:"own_default_rule,omitempty"`
-	// LabelRules and ResourceGroups are absent in the reports of older releases.
+	// LabelRules, ResourceGroups and Feeds are absent in the reports of older releases.
 	LabelRules     []LabelRule     `json:"label_rules,omitempty"`
 	ResourceGroups []ResourceGroup `json:"resource_groups,omitempty"`
+	Feeds          []Feed          `json:"feeds,omitempty"`
 	// LocationLabels and StrictLabels (strictly-match-label) are read only from a running PD.
 	LocationLabels []string `json:"-"`
 	StrictLabels   bool     `json:"-"`

@@ -45,6 +45,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 			}
 		}
 		in.Repair, in.PlanID, in.Schema = &work, p.PlanID, a.Schema
+		in.MayLose = in.MayLose || p.MayLose()
 	}
 	// PD must allocate its next ids and timestamps above the floors.
 	in.MaxID = pdstate.IDFound{Value: p.Floors.AllocID, Where: where}

@@ -65,6 +65,7 @@ func (r *run) doSteps(ctx context.Context) error {
 			return adviseRerun(err)
 		}
 	}
+	r.refreshFeeds(ctx)
 	r.saved.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()
 }
@@ -169,6 +170,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		if err := r.awaitClients(ctx); err != nil {
 			return err
 		}
+		r.showFeedsToStop(ctx)
 		if r.Launcher == nil { // the operator starts the servers
 			r.Say("PD is ready. Start TiKV now on %s", r.withAddresses(s.Stores))
 		} else if err := r.Launcher.TiKV(ctx); err != nil {

@@ -142,6 +142,7 @@ func (r *run) steps(input restart.Input) []restart.Step {
 	if r.Launcher != nil {
 		input.LateClients = r.Launcher.LateClients
 	}
+	input.Tools = r.findTools()
 	return slices.DeleteFunc(restart.Steps(input),
 		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }

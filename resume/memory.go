@@ -83,7 +83,7 @@ func (m *savedState) stepsForPeople() []restart.Step {
 			s.Run = m.Discard
 		}
 		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
-			s.Kind == restart.KindJob || s.Kind == restart.KindRestore {
+			s.Kind == restart.KindJob || s.Kind == restart.KindRestore || len(s.Feeds) > 0 {
 			left = append(left, s)
 		}
 	}

@@ -54,6 +54,8 @@ type Options struct {
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
 	Launcher *Launcher
+	// Tools says how a deployment runs br and curl; nil without one.
+	Tools func() restart.Tools
 }
 
 // State of a Result.
@@ -190,6 +192,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 		startsTiDB := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
 		r.saved.Steps = restart.WithStartOfTiDB(r.saved.Steps, r.saved.Done, startsTiDB)
 	}
+	r.saved.forgetStoppedFeeds(live)
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
 	if r.saved.Finished != "" {
 		r.res.State = StateBefore
@@ -209,7 +212,8 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 	if err := r.doSteps(ctx); err != nil {
 		return r.res, err
 	}
-	r.res.Changed, r.res.Left = r.findChangedSettings(ctx), slices.Concat(r.unmetWaits, r.res.Left)
+	r.res.Changed = r.findChangedSettings(ctx)
+	r.res.Left = slices.Concat(r.unmetWaits, r.saved.stepsForPeople())
 	return r.res, nil
 }
 

@@ -195,6 +195,9 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 		}
 		add("Consistent time", at+"Going back to it deletes "+consistent.Price(c))
 	}
+	for _, line := range preview.Feeds(made) {
+		add(preview.FeedsTitle, sentence(line))
+	}
 	if len(made.Questions) > 0 {
 		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
 			" to the stores")

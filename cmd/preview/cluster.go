@@ -47,6 +47,7 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		s.addLoss(p, sum.Loss, sum.DeletedRows, entireCluster)
 		if !s.showsOnlyRefusal() {
 			s.explainT(p)
+			s.addFeeds(p)
 		}
 		s.addDamage(problems.damage)
 		d := s.Section("Changes")

@@ -62,7 +62,7 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		Holds:       state.Holds,
 		PDStarted:   state.HasStarted(deploy.PD),
 		Kept:        state.Resume, // the progress that an earlier resume has saved with Keep
-		LateClients: restart.LateClients{HasTiCDC: len(t.Nodes.Of(deploy.CDC)) > 0,
+		LateClients: restart.LateClients{
 			EmptyTiFlash: t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))},
 
 		// Callbacks. TiKV starts the stores; PD and TiDB, below, start their servers likewise.

@@ -42,7 +42,7 @@ func TestCheckOfStoresWithThePDOfAnotherCluster(t *testing.T) {
 	w.run(1, "check --quick /other /pd /store0", "--pd /pd --quick /store0")
 }
 
-func TestTiupOrdersTheStepsOfTiFlashAndTiCDC(t *testing.T) {
+func TestTiupOrdersTheStepsOfTiFlash(t *testing.T) {
 	p := newProd(t, "")
 	p.ofTiup("meta.yaml", `
   cdc_servers: [{host: h1}]
@@ -51,7 +51,7 @@ func TestTiupOrdersTheStepsOfTiFlashAndTiCDC(t *testing.T) {
 	p.want(0, "clean")
 	screen, _ := p.want(0, "resume -n --verbose")
 	for _, next := range []string{"SET TIFLASH REPLICA ', 0", "ssh tidb@h1 'cd /ssd &&",
-		"ssh tidb@h1 'cd /flash/more &&", "/v3/kv/range", "/v3/kv/deleterange"} {
+		"ssh tidb@h1 'cd /flash/more &&", "Take a new full backup"} {
 		var found bool
 		if _, screen, found = strings.Cut(screen, next); !found {
 			t.Fatalf("no step has %q after those before it", next)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
@@ -76,6 +77,20 @@ var keyRules = []keyRule{
 	{"R/maintenance/**", "maintenance mark", nil},
 	{"R/meta_service_groups/**", "metadata service group", nil},
 	{"encryption_keys", "data keys of an encrypted region-meta", nil},
+
+	// feeds.go explains these keys.
+	{"/tidb/br-stream/info/**", "", (*decoder).decodeLogBackup},
+	{"/tidb/br-stream/checkpoint/**", "", (*decoder).decodeGlobalCheckpoint},
+	{"/tidb/br-stream/storage-checkpoint/**", "", (*decoder).decodeLogCheckpoint},
+	{"/tidb/br-stream/**", "state of log backups", nil},
+	{"/tidb/cdc/__backup__/**", "record of TiCDC from before an upgrade", nil},
+	{"/tidb/cdc/*/*/changefeed/info/**", "", (*decoder).decodeChangefeed},
+	{"/tidb/cdc/*/*/changefeed/status/**", "", (*decoder).decodeChangefeedStatus},
+	{"/tidb/cdc/changefeed/info/*", "", (*decoder).decodeChangefeed},
+	{"/tidb/cdc/job/*", "", (*decoder).decodeChangefeedStatus},
+	{"/tidb/cdc/**", "state of TiCDC", nil},
+	{"/tikv/cdc/changefeed/info/*", "", (*decoder).decodeChangefeed},
+	{"/tikv/cdc/job/*", "", (*decoder).decodeChangefeedStatus},
 }
 
 // vitalPatterns are the patterns of the keys that a member must decode to become the leader.
@@ -119,6 +134,8 @@ type decoder struct {
 	members map[uint64]*Member
 	stores  map[uint64]*Store
 	weights map[uint64]storeWeights
+	// checkpoints are those of the feeds, until addCheckpoints moves them into k.
+	checkpoints map[feedID]mvcc.TS
 }
 
 // storeWeights are the scheduling weights of a store; nil if PD has not saved one.
@@ -138,7 +155,7 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	k.GC.All, k.GC.Services, k.TSO.All, k.DR.Records, k.DR.History = []Timestamp{},
 		[]ServiceSafePoint{}, []Window{}, []DRRecord{}, []DRRecord{}
 	d := &decoder{k: k, members: map[uint64]*Member{}, stores: map[uint64]*Store{},
-		weights: map[uint64]storeWeights{}}
+		weights: map[uint64]storeWeights{}, checkpoints: map[feedID]mvcc.TS{}}
 	id, ok := st.Get(clusterIDKey)
 	if ok {
 		n, err := u64be(id.Value)
@@ -159,6 +176,7 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	}
 	d.decodeHistory(st.History)
 	d.finish()
+	d.addCheckpoints()
 	if id.Version > 1 {
 		k.Recovered = fmt.Sprintf("%s was written %d times", clusterIDKey, id.Version)
 	} else if len(k.OtherTrees) > 0 {

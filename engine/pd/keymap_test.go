@@ -200,9 +200,9 @@ func TestKeyMap(t *testing.T) {
 		{"encryption_keys", "", func(k *Knowledge) string {
 			return k.Named[0].What
 		}, "data keys of an encrypted region-meta"},
-		{"/tidb/cdc/x", "v", func(k *Knowledge) string {
+		{"/tidb/new/x", "v", func(k *Knowledge) string {
 			return fmt.Sprintln(k.Unknown[0].Key, k.Unknown[0].Bytes)
-		}, "/tidb/cdc/x 1"},
+		}, "/tidb/new/x 1"},
 		{root + "/raft/x", "v", func(k *Knowledge) string {
 			return k.Unknown[0].Key
 		}, root + "/raft/x"},

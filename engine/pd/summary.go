@@ -60,7 +60,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 			DR: d.Settings.DR}
 	}
 	fillConfig(k, &p)
-	p.LabelRules, p.ResourceGroups = k.keyRangeLabels(), k.ResourceGroups
+	p.LabelRules, p.ResourceGroups, p.Feeds = k.keyRangeLabels(), k.ResourceGroups, k.Feeds
 	// The bounds of ids and timestamps are the highest of all members, including the lost ones.
 	for _, x := range ks {
 		p.Faults = append(p.Faults, x.Faults...)

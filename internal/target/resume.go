@@ -70,7 +70,9 @@ func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
 	}
 	spell(res.Changed.Restore)
 	for _, step := range res.Left {
-		spell(step.Commands)
+		if step.Kind != restart.KindStopFeeds { // findTools has served these
+			spell(step.Commands)
+		}
 	}
 }
 
@@ -86,7 +88,7 @@ func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
 
 // SetPDConnection gives resume the address of PD and the certificates, unless flags have done so.
 func (c *Cluster) SetPDConnection(ctx context.Context, o *resume.Options) (err error) {
-	o.URL = cmp.Or(o.URL, c.FirstMember().Advertised)
+	o.URL, o.Tools = cmp.Or(o.URL, c.FirstMember().Advertised), c.findTools
 	if o.Way, err = c.ReachPD(ctx, o.URL); err != nil {
 		return err
 	}

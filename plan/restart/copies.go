@@ -2,15 +2,15 @@ package restart
 
 import "github.com/tikv-repair/tikv-repair/pdstate"
 
-// TiFlash, TiCDC and log backups copy the writes of TiKV, so they may have rows that a repair has
-// removed. This file has the steps that end these copies. TiDB runs during them, and TiFlash and
-// TiCDC are still stopped.
+// TiFlash copies the writes of TiKV, so it may have rows that a repair has removed. This file has
+// the steps that replace its copies. TiDB runs during them, and TiFlash is still stopped.
 
 // LateClients is what a deployment knows of TiFlash and TiCDC. It is zero without one.
 type LateClients struct {
 	// EmptyTiFlash are the commands after which TiFlash starts without data.
 	EmptyTiFlash []string
-	HasTiCDC     bool
+	// Deprecated: HasTiCDC has no effect. The steps take the changefeeds from PD.
+	HasTiCDC bool
 }
 
 // addReplaceTiFlash adds the steps that give TiFlash new stores. PD accepts a new store at an old
@@ -54,35 +54,4 @@ func listReplicaStatements(replicas string) string {
 	return "SELECT CONCAT('ALTER TABLE `', REPLACE(TABLE_SCHEMA, '`', '``'), '`.`', " +
 		"REPLACE(TABLE_NAME, '`', '``'), '` SET TIFLASH REPLICA ', " + replicas +
 		", ';') FROM information_schema.tiflash_replica;"
-}
-
-// addEndCopies adds the steps that end changefeeds and log backups, if the repair may lose writes.
-func (s *stepBuilder) addEndCopies() {
-	r := s.input.Repair
-	if !r.mayLose() {
-		return
-	}
-	step := Step{Kind: KindAfter, Why: "they may have copied writes that the repair has lost",
-		What: "Remove all changefeeds and log backups. Start them again from a new full copy"}
-	if r.ToTime != "" {
-		step.Why = "they may have copied changes later than " + r.ToTime +
-			", which the repair removed"
-	}
-	switch {
-	case s.input.LateClients.HasTiCDC:
-		// "cdc cli changefeed remove" needs a running TiCDC, which would first continue the
-		// changefeeds. So delete their keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow
-		// release-8.5 pkg/etcd/etcd.go ClearAllCDCInfo).
-		keys := map[string][]byte{"key": []byte("/tidb/cdc"), "range_end": []byte("/tidb/cdd")}
-		step.What = "Before TiCDC starts, save its changefeeds, and remove them"
-		step.Commands = []string{s.curl(post("/v3/kv/range", keys)) + " >> changefeeds.json",
-			s.curl(post("/v3/kv/deleterange", keys))}
-		step.Warnings = []string{"that file has the passwords of the sinks"}
-		s.add(step)
-		step = Step{Kind: KindAfter, NeedsClients: true,
-			What: "Make the changefeeds and the log backups anew, from a new full copy"}
-	case r.NoTiDB:
-		step.What = "If other systems copy the changes of this cluster, give them a new full copy"
-	}
-	s.add(step)
 }

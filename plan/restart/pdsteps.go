@@ -50,6 +50,10 @@ type Input struct {
 	// Edited: no plan was applied, but mend or a command for single regions has changed a store.
 	// The cluster may have more stores than Stores.
 	Edited bool `json:"-"`
+	// MayLose: a repair since TiKV last ran has rewound the data, or may have lost writes.
+	MayLose bool `json:"-"`
+	// Tools spell the commands that stop log backups and changefeeds.
+	Tools Tools `json:"-"`
 	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
 	PlanID  string   `json:"plan_id,omitempty"`
 	Backups []string `json:"backups,omitempty"`
@@ -105,8 +109,10 @@ func Steps(in Input) []Step {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
+		s.addStopFeeds()
 		s.addStartTiKV()
 		s.addRemovePeers()
+		s.addNewFullBackup()
 		s.addDiscardBackups()
 		return s.steps
 	}
@@ -135,6 +141,7 @@ func Steps(in Input) []Step {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
+	s.addStopFeeds()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()
@@ -144,6 +151,7 @@ func Steps(in Input) []Step {
 	s.steps = append(s.steps, laterForSchema...)
 	s.addDataChecks()
 	s.addSkippedChecks()
+	s.addNewFullBackup()
 	s.addDiscardBackups()
 	return s.steps
 }

@@ -36,16 +36,8 @@ func (s *stepBuilder) addStartTiKV() {
 	// Check the count first: a PD that knows no region yet also reports no holes.
 	step.Done = s.curlGet("regions/count") + " shows more than 0. After that, " +
 		s.curlGet("regions/range-holes") + " shows []"
-	if r := s.input.Repair; r != nil && r.mayLose() && !r.NoTiDB {
-		step.Warnings = []string{"stop log backups (br log stop): they would go on from a state " +
-			"that no longer exists"}
-	}
 	s.add(step)
 }
-
-// mayLose tells whether the repair may have removed writes that TiCDC, TiFlash or a backup has.
-// That is so after a rewind (ToTime), or if tables may have lost rows (Tables).
-func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 0 }
 
 // addCompleteReplicas lets PD promote learners and add peers. With placement rules PD promotes a
 // learner only when the rule has all its peers (tikv/pd release-8.5
@@ -127,7 +119,6 @@ func (s *stepBuilder) addDataChecks() {
 		return
 	}
 	s.addReplaceTiFlash()
-	s.addEndCopies()
 	if !r.NoTiDB {
 		s.addCheckTables()
 	}

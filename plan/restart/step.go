@@ -39,6 +39,8 @@ type Step struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
+	// Feeds are those that the step stops. resume takes out the ones that PD no longer has.
+	Feeds []pdstate.Feed `json:"feeds,omitempty"`
 }
 
 // Kind marks a step for which resume does more than send requests: it waits for an effect, or tells
@@ -65,6 +67,9 @@ const (
 	KindAnyLabels Kind = "unbar"
 	// KindRules changes placement rules. PD may refuse that until a store has registered.
 	KindRules Kind = "rules"
+	// KindStopFeeds has the operator stop a log backup, or changefeeds. resume prints the step just
+	// before TiKV starts, and does not wait. If PD still has the feeds, it repeats it at the end.
+	KindStopFeeds Kind = "stop-feeds"
 	// KindStart lets the operator start TiKV, once PD shows no clients.
 	// It waits until every region has a leader.
 	KindStart Kind = "start"

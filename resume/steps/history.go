@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -22,7 +23,8 @@ import (
 // need resume. It reads the backups, the oldest first, and sets:
 //   - PlanID, RepairDirs and Started from the last repair of the cluster;
 //   - EditID from the last edit of this store alone, such as mend or tombstone;
-//   - Destroyed to the peers that such edits have destroyed.
+//   - Destroyed to the peers that such edits have destroyed;
+//   - MayLose from all these repairs.
 //
 // Each result has the fingerprint that the store had afterwards. If the store has another one at
 // the next edit, or now, TiKV has run in between. Then the earlier repairs no longer count.
@@ -38,9 +40,11 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		var res struct {
 			PlanHash string           `json:"plan_hash"`
 			Dirs     []string         `json:"repair_dirs"`
+			Before   plan.Fingerprint `json:"fingerprint_before"`
 			After    plan.Fingerprint `json:"fingerprint_after"`
 			Newest   mvcc.TS          `json:"newest_commit_ts"`
 			Rewind   struct {
+				ToTS   mvcc.TS `json:"to_ts"`
 				Newest mvcc.TS `json:"newest_commit_ts"`
 			} `json:"rewind"` // in a result of the command apply
 		}
@@ -63,11 +67,13 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		// A repair of the cluster has a plan. mend has one, too, but changes only this store.
 		if res.PlanHash != "" && t.J.Command != agent.CommandMend {
 			d.PlanID, d.RepairDirs, d.Started = t.J.PlanID, res.Dirs, t.J.Started
+			d.MayLose = d.MayLose && res.Before == after || res.Rewind.ToTS != 0
 		} else {
 			if !beganAt(t, after) {
-				d.PlanID, d.Destroyed = "", nil // TiKV has run before this edit
+				d.PlanID, d.Destroyed, d.MayLose = "", nil, false // TiKV has run before this edit
 			}
 			d.EditID, d.Destroyed = t.J.PlanID, append(d.Destroyed, destroyedPeers(t, s)...)
+			d.MayLose = d.MayLose || mayHaveLostRows(t)
 		}
 		after = res.After
 	}
@@ -88,6 +94,24 @@ func beganAt(t *edit.Tx, f plan.Fingerprint) bool {
 		return false
 	}
 	return strings.HasPrefix(began.Fingerprint, hex.EncodeToString(f[:]))
+}
+
+// mayHaveLostRows tells whether an edit has stated a loss, or the operator has accepted one.
+func mayHaveLostRows(t *edit.Tx) bool {
+	var res struct {
+		Losses   plan.Losses    `json:"losses"`
+		Problems []problem.JSON `json:"problems"`
+	}
+	_ = t.Result(&res) // readRepairs has read the file
+	for _, p := range res.Problems {
+		switch p.Name {
+		case new(problem.LastReplica).Name(), new(problem.RowsDeleted).Name(),
+			new(problem.NoMajority).Name(), new(problem.SkippedEntry).Name(),
+			new(problem.UnappliedData).Name():
+			return true
+		}
+	}
+	return len(res.Losses.Tables) > 0
 }
 
 // destroyedPeers returns the peers that an edit has destroyed, and that their regions still list.

@@ -54,6 +54,8 @@ type facts struct {
 	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
 	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
+	// MayLose: since TiKV last ran, the store was rewound, or an edit may have lost rows.
+	MayLose bool
 	// RepairDirs are all directories of the repair PlanID, and Started is the time at which it
 	// began.
 	RepairDirs []string

@@ -94,6 +94,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 			last = f
 		}
 		editID = max(editID, f.EditID)
+		in.MayLose = in.MayLose || f.MayLose
 	}
 	repaired, err := d.readIntactOutline(ctx, last.PlanID, all)
 	if err != nil {

@@ -47,7 +47,7 @@ var mayImport = map[string][]string{
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
 	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
-		"internal/receipt"},
+		"internal/receipt", "pdstate"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",

@@ -59,6 +59,7 @@ type layout struct {
 	pd        string // more configuration of PD
 	raftstore string // more configuration of TiKV
 	reserve   bool   // TiKV reserves space for a full disk
+	logBackup bool   // TiKV runs the tasks of "br log"
 	// regionPerTable: TiDB gives each table a region, even with -shrunk.
 	regionPerTable bool
 }
@@ -132,7 +133,12 @@ func newCluster(t *testing.T, l layout) *cluster {
 	if l.reserve {
 		reserve = "100MB"
 	}
-	c.write("tikv.toml", fmt.Sprintf(tikvConfig, reserve, l.raftstore))
+	config := fmt.Sprintf(tikvConfig, reserve, l.raftstore)
+	if l.logBackup {
+		config = strings.Replace(config, "[log-backup]\nenable = false",
+			"[log-backup]\nmax-flush-interval = '15s'", 1)
+	}
+	c.write("tikv.toml", config)
 	c.write("pd.toml", fmt.Sprintf(pdConfig, min(3, len(c.stores)), l.pd))
 	return c
 }

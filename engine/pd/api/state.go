@@ -118,8 +118,8 @@ func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
 	return c.readState(ctx, []keyRange{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
 }
 
-// Settings is State with only the configuration, the markers and the resource groups. It takes the
-// same time for any number of placement rules.
+// Settings is State with only the configuration, the markers, the resource groups and the feeds.
+// It takes the same time for any number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.Summary, error) {
 	return c.readState(ctx, []keyRange{{"/cluster/markers/", "/cluster/markers0"}})
 }
@@ -139,6 +139,10 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 	ranges = append(ranges, keyRange{root + "/raft", singleKey},
 		keyRange{"/pd/cluster_id", singleKey},
 		keyRange{"resource_group/settings/", "resource_group/settings0"})
+	for _, program := range []pdstate.FeedProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC} {
+		start, end := program.KeyRange()
+		ranges = append(ranges, keyRange{start, end})
+	}
 	var keys []etcd.KV
 	for _, r := range ranges {
 		more, err := c.readKeys(ctx, r.start, r.end)

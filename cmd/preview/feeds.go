@@ -1,0 +1,82 @@
+package preview
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// FeedsTitle names the lines of Feeds.
+const FeedsTitle = "Log backups and changefeeds"
+
+// Feeds returns a line for each log backup and changefeed that PD knows. If the plan may lose
+// commits, and PD cannot name all feeds, the first line says so.
+func Feeds(p *plan.Plan) (lines []string) {
+	if doubt := doubtAboutFeeds(p); doubt != "" {
+		lines = append(lines, doubt)
+	}
+	if p.PD != nil {
+		for _, f := range p.PD.Feeds {
+			lines = append(lines, describeFeed(p, f))
+		}
+	}
+	return lines
+}
+
+// doubtAboutFeeds says why the cluster may have more feeds than the plan; "" if it has not, or if
+// that does not matter. Only a final plan has AfterRepair, and PD's records.
+func doubtAboutFeeds(p *plan.Plan) string {
+	switch {
+	case p.AfterRepair == nil || p.AfterRepair.NoTiDB || !p.MayLose():
+		return ""
+	case p.PD == nil:
+		return "unknown without PD's directory"
+	case !p.PD.KnowsFeeds() || p.HasOldPD():
+		return "PD lacks records, so some may be unknown"
+	}
+	return ""
+}
+
+func describeFeed(p *plan.Plan, f pdstate.Feed) string {
+	if f.Checkpoint == 0 {
+		return f.String() + ": PD has no checkpoint"
+	}
+	line := fmt.Sprintf("%s: checkpoint %s (%s)", f, f.Checkpoint.RFC3339(), f.Checkpoint)
+	switch {
+	case f.Checkpoint <= f.Start: // it has copied nothing yet
+	case reachesLoss(p.Loss(), f):
+		line += ". It may hold missing commits: keep its data"
+	case p.ToTS != 0 && f.Checkpoint > p.ToTS:
+		line += ". It may hold the missing commits after T: keep its data"
+	}
+	return line
+}
+
+// reachesLoss tells whether a feed has copied a period in which writes may be missing. Idle tables
+// count only if there is no other loss: their period begins so early that any feed reaches it.
+func reachesLoss(l *plan.Losses, f pdstate.Feed) bool {
+	if l == nil {
+		return false
+	}
+	tables := slices.Concat(l.Of(plan.FateLost), l.Of(plan.FatePossible))
+	if len(tables) == 0 {
+		tables = l.Of(plan.FateIdle)
+	}
+	return slices.ContainsFunc(tables, func(t plan.TableLoss) bool {
+		return t.Since < f.Checkpoint && (t.Until == 0 || f.Start < t.Until)
+	})
+}
+
+func (s *screen) addFeeds(p *plan.Plan) {
+	lines := Feeds(p)
+	if p.PD != nil && len(p.PD.Feeds) > 0 {
+		const alwaysShown = 4
+		addList(s.Section(FeedsTitle), lines, max(s.listLimit, alwaysShown),
+			func(d *console.Doc, line string) { d.Item(console.Note, "%s", line) }, addRestCount)
+	} else if len(lines) > 0 {
+		s.Line("%s: %s.", FeedsTitle, lines[0])
+	}
+}

@@ -1,0 +1,115 @@
+package pd
+
+import (
+	"encoding/json"
+	"errors"
+	"path"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// This file decodes the log backups and changefeeds (docs/formats/pd-data.md section 14). A feed
+// exists if its "info" key does, even if the value is unreadable. Other keys have its checkpoint.
+
+// errFeedRecord replaces the errors of parsers. These can quote the record, which has passwords.
+var errFeedRecord = errors.New("the record does not decode")
+
+// feedID connects the keys of one feed.
+type feedID struct {
+	program pdstate.FeedProgram
+	name    string
+}
+
+// newFeedID replaces bytes that JSON cannot keep: they would change the hash of a stored plan.
+func newFeedID(program pdstate.FeedProgram, name string) feedID {
+	return feedID{program, strings.ToValidUTF8(name, "\uFFFD")}
+}
+
+func (d *decoder) addFeed(id feedID, start uint64) {
+	d.k.Feeds = append(d.k.Feeds,
+		pdstate.Feed{Program: id.program, Name: id.name, Start: mvcc.TS(start)})
+}
+
+func (d *decoder) addCheckpoints() {
+	for i, f := range d.k.Feeds {
+		d.k.Feeds[i].Checkpoint = d.checkpoints[feedID{f.Program, f.Name}]
+	}
+}
+
+func (d *decoder) decodeLogBackup(kv etcd.KV, args []string) error {
+	start, err := parseStartOfLogBackup(kv.Value)
+	d.addFeed(newFeedID(pdstate.BR, args[0]), start)
+	return err
+}
+
+// parseStartOfLogBackup returns the start_ts of a brpb.StreamBackupTaskInfo.
+func parseStartOfLogBackup(info []byte) (start uint64, _ error) {
+	const startField = 2
+	for len(info) > 0 {
+		field, wireType, size := protowire.ConsumeField(info)
+		if size < 0 {
+			return 0, errFeedRecord
+		}
+		if field == startField && wireType == protowire.VarintType {
+			_, _, tagSize := protowire.ConsumeTag(info)
+			start, _ = protowire.ConsumeVarint(info[tagSize:])
+		}
+		info = info[size:]
+	}
+	return start, nil
+}
+
+// decodeGlobalCheckpoint skips the checkpoints of single stores and regions, which can be ahead of
+// the task.
+func (d *decoder) decodeGlobalCheckpoint(kv etcd.KV, args []string) error {
+	if path.Base(args[0]) != "central_global" {
+		return nil
+	}
+	return d.decodeLogCheckpoint(kv, args)
+}
+
+// decodeLogCheckpoint reads a key that ends with TASK/WRITER. Each such key has a checkpoint of the
+// entire task, so the highest one counts.
+func (d *decoder) decodeLogCheckpoint(kv etcd.KV, args []string) error {
+	ts, err := u64be(kv.Value)
+	id := newFeedID(pdstate.BR, path.Dir(args[0]))
+	d.checkpoints[id] = max(d.checkpoints[id], mvcc.TS(ts))
+	return err
+}
+
+// changefeedID returns the id in a key. args are its cluster, namespace and name, or only the name.
+func changefeedID(kv etcd.KV, args []string) feedID {
+	program := pdstate.TiCDC
+	if strings.HasPrefix(string(kv.Key), "/tikv/") {
+		program = pdstate.TiKVCDC
+	}
+	return newFeedID(program, strings.TrimPrefix(strings.Join(args, "/"), "default/default/"))
+}
+
+func (d *decoder) decodeChangefeed(kv etcd.KV, args []string) error {
+	var info struct {
+		Start uint64 `json:"start-ts"`
+	}
+	err := json.Unmarshal(kv.Value, &info)
+	d.addFeed(changefeedID(kv, args), info.Start)
+	if err != nil {
+		return errFeedRecord
+	}
+	return nil
+}
+
+func (d *decoder) decodeChangefeedStatus(kv etcd.KV, args []string) error {
+	var status struct {
+		Checkpoint uint64 `json:"checkpoint-ts"`
+	}
+	if err := json.Unmarshal(kv.Value, &status); err != nil {
+		return errFeedRecord
+	}
+	d.checkpoints[changefeedID(kv, args)] = mvcc.TS(status.Checkpoint)
+	return nil
+}

@@ -1,0 +1,74 @@
+package pd
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// keysOfCDC follow the sources: no TiCDC has written them.
+var keysOfCDC = map[string]string{
+	"/tidb/cdc/default/default/changefeed/info/a":   `{"sink-uri":"s3://secret","start-ts":1}`,
+	"/tidb/cdc/default/default/changefeed/status/a": `{"checkpoint-ts":470610471291715601}`,
+	"/tidb/cdc/default/default/changefeed/status/z": `{"checkpoint-ts":9}`,
+	"/tidb/cdc/job/team/changefeed/info/a":          `{"start-ts":"secret"}`,
+	"/tidb/cdc/changefeed/info/old":                 `{}`,
+	"/tidb/cdc/job/old":                             `{"checkpoint-ts":3}`,
+	"/tikv/cdc/changefeed/info/old":                 `{}`,
+	"/tikv/cdc/job/old":                             `{"checkpoint-ts":4}`,
+
+	"/tidb/cdc/__backup__/0/tidb/cdc/changefeed/info/b": `{}`,
+}
+
+func TestFeeds(t *testing.T) {
+	for _, c := range []struct {
+		keys map[string]string
+		want []pdstate.Feed
+		bad  int
+	}{
+		{keysOfCDC, []pdstate.Feed{{Program: pdstate.TiCDC, Name: "old", Checkpoint: 3},
+			{Program: pdstate.TiCDC, Name: "a", Start: 1, Checkpoint: 470610471291715601},
+			{Program: pdstate.TiCDC, Name: "job/team/a"},
+			{Program: pdstate.TiKVCDC, Name: "old", Checkpoint: 4}}, 1},
+		{map[string]string{"/tidb/br-stream/info/a/\xff": "\x0a\x7fsecret",
+			"/tidb/br-stream/checkpoint/a/\xff/central_global": "short",
+			"/tidb/br-stream/checkpoint/a/\xff/store/1":        be(9),
+			"/tidb/br-stream/storage-checkpoint/a/\xff/1":      be(5),
+			"/tidb/br-stream/storage-checkpoint/a/\xff/2":      be(4)},
+			[]pdstate.Feed{{Program: pdstate.BR, Name: "a/\uFFFD", Checkpoint: 5}}, 2},
+	} {
+		k, err := decode("pd", view(basic(t, c.keys)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(k.Feeds, c.want) || len(k.Bad) != c.bad || len(k.Unknown) > 0 {
+			t.Errorf("feeds %#v, undecodable %q, unknown %v", k.Feeds, k.Bad, k.Unknown)
+		}
+		if all, err := json.Marshal(k); err != nil || strings.Contains(string(all), "secret") {
+			t.Errorf("%v: %s", err, all)
+		}
+	}
+}
+
+// The feeds must survive JSON, because the hash of a plan covers them.
+func FuzzFeeds(f *testing.F) {
+	for _, keys := range []map[string]string{keysOfCDC} {
+		for key, value := range keys {
+			f.Add(key, value)
+		}
+	}
+	f.Fuzz(func(t *testing.T, key, value string) {
+		k, err := decode("pd", view(map[string]string{key: value}))
+		if err != nil {
+			return
+		}
+		var again []pdstate.Feed
+		text, _ := json.Marshal(k.Feeds)
+		if err := json.Unmarshal(text, &again); err != nil || !slices.Equal(again, k.Feeds) {
+			t.Errorf("%#v becomes %#v: %v", k.Feeds, again, err)
+		}
+	})
+}

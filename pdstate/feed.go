@@ -1,0 +1,58 @@
+package pdstate
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Feed is a task that copies the commits of a cluster to another place: a log backup or a
+// changefeed. It leaves out that place, because the URI can have passwords.
+type Feed struct {
+	Program FeedProgram `json:"program"`
+	// Name begins with "CLUSTER/NAMESPACE/" if a changefeed has other ones than TiCDC's default.
+	Name string `json:"name"`
+	// The feed has copied the commits from Start to Checkpoint, and perhaps some later ones. Each
+	// is 0 if PD has no readable record of it.
+	Start      mvcc.TS `json:"start_ts,omitempty"`
+	Checkpoint mvcc.TS `json:"checkpoint_ts,omitempty"`
+}
+
+// FeedProgram is the program that manages a feed.
+type FeedProgram string
+
+// BR makes log backups, and the others make changefeeds.
+const (
+	BR      FeedProgram = "BR"
+	TiCDC   FeedProgram = "TiCDC"
+	TiKVCDC FeedProgram = "TiKV-CDC"
+)
+
+// KeyRange returns the range [start, end) of the program's keys in PD's etcd.
+func (p FeedProgram) KeyRange() (start, end string) {
+	switch p {
+	case BR:
+		return "/tidb/br-stream/", "/tidb/br-stream0"
+	case TiKVCDC:
+		return "/tikv/cdc/", "/tikv/cdc0"
+	}
+	return "/tidb/cdc", "/tidb/cdd" // newer releases also use /tidb/cdc_new
+}
+
+// String names the feed for people: `log backup "nightly"`.
+func (f Feed) String() string {
+	if f.Program == BR {
+		return fmt.Sprintf("log backup %q", f.Name)
+	}
+	return fmt.Sprintf("changefeed %q", f.Name)
+}
+
+// Same tells whether two records are of one task. A task that was started anew under its old name
+// is another one.
+func (f Feed) Same(other Feed) bool {
+	return f.Program == other.Program && f.Name == other.Name && f.Start == other.Start
+}
+
+// KnowsFeeds is false if the cluster may have had more feeds than p.Feeds. That is so if PD was not
+// read (nil), is damaged, or knows no store because it replaces a lost PD.
+func (p *Summary) KnowsFeeds() bool { return p != nil && p.Damaged == "" && len(p.Stores) > 0 }

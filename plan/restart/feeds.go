@@ -1,0 +1,154 @@
+package restart
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// A repair removes commits without writing a deletion. So a backup or a sink that has such a commit
+// keeps it, and no later increment takes it back. This file has the steps that end the feeds (log
+// backups and changefeeds), and that begin again from a full copy.
+
+// Tools says how the operator's shell reaches PD. With the zero value, the commands have
+// placeholders for the files of TLS.
+type Tools struct {
+	CACert, Cert, Key string
+	// Tiup: tiup provides br.
+	Tiup bool
+	// CurlInPod runs curl in a pod of PD, with the certificates. It is "" outside of Kubernetes.
+	CurlInPod string
+}
+
+// mayLose tells whether the cluster may lack commits that a backup or a sink has.
+func (s *stepBuilder) mayLose() bool {
+	r := s.input.Repair
+	return s.input.MayLose || r != nil && (r.ToTime != "" || len(r.Tables) > 0)
+}
+
+// addStopFeeds adds a step for each log backup, and one for all changefeeds of a program.
+func (s *stepBuilder) addStopFeeds() {
+	if !s.mayLose() || s.pd == nil {
+		return
+	}
+	for _, f := range feedsOf(s.pd.Feeds, pdstate.BR) {
+		s.add(Step{Kind: KindStopFeeds, Feeds: []pdstate.Feed{f},
+			What:     fmt.Sprintf("Stop the %s, and keep its files", f),
+			Why:      "it would go on without an error, and restore commits that the cluster lacks",
+			Commands: []string{s.spellStopOfLogBackup(f.Name)}})
+	}
+	for _, program := range []pdstate.FeedProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
+		feeds := feedsOf(s.pd.Feeds, program)
+		if len(feeds) == 0 {
+			continue
+		}
+		// "cdc cli changefeed remove" needs a running TiCDC, which would first continue the
+		// changefeeds. So delete their keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow
+		// release-8.5 pkg/etcd/etcd.go ClearAllCDCInfo).
+		s.add(Step{Kind: KindStopFeeds, Feeds: feeds,
+			What: fmt.Sprintf("While %s is stopped, save and remove all its changefeeds: %s",
+				program, joinNames(feeds)),
+			Why: "their sinks may have commits that the cluster lacks",
+			Commands: []string{s.curlKeys("range", program) + " >> changefeeds.json",
+				s.curlKeys("deleterange", program)},
+			Warnings: []string{"changefeeds.json gets the passwords of the sinks"}})
+	}
+}
+
+// spellStopOfLogBackup returns the command that stops a log backup. It needs only PD.
+func (s *stepBuilder) spellStopOfLogBackup(name string) string {
+	if s.input.Tools.CurlInPod != "" {
+		// No pod of the cluster has br. br stops a task by deleting its keys, and allows only one
+		// task at a time (pingcap/tidb release-8.5 br/pkg/task/stream.go).
+		return s.curlKeys("deleterange", pdstate.BR)
+	}
+	br := "br"
+	if s.input.Tools.Tiup {
+		br = "tiup br"
+		// br refuses a cluster of a release that is far from its own.
+		if release, _, _ := strings.Cut(s.pd.ClusterVersion, "-"); release != "" {
+			br = "tiup " + advice.Quote("br:v"+release)
+		}
+	}
+	return fmt.Sprintf("%s log stop --task-name %s --pd %s%s", br, advice.Quote(name),
+		advice.Quote(s.url()), s.spellCertificates("--ca"))
+}
+
+// curlKeys returns the command that applies an operation of etcd to all keys of a program.
+func (s *stepBuilder) curlKeys(operation string, program pdstate.FeedProgram) string {
+	start, end := program.KeyRange()
+	r := post("/v3/kv/"+operation,
+		map[string][]byte{"key": []byte(start), "range_end": []byte(end)})
+	curl := cmp.Or(s.input.Tools.CurlInPod, "curl"+s.spellCertificates("--cacert"))
+	return curl + strings.TrimPrefix(s.curl(r), s.program("curl"))
+}
+
+// spellCertificates returns the flags of TLS, if PD uses it. caFlag names the file of the CA.
+func (s *stepBuilder) spellCertificates(caFlag string) (flags string) {
+	t := s.input.Tools
+	if s.tlsFlags() == "" || t.CACert+t.Cert == "" {
+		return strings.Replace(s.tlsFlags(), "--cacert", caFlag, 1)
+	}
+	if t.CACert != "" {
+		flags = " " + caFlag + " " + advice.Quote(t.CACert)
+	}
+	if t.Cert != "" {
+		flags += " --cert " + advice.Quote(t.Cert) + " --key " + advice.Quote(t.Key)
+	}
+	return flags
+}
+
+// addNewFullBackup adds the steps that replace the backups and the feeds from before the repair.
+// The log backup comes first: a restore needs its log from the moment of the full backup on.
+func (s *stepBuilder) addNewFullBackup() {
+	if !s.mayLose() {
+		return
+	}
+	// The stopped PD also has the feeds that the operator has removed since.
+	var feeds []pdstate.Feed
+	known := false
+	for _, pd := range []*pdstate.Summary{s.pd, s.input.PD, s.pdBeforeRecover} {
+		if pd != nil {
+			feeds, known = append(feeds, pd.Feeds...), known || pd.KnowsFeeds()
+		}
+	}
+	if logs := feedsOf(feeds, pdstate.BR); len(logs) > 0 {
+		s.add(Step{Kind: KindAfter,
+			What: "Start the log backup " + joinNames(logs) + " anew, into an empty folder"})
+	}
+	full := Step{Kind: KindAfter, What: "Take a new full backup",
+		Warnings: []string{"increments on a backup from before the repair restore wrong data"}}
+	if !known && !s.hasNoTiDB() {
+		full.Warnings = append(full.Warnings, "without the old PD's records, it is unknown "+
+			"whether log backups or changefeeds ran. If so, start them anew")
+	}
+	s.add(full)
+	if changefeeds := feedsOf(feeds, pdstate.TiCDC, pdstate.TiKVCDC); len(changefeeds) > 0 {
+		s.add(Step{Kind: KindAfter, NeedsClients: true,
+			What: "Fill the sinks from a new full copy, and make the changefeeds anew: " +
+				joinNames(changefeeds)})
+	}
+}
+
+func feedsOf(all []pdstate.Feed, programs ...pdstate.FeedProgram) []pdstate.Feed {
+	return slices.DeleteFunc(slices.Clone(all),
+		func(f pdstate.Feed) bool { return !slices.Contains(programs, f.Program) })
+}
+
+// joinNames lists the first names of feeds, each once, and counts the others.
+func joinNames(feeds []pdstate.Feed) string {
+	const most = 8
+	var names []string
+	for _, f := range feeds {
+		names = append(names, fmt.Sprintf("%q", f.Name))
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,144 @@
+package real
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// A log backup and a full backup have copied a wrong UPDATE, which a rewind then deletes. The
+// screens must name the task and stop it, and BR must behave as they say.
+func TestSQLBackups(t *testing.T) {
+	br, _ := exec.LookPath(filepath.Join(filepath.Dir(installed.pd), "br"))
+	need(t, "br", br)
+	c := newEmptyTiDB(t, layout{zones: "a", logBackup: true})
+	c.skipsLeases = true
+	folder := func(name string) string { return "--storage=local://" + c.path(name) }
+	const sum = "SELECT SUM(price) FROM crm.items"
+	c.exec("CREATE DATABASE crm; CREATE TABLE crm.items (id INT PRIMARY KEY, price INT)")
+	c.br("log", "start", "--task-name=nightly-pitr", folder("secret-log"))
+	c.exec("INSERT INTO crm.items VALUES (1, 400), (2, 600)")
+	good := c.now()
+	c.exec("UPDATE crm.items SET price = 0")
+	wrong := c.now()
+	c.br("backup", "db", "--db=crm", "--backupts="+wrong.String(), folder("old"))
+	var checkpoint mvcc.TS
+	c.await("the log backup has the UPDATE", func() bool {
+		time.Sleep(5 * time.Second)
+		checkpoint = c.readLogCheckpoint()
+		return checkpoint > wrong
+	})
+	c.tellKeysOfBR()
+	end := c.now()
+	c.crash()
+
+	reset := []string{"reset", "--to-ts", good.String(), "--pd", "pd", "--yes", "store0"}
+	asJSON := c.run(0, append(reset, "--dry-run", "--json", "--html", "page.html")...)
+	feeds := c.parse(asJSON).Plan.PD.Feeds
+	if len(feeds) != 1 || feeds[0].Checkpoint < checkpoint || feeds[0].Checkpoint > end {
+		c.Fatalf("the plan has %#v, and BR had the checkpoint %s", feeds, checkpoint)
+	}
+	page, err := os.ReadFile(c.path("page.html"))
+	check(t, err)
+	for _, shown := range []string{asJSON, string(page), c.run(0, reset...)} {
+		if !strings.Contains(shown, "nightly-pitr") || strings.Contains(shown, "secret-log") ||
+			!strings.Contains(shown, feeds[0].Checkpoint.String()) {
+			c.Errorf("want the task and its checkpoint, and not its storage:\n%s", shown)
+		}
+	}
+
+	c.startPD()
+	resume := c.spawn("resume", *tool, "resume", "-y", "--pd-url", "http://"+c.pdAddress, "store0")
+	resume.mayEnd = true
+	c.await("resume asks for TiKV", func() bool { return startTiKV.MatchString(resume.output()) })
+	_, due, _ := strings.Cut(resume.output(), "resume does not wait")
+	c.pasteLine(due, `br log stop .*`)
+	c.start(0)
+	c.await("resume has ended", func() bool { return !resume.runs() })
+	c.tell("$ tikv-repair resume\n%s", resume.output())
+	_, left, _ := strings.Cut(resume.output(), "Left for you")
+	if strings.Contains(left, "log stop") || !strings.Contains(left, "Take a new full backup") {
+		c.Errorf("left for the operator:%s", left)
+	}
+
+	c.startTiDB()
+	c.br("log", "start", "--task-name=nightly-pitr", folder("new-log")) // refuses a second task
+	c.exec("INSERT INTO crm.items VALUES (3, 10)")
+	c.br("backup", "db", "--db=crm", folder("new"))
+	c.br("backup", "db", "--db=crm", "--lastbackupts="+wrong.String(), folder("increment"))
+	c.stopLogBackupAsInPod(feeds) // BR restores nothing while a task exists
+	restore := func(backups ...string) int64 {
+		c.exec("DROP DATABASE crm")
+		for _, name := range backups {
+			c.br("restore", "db", "--db=crm", folder(name))
+		}
+		return c.number(sum)
+	}
+	served, fromNew, fromOld := c.number(sum), restore("new"), restore("old", "increment")
+	c.Logf("the cluster has the sum %d, the new full backup %d, the old one with its increment %d",
+		served, fromNew, fromOld)
+	if served != 1010 || fromNew != 1010 || fromOld != 10 {
+		c.Error("want 1010, 1010 and 10")
+	}
+}
+
+// br runs a command of BR, which must succeed.
+func (c *cluster) br(args ...string) string {
+	c.Helper()
+	stdout, stderr, status := c.execute(filepath.Join(filepath.Dir(installed.pd), "br"),
+		append(args, "--pd="+c.pdAddress, "--log-file=br.log")...)
+	c.tell("$ br %s\n%s", strings.Join(args, " "), stdout)
+	if status != 0 {
+		c.Fatalf("br ends with %d: %s", status, stderr)
+	}
+	return string(stdout)
+}
+
+// readLogCheckpoint asks BR for the checkpoint of the log backup; 0 if there is no task.
+func (c *cluster) readLogCheckpoint() (ts mvcc.TS) {
+	status := c.br("log", "status", "--json")
+	for _, m := range regexp.MustCompile(`"checkpoint": *(\d+)`).FindAllStringSubmatch(status, -1) {
+		_, err := fmt.Sscan(m[1], &ts)
+		check(c.T, err)
+	}
+	return ts
+}
+
+// tellKeysOfBR puts BR's records into the story. The tests of engine/pd have such bytes.
+func (c *cluster) tellKeysOfBR() {
+	start, end := pdstate.BR.KeyRange()
+	body, err := json.Marshal(object{"key": []byte(start), "range_end": []byte(end)})
+	check(c.T, err)
+	answer, err := request(http.MethodPost, "http://"+c.pdAddress+"/v3/kv/range", body)
+	check(c.T, err)
+	var keys struct{ KVs []struct{ Key, Value []byte } }
+	check(c.T, json.Unmarshal(answer, &keys))
+	for _, kv := range keys.KVs {
+		c.tell("%+q: %+q", kv.Key, kv.Value)
+	}
+}
+
+// stopLogBackupAsInPod pastes the command for Kubernetes, without its "kubectl exec".
+func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.Feed) {
+	for _, s := range restart.Steps(restart.Input{Live: &pdstate.Summary{Feeds: feeds},
+		URL: "http://" + c.pdAddress, Edited: true, MayLose: true,
+		Tools: restart.Tools{CurlInPod: "curl"}}) {
+		if s.Kind == restart.KindStopFeeds {
+			c.pasteLine(s.Commands[0], ".+")
+		}
+	}
+	if c.readLogCheckpoint() != 0 {
+		c.Fatal("BR still has a task")
+	}
+}
