@@ -140,7 +140,14 @@ func (d deployment) Rebuild(fs base.FS, ids, deadHosts []string) (in, out restar
 		Commands: []string{Command{"cluster", "scale-out", d.Name, file}.String()}}, err
 }
 
-const topologyHeader = `# The lost nodes, for tiup cluster scale-out. Their directories must be empty.
+// Lists implements target.Rebuilder.
+func (d deployment) Lists(fs base.FS, id string) bool {
+	text, _ := base.ReadText(fs, d.Meta, maxMeta) // Load has just read and parsed it
+	entries, _ := parseEntries(text)
+	return slices.ContainsFunc(entries, func(e entry) bool { return e.node.ID() == id })
+}
+
+const topologyHeader = `# The lost nodes, for the scale-out. Their directories must be empty.
 # For other hosts, change the addresses, the names and the labels.
 `
 

@@ -372,6 +372,7 @@ func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.P
 	if err := a.diagnose(ctx, c); err != nil {
 		return err
 	}
+	a.noteRelaxedReplicas(c)
 	if c.unfit != nil { // the rehearsed plan would change stores that have a quorum
 		crossCheck.Add(c.unfit)
 	}

@@ -1,9 +1,17 @@
 package main
 
 import (
+	"context"
+	"fmt"
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume"
 )
 
 // spellClosing makes the steps that follow resume ready to paste.
@@ -11,4 +19,49 @@ func (a *app) spellClosing(steps []restart.Step) []restart.Step {
 	steps = closing.Guard(closing.Order(steps, nil), advice.Say("`status DIR…`"), a.Spell)
 	a.SpellSteps(steps)
 	return steps
+}
+
+func (a *app) closingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }
+
+// closingSubject returns the cluster of this run. d and nodes are nil without a deployment.
+func (a *app) closingSubject(repair backup.State, dirs []string) (s closing.Subject,
+	d closing.Deployment, nodes deploy.Nodes) {
+	s = closing.Subject{RepairID: repair.RepairID, Dirs: dirs}
+	if t := a.deployed; t != nil {
+		s.Deployment, d, nodes = fmt.Sprint(t.Source, " ", t.Flag.Value), t, t.Nodes
+	}
+	return s, d, nodes
+}
+
+// noteClosing saves the steps that resume leaves, for status.
+func (a *app) noteClosing(o resume.Options, res *resume.Result) {
+	subject, _, nodes := a.closingSubject(o.Cluster, slices.Concat(o.Dirs, o.Results))
+	note := closing.Note{ClusterID: res.ClusterID, Subject: subject, Steps: res.Left,
+		URL: res.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key}
+	if err := a.closingNotes().Save(note, nodes); err != nil {
+		a.Warn("%v. Keep the steps below: status will not know them", err)
+	}
+}
+
+// findOpenSteps returns the closing steps that the cluster of some directories still needs. They
+// wait while another repair is under way.
+func (a *app) findOpenSteps(ctx context.Context, s backup.State, dirs []string) []restart.Step {
+	if s.Mixed() || s.Resuming {
+		return nil
+	}
+	var open []restart.Step
+	notes := a.closingNotes()
+	subject, deployment, nodes := a.closingSubject(s, dirs)
+	for _, note := range notes.Find(subject) {
+		if s.Phase == backup.Done && s.RepairID != note.RepairID {
+			continue
+		}
+		steps, err := notes.FindOpen(ctx, note, deployment, nodes)
+		if err != nil {
+			a.Warn("the steps that resume has left in %s may still be open. Cannot ask PD: %s",
+				notes.Path(note.ClusterID), base.Reason(err))
+		}
+		open = append(open, steps...)
+	}
+	return a.spellClosing(open)
 }

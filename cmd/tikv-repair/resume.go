@@ -97,6 +97,13 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	} else {
 		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
+	if err == nil && res.State == resume.StateDone {
+		a.noteClosing(o, res)
+		if deployment != nil {
+			names := deployment.NameExcluded()
+			*listFlag(cmd, "without"), cmd.Flag("without").Changed = names, names != nil
+		}
+	}
 	if res != nil {
 		res.Left = a.spellClosing(res.Left)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -80,7 +81,8 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	if len(errs) < len(args) {
-		if err := a.OutputDoc(all, statusDoc(dirs, state)); err != nil {
+		open := a.findOpenSteps(ctx, state, args)
+		if err := a.OutputDoc(all, statusDoc(dirs, state, open...)); err != nil {
 			return err
 		}
 	}
@@ -115,7 +117,7 @@ const (
 	reasonsShown = 3 // why a repair has stopped, or TiKV does not start
 )
 
-func statusDoc(all []*backup.DirStatus, state backup.State) *console.Doc {
+func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step) *console.Doc {
 	d := new(console.Doc)
 	var lines []string
 	if state.Rejected != "" {
@@ -145,13 +147,20 @@ func statusDoc(all []*backup.DirStatus, state backup.State) *console.Doc {
 			}
 		}
 	}
-	addState(d, state)
+	addState(d, state, open...)
 	return d
 }
 
-// addState ends a result with the next command, and the state.
-func addState(d *console.Doc, s backup.State) {
-	next, section := s.Next, d.Section("Next")
+// addState ends a result with the open closing steps, the next command, and the state.
+func addState(d *console.Doc, s backup.State, open ...restart.Step) {
+	title := "Next"
+	if len(open) > 0 {
+		d.Gap()
+		d.Title("Still open:")
+		d.Append(look.RestartDoc(open))
+		title = "After that"
+	}
+	next, section := s.Next, d.Section("%s", title)
 	if next[0].Command != nil {
 		section.Command("%s", next[:1])
 		next = next[1:]
@@ -159,6 +168,9 @@ func addState(d *console.Doc, s backup.State) {
 	look.Steps(section, next)
 	d.Gap()
 	mark, verdict := verdictOf(s)
+	if len(open) > 0 && mark == console.OK {
+		mark, verdict = console.Warning, verdict+", but steps after resume are still open"
+	}
 	d.Verdict(mark, "Result: %s.", verdict)
 }
 

@@ -50,9 +50,11 @@ func Guard(steps []restart.Step, status advice.Text, spell advice.Speller) (all 
 			s.Run = spell(s.Run)
 		}
 		if s.Kind == restart.KindForget || s.Kind == restart.KindScaleOut {
-			s.Commands = []string{spell(status).String() + " && " + strings.Join(s.Commands, " && ")}
+			guard := spell(status).String() + " && "
+			s.Commands = []string{guard + strings.Join(s.Commands, " && ")}
 		}
-		if all = append(all, s); s.Kind == restart.KindForget {
+		all = append(all, s)
+		if s.Kind == restart.KindForget {
 			spell = omitWithout(spell)
 			all = append(all, restart.Step{Run: spell(status),
 				What: "If a lost host ever answers again, run this at once. It also lists open steps"})

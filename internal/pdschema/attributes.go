@@ -104,6 +104,26 @@ func (c *comparison) liveRanges(r pdstate.LabelRule) []pdstate.HexRange {
 		func(keys pdstate.HexRange) bool { return c.isDropped(tableOf(keys.Start)) })
 }
 
+// isLeftover tells whether the rule of a table differs only because TiDB does not renew its ranges
+// after two statements. It then lacks the id that EXCHANGE PARTITION has brought in, or the new id
+// that PARTITION BY has given the table.
+func (c *comparison) isLeftover(want, have pdstate.LabelRule) bool {
+	isNewer := func(keys pdstate.HexRange) bool { return tableOf(keys.Start) > c.LastID }
+	if !slices.Equal(want.Labels, have.Labels) || slices.ContainsFunc(have.Ranges, isNewer) {
+		return false
+	}
+	missing := slices.DeleteFunc(slices.Clone(want.Ranges),
+		func(keys pdstate.HexRange) bool { return slices.Contains(have.Ranges, keys) })
+	for _, keys := range missing {
+		id := tableOf(keys.Start)
+		isTable := slices.ContainsFunc(c.Tables, func(t Table) bool { return t.ID == id })
+		if !isTable && !slices.Contains(c.Exchanged, id) {
+			return false
+		}
+	}
+	return 0 < len(missing) && len(missing) < len(want.Ranges)
+}
+
 // labelPatch is the body of a request that changes label rules.
 type labelPatch struct {
 	Sets    []pdstate.LabelRule `json:"sets,omitempty"`
@@ -116,7 +136,7 @@ func (c *comparison) compareAttributes() {
 	note := func(id string, change Change) {
 		name := strings.Replace(strings.TrimPrefix(id, labelPrefix), "/", ".", 1)
 		name = strings.Replace(name, "/", " partition ", 1)
-		c.ByAPI = append(c.ByAPI, Difference{Attributes, name, change})
+		c.ByAPI = append(c.ByAPI, Difference{Topic: Attributes, Name: name, Change: change})
 	}
 	for _, have := range c.pd.LabelRules {
 		want, isWanted := wanted[have.ID]
@@ -130,6 +150,7 @@ func (c *comparison) compareAttributes() {
 		case !slices.Equal(want.Labels, have.Labels) || !slices.Equal(want.Ranges, ranges):
 			do.Sets, undo.Sets = append(do.Sets, want), append(undo.Sets, have)
 			note(have.ID, OtherInPD)
+			c.ByAPI[len(c.ByAPI)-1].Leftover = c.isLeftover(want, have)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(wanted)) {

@@ -48,9 +48,14 @@ type Difference struct {
 	Topic  Topic  `json:"topic"`
 	Name   string `json:"name"` // of the table, the partition or the resource group
 	Change Change `json:"change"`
+	// Leftover: TiDB itself leaves this difference in a healthy cluster.
+	Leftover bool `json:"leftover,omitempty"`
 }
 
 func (d Difference) String() string {
+	if d.Leftover {
+		return fmt.Sprintf("%s of %s (a leftover of TiDB)", d.Topic, d.Name)
+	}
 	if d.Topic == ResourceGroup {
 		return fmt.Sprintf("%s %s (%s)", d.Topic, d.Name, d.Change)
 	}
@@ -80,6 +85,9 @@ type Correction struct {
 	// SQL corrects the differences in BySQL, whose rules fit no store that PD knows.
 	BySQL []Difference
 	SQL   []string
+	// ClearedRanges names the ranges of ALTER RANGE whose policy the schema lacks. The requests
+	// delete their rules.
+	ClearedRanges []string
 }
 
 // comparison is the state of one call of Compare.
@@ -97,16 +105,10 @@ type comparison struct {
 // without some of its stores.
 func (s *Schema) Compare(pd *pdstate.Summary, lostStores bool) Correction {
 	c := &comparison{Schema: s, pd: cmp.Or(pd, &pdstate.Summary{}), lostStores: lostStores,
-		names: map[int64]string{}}
+		names: s.fullNames()}
 	c.Rules = c.pd.Rules
 	if s.Partial {
 		return c.Correction
-	}
-	for _, t := range s.Tables {
-		c.names[t.ID] = s.Databases[t.Database] + "." + t.Name
-		for _, p := range t.Partitions {
-			c.names[p.ID] = c.names[t.ID] + " partition " + p.Name
-		}
 	}
 	c.compareGroups()
 	if usesRules := pd == nil || len(pd.Rules) > 0; usesRules {
@@ -114,6 +116,17 @@ func (s *Schema) Compare(pd *pdstate.Summary, lostStores bool) Correction {
 	}
 	c.compareAttributes()
 	return c.Correction
+}
+
+func (s *Schema) fullNames() map[int64]string {
+	names := map[int64]string{}
+	for _, t := range s.Tables {
+		names[t.ID] = s.Databases[t.Database] + "." + t.Name
+		for _, p := range t.Partitions {
+			names[p.ID] = names[t.ID] + " partition " + p.Name
+		}
+	}
+	return names
 }
 
 // isDropped tells whether an id is that of a dropped table or partition. TiDB keeps its records in

@@ -101,8 +101,8 @@ func (c *comparison) compareGroups() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		if want, have := wanted[name], inPD[name]; toJSON(want) != toJSON(have) {
-			c.ByAPI = append(c.ByAPI,
-				Difference{ResourceGroup, name, changeOf(want != nil, have != nil)})
+			c.ByAPI = append(c.ByAPI, Difference{Topic: ResourceGroup, Name: name,
+				Change: changeOf(want != nil, have != nil)})
 			c.send(changeGroup(have, want), changeGroup(want, have))
 		}
 	}
@@ -112,7 +112,7 @@ func (c *comparison) compareGroups() {
 func changeGroup(from, to *pdstate.ResourceGroup) pdstate.Request {
 	switch {
 	case to == nil:
-		return pdstate.Request{Method: "DELETE", Path: groupPath + "/" + escapePath(from.Name)}
+		return pdstate.Request{Method: "DELETE", Path: groupPath + "/" + EscapePath(from.Name)}
 	case from == nil:
 		create := request("POST", groupPath, to)
 		create.Done = "already exists" // an interrupted run has sent it
@@ -121,11 +121,12 @@ func changeGroup(from, to *pdstate.ResourceGroup) pdstate.Request {
 	return request("PUT", groupPath, to)
 }
 
-// escapePath returns a name as one segment of a URL.
-func escapePath(name string) string {
+// EscapePath returns a name as one segment of a URL.
+func EscapePath(name string) string {
 	var escaped []byte
 	for _, b := range []byte(name) {
-		if 'a' <= b && b <= 'z' || '0' <= b && b <= '9' || b == '_' || b == '-' {
+		isLetter := 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z'
+		if isLetter || '0' <= b && b <= '9' || b == '_' || b == '-' {
 			escaped = append(escaped, b)
 		} else {
 			escaped = fmt.Appendf(escaped, "%%%02X", b)

@@ -27,8 +27,38 @@ type Policy struct {
 	Name string `json:"name"` // in lower case
 	// Rules have only roles, counts and labels.
 	Rules []pdstate.Rule `json:"rules"`
-	// Alter is a statement that changes nothing, but lets TiDB send all rules of the policy again.
+	// Alter is the definition of the policy, as a statement.
 	Alter string `json:"alter"`
+}
+
+// Resend returns a line of SQL that lets TiDB send the rules of all tables and ranges of a policy
+// to PD. It alters the policy to the definition that it has when the line runs, so it overwrites no
+// newer one. Only SHOW has that definition: information_schema lacks SURVIVAL_PREFERENCES.
+func Resend(policy string) string {
+	return "SET @p = ''; SHOW PLACEMENT WHERE (@p := IF(LOWER(Target) = " +
+		quoteText("policy "+policy) + ", Placement, @p)) IS NULL; SET @p = CONCAT(" +
+		quoteText("ALTER PLACEMENT POLICY "+tidb.Quote(policy)+" ") +
+		", @p); PREPARE p FROM @p; EXECUTE p; DROP PREPARE p;"
+}
+
+func quoteText(s string) string {
+	return "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`).Replace(s) + "'"
+}
+
+// olderRules returns the rules that TiDB 6.1 has made of the policy. With PRIMARY_REGION, it put
+// followers into the other regions, and not voters. An upgrade does not send the rules again.
+func (p Policy) olderRules() []pdstate.Rule {
+	rules := slices.Clone(p.Rules)
+	first := slices.IndexFunc(rules, func(r pdstate.Rule) bool { return r.Role == leader })
+	if first < 0 || !strings.Contains(p.Alter, "` PRIMARY_REGION=") {
+		return rules
+	}
+	for i, r := range rules {
+		if toJSON(r.LabelConstraints) != toJSON(rules[first].LabelConstraints) {
+			rules[i].Role = follower
+		}
+	}
+	return rules
 }
 
 // The roles of a placement rule.

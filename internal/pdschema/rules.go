@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -37,6 +36,8 @@ type ruleSet struct {
 	want, have []pdstate.Rule
 	// group has the settings that the wanted rules need; zero if PD has them for certain.
 	group pdstate.RuleGroup
+	// policy is the source of the wanted rules; zero for TiFlash.
+	policy Policy
 	// sql lets TiDB send the wanted rules.
 	sql []string
 }
@@ -85,7 +86,7 @@ func (sets ruleSets) wantPolicy(t *Table, owner Object, p Policy) {
 			at.Index = tableIndex
 		}
 		sets[ruleSetKey{group.ID, o.ID}] = &ruleSet{want: p.place(at), group: group,
-			sql: []string{p.Alter}}
+			policy: p, sql: []string{Resend(p.Name)}}
 	}
 }
 
@@ -97,7 +98,7 @@ func (sets ruleSets) wantTiFlash(db string, t *Table) {
 		tidb.Quote(db), tidb.Quote(t.Name))
 	again, separator := fmt.Sprint(alter, t.TiFlash.Count), " LOCATION LABELS "
 	for _, label := range t.TiFlash.LocationLabels {
-		again += separator + "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`).Replace(label) + "'"
+		again += separator + quoteText(label)
 		separator = ", "
 	}
 	withRows := t.Partitions
@@ -136,11 +137,8 @@ func (c *comparison) wantedRules() ruleSets {
 // a rule that must stay: TiDB has not made it, or its table is dropped.
 func (c *comparison) setOf(sets ruleSets, r pdstate.Rule) *ruleSet {
 	id := tableOf(r.StartKey)
-	stem := strings.TrimRight(r.ID, "0123456789")
-	policy, namesPolicy := strings.CutSuffix(stem, "_rule_")
-	isOfRange := rangeGroups[r.GroupID] != "" && namesPolicy
-	isOfPolicy := strings.HasPrefix(r.GroupID, policyGroupPrefix) &&
-		(stem == fmt.Sprintf("table_rule_%d_", id) || stem == fmt.Sprintf("partition_rule_%d_", id))
+	policy, isOfRange := policyOfRange(r)
+	isOfPolicy := ownerOf(r) != 0
 	isOfTiFlash := r.GroupID == tiFlashGroup && r.ID == tiFlashRuleID(id)
 	if !isOfRange && (!isOfPolicy && !isOfTiFlash || c.isDropped(id)) {
 		return nil
@@ -150,8 +148,8 @@ func (c *comparison) setOf(sets ruleSets, r pdstate.Rule) *ruleSet {
 		sets[key] = &ruleSet{}
 		if isOfRange {
 			p := c.policy(policy)
-			r.ID = stem
-			sets[key] = &ruleSet{want: p.place(r), sql: []string{p.Alter}}
+			r.ID = stemOf(r)
+			sets[key] = &ruleSet{want: p.place(r), policy: p, sql: []string{Resend(p.Name)}}
 		}
 	}
 	return sets[key]
@@ -186,11 +184,20 @@ func (c *comparison) compareRules() {
 	hasSQL, hasGroup := map[string]bool{}, map[string]bool{}
 	for _, key := range slices.SortedFunc(maps.Keys(sets), byID) {
 		set := sets[key]
-		if toJSON(normalize(set.want)) == toJSON(normalize(set.have)) {
+		if have := toJSON(normalize(set.have)); have == toJSON(normalize(set.want)) ||
+			set.have != nil && have == toJSON(normalize(set.policy.olderRules())) {
 			continue
 		}
-		d := Difference{Placement, cmp.Or(rangeGroups[key.group], c.nameOf(key.id)),
-			changeOf(set.want != nil, set.have != nil)}
+		d := Difference{Topic: Placement, Name: cmp.Or(rangeGroups[key.group], c.nameOf(key.id)),
+			Change: changeOf(set.want != nil, set.have != nil)}
+		if d.Change == OnlyInPD {
+			// PARTITION BY gives a table a new id, and leaves the group of the old one behind.
+			owner := ownerOf(set.have[0])
+			d.Leftover = owner != 0 && c.isDropped(owner) && key.id <= c.LastID
+			if rangeGroups[key.group] != "" {
+				c.ClearedRanges = append(c.ClearedRanges, d.Name)
+			}
+		}
 		if key.group == tiFlashGroup {
 			d.Topic = TiFlashReplicas
 		}

@@ -34,6 +34,8 @@ type Schema struct {
 	// OtherGroups names the resource groups that TiDB had only at other times.
 	OtherGroups []string           `json:"other_resource_groups,omitempty"`
 	History     []tidb.FinishedJob `json:"history,omitempty"`
+	// Exchanged are the ids of the tables that EXCHANGE PARTITION was to make partitions.
+	Exchanged []int64 `json:"exchanged_ids,omitempty"`
 	// Partial: some keys were not read. Anything may be missing.
 	Partial bool `json:"partial,omitempty"`
 }
@@ -115,10 +117,21 @@ func (s *Schema) addDatabase(id int64, value []byte) error {
 	return nil
 }
 
+// exchangePartition marks a job of that type. Source: pingcap/tidb v8.5 pkg/meta/model/job.go.
+const exchangePartition = `,"type":42,"schema_id":`
+
 func (s *Schema) addJob(value []byte) error {
 	job, err := tidb.ParseFinishedJob(value)
 	if job != nil && err == nil {
 		s.History = append(s.History, *job)
+	}
+	// The search spares most jobs a second decoding.
+	if err == nil && bytes.Contains(value, []byte(exchangePartition)) {
+		var x struct {
+			TableID int64 `json:"table_id"`
+		}
+		err = json.Unmarshal(value, &x)
+		s.Exchanged = append(s.Exchanged, x.TableID)
 	}
 	return err
 }
@@ -167,6 +180,7 @@ func Join(parts []*Schema) *Schema {
 		s.Tables, s.Policies = append(s.Tables, p.Tables...), append(s.Policies, p.Policies...)
 		s.Groups, s.History = append(s.Groups, p.Groups...), append(s.History, p.History...)
 		s.OtherGroups = append(s.OtherGroups, p.OtherGroups...)
+		s.Exchanged = append(s.Exchanged, p.Exchanged...)
 	}
 	s.Tables = slices.DeleteFunc(s.Tables,
 		func(t Table) bool { return s.Databases[t.Database] == "" })

@@ -64,6 +64,9 @@ func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
 	spell := func(lines []string) {
 		for i, line := range lines {
 			if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
+				// A guarded request has a second curl.
+				rest = strings.Replace(rest, "&& curl"+restart.Certificates, "&& curl", 1)
+				rest = strings.Replace(rest, "&& curl", "&& "+curl, 1)
 				lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"slices"
 )
 
 // These problems are about the directories of PD, and about stores that contradict PD. Each type
@@ -134,14 +135,31 @@ func (*GCStalled) Name() string       { return "gc-stalled" }
 func (*GCStalled) Severity() Severity { return Info }
 func (*GCStalled) Where() string      { return "" }
 
+// RelaxedReplicas: PD asks for fewer or other replicas than before a loss of stores.
+type RelaxedReplicas struct {
+	Effects string `json:"effects"`
+}
+
+func (*RelaxedReplicas) Name() string       { return "relaxed-replicas" }
+func (*RelaxedReplicas) Severity() Severity { return Warning }
+func (*RelaxedReplicas) Where() string      { return "" }
+
 // PDSchema: PD has other placement rules, attributes or resource groups than TiDB's schema.
 type PDSchema struct {
 	Differences []pdschema.Difference `json:"differences"`
 }
 
-func (*PDSchema) Name() string       { return "pd-schema" }
-func (*PDSchema) Severity() Severity { return Warning }
-func (*PDSchema) Where() string      { return "" }
+func (*PDSchema) Name() string  { return "pd-schema" }
+func (*PDSchema) Where() string { return "" }
+
+// Severity is Info if TiDB itself has left all differences.
+func (p *PDSchema) Severity() Severity {
+	matters := func(d pdschema.Difference) bool { return !d.Leftover }
+	if len(p.Differences) > 0 && !slices.ContainsFunc(p.Differences, matters) {
+		return Info
+	}
+	return Warning
+}
 
 // List names the first differences.
 func (p *PDSchema) List() string { return pdschema.List(p.Differences) }

@@ -166,6 +166,7 @@ func examples() []Problem {
 		&EncryptionLeftover{Path: "file.dict", Entries: 3, Torn: 4},
 		&AboveMinResolved{T: 9, MinResolved: 7, Source: "s"},
 		&AboveMinResolved{T: 9, Source: "none is left"},
+		&RelaxedReplicas{Effects: "e"},
 		&PDSchema{Differences: []pdschema.Difference{
 			{Topic: pdschema.ResourceGroup, Name: "web", Change: pdschema.NotInPD}}},
 		&PDStart{}, &PDDamage{Command: Step{{Words: "c"}}}, &PDNew{Dir: "/pd", ClusterID: 7},

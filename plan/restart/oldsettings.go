@@ -165,7 +165,7 @@ func (c *Changed) Add(sent []Step) {
 		if !slices.Contains(c.Settings, s.setting()) {
 			c.Settings = append(c.Settings, s.setting())
 		}
-		c.Restore = append(c.Restore, s.LaterCommand)
+		c.Restore = append(c.Restore, s.laterCommands()...)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestCompare(t *testing.T) {
 	old := withLimits(64, 4, 9, 0, 4)
 	old.Stores[1].State, old.MaxReplicas = pdstate.StoreOffline, 3
 	old.Sites = &pdstate.Sites{LabelKey: "site", Primary: "east", DR: "west"}
-	steps := Steps(Input{Live: old, Stores: twoStores})
+	steps := Steps(Input{Live: old, Stores: twoStores, Repair: &AfterRepair{Learners: 1}})
 	fast := withLimits(64, 0, 0, 0, 4)
 	fast.AddPeer[3] = 200
 	for _, c := range []struct {
@@ -83,6 +83,7 @@ func TestOwnDefaultRule(t *testing.T) {
 		pd := withLimits(64, 4, 9, 8, 4)
 		pd.Rules = []pdstate.Rule{{GroupID: "pd", ID: "default", Role: "voter", Count: 5}}
 		pd.OwnDefaultRule = own
+		pd.Stores = append(pd.Stores, pdstate.Store{ID: 9, State: pdstate.StoreTombstone})
 		pd.Given, pd.Voters = 1, 1
 		if r := Steps(Input{PD: pd, Live: pd, Stores: twoStores})[0].Requests[0]; r.Path != want {
 			t.Errorf("%+v, want %s", r, want)

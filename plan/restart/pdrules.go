@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // After a loss of stores, PD's placement rules may demand more replicas, or other labels, than the
-// remaining stores have. PD then cannot complete the regions. This file adds a step that relaxes
-// such rules, with the command that restores them later.
+// remaining stores have. PD then cannot complete the regions. This file adds the steps that relax
+// such rules. pdrulesfit.go finds the new rules, and pdrulesback.go the way back.
 
 func describeConstraint(c pdstate.LabelConstraint) string {
 	switch c.Op {
@@ -41,248 +42,229 @@ func Demand(r pdstate.Rule) string {
 	return words
 }
 
-// takeStores chooses stores for the replicas of a rule, removes them from free, and returns their
-// number. That is less than r.Count if too few stores fit.
-func takeStores(r pdstate.Rule, free *[]pdstate.Store) int {
-	used := map[string]bool{}
-	*free = slices.DeleteFunc(slices.Clone(*free), func(s pdstate.Store) bool {
-		if len(used) == r.Count || !r.Matches(s) || used[r.Place(s)] {
-			return false
-		}
-		used[r.Place(s)] = true
-		return true
-	})
-	return len(used)
-}
-
-// countPlaceable returns how many replicas of a rule find a store. It leaves stores unchanged.
-func countPlaceable(r pdstate.Rule, stores []pdstate.Store) int { return takeStores(r, &stores) }
-
-// ruleChange is a rule that the stores cannot satisfy, and its replacement; nil: the rule is
-// deleted.
+// ruleChange is a set of rules that the stores cannot satisfy, and its replacement.
 type ruleChange struct {
-	Old pdstate.Rule
-	New *pdstate.Rule
+	old, relaxed ruleSet
+	pdschema.Owner
 }
-
-// findRuleChanges finds the rules that these stores cannot satisfy. It looks at the rules of one
-// group and one key range together, because their replicas need different stores.
-func findRuleChanges(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
-	type set struct{ group, start, end string }
-	var order []set
-	sets := map[set][]pdstate.Rule{}
-	for _, r := range rules {
-		if r.GroupID == "tiflash" { // TiDB manages these
-			continue
-		}
-		k := set{r.GroupID, r.StartKey, r.EndKey}
-		if sets[k] == nil {
-			order = append(order, k)
-		}
-		sets[k] = append(sets[k], r)
-	}
-	var out []ruleChange
-	for _, k := range order {
-		out = append(out, relaxRuleSet(sets[k], stores)...)
-	}
-	return out
-}
-
-// relaxRuleSet returns the changes after which the stores satisfy the rules of one group and key
-// range; nil if they do already. It drops an isolation level that costs replicas, lowers the
-// counts, and deletes the rules for which no store is left.
-func relaxRuleSet(rules []pdstate.Rule, stores []pdstate.Store) []ruleChange {
-	// The rule with the smallest choice of stores comes first.
-	matchingStores := func(r pdstate.Rule) int {
-		n := 0
-		for _, s := range stores {
-			if r.Matches(s) {
-				n++
-			}
-		}
-		return n
-	}
-	rules = slices.Clone(rules)
-	slices.SortStableFunc(rules, func(a, b pdstate.Rule) int {
-		return cmp.Compare(matchingStores(a), matchingStores(b))
-	})
-	// relaxed[i] becomes the relaxed form of rules[i].
-	relaxed := slices.Clone(rules)
-	if canSatisfy(relaxed, stores) {
-		return nil
-	}
-	// A region needs a leader on one of the stores that stay. If no rule allows that, take the
-	// first rule whose replicas may lead, and drop its label constraints. It then asks for the
-	// voters of all rules together, and moves to the front, so that it chooses its stores first.
-	canLead := slices.ContainsFunc(rules, func(r pdstate.Rule) bool {
-		return r.Leads() && matchingStores(r) > 0
-	})
-	if i := slices.IndexFunc(rules, pdstate.Rule.Leads); i >= 0 && !canLead {
-		relaxed[i].Role, relaxed[i].LabelConstraints, relaxed[i].Count = "voter", nil, 0
-		for _, r := range rules {
-			if r.Role != "learner" {
-				relaxed[i].Count += r.Count
-			}
-		}
-		relaxed[0], relaxed[i] = relaxed[i], relaxed[0]
-		rules[0], rules[i] = rules[i], rules[0]
-	}
-	// Each rule in turn takes the stores that it can use. takeStores removes them from free.
-	var out []ruleChange
-	free := stores
-	for i, r := range relaxed {
-		// Two replicas in one place are better than one replica.
-		notIsolated := r
-		notIsolated.IsolationLevel = ""
-		if countPlaceable(notIsolated, free) > countPlaceable(r, free) {
-			r = notIsolated
-		}
-		r.Count = takeStores(r, &free)
-		switch {
-		case r.Count == 0:
-			out = append(out, ruleChange{Old: rules[i]})
-		case r.Count != rules[i].Count || r.Role != rules[i].Role ||
-			r.IsolationLevel != rules[i].IsolationLevel ||
-			len(r.LabelConstraints) != len(rules[i].LabelConstraints):
-			out = append(out, ruleChange{rules[i], &r})
-		}
-	}
-	return out
-}
-
-// canSatisfy tells whether each rule, in this order, finds enough stores that no earlier rule has
-// taken.
-func canSatisfy(rules []pdstate.Rule, stores []pdstate.Store) bool {
-	for _, r := range rules {
-		if taken := takeStores(r, &stores); taken < r.Count {
-			return false
-		}
-	}
-	return true
-}
-
-// maxRuleNames bounds the rules that a step names.
-const maxRuleNames = 10
 
 // addRelaxPlacementRules changes the rules that the remaining stores cannot satisfy. PD promotes no
 // learner and replaces no replica of such a rule.
 func (s *stepBuilder) addRelaxPlacementRules() {
+	if !s.hasLostReplicas() {
+		return
+	}
 	if s.pd == nil || len(s.pd.Rules) == 0 {
 		s.addLowerMaxReplicas()
 		return
 	}
-	if len(s.input.Stores) == 0 {
-		return
+	var ofPolicies, others []ruleChange
+	for _, c := range s.findRuleChanges() {
+		switch {
+		case c.old.isDefault() && !s.pd.OwnDefaultRule:
+			s.addRelaxSettings(c.old[0], c.relaxed[0])
+		case c.Policy != "" || c.Dropped:
+			pdschema.Renumber(c.relaxed, c.old[0])
+			ofPolicies = append(ofPolicies, c)
+		default:
+			others = append(others, c)
+		}
 	}
-	rules, stores := s.pd.Rules, s.remainingStores()
+	s.addRelaxOtherRules(others)
+	s.addRelaxPolicies(ofPolicies)
+}
+
+// hasLostReplicas tells whether the cluster has lost a store, now or earlier, or the repair has
+// made learners of voters. Otherwise all rules serve as well as they did before.
+func (s *stepBuilder) hasLostReplicas() bool {
+	if len(s.tombstones)+len(s.storesIn(pdstate.StoreTombstone)) > 0 {
+		return true
+	}
+	if r := s.input.Repair; r != nil {
+		return len(r.FailedStores) > 0 || r.Learners > 0
+	}
+	return s.pd == nil || len(s.unregisteredStores()) > 0 // a new PD cannot tell
+}
+
+// unregisteredStores returns the stores that a new PD learns only when TiKV starts.
+func (s *stepBuilder) unregisteredStores() []uint64 {
+	return s.pd.Unknown(slices.Sorted(maps.Keys(s.stays)))
+}
+
+func (s *stepBuilder) findRuleChanges() (changes []ruleChange) {
+	if len(s.input.Stores) == 0 {
+		return nil
+	}
+	rules, stores, unlabelled := s.pd.Rules, s.remainingStores(), s.unregisteredStores()
 	// If the stopped PD cannot load its rules, include those that the cure of this fault adds.
 	if f := s.ruleFault(); f != nil && s.input.Live == nil {
 		rules = slices.Concat(rules, f.Rules.Rules)
 	}
-	for _, id := range s.pd.Unknown(slices.Sorted(maps.Keys(s.stays))) {
-		// After pd-recover, a store registers when TiKV starts. Until then its labels are unknown.
+	for _, id := range unlabelled {
 		stores = append(stores, pdstate.Store{ID: id})
-		rules = slices.DeleteFunc(slices.Clone(rules), func(r pdstate.Rule) bool {
-			return len(r.LabelConstraints) > 0 || r.IsolationLevel != ""
-		})
 	}
-	changes := findRuleChanges(rules, stores)
-	if len(changes) == 0 {
-		return
+	ownerOf := s.input.Schema.Owners()
+	for _, set := range splitRules(rules) {
+		if len(unlabelled) > 0 && set.count(hasLabels)+set.count(isolates) > 0 || set.fits(stores) {
+			continue
+		}
+		// PD refuses to lose the last rule with a leader.
+		if relaxed := set.relax(stores); relaxed.count(canLead) > 0 || set.count(canLead) == 0 {
+			changes = append(changes, ruleChange{set, relaxed, ownerOf(set[0])})
+		}
 	}
-	const why = "PD promotes no learner while a rule lacks a store"
-	// If only pd/default changes, and it follows PD's replication settings, change these settings.
-	first := changes[0]
-	onlyDefault := len(changes) == 1 && first.Old.GroupID == "pd" && first.Old.ID == "default"
-	followsSettings := len(first.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule
-	if onlyDefault && followsSettings && first.New != nil {
-		s.addRelaxDefaultRule(first.Old, *first.New, why)
-		return
-	}
-	s.addRelaxInBatch(changes, why)
+	return changes
 }
 
-// addRelaxInBatch adds the step that makes all changes in one request.
-func (s *stepBuilder) addRelaxInBatch(changes []ruleChange, why string) {
-	var names []string
-	hasRuleOfTiDB := false
-	var batch, restoreBatch []any
-	for _, c := range changes {
-		remedy, op := "delete it", any(map[string]string{"group_id": c.Old.GroupID, "id": c.Old.ID,
-			"action": "del"})
-		if c.New != nil {
-			remedy, op = "change it to "+Demand(*c.New), addRule{*c.New, "add"}
+func hasLabels(r pdstate.Rule) bool { return len(r.LabelConstraints) > 0 }
+func isolates(r pdstate.Rule) bool  { return r.IsolationLevel != "" }
+
+// isDefault tells whether the set is the one rule that PD makes of its replication settings.
+func (set ruleSet) isDefault() bool {
+	r := set[0]
+	return len(set) == 1 && r.GroupID == "pd" && r.ID == "default" && canLead(r) && !hasLabels(r)
+}
+
+// describe says which replicas a region has after the change.
+func (c ruleChange) describe() string {
+	all := func(set ruleSet) int { return set.count(votes) + set.count(learns) }
+	words := text.Plural(all(c.relaxed), "replica", "replicas")
+	if all(c.relaxed) < all(c.old) {
+		words = fmt.Sprintf("only %s, not %d", words, all(c.old))
+	}
+	var demands []string
+	for _, r := range c.relaxed {
+		if demand := Demand(r); hasLabels(r) || isolates(r) {
+			demands = append(demands, demand)
+		} else {
+			demands = append(demands, demand+" on any store")
 		}
-		names = append(names, fmt.Sprintf("%s/%s wants %s: %s", c.Old.GroupID, c.Old.ID,
-			Demand(c.Old), remedy))
-		batch, restoreBatch = append(batch, op), append(restoreBatch, addRule{c.Old, "add"})
-		hasRuleOfTiDB = hasRuleOfTiDB || strings.HasPrefix(c.Old.GroupID, "TiDB_DDL_")
 	}
-	if n := len(names) - maxRuleNames; n > 0 {
-		names = append(names[:maxRuleNames],
-			fmt.Sprintf("and %s", text.Plural(n, "more rule", "more rules")))
+	if len(demands) > 0 && c.old.count(hasLabels)+c.old.count(isolates)+c.old.count(learns) > 0 {
+		words += ": " + strings.Join(demands, ", ")
 	}
-	step := Step{Kind: KindRules, What: "Change the placement rules that the remaining stores " +
-		"cannot satisfy. " + strings.Join(names, "; "),
-		Why:  s.remainingText() + ", and " + why,
-		Done: s.curlGet("config/rules") + " shows the new rules", Warnings: s.lostStoreWarnings(),
-		Later:        "when the lost site is rebuilt, set the old rules again",
-		LaterCommand: s.curl(post("config/rules/batch", restoreBatch))}
-	s.addRequests(&step, post("config/rules/batch", batch))
-	if hasRuleOfTiDB {
-		step.Warnings = append(step.Warnings, "TiDB writes its rules again when you change the "+
-			"table or its policy: change the policy with ALTER PLACEMENT POLICY, too")
+	return words
+}
+
+// addRelaxPolicies changes the rules that TiDB has made. TiDB can also make them again.
+func (s *stepBuilder) addRelaxPolicies(changes []ruleChange) {
+	byPolicy := map[string][]ruleChange{}
+	for _, c := range changes {
+		if !c.Dropped { // TiDB's GC deletes the rules of a dropped table
+			byPolicy[c.Policy] = append(byPolicy[c.Policy], c)
+		}
 	}
+	step := Step{What: "Relax PD's rules for the placement policies that the stores cannot satisfy",
+		Later: "when you have added stores with the lost labels, let TiDB apply its policies " +
+			"again. Each line of SQL takes a policy as it is then"}
+	for _, policy := range slices.Sorted(maps.Keys(byPolicy)) {
+		r, names := Relaxation{Command: pdschema.Resend(policy)}, map[string]bool{}
+		for _, c := range byPolicy[policy] {
+			r.Digests, names[c.Name] = append(r.Digests, c.relaxed.digest()), true
+		}
+		const most = 4
+		r.Effect = fmt.Sprintf("policy %s (%s) has %s", policy,
+			strings.Join(shortenList(slices.Sorted(maps.Keys(names)), most), ", "),
+			byPolicy[policy][0].describe())
+		step.Relaxed = append(step.Relaxed, r)
+	}
+	s.addRelaxInBatch(step, changes)
+}
+
+// addRelaxOtherRules changes the operator's own rules, and those of an unknown policy.
+func (s *stepBuilder) addRelaxOtherRules(changes []ruleChange) {
+	step := Step{What: "Relax the placement rules that the stores cannot satisfy",
+		Later: "when you have added stores with the lost labels, set the old rules again. " +
+			"max-replicas does not do that. A line skips rules that you have changed since"}
+	for _, c := range changes {
+		name := cmp.Or(c.Name, "the rule group "+c.old[0].GroupID)
+		r := Relaxation{Effect: name + " has " + c.describe(),
+			Command: s.restoreRules(c.old, c.relaxed), Digests: []string{c.relaxed.digest()}}
+		if len(c.relaxed) == 0 {
+			r.Deleted = scopeOf(c.old[0])
+		}
+		step.Relaxed = append(step.Relaxed, r)
+	}
+	s.addRelaxInBatch(step, changes)
+}
+
+// addRelaxInBatch adds a step that makes all changes in one request.
+func (s *stepBuilder) addRelaxInBatch(step Step, changes []ruleChange) {
+	var batch []any
+	for _, c := range changes {
+		batch = append(batch, replaceRules(c.old, c.relaxed)...)
+	}
+	if len(batch) > 0 {
+		step.Done = s.curlGet("config/rules") + " shows the new rules"
+		step.Warnings = listEffects("", step.Relaxed)
+		s.addRelaxing(step, post("config/rules/batch", batch))
+	}
+}
+
+func (s *stepBuilder) addRelaxing(step Step, request pdstate.Request) {
+	step.Kind, step.Warnings = KindRules, append(step.Warnings, s.lostStoreWarnings()...)
+	step.Why = s.remainingText() + ", and PD promotes no learner while a replica lacks a store"
+	step.LaterCommand = strings.Join(step.laterCommands(), "\n")
+	if step.LaterCommand == "" {
+		step.Later = ""
+	}
+	s.addRequests(&step, request)
 	s.add(step)
 }
 
-const laterStores = "when you have added stores, set the old value again"
-
-// addRelaxDefaultRule changes the only rule that most clusters have, through PD's replication
-// configuration: if both are equal, PD keeps them so.
-func (s *stepBuilder) addRelaxDefaultRule(old, relaxed pdstate.Rule, why string) {
-	config := func(r pdstate.Rule) pdstate.Request {
-		body := map[string]any{"max-replicas": r.Count}
-		if old.IsolationLevel != relaxed.IsolationLevel {
-			body["isolation-level"] = r.IsolationLevel
-		}
-		return post("config/replicate", body)
-	}
+// addRelaxSettings changes the default rule through PD's replication settings. If both are equal,
+// PD keeps them so. After a change of the rule alone, max-replicas would show the old value, and
+// setting it would have no effect.
+func (s *stepBuilder) addRelaxSettings(old, relaxed pdstate.Rule) {
+	effect := "a region by default has " +
+		ruleChange{old: ruleSet{old}, relaxed: ruleSet{relaxed}}.describe()
 	what := fmt.Sprintf("Set max-replicas to %d", relaxed.Count)
 	if old.IsolationLevel != relaxed.IsolationLevel {
 		what += ", and let PD put several replicas into one " + old.IsolationLevel
 	}
-	step := Step{Kind: KindRules, What: what,
-		Why:      fmt.Sprintf("PD wants %s, and %s. %s", Demand(old), s.remainingText(), why),
-		Done:     s.curlGet("config/replicate") + " shows the new values",
-		Warnings: s.lostStoreWarnings(),
-		Later:    laterStores, LaterCommand: s.curl(config(old))}
-	s.addRequests(&step, config(relaxed))
-	s.add(step)
+	s.addRelaxing(Step{What: what, Done: s.curlGet("config/replicate") + " shows the new values",
+		Later: "when you have added stores, restore the replicas. The line keeps a newer setting",
+		Relaxed: []Relaxation{{Effect: effect, Command: s.restoreSettings(old, relaxed),
+			MaxReplicas: relaxed.Count, Isolation: relaxed.IsolationLevel}}},
+		replaceSettings(old, relaxed))
 }
 
 // addLowerMaxReplicas lowers max-replicas if no placement rules are known: with a new PD, an unread
 // PD, or rules that are off.
 func (s *stepBuilder) addLowerMaxReplicas() {
-	have := s.possibleReplicas()
 	want := 3 // PD's default
 	if s.pd != nil && s.pd.MaxReplicas != 0 {
 		want = s.pd.MaxReplicas
 	}
-	if have == 0 || have >= want {
-		return
+	if have := s.possibleReplicas(); have > 0 && have < want {
+		s.addRelaxSettings(pdstate.Rule{Count: want}, pdstate.Rule{Count: have})
 	}
-	limit := func(n int) pdstate.Request {
-		return post("config/replicate", map[string]int{"max-replicas": n})
+}
+
+func replaceSettings(from, to pdstate.Rule) pdstate.Request {
+	body := map[string]any{"max-replicas": to.Count}
+	if from.IsolationLevel != to.IsolationLevel {
+		body["isolation-level"] = to.IsolationLevel
 	}
-	step := Step{Kind: KindRules, What: fmt.Sprintf("Set max-replicas to %d", have),
-		Why: fmt.Sprintf("PD wants %d replicas, and %s. It cannot complete the replicas", want,
-			s.remainingText()),
-		Done:     s.curlGet("config/replicate") + fmt.Sprintf(` shows "max-replicas": %d`, have),
-		Warnings: s.lostStoreWarnings(),
-		Later:    laterStores, LaterCommand: s.curl(limit(want))}
-	s.addRequests(&step, limit(have))
-	s.add(step)
+	return post("config/replicate", body)
+}
+
+// replaceRules returns the operations of config/rules/batch that replace one set by another.
+func replaceRules(from, to ruleSet) (batch []any) {
+	for _, r := range from.without(to) {
+		batch = append(batch, map[string]string{"group_id": r.GroupID, "id": r.ID, "action": "del"})
+	}
+	for _, r := range to {
+		batch = append(batch, addRule{r, "add"})
+	}
+	return batch
+}
+
+// without returns the rules whose ids the other set lacks.
+func (set ruleSet) without(other ruleSet) ruleSet {
+	return slices.DeleteFunc(slices.Clone(set), func(r pdstate.Rule) bool {
+		return slices.ContainsFunc(other, func(o pdstate.Rule) bool { return o.ID == r.ID })
+	})
 }
 
 // possibleReplicas is how many replicas a region can have.

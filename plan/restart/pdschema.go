@@ -33,5 +33,18 @@ func (s *stepBuilder) addFitSchema() (later []Step) {
 			What: "When their stores run, let TiDB correct PD: " + pdschema.List(c.BySQL),
 			Why:  "PD knows no store with the labels that these rules ask for"})
 	}
+	// ALTER RANGE needs a policy.
+	isRewound := s.input.Repair != nil && s.input.Repair.ToTime != ""
+	isNewPD := s.pd == nil || len(s.pd.Stores) == 0
+	if len(schema.Policies) > 0 && (isRewound || isNewPD || len(c.ClearedRanges) > 0) {
+		step := Step{Kind: KindAfter, Commands: []string{"SHOW PLACEMENT LIKE 'RANGE %';"},
+			What: "If a range lacks its policy here, run your ALTER RANGE again",
+			Why:  "only PD records ALTER RANGE, so the stores cannot tell the right policy"}
+		for _, name := range c.ClearedRanges {
+			step.Warnings = append(step.Warnings,
+				name+" has no policy now: the schema lacks its last one")
+		}
+		later = append(later, step)
+	}
 	return later
 }

@@ -27,6 +27,8 @@ type Step struct {
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
 	Requests     []pdstate.Request `json:"requests,omitempty"`
+	// Relaxed are the parts of a temporary step, or those that a step of KindRestore reverts.
+	Relaxed []Relaxation `json:"relaxed,omitempty"`
 	// Undo has the values that the requests replace, as requests that would set them again.
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
@@ -102,15 +104,6 @@ func Has(steps []Step, k Kind) bool {
 
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
-
-// Reversal returns the steps with which the operator reverts a temporary step; none for others.
-func (p Step) Reversal() []Step {
-	if p.Later == "" {
-		return nil
-	}
-	return []Step{{Kind: KindRestore, What: strings.ToUpper(p.Later[:1]) + p.Later[1:],
-		Commands: []string{p.LaterCommand}}}
-}
 
 // Short returns the short form of Steps, for an operator who uses resume. The command resume
 // replaces all steps from the first request to PD on.

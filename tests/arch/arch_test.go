@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
 		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy", "internal/pdmembers", "internal/receipt",
+		"internal/deploy", "internal/pdmembers", "internal/receipt", "internal/closing",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
