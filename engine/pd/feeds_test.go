@@ -9,6 +9,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
+// keysOfBR are those that BR, TiDB and TiKV 8.5 have written in TestSQLBackups of tests/real. Only
+// the path of the storage is replaced. TestFeeds wants the timestamps of "br log status".
+var keysOfBR = map[string]string{
+	"/tidb/br-stream/info/nightly-pitr": "\n0\x12.\n," + strings.Repeat("/secret-log", 4) +
+		"\x10\x81\x80\xe0\x99\xaa\xb5\xd2\xc5\x06\x18\xff\xff\x8f\xbb\xba\xd6\xad\xf0\r" +
+		"\"\fnightly-pitr*\x03*.*0\x03:\x00",
+	"/tidb/br-stream/checkpoint/nightly-pitr/central_global": "\x06\x8bI\xabv$\x00\x01",
+	"/tidb/br-stream/storage-checkpoint/nightly-pitr/1":      "\x06\x8bI\xabv$\x00\x01",
+
+	"/tidb/br-stream/owner/1ff5a2d269c31953": "237d1afc-ae3b-4e59-9c16-057c0558b440",
+	"/tidb/br-stream/ranges/nightly-pitr/m":  "n",
+	"/tidb/br-stream/ranges/nightly-pitr/t":  "u",
+}
+
 // keysOfCDC follow the sources: no TiCDC has written them.
 var keysOfCDC = map[string]string{
 	"/tidb/cdc/default/default/changefeed/info/a":   `{"sink-uri":"s3://secret","start-ts":1}`,
@@ -29,6 +43,8 @@ func TestFeeds(t *testing.T) {
 		want []pdstate.Feed
 		bad  int
 	}{
+		{keysOfBR, []pdstate.Feed{{Program: pdstate.BR, Name: "nightly-pitr",
+			Start: 471551583221972993, Checkpoint: 471551586760654849}}, 0},
 		{keysOfCDC, []pdstate.Feed{{Program: pdstate.TiCDC, Name: "old", Checkpoint: 3},
 			{Program: pdstate.TiCDC, Name: "a", Start: 1, Checkpoint: 470610471291715601},
 			{Program: pdstate.TiCDC, Name: "job/team/a"},
@@ -55,7 +71,7 @@ func TestFeeds(t *testing.T) {
 
 // The feeds must survive JSON, because the hash of a plan covers them.
 func FuzzFeeds(f *testing.F) {
-	for _, keys := range []map[string]string{keysOfCDC} {
+	for _, keys := range []map[string]string{keysOfBR, keysOfCDC} {
 		for key, value := range keys {
 			f.Add(key, value)
 		}

@@ -98,7 +98,7 @@ func TestCheck(t *testing.T) {
 		}), "store 3: 490GiB are free, but new files take 450GiB, while the undo files pin about " +
 			"450GiB. With less than 50GiB free, TiKV refuses writes (storage.reserve-space); " +
 			"free 10GiB more; or check your data as soon as TiKV serves, and then delete the " +
-			"backup: tikv-repair discard DIR…"},
+			"undo files: tikv-repair discard DIR…"},
 		"two stores share a file system": {three().rewind(300 * gib).with(func(w *world) {
 			w.disk(3).ID = w.disk(1).ID
 		}), "stores 1, 3: 500GiB are free on their file system, but new files take 600GiB, while " +

@@ -24,6 +24,7 @@ func TestSQLBackups(t *testing.T) {
 	need(t, "br", br)
 	c := newEmptyTiDB(t, layout{zones: "a", logBackup: true})
 	c.skipsLeases = true
+	c.accounts = 1 // the next login must not create the bank again
 	folder := func(name string) string { return "--storage=local://" + c.path(name) }
 	const sum = "SELECT SUM(price) FROM crm.items"
 	c.exec("CREATE DATABASE crm; CREATE TABLE crm.items (id INT PRIMARY KEY, price INT)")
