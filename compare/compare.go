@@ -191,6 +191,8 @@ type comparison struct {
 	// unfoundedResults has the first result of each region in which a replica's applied index is
 	// beyond all raft logs. compareAll sets it, and compares again without that replica.
 	unfoundedResults map[uint64]Region
+	// forks has the results of keepForks, by the replica that has yet to receive the entry.
+	forks map[plan.RegionStore]*cluster.Fork
 	// schema tells which tables are dropped. readSchema sets it when keys may differ; it stays nil
 	// if no store has the schema of TiDB.
 	schema Schema
@@ -223,6 +225,7 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	out := &Result{Regions: []Region{}}
 	c := &comparison{options: o, cluster: stores, out: out,
 		damaged:          map[*cluster.Member][]cluster.Span{},
+		forks:            map[plan.RegionStore]*cluster.Fork{},
 		unfoundedResults: map[uint64]Region{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
@@ -257,31 +260,6 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	c.listForks(all)
 	c.restoreUnfounded()
 	return out, c.findLostIngests(ctx, all)
-}
-
-// listForks fills Result.Forks. A fork is an entry in which two logs differ, and that a third
-// replica has yet to receive. It counts only if both sources have right rows: then nothing shows
-// whose log has the right entry.
-func (c *comparison) listForks(all []*group) {
-	for i, g := range all {
-		r := &c.out.Regions[i]
-		for _, p := range g.replicas {
-			// replaced: TiKV deletes this replica, or sends it a snapshot instead of entries.
-			if p.fork == nil || p.replaced || r.NoMajority {
-				continue
-			}
-			a, b := p.fork.Stores[0], p.fork.Stores[1]
-			if slices.ContainsFunc(r.Odd,
-				func(o Odd) bool { return o.StoreID == a.StoreID || o.StoreID == b.StoreID }) {
-				continue
-			}
-			// If a split has created the replica only in memory, the store knows it by its parent.
-			receiver := plan.RegionStore{Region: cmp.Or(p.Parent, g.id), Store: p.store.StoreID}
-			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: receiver,
-				Conflict: &problem.LogConflict{Store: a.StoreID, Region: g.id, Source: b.Dir(),
-					Index: p.fork.Index}})
-		}
-	}
 }
 
 // findLostIngests lets the replicas take the entries that they have yet to receive, up to the end
@@ -451,6 +429,7 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 		if outdated, err = align(ctx, c.cluster, toRead, highestApplied); err != nil {
 			return nil, err
 		}
+		c.keepForks(toRead)
 	}
 	// A replica that is stuck before a split also has rows of the new regions. Compare it with
 	// them.

@@ -228,3 +228,12 @@ func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (st
 	}
 	return status, out.String(), errs.String()
 }
+
+func TestSeedsOfHiddenDifferences(t *testing.T) {
+	for name, seed := range map[string]string{
+		"a wrong start_ts in an old version":         "young:nolull:paste:8820041/2",
+		"two logs differ, and another region splits": "young:nolull:paste:8820626/2",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

@@ -372,7 +372,6 @@ func TestSeedsOfReceipts(t *testing.T) {
 		"only the price names a table":              "young:8810984/1,2,3,4",
 		"GC has hit only a replica that is deleted": "young:nolull:8810754",
 		"a start_ts after its commit wins a tie":    "young:nolull:8810323/1",
-		"a wrong start_ts hides in an old version":  "young:nolull:paste:8820041/2",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
