@@ -237,3 +237,5 @@ func TestSeedsOfHiddenDifferences(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfReturningHosts(t *testing.T) { simulatePinned(t, "paste:8930029") }

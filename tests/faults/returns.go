@@ -11,16 +11,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-// After a pasted repair, a lost host comes back with its disk: before TiKV has started, or later.
+// After a pasted repair, a lost host comes back with its disk: before TiKV has started, and later.
 // The trial runs on a copy, and leaves the site as it was.
 
 const returnMissed findingKind = "a host that is back is overlooked"
 
-// letLostHostReturn plays that trial, if the repair has given up a silent host.
+// letLostHostReturn plays that trial, if the repair has given up a lost store.
 func (p *person) letLostHostReturn(r *rand.Rand, repair []string) {
 	var lost []int
 	for i := range p.life.dirs {
-		if slices.Contains(p.network.Silent, hostOf(i)) && p.namesAsFailed(repair, i) {
+		if p.has(i, lostStore) && p.namesAsFailed(repair, i) {
 			lost = append(lost, i)
 		}
 	}
@@ -39,14 +39,11 @@ func (p *person) letLostHostReturn(r *rand.Rand, repair []string) {
 	p.network.Silent = slices.DeleteFunc(slices.Clone(network.Silent),
 		func(host string) bool { return host == hostOf(back) })
 	p.tell("%s comes back", hostOf(back))
-	if oneIn(r, 2) {
-		p.returnAfterStart(back)
-		return
-	}
-	if oneIn(r, 3) {
-		p.network.Booting = []string{hostOf(back)}
-	}
+	p.network.Booting = []string{hostOf(back)}
+	p.wantRefusal(back, "booting", "resume", "--dry-run")
+	p.network.Booting = nil
 	p.returnBeforeStart(back)
+	p.returnAfterStart(back)
 }
 
 // wantRefusal types a command that must name the store which is back, and say some more words.
@@ -63,7 +60,8 @@ func (p *person) returnBeforeStart(back int) {
 	for _, command := range [][]string{{"check"}, {"status"}, {"resume", "--dry-run"}} {
 		p.wantRefusal(back, "tikv-repair undo --tiup", command...)
 	}
-	if s := p.run("undo", "--yes", "--tiup", clusterName); s.status != 0 {
+	s := p.runOn(clone(p.t, p.mem), 0, []string{"undo", "--yes", "--tiup", clusterName})
+	if s.status != 0 {
 		p.find(badStatus, "the advised undo ends with %d: %.300s", s.status, s.lastError())
 	}
 }
