@@ -1,8 +1,14 @@
 package main
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 func TestClosingStepsOfTiup(t *testing.T) {
@@ -33,4 +39,23 @@ func TestClosingStepsOfTiup(t *testing.T) {
 	p.want(0, "status", "Still open", `{"max-replicas":3}`)
 	pd.Close()
 	p.want(0, "status", "may still be open")
+}
+
+func TestCheckWarnsOfRelaxedReplicas(t *testing.T) {
+	p := newProd(t, "")
+	p.down = nil
+	out, _ := p.want(0, "check --quick")
+	found := regexp.MustCompile(`cluster (\d+)`).FindStringSubmatch(out)
+	id, err := strconv.ParseUint(found[1], 10, 64)
+	if err != nil || strings.Contains(out, "relaxed-replicas") {
+		t.Fatal(err, out)
+	}
+	notes := closing.Notes{FS: base.NewMem(p.control), Dir: "/cache/tikv-repair"}
+	step := restart.Step{Commands: []string{"five"},
+		Relaxed: []restart.Relaxation{{Effect: "3, not 5", MaxReplicas: 3}}}
+	note := closing.Note{ClusterID: id, Steps: []restart.Step{step}}
+	if err := notes.Save(note, nil); err != nil {
+		t.Fatal(err)
+	}
+	p.want(0, "check --quick", "warning relaxed-replicas", "3, not 5")
 }

@@ -169,7 +169,7 @@ func addState(d *console.Doc, s backup.State, open ...restart.Step) {
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	if len(open) > 0 && mark == console.OK {
-		mark, verdict = console.Warning, verdict+", but steps after resume are still open"
+		mark, verdict = console.Warning, verdict+". Steps after resume are still open"
 	}
 	d.Verdict(mark, "Result: %s.", verdict)
 }

@@ -67,6 +67,9 @@ func (c *Cluster) findDeadHosts(ctx context.Context, lost deploy.Nodes) (hosts [
 func (c *Cluster) AskPD(ctx context.Context) (pd *pdstate.Summary, err error) {
 	err = errors.New("no member is left")
 	for _, member := range c.Remaining(deploy.PD) {
+		if c.Sight(member).State().IsGone() {
+			continue
+		}
 		if pd, err = deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, member); err == nil {
 			break
 		}
