@@ -101,16 +101,16 @@ const (
 )
 
 // signsOfSilence are the only messages, in lower case, which show that a host has not answered: a
-// timeout, no route, or an unknown name. Each other failure may come from a host that is alive, such
-// as one that is still booting.
+// timeout, no route, or an unknown name. Each other failure may come from a host that is alive,
+// such as one that is still booting.
 var signsOfSilence = []string{"connection timed out", "operation timed out", "no route",
 	"network is unreachable", "host is unreachable", "host is down", "could not resolve hostname",
 	"name or service not known"}
 
 // showsSilence tells whether the message of a failed login is among the signsOfSilence.
 func showsSilence(said string) bool {
-	// ssh waits for a banner once the host has accepted the connection. But behind a jump host, which
-	// ssh calls UNKNOWN, that is how each timeout looks.
+	// ssh waits for a banner once the host has accepted the connection. But behind a jump host,
+	// which ssh calls UNKNOWN, that is how each timeout looks.
 	if strings.Contains(said, "banner exchange") && !strings.Contains(said, "UNKNOWN port") {
 		return false
 	}

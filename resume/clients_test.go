@@ -21,7 +21,7 @@ func TestTiFlashIsAClientWhileItSendsHeartbeats(t *testing.T) {
 	} {
 		f := newFake(t)
 		f.stores, f.saved.TiFlash = stores, []uint64{9}
-		if got, err := f.findLiveClients(t.Context()); err != nil || !slices.Equal(got, want) {
+		if got, _, err := f.findLiveClients(t.Context()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %q, %v", stores, got, err)
 		}
 	}

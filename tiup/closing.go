@@ -35,9 +35,10 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 
 func (d deployment) Replace(lost deploy.Nodes) restart.Step {
 	return restart.Step{Kind: restart.KindForget, Nodes: lost.IDs(),
-		What:     "If these nodes are lost for ever, let tiup forget them",
-		Why:      "until then, tiup can start them, and the other servers look for PD there",
-		Warnings: []string{"this deletes their directories, if tiup reaches the hosts"},
+		What: "If these nodes are lost for ever, let tiup forget them",
+		Why:  "until then, tiup can start them, and the other servers look for PD there",
+		Warnings: []string{"this deletes their directories, if tiup reaches the hosts. For dead " +
+			"hosts, it prints many errors, and goes on"},
 		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
 			strings.Join(lost.IDs(), ",")}.String()}}
 }

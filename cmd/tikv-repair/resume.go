@@ -138,7 +138,7 @@ func resumeDoc(r *resume.Result) *console.Doc {
 			settings).Verbatim(strings.Join(rest, "\n"))
 	} else if settings != "" {
 		d.Gap()
-		d.Line("Until then, PD has other values than before for %s.", settings)
+		d.Line("PD has other values than before for %s: the steps above restore them.", settings)
 	} else if r.State == resume.StateDone {
 		d.Gap()
 		d.Line("PD has its old settings.")

@@ -20,7 +20,8 @@ func TestTiupHostReturnsBeforeResume(t *testing.T) {
 	p.down = []string{"h2"}
 	before := fixtures.Tree(t, p.far, "/", "")
 	for _, line := range []string{"check", "status", "resume", "resume -n", "resume --without h3"} {
-		p.want(1, line, "living-store", "h3:5 (store 9) has its data", "tikv-repair undo --tiup prod")
+		p.want(1, line, "living-store", "h3:5 (store 9) has its data",
+			"tikv-repair undo --tiup prod")
 	}
 	fixtures.SameTree(t, "after the refusals", fixtures.Tree(t, p.far, "/", ""), before)
 	if p.ran() != "" || len(pd.writes) > 0 {
@@ -39,7 +40,8 @@ func TestTiupAcceptsOnlyTheStoresThatHadAnswered(t *testing.T) {
 	p.runUnits()
 	p.want(1, "resume", "are back: h3:5 (store 9) has its data. The repaired stores lack")
 	p.wantKilled()
-	p.want(0, "resume --force=living-store", "lack their commits after", "all regions have a leader")
+	p.want(0, "resume --force=living-store", "lack their commits after",
+		"all regions have a leader")
 	p.wantKilled("tidb-4000", "tikv-3", "tikv-4", "tikv-5")
 }
 
@@ -61,8 +63,10 @@ func (p prod) commitOn(value string, dirs ...string) {
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
 	for _, dir := range dirs {
 		err := many.Put(base.NewMem(p.far), dir,
-			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("k"), start+1), Value: w.Append(nil)},
-			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), start), Value: []byte(value)})
+			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("k"), start+1),
+				Value: w.Append(nil)},
+			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), start),
+				Value: []byte(value)})
 		if err != nil {
 			p.t.Fatal(err)
 		}

@@ -17,8 +17,8 @@ type Systemd interface {
 	// Shelve returns the commands that rename data directories, so that the deployment neither
 	// starts nor deletes them. The new names end with suffix.
 	Shelve(nodes Nodes, suffix string) []string
-	// RestoreMember returns the command that takes back a revival of PD on a stopped member. kept is
-	// the name of the directory with its old files.
+	// RestoreMember returns the command that takes back a revival of PD on a stopped member. kept
+	// is the name of the directory with its old files.
 	RestoreMember(member Node, kept string) string
 }
 

@@ -71,7 +71,8 @@ func TestReturnedMembers(t *testing.T) {
 			f.KeptPD.EtcdMembers = append(f.KeptPD.EtcdMembers, pdstate.EtcdMember{Name: name})
 		}
 		r := FindReturns(f)
-		if (len(r.Members) == 1) != c.want || (len(r.Clients) == 1) != (c.want || c.store == "data") {
+		if (len(r.Members) == 1) != c.want || (len(r.Clients) == 1) != (c.want ||
+			c.store == "data") {
 			t.Errorf("%+v: %+v", c, r)
 		}
 	}

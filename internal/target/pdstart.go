@@ -84,7 +84,8 @@ func (c *Cluster) unexcludedMembers() deploy.Nodes {
 // usable data. An example is a host that was down during the repair, and is up again. It returns
 // whether it has taken any member back.
 //
-// A member that has returned with a lost store stays out: it may know newer regions than the repair.
+// A member that has returned with a lost store stays out: it may know newer regions than the
+// repair.
 func (p *PDStart) readmitMembers() bool {
 	back := p.cluster.LeftOut.Without(p.cluster.returns.Members).Where(func(n deploy.Node) bool {
 		state := p.members[n].State

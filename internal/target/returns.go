@@ -43,7 +43,8 @@ func (c *Cluster) lookForReturns(ctx context.Context) {
 	}
 	// A store whose loss is accepted stays closed: a read of a dying disk can hang.
 	unsettled := answering.Of(deploy.TiKV).Without(answering.Named(last.LivingNodes...))
-	c.look(ctx, unsettled.Where(func(n deploy.Node) bool { return c.Sight(n).Store == 0 }), openStore)
+	c.look(ctx, unsettled.Where(func(n deploy.Node) bool { return c.Sight(n).Store == 0 }),
+		openStore)
 	if last.Started {
 		c.facts.KeptPD = c.askKeptPD(ctx)
 		c.decide()
@@ -104,8 +105,8 @@ func (c *Cluster) StopLostServers() deploy.Change {
 	}))
 }
 
-// refuseReturns fails if a lost server is back. resume goes on if --force accepts that, or if it has
-// started TiKV already.
+// refuseReturns fails if a lost server is back. resume goes on if --force accepts that, or if it
+// has started TiKV already.
 func (c *Cluster) refuseReturns() error {
 	r := c.returns
 	// A host that the deployment has forgotten may be a new machine, which knows no key yet.

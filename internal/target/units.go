@@ -51,8 +51,8 @@ func (c *Cluster) refuseUnaskedStop() error {
 		Advice: advice.Say("%s; or %s", problem.Advice(p), c.AdviseStop(c.scope()))}
 }
 
-// StepsForDisabledUnits returns the steps that a run ends with if units are disabled, and its result
-// does not lead to resume. mayStart is false if the run has found a reason against a start.
+// StepsForDisabledUnits returns the steps that a run ends with if units are disabled, and its
+// result does not lead to resume. mayStart is false if the run has found a reason against a start.
 func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart bool) []restart.Step {
 	isAboutService := c.request.Writes || c.request.Command == "status" || c.isPlainCheck()
 	if c.systemd == nil || !isAboutService || c.request.DryRun || len(c.ArgNodes) == 0 {

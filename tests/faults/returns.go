@@ -50,7 +50,8 @@ func (p *person) letLostHostReturn(r *rand.Rand, repair []string) {
 func (p *person) wantRefusal(back int, words string, command ...string) screen {
 	s := p.run(append(command, "--tiup", clusterName)...)
 	if s.status != 1 || !s.says("living-store") || !s.says(nodeOf(back)) || !s.says(words) {
-		p.find(returnMissed, "%s ends with %d, and must say %q: %.300s", command[0], s.status, words,
+		p.find(returnMissed, "%s ends with %d, and must say %q: %.300s", command[0], s.status,
+			words,
 			s.lastError())
 	}
 	return s
@@ -66,7 +67,8 @@ func (p *person) returnBeforeStart(back int) {
 	}
 }
 
-// returnAfterStart demands that the advice stops the store, and saves its rows before it moves them.
+// returnAfterStart demands that the advice stops the store, and saves its rows before it moves
+// them.
 func (p *person) returnAfterStart(back int) {
 	p.tell("TiKV has started")
 	for _, i := range p.given {
