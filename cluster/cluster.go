@@ -31,6 +31,8 @@ type Cluster struct {
 	perHost int
 	// avoided are the replicas that Avoiding has ranked down.
 	avoided []plan.RegionStore
+	// readTS is the argument of ForReaderAt; 0: all gaps count.
+	readTS mvcc.TS
 	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
 	regions map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
@@ -153,6 +155,25 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 	return view
 }
 
+// ForReaderAt returns a view of the cluster without the gaps that a reader at t cannot meet.
+// Otherwise an outdated replica would rank above a current one in which GC is half done.
+func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
+	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
+		avoided: c.avoided, readTS: t}
+	for _, m := range c.Members {
+		if slices.ContainsFunc(m.Replicas, view.ignoresGapsOf) {
+			view.rankReplicas()
+			return view
+		}
+	}
+	return c
+}
+
+// ignoresGapsOf is false once a merge has added the gaps of another region, and cleared GapSpans.
+func (c *Cluster) ignoresGapsOf(p Replica) bool {
+	return p.WholeFrom != 0 && p.WholeFrom <= c.readTS && p.GapSpans != nil
+}
+
 // Reset takes back all that was applied to some stores in memory, so that they can be opened again.
 // It goes on if ctx is cancelled: a repair must never write these entries.
 func Reset(ctx context.Context, stores []ask.Store) error {
@@ -217,6 +238,10 @@ func (c *Cluster) rankReplicas() {
 			p := storeReplica{&m.Replicas[i], m}
 			if !p.hasRows() {
 				continue
+			}
+			if c.ignoresGapsOf(*p.Replica) {
+				p.Replica = new(*p.Replica)
+				p.Gaps, p.GapSpans = "", nil
 			}
 			r := p.rank(regions[p.Region.ID])
 			if slices.Contains(c.avoided, plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}) {

@@ -32,6 +32,8 @@ type Local struct {
 	// replica may lack records, or "" if the replica is intact. It also returns the affected keys;
 	// nil means any key.
 	Gaps func(scan.Region) (string, []plan.Span)
+	// WholeFrom is optional beside Gaps, and returns Replica.WholeFrom.
+	WholeFrom func(scan.Region) mvcc.TS
 
 	store   *scan.Store
 	threads int
@@ -177,6 +179,9 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 		case l.Gaps != nil && mendGaps == "":
 			var keys []plan.Span
 			p.Gaps, keys = l.Gaps(r)
+			if p.Gaps != "" && l.WholeFrom != nil {
+				p.WholeFrom = l.WholeFrom(r)
+			}
 			for _, k := range plan.Union(keys) {
 				p.GapSpans = append(p.GapSpans, spanOf(k.Start, k.End))
 			}

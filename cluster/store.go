@@ -126,6 +126,9 @@ type Replica struct {
 	// GapSpans are the only keys that may lack records, sorted. If Gaps is set and GapSpans is
 	// nil, any key may lack records.
 	GapSpans []Span `json:",omitempty"`
+	// WholeFrom is set if GapSpans lack only old versions, as GC leaves them. Newer ones had
+	// replaced them all by this time.
+	WholeFrom mvcc.TS `json:",omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:",omitempty"`
 

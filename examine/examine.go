@@ -84,7 +84,7 @@ func (r *Result) EqualReplicas() map[uint64]plan.EqualReplicas {
 // It resolves no locks, and avoids the odd replicas, which contradict the majority.
 func readSchema(ctx context.Context, c *cluster.Cluster, readTS mvcc.TS,
 	odd []plan.RegionStore) (compare.Schema, error) {
-	snapshot := c.Avoiding(odd).Unresolved()
+	snapshot := c.Avoiding(odd).ForReaderAt(readTS).Unresolved()
 	snapshot.T = readTS
 	catalog, err := (&export.Cluster{Snapshot: snapshot}).Catalog(ctx)
 	if errors.Is(err, base.ErrCorrupt) {

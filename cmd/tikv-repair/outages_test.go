@@ -239,3 +239,12 @@ func TestSeedsOfHiddenDifferences(t *testing.T) {
 }
 
 func TestSeedsOfReturningHosts(t *testing.T) { simulatePinned(t, "paste:8930029") }
+
+func TestSeedsOfFalseAlarmsInDroppedTables(t *testing.T) {
+	for name, seed := range map[string]string{
+		"only an outdated schema has no gap": "paste:8820060",
+		"its log entries are lost":           "paste:8820849",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

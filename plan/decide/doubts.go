@@ -109,7 +109,8 @@ func (df *doubtFinder) addLostEntries(x *piece) {
 		}
 		f := loss.Finding{Span: x.span(), Missing: missing}
 		// A region can have several pieces. Count its lost rows once, at the piece that it keeps.
-		if df.isCertainLoss(x.group, lost) && x == df.keys.shareOf(x.group).keptPiece {
+		if df.isCertainLoss(x.group, lost) && x == df.keys.shareOf(x.group).keptPiece &&
+			!df.beginsInDroppedTable(x) {
 			f.Fate, f.Rows = plan.FateLost, int64(lost.Versions)
 			f.Shared = true // the table of these rows is unknown, so all share one count
 		}
@@ -121,6 +122,13 @@ func (df *doubtFinder) addLostEntries(x *piece) {
 // rewind would delete.
 func (df *doubtFinder) isCertainLoss(g *group, lost plan.LostEntries) bool {
 	return lost.Versions > 0 && !df.effects.joins[g] && !df.rewinds()
+}
+
+// beginsInDroppedTable tells whether the lost writes of a piece may all be beyond any reader's
+// reach. Their loss is then only possible, although the operator must still accept it.
+func (df *doubtFinder) beginsInDroppedTable(x *piece) bool {
+	table := plan.TableOf(x.start)
+	return table != 0 && len(df.findDropped(map[int64]bool{table: true})) > 0
 }
 
 // timeBeforeEntries returns a time before all writes of the lost entries; 0 if they can be of any

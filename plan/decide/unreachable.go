@@ -85,8 +85,11 @@ func tablesWithGaps(reports plan.Input) map[int64]bool {
 
 // findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
 // returns nil while the stores have yet to send the schema.
-func (rv *review) findDroppedWithGaps() (dropped []plan.Span) {
-	suspects := maps.Clone(rv.tablesWithGaps)
+func (rv *review) findDroppedWithGaps() []plan.Span { return rv.findDropped(rv.tablesWithGaps) }
+
+// findDropped returns the keys of those of some tables that were dropped before the safe point.
+func (rv *review) findDropped(tables map[int64]bool) (dropped []plan.Span) {
+	suspects := maps.Clone(tables)
 	safePoint := rv.collectedUntil()
 	// Before the safe point, the schema may lack a table that existed then.
 	if len(suspects) == 0 || rv.lastTS() < safePoint {

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -248,6 +249,16 @@ func tellGaps(c *cluster.Local, h *heal.Healing) {
 			keys = append(keys, g.Span)
 		}
 		return why, keys
+	}
+	c.WholeFrom = func(r scan.Region) (t mvcc.TS) {
+		_, gaps := h.Gaps(r)
+		for _, g := range gaps {
+			if g.ReplacedAt == 0 {
+				return 0
+			}
+			t = max(t, g.ReplacedAt)
+		}
+		return t
 	}
 }
 
