@@ -132,9 +132,11 @@ func need(t *testing.T, program, path string) {
 	t.Skip("needs", program)
 }
 
+// inNamespace is a variable that is set if the suite has a network namespace of its own.
+const inNamespace = "TIKV_REPAIR_REAL_NAMESPACE"
+
 // prepare finds the programs, and returns in a network namespace of its own if Linux allows one.
 func prepare() (err error) {
-	const inside = "TIKV_REPAIR_REAL_NAMESPACE"
 	if installed, err = findPrograms(os.Getenv); err != nil {
 		return err
 	}
@@ -142,7 +144,7 @@ func prepare() (err error) {
 		return err
 	}
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()}) // client-go
-	if os.Getenv(inside) != "" {
+	if os.Getenv(inNamespace) != "" {
 		return raiseLoopback()
 	}
 	for _, program := range without([]string{installed.pd, installed.tikv, installed.tidb}, "") {
@@ -155,7 +157,7 @@ func prepare() (err error) {
 		fmt.Println(filepath.Base(program), strings.TrimSpace(release))
 	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), inside+"=1"), os.Stdout, os.Stderr
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), inNamespace+"=1"), os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: unix.SIGKILL}
 	if a := cmd.SysProcAttr; os.Geteuid() != 0 {
 		a.Cloneflags |= unix.CLONE_NEWUSER

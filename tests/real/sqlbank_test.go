@@ -132,16 +132,26 @@ func (c *sqlBank) fill(table string, n int64, values string) {
 // open creates the tables and the accounts, and starts the load.
 func (c *sqlBank) open(accounts int64) {
 	c.Helper()
+	c.createBooks(accounts)
+	c.load(c.transfer)
+}
+
+func (c *sqlBank) createBooks(accounts int64) {
+	c.Helper()
 	c.accounts = accounts
 	for _, table := range sqlTables {
 		c.exec("CREATE TABLE " + table)
 	}
 	c.fill("accounts", accounts, "(%[1]d, 'name %[1]d', 1000, 0)")
-	c.load(c.transfer)
 }
 
 // transfer changes two accounts, and adds a transfer, a receipt and a note.
 func (c *sqlBank) transfer(ctx context.Context, r *rand.Rand) error {
+	return c.transferWith(ctx, r)
+}
+
+// transferWith is transfer with more statements in its transaction.
+func (c *sqlBank) transferWith(ctx context.Context, r *rand.Rand, more ...string) error {
 	from := 1 + r.Int63n(c.accounts-1)
 	to := from + 1 + r.Int63n(c.accounts-from) // all lock in this order, so none deadlocks
 	amount := r.Int63n(199) - 99
@@ -151,14 +161,14 @@ func (c *sqlBank) transfer(ctx context.Context, r *rand.Rand) error {
 	}
 	defer tx.Rollback()
 	const update = "UPDATE accounts SET balance = balance + %d, version = version + 1 WHERE id = %d"
-	for _, statement := range []string{
+	for _, statement := range append([]string{
 		fmt.Sprintf(update, -amount, from),
 		fmt.Sprintf(update, amount, to),
 		fmt.Sprint("INSERT INTO transfers (account, version) ",
 			"SELECT id, version FROM accounts WHERE id = ", from),
 		fmt.Sprintf("INSERT INTO receipts (amount) VALUES (%d)", amount),
 		fmt.Sprintf("INSERT INTO notes (amount) VALUES (%d)", amount),
-	} {
+	}, more...) {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
 			return err
 		}

@@ -1,0 +1,191 @@
+package real
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// In these scenarios, the hosts 2 and 3 of a cluster under tiup lose power. The operator types
+// check or status, and otherwise pastes the lines of the screens.
+
+func TestDrill(t *testing.T) {
+	c := newDrill(t)
+	c.loseSite()
+	began := time.Now()
+	repaired := c.want(0, c.askCheck())
+	answered := c.watchForAnswer()
+	resumed := c.want(0, c.offer(repaired, "tikv-repair resume"))
+	c.await("SQL has answered", func() bool { return len(answered) > 0 })
+	t.Logf("first SQL answer after %d commands and %.0f s; load average %s", c.typed,
+		(<-answered).Sub(began).Seconds(), c.must("cut", "-d ", "-f1-3", "/proc/loadavg"))
+	c.writeOff(repaired)
+	c.booksHold()
+	if c.typed > 3 {
+		t.Fatal("want three commands")
+	}
+
+	c.want(0, statusProd, "scale-in", "scale-out")
+	for _, line := range closingLines(resumed) {
+		if strings.Contains(line, "cluster scale-out") {
+			c.rebuild(2, 3)
+			c.boot(2, 3)
+		}
+		c.pasteClosing(line)
+	}
+	if open := c.want(0, statusProd).commands(); len(open) > 0 {
+		t.Errorf("status still offers %q", open)
+	}
+	c.cutAllPower()
+	c.boot(allHosts...)
+	c.serveOn(2)
+	c.booksHold()
+	c.unitsRun(serverHosts...)
+	c.awaitThreeReplicas()
+}
+
+// Until TiKV has started, no transfer needs to be lost. Each case goes on with the cluster that the
+// one before has left.
+func TestDrillEarlyReturn(t *testing.T) {
+	c := newDrill(t)
+	c.play("AfterCheck", func() {
+		c.loseSite()
+		repair := c.askCheck()
+		c.boot(2, 3)
+		c.serveOn(2)
+		c.want(1, repair, "living-store")
+		c.booksHold()
+		c.unitsRun(serverHosts...)
+	})
+	returnAfterRecover := func() (resume string) {
+		c.loseSite()
+		repaired := c.want(0, c.askCheck())
+		c.boot(2, 3)
+		c.serveOn(2)
+		return c.offer(repaired, "tikv-repair resume")
+	}
+	c.play("AfterRecover", func() {
+		resume := returnAfterRecover()
+		c.want(1, checkProd, "living-store", "undo")
+		c.want(1, statusProd, "living-store", "undo")
+		refused := c.want(1, resume, "living-store")
+		c.serveOn(2)
+		c.pasteAll(c.want(0, c.offer(refused, "tikv-repair undo")).commands())
+		c.booksHold()
+		c.unitsRun(serverHosts...)
+		c.awaitThreeReplicas()
+	})
+	c.play("LossIsAccepted", func() {
+		resumed := c.want(0, returnAfterRecover()+" --force=living-store", "lack their commits")
+		c.unitsAreOff(2, 3)
+		c.rescueRows(c.offer(resumed, "cluster scale-in"))
+	})
+}
+
+// Once TiKV has started, each transfer must be in the cluster, or in the file that the advice
+// saves. That includes the transfers that the repair has deleted.
+func TestDrillLateReturn(t *testing.T) {
+	c := newDrill(t)
+	c.loseSite()
+	resumed := c.want(0, c.offer(c.want(0, c.askCheck()), "tikv-repair resume"))
+	scaleIn, scaleOut := c.offer(resumed, "cluster scale-in"), c.offer(resumed, "cluster scale-out")
+	c.serveOn(1)
+	c.cutAllPower()
+	c.copyDisks(c.dir, c.path("resumed"))
+	owed := c.owed
+	fromResume := func(name string, steps func()) {
+		c.play(name, func() {
+			defer c.cutAllPower()
+			c.copyDisks(c.path("resumed"), c.dir)
+			c.owed = slices.Clone(owed)
+			steps()
+		})
+	}
+	fromResume("AfterResume", func() {
+		c.boot(1, control)
+		c.serveOn(1)
+		c.returnBesideSurvivor()
+		c.want(1, checkProd, "living-store")
+		c.rescueRows(scaleIn)
+	})
+	fromResume("WhileSurvivorIsOff", func() {
+		c.boot(2, 3, control)
+		c.serveOn(2)
+		c.want(1, scaleIn, "living-store")
+		c.boot(1)
+		c.tryToServeOn(1)
+		c.rescueRows(scaleIn)
+	})
+	fromResume("AfterScaleIn", func() {
+		c.boot(1, control)
+		c.serveOn(1)
+		c.want(0, scaleIn)
+		c.cutPower(1)
+		c.boot(2, 3)
+		c.serveOn(2)
+		c.boot(1)
+		c.serveOn(1)
+		c.rescueRows(scaleOut)
+		c.want(0, scaleOut)
+		c.unitsRun(serverHosts...)
+		c.booksHold()
+	})
+	fromResume("AfterAllSteps", func() {
+		c.rebuild(4, 5)
+		c.boot(1, 4, 5, control)
+		c.serveOn(1)
+		c.on(control, `sed -i 's/77\.0\.2/77.0.4/; s/77\.0\.3/77.0.5/' scale-out-prod.yaml`)
+		for _, line := range closingLines(resumed) {
+			c.pasteClosing(line)
+		}
+		c.returnBesideSurvivor()
+		c.rescueRows(statusProd)
+	})
+}
+
+// play runs some steps as a test of their own.
+func (c *drill) play(name string, steps func()) {
+	outer := c.T
+	outer.Run(name, func(t *testing.T) {
+		c.T = t
+		defer func() { c.T = outer }()
+		c.tell("=== %s", name)
+		steps()
+	})
+}
+
+func closingLines(resumed screen) []string { return resumed.after("Left for you").commands() }
+
+// pasteClosing pastes a closing step. The operator keeps the undo files until the replicas are back.
+func (c *drill) pasteClosing(line string) {
+	c.Helper()
+	if strings.Contains(line, "tikv-repair discard") {
+		c.awaitThreeReplicas()
+	}
+	c.want(0, line)
+}
+
+// returnBesideSurvivor boots the lost hosts while host 1 serves. Their servers may find either PD.
+func (c *drill) returnBesideSurvivor() {
+	c.Helper()
+	c.boot(2, 3)
+	c.tryToServeOn(2)
+}
+
+// rescueRows pastes a line that must notice the returned stores, and then the steps that it prints.
+func (c *drill) rescueRows(line string) {
+	c.Helper()
+	steps := c.want(1, line, "living-store").commands()
+	c.pasteAll(without(steps, statusProd))
+	c.want(0, statusProd)
+	c.unitsAreOff(2, 3)
+	saved, before := c.on(control, "cat returned-rows-*"), len(c.owed)
+	c.owed = slices.DeleteFunc(c.owed, func(s slip) bool {
+		return strings.Contains(saved, fmt.Sprint(s.id))
+	})
+	c.Logf("the file has %d of %d acknowledged transfers", before-len(c.owed), before)
+	c.booksHold()
+	c.unitsRun(1)
+}
