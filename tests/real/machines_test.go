@@ -184,9 +184,18 @@ var answers = map[*regexp.Regexp]string{
 }
 
 var (
+	cursorUp    = regexp.MustCompile(`\n.*?\x1b\[A`)
 	escapes     = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)
 	overwritten = regexp.MustCompile(`(?m)\r+$|^.*\r([^\r\n])`)
 )
+
+// render returns the text that stays on a terminal, without colours and lines of progress.
+func render(output string) string {
+	for cursorUp.MatchString(output) {
+		output = cursorUp.ReplaceAllString(output, "")
+	}
+	return escapes.ReplaceAllString(overwritten.ReplaceAllString(output, "$1"), "")
+}
 
 // paste runs a line on a terminal of the control host, and answers its questions at once.
 func (c *machines) paste(line string) screen {
@@ -216,7 +225,7 @@ func (c *machines) paste(line string) screen {
 		}
 	}
 	_ = cmd.Wait() // the status tells
-	text := overwritten.ReplaceAllString(escapes.ReplaceAllString(string(shown), ""), "$1")
+	text := render(string(shown))
 	s := screen{line, text, cmd.ProcessState.ExitCode()}
 	c.tell("$ %s   (exit status %d, %.0f s)\n%s", line, s.status, time.Since(began).Seconds(), text)
 	c.write("story.txt", strings.Join(c.story, "\n"))
