@@ -56,6 +56,12 @@ func (d deployment) Route(_ context.Context, at remote.Address, doubted bool) (r
 	if doubted {
 		flags = append(flags, "-o", "ConnectTimeout=3")
 	}
+	// The old system accepts tiup's key. A rebuilt one does not even have tiup's user, so nobody
+	// could answer a prompt for its password.
+	if doubted && d.SSHKey != "" {
+		flags = append(flags, "-o", "PasswordAuthentication=no",
+			"-o", "KbdInteractiveAuthentication=no")
+	}
 	return remote.Route{SSHFlags: flags}, nil
 }
 
