@@ -58,8 +58,10 @@ func (c *checkRun) missingServerNames() (names []string) {
 	if c.recovery != nil {
 		possibleIdentities = c.recovery.possibleIdentities
 	}
+	// Without PD, c.missing has a store twice: as a node, and as an id that the regions list.
+	hasTwice := c.pdSummary == nil && c.canInferIDs(c.missing)
 	for _, m := range c.missing {
-		if !slices.Contains(possibleIdentities, m) {
+		if !slices.Contains(possibleIdentities, m) && (m.isGoneNode() || !hasTwice) {
 			names = append(names, m.String())
 		}
 	}

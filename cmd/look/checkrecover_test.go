@@ -25,3 +25,18 @@ func TestFailedStoresWithoutPD(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingStoreIsNamedOnce(t *testing.T) {
+	node := MissingStore{Node: "h2:20160", Why: NoAnswer}
+	for want, missing := range map[string][]MissingStore{
+		"h2:20160 (no answer)":                   {node, {ID: 3}},
+		"h2:20160 (no answer), store 3, store 7": {node, {ID: 3}, {ID: 7}}, // one has no node
+		"store 7":                                {{ID: 7}},
+	} {
+		c := new(checkRun)
+		c.missing = missing
+		if got := strings.Join(c.missingServerNames(), ", "); got != want {
+			t.Errorf("missing: %s; want %s", got, want)
+		}
+	}
+}
