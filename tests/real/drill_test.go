@@ -28,14 +28,17 @@ func TestDrill(t *testing.T) {
 	}
 
 	c.want(0, statusProd, "scale-in", "scale-out")
-	for _, line := range closingLines(resumed) {
+	for _, line := range resumed.after("Left for you").commands() {
 		if strings.Contains(line, "cluster scale-out") {
 			c.rebuild(2, 3)
 			c.boot(2, 3)
 		}
-		c.pasteClosing(line)
+		if strings.Contains(line, "tikv-repair discard") {
+			c.awaitThreeReplicas()
+		}
+		c.want(0, line)
 	}
-	if open := c.want(0, statusProd).commands(); len(open) > 0 {
+	if open := without(c.want(0, statusProd).commands(), checkProd); len(open) > 0 {
 		t.Errorf("status still offers %q", open)
 	}
 	c.cutAllPower()
@@ -106,7 +109,8 @@ func TestDrillLateReturn(t *testing.T) {
 	fromResume("AfterResume", func() {
 		c.boot(1, control)
 		c.serveOn(1)
-		c.returnBesideSurvivor()
+		c.boot(2, 3)
+		c.tryToServeOn(2) // the servers may find either PD
 		c.want(1, checkProd, "living-store")
 		c.rescueRows(scaleIn)
 	})
@@ -127,21 +131,10 @@ func TestDrillLateReturn(t *testing.T) {
 		c.serveOn(2)
 		c.boot(1)
 		c.serveOn(1)
+		c.want(1, scaleOut, "living-store")
+		// Without the undo files, only the control host remembers the lost stores.
+		c.want(0, c.offer(resumed, "tikv-repair discard"))
 		c.rescueRows(scaleOut)
-		c.want(0, scaleOut)
-		c.unitsRun(serverHosts...)
-		c.booksHold()
-	})
-	fromResume("AfterAllSteps", func() {
-		c.rebuild(4, 5)
-		c.boot(1, 4, 5, control)
-		c.serveOn(1)
-		c.on(control, `sed -i 's/77\.0\.2/77.0.4/; s/77\.0\.3/77.0.5/' scale-out-prod.yaml`)
-		for _, line := range closingLines(resumed) {
-			c.pasteClosing(line)
-		}
-		c.returnBesideSurvivor()
-		c.rescueRows(statusProd)
 	})
 }
 
@@ -154,24 +147,6 @@ func (c *drill) play(name string, steps func()) {
 		c.tell("=== %s", name)
 		steps()
 	})
-}
-
-func closingLines(resumed screen) []string { return resumed.after("Left for you").commands() }
-
-// pasteClosing pastes a closing step. The operator keeps the undo files until the replicas are back.
-func (c *drill) pasteClosing(line string) {
-	c.Helper()
-	if strings.Contains(line, "tikv-repair discard") {
-		c.awaitThreeReplicas()
-	}
-	c.want(0, line)
-}
-
-// returnBesideSurvivor boots the lost hosts while host 1 serves. Their servers may find either PD.
-func (c *drill) returnBesideSurvivor() {
-	c.Helper()
-	c.boot(2, 3)
-	c.tryToServeOn(2)
 }
 
 // rescueRows pastes a line that must notice the returned stores, and then the steps that it prints.

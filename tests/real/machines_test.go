@@ -217,6 +217,9 @@ func (c *machines) paste(line string) screen {
 		shown = append(shown, chunk[:n]...)
 		c.write("terminal", string(shown)) // for a person who watches a command that hangs
 		unread := escapes.ReplaceAllString(string(shown[answered:]), "")
+		if strings.HasSuffix(unread, "password: ") {
+			cancel() // no user has one
+		}
 		for question, answer := range answers {
 			if asked := question.FindString(unread); asked != "" {
 				fmt.Fprintln(keyboard, question.ReplaceAllString(asked, answer))
