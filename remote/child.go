@@ -107,8 +107,10 @@ func (t *lastLines) String() string {
 			return l
 		}
 	}
-	// Behind a jump host, this line of ssh would push the cause out.
-	lines = slices.DeleteFunc(lines, func(l string) bool { return l == "stdio forwarding failed" })
+	// These lines of ssh, behind a jump host and for a new host key, would hide the cause.
+	lines = slices.DeleteFunc(lines, func(l string) bool {
+		return l == "stdio forwarding failed" || strings.HasPrefix(l, "Warning: Permanently added ")
+	})
 	return strings.Join(lines[max(0, len(lines)-3):], "; ")
 }
 
