@@ -14,7 +14,8 @@ func TestLostHostAsksForNoPassword(t *testing.T) {
 	}{{"id_rsa", true, false}, {"id_rsa", false, true}, {"", true, true}, {"", false, true}} {
 		d := deployment{Cluster: &Cluster{SSHKey: c.key}}
 		route, err := d.Route(t.Context(), remote.Address{Host: "h2"}, c.doubted)
-		for _, ban := range []string{"PasswordAuthentication=no", "KbdInteractiveAuthentication=no"} {
+		for _, ban := range []string{"PasswordAuthentication=no",
+			"KbdInteractiveAuthentication=no"} {
 			if err != nil || slices.Contains(route.SSHFlags, ban) == c.asks {
 				t.Errorf("%+v: ssh gets %q; error: %v", c, route.SSHFlags, err)
 			}

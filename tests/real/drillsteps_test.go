@@ -98,7 +98,8 @@ func (c *drill) transferUntil(n int, last func()) int {
 	go func() {
 		for r := rand.New(rand.NewSource(1)); ctx.Err() == nil; time.Sleep(300 * time.Millisecond) {
 			id := time.Now().UnixMicro()
-			if teller.transferWith(ctx, r, fmt.Sprintf("INSERT INTO slips VALUES (%d)", id)) == nil {
+			insert := fmt.Sprintf("INSERT INTO slips VALUES (%d)", id)
+			if teller.transferWith(ctx, r, insert) == nil {
 				acknowledged <- slip{id, time.Now()}
 			}
 		}
@@ -194,7 +195,8 @@ func (c *drill) watchForAnswer() <-chan time.Time {
 	db, ctx, answered := c.openTiDB(1), c.Context(), make(chan time.Time, 1)
 	go func() {
 		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
-			if db.QueryRowContext(ctx, "SELECT SUM(balance) FROM accounts").Scan(new(int64)) == nil {
+			sum := db.QueryRowContext(ctx, "SELECT SUM(balance) FROM accounts")
+			if sum.Scan(new(int64)) == nil {
 				answered <- time.Now()
 				return
 			}

@@ -49,7 +49,8 @@ func newMachines(t *testing.T) *machines {
 	c.findRequirements()
 	t.Cleanup(c.end)
 	c.must(c.scripts+"/machine.sh", "image", c.image())
-	c.must("install", "-m", "600", c.image()+"/home/dba/.ssh/id_rsa", "key")
+	key := c.must("chroot", c.image(), "sh", "-c", "cat ~dba/.ssh/id_rsa")
+	check(t, os.WriteFile(c.path("key"), []byte(key+"\n"), 0o600))
 	// Without an address of its own, a bridge takes that of a host, and loses it with the host.
 	c.must("ip", "link", "add", "drill", "address", "02:77:00:00:00:fe", "up", "type", "bridge")
 	t.Cleanup(func() {
@@ -83,7 +84,8 @@ func (c *machines) findRequirements() {
 	mount, _, _ := c.execute("findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET")
 	need(c.T, "cgroup2", string(mount))
 	c.cgroups = filepath.Join(strings.TrimSpace(string(mount)),
-		c.must("sed", "-n", "s/^0:://p", "/proc/self/cgroup"), fmt.Sprint("drill-", os.Getpid(), "-"))
+		c.must("sed", "-n", "s/^0:://p", "/proc/self/cgroup"),
+		fmt.Sprint("drill-", os.Getpid(), "-"))
 }
 
 func (c *machines) image() string { return c.cache + "/image" }

@@ -17,10 +17,10 @@ make_image() {
 		--include=$packages,iproute2,procps,curl,mariadb-client-core bookworm "$new"
 	chroot "$new" sh -ec '
 		useradd -m -s /bin/bash dba
-		mkdir /home/dba/.ssh /opt/bin
-		ssh-keygen -q -t rsa -N "" -C dba -f /home/dba/.ssh/id_rsa
-		cp /home/dba/.ssh/id_rsa.pub /home/dba/.ssh/authorized_keys
-		chown -R dba: /home/dba
+		mkdir ~dba/.ssh /opt/bin
+		ssh-keygen -q -t rsa -N "" -C dba -f ~dba/.ssh/id_rsa
+		cp ~dba/.ssh/id_rsa.pub ~dba/.ssh/authorized_keys
+		chown -R dba: ~dba
 		echo "dba ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/dba
 		echo PATH=/opt/bin:/usr/sbin:/usr/bin >/etc/environment
 		truncate -s 0 /etc/resolv.conf /etc/machine-id
