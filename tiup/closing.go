@@ -34,13 +34,20 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 }
 
 func (d deployment) Replace(lost deploy.Nodes) restart.Step {
-	return restart.Step{Kind: restart.KindForget, Nodes: lost.IDs(),
+	step := restart.Step{Kind: restart.KindForget, Nodes: lost.IDs(),
 		What: "If these nodes are lost for ever, let tiup forget them",
 		Why:  "until then, tiup can start them, and the other servers look for PD there",
 		Warnings: []string{"this deletes their directories, if tiup reaches the hosts. For dead " +
 			"hosts, it prints many errors, and goes on"},
 		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
 			strings.Join(lost.IDs(), ",")}.String()}}
+	// The start scripts still name the lost members. Their PD gives a repaired store the addresses
+	// of the lost stores, and that store tells their peers that they are stale.
+	if len(lost.Of(deploy.PD)) > 0 && len(lost.Of(deploy.TiKV)) > 0 {
+		step.Warnings = append(step.Warnings, "do it soon. If these hosts return first, a restart "+
+			"of your TiKV can destroy the commits that only they have")
+	}
+	return step
 }
 
 // otherRoles has the default port of each role that a repair does not concern, by its section in

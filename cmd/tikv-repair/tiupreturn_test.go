@@ -88,7 +88,8 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 	wantSteps := func(line string) {
 		t.Helper()
 		out, _ := p.want(1, line, "1. At once, stop", "tidb@h3 'set -- tidb-4000 tikv-5;",
-			"mv -T /store4 /store4.lost-at-recover-", "undo is impossible")
+			"mv -T /store4 /store4.lost-at-recover-", "undo is impossible",
+			"boot no other host", "--format sql -o returned-tables-")
 		save := regexp.MustCompile(`diff --tiup prod (.*) >>returned-rows`).FindStringSubmatch(out)
 		if save == nil {
 			t.Fatal(out)

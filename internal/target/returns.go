@@ -173,7 +173,7 @@ func (c *Cluster) adviseOnReturns(hidden deploy.Nodes) advice.Text {
 func (c *Cluster) stepsAfterReturn() (steps []restart.Step) {
 	r := c.returns
 	if len(r.Stores) > 0 {
-		steps = append(steps, c.stepToSaveRows())
+		steps = append(steps, c.stepsToSaveRows()...)
 	}
 	withData := slices.Concat(r.Stores, r.Members)
 	switch {
@@ -181,28 +181,38 @@ func (c *Cluster) stepsAfterReturn() (steps []restart.Step) {
 		return nil
 	case c.systemd == nil:
 		replace := c.Replace(withData)
-		replace.What = "ONLY when that file has the rows, give the pods new volumes"
+		replace.What = "ONLY when you have saved the rows, give the pods new volumes"
 		return append(steps, replace)
 	}
 	stop := restart.Step{What: "At once, stop and disable the servers that are back",
 		Why:      "they can form a second cluster, which acknowledges commits that yours never gets",
-		Commands: c.systemd.Kill(c.listUnwanted()).Commands}
+		Commands: c.systemd.Kill(c.listUnwanted()).Commands,
+		Warnings: []string{"until then, boot no other host, and restart no TiKV. A repaired store " +
+			"that finds the old PD makes these stores delete their rows"}}
 	shelve := restart.Step{What: "Rename their data, so that tiup neither starts nor deletes them",
 		Commands: c.systemd.Shelve(withData, ".lost-at-"+c.facts.Last.ID),
 		Warnings: []string{"if a directory is a mount point, unmount it instead"}}
 	return slices.Concat([]restart.Step{stop}, steps, []restart.Step{shelve})
 }
 
-// stepToSaveRows returns the step that writes the newer rows of the returned stores into a file.
-func (c *Cluster) stepToSaveRows() restart.Step {
+// stepsToSaveRows returns the steps that write the newer rows of the returned stores into files.
+// diff alone is not enough: after an outage of ten minutes, the first GC of a second cluster passes
+// the time with which diff compares.
+func (c *Cluster) stepsToSaveRows() []restart.Step {
 	now := c.env.Now().UTC()
+	stamp := now.Format("20060102T150405Z")
 	afterAll := now.AddDate(1, 0, 0).Format(time.RFC3339) // the stores may still take commits
 	save := advice.Say("`diff --json --from %s --to %s %D`", max(c.facts.Last.KeptUntil, 1),
 		afterAll, c.returns.Stores.Dirs())
 	// The shell appends, so that a second paste cannot empty the file.
-	redirect := advice.Arg{Text: ">>returned-rows-" + now.Format("20060102T150405Z") + ".json"}
+	redirect := advice.Arg{Text: ">>returned-rows-" + stamp + ".json"}
 	save[0].Command = append(save[0].Command, redirect)
-	return restart.Step{What: "Save the rows that have changed on these stores, to book them again",
-		Run: save, Warnings: []string{"diff names the keys that these stores lack. If it refuses " +
-			"because of GC, or leaves a table out, save entire tables with dump"}}
+	return []restart.Step{
+		{What: "Save the rows that have changed on these stores, to book them again", Run: save,
+			Warnings: []string{"diff names the keys that these stores lack. If it finds no " +
+				"regions, TiKV may have deleted them. Their newer rows are then lost"}},
+		{What: "ONLY if diff refuses because of GC, or leaves a table out, save entire tables",
+			Run: advice.Say("`dump --at %s --format sql -o %s %D`", afterAll,
+				"returned-tables-"+stamp, c.returns.Stores.Dirs()),
+			Warnings: []string{"this needs room for all rows. --table chooses fewer"}}}
 }

@@ -92,17 +92,19 @@ func TestDrillEarlyReturn(t *testing.T) {
 func TestDrillLateReturn(t *testing.T) {
 	c := newDrill(t)
 	c.loseSite()
-	resumed := c.want(0, c.offer(c.want(0, c.askCheck()), "tikv-repair resume"))
+	repaired := c.want(0, c.askCheck())
+	deleted := c.writeOff(repaired)
+	resumed := c.want(0, c.offer(repaired, "tikv-repair resume"))
 	scaleIn, scaleOut := c.offer(resumed, "cluster scale-in"), c.offer(resumed, "cluster scale-out")
 	c.serveOn(1)
 	c.cutAllPower()
 	c.copyDisks(c.dir, c.path("resumed"))
-	owed := c.owed
+	kept := c.owed
 	fromResume := func(name string, steps func()) {
 		c.play(name, func() {
 			defer c.cutAllPower()
 			c.copyDisks(c.path("resumed"), c.dir)
-			c.owed = slices.Clone(owed)
+			c.owed = slices.Concat(kept, deleted)
 			steps()
 		})
 	}
@@ -117,10 +119,27 @@ func TestDrillLateReturn(t *testing.T) {
 	fromResume("WhileSurvivorIsOff", func() {
 		c.boot(2, 3, control)
 		c.serveOn(2)
-		c.want(1, scaleIn, "living-store")
+		refused := c.want(1, scaleIn, "living-store", "boot no other host")
+		c.pasteRescue(refused)
+		c.boot(1)
+		c.rowsAreRescued()
+	})
+	// No command runs in time here. The survivor may find the old PD, and then makes the returned
+	// stores delete their regions. resume must have named that risk, and the survivor must go on.
+	fromResume("SurvivorBootsLast", func() {
+		if !resumed.says("can destroy the commits that only they have") {
+			c.Error("resume has not named the risk")
+		}
+		c.owed = slices.Clone(kept)
+		c.boot(2, 3, control)
+		c.useTiDB(2)
 		c.boot(1)
 		c.tryToServeOn(1)
-		c.rescueRows(scaleIn)
+		refused := c.want(1, scaleIn, "living-store", "newer rows are then lost")
+		for _, line := range without(refused.commands(), statusProd) {
+			c.enter(line) // diff and dump may fail
+		}
+		c.rowsAreRescued()
 	})
 	fromResume("AfterScaleIn", func() {
 		c.boot(1, control)
@@ -152,11 +171,30 @@ func (c *drill) play(name string, steps func()) {
 // rescueRows pastes a line that must notice the returned stores, and then the steps that it prints.
 func (c *drill) rescueRows(line string) {
 	c.Helper()
-	steps := c.want(1, line, "living-store").commands()
-	c.pasteAll(without(steps, statusProd))
+	c.pasteRescue(c.want(1, line, "living-store"))
+	c.rowsAreRescued()
+}
+
+// pasteRescue pastes the steps after a return. dump is only for the case that diff refuses.
+func (c *drill) pasteRescue(refused screen) {
+	c.Helper()
+	diff, dump := c.offer(refused, "tikv-repair diff"), c.offer(refused, "tikv-repair dump")
+	for _, line := range without(refused.commands(), statusProd, dump) {
+		switch s := c.enter(line); {
+		case line == diff && s.says("garbage collection has deleted"):
+			c.want(0, dump)
+		case s.status != 0:
+			c.Errorf("%s: exit status %d", line, s.status)
+		}
+	}
+}
+
+// rowsAreRescued wants the returned servers off, and each transfer in the cluster or in the file.
+func (c *drill) rowsAreRescued() {
+	c.Helper()
 	c.want(0, statusProd)
 	c.unitsAreOff(2, 3)
-	saved, before := c.on(control, "cat returned-rows-*"), len(c.owed)
+	saved, before := c.on(control, "find returned-* -type f | xargs cat"), len(c.owed)
 	c.owed = slices.DeleteFunc(c.owed, func(s slip) bool {
 		return strings.Contains(saved, fmt.Sprint(s.id))
 	})

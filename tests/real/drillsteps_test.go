@@ -238,15 +238,20 @@ func (c *drill) booksHold() {
 // lossBegins matches the first time after which a repair says that commits are, or may be, lost.
 var lossBegins = regexp.MustCompile(`(?:back to|after)\s+(\d{4}-\S+Z)`)
 
-// writeOff frees the bank of the transfers whose loss the screen of a repair names.
-func (c *drill) writeOff(repaired screen) {
-	if m := lossBegins.FindStringSubmatch(repaired.text); m != nil {
-		from, err := time.Parse(time.RFC3339, m[1])
-		check(c.T, err)
-		before := len(c.owed)
-		c.owed = slices.DeleteFunc(c.owed, func(s slip) bool { return s.acknowledged.After(from) })
-		c.Logf("the named loss covers %d of %d acknowledged transfers", before-len(c.owed), before)
+// writeOff frees the bank of the transfers whose loss a repair has just named, and returns them.
+func (c *drill) writeOff(repaired screen) (lost []slip) {
+	m := lossBegins.FindStringSubmatch(repaired.text)
+	if m == nil {
+		return nil
 	}
+	from, err := time.Parse(time.RFC3339, m[1])
+	check(c.T, err)
+	i := slices.IndexFunc(c.owed, func(s slip) bool { return s.acknowledged.After(from) })
+	if i >= 0 {
+		c.owed, lost = slices.Clip(c.owed[:i]), c.owed[i:]
+	}
+	c.Logf("the named loss covers %d acknowledged transfers, and leaves %d", len(lost), len(c.owed))
+	return lost
 }
 
 func (c *drill) unitsRun(hosts ...int) {

@@ -2,8 +2,10 @@ package tiup
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -19,6 +21,16 @@ func TestLostHostAsksForNoPassword(t *testing.T) {
 			if err != nil || slices.Contains(route.SSHFlags, ban) == c.asks {
 				t.Errorf("%+v: ssh gets %q; error: %v", c, route.SSHFlags, err)
 			}
+		}
+	}
+}
+
+func TestScaleInNamesTheRiskOfWaiting(t *testing.T) {
+	pd, tikv := deploy.Node{Role: deploy.PD}, deploy.Node{Role: deploy.TiKV}
+	for _, lost := range []deploy.Nodes{{pd}, {tikv}, {pd, tikv}} {
+		said := strings.Join(deployment{Cluster: &Cluster{}}.Replace(lost).Warnings, "\n")
+		if strings.Contains(said, "can destroy the commits") != (len(lost) == 2) {
+			t.Errorf("for %v, the step warns: %s", lost, said)
 		}
 	}
 }
