@@ -106,6 +106,8 @@ func TestDrillLateReturn(t *testing.T) {
 			c.copyDisks(c.path("resumed"), c.dir)
 			c.owed = slices.Concat(kept, deleted)
 			steps()
+			c.owed = slices.Clone(kept) // a dump has these, too, but that excuses no loss
+			c.booksHold()
 		})
 	}
 	fromResume("AfterResume", func() {
