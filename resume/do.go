@@ -66,6 +66,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		}
 	}
 	r.refreshFeeds(ctx)
+	progress.Unwind(r.fs)
 	r.saved.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()
 }

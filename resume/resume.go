@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -213,6 +214,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 		return r.res, err
 	}
 	r.res.Changed = r.findChangedSettings(ctx)
+	progress.Unwind(r.fs) // all is done: a late interrupt must not cost the closing steps
 	r.res.Left = slices.Concat(r.unmetWaits, r.saved.stepsForPeople())
 	return r.res, nil
 }

@@ -92,7 +92,7 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w.remove("/young/hot-region/CURRENT")
 	w.run(1, "check /young", "Next\n  tikv-repair clean /young")
 	w.run(1, "recover --quick --dry-run --pd /young"+threeStores, "pd-start")
-	w.run(0, "recover --quick --yes --pd /young"+threeStores, "hot-region moved into",
+	w.run(0, "recover --quick --yes --pd /young"+threeStores, "hot-region moved to",
 		"!region-meta", "!Nothing was written")
 	w.run(0, "check /young", "everything is sound")
 	w.run(0, "undo --yes /young")
@@ -105,7 +105,7 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w.run(0, "check /young", "everything is sound")
 	w.run(0, "undo --yes /store0")
 	fixtures.SameTree(t, "PD", fixtures.Tree(t, w.mem, "/young", "tikv-repair"), before)
-	w.run(0, "clean --yes /young", "region-meta and hot-region moved into")
+	w.run(0, "clean --yes /young", "region-meta and hot-region moved to")
 	w.run(0, "check /young")
 }
 

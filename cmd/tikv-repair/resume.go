@@ -18,6 +18,9 @@ func (a *app) resumeCmd() *cobra.Command {
 	var o resume.Options
 	var yes bool
 	cmd := console.Command("resume", func(cmd *cobra.Command, args []string) error {
+		if _, err := parseForce(*listFlag(cmd, "force")); err != nil {
+			return err
+		}
 		// The arguments are the data directories. With --plan, they name the results of the stores
 		// instead, as files or as directories.
 		o.Dirs = args

@@ -206,7 +206,8 @@ func TestResume(t *testing.T) {
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.Contains(out, `/config/replicate -d '{"max-replicas":3}'`+"\n") ||
-				!strings.HasSuffix(out, "for max-replicas.\n\nDone: all regions have a leader.\n") {
+				!strings.HasSuffix(out, "for max-replicas: the steps above restore them.\n\n"+
+					"Done: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
 			if got := pd.writes; !slices.Equal(got, want[len(want)-min(len(got), len(want)):]) ||
