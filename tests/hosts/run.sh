@@ -220,7 +220,7 @@ echo ActiveState=activating > h1/srv/unit
 run 8 recover --tiup prod "${repair[@]}"
 says '--failed-stores h4:3,h4:4,h4:5'
 run 11 recover --tiup prod --failed-stores h4 "${repair[@]}"
-says 'tiup cluster disable prod -y -N h3:2379,kv.internal:20160,kv.internal:20161'
+says "tidb@h1 'set -- tikv-20160 tikv-20161; systemctl --user disable --now"
 echo ActiveState=inactive > h1/srv/unit
 run 0 recover --tiup prod --failed-stores h4 "${repair[@]}"
 says 'tikv-repair resume --tiup prod'
