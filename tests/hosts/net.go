@@ -60,7 +60,7 @@ func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
 		return nil, errors.New(at.Login() + ": Permission denied (publickey)")
 	}
 	if slices.Contains(n.Booting, at.Host) {
-		return nil, errors.New("System is booting up")
+		return nil, errors.New(at.Host + ": System is booting up")
 	}
 	near, far := net.Pipe()
 	n.ends.Go(func() { n.Far(at, far) })
