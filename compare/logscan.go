@@ -69,19 +69,17 @@ func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
 	return nil
 }
 
-// add takes the next entry. An entry that does not decode, an ingest and a range deletion may have
-// changed any row. So after one of them, no version that was found so far counts.
+// add takes the next entry. An entry that does not decode, or that changes keys which it does not
+// list, may have changed any row. So after it, no version that was found so far counts.
 func (s *logScan) add(e raftstate.Entry) {
 	s.last = e.Index
 	cmd, err := raftstate.Decode(e)
-	if err != nil {
+	if err != nil || cmd.Effect().Has(raftstate.ChangesOtherKeys) {
 		clear(s.supportedFrom)
 		return
 	}
 	for _, q := range cmd.Requests {
-		if q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange {
-			clear(s.supportedFrom)
-		} else if q.CF == scan.CFWrite {
+		if q.CF == scan.CFWrite {
 			s.addWrite(e.Index, q)
 		}
 	}

@@ -108,7 +108,7 @@ var sharedCompactLog = &raftstate.Admin{Type: raftstate.AdminCompactLog}
 
 func (p *PeerReport) shareCompactLogs() {
 	for i, g := range p.Log {
-		if g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog {
+		if g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog && !g.Admin.Unknown {
 			p.Log[i].Admin = sharedCompactLog
 		}
 	}

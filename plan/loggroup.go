@@ -20,14 +20,16 @@ type LogGroup struct {
 	// StopsTiKV is true if TiKV stops at a blocked entry, too: the entry does not decode, or its
 	// ingested file is missing. TiKV also stops at every entry of a GroupMissing.
 	StopsTiKV bool `json:"stops_tikv,omitempty"`
+	// Unknown is true if the entry is blocked because this tool does not know its type, or a field.
+	Unknown bool `json:"unknown,omitempty"`
 	// Epoch is that of the entries' headers; zero if they have none.
 	Epoch raftstate.Epoch `json:"epoch,omitzero"`
 	// Admin is the command of an admin or conf-change entry.
 	Admin *raftstate.Admin `json:"admin,omitempty"`
 	// Blocked is the reason why apply cannot execute the entry offline, with any epoch. For
 	// example, the entry does not decode, has unknown fields, or ingests a missing file. Such an
-	// entry is a group of its own. Admin commands and conf changes are never blocked: the planner
-	// judges them.
+	// entry is a group of its own. Known admin commands and conf changes are never blocked: the
+	// planner judges them.
 	Blocked string              `json:"blocked,omitempty"`
 	Write   *raftstate.WriteSum `json:"write,omitempty"` // of GroupWrite with requests
 }

@@ -25,7 +25,7 @@ func (p *PeerReport) isPackable() bool {
 		return false
 	}
 	plainDescriptor := r.ID == p.RegionID && !r.IsInFlashback && r.FlashbackStartTS == 0 &&
-		StartBeforeEnd(r.StartKey, r.EndKey)
+		StartBeforeEnd(r.StartKey, r.EndKey) && r.UnknownPart(p.State) == ""
 	numbersInOrder := p.Truncated.Index <= p.Applied &&
 		max(p.Applied, p.Commit, p.HardCommit) <= p.Last && p.CommitTerm <= p.HardTerm
 	if !plainDescriptor || !numbersInOrder {
@@ -37,7 +37,7 @@ func (p *PeerReport) isPackable() bool {
 	for _, g := range p.Log {
 		writes := g.Kind <= GroupWrite && g.Admin == nil && (g.Write == nil || g.Write.Ingests == 0)
 		compacts := g.Kind == GroupAdmin && g.Admin == sharedCompactLog && g.Write == nil
-		plain := (writes || compacts) && g.Blocked == "" && !g.StopsTiKV
+		plain := (writes || compacts) && g.Blocked == "" && !g.StopsTiKV && !g.Unknown
 		follows := g.First == last+1 && g.Last >= g.First
 		if !plain || !follows {
 			return false

@@ -109,18 +109,17 @@ func (p *PeerReport) Inert() bool {
 			takesEffect := g.Write != nil && g.Epoch.Version == p.Region.Epoch.Version
 			return g.Blocked != "" || takesEffect
 		case GroupAdmin:
-			return g.Changes(p.Region) || g.Admin.Type == raftstate.AdminComputeHash ||
-				g.Admin.Type == raftstate.AdminVerifyHash
+			return g.Changes(p.Region) || g.Admin.Effect().Has(raftstate.HashesReplica)
 		}
 		return true
 	})
 }
 
-// SplitsOrMerges tells whether the unapplied entries of a peer hold a split or a merge. It looks
-// for the admin commands for which TiKV checks the region's version, so a flashback counts, too.
+// SplitsOrMerges tells whether the unapplied entries of a peer hold a split or a merge. A flashback
+// counts, too: TiKV checks the region's version for all three.
 func (p *PeerReport) SplitsOrMerges() bool {
 	return slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e LogGroup) bool {
-		return e.Admin != nil && e.Admin.Type.Checks().Version
+		return e.Admin.Effect().Has(raftstate.ChangesRange | raftstate.SwitchesFlashback)
 	})
 }
 
@@ -261,38 +260,30 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 // Undecodable tells whether the group is an entry whose command is damaged. Only its term is known.
 func (g LogGroup) Undecodable() bool { return g.Kind == GroupOpaque && g.StopsTiKV }
 
+// NotUnderstood tells whether the group is an entry with a type or a field that this tool does not
+// know. The reports of older releases do not have Unknown, so the kind and the command count, too.
+func (g LogGroup) NotUnderstood() bool {
+	return g.Unknown || g.Kind == GroupOpaque && !g.StopsTiKV ||
+		g.Admin.Effect().Has(raftstate.NotUnderstood)
+}
+
 // changesOnlyAbove tells whether all changes of a group to the data are above t, so that a rewind
 // to t removes them again. The deletion of a lock has no timestamp and does not count: if the lock
 // still exists, the rewind resolves it by its transaction, with the same result.
 func (g LogGroup) changesOnlyAbove(t mvcc.TS) bool {
+	if g.Blocked != "" {
+		return false
+	}
 	switch g.Kind {
-	case GroupEmpty, GroupConfChange:
-		return true
-	case GroupAdmin:
-		return g.Admin != nil && !isStructural(g.Admin.Type)
+	case GroupEmpty, GroupConfChange, GroupAdmin:
+		return !g.Admin.Effect().Has(raftstate.ChangesStructure)
 	case GroupWrite:
-		if g.Blocked != "" {
-			return false
-		}
 		w := g.Write
 		if w == nil {
 			return true
 		}
 		allHaveTimestamps := w.Unstamped == 0 && w.DeleteRanges == 0 && w.Ingests == 0
 		return allHaveTimestamps && w.MinTS() > t
-	}
-	return false
-}
-
-// isStructural tells whether an admin command changes the range or the state of a region, or which
-// region owns data.
-func isStructural(t raftstate.AdminType) bool {
-	switch t {
-	case raftstate.AdminSplit, raftstate.AdminBatchSplit, raftstate.AdminPrepareMerge,
-		raftstate.AdminCommitMerge, raftstate.AdminRollbackMerge,
-		raftstate.AdminPrepareFlashback, raftstate.AdminFinishFlashback,
-		raftstate.AdminBatchSwitchWitness:
-		return true
 	}
 	return false
 }
@@ -322,18 +313,7 @@ func (g LogGroup) Changes(r *raftstate.Region) bool {
 		return true
 	}
 	why := r.Refuses(g.Command())
-	return !isHarmless(g.Admin.Type) &&
+	return g.Admin.Effect().Has(raftstate.ChangesDescriptor) &&
 		(why == raftstate.NotRefused || why == raftstate.WrongSplit ||
 			why == raftstate.WrongPeerChange)
-}
-
-// isHarmless tells whether a repair can ignore an admin command: it changes no data and no region
-// descriptor.
-func isHarmless(t raftstate.AdminType) bool {
-	switch t {
-	case raftstate.AdminCompactLog, raftstate.AdminTransferLeader, raftstate.AdminComputeHash,
-		raftstate.AdminVerifyHash, raftstate.AdminUpdateGcPeer:
-		return true
-	}
-	return false
 }

@@ -59,21 +59,6 @@ func (t *AdminType) UnmarshalText(b []byte) error {
 // otherwise the entry becomes a no-op.
 type EpochCheck struct{ ConfVer, Version bool }
 
-// Checks tells what applying a command of this type compares. Source: tikv/tikv
-// components/raftstore/src/store/util.rs (admin_cmd_epoch_lookup). TransferLeader checked both in
-// 5.3 to 6.1 only; it changes nothing when applied.
-func (t AdminType) Checks() EpochCheck {
-	switch t {
-	case AdminChangePeer, AdminChangePeerV2, AdminBatchSwitchWitness:
-		return EpochCheck{ConfVer: true}
-	case AdminSplit, AdminBatchSplit, AdminPrepareMerge, AdminCommitMerge, AdminRollbackMerge,
-		AdminPrepareFlashback,
-		AdminFinishFlashback:
-		return EpochCheck{ConfVer: true, Version: true}
-	}
-	return EpochCheck{}
-}
-
 // PeerChange is one change of ChangePeer or ChangePeerV2.
 type PeerChange struct {
 	Type string `json:"change_type"` // AddNode, RemoveNode, AddLearnerNode
@@ -136,7 +121,7 @@ type WitnessSwitch struct {
 //
 // Source: pingcap/kvproto proto/raft_cmdpb.proto.
 func adminOf(m *raft_cmdpb.AdminRequest) (Admin, error) {
-	a := Admin{Type: AdminType(m.CmdType), Unknown: len(m.XXX_unrecognized) > 0}
+	a := Admin{Type: AdminType(m.CmdType)}
 	switch a.Type {
 	case AdminChangePeer:
 		a.Changes = []PeerChange{peerChangeOf(m.GetChangePeer())}

@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -118,7 +119,8 @@ type NodeChange struct {
 func (c Command) Epoch() (e Epoch, ok bool) { return c.Header.Epoch, c.HasHeader }
 
 // Decode interprets an entry's data. Errors are of class ErrCorrupt: TiKV panics on such an entry
-// when it applies it.
+// when it applies it, unless it is a newer TiKV that knows a type which we do not (ErrUnknownType).
+// A command that decodes may still be unknown: see Understood.
 func Decode(e Entry) (Command, error) {
 	switch e.Type {
 	case EntryNormal:
@@ -146,7 +148,7 @@ func Decode(e Entry) (Command, error) {
 		}
 		return decodeConfChange(cc.Context, changes)
 	}
-	return Command{}, corruptf("Entry", "type %d is unknown", int32(e.Type))
+	return Command{}, unknownType("Entry", "type", int(e.Type))
 }
 
 // AdminOf returns the admin command of a normal entry; nil if it has none, or does not decode. It
@@ -185,14 +187,16 @@ func decodeCmdRequest(b []byte) (Command, error) {
 	if err := m.Unmarshal(b); err != nil {
 		return Command{}, &DecodeError{What: "RaftCmdRequest", Err: err}
 	}
-	c := Command{HasHeader: m.Header != nil, Header: headerOf(m.Header),
-		Unknown: len(m.XXX_unrecognized) > 0}
+	c := Command{HasHeader: m.Header != nil, Header: headerOf(m.Header)}
+	c.Unknown = !knownCommand.covers(b) || c.Header.hasUnknownFlags()
 	if m.AdminRequest != nil {
 		c.Kind = CommandAdmin
 		a, err := adminOf(m.AdminRequest)
 		if err != nil {
 			return Command{}, err
 		}
+		c.Unknown = c.Unknown || slices.ContainsFunc(a.Changes, PeerChange.hasUnknownType)
+		a.Unknown = c.Unknown // reports keep only the Admin
 		c.Admin = &a
 		return c, nil
 	}
@@ -205,7 +209,6 @@ func decodeCmdRequest(b []byte) (Command, error) {
 	for _, r := range m.Requests {
 		c.Kind = CommandWrite
 		c.Requests = append(c.Requests, requestOf(r))
-		c.Unknown = c.Unknown || len(r.XXX_unrecognized) > 0
 	}
 	return c, nil
 }

@@ -7,7 +7,7 @@
 // that we do not know.
 //
 // start.go has the conditions of a start. refusal.go and follower.go tell whether TiKV applies
-// an entry.
+// an entry, and effect.go what the entry then does.
 //
 // Other programs may import this package: what compiles with a release compiles with each later
 // one.
@@ -20,6 +20,10 @@ import (
 
 // ErrCorrupt is the class of every decoding error of this package.
 var ErrCorrupt = errors.New("record does not decode")
+
+// ErrUnknownType is the cause of a DecodeError if a type has a value that this package does not
+// know. The record may be damaged, or from a newer TiKV.
+var ErrUnknownType = errors.New("not known to this tool")
 
 // DecodeError says which record does not decode, and why.
 type DecodeError struct {
@@ -50,4 +54,8 @@ func (e *DecodeError) Unwrap() []error {
 
 func corruptf(what, format string, args ...any) error {
 	return &DecodeError{What: what, Reason: fmt.Sprintf(format, args...)}
+}
+
+func unknownType(what, field string, value int) error {
+	return &DecodeError{What: what, Reason: fmt.Sprintf("%s %d", field, value), Err: ErrUnknownType}
 }

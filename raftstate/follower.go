@@ -61,8 +61,12 @@ func (f *Follower) Apply(c Command) Outcome {
 	}
 	refusal := f.Region.refuses(c, f.knowsFlashback, f.exact)
 	outcome := Outcome{Command: c, Refusal: refusal, epochBefore: f.Region.Epoch}
-	if outcome.Changes() {
+	switch {
+	case !outcome.Changes():
+	case c.Understood():
 		outcome.Children = f.changeRegion(c.Admin)
+	default:
+		f.Miss() // only later headers can tell what the command has done
 	}
 	return outcome
 }

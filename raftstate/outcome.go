@@ -15,15 +15,8 @@ type Outcome struct {
 // Applied tells whether TiKV executes the command.
 func (o Outcome) Applied() bool { return o.Refusal == NotRefused }
 
-// Changes tells whether the command changes the region's descriptor or state.
-func (o Outcome) Changes() bool {
-	if o.Admin == nil {
-		// A conf change without an admin command is one that raft proposes to leave a joint state.
-		return o.Kind == CommandConfChange
-	}
-	// Exactly the admin commands that check the epoch change the region.
-	return o.Applied() && o.Admin.Type.Checks() != EpochCheck{}
-}
+// Changes tells whether the command changes the region's descriptor or state, or may do so.
+func (o Outcome) Changes() bool { return o.Applied() && o.Effect().Has(ChangesDescriptor) }
 
 // NoOp returns why the entry has no effect; "" if TiKV executes a command.
 func (o Outcome) NoOp() string {

@@ -91,7 +91,7 @@ func (r Region) flashbackRefuses(c Command) Refusal {
 }
 
 func (a *Admin) switchesFlashback() bool {
-	return a != nil && (a.Type == AdminPrepareFlashback || a.Type == AdminFinishFlashback)
+	return a != nil && adminCommands[a.Type].effect.Has(SwitchesFlashback)
 }
 
 // shapeRefuses checks a command against the range and the peers of the region.

@@ -60,6 +60,20 @@ func (r Region) IsJoint() bool {
 	return false
 }
 
+// UnknownPart names the state, or the role of a peer, if this package does not know it. It returns
+// "" if it knows them all.
+func (r Region) UnknownPart(state PeerState) string {
+	if state < 0 || int(state) >= len(peerStateNames) {
+		return "state " + state.String()
+	}
+	for _, p := range r.Peers {
+		if p.Role < 0 || int(p.Role) >= len(peerRoleNames) {
+			return "a peer with role " + p.Role.String()
+		}
+	}
+	return ""
+}
+
 // PeerOn finds the peer on a store.
 func (r Region) PeerOn(store uint64) (Peer, bool) {
 	for _, p := range r.Peers {

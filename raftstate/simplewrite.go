@@ -115,6 +115,7 @@ func decodeSimpleWrite(data []byte) (Command, error) {
 		return Command{}, &DecodeError{What: "SimpleWrite", Reason: "header", Err: err}
 	}
 	c := Command{Kind: CommandWrite, SimpleWrite: true, HasHeader: true, Header: headerOf(&h)}
+	c.Unknown = c.Header.hasUnknownFlags()
 	r := simpleReader{b: data[1+n:]}
 	for len(r.b) > 0 && r.err == nil {
 		switch tag := r.byte(); tag {
@@ -139,7 +140,7 @@ func decodeSimpleWrite(data []byte) (Command, error) {
 				c.Requests = append(c.Requests, ingestOf(&m))
 			}
 		default:
-			r.fail("item tag %d", tag)
+			return Command{}, unknownType("SimpleWrite", "item tag", int(tag))
 		}
 	}
 	if r.err != nil {

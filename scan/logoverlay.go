@@ -67,10 +67,11 @@ func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint
 	return applied + 1
 }
 
-// Add takes the next entry that can be read. It returns false if the entry does not decode.
+// Add takes the next entry that can be read. It returns false if the entry does not decode, or is
+// not understood.
 func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	outcome, err := l.follower.Next(e)
-	if err != nil {
+	if err != nil || !outcome.Understood() {
 		return false
 	}
 	if !outcome.Applied() || e.Index <= l.after {

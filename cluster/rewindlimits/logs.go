@@ -173,7 +173,7 @@ func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, complete bool, err
 		}
 		next = e.Index + 1
 		cmd, err := raftstate.Decode(e)
-		if err != nil {
+		if err != nil || !cmd.Understood() {
 			complete = false
 			return nil
 		}

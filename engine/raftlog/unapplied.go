@@ -59,7 +59,7 @@ type UnappliedSummary struct {
 	// Missing lists the indexes of (applied, last] that the store does not hold, as closed ranges.
 	Missing [][2]uint64 `json:"missing,omitempty"`
 	Bad     []BadEntry  `json:"bad,omitempty"`
-	// Unknown is set when a command has fields that this tool does not know.
+	// Unknown is set when a command has a type or fields that this tool does not know.
 	Unknown bool `json:"unknown_fields,omitempty"`
 }
 
@@ -103,8 +103,7 @@ func (t *UnappliedSummary) add(e raftstate.Entry) {
 	f := raftstate.Facts{MaxEpoch: t.MaxEpoch}
 	f.Add(&c)
 	t.MaxEpoch = f.MaxEpoch
-	unknownInAdmin := c.Admin != nil && c.Admin.Unknown
-	t.Unknown = t.Unknown || c.Unknown || unknownInAdmin
+	t.Unknown = t.Unknown || !c.Understood()
 	switch c.Kind {
 	case raftstate.CommandEmpty:
 		p.Empty++

@@ -107,7 +107,8 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			o.changes = append(o.changes, change)
 			cur, state = &o.changes[len(o.changes)-1].after, change.state
 			// Splits, merges and flashbacks check the version of the epoch, and also conf_ver.
-			mustApplyOffline = g.Admin != nil && g.Admin.Type.Checks().Version
+			mustApplyOffline = g.Admin.Effect().Has(
+				raftstate.ChangesRange | raftstate.SwitchesFlashback)
 		}
 		if mustApplyOffline && blocked != 0 {
 			return halt(blocked, blockedWhy)

@@ -148,8 +148,7 @@ func (join *rowJoin) spansWithin(region *raftstate.Region) (parts []plan.Span) {
 // hasHiddenEffect tells whether log entries have an effect on the data that their records do not
 // show.
 func hasHiddenEffect(g plan.LogGroup) bool {
-	checksVersion := g.Admin != nil && g.Admin.Type.Checks().Version // as splits and merges do
-	return ingestsSST(g) || checksVersion || g.Blocked != ""
+	return ingestsSST(g) || g.Admin.Effect().Has(raftstate.ChangesStructure) || g.Blocked != ""
 }
 
 // maxLag is how many log entries a plan sends to a replica that lags.

@@ -142,18 +142,12 @@ func whyLearnerSkipsEntry(best, p *plan.PeerReport) string {
 	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), best.EntriesAbove(p.Applied)) {
 		switch {
 		case e.Write != nil && e.Write.Ingests > 0,
-			e.Admin != nil && slices.Contains(descriptorBoundCommands, e.Admin.Type):
+			e.Admin.Effect().Has(raftstate.NeedsOldDescriptor):
 			return fmt.Sprintf("it would skip log entry %d", max(e.First, p.Applied+1))
 		}
 	}
 	return ""
 }
-
-// descriptorBoundCommands are the commands that have no effect, or a wrong one, if a replica
-// applies them after a repair. They need the old epoch, or compare the old descriptor.
-var descriptorBoundCommands = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
-	raftstate.AdminFinishFlashback,
-	raftstate.AdminBatchSwitchWitness, raftstate.AdminVerifyHash}
 
 // newPeerList gives the kept replicas their roles. They keep their peer ids.
 //

@@ -57,8 +57,7 @@ func (pr *prover) route(replica *plan.PeerReport, index uint64, keys []plan.Span
 			r.idle = r.idle && entries.Write == nil
 		case entries.Changes(r.region):
 			// The commands for flashback, witnesses and hash checks rule out a route.
-			if entries.Admin != nil &&
-				slices.Contains(descriptorBoundCommands, entries.Admin.Type) {
+			if entries.Admin.Effect().Has(raftstate.NeedsOldDescriptor) {
 				return nil
 			}
 			after, state, _ := r.region.After(r.state, asApplied(replica, r.region, entries))

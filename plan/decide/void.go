@@ -81,7 +81,7 @@ func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 		if g.First > valid {
 			break
 		}
-		if g.Kind == plan.GroupMissing || g.Kind == plan.GroupOpaque {
+		if g.Kind == plan.GroupMissing || g.Kind == plan.GroupOpaque || g.Unknown {
 			log.Miss()
 		}
 		log.Apply(g.Command())

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -99,7 +98,5 @@ func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
 // namesItsRows tells whether a log entry changes only the keys that it lists.
 func namesItsRows(e raftstate.Entry) bool {
 	cmd, err := raftstate.Decode(e)
-	return err == nil && !slices.ContainsFunc(cmd.Requests, func(q raftstate.Request) bool {
-		return q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange
-	})
+	return err == nil && !cmd.Effect().Has(raftstate.ChangesOtherKeys)
 }

@@ -133,26 +133,27 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 		return d
 	}
 	// The apply state may be wrong. The doubt reaches back to the oldest commit in the log.
-	logFacts, err := h.readLogFacts(r.ID)
+	logFacts, effect, err := h.readLogFacts(r.ID)
 	if logFacts.Writes.MinCommitTS != 0 {
 		d.Since = logFacts.Writes.MinCommitTS - 1
 	}
-	// Ingests, range deletions and unreadable entries can change any record.
-	d.Raw = err != nil || logFacts.Writes.Ingests+logFacts.Writes.DeleteRanges > 0
+	// Unreadable entries can change any record, as ingests and range deletions do.
+	d.Raw = err != nil || effect.Has(raftstate.ChangesOtherKeys)
 	return d
 }
 
 // readLogFacts sums up the raft log of a region. With an error, it returns the facts so far.
-func (h *Healing) readLogFacts(region uint64) (raftstate.Facts, error) {
-	var facts raftstate.Facts
+func (h *Healing) readLogFacts(region uint64) (facts raftstate.Facts, effect raftstate.Effect,
+	err error) {
 	first, last, ok, err := h.Store.Raft.Bounds(region)
 	if err != nil || !ok {
-		return facts, err
+		return facts, effect, err
 	}
 	err = h.Store.Raft.Entries(region, first, last+1, func(e raftstate.Entry) error {
 		cmd, err := raftstate.Decode(e)
 		facts.Add(&cmd)
+		effect |= cmd.Effect()
 		return err
 	})
-	return facts, err
+	return facts, effect, err
 }

@@ -218,7 +218,7 @@ func recordMayBeOld(s *scan.Store, r scan.Region, appliedBefore uint64) (old boo
 // mayOutdate tells whether an applied entry suggests a newer descriptor than the recorded one.
 func mayOutdate(e raftstate.Entry, recorded *raftstate.Region) bool {
 	cmd, err := raftstate.Decode(e)
-	if err != nil { // the effect of the entry is unknown
+	if err != nil || !cmd.Understood() { // the effect of the entry is unknown
 		return true
 	}
 	epoch, _ := cmd.Epoch()

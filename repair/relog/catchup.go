@@ -323,8 +323,8 @@ func (c *CatchUp) applySegments(x *replica, seg *segment, index uint64) error {
 }
 
 // applyEntry moves the descriptor and the applied index past an entry that is no step. It returns
-// errStop at an admin command that the plan cannot repeat: an unknown one, or a switch of
-// witnesses. It also does if the entry changes the epoch version after all.
+// errStop at a command that the plan cannot repeat, because it may switch witnesses. It also does
+// if the entry changes the epoch version after all.
 func (x *replica) applyEntry(e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
@@ -332,10 +332,7 @@ func (x *replica) applyEntry(e raftstate.Entry) error {
 	}
 	follower := raftstate.NewFollower(raftstate.RegionLocalState{Region: x.region}, x.applied)
 	applied := follower.Apply(cmd).Applied()
-	admin := cmd.Admin
-	cannotRepeat := admin != nil &&
-		(admin.Unknown || admin.Type == raftstate.AdminBatchSwitchWitness)
-	if applied && cannotRepeat {
+	if applied && cmd.Effect().Has(raftstate.SwitchesWitness) {
 		return errStop
 	}
 	if follower.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused

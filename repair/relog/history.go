@@ -247,7 +247,7 @@ func (c *cutter) begin(index uint64, before *segment, version uint64) {
 // version ends its segment.
 func (c *cutter) add(e raftstate.Entry) {
 	cmd, err := raftstate.Decode(e)
-	if err != nil || cmd.Unknown || cmd.Kind == raftstate.CommandOther {
+	if err != nil || !cmd.Understood() {
 		c.open = nil
 		return
 	}

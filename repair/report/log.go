@@ -1,6 +1,7 @@
 package report
 
 import (
+	"errors"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -90,6 +91,7 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
 		one.Kind, one.StopsTiKV = plan.GroupOpaque, true
+		one.Unknown = errors.Is(err, raftstate.ErrUnknownType)
 		one.Blocked = "it does not decode: " + err.Error()
 		g.out = append(g.out, one)
 		return nil
@@ -112,12 +114,11 @@ func (g *grouper) addEntry(e raftstate.Entry) error {
 		f.Add(&cmd)
 		one.Kind, one.Write = plan.GroupWrite, new(f.Writes)
 	default:
-		one.Kind, one.Blocked = plan.GroupOpaque, "its effect is not known"
+		one.Kind = plan.GroupOpaque
 	}
 	// Blocked says why the tool cannot apply the entry itself.
-	if cmd.Unknown {
-		one.Blocked = "it holds fields that this version does not know"
-	}
+	one.Blocked = cmd.WhyNotUnderstood()
+	one.Unknown = one.Blocked != ""
 	if one.Blocked == "" && one.Kind == plan.GroupWrite {
 		one.Blocked, one.StopsTiKV, err = replay.Blocked(g.collector.store, g.region, cmd,
 			e.Index <= g.peer.Applied)

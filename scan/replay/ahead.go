@@ -61,8 +61,8 @@ func (c *Course) Take(e raftstate.Entry) error {
 	case err != nil:
 		c.Stop = fmt.Sprintf("it does not decode: %v", err)
 		return nil
-	case cmd.Unknown || (cmd.Admin != nil && cmd.Admin.Unknown):
-		c.Stop = blockedBy(cmd.Command, c.log.Region)
+	case !cmd.Understood():
+		c.Stop = cmd.WhyNotUnderstood()
 		return nil
 	case !cmd.Changes():
 		// The entry leaves the descriptor and the peer state as they are.

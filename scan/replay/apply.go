@@ -131,6 +131,9 @@ func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
 	if err != nil {
 		return fmt.Sprintf("it does not decode: %v", err), nil
 	}
+	if why := cmd.WhyNotUnderstood(); why != "" {
+		return why, nil
+	}
 	// This code does not execute splits, merges or conf changes. The caller may have computed their
 	// results in advance. Each result is a "step": the descriptor after the entry at an index.
 	if step, ok := w.log.steps[e.Index]; ok && !isStep(cmd, step) {
@@ -168,8 +171,7 @@ func (w *applier) execute(cmd raftstate.Command) (reason string, err error) {
 	why := w.region.State.Region.Refuses(cmd)
 	refused := why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion
 	if cmd.Kind != raftstate.CommandWrite || refused {
-		if a := cmd.Admin; a != nil && (a.Type == raftstate.AdminComputeHash ||
-			a.Type == raftstate.AdminVerifyHash) {
+		if cmd.Admin.Effect().Has(raftstate.HashesReplica) {
 			w.result.hashChecks++
 		}
 		w.result.NoOps++
@@ -284,30 +286,17 @@ func ingestsForNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 	})
 }
 
-// blockedBy returns the reason why an entry cannot be applied offline; "" if it can.
+// blockedBy returns the reason why an understood command cannot be applied offline; "" if it can.
 func blockedBy(c raftstate.Command, r raftstate.Region) string {
-	admin := c.Admin != nil
-	epochFits := r.Epoch.Refuses(c.Header.Epoch, c.Admin) == raftstate.NotRefused
-	unknownInAdmin := admin && c.Admin.Unknown
+	isRaftsOwn := c.Admin == nil && c.Kind == raftstate.CommandConfChange // it has no epoch
 	switch {
-	case c.Unknown || unknownInAdmin:
-		return "it holds fields that this version does not know"
-	case c.Kind == raftstate.CommandOther:
-		return "its effect is not known"
-	case c.Kind == raftstate.CommandConfChange && !admin:
-		return "it changes the peers of the region"
-	case admin && !epochFits:
+	case !isRaftsOwn && r.Epoch.Refuses(c.Header.Epoch, c.Admin) != raftstate.NotRefused:
 		return "" // TiKV refuses the command, even a conf change, so it has no effect
 	case c.Kind == raftstate.CommandConfChange:
 		return "it changes the peers of the region"
-	case c.Kind == raftstate.CommandAdmin && admin:
-		switch c.Admin.Type {
-		case raftstate.AdminCompactLog, raftstate.AdminTransferLeader, raftstate.AdminComputeHash,
-			raftstate.AdminVerifyHash, raftstate.AdminUpdateGcPeer:
-			return "" // they change no data; CompactLog only allows TiKV to delete log entries
-		}
+	case c.Admin.Effect().Has(raftstate.ChangesDescriptor):
 		return "admin command " + c.Admin.Type.String()
-	case c.Kind == raftstate.CommandWrite && r.IsInFlashback && epochFits:
+	case c.Kind == raftstate.CommandWrite && r.IsInFlashback:
 		return "the region is in flashback, which allows only some writes"
 	}
 	return ""

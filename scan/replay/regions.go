@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -33,7 +34,9 @@ type Unapplied struct {
 	// Opaque counts entries and requests that may contain such versions, but cannot be decoded:
 	// ingests, merges, damaged entries.
 	Opaque int64
-	Keys   []string // user keys of some of the lost versions, upper-case hex
+	// NotUnderstood describes the first entry that a newer TiKV may have written; "": none.
+	NotUnderstood string
+	Keys          []string // user keys of some of the lost versions, upper-case hex
 }
 
 // PlanRegion reads the raft state and the unapplied entries of one region, and changes nothing. t
@@ -108,7 +111,14 @@ func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS)
 	err := s.Raft.Entries(r.ID, d.Applied+1, d.Last+1, func(e raftstate.Entry) error {
 		total.Entries++
 		cmd, err := follower.Next(e)
-		if err != nil {
+		if err != nil || !cmd.Understood() {
+			why := cmd.WhyNotUnderstood()
+			if errors.Is(err, raftstate.ErrUnknownType) {
+				why = err.Error()
+			}
+			if why != "" && total.NotUnderstood == "" {
+				total.NotUnderstood = fmt.Sprintf("log entry %d: %s", e.Index, why)
+			}
 			total.Opaque++
 			return nil
 		}

@@ -154,7 +154,7 @@ func (t *opener) followRegionChanges(tablet *Tablet, newestStateIndex uint64) er
 		func(e raftstate.Entry) error {
 			command, err := tracker.Next(e)
 			switch {
-			case err != nil:
+			case err != nil || !command.Understood():
 				return nil // skip it here: the replay itself will stop at this entry, and report it
 			case !command.Changes():
 				return nil
