@@ -22,6 +22,13 @@ type Schema interface {
 	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
 }
 
+// datedSchema is a Schema that knows when its tables were dropped.
+type datedSchema interface {
+	// Recoverable tells whether GC has yet to reach the drop of a key. safePoint is mvcc.MaxTS if
+	// it is not known.
+	Recoverable(user []byte, safePoint mvcc.TS) bool
+}
+
 // readSchema loads c.schema, unless it is loaded already or known to be unavailable (NoSchema). It
 // reads the schema at the time of the comparison, Options.At. If GC may have deleted versions of
 // that time, it reads the newest schema.
@@ -87,15 +94,21 @@ func (c *comparison) noteWrongSchemas(r *Region) {
 	}
 }
 
-// isDroppedIn tells whether a schema, which may be nil, lacks the table or the index of a key.
-func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
-	return s != nil && mode == scan.RawNone && s.Dropped(userKey(mode, dbKey))
+// isDroppedIn tells whether a schema, which may be nil, has lacked the table or the index of a key
+// since the safe point.
+func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
+	if s == nil || mode != scan.RawNone {
+		return false
+	}
+	user := userKey(mode, dbKey)
+	dated, isDated := s.(datedSchema)
+	return s.Dropped(user) && !(isDated && dated.Recoverable(user, c.gcHorizon()))
 }
 
 // isDropped tells whether to ignore the key of a ballot, because GC may have deleted it with its
 // dropped table. All of this must hold:
-//   - A schema lacks the table or index: the present one, unless it is disputed, or the one from
-//     before the repair.
+//   - A schema has lacked the table or index since the safe point: the present one, unless it is
+//     disputed, or the one from before the repair.
 //   - The comparison is not at a time below the GC safe point. The schema of such a time is
 //     unknown, so the table may have existed then.
 //   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
@@ -104,8 +117,8 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 // A ballot has the records of one key in all replicas: b.records has an element for each replica.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	c := t.c
-	droppedNow := !c.disputedSchema && isDroppedIn(c.schema, mode, b.key)
-	dropped := droppedNow || isDroppedIn(c.options.SchemaBefore, mode, b.key)
+	droppedNow := !c.disputedSchema && c.isDroppedIn(c.schema, mode, b.key)
+	dropped := droppedNow || c.isDroppedIn(c.options.SchemaBefore, mode, b.key)
 	if !dropped || c.isReadBelowGC() {
 		return false
 	}

@@ -34,7 +34,9 @@ func (t *tally) compareSums() (readKept, readGarbage bool) {
 // maySkip tells whether a replica is damaged, and the caller would rather not read such replicas.
 // A gap in a dropped table changes the sum, and may be all that differs. Only the keys show that.
 func (t *tally) maySkip(p *replica) bool {
-	isDropped := func(s cluster.Span) bool { return isDroppedIn(t.c.schema, scan.RawNone, s.Lower) }
+	isDropped := func(s cluster.Span) bool {
+		return t.c.isDroppedIn(t.c.schema, scan.RawNone, s.Lower)
+	}
 	return t.c.options.SkipDamaged && t.isDamaged(p, p.Span()) &&
 		!slices.ContainsFunc(p.GapSpans, isDropped)
 }

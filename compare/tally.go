@@ -138,7 +138,7 @@ func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
 func (t *tally) notePossibleGC(mode scan.RawMode, b *ballot) {
 	overwritten := slices.ContainsFunc(b.records,
 		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
-	b.mayBeDestroyed = t.c.isReadBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
+	b.mayBeDestroyed = t.c.isReadBelowGC() && t.c.isDroppedIn(t.c.schema, mode, b.key)
 	b.mayBeCollected = b.mayBeCollected || overwritten || b.mayBeDestroyed
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
-
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -22,30 +22,10 @@ import (
 func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]*Table, error) {
 	s := &droppedSearch{c: c, known: rowIDs(slices.Values(existing))}
 	// Each step runs even if an earlier one has failed.
-	databases, databasesErr := c.readLastDatabases(ctx, t)
-	schemasErr := s.searchOldSchemas(ctx, t, databases)
+	schemasErr := s.searchOldSchemas(ctx, t)
 	historyErr := s.searchJobHistory(ctx)
 	slices.SortFunc(s.found, compareNames)
-	return s.found, errors.Join(databasesErr, schemasErr, historyErr)
-}
-
-// readLastDatabases returns the last version up to t of each database, including dropped ones. It
-// skips versions that do not decode.
-func (c *Cluster) readLastDatabases(ctx context.Context,
-	t mvcc.TS) (map[int64]tidb.Database, error) {
-	databases := map[int64]tidb.Database{}
-	err := c.eachVersion(ctx, t, tidb.DatabaseRange, func(key, value []byte) error {
-		id, isDatabase := tidb.DatabaseKey(key)
-		_, hasNewer := databases[id]
-		if !isDatabase || hasNewer {
-			return nil
-		}
-		if db, err := tidb.ParseDatabase(value); err == nil {
-			databases[id] = db
-		}
-		return nil
-	})
-	return databases, err
+	return s.found, errors.Join(schemasErr, historyErr)
 }
 
 // droppedSearch is the state of one call of Cluster.Dropped.
@@ -58,19 +38,16 @@ type droppedSearch struct {
 
 // searchOldSchemas calls add for each public version of a table up to t. Versions come newest
 // first, so each id gets its last schema.
-func (s *droppedSearch) searchOldSchemas(ctx context.Context, t mvcc.TS,
-	databases map[int64]tidb.Database) error {
-	return s.c.eachVersion(ctx, t, tidb.TableRange, func(key, value []byte) error {
-		databaseID, _, isTable := tidb.TableKey(key)
-		if !isTable {
-			return nil
-		}
-		info, err := tidb.ParseTableInfo(value)
+func (s *droppedSearch) searchOldSchemas(ctx context.Context, t mvcc.TS) error {
+	var schema catalog.Catalog
+	schema.OnTable = func(t catalog.Table) error {
+		info, err := t.Info()
 		if err != nil || info.State != tidb.Public {
 			return nil // skip this version
 		}
-		return s.add(ctx, info, databases[databaseID])
-	})
+		return s.add(ctx, info, schema.Databases[t.DBID])
+	}
+	return s.c.readAllVersions(ctx, t, &schema)
 }
 
 // searchJobHistory calls add for each table that a finished DDL job has dropped or truncated. It
@@ -136,6 +113,20 @@ func rowIDs(tables iter.Seq[*Table]) map[int64]bool {
 		}
 	}
 	return ids
+}
+
+// readAllVersions gives a catalog all versions of the databases up to t, dropped ones too, and then
+// those of the tables. It skips the databases that do not decode.
+func (c *Cluster) readAllVersions(ctx context.Context, t mvcc.TS, schema *catalog.Catalog) error {
+	add := func(key, value []byte) error {
+		k := catalog.ParseKey(key)
+		if err := schema.Add(k, value); k.Kind == catalog.KindTable {
+			return err
+		}
+		return nil
+	}
+	return errors.Join(c.eachVersion(ctx, t, tidb.DatabaseRange, add),
+		c.eachVersion(ctx, t, tidb.TableRange, add))
 }
 
 // eachVersion calls fn for all versions of the schema keys in a range up to t, newest first. It

@@ -4,16 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -38,61 +37,53 @@ func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 // It also fills c.tables, c.policies and c.statistics for later calls. If GC has passed c.T, rows
 // may be missing, and Tables sets c.Collected to the safe point.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
-	databases := map[int64]tidb.Database{}
-	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, readErr error) {
-		id, ok := tidb.DatabaseKey(key)
-		if !ok {
-			return
-		}
-		db, parseErr := tidb.ParseDatabase(value)
-		if err := cmp.Or(readErr, parseErr); err != nil {
-			unread = append(unread, fmt.Sprintf("database %d: %v", id, err))
-			return
-		}
-		databases[id] = db
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	// The tables share their range of keys with their counters, such as that of AUTO_INCREMENT.
 	type counter struct {
 		kind string
 		id   int64
 	}
 	counters := map[counter]*int64{}
 	counterErrs := map[counter]error{}
-	err = c.readSchemaKeys(ctx, tidb.TableRange, func(key, value []byte, readErr error) {
-		if kind, _, id, ok := tidb.CounterKey(key); ok {
-			n, parseErr := strconv.ParseInt(string(value), 10, 64)
-			if err := cmp.Or(readErr, parseErr); err != nil {
-				counterErrs[counter{kind, id}] = err
-				return
-			}
-			// A table that has moved to another database can have a counter in both.
-			other := counters[counter{kind, id}]
-			if other == nil || uint64(n) > uint64(*other) {
-				counters[counter{kind, id}] = &n
-			}
-			return
+	var schema catalog.Catalog
+	schema.OnTable = func(t catalog.Table) error {
+		db, exists := schema.Databases[t.DBID]
+		if !exists {
+			return nil
 		}
-		db, id, ok := tidb.TableKey(key)
-		if _, alive := databases[db]; !ok || !alive {
-			return
+		info, err := t.Info()
+		if err == nil && info.State == tidb.Public { // else a DDL job is creating or dropping it
+			out = append(out, &Table{DB: db, Info: info})
 		}
-		info, parseErr := tidb.ParseTableInfo(value)
-		if err := cmp.Or(readErr, parseErr); err != nil {
-			unread = append(unread, fmt.Sprintf("table %d of %s: %v", id, databases[db].Name, err))
-			return
+		return err
+	}
+	schema.OnCounter = func(k catalog.Key, n int64) {
+		// A table that has moved to another database can have a counter in both.
+		if other := counters[counter{k.Counter, k.TableID}]; other == nil ||
+			uint64(n) > uint64(*other) {
+			counters[counter{k.Counter, k.TableID}] = &n
 		}
-		if info.State == tidb.Public { // otherwise a DDL job is creating or dropping it
-			out = append(out, &Table{DB: databases[db], Info: info})
+	}
+	add := func(key, value []byte, err error) {
+		k := catalog.ParseKey(key)
+		if err == nil {
+			err = schema.Add(k, value)
 		}
-	})
-	if err != nil {
-		return nil, nil, err
+		switch db, exists := schema.Databases[k.DBID]; {
+		case err == nil:
+		case k.Kind == catalog.KindDatabase:
+			unread = append(unread, fmt.Sprintf("database %d: %v", k.DBID, err))
+		case k.Kind == catalog.KindTable && exists:
+			unread = append(unread, fmt.Sprintf("table %d of %s: %v", k.TableID, db.Name, err))
+		case k.Kind == catalog.KindCounter:
+			counterErrs[counter{k.Counter, k.TableID}] = err
+		}
+	}
+	for _, keys := range []func() (_, _ []byte){tidb.DatabaseRange, tidb.TableRange} {
+		if err := c.readSchemaKeys(ctx, keys, add); err != nil {
+			return nil, nil, err
+		}
 	}
 	policiesErr := c.readPolicies(ctx)
-	c.databases, c.tables = slices.Collect(maps.Values(databases)), map[int64]*Table{}
+	c.databases, c.tables = slices.Collect(maps.Values(schema.Databases)), map[int64]*Table{}
 	for _, t := range out {
 		c.tables[t.Info.ID] = t
 		if strings.EqualFold(t.Name(), "mysql.stats_meta") {
@@ -196,28 +187,19 @@ func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 // variables; nil if no version of the schema has that table.
 func (c *Cluster) findVariablesTable(ctx context.Context) (*tidb.TableInfo, error) {
 	var found *tidb.TableInfo
-	system := map[int64]bool{} // ids of the database mysql: users may have a table tidb, too
-	databasesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange,
-		func(key, value []byte) error {
-			if id, ok := tidb.DatabaseKey(key); ok {
-				db, err := tidb.ParseDatabase(value)
-				if err == nil && strings.EqualFold(db.Name, "mysql") {
-					system[id] = true
-				}
-			}
-			return nil
-		})
-	findTable := func(key, value []byte) error {
-		db, _, ok := tidb.TableKey(key)
-		if ok && found == nil && system[db] && bytes.Contains(value, []byte(`"tidb"`)) {
-			if t, err := tidb.ParseTableInfo(value); err == nil && t.Name == "tidb" {
-				found = t
+	var schema catalog.Catalog
+	schema.OnTable = func(t catalog.Table) error {
+		// Users may have a table tidb, too.
+		isOfSystem := strings.EqualFold(schema.Databases[t.DBID].Name, "mysql")
+		if found == nil && isOfSystem && bytes.Contains(t.JSON, []byte(`"tidb"`)) {
+			if info, err := t.Info(); err == nil && info.Name == tidb.VariablesTable {
+				found = info
 			}
 		}
 		return nil
 	}
-	tablesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, findTable)
-	return found, errors.Join(databasesErr, tablesErr)
+	err := c.readAllVersions(ctx, mvcc.MaxTS, &schema)
+	return found, err
 }
 
 // readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb; 0: none is

@@ -69,6 +69,9 @@ type Plan struct {
 	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
 	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
 	Losses *Losses `json:"losses,omitempty"`
+	// Recoverable are the ids of dropped tables and partitions that GC has not reached. FLASHBACK
+	// TABLE needs their rows.
+	Recoverable []int64 `json:"recoverable_table_ids,omitempty"`
 	// SameRows names the tables to hash when verifying that replicas are equal after a rewind. It
 	// is set if a rewind changes a region with several replicas. Plans of older versions lack it,
 	// and the stores then hash as those versions did.

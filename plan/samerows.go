@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -13,7 +14,7 @@ type SameRows struct {
 	Tables LiveTables `json:"live_tables,omitempty"` // at the T of the rewind
 }
 
-// LiveTables maps the id of each public table and partition to the ids of its indexes. If it is
+// LiveTables maps each id in the definition of a table to the ids of the table's indexes. If it is
 // empty, the schema is not known in full, and any key may be in use.
 type LiveTables map[int64][]int64
 
@@ -42,14 +43,11 @@ func (s *Schema) LiveTables() LiveTables {
 	live := LiveTables{}
 	for i := range s.Tables {
 		t := &s.Tables[i]
-		if !t.Public {
-			continue
-		}
 		indexes := []int64{}
 		for _, x := range t.Indexes {
-			indexes = append(indexes, x.ID)
+			indexes = append(indexes, catalog.IndexIDs(x.ID, x.Public)...)
 		}
-		for _, id := range append(t.RowIDs(), t.ID) {
+		for _, id := range t.LiveIDs() {
 			live[id] = indexes
 		}
 	}

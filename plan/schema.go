@@ -44,10 +44,20 @@ type Schema struct {
 	Databases    map[int64]string `json:"databases,omitempty"`
 	Tables       []SchemaTable    `json:"tables,omitempty"`
 	Counters     []Counter        `json:"counters,omitempty"`
+	// Former are the ids that only earlier definitions mention, as far as GC has left these.
+	Former []FormerID `json:"former_ids,omitempty"`
+	// JobIDs are the ids that open DDL jobs mention, if the query has the keys of jobs.
+	JobIDs []int64 `json:"ids_in_jobs,omitempty"`
 	// Written is the newest commit_ts of these keys.
 	Written mvcc.TS `json:"written_ts,omitempty"`
 	// Partial: some keys of the schema are lost or cannot be read. Anything may be missing.
 	Partial bool `json:"partial,omitempty"`
+}
+
+// FormerID is the id of a table or a partition, and the commit that has ended its definition.
+type FormerID struct {
+	ID    int64   `json:"id"`
+	Until mvcc.TS `json:"until_ts"`
 }
 
 // SchemaTable is a table, a view or a sequence.
@@ -67,6 +77,9 @@ type SchemaTable struct {
 	Indexes    []SchemaIndex     `json:"indexes,omitempty"`
 	MaxIndexID int64             `json:"max_index_id,omitempty"`
 	AutoIDs    []tidb.AutoID     `json:"auto_ids,omitempty"`
+	// OtherIDs are in the definition beside ID and Partitions, such as the partitions that a DDL
+	// job is filling.
+	OtherIDs []int64 `json:"other_ids,omitempty"`
 	// SequenceInfo is the definition of a Sequence; nil in the answers of older releases.
 	SequenceInfo *tidb.Sequence `json:"sequence_info,omitempty"`
 	// Info is TiDB's TableInfo, if tidb.IsJobTable is true for the name.
@@ -115,6 +128,26 @@ func (t *SchemaTable) RowIDs() (ids []int64) {
 	return ids
 }
 
+// LiveIDs returns all ids under which the table may have keys.
+func (t *SchemaTable) LiveIDs() []int64 {
+	return slices.Concat(t.RowIDs(), t.OtherIDs, []int64{t.ID})
+}
+
+// DroppedAfter returns the ids of the tables and partitions that were dropped after a time, sorted.
+// s may be nil.
+func (s *Schema) DroppedAfter(ts mvcc.TS) (ids []int64) {
+	if s == nil {
+		return nil
+	}
+	for _, former := range s.Former {
+		if former.Until > ts {
+			ids = append(ids, former.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
 // Table returns the table with an id; nil if there is none. s must come from JoinSchemas.
 func (s *Schema) Table(id int64) *SchemaTable {
 	i, ok := slices.BinarySearchFunc(s.Tables, id,
@@ -132,6 +165,7 @@ func JoinSchemas(parts []*Schema) *Schema {
 	for _, p := range parts {
 		s.NextGlobalID, s.Partial = max(s.NextGlobalID, p.NextGlobalID), s.Partial || p.Partial
 		s.Written = max(s.Written, p.Written)
+		s.Former, s.JobIDs = append(s.Former, p.Former...), append(s.JobIDs, p.JobIDs...)
 		for id, name := range p.Databases {
 			s.Databases[id] = name
 		}

@@ -14,9 +14,9 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -67,11 +67,6 @@ func (t *Table) withPartitions() []Object { return append([]Object{t.Object}, t.
 // A KeyRange returns the bounds of some user keys.
 type KeyRange func() (lower, upper []byte)
 
-func (r KeyRange) has(key []byte) bool {
-	lower, upper := r()
-	return bytes.Compare(lower, key) <= 0 && bytes.Compare(key, upper) < 0
-}
-
 // Ranges returns the keys that Add reads.
 func Ranges() []KeyRange {
 	return []KeyRange{tidb.TableRange, tidb.DatabaseRange, tidb.HistoryRange, tidb.GlobalIDRange,
@@ -80,15 +75,10 @@ func Ranges() []KeyRange {
 
 // Add adds a user key of Ranges with its value. It fails if the value does not decode.
 func (s *Schema) Add(key, value []byte) (err error) {
-	if db, _, ok := tidb.TableKey(key); ok {
-		return s.addTable(db, value)
-	}
-	if id, ok := tidb.DatabaseKey(key); ok {
-		return s.addDatabase(id, value)
-	}
+	k := catalog.ParseKey(key)
 	switch {
-	case KeyRange(tidb.GlobalIDRange).has(key):
-		s.LastID, err = strconv.ParseInt(string(value), 10, 64)
+	case k.Kind != catalog.KindOther:
+		return s.addDefinition(k, value)
 	case isField(key, "DDLJobHistory"):
 		err = s.addJob(value)
 	case isField(key, "Policies"):
@@ -105,16 +95,17 @@ func isField(key []byte, hash string) bool {
 	return k.MetaType == "h" && k.MetaKey == hash
 }
 
-func (s *Schema) addDatabase(id int64, value []byte) error {
-	db, err := tidb.ParseDatabase(value)
-	if err != nil {
-		return err
+func (s *Schema) addDefinition(k catalog.Key, value []byte) error {
+	one := catalog.Catalog{OnTable: s.addTable}
+	err := one.Add(k, value)
+	for id, db := range one.Databases {
+		if s.Databases == nil {
+			s.Databases = map[int64]string{}
+		}
+		s.Databases[id] = db.Name
 	}
-	if s.Databases == nil {
-		s.Databases = map[int64]string{}
-	}
-	s.Databases[id] = db.Name
-	return nil
+	s.LastID = max(s.LastID, one.LastID)
+	return err
 }
 
 // exchangePartition marks a job of that type. Source: pingcap/tidb v8.5 pkg/meta/model/job.go.
@@ -136,12 +127,13 @@ func (s *Schema) addJob(value []byte) error {
 	return err
 }
 
-func (s *Schema) addTable(db int64, value []byte) error {
-	info, err := tidb.ParseTableInfo(value)
+func (s *Schema) addTable(definition catalog.Table) error {
+	info, err := definition.Info()
 	if err != nil || !info.HasRows() {
 		return err
 	}
-	t := Table{Object: Object{info.ID, string(info.Name), policyName(info.Policy)}, Database: db}
+	t := Table{Object: Object{info.ID, string(info.Name), policyName(info.Policy)},
+		Database: definition.DBID}
 	if p := info.Partition; p != nil && p.Enable {
 		// TiDB sends the rules of a new partition before it is public.
 		for _, d := range slices.Concat(p.Definitions, p.Adding) {
@@ -152,7 +144,7 @@ func (s *Schema) addTable(db int64, value []byte) error {
 		var x struct {
 			Replica *TiFlash `json:"tiflash_replica"`
 		}
-		if err := json.Unmarshal(value, &x); err != nil {
+		if err := json.Unmarshal(definition.JSON, &x); err != nil {
 			return err
 		}
 		t.TiFlash = x.Replica

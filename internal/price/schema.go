@@ -1,13 +1,13 @@
 package price
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -64,8 +64,8 @@ func readSchema(ctx context.Context, newer cluster.Newer, t mvcc.TS,
 			continue
 		}
 		isRead[table.keyspace] = true
-		r := schemaReader{schema: schema, keyspace: table.keyspace, t: t, wanted: wanted,
-			databases: map[int64]string{}}
+		r := schemaReader{schema: schema, keyspace: table.keyspace, t: t, wanted: wanted}
+		r.catalog.OnTable = r.addTable
 		if err := base.IgnoreUnreadable(r.read(ctx, newer)); err != nil {
 			return nil, err
 		}
@@ -79,11 +79,12 @@ func readSchema(ctx context.Context, newer cluster.Newer, t mvcc.TS,
 
 // schemaReader adds the definitions of one keyspace to a schema.
 type schemaReader struct {
-	schema    Schema
-	keyspace  string
-	t         mvcc.TS
-	wanted    map[tableID]bool
-	databases map[int64]string
+	schema   Schema
+	keyspace string
+	t        mvcc.TS
+	wanted   map[tableID]bool
+	catalog  catalog.Catalog
+	commit   mvcc.TS // of the version that catalog is getting
 }
 
 func (r *schemaReader) read(ctx context.Context, newer cluster.Newer) error {
@@ -101,44 +102,33 @@ func (r *schemaReader) read(ctx context.Context, newer cluster.Newer) error {
 				}
 				reachedT = string(v.Key)
 			}
-			r.add(v)
+			r.commit = v.CommitTS
+			_ = r.catalog.Add(catalog.ParseKey(tidb.Bare(v.Key)), v.Value) // it may be a deletion
 			return nil
 		})
 }
 
-// add takes a version of a key of the schema. Databases must come before their tables.
-func (r *schemaReader) add(v *cluster.Row) {
-	key := tidb.Bare(v.Key)
-	if id, ok := tidb.DatabaseKey(key); ok {
-		if db, err := tidb.ParseDatabase(v.Value); err == nil {
-			r.databases[id] = db.Name
-		}
-		return
+// addTable takes a version of a definition. Databases must come before their tables.
+func (r *schemaReader) addTable(t catalog.Table) error {
+	db, exists := r.catalog.Databases[t.DBID]
+	if !exists {
+		return nil
 	}
-	db, id, ok := tidb.TableKey(key)
-	if !ok || r.databases[db] == "" {
-		return
+	parts, _ := t.Parts() // Info fails, too
+	parts = slices.DeleteFunc(append(parts, catalog.Part{ID: t.ID}),
+		func(p catalog.Part) bool { return !r.wanted[tableID{r.keyspace, p.ID}] })
+	if len(parts) == 0 {
+		return nil // decoding takes long, and most tables are not wanted
 	}
-	// Decoding takes long, and most tables are not wanted.
-	hasPartitions := bytes.Contains(v.Value, []byte(`"definitions"`))
-	if !hasPartitions && !r.wanted[tableID{r.keyspace, id}] {
-		return
-	}
-	info, err := tidb.ParseTableInfo(v.Value)
+	info, err := t.Info()
 	if err != nil {
-		return
+		return err
 	}
-	partitions := map[int64]string{id: ""}
-	if p := info.Partition; p != nil {
-		for _, d := range slices.Concat(p.Definitions, p.Adding, p.Dropping) {
-			partitions[d.ID] = string(d.Name)
-		}
+	for _, p := range parts {
+		name := plan.TableName{ID: p.ID, DB: db.Name, Name: string(info.Name), Partition: p.Name,
+			CommitTS: r.commit}
+		table := tableID{r.keyspace, p.ID}
+		r.schema[table] = append(r.schema[table], &Definition{name, info})
 	}
-	for id, partition := range partitions {
-		if table := (tableID{r.keyspace, id}); r.wanted[table] {
-			name := plan.TableName{ID: id, DB: r.databases[db], Name: string(info.Name),
-				Partition: partition, CommitTS: v.CommitTS}
-			r.schema[table] = append(r.schema[table], &Definition{name, info})
-		}
-	}
+	return nil
 }

@@ -79,6 +79,16 @@ func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 	return sp, known && sp == highest
 }
 
+// ReachedSafePoint returns a time that GC has certainly reached; 0 if there is none. TiDB refuses
+// each read, and each FLASHBACK TABLE, below the safe point in mysql.tidb.
+func (f *Facts) ReachedSafePoint() mvcc.TS {
+	stated, _ := f.LowestSafePoint()
+	return max(stated, f.savedSafePoint.TS)
+}
+
+// HasSavedSafePoint tells whether an answer has the safe point of mysql.tidb.
+func (f *Facts) HasSavedSafePoint() bool { return f.savedSafePoint.TS != 0 }
+
 // MayBeCollected tells whether the GC safe point may be above a time: it is above, it is not known,
 // or only an old directory of PD states it.
 func (f *Facts) MayBeCollected(t mvcc.TS) bool {

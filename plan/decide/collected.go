@@ -53,20 +53,39 @@ func (rv *review) checkGC() (mayHaveDeleted bool) {
 // askSavedSafePoint asks for the safe point in mysql.tidb, if a rewind has no other that is up to
 // date. Package cluster reads the answer in the next run of the planner.
 func (rv *review) askSavedSafePoint() {
-	if _, _, known := rv.StatedSafePoint(); !rv.rewinds() || known && !rv.HasOldPD() {
-		return
+	if rv.needsSavedSafePoint() {
+		rv.askVariablesTable(answerNeeded)
 	}
+}
+
+func (rv *review) needsSavedSafePoint() bool {
+	_, _, known := rv.StatedSafePoint()
+	return rv.rewinds() && (!known || rv.HasOldPD())
+}
+
+// askSafePointForGarbage asks for the safe point in mysql.tidb, to tell which dropped tables are
+// garbage. PD does not suffice for that: TiDB destroys them before it tells PD the new safe point.
+func (rv *review) askSafePointForGarbage() {
+	if !rv.needsSavedSafePoint() {
+		rv.askVariablesTable(answerOptional)
+	}
+}
+
+// askVariablesTable asks for the safe point in mysql.tidb. The answer to an optional question is
+// only a lower bound.
+func (rv *review) askVariablesTable(needed bool) {
 	for id, t := range rv.reports.Tables {
 		if t.DB != "mysql" || t.Name != tidb.VariablesTable {
 			continue
 		}
 		spans := []plan.Span{plan.RowSpan(id)}
 		kept, current := rv.keptRows(spans)
+		current = current && needed
 		pieces := rv.keys.piecesOf(spans[0].Start, spans[0].End)
 		for i := range pieces {
 			current = current && rv.provenCompleteUntil(&pieces[i]) == mvcc.MaxTS
 		}
-		askKept(rv, plan.AskSafePoint, spans, answerNeeded, "the GC safe point in mysql.tidb",
+		askKept(rv, plan.AskSafePoint, spans, needed, "the GC safe point in mysql.tidb",
 			func(rows plan.KeptRows) plan.SafePointQuery {
 				return plan.SafePointQuery{At: rv.opt.ToTS, KeptRows: rows,
 					Current: current && len(kept) == 1}

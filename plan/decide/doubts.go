@@ -128,7 +128,7 @@ func (df *doubtFinder) isCertainLoss(g *group, lost plan.LostEntries) bool {
 // reach. Their loss is then only possible, although the operator must still accept it.
 func (df *doubtFinder) beginsInDroppedTable(x *piece) bool {
 	table := plan.TableOf(x.start)
-	return table != 0 && len(df.findDropped(map[int64]bool{table: true})) > 0
+	return table != 0 && len(df.findDropped(map[int64]bool{table: true}, df.collectedUntil())) > 0
 }
 
 // timeBeforeEntries returns a time before all writes of the lost entries; 0 if they can be of any

@@ -25,9 +25,10 @@ type input struct {
 	// sharedDamage has the regions whose replicas all have gaps and the same rows, with the records
 	// that they may all lack.
 	sharedDamage map[uint64][]plan.Damage
-	// tablesWithGaps has the tables in which a store has reported gaps, also if a raft log has
-	// filled them, or a proof has closed them.
-	tablesWithGaps map[int64]bool
+	// gapTables has the tables in which a store has reported gaps, also if a raft log has filled
+	// them, or a proof has closed them. reportsGaps also counts the gaps that GC seems to explain.
+	gapTables   gapTables
+	reportsGaps bool
 	// comparedInPart has the replicas of which the examination could not compare all rows.
 	comparedInPart map[plan.RegionStore]bool
 	// newestPackedCommit is the newest commit_ts in the unapplied entries of the packed regions.
@@ -51,8 +52,10 @@ type input struct {
 // The notes have the problems, losses and questions that arise here. The input is nil if the
 // reports do not belong together. dropped has the keys of dropped tables, as far as they are known.
 func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*input, *notes) {
+	reportsGaps := slices.ContainsFunc(reports.Peers,
+		func(p *plan.PeerReport) bool { return len(p.GapKeys) > 0 })
 	reports = withoutUnreachable(reports, opt, dropped)
-	withGaps := tablesWithGaps(reports)
+	withGaps := findGapTables(reports)
 	// Give gaps to the replicas that the examination has found wrong. Their regions must be
 	// unpacked first.
 	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
@@ -85,7 +88,7 @@ func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*i
 		n.questions[q.ID], n.optional[q.ID] = q, true
 	}
 	return &input{Facts: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
-		tablesWithGaps: withGaps, comparedInPart: inPart,
+		reportsGaps: reportsGaps, gapTables: withGaps, comparedInPart: inPart,
 		newestPackedCommit: packedCommit, settledBounds: settledBounds}, n
 }
 

@@ -72,7 +72,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
-	dropped := rv.findDroppedWithGaps()
+	dropped, recoverable := rv.findDroppedWithGaps(), rv.findRecoverable()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
@@ -85,7 +85,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	}
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
-	p.OpenJobs, p.JobsTakenBack = rv.jobs.open, rv.jobs.takenBack
+	p.OpenJobs, p.JobsTakenBack, p.Recoverable = rv.jobs.open, rv.jobs.takenBack, recoverable
 	p.Losses = rv.stateLosses(doubts)
 	p.Summary = summarise(in, changes, effects)
 	if in.rewinds() {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -15,6 +17,10 @@ import (
 // gaps out of the reports:
 //   - A version that a newer one had replaced at the safe point.
 //   - Keys of a table that was dropped before the safe point. FLASHBACK TABLE cannot bring it back.
+//
+// Which safe point counts depends on the gap. A value that is missing from intact files is itself a
+// trace of GC (explainedByGCUntil). An unreadable block is none, so it needs a safe point that GC
+// has certainly reached (ReachedSafePoint).
 
 // withoutUnreachable returns the reports without the gaps that no reader can reach. dropped has the
 // keys of dropped tables, as a result of plan.Union.
@@ -27,7 +33,7 @@ func withoutUnreachable(reports plan.Input, opt plan.Options, dropped []plan.Spa
 		return reports
 	}
 	in := input{Facts: facts, opt: opt}
-	firstRead := min(in.collectedUntil(), in.lastTS())
+	firstRead := min(in.explainedByGCUntil(), in.lastTS())
 	isUnreachable := func(g plan.Gap) bool {
 		return g.ReplacedAt != 0 && g.ReplacedAt <= firstRead ||
 			plan.HasSpan(dropped, g.Start, g.End)
@@ -71,44 +77,100 @@ func withoutDamage(s plan.StoreReport) *plan.StoreReport {
 	return &s
 }
 
-// tablesWithGaps returns the ids of the tables in which a report has gaps.
-func tablesWithGaps(reports plan.Input) map[int64]bool {
-	tables := map[int64]bool{}
+// explainedByGCUntil returns the time up to which GC explains records that are missing from intact
+// files. That is the highest safe point, if mysql.tidb has one. If not, collectedUntil may guess.
+func (in *input) explainedByGCUntil() mvcc.TS {
+	if in.HasSavedSafePoint() {
+		sp, _, _ := in.SafePoint()
+		return sp
+	}
+	return in.collectedUntil()
+}
+
+// gapTables has the ids of the tables in which the reports have gaps.
+type gapTables struct {
+	// unreadable has those with a gap on a store with damaged files, and lackingValues the others.
+	unreadable, lackingValues map[int64]bool
+}
+
+func findGapTables(reports plan.Input) gapTables {
+	hasIntactFiles := map[uint64]bool{}
+	for _, s := range reports.Stores {
+		hasIntactFiles[s.StoreID] = s.OnlyValuesMissing
+	}
+	t := gapTables{map[int64]bool{}, map[int64]bool{}}
 	for _, p := range reports.Peers {
 		for _, g := range p.GapKeys {
-			tables[plan.TableOf(g.Start)] = true
+			switch id := plan.TableOf(g.Start); {
+			case id == 0: // keys outside of tables
+			case hasIntactFiles[p.StoreID]:
+				t.lackingValues[id] = true
+			default:
+				t.unreadable[id] = true
+			}
 		}
 	}
-	delete(tables, 0) // keys outside of tables
-	return tables
+	maps.DeleteFunc(t.lackingValues, func(id int64, _ bool) bool { return t.unreadable[id] })
+	return t
 }
 
 // findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
 // returns nil while the stores have yet to send the schema.
-func (rv *review) findDroppedWithGaps() []plan.Span { return rv.findDropped(rv.tablesWithGaps) }
+func (rv *review) findDroppedWithGaps() []plan.Span {
+	if rv.reportsGaps {
+		rv.askSafePointForGarbage()
+	}
+	return plan.Union(slices.Concat(rv.findDropped(rv.gapTables.unreadable, rv.ReachedSafePoint()),
+		rv.findDropped(rv.gapTables.lackingValues, rv.explainedByGCUntil())))
+}
 
-// findDropped returns the keys of those of some tables that were dropped before the safe point.
-func (rv *review) findDropped(tables map[int64]bool) (dropped []plan.Span) {
-	suspects := maps.Clone(tables)
-	safePoint := rv.collectedUntil()
-	// Before the safe point, the schema may lack a table that existed then.
-	if len(suspects) == 0 || rv.lastTS() < safePoint {
+// findDropped returns the keys of those of some tables that were dropped before a safe point.
+func (rv *review) findDropped(tables map[int64]bool, safePoint mvcc.TS) (dropped []plan.Span) {
+	// If GC may have passed T, the schema may lack a table that existed then.
+	if len(tables) == 0 || safePoint == 0 || rv.lastTS() < rv.collectedUntil() {
 		return nil
 	}
 	// A table can be created after the safe point, and RECOVER TABLE brings an old id back.
 	old, last := rv.askSchema(safePoint, answerOptional), rv.askSchema(rv.lastTS(), answerOptional)
-	if old == nil || last == nil || old.Partial || last.Partial {
+	live, answered := rv.askIDsInJobs()
+	if old == nil || last == nil || old.Partial || last.Partial || !answered {
 		return nil
 	}
+	live = append(live, last.DroppedAfter(safePoint)...)
 	for _, t := range slices.Concat(old.Tables, last.Tables) {
-		for _, id := range append(t.RowIDs(), t.ID) {
-			delete(suspects, id)
-		}
+		live = append(live, t.LiveIDs()...)
 	}
-	for id := range suspects {
-		if id <= old.NextGlobalID {
+	slices.Sort(live)
+	for id := range tables {
+		if _, isLive := slices.BinarySearch(live, id); !isLive && id <= old.NextGlobalID {
 			dropped = append(dropped, plan.TableSpan(id))
 		}
 	}
 	return plan.Union(dropped)
+}
+
+// askIDsInJobs returns the ids that the open DDL jobs mention. A job whose row is lost never runs.
+func (rv *review) askIDsInJobs() (ids []int64, answered bool) {
+	if len(rv.reports.Tables) == 0 {
+		return nil, true
+	}
+	var spans []plan.Span
+	for _, keys := range catalog.JobRanges() {
+		spans = append(spans, plan.SpanOfUserKeys(keys[0], keys[1]))
+	}
+	parts, _, answered := askKept(rv, plan.AskSchema, spans, answerOptional, "the open DDL jobs",
+		func(rows plan.KeptRows) plan.SchemaQuery {
+			return plan.SchemaQuery{At: rv.lastTS(), KeptRows: rows}
+		})
+	return plan.JoinSchemas(parts).JobIDs, answered
+}
+
+// findRecoverable returns the ids of the dropped tables that GC has not reached, if an earlier step
+// has read the schema.
+func (rv *review) findRecoverable() []int64 {
+	schema := rv.schemas[rv.lastTS()]
+	if stated, _, _ := rv.StatedSafePoint(); len(schema.DroppedAfter(stated)) > 0 {
+		rv.askSafePointForGarbage()
+	}
+	return schema.DroppedAfter(rv.explainedByGCUntil())
 }

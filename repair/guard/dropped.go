@@ -3,6 +3,7 @@ package guard
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -22,6 +23,9 @@ func (g *guard) isDropped(ctx context.Context, ids space, written mvcc.TS) (bool
 	// In a rewind, GC may have gone beyond T, and deleted the definition of a table that existed
 	// then. A missing definition then proves nothing.
 	if p != nil && p.ToTS != 0 && p.MayBeCollected() {
+		return false, nil
+	}
+	if p != nil && slices.Contains(p.Recoverable, ids.table) {
 		return false, nil
 	}
 	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {

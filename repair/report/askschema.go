@@ -3,8 +3,10 @@ package report
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strconv"
 
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -12,32 +14,74 @@ import (
 
 var _ = Define(plan.AskSchema, (*collector).schemaAt)
 
-// schemaAt reads TiDB's databases, tables and id counters as they were at q.At.
+// schemaAt reads TiDB's databases, tables, id counters and open jobs as they were at q.At.
 func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Schema, err error) {
-	s.Databases = map[int64]string{}
+	var row *keptRow
+	var written mvcc.TS // the commit of its version at q.At
+	schema := catalog.Catalog{
+		OnTable: func(t catalog.Table) error {
+			table, err := schemaTable(t)
+			if err == nil {
+				s.Tables = append(s.Tables, table)
+			}
+			return err
+		},
+		OnCounter: func(k catalog.Key, n int64) {
+			counter := plan.Counter{Kind: k.Counter, DBID: k.DBID, TableID: k.TableID, Value: n,
+				Written: written}
+			if k.Counter == tidb.SequenceCounter {
+				counter.Later = lastNumberAfter(row, q.At)
+			}
+			s.Counters = append(s.Counters, counter)
+		}}
 	s.Partial, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
-		var written mvcc.TS
+		row, written = r, 0
 		for _, v := range r.versions {
 			if v.commit <= q.At {
 				written = max(written, v.commit)
 			}
 		}
 		s.Written = max(s.Written, written)
+		k := catalog.ParseKey(r.user)
+		if k.Kind == catalog.KindTable {
+			addFormerIDs(&s, k.TableID, r, q.At)
+		}
 		value, err := r.at(q.At)
-		if err != nil {
+		switch {
+		case err != nil || value == nil: // without a value, the key does not exist at that time
 			return err
+		case k.Kind != catalog.KindOther:
+			return asUnreadable(schema.Add(k, value))
 		}
-		if value == nil { // the key does not exist at that time
-			return nil
-		}
-		n := len(s.Counters)
-		err = asUnreadable(addToSchema(&s, r.user, value, written))
-		if len(s.Counters) > n && s.Counters[n].Kind == tidb.SequenceCounter {
-			s.Counters[n].Later = lastNumberAfter(r, q.At)
-		}
-		return err
+		ids, err := catalog.JobIDs(r.user, value)
+		s.JobIDs = append(s.JobIDs, ids...)
+		return asUnreadable(err)
 	})
+	s.Databases, s.NextGlobalID = schema.DatabaseNames(), schema.LastID
 	return s, err
+}
+
+// addFormerIDs adds the ids that only the versions of a definition before a time mention. Of a
+// version without its value, only the table counts: GC deletes the values first.
+func addFormerIDs(s *plan.Schema, table int64, r *keptRow, at mvcc.TS) {
+	current := slices.IndexFunc(r.versions, func(v version) bool { return v.commit <= at })
+	if current < 0 || current == len(r.versions)-1 {
+		return
+	}
+	isSeen := map[int64]bool{}
+	for i := current; i < len(r.versions); i++ {
+		if r.versions[i].Type != mvcc.WritePut {
+			continue
+		}
+		value, _ := r.value(r.versions[i])
+		parts, _ := catalog.Table{ID: table, JSON: value}.Parts()
+		for _, p := range append(parts, catalog.Part{ID: table}) {
+			if !isSeen[p.ID] && i > current {
+				s.Former = append(s.Former, plan.FormerID{ID: p.ID, Until: r.versions[i-1].commit})
+			}
+			isSeen[p.ID] = true
+		}
+	}
 }
 
 // lastNumberAfter returns the last number that a counter has got after a time, even if it was then
@@ -54,61 +98,36 @@ func lastNumberAfter(r *keptRow, ts mvcc.TS) *int64 {
 	return nil
 }
 
-// addToSchema adds one key of the schema. It fails if the value does not decode.
-func addToSchema(s *plan.Schema, key, value []byte, written mvcc.TS) (err error) {
-	if id, ok := tidb.DatabaseKey(key); ok {
-		db, err := tidb.ParseDatabase(value)
-		if err != nil {
-			return err
-		}
-		s.Databases[id] = db.Name
-		return nil
-	}
-	if db, _, ok := tidb.TableKey(key); ok {
-		t, err := schemaTable(db, value)
-		if err != nil {
-			return err
-		}
-		s.Tables = append(s.Tables, t)
-		return nil
-	}
-	if kind, db, id, ok := tidb.CounterKey(key); ok {
-		n, err := strconv.ParseInt(string(value), 10, 64)
-		if err != nil {
-			return err
-		}
-		s.Counters = append(s.Counters,
-			plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n, Written: written})
-		return nil
-	}
-	if globalID, _ := tidb.GlobalIDRange(); bytes.Equal(key, globalID) {
-		s.NextGlobalID, err = strconv.ParseInt(string(value), 10, 64)
-	}
-	return err
-}
-
-// schemaTable decodes TiDB's description of a table in database db.
-func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
-	info, err := tidb.ParseTableInfo(value)
+// schemaTable decodes TiDB's description of a table.
+func schemaTable(definition catalog.Table) (plan.SchemaTable, error) {
+	info, err := definition.Info()
 	if err != nil {
 		return plan.SchemaTable{}, err
 	}
-	t := plan.SchemaTable{ID: info.ID, DBID: db, Name: string(info.Name),
+	t := plan.SchemaTable{ID: info.ID, DBID: definition.DBID, Name: string(info.Name),
 		Public: info.State == tidb.Public, NoRows: !info.HasRows(),
 		Sequence: info.Sequence != nil, SequenceInfo: info.Sequence, MaxIndexID: info.MaxIndexID,
 		AutoIDs: info.AutoIDs()}
 	if tidb.IsJobTable(t.Name) {
-		t.Info = bytes.Clone(value)
+		t.Info = bytes.Clone(definition.JSON)
 	}
+	isPublic := map[int64]bool{}
 	if info.Partition != nil && info.Partition.Enable {
 		for _, p := range info.Partition.Definitions {
 			t.Partitions = append(t.Partitions,
 				plan.SchemaPartition{ID: p.ID, Name: string(p.Name)})
+			isPublic[p.ID] = true
+		}
+	}
+	parts, err := definition.Parts()
+	for _, p := range parts {
+		if !isPublic[p.ID] {
+			t.OtherIDs = append(t.OtherIDs, p.ID)
 		}
 	}
 	for _, x := range info.Indexes {
 		t.Indexes = append(t.Indexes, plan.SchemaIndex{ID: x.ID, Name: string(x.Name),
 			Public: x.State == tidb.Public, Global: x.Global, Sparse: info.Sparse(x)})
 	}
-	return t, nil
+	return t, err
 }

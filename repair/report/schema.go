@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -58,59 +58,37 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 func ReadSchema(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 	fn func(plan.TableName) error) (partial bool, split *plan.SplitSchema, err error) {
 	r := schemaReader{store: s, finder: finder}
-	databases := map[int64]string{}
 	if read := shareOfSchema(finder); read != nil {
-		split = &plan.SplitSchema{Read: read, Databases: databases}
+		split = &plan.SplitSchema{Read: read}
 	}
-	err = r.eachRow(ctx, tidb.DatabaseRange, func(row *scan.Rows) error {
-		id, ok := tidb.DatabaseKey(row.UserKey())
-		if !ok {
-			return nil
+	r.schema.OnTable = func(t catalog.Table) error {
+		o, err := t.Outline()
+		if err != nil || !o.HasRows {
+			return asUnreadable(err)
 		}
-		value, err := row.Value()
-		if err != nil {
-			return err
-		}
-		db, err := tidb.ParseDatabase(value)
-		if err != nil {
-			r.partial = true
-			return nil
-		}
-		databases[id] = db.Name
-		return nil
-	})
-	if err != nil {
-		return false, nil, err
-	}
-	err = r.eachRow(ctx, tidb.TableRange, func(row *scan.Rows) error {
-		db, id, ok := tidb.TableKey(row.UserKey())
-		dbName, known := databases[db]
-		if !ok || !known && split == nil {
-			return nil // a counter, or a table of a dropped database
-		}
-		value, err := row.Value()
-		if err != nil {
-			return err
-		}
-		t, err := tidb.ParseTable(value)
-		if err != nil {
-			r.partial = true
-			return nil
-		}
-		if isViewOrSequence(value) {
-			return nil
-		}
-		name := plan.TableName{ID: id, DB: dbName, Name: t.Name, CommitTS: row.CommitTS(),
-			Indexes: t.Indexes}
+		db, known := r.schema.Databases[t.DBID]
+		name := plan.TableName{ID: t.ID, DB: db.Name, Name: o.Name, CommitTS: r.commit,
+			Indexes: o.Indexes}
 		if !known {
-			name.DBID = db // another store may have the database
+			name.DBID = t.DBID // another store may have the database
 		}
 		err = fn(name)
-		for _, p := range t.Partitions {
+		for _, p := range o.Parts {
 			name.ID, name.Partition = p.ID, p.Name
 			err = errors.Join(err, fn(name))
 		}
 		return err
+	}
+	isDatabase := func(k catalog.Key) bool { return k.Kind == catalog.KindDatabase }
+	if err := r.read(ctx, tidb.DatabaseRange, isDatabase); err != nil {
+		return false, nil, err
+	}
+	if split != nil {
+		split.Databases = r.schema.DatabaseNames()
+	}
+	err = r.read(ctx, tidb.TableRange, func(k catalog.Key) bool {
+		_, known := r.schema.Databases[k.DBID] // if not, the database may be dropped
+		return k.Kind == catalog.KindTable && (known || split != nil)
 	})
 	return r.partial, split, err
 }
@@ -133,31 +111,21 @@ func shareOfSchema(finder scan.RegionFinder) (read []plan.Span) {
 	return plan.Union(read)
 }
 
-// isViewOrSequence tells whether a table definition is that of a view or a sequence. A search in
-// the text comes first, because it is cheaper than decoding.
-func isViewOrSequence(table []byte) bool {
-	mayBeView := bytes.Contains(table, []byte(`"view":{`))
-	mayBeSequence := bytes.Contains(table, []byte(`"sequence":{`))
-	if !mayBeView && !mayBeSequence {
-		return false
-	}
-	t, err := tidb.ParseTableInfo(table)
-	return err == nil && !t.HasRows()
-}
-
 // schemaReader reads the rows of TiDB's schema from one store.
 type schemaReader struct {
 	store  *scan.Store
 	finder scan.RegionFinder
+	schema catalog.Catalog
+	commit mvcc.TS // of the row that schema is getting
 	// partial is set as soon as a row is skipped because of damage.
 	partial bool
 }
 
-// eachRow calls fn for the newest version of each row in a range, if a live region of this store
-// has the row. Damage is no error: eachRow skips a row that fn cannot read, and ends where the
-// store cannot be read.
-func (r *schemaReader) eachRow(ctx context.Context, bounds func() (lower, upper []byte),
-	fn func(*scan.Rows) error) error {
+// read gives r.schema the newest version of each wanted row in a range, if a live region of this
+// store has the row. Damage is no error: read skips a row that it cannot read or decode, and ends
+// where the store cannot be read.
+func (r *schemaReader) read(ctx context.Context, bounds func() (lower, upper []byte),
+	isWanted func(catalog.Key) bool) error {
 	lower, upper := bounds()
 	rows, err := r.store.NewestRows(lower, upper)
 	if err != nil {
@@ -166,10 +134,19 @@ func (r *schemaReader) eachRow(ctx context.Context, bounds func() (lower, upper 
 	defer rows.Close()
 	rows.Watch(ctx, nil)
 	for rows.Next() {
-		if r.finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
+		k := catalog.ParseKey(rows.UserKey())
+		if !isWanted(k) || r.finder.ID(mvcc.LockKey(rows.UserKey())) == 0 {
 			continue
 		}
-		if err := r.skipDamage(fn(rows)); err != nil {
+		value, err := rows.Value()
+		if err == nil {
+			r.commit = rows.CommitTS()
+			err = r.schema.Add(k, value)
+			if k.Kind == catalog.KindDatabase {
+				err = asUnreadable(err)
+			}
+		}
+		if err := r.skipDamage(err); err != nil {
 			return err
 		}
 	}
@@ -185,7 +162,7 @@ func (r *schemaReader) eachRow(ctx context.Context, bounds func() (lower, upper 
 
 // skipDamage sets r.partial and returns nil if err means damage. It returns any other error.
 func (r *schemaReader) skipDamage(err error) error {
-	if base.Unreadable(err) {
+	if isUnreadableRow(err) {
 		r.partial = true
 		return nil
 	}

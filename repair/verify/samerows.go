@@ -25,9 +25,23 @@ func hashRule(p *plan.Plan) *scan.HashRule {
 	rule := &scan.HashRule{Tables: p.SameRows.Tables, Collected: mvcc.MaxTS, Now: hashedAt(p)}
 	// A PD that has lost its majority may not know the last safe point.
 	if len(p.FailedStores) == 0 && p.KnowsSafePoint() && !p.HasOldPD() {
-		rule.Collected = p.SafePoint
+		rule.Collected, rule.Tables = p.SafePoint, withRecoverable(rule.Tables, p.Recoverable)
 	}
 	return rule
+}
+
+// withRecoverable adds the dropped tables that GC has not reached, so that their rows count.
+func withRecoverable(live plan.LiveTables, recoverable []int64) plan.LiveTables {
+	if len(live) == 0 { // all rows count already
+		return live
+	}
+	live = maps.Clone(live)
+	for _, id := range recoverable {
+		if _, isLive := live[id]; !isLive {
+			live[id] = nil // its indexes are not known
+		}
+	}
+	return live
 }
 
 // hashedAt returns the time, in seconds since 1970, at which the hashes look at the expiries of raw

@@ -55,23 +55,26 @@ var mayImport = map[string][]string{
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
 		"internal/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
-		"pdstate", "raftstate", "internal/pdschema", "internal/price", "internal/receipt"},
+		"pdstate", "raftstate", "internal/pdschema", "internal/price", "internal/receipt",
+		"internal/catalog"},
 	"internal/receipt": {"internal/price", "cluster", "plan", "engine/base", "engine/progress",
 		"internal/rowjson", "tidb", "mvcc"},
 	"internal/rowjson": {"tidb"},
-	"internal/price":   {"repair/rewrite", "cluster", "plan", "engine/base", "tidb", "mvcc"},
+	"internal/price": {"repair/rewrite", "cluster", "plan", "engine/base", "tidb", "mvcc",
+		"internal/catalog"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"cluster":        {"scan", "plan", "engine", "mvcc", "raftstate"},
 	"compare":        {"cluster", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"export": {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate",
-		"internal/rowjson"},
+		"internal/rowjson", "internal/catalog"},
 	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
-	"plan":           {"internal/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
-	"plan/audit":     {"plan", "mvcc", "raftstate"},
-	"plan/cluster":   {"plan", "tidb", "mvcc", "pdstate", "raftstate"},
+	"plan": {"internal/pdschema", "internal/catalog", "tidb", "mvcc", "pdstate",
+		"raftstate"},
+	"plan/audit":   {"plan", "mvcc", "raftstate"},
+	"plan/cluster": {"plan", "tidb", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.
 	"plan/txn": {"plan/problem", "plan/text", "mvcc", "raftstate"},
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate",
@@ -101,7 +104,8 @@ var mayImport = map[string][]string{
 	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
 		"engine/base", "pdstate"},
 	"internal/pdmembers": {"internal/deploy", "plan/problem", "pdstate"},
-	"internal/pdschema":  {"tidb", "mvcc", "pdstate"},
+	"internal/pdschema":  {"internal/catalog", "tidb", "mvcc", "pdstate"},
+	"internal/catalog":   {"tidb", "mvcc"},
 	"internal/choice":    {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
 	"internal/smallpages": {},
@@ -121,7 +125,7 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/pdschema", "internal/caps"}
+	"internal/pdschema", "internal/catalog", "internal/caps"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
