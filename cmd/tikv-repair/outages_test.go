@@ -194,19 +194,19 @@ func TestSeedsThatFailed(t *testing.T) {
 // These seeds have shown defects that only old clusters have. See TestSeedsThatFailed.
 func TestSeedsOfOldClusters(t *testing.T) {
 	for name, seed := range map[string]string{
-		"a table of a split schema looks dropped":       "nolull:750",
-		"a sample of the logged keys hides a tear":      "nolull:834",
-		"a store that was long down wins":               "nolull:271/2",
-		"a half destroyed table is an error":            "nolull:253",
-		"a value that GC has taken is a certain loss":   "nolull:64",
-		"--quick needs no rewind, beside a lost SST":    "nolull:1421",
-		"a store that lags keeps a dropped table alive": "nolull:7510331/1,3",
-		"the raft log has values of a dropped table":    "nolull:1363/1,2",
-		"the same, with a store that was long down":     "nolull:paste:7520270/1,2",
+		"a table of a split schema looks dropped":       "noddl:nolull:750",
+		"a sample of the logged keys hides a tear":      "noddl:nolull:834",
+		"a store that was long down wins":               "noddl:nolull:271/2",
+		"a half destroyed table is an error":            "noddl:nolull:253",
+		"a value that GC has taken is a certain loss":   "noddl:nolull:64",
+		"--quick needs no rewind, beside a lost SST":    "noddl:nolull:1421",
+		"a store that lags keeps a dropped table alive": "noddl:nolull:7510331/1,3",
+		"the raft log has values of a dropped table":    "noddl:nolull:1363/1,2",
+		"the same, with a store that was long down":     "noddl:nolull:paste:7520270/1,2",
 		"a join brings all rows of an emptied SST":      "young:nolull:1314/1",
 		"only a deleted replica has a deleted row":      "young:nolull:7530057",
-		"a lost value hides one that GC has taken":      "nolull:paste:7610919",
-		"an unproven drop makes a certain loss":         "nolull:links:7610936/1,4",
+		"a lost value hides one that GC has taken":      "noddl:nolull:paste:7610919",
+		"an unproven drop makes a certain loss":         "noddl:nolull:links:7610936/1,4",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -238,12 +238,23 @@ func TestSeedsOfHiddenDifferences(t *testing.T) {
 	}
 }
 
-func TestSeedsOfReturningHosts(t *testing.T) { simulatePinned(t, "paste:8930029") }
+func TestSeedsOfReturningHosts(t *testing.T) { simulatePinned(t, "noddl:paste:8930029") }
 
 func TestSeedsOfFalseAlarmsInDroppedTables(t *testing.T) {
 	for name, seed := range map[string]string{
-		"only an outdated schema has no gap": "paste:8820060",
-		"its log entries are lost":           "paste:8820849",
+		"only an outdated schema has no gap": "noddl:paste:8820060",
+		"its log entries are lost":           "noddl:paste:8820849",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
+func TestSeedsOfRowsThatAreNoGarbage(t *testing.T) {
+	for name, seed := range map[string]string{
+		"a job is filling the partition":                 "9000197",
+		"the same, and a value is missing":               "9000213",
+		"the table was dropped after the safe point":     "9000050",
+		"the same, and only hashes compare the replicas": "nolull:9000001/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -27,6 +27,8 @@ type age struct {
 	halfDestroyed bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.
 	valuesFirst bool
+	// ddl is what has happened to the table of the first hot row.
+	ddl ddlState
 	// caps is the value of all caps of the program, so that few rows reach them; 0: their own.
 	caps int
 }
@@ -54,6 +56,8 @@ func (a age) String() string {
 	add(a.longDown, "a store long down")
 	add(a.halfDestroyed, "GC stopped in a dropped table")
 	add(a.valuesFirst, "GC takes values first")
+	add(a.ddl == fillsPartition, "a partition in the middle of a job")
+	add(a.ddl == dropsLate, "a table dropped after the safe point")
 	add(a.caps != 0, fmt.Sprint("caps of ", a.caps))
 	return strings.Join(traits, ", ")
 }

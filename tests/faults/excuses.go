@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -83,13 +84,15 @@ func (v *verdict) isUnreachable(row string) bool {
 	return v.life.isDropped(row, min(v.at, v.life.safePoint))
 }
 
-// looksDestroyed tells whether a fault has hit a row of a dropped table, and GC may have passed the
-// last write of that row. The program takes such damage for the work of GC, even if the safe point
-// is before the drop. docs/faults.md names that limit.
+// looksDestroyed tells whether a row of a dropped table has vanished from intact files, and the
+// program knows no current safe point. It takes that for the work of GC, even if the safe point is
+// before the drop. docs/faults.md names that limit. A real TiDB has a safe point in mysql.tidb.
 func (v *verdict) looksDestroyed(row string) bool {
-	isDamaged := func(d *disk) bool { return !slices.Equal(d.rows[row], d.salvageable[row]) }
-	return v.life.isDropped(row, v.at) && v.life.history.at(row, v.at).commit <= v.furthestGC() &&
-		(v.falsified[row] || slices.ContainsFunc(v.readDisks(), isDamaged))
+	leavesNoSign := func(b blow) bool {
+		return b.changesRow() && !strings.HasSuffix(b.name, "/undecodable")
+	}
+	return v.life.isDropped(row, v.at) && v.furthestGC() == mvcc.MaxTS && v.falsified[row] &&
+		slices.ContainsFunc(v.landed, leavesNoSign)
 }
 
 // isGarbage tells whether GC may delete a version: no reader from the safe point on gets it.
@@ -138,9 +141,20 @@ func (v *verdict) hasReturned(row string, want, got version) bool {
 }
 
 // explainsReturn tells whether a range of a loss statement accounts for a deleted row that is back.
-// It does if it names the time of the lost writes, because the deletion is one of them.
+// It does if it names the time of lost writes, because the deletion is one of them. A gap in a
+// replica does not suffice: for that, see namesReturn.
 func explainsReturn(r *plan.LossRange) bool {
-	return r.Since != 0
+	return r.Since != 0 && r.Cause != plan.LossGaps
+}
+
+// namesReturn tells whether a repair has said that deleted rows of a table may come back.
+func (v *verdict) namesReturn(row string) bool {
+	table := plan.TableOf([]byte(row))
+	type named struct {
+		TableIDs []int64 `json:"table_ids"`
+	}
+	return slices.ContainsFunc(detailsOf[named](v, "outdated-rows"),
+		func(p named) bool { return table == 0 || slices.Contains(p.TableIDs, table) })
 }
 
 // isAboutT tells whether a problem is true, and is due only to the choice of T or the age of PD.

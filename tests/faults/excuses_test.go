@@ -135,9 +135,13 @@ func TestExcuseOfDroppedTable(t *testing.T) {
 	h.life.dropped, h.life.droppedAt = 1, 40
 	for _, c := range []struct {
 		safePoint        mvcc.TS
-		isHit, isExcused bool
-	}{{20, true, false}, {35, false, false}, {35, true, true}, {40, false, true}} {
-		h.life.safePoint, h.falsified[row1] = c.safePoint, c.isHit
+		fault            string
+		hasPD, isExcused bool
+	}{{35, "", false, false}, {35, "write/missing", false, true},
+		{35, "write/missing", true, false}, {35, "write/undecodable", false, false},
+		{40, "", true, true}} {
+		h.life.safePoint, h.withPD = c.safePoint, c.hasPD
+		h.falsified[row1], h.landed = c.fault != "", []blow{{fault: fault{name: c.fault}}}
 		h.expectDifference(!c.isExcused)
 		if h.isRight(row1, newPut, version{}) != c.isExcused {
 			t.Errorf("a missing row is misjudged: %+v", c)

@@ -246,7 +246,7 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	case fate == plan.FateComplete:
 		tell(lossNotNamed, "")
 	case v.isGivenUp(row), v.warnsOfGC(row, want, held):
-	case v.hasReturned(row, want, got) &&
+	case v.hasReturned(row, want, got) && !v.namesReturn(row) &&
 		!slices.ContainsFunc(v.namedRanges(row, want, held), explainsReturn):
 		tell(lossNotNamed, ": a deleted row is back")
 	case fate == plan.FatePossible && v.isTorn(row, want) && !v.warnsOfTear(row):

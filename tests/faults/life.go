@@ -81,7 +81,7 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 		safePoint: o.safePoint, oldPD: o.hasPD && oneIn(r, 5),
 		pace: choose(r, []time.Duration{20 * time.Millisecond, 20 * time.Second})}
 	l.chooseRows()
-	drops := oneIn(r, 3) || a.halfDestroyed
+	drops := (oneIn(r, 3) || a.halfDestroyed) && a.ddl == noDDL
 	l.hasSchema = (drops || a.old) && l.createSchema()
 	if a.old {
 		l.raiseCounters()
@@ -116,6 +116,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	} else if !oneIn(r, 4) {
 		l.safePoint = choose(r, l.commits[:slices.Index(l.commits, l.midlife)+1]) + 1
 		l.midlife = max(l.midlife, l.safePoint)
+	}
+	if a.ddl == dropsLate && l.hasSchema {
+		l.dropLongAgo()
 	}
 	if oneIn(r, 4) {
 		choose(r, l.logs).split(l.tick(), l.maxID+1)

@@ -146,6 +146,8 @@ const (
 	ofAgedBlows
 	ofLinks
 	ofReturns
+	ofDDL
+	ofDDLBlows
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

@@ -48,10 +48,11 @@ func (l *life) createSchema() bool {
 	writes := []rowWrite{{database, `{"id":1,"db_name":{"O":"shop"},"state":5}`}}
 	for _, id := range slices.Sorted(maps.Keys(indexes)) {
 		slices.Sort(indexes[id])
-		writes = append(writes, rowWrite{tableKey(id), fmt.Sprintf(
-			`{"id":%d,"name":{"O":"t%[1]d"},"state":5,"index_info":[%s],`+
+		table, partitioning := l.ownerOf(id)
+		writes = append(writes, rowWrite{tableKey(table), fmt.Sprintf(
+			`{"id":%d,"name":{"O":"t%[1]d"},"state":5,%s"index_info":[%s],`+
 				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
-			id, strings.Join(indexes[id], ","))})
+			table, partitioning, strings.Join(indexes[id], ","))})
 	}
 	if l.age.old {
 		lastID, _ := tidb.GlobalIDRange()

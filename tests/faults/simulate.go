@@ -99,12 +99,15 @@ type Seeds struct {
 	NoLull bool
 	// Young: no cluster is old.
 	Young bool
+	// NoDDL: no old cluster has a state of ddl.go.
+	NoDDL bool
 
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// These prefixes begin the text of Seeds with Young, NoLull, Pastes, Links or Flaky.
+// These prefixes begin the text of Seeds with Young, NoDDL, NoLull, Pastes, Links or Flaky.
 const (
+	noDDLPrefix  = "noddl:"
 	youngPrefix  = "young:"
 	noLullPrefix = "nolull:"
 	pastePrefix  = "paste:"
@@ -117,7 +120,11 @@ func (s Seeds) ageOf(seed uint64) age {
 	if s.Young {
 		return age{}
 	}
-	return drawAge(stream(seed, ofAge))
+	a := drawAge(stream(seed, ofAge))
+	if s.NoDDL {
+		return a
+	}
+	return a.withDDL(stream(seed, ofDDL))
 }
 
 // draw makes the outage of one of the seeds.
@@ -127,6 +134,7 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 		o.addLull(stream(seed, ofLull))
 	}
 	o.aimAtAge(stream(seed, ofAgedBlows))
+	o.aimAtDDL(stream(seed, ofDDLBlows))
 	o = o.without(s.Without)
 	o.hasBadLinks = s.Links
 	if s.Pastes || s.Links {
@@ -152,6 +160,8 @@ func (s Seeds) String() string {
 	}
 	if s.Young {
 		text = youngPrefix + text
+	} else if s.NoDDL {
+		text = noDDLPrefix + text
 	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
@@ -165,9 +175,13 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:", "links:" or "flaky:", that may follow "nolull:", and all that "young:".
+// Each may follow "paste:", "links:" or "flaky:", that may follow "nolull:", and all that "young:"
+// or "noddl:".
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
+	if !s.Young {
+		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
+	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
 	text, s.Links = strings.CutPrefix(text, linksPrefix)
@@ -273,7 +287,8 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		told[f.kind] = true
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old}
+		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old,
+		NoDDL: o.life.age.ddl == noDDL}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
