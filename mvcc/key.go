@@ -8,6 +8,7 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 )
 
@@ -17,6 +18,8 @@ type FormatError struct {
 	What   string // "write record", "lock record", "encoded bytes", ...
 	Offset int    // byte offset inside the record
 	Reason string
+	// NewType is the type of a lock or write record if a newer TiKV may have that type; else 0.
+	NewType byte
 }
 
 func (e *FormatError) Error() string {
@@ -25,6 +28,25 @@ func (e *FormatError) Error() string {
 
 func formatErr(what string, off int, format string, args ...any) error {
 	return &FormatError{What: what, Offset: off, Reason: fmt.Sprintf(format, args...)}
+}
+
+// typeErr returns the error for a lock or write record whose first byte is no known type. All types
+// so far are letters, and a timestamp follows. So other records are damaged for certain.
+func typeErr(what string, record []byte) error {
+	t := record[0]
+	e := &FormatError{What: what, Reason: fmt.Sprintf("unknown type %#x", t)}
+	if isLetter := 'A' <= t && t <= 'Z' || 'a' <= t && t <= 'z'; isLetter && len(record) > 1 {
+		e.NewType = t
+	}
+	return e
+}
+
+// UnknownType returns FormatError.NewType of an error; 0 if it has none.
+func UnknownType(err error) byte {
+	if e, ok := errors.AsType[*FormatError](err); ok {
+		return e.NewType
+	}
+	return 0
 }
 
 // DataPrefix is the first byte of every key that belongs to a region.

@@ -72,7 +72,7 @@ func ParseLock(b []byte) (Lock, error) {
 		case LockShared:
 			return Lock{}, formatErr(lockWhat, 0, "a shared lock where a single one is expected")
 		default:
-			return Lock{}, formatErr(lockWhat, 0, "unknown type %#x", l.Type)
+			return Lock{}, typeErr(lockWhat, b)
 		}
 	}
 	l.Primary = r.compact("primary")

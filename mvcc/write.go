@@ -70,8 +70,7 @@ func ParseWrite(b []byte) (Write, error) {
 	r := reader{what: writeWhat, b: b}
 	w := Write{Type: r.u8("type")}
 	if r.err == nil && !isWriteType(w.Type) {
-		r.off = 0
-		r.fail("unknown type %#x", w.Type)
+		return Write{}, typeErr(writeWhat, b)
 	}
 	w.StartTS = TS(r.varint("start_ts"))
 	for r.more() {

@@ -61,6 +61,9 @@ type StoreReport struct {
 	// OnlyValuesMissing: all files of a Damaged store are intact, but versions or locks lack their
 	// long values. GC leaves that behind if it stops in a dropped table.
 	OnlyValuesMissing bool `json:"only_values_missing,omitempty"`
+	// UnknownRecords have intact checksums, and types that a newer TiKV may have. The rest of the
+	// report treats them as damage. Only a search of all rows finds them.
+	UnknownRecords []UnknownRecords `json:"unknown_records,omitempty"`
 	// Quick is true with --quick: the search for damage has skipped old data.
 	Quick bool `json:"quick,omitempty"`
 

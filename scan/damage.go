@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -11,16 +12,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Damage lists the damage in the files of an opened store: OPTIONS, WAL and raft log, SSTs, blob
 // files. The list has the damage that was met while opening the store and reading it since.
 //
 // All commands use these problems. A command that reads reports the damage and fails. A command
-// that writes refuses if data would be lost, unless the user accepts the problem by name.
+// that writes refuses if data would be lost, unless the user accepts the problem by name. Bytes
+// that are not damaged, but unknown to this tool, are a problem.UnsupportedFormat. That always
+// refuses.
 func (s *Store) Damage() []problem.Problem {
 	list := damageList{store: s, problems: s.fileSearchProblems(), reported: map[string]bool{}}
 	list.addSettingsFiles()
+	if s.Ident.APIVersion < 0 || s.Ident.APIVersion > raftstate.APIV2 {
+		list.add(&problem.UnsupportedFormat{Store: s.Ident.StoreID, Path: s.Layout.KVDir,
+			Reason: "API version " + s.Ident.APIVersion.String()})
+	}
 	for _, db := range s.Databases() {
 		list.addDatabase(db)
 	}
@@ -64,8 +72,13 @@ func (l *damageList) addDatabase(db *rocks.DB) {
 
 func (l *damageList) addWALs(db *rocks.DB) {
 	for _, p := range db.Log.Problems {
+		if p.Kind == wal.Unsupported {
+			l.add(&problem.UnsupportedFormat{Store: l.store.Ident.StoreID, Path: p.Path,
+				Reason: p.Reason})
+			continue
+		}
 		l.add(&problem.WALDamage{Store: l.store.Ident.StoreID, Path: p.Path, Offset: p.Offset,
-			Reason: p.Kind.String() + ": " + p.Reason, Unknown: p.Kind == wal.Unsupported})
+			Reason: p.Kind.String() + ": " + p.Reason})
 	}
 }
 
@@ -168,11 +181,29 @@ func (l *damageList) addFile(path, cf string, err error) {
 		return
 	}
 	l.reported[path] = true
+	if p := AsUnsupported(l.store.Ident.StoreID, path, err); p != nil {
+		l.add(p)
+		return
+	}
 	l.add(&problem.DamagedFile{Store: l.store.Ident.StoreID, Path: path, CF: cf,
 		Reason: base.Reason(err)})
 }
 
+// AsUnsupported returns the problem for an error about a file whose format this tool does not know.
+// It returns nil for all other errors, also for those with a next step, such as a missing key.
+func AsUnsupported(store uint64, path string, err error) *problem.UnsupportedFormat {
+	e, ok := errors.AsType[*base.Error](err)
+	if !ok || !errors.Is(err, base.ErrUnsupported) || base.Advice(err) != nil {
+		return nil
+	}
+	return &problem.UnsupportedFormat{Store: store, Path: cmp.Or(path, e.Path), Reason: e.Reason}
+}
+
 func (l *damageList) addKeys(path, cf string, first, last []byte, err error) {
+	if AsUnsupported(l.store.Ident.StoreID, path, err) != nil {
+		l.addFile(path, cf, err)
+		return
+	}
 	l.add(&problem.UnreadableKeys{Store: l.store.Ident.StoreID, Dir: l.store.Layout.Dir, Path: path,
 		CF: cf, First: keyText(first), Last: keyText(last), Reason: base.Reason(err)})
 }

@@ -1,6 +1,11 @@
 package scan
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/release"
+)
 
 // Line is the RocksDB version that wrote the store, and the TiKV releases that use it.
 type Line struct {
@@ -53,3 +58,17 @@ var (
 	dialect8_10 = dialect{"8.10", "8.4 and later"}
 	dialects    = []dialect{dialect6_4, dialect6_29, dialect8_10}
 )
+
+// NewerRelease returns a problem if a RocksDB has written the store that no known TiKV has; nil
+// otherwise.
+func (s *Store) NewerRelease() *problem.NewerRelease {
+	o := s.Layout.Options
+	if o == nil {
+		return nil
+	}
+	p := release.CheckRocksDB(o.RocksDBVersion, o.Path)
+	if p != nil {
+		p.Store = s.Ident.StoreID
+	}
+	return p
+}

@@ -95,6 +95,13 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	if rep == nil {
 		return nil
 	}
+	// Nobody can tell what else is damaged in files that the tool cannot read.
+	for _, f := range rep.Files {
+		if f.Unsupported {
+			return []problem.Problem{&problem.UnsupportedFormat{Store: s.Ident.StoreID,
+				Path: f.Path, Reason: f.Stop}}
+		}
+	}
 	var ps []problem.Problem
 	add := func(path, reason string) {
 		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason})

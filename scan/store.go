@@ -32,6 +32,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan/kvtables"
@@ -149,6 +150,10 @@ type Store struct {
 	Restored   []uint64
 	Superseded map[uint64][]byte // stored region states that a repair has replaced in the view
 	Healed     bool              // a repair has accounted for lost SSTs: they count as empty
+
+	// UnknownRecords are set by a repair that has searched all rows. It treats them as damage, but
+	// only in its view: the planner decides whether it may write that.
+	UnknownRecords []plan.UnknownRecords
 
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
 	Found found.Result

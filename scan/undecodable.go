@@ -80,10 +80,14 @@ func UndecodableState(key, value []byte) (err error) {
 
 // BadRecord returns the error for a record with a data key that does not decode.
 func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
+	next := advice.Say("to delete all records that do not decode: `mend --key all %D`",
+		s.Layout.Dir)
+	if mvcc.UnknownType(err) != 0 {
+		next = advice.Say("a newer TiKV may have written it. To compare the replicas, check all " +
+			"stores: `check DIR…`")
+	}
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
-		Key: bytes.Clone(key), Err: err,
-		Advice: advice.Say("to delete all records that do not decode: `mend --key all %D`",
-			s.Layout.Dir)}
+		Key: bytes.Clone(key), Err: err, Advice: next}
 }
 
 // handleBadRegionState returns the error for a region state that does not decode. If damage is

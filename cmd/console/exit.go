@@ -93,23 +93,22 @@ func (a *App) errorLines(err error) int {
 	return linesOf((&Doc{blocks: a.errorBlocks(err)}).Text(a.messageFormat()))
 }
 
-// NextStep returns the advice of err. If an error about damaged or unsupported files has none, it
-// suggests check on dirs, or on a placeholder if dirs is empty. Any code that reads can meet
-// damage, and most of it knows no repair.
+// NextStep returns the advice of err. If an error about damaged files has none, it suggests check
+// on dirs, or on a placeholder if dirs is empty. Any code that reads can meet damage, and most of
+// it knows no repair.
 func NextStep(err error, dirs []string) advice.Text {
 	if own := base.Advice(err); own != nil || ExitStatus(err) != exitDamaged {
 		return own
+	}
+	if errors.Is(err, base.ErrUnsupported) {
+		return base.UseNewerTool
 	}
 	check := advice.Say("`check DIR…`")
 	if len(dirs) > 0 {
 		check = advice.Say("`check %D`", dirs) // %D formats data directories
 	}
-	next := advice.Say("%s names the damage and its repair; if that repair fails, leave out the "+
+	return advice.Say("%s names the damage and its repair; if that repair fails, leave out the "+
 		"damaged store: `recover --failed-stores ID DIR…`", check)
-	if errors.Is(ClassOf(err), base.ErrUnsupported) {
-		next = advice.Say("try a newer release of this tool; if a file may be damaged, %s", next)
-	}
-	return next
 }
 
 // NextStep returns what to type after err, with the directories of the running command.

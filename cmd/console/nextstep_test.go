@@ -19,7 +19,7 @@ func TestDamageHasANextStep(t *testing.T) {
 	own.Advice = advice.Words("restore the file")
 	for want, err := range map[string]error{
 		"next: tikv-repair check /a /b names": base.Corruptf("a/000007.sst", 9, "bad block"),
-		"next: try a newer release":           base.Unsupportedf("a/000007.sst", "version 9"),
+		"next: change nothing, and use a":     base.Unsupportedf("a/000007.sst", "version 9"),
 		"next: restore the file":              own,
 	} {
 		var out bytes.Buffer

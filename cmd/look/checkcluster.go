@@ -83,6 +83,9 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	if base.IsInterrupted(c.recovery.Err) {
 		return c.recovery.Err
 	}
+	if adopted := c.adoptUnsupported(c.recovery.Err); adopted {
+		return nil
+	}
 	c.dropGarbage(c.recovery.planWithoutRewind)
 	// Errors and a lost quorum show already that a repair is needed.
 	if len(c.errorsOfStores()) == 0 && !c.noQuorum {
@@ -151,7 +154,7 @@ func (c *checkRun) maySuggestRecover(sound bool) bool {
 	switch {
 	case c.hasBadSectors, c.lastRepair.Mixed(), c.hasUncheckedData(), c.checksOnlySomeNodes():
 		return false // the operator must deal with that first
-	case sound && c.isNarrowCheck():
+	case c.findUnsupported() != nil, sound && c.isNarrowCheck():
 		return false
 	case sound && c.awaitsResume():
 		return false // the operator has chosen a repair already

@@ -30,13 +30,15 @@ type nextStep struct {
 }
 
 // next returns what to do about all directories. The first rule that has an answer wins: an
-// unfinished repair, unseen parts of the cluster, PD, running stores, recover, a start without a
-// repair, and finally the advice of the errors themselves.
+// unfinished repair, an unknown format, unseen parts of the cluster, PD, running stores, recover, a
+// start without a repair, and finally the advice of the errors themselves.
 func (c *checkRun) next() nextStep {
-	errors := c.errors()
+	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.lastRepair.Mixed(): // that also explains why the stores differ
-		return nextStep{text: c.lastRepair.Next, covers: func(problem.Problem) bool { return true }}
+		return nextStep{text: c.lastRepair.Next, covers: coversAll}
+	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
+		return nextStep{text: problem.Advice(c.findUnsupported()), covers: coversAll}
 	case c.hasUncheckedData():
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.

@@ -141,7 +141,14 @@ func (c *checkRun) setPDAside(dir string, why problem.Problem) {
 // compareWithDeployment compares PD's members and its version with the deployment.
 func (c *checkRun) compareWithDeployment() {
 	t := c.deployment.cluster
-	if t == nil || !t.IsEntire() || c.pdSummary == nil || c.isNarrowCheck() {
+	if t == nil || c.isNarrowCheck() {
+		return
+	}
+	if p := t.FindNewerRelease(); p != nil {
+		p.OnlyReads = true
+		c.setup.ofCluster = append(c.setup.ofCluster, p)
+	}
+	if !t.IsEntire() || c.pdSummary == nil {
 		return
 	}
 	c.compareReleases()

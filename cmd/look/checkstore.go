@@ -57,10 +57,13 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
 	// disk, to finish a repair, or to stop TiKV.
 	case c.hasBadSectors || c.lastRepair.Mixed() || s.Running || len(c.errors()) == 0:
+	case c.findUnsupported() != nil:
 	case mendKindOf(s.CheckResult) != needsNoMend:
-		if c.rehearsedMend, err = a.findMendCommand(ctx, c); err == nil {
-			c.dropGarbage(c.rehearsedMend.Plan)
+		c.rehearsedMend, err = a.findMendCommand(ctx, c)
+		if err != nil || c.adoptUnsupported(c.rehearsedMend.Err) {
+			return err
 		}
+		c.dropGarbage(c.rehearsedMend.Plan)
 		if len(c.errors()) == 0 {
 			c.rehearsedMend = nil
 		}

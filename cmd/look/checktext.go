@@ -389,6 +389,9 @@ func (c *checkRun) verdict() (console.Mark, string) {
 		share(len(cannotStart), len(c.PD), "this member", "members"))
 	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
 		"each directory alone has no errors, but they do not fit together")
+	say(len(bad) == 0 && c.asksForUnknownLine(),
+		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
+		stores(len(c.Stores)))
 	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed),
 		len(c.givenDirs))
 	// A fence alone is only a warning, so the mark is chosen before the fence is added.

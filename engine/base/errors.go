@@ -117,6 +117,21 @@ func Unsupportedf(path string, format string, args ...any) *Error {
 		Reason: fmt.Sprintf(format, args...)}
 }
 
+// errMayBeNewer is the cause of the errors of UnknownTypef.
+var errMayBeNewer = fmt.Errorf("%w, and may be from a newer TiKV", ErrUnsupported)
+
+// UnknownTypef reports a version or a type that this tool does not know, although nothing points to
+// damage: its checksum is right, or several files agree on it. The error is of both ErrCorrupt and
+// ErrUnsupported. So readers skip the bytes as they skip damage, and go on. No repair may do that.
+func UnknownTypef(path string, off int64, format string, args ...any) *Error {
+	e := Corruptf(path, off, format, args...)
+	e.Err = errMayBeNewer
+	return e
+}
+
+// UseNewerTool is the next step after an error of class ErrUnsupported that has none of its own.
+var UseNewerTool = advice.Words("change nothing, and use a newer release of this tool")
+
 // IO wraps a failed file operation. It returns nil for a nil cause and leaves an *Error as it is.
 func IO(op, path string, err error) error {
 	if err == nil {

@@ -166,7 +166,7 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 		}
 	}
 	p.DefaultAddPeer = limits.Default.AddPeer
-	_ = json.Unmarshal(k.Config["cluster-version"], &p.ClusterVersion) // absent in a new PD
+	p.ClusterVersion = k.ClusterVersion()
 	var r struct {
 		Max       int    `json:"max-replicas"`
 		Rules     string `json:"enable-placement-rules"` // "true" or "false"
@@ -190,4 +190,10 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 			x.IsolationLevel != r.Isolation
 		return hasRange || differs
 	})
+}
+
+// ClusterVersion returns the oldest release of TiKV that PD accepts; "" in a new PD.
+func (k *Knowledge) ClusterVersion() (version string) {
+	_ = json.Unmarshal(k.Config["cluster-version"], &version)
+	return version
 }

@@ -74,6 +74,8 @@ type FileReport struct {
 	Torn bool `json:"torn,omitempty"`
 	// BadHeader is set when the header does not decode: TiKV empties such a file and goes on.
 	BadHeader string `json:"bad_header,omitempty"`
+	// Unsupported is set if Stop is a version or a type that a newer TiKV may have written.
+	Unsupported bool `json:"unsupported,omitempty"`
 	// Stop is why reading ended at Valid; empty at a clean end.
 	Stop string `json:"stop,omitempty"`
 	// Skipped is set if reading ended at Valid although newer files of the queue follow. The

@@ -47,10 +47,18 @@ func DecodeHeader(b []byte) (Header, error) {
 		}
 		h.Alignment, h.Len = binary.BigEndian.Uint64(b[headerLenV1:]), headerLenV2
 	default:
-		return Header{}, fmt.Errorf("file header: version %d", h.Version)
+		return Header{}, unknownVersion(h.Version)
 	}
 	return h, nil
 }
+
+// unknownVersion is the error for a header with the right magic and another version.
+type unknownVersion uint64
+
+func (v unknownVersion) Error() string { return fmt.Sprintf("file header: version %d", uint64(v)) }
+
+// unknownType is the error for an item with a type that we do not know. Its checksum is right.
+type unknownType struct{ error }
 
 // signature is what a version 2 file mixes into its item checksums: the low 32 bits of its number.
 // A recycled file still holds batches of its former number, and so they fail.
@@ -187,7 +195,7 @@ func decodeItems(dst []item, section []byte) ([]item, error) {
 			case commandCompact:
 				it.op, it.index = opCompact, r.uvarint()
 			default:
-				r.fail("command %d", c)
+				r.failUnknown("command", c)
 			}
 		case itemKV:
 			switch c := r.byte(); c {
@@ -197,10 +205,10 @@ func decodeItems(dst []item, section []byte) ([]item, error) {
 			case kvDelete:
 				it.op, it.key = opDelete, r.bytes()
 			default:
-				r.fail("key value operation %d", c)
+				r.failUnknown("key value operation", c)
 			}
 		default:
-			r.fail("item type %d", t)
+			r.failUnknown("item type", t)
 		}
 		dst = append(dst, it)
 	}
@@ -219,6 +227,13 @@ func (r *itemReader) fail(format string, args ...any) {
 		r.err = fmt.Errorf("item: "+format, args...)
 	}
 	r.b = nil
+}
+
+func (r *itemReader) failUnknown(field string, value byte) {
+	if r.err == nil {
+		r.fail("%s %d", field, value)
+		r.err = unknownType{r.err}
+	}
 }
 
 func (r *itemReader) uvarint() uint64 {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"sync/atomic"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
@@ -41,7 +42,7 @@ func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Repo
 
 // Open reads a raft-engine directory as TiKV does: the rewrite queue, then the append queue over
 // it. Errors: class ErrCorrupt where TiKV would refuse to open, ErrUnsupported for files that are
-// encrypted, ErrNotStore when there is no log file, ErrIO.
+// encrypted or of a newer format, ErrNotStore when there is no log file, ErrIO.
 func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	mode := cmp.Or(o.Mode, TolerateTail)
 	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: memtables{},
@@ -53,15 +54,15 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	}
 	r.report = &Report{Dir: dir, SpillDir: o.SpillDir, Ignored: l.ignored, Reserved: l.reserved,
 		Odd: l.odd}
-	files := append(l.queues[Rewrite], l.queues[Append]...)
+	r.listed = append(l.queues[Rewrite], l.queues[Append]...)
 	// If possible, take over the state of o.Before. r.files then lists the files that are replayed
 	// already. Otherwise r.files is empty, and all files are replayed.
-	if resumed, err := r.resume(o.Before, files); err != nil {
+	if resumed, err := r.resume(o.Before, r.listed); err != nil {
 		return nil, nil, err
 	} else if !resumed && o.History > 0 {
 		r.past = newHistoryBuilder(r.Engine, o.History)
 	}
-	if err := r.replay(files[len(r.files):]); err != nil {
+	if err := r.replay(r.listed[len(r.files):]); err != nil {
 		return nil, nil, err
 	}
 	r.joinQueues()
@@ -78,6 +79,9 @@ type recovery struct {
 	// salvage and threads are copied from Options.
 	salvage bool
 	threads int
+	// listed are all files to replay. versions counts them by unknown version, once that is needed.
+	listed   []logFile
+	versions map[unknownVersion]int
 	// rewritten and appended are the results of replaying each queue so far. joinQueues combines
 	// them into Engine.groups.
 	rewritten, appended memtables
@@ -135,13 +139,7 @@ func refuseEncrypted(fs base.FS, l *listing) error {
 			if lf.size < int64(len(magic)) {
 				return nil
 			}
-			head := make([]byte, len(magic))
-			f, err := fs.Open(lf.path)
-			if err != nil {
-				return base.IO("open", lf.path, err)
-			}
-			err = base.ReadFullAt(f, lf.path, head, 0)
-			f.Close()
+			head, err := readHead(fs, lf, len(magic))
 			if err != nil {
 				return err
 			}
@@ -154,8 +152,48 @@ func refuseEncrypted(fs base.FS, l *listing) error {
 	if badFile == "" {
 		return nil
 	}
-	return base.Unsupportedf(badFile, "no file has raft-engine's header: they are encrypted at "+
+	err := base.Unsupportedf(badFile, "no file has raft-engine's header: they are encrypted at "+
 		"rest, and file.dict is lost")
+	err.Advice = advice.Words("restore file.dict from a copy")
+	return err
+}
+
+// readHead returns the first n bytes of a file, or all of a shorter one.
+func readHead(fs base.FS, lf *logFile, n int) ([]byte, error) {
+	f, err := fs.Open(lf.path)
+	if err != nil {
+		return nil, base.IO("open", lf.path, err)
+	}
+	defer f.Close()
+	head := make([]byte, min(int64(n), lf.size))
+	return head, base.ReadFullAt(f, lf.path, head, 0)
+}
+
+// isUnsupported tells whether a scan has stopped at bytes of a newer TiKV, and not at damage.
+//
+// No checksum covers the version in a header. So it counts only if it is a small number, and two
+// files agree on it, or all. After an upgrade, the older files still have the old version.
+func (r *recovery) isUnsupported(stop error) (bool, error) {
+	const highestPlausible = 16
+	version, isVersion := stop.(unknownVersion)
+	if !isVersion || version == 0 || version > highestPlausible {
+		_, isType := stop.(unknownType)
+		return isType, nil
+	}
+	if r.versions == nil {
+		r.versions = map[unknownVersion]int{}
+		for i := range r.listed {
+			head, err := readHead(r.fs, &r.listed[i], headerLenV2)
+			if err != nil {
+				return false, err
+			}
+			_, err = DecodeHeader(head)
+			if v, ok := err.(unknownVersion); ok {
+				r.versions[v]++
+			}
+		}
+	}
+	return r.versions[version] >= min(2, len(r.listed)), nil
 }
 
 // replay reads files in order, those of the rewrite queue first.
@@ -221,10 +259,17 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	// bad is the reason why the scan has stopped early, at the offset scanned.valid. Go on if the
 	// recovery mode or a salvage allows that.
 	if scanned.bad != nil {
-		if err := r.mode.checkTolerated(&lf, last, scanned.valid, scanned.bad); err != nil {
+		if report.Unsupported, err = r.isUnsupported(scanned.bad); err != nil {
+			return err
+		}
+		refusal := r.mode.checkTolerated(&lf, last, scanned.valid, scanned.bad)
+		if report.Unsupported {
+			refusal = base.UnknownTypef(lf.path, scanned.valid, "%v", scanned.bad)
+		}
+		if refusal != nil {
 			r.salvageIfAllowed()
 			if r.mode != Salvage {
-				return err
+				return refusal
 			}
 		}
 		report.Stop, report.Skipped = scanned.bad.Error(), !last

@@ -92,7 +92,10 @@ func LoadManifest(fs base.FS, dir string) (*Manifest, error) {
 func ParseManifest(path string, b []byte) (*Manifest, error) {
 	m := &Manifest{Path: path, Files: map[uint64]File{}}
 	torn, err := eachRecord(path, b, func(off int64, record []byte) error {
-		if err := m.apply(record); err != nil {
+		switch err := m.apply(record); {
+		case errors.Is(err, errUnknownTag):
+			return base.UnknownTypef(path, off, "%v", err)
+		case err != nil:
 			return base.Corruptf(path, off, "%v", err)
 		}
 		return nil
@@ -152,6 +155,8 @@ const (
 	tagAddedV3        = 14
 )
 
+var errUnknownTag = errors.New("edit has unknown tag")
+
 // apply adds one edit. The column family applies to the entire edit wherever its tag stands.
 func (m *Manifest) apply(record []byte) error {
 	d := decoder{b: record}
@@ -182,7 +187,7 @@ func (m *Manifest) apply(record []byte) error {
 			added = append(added, f)
 		default:
 			if d.err == nil {
-				return fmt.Errorf("edit has unknown tag %d", tag)
+				return fmt.Errorf("%w %d", errUnknownTag, tag)
 			}
 		}
 	}

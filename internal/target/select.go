@@ -26,6 +26,9 @@ func (c *Cluster) Select(ctx context.Context) error {
 	if err := c.selectNodes(ctx); err != nil {
 		return err
 	}
+	if err := c.refuseNewerRelease(); err != nil {
+		return err
+	}
 	if stopped, err := c.stopIfNeeded(ctx); err != nil || !stopped {
 		return err
 	}

@@ -44,8 +44,9 @@ type Facts struct {
 	tables []int64 // ids of all known tables, sorted
 }
 
-// New sums up reports, which must be sorted. It returns nil if they do not belong together. The
-// problems are those of entire stores and of PD, not those of single regions.
+// New sums up reports, which must be sorted. It returns nil if they do not belong together, or
+// show what this tool does not understand. The other problems are those of entire stores and of PD,
+// not those of single regions.
 func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	f := &Facts{input: in, options: opt, stores: map[uint64]*plan.StoreReport{},
 		abandoned: map[uint64]bool{}, missing: map[uint64]int{},
@@ -62,6 +63,9 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	problems := slices.Concat(mismatches, withoutClusterID, f.problems())
 	if len(mismatches) > 0 {
 		return nil, problems
+	}
+	if unsupported := f.findUnsupported(); len(unsupported) > 0 {
+		return nil, unsupported // any other problem may come from what is not understood
 	}
 	f.findMissing(survey)
 	f.findTables()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/release"
 )
 
 // This file finds the problems that concern an entire store or PD, and no single region.
@@ -72,6 +73,11 @@ func (f *Facts) pdProblems(p *plan.PDReport) (out []problem.Problem) {
 		if p.IsBehind(s) {
 			out = append(out, &problem.PDBehindStore{Store: s.StoreID, Newest: s.NewestCommit,
 				TSOFloor: p.TSO, Source: p.TSOSource})
+		}
+	}
+	if p.Left != nil {
+		if newer := release.CheckPD(p.Left.ClusterVersion); newer != nil {
+			out = append(out, newer)
 		}
 	}
 	operatorChoseT := f.rewinds() && !f.options.Consistent

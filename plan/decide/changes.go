@@ -53,6 +53,8 @@ type effects struct {
 	// fromLagging are the keys at which a rewind takes rows from a replica that cannot catch up
 	// with the log. They are a possible loss if GC has run.
 	fromLagging []plan.Span
+	// outdatedRows are the rows that joins take, and that only outdated replicas have.
+	outdatedRows []outdatedRow
 
 	// The key of the next three maps is the start key of a piece.
 	//

@@ -66,6 +66,9 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) *plan.JoinRows {
 		return cmp.Or(cmp.Compare(string(a.Start), string(b.Start)),
 			cmp.Compare(a.StoreID, b.StoreID))
 	})
+	if !join.onlyLogs && !join.awaitsAnswers {
+		cp.effects.outdatedRows = append(cp.effects.outdatedRows, fetch.findOutdatedRows(rows)...)
+	}
 	return &plan.JoinRows{SafePoint: safePoint, Resolved: resolved, Rows: rows}
 }
 

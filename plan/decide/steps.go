@@ -77,6 +77,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 		return nil, needs
 	}
 	rv.rateDamage() // marks the damaged files that may cost data
+	rv.reportOutdatedRows()
 
 	if in.isOutline(n) {
 		outline := assemble(in, changes.withoutRegions(), n)
@@ -116,6 +117,7 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 		return nil, needs
 	}
 	rv.rateDamage() // marks the damaged files that may cost data
+	rv.reportOutdatedRows()
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters

@@ -155,8 +155,7 @@ type WALDamage struct {
 	Path   string `json:"path"`
 	Offset int64  `json:"offset"`
 	Reason string `json:"reason"`
-	// Unknown: the WAL has records of a kind that TiKV never writes. Nothing after them can be
-	// read.
+	// Unknown is only in the reports of older releases, for what is an UnsupportedFormat now.
 	Unknown bool `json:"unknown_records,omitempty"`
 }
 
@@ -235,6 +234,8 @@ type BadRecord struct {
 	CF     string `json:"cf"`
 	Key    string `json:"key"` // database key, upper-case hex
 	Reason string `json:"reason"`
+	// MayBeNewer: the record has a type that a newer TiKV may have. The replicas must decide.
+	MayBeNewer bool `json:"may_be_newer,omitempty"`
 }
 
 func (*BadRecord) Name() string       { return "bad-record" }

@@ -102,6 +102,21 @@ func (p *RowsDeleted) Severity() Severity {
 	return Error
 }
 
+// OutdatedRows: the repair fills a gap with rows that only outdated replicas have. Some may have
+// been deleted after these replicas stopped, and then come back.
+type OutdatedRows struct {
+	Stores   []uint64 `json:"store_ids"` // of the outdated replicas
+	Rows     int      `json:"rows"`
+	Data     string   `json:"data"` // the tables, for people
+	TableIDs []int64  `json:"table_ids,omitempty"`
+	First    string   `json:"first_row"`
+	Last     string   `json:"last_row"`
+}
+
+func (*OutdatedRows) Name() string       { return "outdated-rows" }
+func (*OutdatedRows) Severity() Severity { return Warning }
+func (*OutdatedRows) Where() string      { return "" }
+
 // RowsNotCompared: the repair deletes rows from a store. The stores in Others should have the same
 // rows, but this command cannot read them there to make sure.
 type RowsNotCompared struct {

@@ -75,9 +75,9 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 		unknown = append(unknown, fmt.Sprintf("a downgrade from RocksDB %s to %s: nobody tests it. "+
 			"Try it on a copy first", s.Line, rocksDB))
 	}
-	if !v.isKnown() {
-		unknown = append(unknown, fmt.Sprintf("what is new in TiKV %s: this tool knows the releases "+
-			"up to %s and %s", v, lts, newest))
+	if p := CheckKnown(v.String(), "the command line"); p != nil {
+		p.Store, p.OnlyReads = s.ID, true
+		ps = append(ps, p)
 	}
 	return ps, unknown
 }

@@ -5,7 +5,7 @@ import "testing"
 func TestReleasesThatForgetAnOldOption(t *testing.T) {
 	s := Store{RaftEngine: true, MultiThreadWrite: "true"}
 	for v, want := range map[Version]int{"v6.5.0": 0, "v8.1.2": 0, "v8.4.0": 1, "v8.5.0": 1,
-		"v8.5.1": 1, "v8.5.2": 0, "v9.0.0": 0} {
+		"v8.5.1": 1, "v8.5.2": 0, "v9.0.0-beta.2": 0} {
 		if problems, _ := Check(v, s, Settings{}, Cluster{}); len(problems) != want {
 			t.Errorf("%s: %d problems, want %d", v, len(problems), want)
 		}

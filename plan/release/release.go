@@ -48,18 +48,6 @@ func Parse(s string) (Version, error) {
 // String is the number without the "v".
 func (v Version) String() string { return strings.TrimPrefix(string(v), "v") }
 
-// isKnown tells whether the rules of this package cover v. They cover the releases up to newest,
-// except the patches that follow lts in its release line. For example, if lts is 8.5.7, then 8.1.2
-// is known, and 8.5.8 is not.
-func (v Version) isKnown() bool {
-	for _, last := range []Version{lts, newest} {
-		if semver.MajorMinor(string(v)) == semver.MajorMinor(string(last)) {
-			return semver.Compare(string(v), string(last)) <= 0
-		}
-	}
-	return semver.Compare(string(v), string(newest)) < 0
-}
-
 // since lists the first releases that have a feature, ascending. The last one stands for all later
 // releases, and the others only for later patches. So {"v7.5.5", "v8.4.0"} includes 7.5.6 and
 // 8.5.0, but not 8.1.0.

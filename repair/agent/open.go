@@ -49,18 +49,36 @@ type openedStore struct {
 }
 
 // openAny opens a store through the function open. It accepts a damaged store, unless how is
-// ReadStrict.
+// ReadStrict. It accepts none with files that this tool does not understand.
 func openAny(so scan.Options, how Reading,
-	open func(scan.Options) (*scan.Store, error)) (*openedStore,
-	error) {
+	open func(scan.Options) (*scan.Store, error)) (*openedStore, error) {
 	// Remember where compacted raft log entries are: they may give lost records back.
 	so.History = how == ReadAll
+	var s *scan.Store
+	var err error
 	if how == ReadStrict {
-		s, err := open(so)
-		return &openedStore{Store: s}, err
+		s, err = open(so)
+	} else {
+		s, err = commit.OpenDamaged(so, open)
 	}
-	s, err := commit.OpenDamaged(so, open)
-	return &openedStore{Store: s}, err
+	if err != nil {
+		return nil, err
+	}
+	if err := refuseUnsupported(s); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return &openedStore{Store: s}, nil
+}
+
+// refuseUnsupported fails if the store has shown a format that this tool does not understand. To go
+// on would take that format for damage.
+func refuseUnsupported(s *scan.Store) error {
+	for _, p := range s.Damage() {
+		if p, ok := p.(*problem.UnsupportedFormat); ok {
+			return commit.Refusal("read", p.Path, []problem.Problem{p}, nil)
+		}
+	}
+	return nil
 }
 
 // salvage searches the store for damage, and takes the unreadable parts out of its view. It skips
@@ -72,7 +90,7 @@ func (s *openedStore) salvage(threads int, how Reading, mend *plan.Mend) (err er
 		s.heal, err = heal.All(s.Store, threads, mend)
 	}
 	s.problems = report.StoreProblems(s.Store)
-	return err
+	return cmp.Or(err, refuseUnsupported(s.Store))
 }
 
 // hasMetDamage tells whether reading the store has met damage that salvage has not looked for.
@@ -303,6 +321,12 @@ func (a *agent) explainUnreadable(err error) error {
 // two choices: to make the store readable, or to give it up with --failed-stores. id is the id of
 // the store; 0 if it is unknown.
 func WithoutStore(dir string, id uint64, err error) advice.Text {
+	if errors.Is(err, base.ErrUnsupported) { // neither choice keeps what the tool cannot read
+		if own := base.Advice(err); own != nil {
+			return own
+		}
+		return base.UseNewerTool
+	}
 	// In advice.Say, backticks enclose a command of this tool, and %D is a data directory.
 	next, name := advice.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
 	// If err has advice other than mend, such as to mount a directory, prefer that advice.

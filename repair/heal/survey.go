@@ -53,6 +53,7 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 	if err != nil {
 		return nil, nil, err
 	}
+	s.UnknownRecords = found.Unknown
 	allSSTsReadable := len(s.DB.Gaps()) == 0
 	if !mayHideRows && allSSTsReadable {
 		// found.Gaps are the undecodable records and the missing values.

@@ -122,7 +122,10 @@ func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	if rp.Unapplied.Lost > 0 || rp.Unapplied.Opaque > 0 || changes > 0 {
+	if why := rp.Unapplied.NotUnderstood; why != "" {
+		h.Problems = append(h.Problems, &problem.UnsupportedFormat{Store: h.Store.Ident.StoreID,
+			Region: rp.Region.ID, Reason: why})
+	} else if rp.Unapplied.Lost > 0 || rp.Unapplied.Opaque > 0 || changes > 0 {
 		h.Problems = append(h.Problems, &problem.UnappliedData{Store: h.Store.Ident.StoreID,
 			Region: rp.Region.ID, Applied: rp.Derived.Applied,
 			Commit: rp.Derived.Committed, Last: rp.Derived.Last,
@@ -255,9 +258,9 @@ func (h *regionPlanner) findSkipped(rp *replay.RegionPlan) (first *problem.Skipp
 				return nil // TiKV stops at this entry with any epoch
 			}
 			kind := ""
-			// Conf changes do not check the epoch's version, so this test leaves them out.
-			if a := cmd.Admin; a != nil && a.Type.Checks().Version && notStale(cmd.Header.Epoch) {
-				kind = a.Type.String()
+			if cmd.Admin.Effect().Has(raftstate.ChangesRange|raftstate.SwitchesFlashback) &&
+				notStale(cmd.Header.Epoch) {
+				kind = cmd.Admin.Type.String()
 			}
 			for _, q := range cmd.Requests {
 				if q.Op == raftstate.OpIngest && notStale(q.SST.Epoch) {

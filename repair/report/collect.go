@@ -256,9 +256,10 @@ func (c *collector) fillHead() error {
 		LostRecords: c.options.LostRecords, LogCut: s.LogCut(), Quick: c.options.Quick,
 		Fingerprint: fingerprint, SafePoint: c.options.SafePoint, ToTS: c.options.ToTS,
 		Consistent: c.options.Consistent, OnlyValuesMissing: c.options.OnlyValuesMissing,
-		Collected: c.options.Now.Format(time.RFC3339),
-		DataDir:   cmp.Or(c.options.Name, s.Layout.Dir),
-		Host:      c.options.Host, Recall: c.options.Recall, Disk: disk(s),
+		UnknownRecords: s.UnknownRecords,
+		Collected:      c.options.Now.Format(time.RFC3339),
+		DataDir:        cmp.Or(c.options.Name, s.Layout.Dir),
+		Host:           c.options.Host, Recall: c.options.Recall, Disk: disk(s),
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom

@@ -29,6 +29,9 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 				"may belong to another store; name the right directory with --wal-dir, " +
 				"--raft-dir, --raft-wal-dir or --titan-dir"})
 	}
+	if p := s.NewerRelease(); p != nil {
+		ps = append(ps, p)
+	}
 	// The owner of the store must be able to open all its files.
 	if p := s.FileOwner(); p != nil {
 		ps = append(ps, p)

@@ -123,6 +123,16 @@ func (r *CheckResult) DropLostValues() {
 	delete(r.More, new(problem.LostValue).Name())
 }
 
+// DropRecordsOfNewerTypes removes the problems about records whose type a newer TiKV may have. The
+// caller has found that they are no damage.
+func (r *CheckResult) DropRecordsOfNewerTypes() {
+	r.Problems = slices.DeleteFunc(r.Problems, func(p problem.Problem) bool {
+		bad, ok := problem.Facts(p).(*problem.BadRecord)
+		return ok && bad.MayBeNewer
+	})
+	delete(r.More, new(problem.BadRecord).Name())
+}
+
 // HasOtherReplicas tells whether a region of the store has a peer on another store. It also returns
 // true if the region records cannot be read.
 func (r *CheckResult) HasOtherReplicas() bool {
@@ -239,6 +249,12 @@ type checker struct {
 
 	// identKnown is set by checkIdentity if the ids of the store and the cluster are valid.
 	identKnown bool
+	// regionFinder maps keys to regions. Only a survey has it.
+	regionFinder func() scan.RegionFinder
+	// unsupported has the paths that reportUnsupported has reported.
+	unsupported sync.Map
+	// hasUnknownEntry lets noteUnappliedEntry name only the first entry that is not understood.
+	hasUnknownEntry atomic.Bool
 	// titanReported lets reportTitanError report only the first error.
 	titanReported sync.Once
 	// regionsRead is set by checkRegions if every region state was read and decoded.
@@ -358,6 +374,9 @@ func (c *checker) reportError(part string, err error) {
 		c.noteUnchecked(part + ": a file that it needs is damaged")
 		return
 	}
+	if c.reportIfUnsupported("", err) {
+		return
+	}
 	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
 		Hint: problem.Step(base.Advice(err))}
 	if c.store != nil {
@@ -381,11 +400,34 @@ func (c *checker) reportTitanError(err error) {
 // reportFileError reports a damaged file, with the error that shows the damage. It reports each
 // file once.
 func (c *checker) reportFileError(p *problem.DamagedFile, err error) {
+	if c.reportIfUnsupported(p.Path, err) {
+		return
+	}
 	p.Reason = base.Reason(err)
 	if errors.Is(err, base.ErrIO) {
 		p.Hint = problem.Step(base.Advice(err))
 	}
 	c.reportDamagedFile(p)
+}
+
+// reportIfUnsupported returns true if err is about a format that this tool does not know. It
+// reports each such file once. path is "" if err names the file.
+func (c *checker) reportIfUnsupported(path string, err error) bool {
+	var store uint64
+	if c.store != nil {
+		store = c.storeID()
+	}
+	p := scan.AsUnsupported(store, path, err)
+	if p != nil {
+		c.reportUnsupported(p)
+	}
+	return p != nil
+}
+
+func (c *checker) reportUnsupported(p *problem.UnsupportedFormat) {
+	if _, isReported := c.unsupported.LoadOrStore(p.Path, true); !isReported {
+		c.add(p)
+	}
 }
 
 // reportDamagedFile reports a damaged file, unless it is already reported.

@@ -68,9 +68,12 @@ func (w *shard) reportBadKey(cf string, it *rocks.Stream, err error) {
 // reportBadRecord reports a record that TiKV cannot use, and notes it as a gap for a Survey.
 func (w *shard) reportBadRecord(cf string, key []byte, err error) {
 	w.noteGap(cf, key, err)
+	letter := mvcc.UnknownType(err)
+	if letter != 0 {
+		w.noteUnknownType(cf, key, letter)
+	}
 	w.addProblem(&problem.BadRecord{Store: w.checker.storeID(), CF: cf, Key: text.Hex(key),
-		Reason: err.Error(),
-		Dir:    w.checker.result.Dir})
+		Reason: err.Error(), Dir: w.checker.result.Dir, MayBeNewer: letter != 0})
 }
 
 // readValue returns the value at a cursor, from a blob file if necessary. ok is false if the blob
@@ -113,6 +116,9 @@ func (w *shard) reportUnreadableBlob(cf string, key []byte, err error) {
 	}
 	if w.isFirstPass() {
 		w.retryReason = err // the second pass reports the value
+		return
+	}
+	if w.checker.reportIfUnsupported("", err) {
 		return
 	}
 	if counted := w.checker.countValueOfDamagedFile(err); !counted {

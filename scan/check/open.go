@@ -56,11 +56,18 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 func (c *checker) reportOpenDamage() {
 	c.result.Dropped = c.store.DroppedTails()
 	for _, p := range c.store.Damage() {
-		if f, ok := p.(*problem.DamagedFile); ok {
-			c.reportDamagedFile(f)
-		} else {
+		switch p := p.(type) {
+		case *problem.DamagedFile:
+			c.reportDamagedFile(p)
+		case *problem.UnsupportedFormat:
+			c.reportUnsupported(p)
+		default:
 			c.add(p)
 		}
+	}
+	if p := c.store.NewerRelease(); p != nil {
+		p.OnlyReads = true
+		c.add(p)
 	}
 	for _, db := range c.store.Databases() {
 		for _, l := range db.Log.Logs {

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/release"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -35,6 +36,12 @@ func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 		return nil, err
 	}
 	r.Problems = restart.FaultProblems(faults)
+	if err == nil {
+		if p := release.CheckPD(k.ClusterVersion()); p != nil {
+			p.OnlyReads = true
+			r.Problems = append(r.Problems, p)
+		}
+	}
 	r.Starts = !slices.ContainsFunc(faults, func(f pdstate.Fault) bool { return !f.Starts })
 	problem.Sort(r.Problems)
 	return r, nil

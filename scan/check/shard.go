@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -63,6 +64,8 @@ type shardResults struct {
 	undecodable bool        // gaps has a record that does not decode
 	doubts      scan.RowSet // rows that the repair must read again
 	staleLocks  bool        // a live region has a prewritten lock of a committed key
+	// unknown counts the undecodable records whose type a newer TiKV may have.
+	unknown []plan.UnknownRecords
 }
 
 func (c *checker) newShard(spans []checkSpan, mode scan.RawMode) *shard {

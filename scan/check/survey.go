@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -32,6 +33,8 @@ type Survey struct {
 	Gaps []rocks.Gap
 	// Undecodable is set if Gaps has a record that does not decode.
 	Undecodable bool
+	// Unknown counts those of them whose type a newer TiKV may have.
+	Unknown []plan.UnknownRecords
 	// Disordered are versions whose timestamps contradict each other.
 	Disordered []problem.Problem
 	// StaleLocks is set if a key has a prewritten lock, although the same transaction has already
@@ -83,6 +86,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		failed := w.retryReason != nil
 		out.Gaps = append(out.Gaps, w.gaps...)
 		out.Undecodable = out.Undecodable || w.undecodable
+		out.Unknown = append(out.Unknown, w.unknown...)
 		out.Partial = out.Partial || failed
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
@@ -117,8 +121,9 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 // newSurveyChecker returns a checker for an opened store, whose problems nobody prints.
 func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
 	return &checker{store: s, survey: true, badBlobs: badBlobs,
-		options: CheckOptions{Threads: threads, Meter: new(scan.Meter)},
-		result:  &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
+		regionFinder: sync.OnceValue(s.RegionFinder),
+		options:      CheckOptions{Threads: threads, Meter: new(scan.Meter)},
+		result:       &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
 		damagedFiles: map[string]*problem.DamagedFile{}, damagedPlaces: map[string]bool{}}
 }
 
@@ -148,6 +153,23 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 	}
 	w.gaps = append(w.gaps, rocks.Gap{CF: cf, First: key, Last: key,
 		Err: &base.Error{Class: base.ErrCorrupt, Reason: why.Error()}})
+}
+
+// noteUnknownType counts a record whose type a newer TiKV may have, by region.
+func (w *shard) noteUnknownType(cf string, key []byte, letter byte) {
+	if !w.checker.survey {
+		return
+	}
+	one := plan.UnknownRecords{Region: w.checker.regionFinder().ID(key), CF: cf, Type: letter,
+		Count: 1}
+	// The keys ascend, so the counts of this region are the last ones.
+	for i := len(w.unknown) - 1; i >= 0 && w.unknown[i].Region == one.Region; i-- {
+		if u := &w.unknown[i]; u.CF == cf && u.Type == letter {
+			u.Count++
+			return
+		}
+	}
+	w.unknown = append(w.unknown, one)
 }
 
 // checkBlobIndex examines a pointer into a blob file, without reading the blob. It returns true if

@@ -107,6 +107,9 @@ type unappliedIngest struct {
 func (c *checker) noteUnappliedEntry(r scan.Region, d raftstate.Derived, log *raftstate.Follower,
 	e raftstate.Entry) error {
 	cmd, err := log.Next(e)
+	if why := cmd.WhyNotUnderstood(); why != "" && !c.hasUnknownEntry.Swap(true) {
+		c.noteUnchecked(fmt.Sprintf("region %d, unapplied log entry %d: %s", r.ID, e.Index, why))
+	}
 	// Applied tells whether TiKV would execute the command when it reaches the entry.
 	if err != nil || !cmd.Applied() {
 		return err

@@ -280,6 +280,10 @@ func (f *finder) addDataFiles(o Options) error {
 		return nil
 	}
 	defer s.Close()
+	if p := s.NewerRelease(); p != nil {
+		f.r.Skipped = "the store may need files that this tool does not know: " + problem.What(p)
+		return nil
+	}
 	if reason := damageReason(s); reason != "" {
 		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " + reason
 		return nil

@@ -46,6 +46,13 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind-0x%02X", uint8(k))
 }
 
+// MayBeNewer tells whether a newer RocksDB may have this type. RocksDB numbers its types in order,
+// and has added few in ten years. So a type far above the last known one is damage.
+func (k Kind) MayBeNewer() bool {
+	const lastKnown = 0x19
+	return lastKnown < k && k <= lastKnown+8
+}
+
 // MaxSeq is the largest sequence number, 2^56-1.
 const MaxSeq = uint64(1)<<56 - 1
 

@@ -62,6 +62,14 @@ func (d *decoder) fail(format string, args ...any) {
 	}
 }
 
+// failUnknown is fail for a tag that a newer RocksDB may have. The record's checksum is right.
+func (d *decoder) failUnknown(format string, args ...any) {
+	if d.err == nil {
+		d.err = base.UnknownTypef("", int64(d.size-len(d.b)), format, args...)
+		d.b = nil
+	}
+}
+
 func (d *decoder) refuse(format string, args ...any) {
 	if d.err == nil {
 		d.err = base.Unsupportedf("", format, args...)
@@ -195,7 +203,7 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 		e.PersistTimestamps = Ptr(v[0] == 1)
 	default:
 		if tag&tagSafeIgnoreMask == 0 {
-			d.fail("version edit: unknown tag %d", tag)
+			d.failUnknown("version edit: unknown tag %d", tag)
 			return
 		}
 		d.lp("ignorable field")
@@ -225,7 +233,7 @@ func (d *decoder) walAddition() WALAddition {
 		case tag == walSyncedSize:
 			a.SyncedSize = d.v64("WAL synced size")
 		default:
-			d.fail("version edit: unknown WAL addition tag %d", tag)
+			d.failUnknown("version edit: unknown WAL addition tag %d", tag)
 		}
 	}
 	return a
@@ -320,7 +328,7 @@ func (d *decoder) decodeCustomField(e *Edit, f *FileMeta, tag uint32) {
 		sub.checkPathID(uint64(id))
 	default:
 		if tag&customNonSafeIgnoreMask != 0 {
-			sub.fail("version edit: unknown custom field %d, which must not be skipped", tag)
+			sub.failUnknown("version edit: unknown custom field %d, which must not be skipped", tag)
 		}
 	}
 }

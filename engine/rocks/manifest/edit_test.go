@@ -81,14 +81,15 @@ func TestDecodeEdit(t *testing.T) {
 	for _, tc := range []struct {
 		name, hex        string
 		corrupt, refused string
-		want             *Edit // checked when neither is set
+		unknown          string // the error is of both classes
+		want             *Edit  // checked when neither is set
 	}{
 		{name: "empty record", want: &Edit{}},
 		{name: "unknown tag with bit 13 is skipped", hex: "8a 40 7f" + strings.Repeat("00", 127) +
 			"0405", want: nil},
 		{name: "deprecated blob tags are skipped", hex: "8240 02 0102 8340 00 0407",
 			want: &Edit{LastSequence: Ptr(uint64(7))}},
-		{name: "unknown tag without bit 13", hex: "0b 00", corrupt: "unknown tag 11"},
+		{name: "unknown tag without bit 13", hex: "0b 00", unknown: "unknown tag 11"},
 		{name: "WAL tags without length", hex: "8440 04 02 0a 01 8540 03",
 			want: &Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: Ptr(uint64(3))}},
 		{name: "WAL tags with length", hex: "8740 04 04 02 0a 01 8840 01 03",
@@ -107,7 +108,7 @@ func TestDecodeEdit(t *testing.T) {
 			refused: "merge"},
 		{name: "level 7", hex: "06 07 01", refused: "level 7"},
 		{name: "custom field with bit 6", hex: file + "42 00 01",
-			corrupt: "unknown custom field 66"},
+			unknown: "unknown custom field 66"},
 		{name: "custom field without bit 6", hex: file + "11 01 61 01", want: nil},
 		{name: "unique id of 8 bytes", hex: file + "0c 08 0000000000000000 01",
 			corrupt: "unique id of 8 bytes"},
@@ -120,17 +121,18 @@ func TestDecodeEdit(t *testing.T) {
 		{name: "full history", hex: "8640 01 61", refused: "full_history_ts_low"},
 		{name: "native blob file", hex: "9003 01", refused: "tag 400"},
 		{name: "native blob garbage", hex: "9103 01", refused: "tag 401"},
-		{name: "unknown WAL addition tag", hex: "8740 02 04 09", corrupt: "WAL addition tag 9"},
+		{name: "unknown WAL addition tag", hex: "8740 02 04 09", unknown: "WAL addition tag 9"},
 		{name: "WAL addition cut", hex: "8740 01 04", corrupt: "WAL addition tag"},
 		{name: "old file forms", hex: "07 01 1e d209" + key + key + "64 02 1f d209" + key + key +
 			"0507 66 03 20 00 d209" + key + key + "0507", want: nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			e, err := DecodeEdit(unhex(t, tc.hex))
-			if (tc.corrupt != "") != errors.Is(err, base.ErrCorrupt) ||
-				(tc.refused != "") != errors.Is(err, base.ErrUnsupported) ||
-				err != nil && !strings.Contains(err.Error(), tc.corrupt+tc.refused) {
-				t.Fatalf("error %v, want %q", err, tc.corrupt+tc.refused)
+			want := tc.corrupt + tc.refused + tc.unknown
+			if (tc.corrupt+tc.unknown != "") != errors.Is(err, base.ErrCorrupt) ||
+				(tc.refused+tc.unknown != "") != errors.Is(err, base.ErrUnsupported) ||
+				err != nil && !strings.Contains(err.Error(), want) {
+				t.Fatalf("error %v, want %q", err, want)
 			}
 			if err == nil && tc.want != nil {
 				if d := cmp.Diff(tc.want, e); d != "" {

@@ -145,6 +145,9 @@ func (it *batchIter) next() bool {
 		tag := it.rest[0]
 		shape := &shapes[tag]
 		switch {
+		case !known[tag] && ikey.Kind(tag).MayBeNewer():
+			it.err = base.Unsupportedf("", "write batch record 0x%02X (of a newer RocksDB)", tag)
+			return false
 		case !known[tag]:
 			it.err = base.Corruptf("", 0, "unknown write batch tag 0x%02X", tag)
 			return false

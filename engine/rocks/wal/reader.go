@@ -403,10 +403,15 @@ func (r *Reader) checkSupported(typ byte, length int, off int64) error {
 	case typeRecyclableUserTSSize:
 		name, size = "user-defined timestamp size, recyclable", recyclableHeader+length
 	default:
-		return nil
+		if typ <= typeRecyclableUserTSSize {
+			return nil
+		}
 	}
 	if size > len(r.buf) || binary.LittleEndian.Uint32(r.buf) != checksum(r.buf[typeAt:size]) {
 		return nil
+	}
+	if name == "" {
+		return base.UnknownTypef(r.path, off, "log record type %d", typ)
 	}
 	return base.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
 }

@@ -148,7 +148,7 @@ func TestReplay(t *testing.T) {
 			problems: "3:missing-wal 4:short-wal"},
 		{name: "a batch that does not decode",
 			files: map[string][]byte{"000004.log": f(putBatch(1, "a="),
-				append(putBatch(2, "b="), 0x1A), putBatch(3, "c="))},
+				append(putBatch(2, "b="), 0x41), putBatch(3, "c="))},
 			keys: "a@1", last: 1, problems: "4:unreadable-batch"},
 		{name: "a record too short for a batch",
 			files: map[string][]byte{"000004.log": f(putBatch(1, "a="), []byte("short"),
