@@ -29,3 +29,18 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/nightly ${{ matrix.stage }}
+
+  # Only here: it needs Go's database of vulnerabilities, and its verdict changes without a commit.
+  govulncheck:
+    runs-on: ubuntu-latest
+    container:
+      image: golang:1.26-bookworm
+    timeout-minutes: 30
+    env:
+      GOTOOLCHAIN: auto
+      GOFLAGS: -buildvcs=false
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/tikv-repair
