@@ -83,6 +83,7 @@ func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
 	next := advice.Say("to delete all records that do not decode: `mend --key all %D`",
 		s.Layout.Dir)
 	if mvcc.UnknownType(err) != 0 {
+		err = fmt.Errorf("%w: %w", err, base.ErrUnsupported)
 		next = advice.Say("a newer TiKV may have written it. To compare the replicas, check all " +
 			"stores: `check DIR…`")
 	}

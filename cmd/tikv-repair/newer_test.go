@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"hash/fnv"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -197,6 +199,68 @@ func TestNewerBlobFilesAreLeftAlone(t *testing.T) {
 	w.expectUnsupported("blob file has version 4", "/data", "recover /data", "mend /data")
 }
 
+// Without these files, a command cannot even begin.
+func TestNewerKeysAndPDAreLeftAlone(t *testing.T) {
+	const encrypted = " --master-key-file /master.key /data"
+	setVersion3 := func(b []byte) { b[0] = 3 }
+	for file, c := range map[string]struct {
+		fixture, args string
+		edit          func([]byte)
+	}{
+		"/data/file.dict": {"v857-encrypted", encrypted, setVersion3},
+		"/data/key.dict":  {"v857-encrypted", encrypted, setVersion3},
+		"/pd/member/snap/db": {"multi3-lost2", " --pd /pd" + threeStores, func(b []byte) {
+			for _, meta := range [][]byte{b[16:], b[4096+16:]} {
+				meta[4] = 3
+				sum := fnv.New64a()
+				sum.Write(meta[:56])
+				binary.LittleEndian.PutUint64(meta[56:], sum.Sum64())
+			}
+		}},
+	} {
+		t.Run(file, func(t *testing.T) {
+			w := withFixture(t, c.fixture)
+			w.editEach([]string{file}, c.edit)
+			dirs := strings.Fields(c.args)
+			store := dirs[len(dirs)-1]
+			before := w.filesIn(store, "")
+			for _, command := range []string{"check", "recover --yes"} {
+				w.run(2, command+c.args,
+					append([]string{"version 3", "a newer release"}, deletingAdvice...)...)
+			}
+			if after := w.filesIn(store, ""); !slices.Equal(after, before) { // such as a fence
+				t.Errorf("the store has the files %v", after)
+			}
+		})
+	}
+}
+
+func TestFilesOfANewerToolAreLeftAlone(t *testing.T) {
+	w := withFixture(t, "multi3-lost2")
+	raiseFormat := func(path string) {
+		hurt(t, w.mem, path, func(b []byte) []byte {
+			return regexp.MustCompile(`"format": ?\d`).ReplaceAll(b, []byte(`"format":9`))
+		})
+	}
+	w.run(0, "collect -o /report /store0")
+	w.run(0, "plan --failed-stores 4,5 -o /plan /report")
+	w.run(0, "recover --yes --failed-stores 4,5 /store0")
+	repairs, err := w.mem.List("/store0/tikv-repair")
+	w.must(err)
+	raiseFormat("/plan")
+	raiseFormat("/store0/tikv-repair/" + slices.Max(repairs) + "/journal.json")
+	before := fixtures.Tree(t, w.mem, "/", "nothing")
+	for _, line := range []string{"apply --yes --plan /plan /store1", "undo --yes /store0",
+		"discard --yes /store0"} {
+		var out bytes.Buffer
+		status := newApp(memEnv(w.mem, &out, &out)).Run(t.Context(), strings.Fields(line))
+		if status == 0 || !strings.Contains(out.String(), "format 9") {
+			t.Errorf("%s: status %d\n%s", line, status, &out)
+		}
+	}
+	fixtures.SameTree(t, "the files", fixtures.Tree(t, w.mem, "/", "nothing"), before)
+}
+
 func TestReadersGoOnBesideANewerFormat(t *testing.T) {
 	w := withFixture(t, "v857-power3")
 	rows := w.run(0, "scan --cf write --limit 50 /store0")
@@ -240,6 +304,10 @@ func TestNewerRecordTypesAreLeftAlone(t *testing.T) {
 			}
 			w.expectUnsupported(name+" of type 'X'", threeStores, "recover"+threeStores,
 				"mend --key all --other-store /store1 --other-store /store2 /store0")
+			if c.cf == "lock" { // reset searches for no damage, and meets the record itself
+				w.run(2, "reset --yes --safe-point 1 --to-ts 470610560755433477"+threeStores,
+					append([]string{"a newer TiKV may have"}, deletingAdvice...)...)
+			}
 			if c.n > 1 {
 				w.expectUnsupported(name, "/store0", "mend --key all /store0",
 					"recover --failed-stores 4,5 /store0")

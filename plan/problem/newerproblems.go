@@ -44,4 +44,4 @@ func (p *NewerRelease) Severity() Severity {
 	}
 	return Error
 }
-func (p *NewerRelease) Where() string { return atStore(p.Store) }
+func (*NewerRelease) Where() string { return "" } // the message begins with Source

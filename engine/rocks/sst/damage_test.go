@@ -169,6 +169,8 @@ func TestRefuses(t *testing.T) {
 			ReaderOptions{}, base.ErrUnsupported, "wide-column entity"},
 		{"native blob index", build(entries(kind(0x19, put("a", 1, ""))), 0, z, nil, nil),
 			ReaderOptions{}, base.ErrUnsupported, "BlobDB index"},
+		{"type of a newer RocksDB", build(entries(kind(0x1A, put("a", 1, ""))), 0, z, nil, nil),
+			ReaderOptions{}, base.ErrUnsupported, "record type 0x1a"},
 		{"range tombstone as a point", build(entries(rangeDel("a", "b", 1)), 0, z, nil, nil),
 			ReaderOptions{}, base.ErrCorrupt, "range tombstone among the point records"},
 		{"Xpress", build(good, CompressionXpress, z, nil, nil), ReaderOptions{},
