@@ -19,15 +19,23 @@ import (
 // makePlan sets d.plan. It returns errAgain if the stores must first be opened anew.
 func (d *driver) makePlan(ctx context.Context) error {
 	if d.mustFindT() {
-		if err := d.findConsistentT(ctx); err != nil {
+		if err := d.makeTrialPlan(ctx); err != nil {
 			return err
 		}
-		if err := d.repeatStepsWithT(ctx); err != nil {
+		if err := d.takeConsistentT(ctx); err != nil {
 			return err
 		}
 	}
 	if err := d.decide(ctx, d.options.Plan); err != nil {
 		return err
+	}
+	if d.hasFoundTLate() {
+		if err := d.takeConsistentT(ctx); err != nil {
+			return err
+		}
+		if err := d.decide(ctx, d.options.Plan); err != nil {
+			return err
+		}
 	}
 	// Two comparisons depend on the plan: that of the rows at T, if they are not compared yet, and
 	// that of the replicas that stay beside a deleted one. Each plans again if necessary.
@@ -46,21 +54,24 @@ func (d *driver) mustFindT() bool {
 	return d.options.Plan.Consistent && !foundByEarlierAttempt
 }
 
-// findConsistentT makes a trial plan only to learn T, and puts T into the planner's options.
-func (d *driver) findConsistentT(ctx context.Context) error {
+// makeTrialPlan makes a plan only to learn T.
+func (d *driver) makeTrialPlan(ctx context.Context) error {
 	d.options.Say("looking for the newest time at which no replica shows a lag")
 	trial := d.options.Plan
 	trial.Consistent, trial.FindsT = false, true // find the time, but plan no rewind to it
-	if err := d.decide(ctx, trial); err != nil {
-		return err
-	}
-	d.options.Plan = d.options.Plan.At(d.plan.Consistency)
-	return nil
+	return d.decide(ctx, trial)
 }
 
-// repeatStepsWithT repeats the earlier steps that depend on T. The stores were opened and examined
-// before T was known.
-func (d *driver) repeatStepsWithT(ctx context.Context) error {
+// hasFoundTLate tells whether the plan rewinds although the trial plan needed no T. The trial skips
+// the audit, which can refuse a replica, and leave one that lags.
+func (d *driver) hasFoundTLate() bool {
+	return !d.mode.fromFiles && d.options.Plan.ToTS == 0 && d.plan.ToTS != 0
+}
+
+// takeConsistentT puts the T of d.plan into the planner's options. It then repeats the steps
+// that depend on T: the stores were opened and examined before T was known.
+func (d *driver) takeConsistentT(ctx context.Context) error {
+	d.options.Plan = d.options.Plan.At(d.plan.Consistency)
 	if d.options.Plan.ToTS == 0 && d.mode.reading == agent.ReadStrict {
 		// Only a rewind would meet the damage that strict reading has not looked for.
 		d.options.expectsNoRewind, d.options.Plan.Found = true, nil
