@@ -34,7 +34,7 @@ const (
 	// otherRecord: a keeper has another record at the same timestamp, and no majority decides.
 	otherRecord
 	// mayBeDeleted: the rows are old enough for GC, and their table seems dropped, or their store
-	// is damaged and may have lost their deletion.
+	// may have lost their deletion.
 	mayBeDeleted
 )
 
@@ -74,9 +74,9 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 			byDoubt[d].add(rows)
 		}
 		seemsDropped := dropped || g.seemsDropped(space.table)
-		add(t.rows[lost], seemsDropped || g.isDamaged(c.from))
+		add(t.rows[lost], seemsDropped || g.mayLackDeletions(c))
 		if !dropped {
-			add(old, seemsDropped || g.isDamaged(c.from))
+			add(old, seemsDropped || g.mayLackDeletions(c))
 			add(partly, seemsDropped)
 		}
 		for d, rows := range byDoubt {
@@ -86,6 +86,13 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		}
 	}
 	return out, nil
+}
+
+// mayLackDeletions tells whether the store that loses the rows may have lost records itself: its
+// replica contradicts the majority, or the plan mends its files.
+func (g *guard) mayLackDeletions(c *comparison) bool {
+	isOutvoted := c.deleted != nil && g.outvoted[subject{c.from.StoreID, c.deleted.ID}]
+	return isOutvoted || g.isDamaged(c.from)
 }
 
 // isDamaged tells whether the plan mends files of a store.

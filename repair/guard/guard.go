@@ -112,6 +112,8 @@ type guard struct {
 	// knownLosses has the regions, stores and replicas whose loss is no news to the operator. Their
 	// deleted rows are only a warning.
 	knownLosses map[subject]bool
+	// outvoted are the replicas that contradict the majority of their region.
+	outvoted map[subject]bool
 	// tombstones are the replicas that the repair deletes.
 	tombstones map[subject]bool
 
@@ -144,7 +146,8 @@ type member struct {
 
 func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	g := &guard{Repair: r, memberByID: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
-		until: mvcc.MaxTS, knownLosses: map[subject]bool{}, tombstones: map[subject]bool{}}
+		until: mvcc.MaxTS, knownLosses: map[subject]bool{}, outvoted: map[subject]bool{},
+		tombstones: map[subject]bool{}}
 	if p := r.Plan; p != nil {
 		g.until = cmp.Or(p.ToTS, g.until)
 		for _, s := range p.Stores {

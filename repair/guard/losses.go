@@ -152,19 +152,23 @@ func (g *guard) isEmptiedByOperator(c *comparison) bool {
 
 // findKnownLosses fills g.knownLosses with the losses that the operator knows of, so that nobody
 // has to accept a loss twice. It takes them from the problems and from --recreate. It also marks
-// returned stores.
+// returned stores and outvoted replicas.
 //
 // An odd replica counts only if the operator has chosen the winner. If a majority has outvoted it,
 // nobody has agreed to lose its rows.
 func (g *guard) findKnownLosses() {
 	for _, p := range g.Problems {
 		var details struct {
-			Store  uint64 `json:"store_id"`
-			Region uint64 `json:"region_id"`
-			Winner uint64 `json:"winner_store_id"`
+			Store  uint64   `json:"store_id"`
+			Region uint64   `json:"region_id"`
+			Winner uint64   `json:"winner_store_id"`
+			Odd    []uint64 `json:"odd_store_ids"`
 		}
 		if err := json.Unmarshal(p.Details, &details); err != nil {
 			continue
+		}
+		for _, store := range details.Odd {
+			g.outvoted[subject{store, details.Region}] = details.Winner == 0
 		}
 		// A problem counts if it is an error, or if the operator has chosen a winner.
 		if p.Severity != problem.Error && details.Winner == 0 {
