@@ -255,7 +255,19 @@ func TestSeedsOfRowsThatAreNoGarbage(t *testing.T) {
 		"the same, and a value is missing":               "9000213",
 		"the table was dropped after the safe point":     "9000050",
 		"the same, and only hashes compare the replicas": "nolull:9000001/1",
+		"the same, and a majority lacks a row":           "nolull:9010422",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfReplicasThatLackOneRecord(t *testing.T) {
+	for name, seed := range map[string]string{
+		"a lost deletion uncovers an old row": "young:9010095/1,3",
+		"only the audit finds the lag":        "9010516",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
+func TestSeedsOfDestroyedRanges(t *testing.T) { simulatePinned(t, "nolull:9010765") }

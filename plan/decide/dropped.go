@@ -210,8 +210,10 @@ func (gc *gcCheck) addLoss(keys plan.Span, o *object, missing plan.Missing) {
 	missing.Cause, missing.Until = plan.LossCollected, gc.opt.ToTS
 	table := gc.tableNameOf(keys, o)
 	extent, indexSuffix := gc.extentOfLoss(keys, o)
+	// Without a schema, a destroyed range can cover several tables. Not each of them has lost rows.
+	isShared := o == nil && missing.Fate == plan.FateLost && extent.ManyTables()
 	gc.notes.losses = append(gc.notes.losses,
-		loss.Finding{Span: extent, Missing: missing, Name: table})
+		loss.Finding{Span: extent, Missing: missing, Name: table, Shared: isShared})
 	gc.lostNames = append(gc.lostNames, cmp.Or(table, loss.Keys(gc.Layout, keys))+indexSuffix)
 }
 

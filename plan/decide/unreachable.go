@@ -165,10 +165,13 @@ func (rv *review) askIDsInJobs() (ids []int64, answered bool) {
 	return plan.JoinSchemas(parts).JobIDs, answered
 }
 
-// findRecoverable returns the ids of the dropped tables that GC has not reached, if an earlier step
-// has read the schema.
+// findRecoverable returns the ids of the dropped tables that GC has not reached. It asks for the
+// schema only if replicas differ. Otherwise it takes the one that an earlier step has read, if any.
 func (rv *review) findRecoverable() []int64 {
 	schema := rv.schemas[rv.lastTS()]
+	if len(rv.opt.Examination.Differences) > 0 {
+		schema = rv.askSchema(rv.lastTS(), answerOptional)
+	}
 	if stated, _, _ := rv.StatedSafePoint(); len(schema.DroppedAfter(stated)) > 0 {
 		rv.askSafePointForGarbage()
 	}
