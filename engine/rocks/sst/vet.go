@@ -148,8 +148,10 @@ func (r *Reader) checkRecord(i int, user []byte, trailer uint64) error {
 			return e
 		}
 		if kind.MayBeNewer() {
-			return base.UnknownTypef(r.path, int64(r.index[i].h.off), "record type %#02x",
+			e := base.UnknownTypef(r.path, int64(r.index[i].h.off), "record type %#02x",
 				uint8(kind))
+			e.CF, e.Key = r.o.CF, bytes.Clone(user)
+			return e
 		}
 		why = fmt.Sprintf("no SST has records of type %#02x", uint8(kind))
 	}
