@@ -1,14 +1,8 @@
 package heal
 
 import (
-	"bytes"
-
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -92,37 +86,4 @@ func (h *Healing) seqsOfDamagedSSTs() map[uint64]seqRange {
 		}
 	}
 	return ssts
-}
-
-// addMissingPuts reads some log entries of a region, and adds the records that they put to the
-// view, if the view lacks them. It skips unreadable entries. The callback selects the
-// requests of an entry that count. addMissingPuts adds no lock, because an unreadable entry may
-// have deleted it again.
-func addMissingPuts(s *scan.Store, r scan.Region, entries plan.Indexes,
-	requests func(raftstate.Entry) []raftstate.Request) error {
-	first, _, ok, err := s.Raft.Bounds(r.ID)
-	if err != nil || !ok {
-		return base.IgnoreUnreadable(err)
-	}
-	ov := s.DB.NewOverlay()
-	defer ov.Close()
-	lower, upper := r.Bounds()
-	return raftlog.Readable(s.Raft, r.ID, max(entries.First, first), entries.Last+1, s.Met,
-		func(e raftstate.Entry) error {
-			for _, q := range requests(e) {
-				key := append([]byte{mvcc.DataPrefix}, q.Key...)
-				if q.Op != raftstate.OpPut || q.CF == scan.CFLock ||
-					bytes.Compare(key, lower) < 0 || bytes.Compare(key, upper) >= 0 {
-					continue
-				}
-				_, _, there, err := s.DB.CF(q.CF).Get(key)
-				if err == nil && !there {
-					err = ov.Add(q.CF, ikey.KindPut, key, bytes.Clone(q.Value))
-				}
-				if err = base.IgnoreUnreadable(err); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
 }

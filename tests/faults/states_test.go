@@ -208,3 +208,14 @@ func TestGuessSkipsNoCommit(t *testing.T) {
 		t.Errorf("the lock %X is left beside it", lock)
 	}
 }
+
+// All apply states of a store are lost, so the repair repeats its logs. Entry 485 of region 8 puts
+// two values, and entry 486 rolls them back: they must stay deleted.
+func TestLostApplyStateBringsNoDeletedRecordBack(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "single-titan", "rows-flushed")
+	s := store{t, c.mem, "/store0"}
+	const regionRecords = "/store0/db/000072.sst"
+	s.write(regionRecords, s.read(regionRecords)[:48])
+	must(t, c.repairs(c.mem, operator{dirs: c.dirs}))
+}
