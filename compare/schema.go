@@ -102,7 +102,11 @@ func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool
 	}
 	user := userKey(mode, dbKey)
 	dated, isDated := s.(datedSchema)
-	return s.Dropped(user) && !(isDated && dated.Recoverable(user, c.gcHorizon()))
+	if !isDated || !s.Dropped(user) {
+		return s.Dropped(user)
+	}
+	// A stale safe point leaves the horizon unknown, but GC has come at least that far.
+	return !dated.Recoverable(user, c.options.SafePoint) || !dated.Recoverable(user, c.gcHorizon())
 }
 
 // isDropped tells whether to ignore the key of a ballot, because GC may have deleted it with its

@@ -18,8 +18,13 @@ import (
 // has replaced its last definition, or mvcc.MaxTS.
 type Mentions map[owner]mvcc.TS
 
-// owner has the ids with which a key begins. index is 0 for rows.
-type owner struct{ table, index int64 }
+// owner has the ids with which a key begins.
+type owner struct {
+	table, index int64
+	isIndex      bool // otherwise the key is that of a row
+}
+
+func indexOf(table, index int64) owner { return owner{table, index, true} }
 
 // anyIndex stands for all indexes of a table that a job mentions.
 const anyIndex = -1
@@ -33,7 +38,7 @@ func (m Mentions) AddTable(t Table, until mvcc.TS) error {
 	for _, part := range append(o.Parts, Part{ID: t.ID}) {
 		m.note(owner{table: part.ID}, until)
 		for _, index := range o.Indexes {
-			m.note(owner{part.ID, index}, until)
+			m.note(indexOf(part.ID, index), until)
 		}
 	}
 	return err
@@ -44,7 +49,7 @@ func (m Mentions) AddJob(key, value []byte) error {
 	ids, err := JobIDs(key, value)
 	for _, id := range ids {
 		m.note(owner{table: id}, mvcc.MaxTS)
-		m.note(owner{id, anyIndex}, mvcc.MaxTS)
+		m.note(indexOf(id, anyIndex), mvcc.MaxTS)
 	}
 	return err
 }
@@ -57,7 +62,7 @@ func (m Mentions) Until(user []byte) mvcc.TS {
 	case k.TableID == 0 || k.KeyspaceID != nil:
 		return mvcc.MaxTS
 	case k.Kind == mvcc.KeyIndex:
-		return max(m[owner{k.TableID, k.IndexID}], m[owner{k.TableID, anyIndex}])
+		return max(m[indexOf(k.TableID, k.IndexID)], m[indexOf(k.TableID, anyIndex)])
 	}
 	return m[owner{table: k.TableID}]
 }
