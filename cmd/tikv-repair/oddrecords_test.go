@@ -171,16 +171,19 @@ func TestUndecodableRawValues(t *testing.T) {
 func TestUndecodableRegionRecords(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
-	keys := [][]byte{raftstate.RegionStateKey(8), raftstate.ApplyStateKey(8),
-		raftstate.SnapshotRaftStateKey(8)}
+	advised := map[string]string{
+		string(raftstate.RegionStateKey(8)):       "mend /store0",
+		string(raftstate.ApplyStateKey(8)):        "mend --other-replicas=whole /store0",
+		string(raftstate.SnapshotRaftStateKey(8)): "mend /store0",
+	}
 	commands := [][]string{{"recover", "--yes", "/store0", "/store1", "/store2"},
 		{"mend", "--yes", "--other-replicas=whole", "/store0"}}
-	for _, key := range fixtures.Some(1, keys) {
+	for key, mend := range advised {
 		for _, command := range commands {
 			mem := withRecords(t, "multi3-lost2", "/store0",
-				plan.Record{CF: "raft", Key: key, Value: []byte{0xFF}})
+				plan.Record{CF: "raft", Key: []byte(key), Value: []byte{0xFF}})
 			advice, _ := runOn(t, mem, 1, "check", "--quick", "/store0")
-			contains(t, advice, "tikv-repair mend /store0")
+			contains(t, advice, "tikv-repair "+mend)
 			runOn(t, mem, 0, command...)
 			runOn(t, mem, 0, "check", "--quick", "/store0", "/store1", "/store2")
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -120,7 +121,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 	seen, writes := map[string]bool{}, false
 	for i := range 2 * len(calls) {
 		name := calls[i/2].Name
-		fence := strings.HasSuffix(name, "/fence")
+		fence := isFence(calls[i/2])
 		// Until the first fence, one cut stands for all calls of its kind.
 		if writes = writes || fence; !writes && seen[name] ||
 			fixtures.Sampled() && (!fence || seen[name] || i%2 == 0) && !fixtures.Takes(i, 23) {
@@ -130,7 +131,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		var out strings.Builder
 		n := &hosts.Net{CutAt: i/2 + 1, CutAfter: i%2 == 1}
 		far, status := run(n, &out)
-		_, cut := n.Wait()
+		made, cut := n.Wait()
 		if cut == nil {
 			continue // a call that the first run has made beside another one
 		}
@@ -151,7 +152,8 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",
 				cut.Name, i, status, old, repaired, fenced, &out)
 		}
-		if !writes {
+		// Hosts work side by side, so one may get its fence while an earlier call of another is cut.
+		if !writes && !slices.ContainsFunc(made, isFence) {
 			if now, _ := c.state(from); !maps.Equal(free, now) {
 				t.Fatalf("the cut at %s (%d) has changed a store", cut.Name, i)
 			}
@@ -220,3 +222,5 @@ func TestResumeOnHosts(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func isFence(c hosts.Call) bool { return strings.HasSuffix(c.Name, "/fence") }

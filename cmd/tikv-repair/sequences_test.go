@@ -112,7 +112,8 @@ func (e *explorer) all() string { return " " + strings.Join(e.stores, " ") }
 
 var (
 	nextCommand = regexp.MustCompile(`(?s)\nNext.*?\n +tikv-repair ([^\n]+)`)
-	settled     = regexp.MustCompile(`Result: (no repair was done|the repair of .* is (done|undone)\.)`)
+	settled     = regexp.MustCompile(`Result: (no repair was done|the repair of .* is (done|undone)\.|` +
+		`\S+ is undone, and the earlier \S+ stays\.)`)
 )
 
 // judge checks the invariants in a world. It returns false if it has seen such a world before.
@@ -220,6 +221,11 @@ func (e *explorer) explore(far *vfs.MemFS) {
 		e.Fatal(out)
 	}
 	e.old, e.repaired, e.seen = e.look(before).contents, e.look(after).contents, map[string]bool{}
+	// The repair is settled, too, if a later command was taken back.
+	cleaned, _, _ := e.run(after, new(hosts.Net), "clean"+e.all())
+	uncleaned, _, out := e.run(cleaned, new(hosts.Net), "undo"+e.all())
+	contains(e.T, out, "is undone, and the earlier")
+	e.judge(uncleaned, out)
 	worlds := slices.Concat(e.cuts(before, e.repair+e.all()),
 		e.cuts(after, "undo"+e.all()+" "+sequencePD), e.cuts(after, "undo "+e.stores[0]))
 	cut := len(worlds)
