@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -131,10 +131,22 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	return c, nil
 }
 
-func describeStore(r *check.CheckResult) checkedStore {
-	c := checkedStore{CheckResult: r, Findings: problem.Describe(r.Problems)}
-	if len(r.Problems) > 0 {
-		c.Worst = r.Worst().String()
+// retryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
+// store until it crashes. So read is then repeated for a while, as long as it finds the store in
+// use.
+func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
+	const pause, attempts = 500 * time.Millisecond, 40
+	err := read()
+	for i := 1; restarts && i < attempts; i++ {
+		if !errors.Is(err, base.ErrInUse) || errors.Is(err, base.ErrOtherRun) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return base.Interrupted(ctx)
+		case <-time.After(pause):
+		}
+		err = read()
 	}
-	return c
+	return err
 }

@@ -1,87 +1,42 @@
 package look
 
 import (
+	"cmp"
 	"context"
-	"slices"
+	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// This file finds the flags of the recover that check suggests, by trial. It rehearses the command:
-// it makes a dry run that prints nothing. If the rehearsal asks for a flag, such as --raft-lost, it
-// adds that flag and rehearses again. Package choice then decides for or against a rewind.
-
-// recoverRehearsal is a command line of recover for the usable stores, and its rehearsal.
-type recoverRehearsal struct {
-	raftLost bool // --raft-lost
-	// dirWithoutID is a store that cannot tell its id, and possibleIdentities are the stores that
-	// it can be. guessIdentity sets both.
-	dirWithoutID       string
-	possibleIdentities []MissingStore
-	// storeID and clusterID are the flags of these names; 0: the command lacks them.
-	storeID, clusterID uint64
-	// onlyPlan stops the rehearsal as soon as it has a plan. That is faster, but misses the
-	// refusals of the later steps.
-	onlyPlan bool
-	// planWithoutRewind is the plan of the rehearsal without a rewind; nil if that has made none.
-	planWithoutRewind *plan.Plan
-	// Choice is the advised one. others are shown before it.
-	choice.Choice
-	others []choice.Choice
+// rehearser implements verdict.Rehearser for one run of check. It turns each command line into the
+// options of a dry run that prints nothing.
+type rehearser struct {
+	*App
+	ctx context.Context
+	run *checkRun
 }
 
-// findRecoverCommand returns the recover to suggest, and the other choices. On the way, it may move
-// directories from c.usable to c.unusable, and change c.missing.
-func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehearsal {
-	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
-	// One without a quorum needs a repair, so a rehearsal that ends at the plan would be repeated.
-	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum}
-	for changed := true; changed; changed = c.adjust(r) {
-		r.Rehearsal = a.rehearseRecover(ctx, c, r, choice.Trial{Kind: choice.KeepAll})
+func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
+	o := r.newOptions(agent.CommandRecover, &out, args.Forced())
+	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
+	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
+	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
+	if args.PD != nil {
+		o.PD = []*plan.PDReport{report.FromPD(args.PD, r.Version)}
 	}
-	facts := choice.Facts{Plain: r.Rehearsal, OnlyPlanned: r.onlyPlan, MayLag: len(c.missing) > 0,
-		Repaired: c.lastRepair.Phase == backup.InService || c.awaitsResume()}
-	r.planWithoutRewind, r.onlyPlan = r.Plan, false
-	r.choose(facts, func(t choice.Trial) choice.Rehearsal {
-		return a.rehearseRecover(ctx, c, r, t)
-	})
-	return r
-}
-
-// choose sets the advised choice, and the others.
-func (r *recoverRehearsal) choose(f choice.Facts, rehearse func(choice.Trial) choice.Rehearsal) {
-	all := choice.Decide(f, rehearse)
-	r.others, r.Choice = all[:len(all)-1], all[len(all)-1]
-}
-
-// choices returns all choices, the advised one last.
-func (r *recoverRehearsal) choices() []choice.Choice {
-	return append(slices.Clip(r.others), r.Choice)
-}
-
-func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
-
-// rehearseRecover rehearses one command line.
-func (a *App) rehearseRecover(ctx context.Context, c *checkRun,
-	r *recoverRehearsal, t choice.Trial) (out choice.Rehearsal) {
-	o := a.rehearsalOptions(c, "recover", &out, t.Forced()...)
-	o.RaftLost, o.Plan.Consistent, o.Plan.ToTS = r.raftLost, t.Kind == choice.Consistent, t.T
-	o.StoreID, o.ClusterID = r.storeID, r.clusterID
-	c.deployment.Live.standInForPD(&o.Plan)
-	o.Quick, o.Rehearsal.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
-	for _, m := range c.missing {
-		if m.ID != 0 {
-			o.Plan.FailedStores = append(o.Plan.FailedStores, m.ID)
-		}
-	}
-	stores := a.AtAll(a.TryReach(c.usableDirs()))
-	defer closeLocal(stores)
-	out.Err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
-		res, err := repair.Cluster(ctx, stores, o)
+	out.Err = r.tryOn(args.Dirs, func(stores []ask.Store) error {
+		res, err := repair.Cluster(r.ctx, stores, o)
 		if res != nil && res.DoneBefore { // the driver then makes no plan
 			out.Plan = &plan.Plan{Final: true}
 		}
@@ -90,19 +45,69 @@ func (a *App) rehearseRecover(ctx context.Context, c *checkRun,
 	return out
 }
 
-// rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
-// sign of damage, or the command will have --quick.
-func (c *checkRun) rehearsesQuickly() bool {
-	if c.options.Quick {
-		return true
-	}
-	return len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
+func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
+	o := r.newOptions(agent.CommandMend, &out, nil)
+	o.RaftLost = raftLost
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
+		_, err := repair.Mend(r.ctx, stores[0], nil, how, o)
+		return err
+	})
+	return out
 }
 
-// mayBeLostRecord tells whether a problem names raft records of a region that has no region record
-// (State is ""). They may be harmless leftovers, or damage may have destroyed the region record. A
-// single store cannot tell, so it only warns. The planner can, from the other replicas.
-func mayBeLostRecord(p problem.Problem) bool {
-	leftover, ok := problem.Facts(p).(*problem.RegionLeftover)
-	return ok && leftover.State == ""
+func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
+	o := region.Options{Command: region.Tombstone, Args: region.Args{Regions: regions},
+		DryRun: true, Now: r.Now(), Version: r.Version,
+		Preview: func(res *agent.Result) { setRefusals(&out, res.Problems, nil) }}
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
+		_, err := region.Edit(r.ctx, stores[0], o)
+		return err
+	})
+	return out
 }
+
+// tryOn makes a dry run on some stores.
+func (r rehearser) tryOn(dirs []string, dryRun func([]ask.Store) error) error {
+	stores := r.AtAll(r.TryReach(dirs))
+	defer closeLocal(stores)
+	return retryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
+}
+
+// newOptions returns the options of a rehearsal that writes its preview into out. forced are the
+// problems that the command accepts.
+func (r rehearser) newOptions(command string, out *choice.Rehearsal,
+	forced []string) repair.ClusterOptions {
+	planner := plan.Options{PlanID: command + "-rehearsal", Tool: r.Version,
+		SafePoint: r.run.options.SafePoint, Forced: forced}
+	// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
+	// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.
+	if live := r.Nodes.Live; live != nil && live.PDRuns {
+		planner.Forced = append(forced, new(problem.UnknownSafePoint).Name())
+		if live.PD != nil {
+			planner.TiFlashStores = pdstate.TiFlashIDs(live.PD.Stores)
+		}
+	}
+	return repair.ClusterOptions{Command: command, DryRun: true, Plan: planner,
+		Rehearsal: &repair.Rehearsal{Patience: r.patience()},
+		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
+		Version: r.Version, DeletedRows: receipt.Options{FS: r.FS, Dirs: r.OutputDirs},
+		Show: func(s *repair.Summary) {
+			out.Plan = s.Plan
+			setRefusals(out, preview.Problems(s), planner.Forced)
+		}}
+}
+
+// setRefusals notes those of a preview's problems with which the command would refuse.
+func setRefusals(out *choice.Rehearsal, all []problem.JSON, forced []string) {
+	run := preview.Run{Accepted: map[string]bool{}}
+	for _, name := range forced {
+		run.Accepted[name] = true
+	}
+	out.Refusals = run.Blocking(all)
+	out.Announced = preview.FirstOfEachName(out.Refusals)
+	out.MissingStores = preview.MissingStores(out.Refusals)
+}
+
+// patience is how long one step of check may read data before a command is suggested. A rehearsal
+// ends with repair.ErrTooLong before a step that would take longer.
+func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }

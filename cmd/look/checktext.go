@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -14,7 +15,7 @@ import (
 
 // This file prints the result of check for people. From top to bottom, the output has a title, the
 // problems, a table of the directories, the skipped checks, the amounts read, the next step, and
-// the verdict. Most problems belong to one directory. Those in checkRun.crossCheck come from
+// the verdict. Most problems belong to one directory. Those in Verdict.Between come from
 // comparing directories.
 //
 // The output should fit on one screen. So long lists are written twice: shortened into Doc.Brief,
@@ -30,61 +31,13 @@ const (
 	skippedShown  = 2  // checks that were not made
 )
 
-// checkedDir is one directory in the text of check.
-type checkedDir struct {
-	dir, role string
-	problems  []problem.Problem
-	more      map[string]uint64 // problems that are only counted, by name
-	failed    bool              // the directory could not be checked
-}
+var markOfGrade = map[verdict.Grade]console.Mark{verdict.Sound: console.OK,
+	verdict.Doubtful: console.Warning, verdict.Broken: console.Failed}
 
-// checkedDirs lists the stores, PD, and the directories that could not be checked.
-func (c *checkRun) checkedDirs() (out []checkedDir) {
-	for _, s := range c.Stores {
-		role := "a store whose id cannot be read"
-		if s.StoreID != 0 {
-			role = fmt.Sprintf("store %d", s.StoreID)
-		}
-		out = append(out, checkedDir{dir: s.Dir, role: role, problems: s.Problems, more: s.More})
-	}
-	for _, p := range c.PD {
-		out = append(out, checkedDir{dir: p.Dir, role: "PD", problems: p.Problems})
-	}
-	for _, f := range c.Failed {
-		// A link can break after its directory has sent some problems.
-		if i := slices.IndexFunc(out, func(d checkedDir) bool { return d.dir == f.Dir }); i >= 0 {
-			out[i].failed = true
-		} else {
-			out = append(out, checkedDir{dir: f.Dir, failed: true})
-		}
-	}
-	return out
-}
-
-// count returns the number of errors and of warnings. It includes the problems in d.more, of which
-// only the name and the number are known. These get the severity of the last listed problem with
-// the same name.
-func (d checkedDir) count() (errors, warnings uint64) {
-	more := maps.Clone(d.more)
-	for _, p := range slices.Backward(d.problems) {
-		n := 1 + more[p.Name()]
-		delete(more, p.Name())
-		switch {
-		case isError(p):
-			errors += n
-		case p.Severity() == problem.Warning:
-			warnings += n
-		}
-	}
-	return errors, warnings
-}
-
-func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
-
-// doc returns the result for people. next is the one next step.
-func (c *checkRun) doc(next nextStep) *console.Doc {
+// doc returns a verdict for people.
+func (c *checkRun) doc(v *verdict.Verdict) *console.Doc {
 	// Build the part below the problems first, because the problems get only the remaining lines.
-	d, dirs := new(console.Doc), c.checkedDirs()
+	d, dirs := new(console.Doc), v.Dirs
 	if len(dirs) > 1 {
 		d.Gap()
 		const onlyTroubled, all = false, true
@@ -92,17 +45,17 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 		addDirTable(d.Verbose(), dirs, all)
 	}
 	d.Gap()
-	SomeLines(d, skippedShown, c.notChecked())
+	d.List(len(v.NotChecked), skippedShown,
+		func(d *console.Doc, i int) { d.Line("Not checked: %s", v.NotChecked[i]) })
 	c.addReadCounts(d)
 	d.Gap()
-	if next.text != nil {
+	if v.Next.Text != nil {
 		section := d.Section("Next")
-		Steps(section, next.text)
-		section.Append(RestartDoc(next.steps))
+		Steps(section, v.Next.Text)
+		section.Append(RestartDoc(v.Next.Steps))
 	}
 	d.Gap()
-	mark, verdict := c.verdict()
-	d.Verdict(mark, "Result: %s.", verdict)
+	d.Verdict(markOfGrade[v.Grade], "Result: %s.", v.Summary)
 	// The title, two empty lines and the count of the hidden problems also need room.
 	const reservedLines = 5
 	screen := new(console.Doc)
@@ -112,7 +65,7 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 	// If the output is still too long, the renderer calls this function again with less room, from
 	// console.Roomy down to 0.
 	screen.Fit(func(d *console.Doc, room int) {
-		c.addProblems(d, dirs, next, lines*room/console.Roomy)
+		addCheckProblems(d, v, lines*room/console.Roomy)
 	})
 	screen.Append(d)
 	return screen
@@ -120,7 +73,7 @@ func (c *checkRun) doc(next nextStep) *console.Doc {
 
 func lineCount(d *console.Doc) int { return strings.Count(d.String(), "\n") }
 
-func (c *checkRun) addTitle(d *console.Doc, dirs []checkedDir) {
+func (c *checkRun) addTitle(d *console.Doc, dirs []verdict.Dir) {
 	clusters := map[uint64]bool{}
 	for _, s := range c.Stores {
 		clusters[s.ClusterID] = true
@@ -134,31 +87,31 @@ func (c *checkRun) addTitle(d *console.Doc, dirs []checkedDir) {
 		of = fmt.Sprintf(" of cluster %d", ids[0])
 	}
 	if len(dirs) == 1 {
-		d.Title("Check %s: %s%s", dirs[0].dir, dirs[0].role, of)
+		d.Title("Check %s: %s%s", dirs[0].Path, dirs[0].Role, of)
 	} else {
 		d.Title("Check %d directories%s", len(dirs), of)
 	}
 }
 
-// addProblems prints the problems of all directories as one list, the worst first.
-func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep, lines int) {
-	// all is the list for --verbose. short lacks repetitions, and the advice that next replaces.
+// addCheckProblems prints the problems of all directories as one list, the worst first.
+func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
+	// all is the list for --verbose. short lacks repetitions, and the advice that v.Next replaces.
 	// more counts the problems that are not listed, by name.
 	var all, short []problem.JSON
 	more := map[string]uint64{}
-	for _, dir := range append(dirs, checkedDir{problems: c.crossCheck.Problems,
-		more: c.crossCheck.More}) {
-		for i, entry := range problem.Describe(dir.problems) {
-			if len(dirs) > 1 && !strings.Contains(entry.Where, dir.dir) {
-				entry.Where = strings.TrimSuffix(dir.dir+", "+entry.Where, ", ")
+	between := verdict.Dir{Problems: v.Between.Problems, More: v.Between.More}
+	for _, dir := range append(v.Dirs, between) {
+		for i, entry := range problem.Describe(dir.Problems) {
+			if len(v.Dirs) > 1 && !strings.Contains(entry.Where, dir.Path) {
+				entry.Where = strings.TrimSuffix(dir.Path+", "+entry.Where, ", ")
 			}
 			if entry.Advice != nil {
-				entry.Advice = c.fillInDirs(entry.Advice, dir.dir)
+				entry.Advice = v.FillInDirs(entry.Advice, dir.Path)
 				entry.Next = entry.Advice.String()
 			}
 			all = append(all, entry)
 			// If the next step at the end of the output solves the problem, omit its own advice.
-			if next.covers != nil && next.covers(dir.problems[i]) {
+			if v.Next.Covers(dir.Problems[i]) {
 				entry.Next, entry.Advice = "", nil
 			}
 			// Skip repetitions: two damaged places of one file can have the same short text.
@@ -168,7 +121,7 @@ func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep,
 				short = append(short, entry)
 			}
 		}
-		for name, n := range dir.more {
+		for name, n := range dir.More {
 			more[name] += n
 		}
 	}
@@ -244,10 +197,10 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 
 // addDirTable lists the directories, those with errors first. Unless all is set, it leaves out
 // those without errors and warnings.
-func addDirTable(d *console.Doc, dirs []checkedDir, all bool) {
-	weight := func(dir checkedDir) int {
-		switch errors, warnings := dir.count(); {
-		case errors > 0 || dir.failed:
+func addDirTable(d *console.Doc, dirs []verdict.Dir, all bool) {
+	weight := func(dir verdict.Dir) int {
+		switch errors, warnings := dir.Count(); {
+		case errors > 0 || dir.Failed:
 			return 2
 		case warnings > 0:
 			return 1
@@ -256,39 +209,15 @@ func addDirTable(d *console.Doc, dirs []checkedDir, all bool) {
 	}
 	t := d.Table("directory", "is", "errors", "warnings").Right(2, 3)
 	t.Limit = dirsShown
-	for _, dir := range slices.SortedStableFunc(slices.Values(dirs), func(a, b checkedDir) int {
+	for _, dir := range slices.SortedStableFunc(slices.Values(dirs), func(a, b verdict.Dir) int {
 		return weight(b) - weight(a)
 	}) {
-		if errors, warnings := dir.count(); dir.failed {
-			t.Add(dir.dir, "not checked")
+		if errors, warnings := dir.Count(); dir.Failed {
+			t.Add(dir.Path, "not checked")
 		} else if all || errors+warnings > 0 {
-			t.Add(dir.dir, dir.role, errors, warnings)
+			t.Add(dir.Path, dir.Role, errors, warnings)
 		}
 	}
-}
-
-// notChecked returns the checks that were not made, each once.
-func (c *checkRun) notChecked() (out []string) {
-	var order []string
-	dirs := map[string][]string{}
-	for _, s := range c.Stores {
-		for _, n := range s.NotChecked {
-			if dirs[n] == nil {
-				order = append(order, n)
-			}
-			dirs[n] = append(dirs[n], s.Dir)
-		}
-	}
-	for _, n := range order {
-		if len(dirs[n]) < len(c.Stores) {
-			n += " (" + SomeDirs(dirs[n]) + ")"
-		}
-		out = append(out, "Not checked: "+n)
-	}
-	for _, n := range c.crossCheck.NotChecked {
-		out = append(out, "Not checked: "+n)
-	}
-	return out
 }
 
 // addReadCounts says how much was read, of all stores together.
@@ -331,7 +260,7 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 	add(n.Values, "value", "values")
 	add(n.Locks, "lock", "locks")
 	add(n.LogEntries, "log entry", "log entries")
-	if c.options.Checksums && c.hasRunningStore() {
+	if c.options.Checksums && c.HasRunningStore() {
 		parts = append(parts, "the write-ahead logs")
 	} else if c.options.Checksums && len(c.Stores) > 0 {
 		parts = append(parts, "the write-ahead logs and the raft logs")
@@ -349,85 +278,4 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 		d.Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.", console.Bytes(uint64(v.Bytes)),
 			v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
 	}
-}
-
-// verdict sums up all directories in one sentence.
-func (c *checkRun) verdict() (console.Mark, string) {
-	var warnings uint64
-	var withErrors, fenced, problems int
-	for _, dir := range append(c.checkedDirs(), checkedDir{problems: c.crossCheck.Problems}) {
-		_, w := dir.count()
-		warnings, problems = warnings+w, problems+len(dir.problems)
-	}
-	for _, s := range c.Stores {
-		if s.CheckResult.Worst() > problem.Warning {
-			withErrors++
-		} else if slices.ContainsFunc(s.Problems, hasType[*problem.Fenced]) {
-			fenced++
-		}
-	}
-	// Bad news comes first, and all of it is said.
-	var bad []string
-	say := func(applies bool, format string, args ...any) {
-		if applies {
-			bad = append(bad, fmt.Sprintf(format, args...))
-		}
-	}
-	stores := func(n int) string { return Stores(n, len(c.Stores)) }
-	// release is the TiKV release that the operator wants to start (--for), or "". c.State is set
-	// only if the last repair is unfinished, or undone on only some stores.
-	release := ""
-	if len(c.Stores) > 0 {
-		release = c.Stores[0].Release
-	}
-	say(c.State != nil, "%s: start no TiKV", c.State)
-	say(withErrors > 0 && release == "", "errors in %s", stores(withErrors))
-	say(withErrors > 0 && release != "",
-		"errors in %s: do not start TiKV %s", stores(withErrors), release)
-	cannotStart := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
-	say(len(cannotStart) > 0, "%s of PD cannot start",
-		share(len(cannotStart), len(c.PD), "this member", "members"))
-	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
-		"each directory alone has no errors, but they do not fit together")
-	say(len(bad) == 0 && c.asksForUnknownLine(),
-		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
-		stores(len(c.Stores)))
-	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed),
-		len(c.givenDirs))
-	// A fence alone is only a warning, so the mark is chosen before the fence is added.
-	mark := console.Failed
-	if len(bad) == 0 {
-		mark = console.Warning
-	}
-	say(fenced > 0 && c.State == nil, "TiKV cannot start on %s, because a repair is unfinished", stores(fenced))
-	if len(bad) > 0 {
-		return mark, strings.Join(bad, "; ")
-	}
-	// No directory has an error. Say how far that result can be trusted.
-	good := "no errors"
-	switch {
-	case c.noQuorum:
-		return console.Warning, "some regions have no quorum without the missing stores"
-	case len(c.missing) > 0 || c.deployment.Gone.Members > 0 || c.lacksMajorityOfPDDirs():
-		return console.Warning, "no errors, but not all servers were checked"
-	case release != "":
-		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))
-	case problems == 0 && c.options.Checksums:
-		return console.OK, "every checksum is right"
-	case problems == 0:
-		good = "everything is sound"
-	}
-	switch {
-	case warnings > 0:
-		return console.Warning, good + ", but read " + text.Plural(warnings, "warning", "warnings")
-	case release != "" || len(c.notChecked()) > 0:
-		good += ", as far as it was checked"
-	}
-	return console.OK, good
-}
-
-// hasType tells whether a problem has this type.
-func hasType[P problem.Problem](p problem.Problem) bool {
-	_, ok := problem.Facts(p).(P)
-	return ok
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 
 	"github.com/spf13/cobra"
@@ -166,7 +167,7 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 	next := advice.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)
 	for i, store := range slices.Sorted(maps.Keys(wrong)) {
 		step := advice.Say("`tombstone --regions %s %D`",
-			strings.Join(formatIDs(wrong[store]), ","), dirs[store])
+			strings.Join(verdict.FormatIDs(wrong[store]), ","), dirs[store])
 		if i == 0 {
 			step = advice.Say("otherwise: %s", step)
 		}

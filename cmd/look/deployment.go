@@ -9,10 +9,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file describes the cluster of --tiup or --kube to the commands that look.
+
+// The types that describe a deployment.
+type (
+	Nodes        = verdict.Nodes
+	Gone         = verdict.Gone
+	MissingStore = verdict.MissingStore
+	Live         = verdict.Live
+)
+
+// The reasons why a node is gone.
+const (
+	NoData   = nodestate.NoData
+	NoAnswer = nodestate.NoAnswer
+)
 
 // init makes each directory answer the questions of package target.
 func init() {
@@ -33,7 +48,7 @@ func init() {
 // UseDeployment sets a.Nodes from the nodes that t has selected.
 func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	stores := t.Remaining(deploy.TiKV)
-	a.Nodes = Nodes{cluster: t, Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
+	a.Nodes = Nodes{Cluster: t, Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
 		IDs: map[string]string{}, Gone: describeGone(ctx, t),
 		Excluded:     len(t.States.In(nodestate.Excluded).Of(deploy.TiKV)) > 0,
 		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}

@@ -23,11 +23,11 @@ func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compa
 	return o
 }
 
-// checkReplicas adds the problems of the examination to crossCheck. The stores have computed the
-// checksums of their replicas during their own check.
-func (a *App) checkReplicas(ctx context.Context, c *checkRun, crossCheck *check.Together) error {
+// checkReplicas sets c.Replicas. The stores have computed the checksums
+// of their replicas during their own check.
+func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 	dirs := c.comparableDirs()
-	if len(dirs) < 2 {
+	if len(dirs) < 2 || !c.ComparesReplicas() {
 		return nil
 	}
 	o := c.compareOptions
@@ -42,13 +42,12 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun, crossCheck *check.
 		if err != nil {
 			return err
 		}
-		crossCheck.Add(r.Problems()...)
+		c.Replicas.Problems = r.Problems()
 		c.coverage = r.Coverage()
 		return nil
 	})
 	if err != nil && !errors.Is(err, base.ErrInterrupted) {
-		crossCheck.NotChecked = append(crossCheck.NotChecked,
-			"whether the replicas are equal: "+base.Reason(err))
+		c.Replicas.NotChecked = []string{"whether the replicas are equal: " + base.Reason(err)}
 		return nil
 	}
 	return err
@@ -72,5 +71,5 @@ func (c *checkRun) comparableDirs() []string {
 // have deleted these commits, so the last repair records the fact in OldPD.
 func (c *checkRun) mayGCBePastSafePoint() bool {
 	isSafePointFromPD := c.options.SafePoint == 0 // the operator has stated none
-	return isSafePointFromPD && c.lastRepair.OldPD
+	return isSafePointFromPD && c.LastRepair.OldPD
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -45,17 +46,29 @@ func dirOf(store uint64) string { return fmt.Sprintf("/data/my tikv-%d", store) 
 func checked30(change func(r *check.CheckResult)) *checkRun {
 	c := new(checkRun)
 	for id := uint64(1); id <= 30; id++ {
-		r := &check.CheckResult{Dir: dirOf(id), ClusterID: 7, StoreID: id,
-			Counts: check.CheckCounts{Regions: 4000, Files: 9000, BlobFiles: 70, Snapshots: 3,
-				Writes: 1e9, Values: 1e8, Locks: 100, LogEntries: 1e6}}
+		r := check.OfRegions(dirOf(id), raftstate.StoreIdent{ClusterID: 7, StoreID: id}, nil, nil)
+		r.Counts = check.CheckCounts{Regions: 4000, Files: 9000, BlobFiles: 70, Snapshots: 3,
+			Writes: 1e9, Values: 1e8, Locks: 100, LogEntries: 1e6}
 		change(r)
 		problem.Sort(r.Problems)
-		c.Stores, c.storeDirs = append(c.Stores, checkedStore{CheckResult: r}),
-			append(c.storeDirs, r.Dir)
+		c.Stores, c.StoreDirs = append(c.Stores, r), append(c.StoreDirs, r.Dir)
 	}
-	c.givenDirs, c.options.Joined = c.storeDirs, true
-	c.flagsSharedWith = func(string) []advice.Arg { return nil }
+	c.GivenDirs = c.StoreDirs
+	c.FlagsSharedWith = func(string) []advice.Arg { return nil }
 	return c
+}
+
+// tooLong gives up each rehearsal of recover.
+type tooLong struct{ verdict.Rehearser }
+
+func (tooLong) Recover(verdict.RecoverArgs) choice.Rehearsal { return choice.UnknownOutcome() }
+
+func decidedDoc(t *testing.T, c *checkRun) *console.Doc {
+	v, err := verdict.Decide(c.Facts, tooLong{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.doc(v)
 }
 
 func TestCheckOf30DamagedStores(t *testing.T) {
@@ -72,12 +85,10 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 		r.NotChecked = []string{long + r.Dir}
 		r.Dropped = []string{r.Dir + ": " + long}
 	})
-	c.usable, c.recovery = c.Stores, new(recoverRehearsal)
-	c.recovery.choose(choice.Facts{Plain: choice.UnknownOutcome()}, nil)
-	c.flagsSharedWith = func(string) []advice.Arg {
-		return listFlagArgs("--look-in", []string{"/old files"})
+	c.FlagsSharedWith = func(string) []advice.Arg {
+		return []advice.Arg{{Text: "--look-in"}, {Text: "/old files", Kind: advice.Value}}
 	}
-	d := c.doc(c.next())
+	d := decidedDoc(t, c)
 	text := screen(t, d)
 	has(t, text, 1, `tikv-repair `)
 	has(t, text, 1, `^    tikv-repair recover --look-in '/old files' `+
@@ -97,22 +108,20 @@ func TestCheckVerdict(t *testing.T) {
 			r.Problems = []problem.Problem{&problem.DamagedFile{Path: r.Dir + "/db/1.sst"}}
 		}
 	})
-	text := screen(t, c.doc(c.next()))
+	text := screen(t, decidedDoc(t, c))
 	has(t, text, 1, `\ACheck 30 directories of cluster 7\n\nerror damaged-file, /data/my tikv-30/`)
 	has(t, text, 1, `^directory .*\n/data/my tikv-30 `)
 	has(t, text, 1, `^Result: errors in 1 of 30 stores; TiKV cannot start on 29 of 30 stores`)
 
 	c.Stores[29].Problems = nil
-	if mark, verdict := c.verdict(); mark != console.Warning ||
-		verdict != "TiKV cannot start on 29 of 30 stores, because a repair is unfinished" {
-		t.Errorf("only fences: %s, %s", mark, verdict)
-	}
-	has(t, screen(t, c.doc(c.next())), 1, `^  tikv-repair status '/data/my tikv-1' `)
+	has(t, screen(t, decidedDoc(t, c)), 1,
+		`^Result: TiKV cannot start on 29 of 30 stores, because a repair is unfinished`)
+	has(t, screen(t, decidedDoc(t, c)), 1, `^  tikv-repair status '/data/my tikv-1' `)
 
 	c = checked30(func(*check.CheckResult) {})
-	has(t, screen(t, c.doc(c.next())), 1, `^Result: everything is sound.\n\z`)
-	c.givenDirs, c.Failed = append(c.givenDirs, "/x"), []failedDir{{Dir: "/x"}}
-	has(t, screen(t, c.doc(c.next())), 1, `^Result: 1 of 31 directories could not be checked.$`)
+	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: everything is sound.\n\z`)
+	c.GivenDirs, c.Failed = append(c.GivenDirs, "/x"), []string{"/x"}
+	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: 1 of 31 directories could not be checked.$`)
 }
 
 func TestInspectOf30Stores(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -127,7 +128,9 @@ func addRegionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *c
 	if len(stores) > 1 {
 		one, many = "replica", "replicas"
 	}
-	of := func(state string) string { return share(starts[state], live, "this "+one, many) }
+	of := func(state string) string {
+		return verdict.Share(starts[state], live, "this "+one, many)
+	}
 	switch {
 	case starts[show.StartsNo] > 0:
 		Steps(d.Section("Next"), checkCommandFor(stores))

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
@@ -59,24 +58,6 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 		d.PD = d.PD || slices.Contains(a.Nodes.PDs, d.Dir)
 	}
 	return all
-}
-
-// Nodes are the directories of --tiup or --kube, without those that are left out.
-type Nodes struct {
-	Stores, PDs []string
-	// IDs has the name of each store in the deployment, by its directory.
-	IDs map[string]string
-	// Gone describes the silent or empty nodes that check goes on without.
-	Gone Gone
-	// Excluded: --without names a store.
-	Excluded bool
-	// TiFlashNodes is the number of TiFlash's nodes.
-	TiFlashNodes int
-	// Live tells the command check which servers are running. It is nil if none can run.
-	Live *Live
-
-	// cluster is the deployment itself.
-	cluster *target.Cluster
 }
 
 // State returns the state of the repair of the cluster to which the directories belong.

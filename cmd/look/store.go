@@ -1,6 +1,6 @@
 // Package look has the commands that only read, and how every command opens a store.
 //
-// Package scan/show gathers the facts, and the files *text.go print them. checkrehearsal.go
+// Package scan/show gathers the facts, and the files *text.go print them. Package verdict
 // finds the command with which check ends, and tablenames.go reads the names of tables.
 package look
 

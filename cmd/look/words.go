@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 )
 
 // Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
@@ -30,28 +31,11 @@ func Steps(d *console.Doc, next advice.Text) {
 	}
 }
 
-// share returns "2 of 3 stores" or "all 3 stores". If total is 1, it returns single, such
-// as "this store".
-func share(n, total int, single, many string) string {
-	switch {
-	case total == 1:
-		return single
-	case n == total:
-		return fmt.Sprintf("all %d %s", n, many)
-	}
-	return fmt.Sprintf("%d of %d %s", n, total, many)
-}
-
 // Stores names n of the stores that a command was given.
-func Stores(n, of int) string { return share(n, of, "this store", "stores") }
+func Stores(n, of int) string { return verdict.Share(n, of, "this store", "stores") }
 
 // SomeDirs names the first directories of a list.
-func SomeDirs(dirs []string) string {
-	if len(dirs) > 2 {
-		return fmt.Sprintf("%s and %d more", dirs[0], len(dirs)-1)
-	}
-	return strings.Join(dirs, ", ")
-}
+func SomeDirs(dirs []string) string { return verdict.SomeDirs(dirs) }
 
 // formatCounts returns "3 a, 1 b", sorted by name.
 func formatCounts[N int | uint64](m map[string]N) string {

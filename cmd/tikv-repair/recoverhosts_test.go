@@ -152,7 +152,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",
 				cut.Name, i, status, old, repaired, fenced, &out)
 		}
-		// Hosts work side by side, so one may get its fence while an earlier call of another is cut.
+		// Hosts work side by side, so one may get its fence before a call of another is cut.
 		if !writes && !slices.ContainsFunc(made, isFence) {
 			if now, _ := c.state(from); !maps.Equal(free, now) {
 				t.Fatalf("the cut at %s (%d) has changed a store", cut.Name, i)

@@ -21,6 +21,10 @@ type Rehearsal struct {
 	Plan *plan.Plan // nil if it ends before it has one
 	// Refusals are the problems that the operator would have to settle.
 	Refusals []problem.JSON
+	// Announced has one of the Refusals for each name, as the command's preview groups them.
+	// MissingStores are the stores that they call missing.
+	Announced     []problem.JSON
+	MissingStores []uint64
 	// Err is nil if the command would work.
 	Err error
 }

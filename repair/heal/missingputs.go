@@ -74,7 +74,8 @@ func addAbsentRecords(s *scan.Store, r scan.Region, logged *rocks.CF) error {
 	defer ov.Close()
 	for ok := records.First(); ok && err == nil; ok = records.Next() {
 		_, _, there, readErr := s.DB.CF(cf).Get(records.User())
-		if err = base.IgnoreUnreadable(readErr); readErr == nil && !there {
+		err = base.IgnoreUnreadable(readErr)
+		if readErr == nil && !there {
 			err = ov.Add(cf, ikey.KindPut, records.User(), records.Value())
 		}
 	}

@@ -50,6 +50,20 @@ func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 // IsNew tells whether PD has started on an empty directory, and has made up a new cluster id.
 func (r *PDResult) IsNew() bool { return r.known != nil && !r.known.Bootstrapped }
 
+// JoinMembers returns what some members know together. It returns nil if there are none, if one
+// cannot be read, or if they belong to different clusters.
+func JoinMembers(members []*PDResult) *pd.Evidence {
+	var known []*pd.Knowledge
+	for _, m := range members {
+		known = append(known, m.known)
+	}
+	if len(known) == 0 || slices.Contains(known, nil) {
+		return nil
+	}
+	_, e, _ := pd.Join(known) // e is nil after an error
+	return e
+}
+
 // KnowTiFlash records in r which stores PD knows as TiFlash. CheckTogether then does not report
 // them as absent. It returns an error if the store of r is itself one of them.
 func (r *CheckResult) KnowTiFlash(members []*PDResult) error {

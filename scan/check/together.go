@@ -34,6 +34,9 @@ func (t *Together) Add(problems ...problem.Problem) {
 }
 
 func (t *Together) add(p problem.Problem) {
+	if t.countByName == nil {
+		t.countByName, t.More = map[string]int{}, map[string]uint64{}
+	}
 	t.countByName[p.Name()]++
 	if t.countByName[p.Name()] > caps.Of(maxAlike) {
 		t.More[p.Name()]++

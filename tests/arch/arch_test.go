@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
 		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy", "internal/pdmembers", "internal/receipt", "internal/closing",
+		"internal/deploy", "internal/verdict", "internal/receipt", "internal/closing",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -99,6 +99,9 @@ var mayImport = map[string][]string{
 	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
 		"internal/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.
+	"internal/verdict": {"internal/choice", "internal/target", "internal/nodestate",
+		"internal/deploy", "internal/pdmembers", "repair", "scan", "plan", "engine/base",
+		"pdstate"},
 	"internal/closing": {"internal/deploy", "plan/restart", "engine/base", "engine/pd/api",
 		"pdstate"},
 	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"slices"
@@ -7,24 +7,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file chooses the next step if check has found errors, but does not advise recover. Either
 // the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
 // A refused recover that would change nothing ends here, too.
 //
-// Each error has its own advice. nextStep.covers selects the errors whose advice the chosen step
+// Each error has its own advice. Step.covers selects the errors whose advice the chosen step
 // replaces.
 
 // nextWithoutRecover returns the next step for at least one error.
-func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
+func (c *decision) nextWithoutRecover(errors []problem.Problem) Step {
 	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
-		return nextStep{text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
+		return Step{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
 	}
 	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.Fails() && base.Unreadable(r.Err) {
-		return nextStep{text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
+		return Step{Text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
@@ -34,7 +35,7 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {
-		return nextStep{text: advice.Say("all stores are of one cluster, and PD is of another: give "+
+		return Step{Text: advice.Say("all stores are of one cluster, and PD is of another: give "+
 			"directories of one cluster; ONLY if the PD of these stores is lost, make a new one by "+
 			"these steps: %s", c.pdStepsWithoutPD()), covers: isError}
 	}
@@ -42,42 +43,42 @@ func (c *checkRun) nextWithoutRecover(errors []problem.Problem) nextStep {
 		return c.nextOfSingleStore(errors)
 	}
 	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
-		return nextStep{text: advice.Say("check all stores, for the command that repairs them: %s",
+		return Step{Text: advice.Say("check all stores, for the command that repairs them: %s",
 			c.checkOfAll()), covers: isCuredByRecover}
 	}
 	return c.nextFromAdviceOf(errors)
 }
 
 // hasOnlyPDOfOtherCluster tells whether the stores agree, and all errors are about PD's cluster id.
-func (c *checkRun) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
+func (c *decision) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
 	id := c.clusterOfAllStores()
-	fits := func(member checkedPD) bool { return member.ClusterID == id }
+	fits := func(member *check.PDResult) bool { return member.ClusterID == id }
 	isOther := func(p problem.Problem) bool { return !hasType[*problem.ClusterMix](p) }
 	return id != 0 && !slices.ContainsFunc(c.PD, fits) && !slices.ContainsFunc(errors, isOther)
 }
 
 // pdStepsWithoutPD returns the command that prints the steps for a lost PD.
-func (c *checkRun) pdStepsWithoutPD() advice.Text {
+func (c *decision) pdStepsWithoutPD() advice.Text {
 	flags := literal("--pd-steps")
 	if c.hasDeployment() {
 		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
 	}
-	return c.command("inspect", flags, c.storeDirs)
+	return c.command("inspect", flags, c.StoreDirs)
 }
 
-func runsWithDamagedFiles(s checkedStore) bool {
-	return s.Running && mendKindOf(s.CheckResult) == needsFileMend
+func runsWithDamagedFiles(s *check.CheckResult) bool {
+	return s.Running && mendKindOf(s) == needsFileMend
 }
 
 // adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
-func (c *checkRun) adviseStopForMend(dir string) advice.Text {
+func (c *decision) adviseStopForMend(dir string) advice.Text {
 	return joinAdvice(c.adviseLookIn(), advice.Say("take one store at a time: stop its "+
 		"TiKV, and check it for the command that repairs it: %s",
 		c.command("check", nil, []string{dir})))
 }
 
 // explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
-func (c *checkRun) explainFailedRecover() advice.Text {
+func (c *decision) explainFailedRecover() advice.Text {
 	if c.lacksClusterID() {
 		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
 	}
@@ -85,35 +86,35 @@ func (c *checkRun) explainFailedRecover() advice.Text {
 }
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
-func (c *checkRun) nextOfSingleStore(errors []problem.Problem) nextStep {
-	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.text != nil {
+func (c *decision) nextOfSingleStore(errors []problem.Problem) Step {
+	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Text != nil {
 		return rehearsed
 	}
 	next := c.nextFromAdviceOf(errors)
-	asksAboutOtherRelease := c.options.Release != "" // would that release of TiKV start?
+	asksAboutOtherRelease := c.Release != "" // would that release of TiKV start?
 	if c.Stores[0].HasOtherReplicas() && !asksAboutOtherRelease {
-		next.text = joinAdvice(c.adviseIfClusterIsDown(), next.text)
+		next.Text = joinAdvice(c.adviseIfClusterIsDown(), next.Text)
 	}
 	return next
 }
 
 // nextFromAdviceOf returns the advice that all errors share. If their advice differs, it refers the
 // operator to each error.
-func (c *checkRun) nextFromAdviceOf(errors []problem.Problem) nextStep {
+func (c *decision) nextFromAdviceOf(errors []problem.Problem) Step {
 	first := problem.Advice(errors[0])
 	// problem.Next is problem.Advice as a string.
 	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
-		return nextStep{text: advice.Words("follow the next step of each error")}
+		return Step{Text: advice.Words("follow the next step of each error")}
 	}
-	return nextStep{text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
+	return Step{Text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
 }
 
 // dirWithAll returns the directory that has all the errors; "" if there is none.
-func (c *checkRun) dirWithAll(errors []problem.Problem) string {
+func (c *decision) dirWithAll(errors []problem.Problem) string {
 	for _, d := range slices.Backward(c.checkedDirs()) {
-		if errorCount, _ := d.count(); errorCount >= uint64(len(errors)) {
-			return d.dir
+		if errorCount, _ := d.Count(); errorCount >= uint64(len(errors)) {
+			return d.Path
 		}
 	}
 	return ""
@@ -122,24 +123,24 @@ func (c *checkRun) dirWithAll(errors []problem.Problem) string {
 // nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
 // would change nothing. Two kinds of errors allow a start all the same, and the advice explains
 // why. If any other error needs its own step, the advice points to these steps.
-func (c *checkRun) nextIfRecoverChangesNothing() nextStep {
+func (c *decision) nextIfRecoverChangesNothing() Step {
 	why, remaining := c.explainErrorsThatAllowStart()
 	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
 		// The start replaces the advice of the errors that would normally call for recover.
 		start := c.nextStart(isCuredByRecover)
-		start.text = joinAdvice(why, start.text)
+		start.Text = joinAdvice(why, start.Text)
 		return start
 	}
 	next := advice.Words("recover would change nothing: follow the next step of each error")
 	if c.awaitsResume() {
 		next = joinAdvice(next, c.adviseResume())
 	}
-	return nextStep{text: next}
+	return Step{Text: next}
 }
 
 // explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It
 // also returns the errors that it has not explained.
-func (c *checkRun) explainErrorsThatAllowStart() (advice.Text, []problem.Problem) {
+func (c *decision) explainErrorsThatAllowStart() (advice.Text, []problem.Problem) {
 	var why advice.Text
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"cmp"
@@ -14,48 +14,51 @@ import (
 
 // nextStart returns the next step of stores that need no repair. Its text is nil if that is not
 // known. It replaces the advice of the problems that covers selects, and of those of the setup.
-func (c *checkRun) nextStart(covers func(problem.Problem) bool) nextStep {
+func (c *decision) nextStart(covers func(problem.Problem) bool) Step {
 	next := c.chooseStart()
 	next.covers = func(p problem.Problem) bool {
-		hasNoStep := hasType[*problem.ClusterVersion](p) && next.steps == nil
+		hasNoStep := hasType[*problem.ClusterVersion](p) && next.Steps == nil
 		return covers(p) || c.isCuredBySetupSteps(p) && !hasNoStep && !c.awaitsResume()
 	}
 	return next
 }
 
-func (c *checkRun) chooseStart() nextStep {
-	say := func(lines ...advice.Text) nextStep { return nextStep{text: joinAdvice(lines...)} }
+func (c *decision) chooseStart() Step {
+	say := func(kind Kind, lines ...advice.Text) Step {
+		return Step{Kind: kind, Text: joinAdvice(lines...)}
+	}
 	switch forSetup := c.nextForSetup(); {
 	case c.isNarrowCheck(): // it has checked too little to advise a start
-		return say()
+		return Step{}
 	case len(c.Stores) == 0: // check has read no store
-		return say(c.advisePDMajority())
+		return say(Other, c.advisePDMajority())
 	case c.awaitsResume():
-		return say(c.adviseResume())
-	case c.options.Joined && (!c.hasRecoverPlan() || c.noQuorum):
+		return say(Resume, c.adviseResume())
+	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
 		// Only a rehearsed plan and a quorum show that the cluster can start.
-		return say()
+		return Step{}
 	case c.setup.members.Moved:
-		return say(c.describeMissing(), c.adviseMovedStores(), advice.Say("the stores need no "+
-			"repair, but the disks of PD come from %s; give PD its new address, and start the "+
+		return say(Resume, c.describeMissing(), c.adviseMovedStores(), advice.Say("the stores "+
+			"need no repair, but the disks of PD come from %s; give PD its new address, and start the "+
 			"cluster: %s", strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
-	case c.options.Joined && c.hasLostPDQuorum():
-		return say(c.adviseMovedStores(), c.adviseRevival())
-	case forSetup.text != nil:
+	case c.joined && c.hasLostPDQuorum():
+		return say(Resume, c.adviseMovedStores(), c.adviseRevival())
+	case forSetup.Text != nil:
 		return forSetup
-	case !c.options.Joined: // one store alone
-		return say(c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(), c.adviseEndOfHold())
+	case !c.joined: // one store alone
+		return say(Start, c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(),
+			c.adviseEndOfHold())
 	case c.lacksMajorityOfPDDirs():
-		return say(c.describeOtherPDs(), c.describeMissing(), c.advisePDMajority())
+		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.advisePDMajority())
 	}
-	next := say(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(), c.adviseFor(),
-		c.advisePlainStart(), c.adviseEndOfHold())
-	next.steps = c.stepsForLostPods()
+	next := say(Start, c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
+		c.adviseFor(), c.advisePlainStart(), c.adviseEndOfHold())
+	next.Steps = c.stepsForLostPods()
 	return next
 }
 
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
-func (c *checkRun) advisePlainStart() advice.Text {
+func (c *decision) advisePlainStart() advice.Text {
 	if missing := c.describeMissing(); missing != nil {
 		return joinAdvice(missing, advice.Words("nothing to repair: all regions have a quorum "+
 			"without them. Start the cluster"), c.adviseReplacement())
@@ -68,8 +71,8 @@ func (c *checkRun) advisePlainStart() advice.Text {
 }
 
 // adviseUncheckedPD warns of a start without a look at PD; nil if check has seen PD.
-func (c *checkRun) adviseUncheckedPD() advice.Text {
-	if len(c.pdDirs) > 0 || c.deployment.Live.hasRunningPD() {
+func (c *decision) adviseUncheckedPD() advice.Text {
+	if len(c.PDDirs) > 0 || c.Nodes.Live.hasRunningPD() {
 		return nil
 	}
 	return advice.Say("PD was not checked. If it is lost, do not let a new PD "+
@@ -78,25 +81,25 @@ func (c *checkRun) adviseUncheckedPD() advice.Text {
 }
 
 // resumeCommand returns a resume whose --without names the nodes that are gone or unusable.
-func (c *checkRun) resumeCommand() advice.Text {
-	others := c.nodesToLeaveOut(c.deployment.Gone.WithoutAtResume)
-	return c.command("resume", c.withoutFlag(others), c.storeDirs)
+func (c *decision) resumeCommand() advice.Text {
+	others := c.nodesToLeaveOut(c.Nodes.Gone.WithoutAtResume)
+	return c.command("resume", c.withoutFlag(others), c.StoreDirs)
 }
 
 // withoutFlag returns a --without for the stores that are gone, and for other nodes.
-func (c *checkRun) withoutFlag(others []string) []advice.Arg {
+func (c *decision) withoutFlag(others []string) []advice.Arg {
 	var goneStores []string
-	for _, m := range c.deployment.Gone.Stores {
+	for _, m := range c.Nodes.Gone.Stores {
 		goneStores = append(goneStores, cmp.Or(m.Host, m.Node))
 	}
 	return listFlagArgs("--without", slices.Concat(slices.Compact(goneStores), others))
 }
 
-// adviseResume returns the way back to service after a repair that is done. c.lastRepair.Next must
+// adviseResume returns the way back to service after a repair that is done. c.LastRepair.Next must
 // begin with the resume command. The rest of it, about undo and discard, is not repeated here.
-func (c *checkRun) adviseResume() advice.Text {
+func (c *decision) adviseResume() advice.Text {
 	const repaired = "the stores are repaired: start no TiKV yet"
-	resume := c.lastRepair.Next[:1]
+	resume := c.LastRepair.Next[:1]
 	switch {
 	case c.hasDeployment():
 		return advice.Say("%s; bring the cluster back: %s", repaired, resume)
@@ -105,7 +108,7 @@ func (c *checkRun) adviseResume() advice.Text {
 	case c.lacksMajorityOfPDDirs() ||
 		slices.Contains(resume[0].Command, advice.Arg{Text: "PD-URL"}):
 		return advice.Say("%s; bring PD and TiKV back by these steps: %s", repaired,
-			c.command("inspect", literal("--pd-steps"), slices.Concat(c.pdDirs, resume.Dirs())))
+			c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, resume.Dirs())))
 	}
 	return advice.Say("%s; start PD, and then: %s", repaired, resume)
 }

@@ -1,8 +1,10 @@
-package look
+package verdict
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 )
 
 // Without PD, the nodes alone are enough only if recover can give each listed id a node.
@@ -19,7 +21,8 @@ func TestFailedStoresWithoutPD(t *testing.T) {
 		"that id may be TiFlash's": {[]MissingStore{node, {ID: 3}, {ID: 7}}, 1, "h2:20160"},
 		"no node is gone":          {[]MissingStore{{ID: 7}}, 1, "7"},
 	} {
-		c := &checkRun{deployment: Nodes{TiFlashNodes: tc.tiflash}}
+		c := new(decision)
+		c.Nodes.TiFlashNodes = tc.tiflash
 		if got := strings.Join(c.failedStoreNames(tc.missing), ","); got != tc.want {
 			t.Errorf("%s: --failed-stores %s, want %s", name, got, tc.want)
 		}
@@ -27,13 +30,13 @@ func TestFailedStoresWithoutPD(t *testing.T) {
 }
 
 func TestMissingStoreIsNamedOnce(t *testing.T) {
-	node := MissingStore{Node: "h2:20160", Why: NoAnswer}
+	node := MissingStore{Node: "h2:20160", Why: nodestate.NoAnswer}
 	for want, missing := range map[string][]MissingStore{
 		"h2:20160 (no answer)":                   {node, {ID: 3}},
 		"h2:20160 (no answer), store 3, store 7": {node, {ID: 3}, {ID: 7}}, // one has no node
 		"store 7":                                {{ID: 7}},
 	} {
-		c := new(checkRun)
+		c := new(decision)
 		c.missing = missing
 		if got := strings.Join(c.missingServerNames(), ", "); got != want {
 			t.Errorf("missing: %s; want %s", got, want)

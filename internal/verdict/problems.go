@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"slices"
@@ -7,22 +7,22 @@ import (
 )
 
 // This file selects among the problems that check has found. Most predicates serve as
-// nextStep.covers: they tell which problems a suggested command deals with.
+// Step.covers: they tell which problems a suggested command deals with.
 
 // allProblems returns the problems of all directories.
-func (c *checkRun) allProblems() (all []problem.Problem) {
+func (c *decision) allProblems() (all []problem.Problem) {
 	for _, dir := range c.checkedDirs() {
-		all = append(all, dir.problems...)
+		all = append(all, dir.Problems...)
 	}
 	return append(all, c.crossCheck.Problems...)
 }
 
-func (c *checkRun) errors() []problem.Problem {
+func (c *decision) errors() []problem.Problem {
 	return slices.DeleteFunc(c.allProblems(), func(p problem.Problem) bool { return !isError(p) })
 }
 
 // errorsOfStores leaves out the errors that only PD has.
-func (c *checkRun) errorsOfStores() []problem.Problem {
+func (c *decision) errorsOfStores() []problem.Problem {
 	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
 		return hasType[*problem.PDStart](p) || hasType[*problem.PDNew](p) ||
 			hasType[*problem.PDIDs](p)
@@ -62,4 +62,12 @@ func isAboutMissing(p problem.Problem) bool {
 func isBadLog(p problem.Problem) bool {
 	e, ok := problem.Facts(p).(*problem.RaftEntries)
 	return ok && !e.Compacted && len(e.Others) > 0
+}
+
+func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
+
+// hasType tells whether a problem has this type.
+func hasType[P problem.Problem](p problem.Problem) bool {
+	_, ok := problem.Facts(p).(P)
+	return ok
 }

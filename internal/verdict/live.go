@@ -1,17 +1,12 @@
-package look
+package verdict
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // Live describes a cluster whose supervisor is at work during a check: Kubernetes, or systemd with
@@ -38,24 +33,9 @@ type Live struct {
 func (l *Live) hasRunningPD() bool { return l != nil && l.PDRuns }
 
 // isNewStore tells whether a sound store has no region, and the running PD does not know it.
-func (l *Live) isNewStore(s checkedStore) bool {
+func (l *Live) isNewStore(s *check.CheckResult) bool {
 	return l != nil && l.PD != nil && s.Counts.Regions == 0 &&
 		!slices.ContainsFunc(s.Problems, isError) && len(l.PD.Unknown([]uint64{s.StoreID})) > 0
-}
-
-var unknownSafePoint = new(problem.UnknownSafePoint).Name()
-
-// standInForPD adjusts the options of a rehearsal, the silent dry run of a repair, while PD runs.
-// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
-// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.
-func (l *Live) standInForPD(o *plan.Options) {
-	if !l.hasRunningPD() {
-		return
-	}
-	o.Forced = append(o.Forced, unknownSafePoint)
-	if l.PD != nil {
-		o.TiFlashStores = pdstate.TiFlashIDs(l.PD.Stores)
-	}
 }
 
 // adviseStop warns that the suggested command stops all servers, after a prompt. It returns nil if
@@ -81,29 +61,9 @@ func (l *Live) adviseOutside() advice.Text {
 }
 
 // adviseEndOfHold returns the command that lets held servers start; nil if none are held.
-func (c *checkRun) adviseEndOfHold() advice.Text {
-	if c.deployment.Live == nil || !c.deployment.Live.Holds {
+func (c *decision) adviseEndOfHold() advice.Text {
+	if c.Nodes.Live == nil || !c.Nodes.Live.Holds {
 		return nil
 	}
 	return advice.Say("the servers stay stopped until you type: %s", c.resumeCommand())
-}
-
-// retryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
-// store until it crashes. So read is then repeated for a while, as long as it finds the store in
-// use.
-func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
-	const pause, attempts = 500 * time.Millisecond, 40
-	err := read()
-	for i := 1; restarts && i < attempts; i++ {
-		if !errors.Is(err, base.ErrInUse) || errors.Is(err, base.ErrOtherRun) {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return base.Interrupted(ctx)
-		case <-time.After(pause):
-		}
-		err = read()
-	}
-	return err
 }

@@ -1,16 +1,16 @@
-package look
+package verdict
 
 import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file lists the missing stores, which the suggested recover names in --failed-stores. check
-// learns of them in two ways, and merges both into checkRun.missing:
+// learns of them in two ways, and merges both into decision.missing:
 //   - The deployment of --tiup or --kube reports a node as gone.
 //   - PD or a region lists a store id that no usable directory has. That store is "unseen".
 
@@ -22,7 +22,7 @@ type MissingStore struct {
 	Address string
 	Node    string // of a deployment
 	Host    string // the node's host, if no server there answers
-	Why     string // NoData or NoAnswer
+	Why     string // nodestate.NoData or nodestate.NoAnswer
 }
 
 func (m MissingStore) String() string {
@@ -39,12 +39,6 @@ func (m MissingStore) String() string {
 
 // isGoneNode tells whether the deployment has reported the store as gone.
 func (m MissingStore) isGoneNode() bool { return m.Node != "" }
-
-// The reasons why a node is gone.
-const (
-	NoData   = nodestate.NoData
-	NoAnswer = nodestate.NoAnswer
-)
 
 // Gone are the nodes of a deployment that check goes on without: their host is silent, or their
 // directory is empty. They may come back, so only the operator can call them lost.
@@ -66,7 +60,7 @@ type Gone struct {
 }
 
 // findMissing adds the unseen stores to c.missing.
-func (c *checkRun) findMissing() {
+func (c *decision) findMissing() {
 	unseen := c.findUnseen()
 	for _, s := range c.usable {
 		if s.StoreID == 0 {
@@ -80,7 +74,7 @@ func (c *checkRun) findMissing() {
 
 // dropPossibleIDsOf returns unseen without the ids that may belong to s, a store that has lost its
 // id. That store is among the unseen ones, but is not missing.
-func (c *checkRun) dropPossibleIDsOf(s checkedStore, unseen []MissingStore) []MissingStore {
+func (c *decision) dropPossibleIDsOf(s *check.CheckResult, unseen []MissingStore) []MissingStore {
 	hasSameAddress := func(m MissingStore) bool { return m.Address != "" && m.Address == s.Address }
 	if i := slices.IndexFunc(unseen, hasSameAddress); i >= 0 {
 		return slices.Delete(unseen, i, i+1)
@@ -90,7 +84,7 @@ func (c *checkRun) dropPossibleIDsOf(s checkedStore, unseen []MissingStore) []Mi
 }
 
 // findUnseen returns the stores that PD or a region lists, and whose id no usable store has.
-func (c *checkRun) findUnseen() (unseen []MissingStore) {
+func (c *decision) findUnseen() (unseen []MissingStore) {
 	seen := map[uint64]bool{}
 	for _, s := range c.usable {
 		seen[s.StoreID] = true
@@ -122,14 +116,14 @@ func (c *checkRun) findUnseen() (unseen []MissingStore) {
 
 // indexOfGoneNode returns the index in c.missing of the gone node that has the address of store; -1
 // if there is none.
-func (c *checkRun) indexOfGoneNode(store MissingStore) int {
+func (c *decision) indexOfGoneNode(store MissingStore) int {
 	return slices.IndexFunc(c.missing,
 		func(m MissingStore) bool { return m.isGoneNode() && m.Address == store.Address })
 }
 
 // addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
 // that entry gets the id. addMissing returns false if the id was in the list already.
-func (c *checkRun) addMissing(store MissingStore) bool {
+func (c *decision) addMissing(store MissingStore) bool {
 	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
 		return false
 	}

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
@@ -18,7 +19,7 @@ import (
 
 // adviseBringingServersBack names the servers that check has not seen, and says how it can see
 // them. It returns nil if there are none.
-func (c *checkRun) adviseBringingServersBack() advice.Text {
+func (c *decision) adviseBringingServersBack() advice.Text {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
@@ -36,7 +37,7 @@ func (c *checkRun) adviseBringingServersBack() advice.Text {
 const shownServers = 6
 
 // describeMissing names the servers that check has not seen; nil if there are none.
-func (c *checkRun) describeMissing() advice.Text {
+func (c *decision) describeMissing() advice.Text {
 	names := c.missingServerNames()
 	if len(names) == 0 {
 		return nil
@@ -53,7 +54,7 @@ func (c *checkRun) describeMissing() advice.Text {
 // A given directory may have lost its store id. If it can be store 4, 5 or 6, then two of these
 // are missing, but check cannot tell which. They share one entry. It refers to the end of the
 // advice, which has a command for each possible identity.
-func (c *checkRun) missingServerNames() (names []string) {
+func (c *decision) missingServerNames() (names []string) {
 	var possibleIdentities []MissingStore
 	if c.recovery != nil {
 		possibleIdentities = c.recovery.possibleIdentities
@@ -65,7 +66,7 @@ func (c *checkRun) missingServerNames() (names []string) {
 			names = append(names, m.String())
 		}
 	}
-	names = append(names, c.deployment.Gone.Others...)
+	names = append(names, c.Nodes.Gone.Others...)
 	if possibleIdentities != nil {
 		names = append(names,
 			fmt.Sprintf("all but one of the %d stores below", len(possibleIdentities)))
@@ -74,7 +75,7 @@ func (c *checkRun) missingServerNames() (names []string) {
 }
 
 // describeUnusable names the directories that no repair can use; nil if there are none.
-func (c *checkRun) describeUnusable() (out advice.Text) {
+func (c *decision) describeUnusable() (out advice.Text) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
 		out = joinAdvice(out, advice.Words(d.dir+" "+string(d.why)))
 	}
@@ -84,8 +85,8 @@ func (c *checkRun) describeUnusable() (out advice.Text) {
 // adviseReplacement returns the requests that make PD give up missing stores. PD refuses a new
 // store at the address of an old one until then. That matters only if a directory is unusable, or a
 // node is empty. Otherwise the result is nil.
-func (c *checkRun) adviseReplacement() (next advice.Text) {
-	isEmptyNode := func(m MissingStore) bool { return m.Why == NoData }
+func (c *decision) adviseReplacement() (next advice.Text) {
+	isEmptyNode := func(m MissingStore) bool { return m.Why == nodestate.NoData }
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, isEmptyNode) {
 		return nil
 	}
@@ -100,10 +101,10 @@ func (c *checkRun) adviseReplacement() (next advice.Text) {
 }
 
 // deletionOf returns the command that makes PD give up a store.
-func (c *checkRun) deletionOf(m MissingStore) string {
+func (c *decision) deletionOf(m MissingStore) string {
 	curl, url := "curl", "http://PD-HOST:2379"
-	if c.deployment.Live != nil {
-		curl = c.deployment.Live.Curl
+	if c.Nodes.Live != nil {
+		curl = c.Nodes.Live.Curl
 	}
 	if c.pdSummary != nil && len(c.pdSummary.Newest.ClientURLs) > 0 {
 		url = c.pdSummary.Newest.ClientURLs[0]
@@ -114,14 +115,14 @@ func (c *checkRun) deletionOf(m MissingStore) string {
 
 // stepsForLostPods is adviseReplacement for the stores whose pods cannot get their volumes. Such a
 // pod waits for ever, unless people delete its claim.
-func (c *checkRun) stepsForLostPods() []restart.Step {
-	t := c.deployment.cluster
+func (c *decision) stepsForLostPods() []restart.Step {
+	t := c.Nodes.Cluster
 	giveUp := restart.Step{
 		What: "ONLY if the volumes of the missing stores are gone for good, let PD give them up",
 		Why:  "their regions have a quorum. A network volume outlives its node, and may come back"}
 	var pods []string
 	for _, m := range c.missing {
-		if m.ID != 0 && m.isGoneNode() && m.Why != NoData {
+		if m.ID != 0 && m.isGoneNode() && m.Why != nodestate.NoData {
 			pods, giveUp.Commands = append(pods, m.Node), append(giveUp.Commands, c.deletionOf(m))
 		}
 	}

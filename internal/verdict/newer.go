@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 // This file has the part of check for stores that may be from a TiKV newer than this tool.
 
 // findUnsupported returns the first problem with a format that the tool does not know, or nil.
-func (c *checkRun) findUnsupported() problem.Problem {
+func (c *decision) findUnsupported() problem.Problem {
 	all := c.allProblems()
 	if i := slices.IndexFunc(all, hasType[*problem.UnsupportedFormat]); i >= 0 {
 		return all[i]
@@ -23,12 +23,12 @@ func (c *checkRun) findUnsupported() problem.Problem {
 // adoptUnsupported takes over the verdict of a rehearsal that has failed at records or log entries
 // of a newer TiKV. Only the planner can tell them from damage, so each store alone has called these
 // records bad. adoptUnsupported returns false if err is no such verdict.
-func (c *checkRun) adoptUnsupported(err error) bool {
+func (c *decision) adoptUnsupported(err error) bool {
 	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
 	if !ok || !slices.ContainsFunc(noPlan.Problems, hasType[*problem.UnsupportedFormat]) {
 		return false
 	}
-	for i, s := range c.Stores {
+	for _, s := range c.Stores {
 		s.DropRecordsOfNewerTypes()
 		for _, p := range noPlan.Problems {
 			if p, ok := p.(*problem.UnsupportedFormat); ok && p.Store == s.StoreID {
@@ -36,14 +36,13 @@ func (c *checkRun) adoptUnsupported(err error) bool {
 			}
 		}
 		problem.Sort(s.Problems)
-		c.Stores[i] = describeStore(s.CheckResult)
 	}
 	c.recovery, c.rehearsedMend = nil, nil
 	return true
 }
 
 // asksForUnknownLine tells whether --for names a release line that the tool does not know.
-func (c *checkRun) asksForUnknownLine() bool {
-	p := release.CheckKnown(c.options.Release, "")
+func (c *decision) asksForUnknownLine() bool {
+	p := release.CheckKnown(c.Release, "")
 	return p != nil && !p.Patch
 }

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"slices"
@@ -13,52 +13,52 @@ import (
 
 // nextWhileRunning returns such a mild step. If there is none, the result has no text, and the
 // caller tries its other rules, beginning with recover.
-func (c *checkRun) nextWhileRunning() nextStep {
+func (c *decision) nextWhileRunning() Step {
 	switch {
-	case !c.hasRunningStore():
-		return nextStep{}
-	case c.options.Checksums: // checksums alone do not show whether the cluster needs a repair
-		return nextStep{}
+	case !c.HasRunningStore():
+		return Step{}
+	case c.Checksums: // checksums alone do not show whether the cluster needs a repair
+		return Step{}
 	case c.noQuorum: // no mild step restores a quorum
-		return nextStep{}
+		return Step{}
 	case c.recovery == nil: // check has not considered a repair of the entire cluster
-		return nextStep{text: c.adviseWiderCheck()}
+		return Step{Text: c.adviseWiderCheck()}
 	}
 	damaged, down := c.findDamagedAndDown()
 	isRestHealthy := len(down) == 0 && len(c.missing) == 0 && !c.hasLostPDQuorum()
 	switch {
 	case len(damaged) == 1 && isRestHealthy:
-		return nextStep{text: advice.Say("the other stores run, so this one can be repaired alone. For "+
+		return Step{Text: advice.Say("the other stores run, so this one can be repaired alone. For "+
 			"the command: %s", c.command("check", nil, damaged)), covers: isCuredByRecover}
 	case len(damaged) > 0: // a damaged store together with any other fault needs recover
-		return nextStep{}
+		return Step{}
 	case c.hasLostPDQuorum():
-		return nextStep{text: c.adviseRevival(), covers: isAboutMissing}
+		return Step{Kind: Resume, Text: c.adviseRevival(), covers: isAboutMissing}
 	}
-	if next := c.nextForSetup(); next.text != nil {
+	if next := c.nextForSetup(); next.Text != nil {
 		next.covers = func(p problem.Problem) bool {
 			return isAboutMissing(p) || c.isCuredBySetupSteps(p)
 		}
 		return next
 	}
-	return nextStep{text: c.adviseUndamaged(down), steps: c.stepsForLostPods(),
-		covers: isAboutMissing}
+	kind, text := c.adviseUndamaged(down)
+	return Step{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}
 }
 
 // adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
 // have no error. Otherwise it returns nil.
-func (c *checkRun) adviseWiderCheck() advice.Text {
+func (c *decision) adviseWiderCheck() advice.Text {
 	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
 		return nil
 	}
 	return advice.Say("if the cluster does not serve, check all its stores: %s; "+
 		"to read the files of a running store: %s", c.checkOfAll(),
-		c.command("check", literal("--checksums"), c.storeDirs))
+		c.command("check", literal("--checksums"), c.StoreDirs))
 }
 
 // findDamagedAndDown looks at the stores that a repair would get. It returns the directories with
 // errors, and the sound ones on which no TiKV runs.
-func (c *checkRun) findDamagedAndDown() (damaged, down []string) {
+func (c *decision) findDamagedAndDown() (damaged, down []string) {
 	for _, s := range c.usable {
 		if slices.ContainsFunc(s.Problems, isError) {
 			damaged = append(damaged, s.Dir)
@@ -71,12 +71,12 @@ func (c *checkRun) findDamagedAndDown() (damaged, down []string) {
 
 // adviseUndamaged returns the advice if no store is damaged, and all regions have a quorum. down
 // are the directories on which no TiKV runs.
-func (c *checkRun) adviseUndamaged(down []string) advice.Text {
-	pdAnswers, isHeld := c.deployment.Live.PD != nil, c.deployment.Live.Holds
+func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
+	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
 	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {
-		return joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region run; "+
-			"check --checksums and compare also read the files of running stores"), notes)
+		return Serving, joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region "+
+			"run; check --checksums and compare also read the files of running stores"), notes)
 	}
 	if len(down) > 0 && !isHeld {
 		notes = joinAdvice(notes, advice.Words("TiKV does not run on "+SomeDirs(down)+
@@ -87,17 +87,13 @@ func (c *checkRun) adviseUndamaged(down []string) advice.Text {
 	question := advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
 		"seconds: %s", c.commandOf(c.recovery.Trial))
-	return joinAdvice(notes, question, c.adviseEndOfHold())
-}
-
-func (c *checkRun) hasRunningStore() bool {
-	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
+	return Other, joinAdvice(notes, question, c.adviseEndOfHold())
 }
 
 // guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
 // finds the flags by a rehearsal, but that needs stopped stores. The guess always has a rewind,
 // which costs nothing if none is needed.
-func (c *checkRun) guessRecoverCommand() *recoverRehearsal {
+func (c *decision) guessRecoverCommand() *recoverRehearsal {
 	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
 	r.choose(choice.Facts{Plain: choice.UnknownOutcome(), MayLag: true}, nil)
 	return r

@@ -1,7 +1,6 @@
-package look
+package verdict
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -10,7 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // This file diagnoses the cluster for check. It selects the given stores that a repair can use,
@@ -22,10 +22,11 @@ type diagnosis struct {
 	// pdSummary is what the given members of PD know; nil if none belongs to the cluster and can be
 	// read.
 	pdSummary *pdstate.Summary
-	pdReport  []*plan.PDReport
+	// pdEvidence is the same in full; nil if PD runs.
+	pdEvidence *show.PDEvidence
 	// usable are the given stores that a repair would get, even if they are damaged. unusable are
 	// the other directories: empty, unreadable, or of another cluster.
-	usable   []checkedStore
+	usable   []*check.CheckResult
 	unusable []unusableDir
 	// missing are the stores of the cluster that are not among the usable ones.
 	missing []MissingStore
@@ -58,12 +59,12 @@ type unusableDir struct {
 // diagnose finds the missing stores, and rehearses recover on the others: a dry run that prints
 // nothing. It does so even without errors, because stores from different moments each look sound
 // alone. It fails only if it is interrupted.
-func (a *App) diagnose(ctx context.Context, c *checkRun) error {
-	c.missing = slices.Clone(a.Nodes.Gone.Stores)
+func (c *decision) diagnose() error {
+	c.missing = slices.Clone(c.Nodes.Gone.Stores)
 	if !c.maySuggestRecover(len(c.errorsOfStores()) == 0) {
 		return nil
 	}
-	a.readClusterOfPD(c)
+	c.joinPD()
 	clusterID, isClusterKnown := c.findCluster()
 	c.classifyStores(clusterID)
 	if !isClusterKnown || len(c.usable) == 0 {
@@ -71,15 +72,12 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	}
 	c.findMissing()
 	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
-	if c.hasRunningStore() {
+	if c.HasRunningStore() {
 		// A rehearsal needs stopped stores, so guess the command.
 		c.recovery = c.guessRecoverCommand()
 		return nil
 	}
-	c.recovery = a.findRecoverCommand(ctx, c)
-	if ctx.Err() != nil {
-		return base.Interrupted(ctx)
-	}
+	c.recovery = c.findRecoverCommand()
 	if base.IsInterrupted(c.recovery.Err) {
 		return c.recovery.Err
 	}
@@ -97,11 +95,10 @@ func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 
 // dropGarbage takes the missing values out of the problems of a store, if a rehearsed plan has
 // found them all in dropped tables. p may be nil.
-func (c *checkRun) dropGarbage(p *plan.Plan) {
-	for i, s := range c.Stores {
+func (c *decision) dropGarbage(p *plan.Plan) {
+	for _, s := range c.Stores {
 		if p != nil && p.Store(s.StoreID) != nil && p.Store(s.StoreID).HalfDestroyed {
 			s.DropLostValues()
-			c.Stores[i] = describeStore(s.CheckResult)
 		}
 	}
 }
@@ -109,7 +106,7 @@ func (c *checkRun) dropGarbage(p *plan.Plan) {
 // noteHiddenNeedForRepair is for stores that have a quorum and no error. If the rehearsed recover
 // would change or rewind them all the same, they do not fit together. Disk snapshots from different
 // moments are an example.
-func (c *checkRun) noteHiddenNeedForRepair() {
+func (c *decision) noteHiddenNeedForRepair() {
 	switch r := c.recovery; {
 	case r.planWithoutRewind != nil:
 		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds())
@@ -121,7 +118,7 @@ func (c *checkRun) noteHiddenNeedForRepair() {
 
 // notePDSchema reports it if the rehearsal has found that PD does not fit TiDB's schema. That needs
 // no word if resume will follow, which corrects PD.
-func (c *checkRun) notePDSchema() {
+func (c *decision) notePDSchema() {
 	if !c.hasRecoverPlan() || c.needsRecover() || c.awaitsResume() {
 		return
 	}
@@ -135,14 +132,14 @@ func (c *checkRun) notePDSchema() {
 
 // unfitProblem describes the repair that the stores need. It returns nil if p changes no store, and
 // check suggests no rewind.
-func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
+func (c *decision) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	changesStores := p.Busy() > 0
 	if !changesStores && !rewinds {
 		return nil
 	}
-	wasCleanCommand := strings.HasPrefix(c.lastRepair.RepairID, "clean")
+	wasCleanCommand := strings.HasPrefix(c.LastRepair.RepairID, "clean")
 	unfit := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
-		Repaired: c.lastRepair.Phase == backup.Done && !wasCleanCommand}
+		Repaired: c.LastRepair.Phase == backup.Done && !wasCleanCommand}
 	if rewinds {
 		unfit.Since = p.Consistency.Time
 	}
@@ -150,20 +147,20 @@ func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit
 }
 
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
-func (c *checkRun) maySuggestRecover(sound bool) bool {
+func (c *decision) maySuggestRecover(sound bool) bool {
 	switch {
-	case c.hasBadSectors, c.lastRepair.Mixed(), c.hasUncheckedData(), c.checksOnlySomeNodes():
+	case c.HasBadSectors, c.LastRepair.Mixed(), c.hasUncheckedData(), c.checksOnlySomeNodes():
 		return false // the operator must deal with that first
 	case c.findUnsupported() != nil, sound && c.isNarrowCheck():
 		return false
 	case sound && c.awaitsResume():
 		return false // the operator has chosen a repair already
-	case slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
+	case slices.ContainsFunc(c.Stores, func(s *check.CheckResult) bool { return s.Tablets }),
 		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.StoreTwice]):
 		return false // recover refuses partitioned-raft-kv, and a store that is given twice
-	case c.hasRunningStore():
-		deploymentStopsIt := c.deployment.Live != nil
-		return deploymentStopsIt && !c.options.Checksums
+	case c.HasRunningStore():
+		deploymentStopsIt := c.Nodes.Live != nil
+		return deploymentStopsIt && !c.Checksums
 	}
 	return true
 }
@@ -181,33 +178,31 @@ func showsNoQuorum(p problem.Problem) bool {
 	return false
 }
 
-// readClusterOfPD sets c.pdSummary and c.pdReport from the given members of PD. It ignores a PD of
+// joinPD sets c.pdSummary and c.pdEvidence from the given members of PD. It ignores a PD of
 // another cluster: some stores know their cluster id, and none has that of PD. If PD runs, only
 // c.pdSummary is set, from its answer over the network.
-func (a *App) readClusterOfPD(c *checkRun) {
-	if c.deployment.Live.hasRunningPD() {
-		c.pdSummary = c.deployment.Live.PD
+func (c *decision) joinPD() {
+	if c.Nodes.Live.hasRunningPD() {
+		c.pdSummary = c.Nodes.Live.PD
 		return
 	}
-	if len(c.pdDirs) == 0 {
+	members := slices.DeleteFunc(slices.Clone(c.PD),
+		func(m *check.PDResult) bool { return !slices.Contains(c.PDDirs, m.Dir) })
+	e := check.JoinMembers(members)
+	if e == nil || len(members) < len(c.PDDirs) { // check has reported the cause
 		return
 	}
-	pd, err := a.readPD(c.pdDirs)
-	if err != nil { // check has reported it
-		return
-	}
-	e := pd.Evidence
 	withClusterID := slices.DeleteFunc(slices.Clone(c.Stores),
-		func(s checkedStore) bool { return s.ClusterID == 0 })
-	isOfPD := func(s checkedStore) bool { return s.ClusterID == e.ClusterID }
+		func(s *check.CheckResult) bool { return s.ClusterID == 0 })
+	isOfPD := func(s *check.CheckResult) bool { return s.ClusterID == e.ClusterID }
 	if len(withClusterID) == 0 || slices.ContainsFunc(withClusterID, isOfPD) {
-		c.pdSummary, c.pdReport = &e.Summary, []*plan.PDReport{report.FromPD(e, a.Version)}
+		c.pdSummary, c.pdEvidence = &e.Summary, e
 	}
 }
 
 // classifyStores divides the directories into usable and unusable ones.
-func (c *checkRun) classifyStores(clusterID uint64) {
-	for _, dir := range c.emptyDirs {
+func (c *decision) classifyStores(clusterID uint64) {
+	for _, dir := range c.EmptyDirs {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: hasNoData, empty: true})
 	}
 	for _, s := range c.Stores {
@@ -225,12 +220,12 @@ func (c *checkRun) classifyStores(clusterID uint64) {
 
 // isNewStore tells whether the other directories, or the running PD, show s to be a new store
 // without data.
-func (c *checkRun) isNewStore(s checkedStore) bool {
+func (c *decision) isNewStore(s *check.CheckResult) bool {
 	callsItNew := func(p problem.Problem) bool {
 		newStore, ok := p.(*problem.NewStore)
 		return ok && newStore.Store == s.StoreID
 	}
-	return slices.ContainsFunc(c.crossCheck.Problems, callsItNew) || c.deployment.Live.isNewStore(s)
+	return slices.ContainsFunc(c.crossCheck.Problems, callsItNew) || c.Nodes.Live.isNewStore(s)
 }
 
 // findCluster returns the id of the cluster that the operator means. That is the id in PD. Without
@@ -238,7 +233,7 @@ func (c *checkRun) isNewStore(s checkedStore) bool {
 //
 // If no store knows its cluster, nothing is in conflict: the id is 0, and known is true. If the
 // directories contradict each other without a majority, known is false.
-func (c *checkRun) findCluster() (id uint64, known bool) {
+func (c *decision) findCluster() (id uint64, known bool) {
 	if c.pdSummary != nil {
 		return c.pdSummary.ClusterID, true
 	}
@@ -263,7 +258,7 @@ func (c *checkRun) findCluster() (id uint64, known bool) {
 	return 0, withClusterID == 0
 }
 
-func (c *checkRun) usableDirs() (dirs []string) {
+func (c *decision) usableDirs() (dirs []string) {
 	for _, s := range c.usable {
 		dirs = append(dirs, s.Dir)
 	}

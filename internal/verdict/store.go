@@ -1,10 +1,11 @@
-package look
+package verdict
 
 import (
-	"context"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -51,15 +52,15 @@ func isRaftMissing(p problem.Problem) bool {
 // is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
 // store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
 // is interrupted.
-func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
+func (c *decision) diagnoseStore() (err error) {
 	s := c.Stores[0]
 	switch {
 	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
 	// disk, to finish a repair, or to stop TiKV.
-	case c.hasBadSectors || c.lastRepair.Mixed() || s.Running || len(c.errors()) == 0:
-	case c.findUnsupported() != nil:
-	case mendKindOf(s.CheckResult) != needsNoMend:
-		c.rehearsedMend, err = a.findMendCommand(ctx, c)
+	case c.HasBadSectors || c.LastRepair.Mixed() || s.Running || len(c.errors()) == 0:
+	case c.findUnsupported() != nil || c.hasUncheckedData():
+	case mendKindOf(s) != needsNoMend:
+		c.rehearsedMend, err = c.findMendCommand()
 		if err != nil || c.adoptUnsupported(c.rehearsedMend.Err) {
 			return err
 		}
@@ -68,9 +69,13 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 			c.rehearsedMend = nil
 		}
 	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
-		err = a.diagnose(ctx, c) // rehearses recover
+		err = c.diagnose() // rehearses recover
 	case len(findStuckRegions(c.errors())) > 0:
-		c.rehearsedTombstone, err = a.rehearseTombstone(ctx, c, findStuckRegions(c.errors()))
+		regions := findStuckRegions(c.errors())
+		c.rehearsedTombstone = &tombstoneRehearsal{regions, c.rehearser.Tombstone(regions)}
+		if base.IsInterrupted(c.rehearsedTombstone.Err) {
+			return c.rehearsedTombstone.Err
+		}
 	}
 	return err
 }
@@ -79,26 +84,26 @@ func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 // unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
 // must settle, and becomes a part of the advice. The text of the result is nil if there is no
 // suggestion.
-func (c *checkRun) nextFromStoreRehearsal() nextStep {
+func (c *decision) nextFromStoreRehearsal() Step {
 	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
 	case mending != nil && !mending.Fails():
-		return nextStep{text: c.adviseMend(mending), covers: isCuredByMend}
+		return Step{Kind: RepairStore, Text: c.adviseMend(mending), covers: isCuredByMend}
 	case deletion != nil && !deletion.Fails():
-		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(deletion.regions)),
-			c.storeDirs)
-		return nextStep{text: joinAdvice(c.adviseIfClusterIsDown(),
+		tombstone := c.command("tombstone", listFlagArgs("--regions", FormatIDs(deletion.regions)),
+			c.StoreDirs)
+		return Step{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
 			adviseRefusals(deletion.Rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
 	}
-	return nextStep{}
+	return Step{}
 }
 
 // adviseMend returns the rehearsed mend command, after the conditions under which it is safe. check
 // has seen only one store, so the operator must verify them. --other-replicas=whole may delete
 // damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
 // really lost.
-func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
+func (c *decision) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
 	var conditions advice.Text
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
@@ -120,12 +125,12 @@ func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
 	}
 	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.Rehearsal),
-		advice.Say("%s: %s", instruction, c.command("mend", flags, c.storeDirs)))
+		advice.Say("%s: %s", instruction, c.command("mend", flags, c.StoreDirs)))
 }
 
 // adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
 // not run.
-func (c *checkRun) adviseIfClusterIsDown() advice.Text {
+func (c *decision) adviseIfClusterIsDown() advice.Text {
 	// With --tiup or --kube, the other stores are known.
 	if c.hasDeployment() {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
@@ -141,7 +146,7 @@ func (c *checkRun) adviseIfClusterIsDown() advice.Text {
 		flags = append(flags, literal("--raft-lost")...)
 	}
 	return advice.Say("%s; if these are all gone for good, recover asks for their ids: %s", down,
-		c.command("recover", flags, c.storeDirs))
+		c.command("recover", flags, c.StoreDirs))
 }
 
 // adviseIDs is the advice if no directory knows the id of the cluster.
@@ -149,12 +154,12 @@ var adviseIDs = advice.Say("no given directory has the ids of the store and its 
 	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
 
 // checkOfAll returns the check of all nodes of a deployment.
-func (c *checkRun) checkOfAll() advice.Text {
-	return c.command("check", nil, slices.Concat(c.deployment.PDs, c.deployment.Stores))
+func (c *decision) checkOfAll() advice.Text {
+	return c.command("check", nil, slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
 }
 
 // adviseSoundStore says what can stop a store in which check has found no error.
-func (c *checkRun) adviseSoundStore() advice.Text {
+func (c *decision) adviseSoundStore() advice.Text {
 	s := c.Stores[0]
 	next := advice.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
 		"status 137), its configuration, and its limit of open files")
@@ -182,4 +187,46 @@ func findStuckRegions(errors []problem.Problem) (regions []uint64) {
 	}
 	slices.Sort(regions)
 	return slices.Compact(regions)
+}
+
+// mendRehearsal is a command line of mend, and its rehearsal.
+type mendRehearsal struct {
+	plan.Mend
+	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
+	raftLost bool
+	choice.Rehearsal
+}
+
+// findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
+// to know the state of the other replicas, it assumes that they are intact. It fails only if it is
+// interrupted.
+func (c *decision) findMendCommand() (*mendRehearsal, error) {
+	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
+	kind := mendKindOf(c.Stores[0])
+	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
+	asksForOthers := func(p problem.JSON) bool {
+		return p.Name == new(problem.OtherReplicas).Name()
+	}
+	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
+	// rehearsal takes too long, assume that a store with other replicas needs the second one.
+	for {
+		m.Rehearsal = c.rehearser.Mend(m.Mend, m.raftLost)
+		unknown := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
+		switch {
+		case base.IsInterrupted(m.Err):
+			return nil, m.Err
+		case m.LacksRaftDir() && !m.raftLost:
+			m.raftLost = true
+		case m.Others == "" && (unknown || slices.ContainsFunc(m.Refusals, asksForOthers)):
+			m.Others = plan.OthersWhole
+		default:
+			return m, nil
+		}
+	}
+}
+
+// tombstoneRehearsal is a command line of tombstone, and its rehearsal.
+type tombstoneRehearsal struct {
+	regions []uint64
+	choice.Rehearsal
 }

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"cmp"
@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file writes the advice to run recover. c.recovery has the flags that check has found in its
@@ -22,7 +22,7 @@ import (
 
 // adviseRecover returns the warnings about recover, followed by its command line. If there are
 // several choices, it lists them. The advised command is always the last one.
-func (c *checkRun) adviseRecover() advice.Text {
+func (c *decision) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
 	next := joinAdvice(c.describeOtherPDs(), c.adviseLookIn(), bringBack)
@@ -43,7 +43,7 @@ func (c *checkRun) adviseRecover() advice.Text {
 	if len(r.others) == 0 {
 		warnings = joinAdvice(r.Explain(), warnings, refusals)
 	}
-	warnings = joinAdvice(warnings, c.deployment.Live.adviseStop())
+	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
 	// The condition directly follows the names of the missing servers.
 	const condition = "ONLY if they are gone for good, "
 	switch {
@@ -66,7 +66,7 @@ func (r *recoverRehearsal) purpose() string {
 
 // adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
 // which of the candidates it is. So each candidate gets a command that gives up the others.
-func (c *checkRun) adviseForEachCandidate() advice.Text {
+func (c *decision) adviseForEachCandidate() advice.Text {
 	r := c.recovery
 	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, r.purpose())
@@ -78,9 +78,9 @@ func (c *checkRun) adviseForEachCandidate() advice.Text {
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *checkRun) recoverCommand(missing []MissingStore, t choice.Trial) advice.Text {
+func (c *decision) recoverCommand(missing []MissingStore, t choice.Trial) advice.Text {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
-		listFlagArgs("--without", c.nodesToLeaveOut(c.deployment.Gone.Without)))
+		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 	}
@@ -90,19 +90,19 @@ func (c *checkRun) recoverCommand(missing []MissingStore, t choice.Trial) advice
 	}
 	flags = append(flags, literal(t.Flags()...)...)
 	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
-		for _, dir := range c.pdDirs {
+		for _, dir := range c.PDDirs {
 			flags = append(flags, advice.Arg{Text: "--pd"}, advice.Arg{Text: dir, Kind: advice.Dir})
 		}
 	}
 	// With a deployment, pass all stores: --without already takes the unusable ones out.
 	if c.hasDeployment() {
-		return c.command("recover", flags, c.storeDirs)
+		return c.command("recover", flags, c.StoreDirs)
 	}
 	return c.command("recover", flags, c.usableDirs())
 }
 
 // failedStoreNames names each missing store by its host, or else by its node, or else by its id.
-func (c *checkRun) failedStoreNames(missing []MissingStore) []string {
+func (c *decision) failedStoreNames(missing []MissingStore) []string {
 	var nodes, ids []string
 	for _, m := range missing {
 		if name := cmp.Or(m.Host, m.Node); name == "" {
@@ -123,7 +123,7 @@ func (c *checkRun) failedStoreNames(missing []MissingStore) []string {
 // canInferIDs tells whether some missing nodes have no id, and recover can find theirs by
 // elimination. It needs the ids of all survivors, and a node for each other id that the regions
 // list. An id has no node if its store was scaled in by force, or if a survivor has a wrong id.
-func (c *checkRun) canInferIDs(missing []MissingStore) bool {
+func (c *decision) canInferIDs(missing []MissingStore) bool {
 	var nodesWithoutID, idsWithoutNode int
 	for _, m := range missing {
 		if m.ID == 0 {
@@ -133,23 +133,23 @@ func (c *checkRun) canInferIDs(missing []MissingStore) bool {
 		}
 	}
 	return nodesWithoutID > 0 && c.knowsAllSurvivorIDs() &&
-		idsWithoutNode <= nodesWithoutID+c.deployment.TiFlashNodes
+		idsWithoutNode <= nodesWithoutID+c.Nodes.TiFlashNodes
 }
 
 // knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
 // directory is unusable, if the operator has excluded a store from check, or if a store has lost
 // its id.
-func (c *checkRun) knowsAllSurvivorIDs() bool {
-	return len(c.unusable) == 0 && !c.deployment.Excluded &&
-		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
+func (c *decision) knowsAllSurvivorIDs() bool {
+	return len(c.unusable) == 0 && !c.Nodes.Excluded &&
+		!slices.ContainsFunc(c.usable, func(s *check.CheckResult) bool { return s.StoreID == 0 })
 }
 
 // nodesToLeaveOut returns the values of --without for a suggested command: the names in gone, and
 // the nodes whose directories check has found unusable.
-func (c *checkRun) nodesToLeaveOut(gone []string) []string {
+func (c *decision) nodesToLeaveOut(gone []string) []string {
 	names := slices.Clone(gone)
 	for _, d := range c.unusable {
-		if id := c.deployment.IDs[d.dir]; id != "" {
+		if id := c.Nodes.IDs[d.dir]; id != "" {
 			names = append(names, id)
 		}
 	}
@@ -157,12 +157,12 @@ func (c *checkRun) nodesToLeaveOut(gone []string) []string {
 }
 
 // describeChoices returns the choices for --json.
-func (c *checkRun) describeChoices() []choice.JSON {
+func (c *decision) describeChoices() []choice.JSON {
 	return choice.Describe(c.recovery.choices(), c.commandOf)
 }
 
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
-func (c *checkRun) commandOf(t choice.Trial) advice.Text {
+func (c *decision) commandOf(t choice.Trial) advice.Text {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
@@ -174,7 +174,7 @@ func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
 	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
 		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
 	}
-	for _, p := range preview.FirstOfEachName(r.Refusals) {
+	for _, p := range r.Announced {
 		next = joinAdvice(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
 		// The refusal prints its commands itself. Here they would look like the one to paste.
 		if choices := p.NextStep().WithoutCommands(); choices != nil {
@@ -186,7 +186,7 @@ func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
 
 // announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
 // at each store that it gives up, and may find a part of the data that check cannot use.
-func (c *checkRun) announceLivingStores() (next advice.Text) {
+func (c *decision) announceLivingStores() (next advice.Text) {
 	for _, d := range c.unusable {
 		if c.hasDeployment() && d.why == cannotBeRead {
 			next = joinAdvice(next, advice.Words("if "+d.dir+" still opens, the command will "+
@@ -197,8 +197,8 @@ func (c *checkRun) announceLivingStores() (next advice.Text) {
 }
 
 // adviseQuick says what the command leaves out, if it gets --quick from check.
-func (c *checkRun) adviseQuick() advice.Text {
-	if !slices.Contains(advice.FlagNames(c.flagsSharedWith("recover")), "quick") {
+func (c *decision) adviseQuick() advice.Text {
+	if !slices.Contains(advice.FlagNames(c.FlagsSharedWith("recover")), "quick") {
 		return nil
 	}
 	return advice.Words("with --quick, the command finds no damage and no difference in old rows")
@@ -206,15 +206,15 @@ func (c *checkRun) adviseQuick() advice.Text {
 
 // adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
 // returns nil if the operator has given that flag already.
-func (c *checkRun) adviseLookIn() advice.Text {
-	if c.hasLookInFlag || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
+func (c *decision) adviseLookIn() advice.Text {
+	if c.HasLookIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
 	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")
 }
 
 // adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
-func (c *checkRun) adviseRaft() advice.Text {
+func (c *decision) adviseRaft() advice.Text {
 	if !c.recovery.raftLost {
 		return nil
 	}

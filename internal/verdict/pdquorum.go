@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"slices"
@@ -14,20 +14,20 @@ import (
 // deployment, it knows only the directories that were typed; the other members may well be sound.
 
 // hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone, or of
-// those that etcd lists. c.deployment.PDs has only the remaining members.
-func (c *checkRun) hasLostPDQuorum() bool {
-	gone := c.deployment.Gone.Members
-	return gone > 0 && gone >= len(c.deployment.PDs) || c.setup.members.NeedsRevival
+// those that etcd lists. c.Nodes.PDs has only the remaining members.
+func (c *decision) hasLostPDQuorum() bool {
+	gone := c.Nodes.Gone.Members
+	return gone > 0 && gone >= len(c.Nodes.PDs) || c.setup.members.NeedsRevival
 }
 
 // adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
-func (c *checkRun) adviseRevival() advice.Text {
+func (c *decision) adviseRevival() advice.Text {
 	goneServers := c.adviseBringingServersBack()
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = advice.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
 	}
-	if c.deployment.cluster.StopsServers() { // under tiup, resume prints the lines for that
-		goneServers = joinAdvice(goneServers, c.deployment.Live.adviseStop())
+	if c.Nodes.Cluster.StopsServers() { // under tiup, resume prints the lines for that
+		goneServers = joinAdvice(goneServers, c.Nodes.Live.adviseStop())
 	}
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
 		goneServers, c.resumeCommand())
@@ -35,12 +35,12 @@ func (c *checkRun) adviseRevival() advice.Text {
 
 // lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.
 // It is false with a deployment, where hasLostPDQuorum decides.
-func (c *checkRun) lacksMajorityOfPDDirs() bool {
-	return c.pdSummary != nil && !c.pdSummary.Majority() && c.deployment.PDs == nil
+func (c *decision) lacksMajorityOfPDDirs() bool {
+	return c.pdSummary != nil && !c.pdSummary.Majority() && c.Nodes.PDs == nil
 }
 
 // advisePDMajority returns the way to a majority of PD; nil if it has one.
-func (c *checkRun) advisePDMajority() advice.Text {
+func (c *decision) advisePDMajority() advice.Text {
 	if !c.lacksMajorityOfPDDirs() {
 		return nil
 	}
@@ -54,5 +54,5 @@ func (c *checkRun) advisePDMajority() advice.Text {
 	}
 	return advice.Say("%s; the stores need no repair; ONLY if those members are gone for good, "+
 		"give PD a majority by these steps: %s", missing,
-		c.command("inspect", literal("--pd-steps"), slices.Concat(c.pdDirs, c.usableDirs())))
+		c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs())))
 }

@@ -1,13 +1,12 @@
-package look
+package verdict
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file chooses the one piece of advice with which check ends. It decides by the problems, and
@@ -16,93 +15,81 @@ import (
 //
 // In advice.Say, backquotes enclose a command, and %D stands for directories.
 
-// nextStep is the advice at the end of the output.
-type nextStep struct {
-	// text is nil if check has no advice.
-	text advice.Text
-	// covers tells whether the step deals with a problem, which then needs no step of its own. It
-	// may be nil.
-	covers func(problem.Problem) bool
-	// steps follow the text. They have commands of other programs.
-	steps []restart.Step
-	// choices is set if the step is recover.
-	choices []choice.JSON
-}
-
 // next returns what to do about all directories. The first rule that has an answer wins: an
 // unfinished repair, an unknown format, unseen parts of the cluster, PD, running stores, recover, a
 // start without a repair, and finally the advice of the errors themselves.
-func (c *checkRun) next() nextStep {
+func (c *decision) next() Step {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
-	case c.lastRepair.Mixed(): // that also explains why the stores differ
-		return nextStep{text: c.lastRepair.Next, covers: coversAll}
+	case c.LastRepair.Mixed(): // that also explains why the stores differ
+		return Step{Kind: FinishRepair, Text: c.LastRepair.Next, covers: coversAll}
 	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
-		return nextStep{text: problem.Advice(c.findUnsupported()), covers: coversAll}
+		return Step{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
 	case c.hasUncheckedData():
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.
-		return nextStep{}
+		return Step{}
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
-		return nextStep{text: advice.Say("`status %D`", c.storeDirs),
+		return Step{Kind: FinishRepair, Text: advice.Say("`status %D`", c.StoreDirs),
 			covers: hasType[*problem.Fenced]}
 	}
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
-	if next := c.deployment.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
-		return nextStep{text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
+		return Step{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
 	}
-	if next := c.advisePDRepair(); next != nil {
-		return nextStep{text: next, covers: func(p problem.Problem) bool {
-			// The step covers a member that cannot start only if it contains that member's command.
-			return hasType[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
-		}}
+	if next := c.nextForPD(); next.Text != nil {
+		return next
 	}
-	if next := c.nextWhileRunning(); next.text != nil {
+	if next := c.nextWhileRunning(); next.Text != nil {
 		return next
 	}
 	if c.needsRecover() {
-		return nextStep{text: c.adviseRecover(), covers: isCuredByRecover,
-			choices: c.describeChoices()}
+		return Step{Kind: Recover, Text: c.adviseRecover(), covers: isCuredByRecover,
+			Choices: c.describeChoices()}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
-		if start := c.nextStart(isAboutMissing); start.text != nil {
+		if start := c.nextStart(isAboutMissing); start.Text != nil {
 			return start
 		}
 	}
 	if len(errors) == 0 {
-		return nextStep{}
+		return Step{}
 	}
 	return c.nextWithoutRecover(errors)
 }
 
-// advisePDRepair returns the advice for the errors of PD; nil if there is none. PD comes before the
-// stores, because their repair reads PD.
-func (c *checkRun) advisePDRepair() advice.Text {
+// nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
+// before the stores, because their repair reads PD.
+func (c *decision) nextForPD() Step {
 	errors := c.errors()
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
 	// no advice, because resume raises the ids.
 	if c.needsRecover() || c.awaitsResume() {
 		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
 	}
-	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.givenDirs),
+	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.GivenDirs),
 		func(dir string) bool { return slices.Contains(c.setup.otherPDs, dir) }))
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
-		return joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
+		next = joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
 	}
-	return next
+	step := Step{Kind: Prepare, Text: next}
+	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
+		step.covers = hasType[*problem.PDStart]
+	}
+	return step
 }
 
 // needsRecover tells whether check ends with recover.
-func (c *checkRun) needsRecover() bool {
+func (c *decision) needsRecover() bool {
 	r, errors := c.recovery, c.errorsOfStores()
 	return r != nil && r.IsNeeded(choice.Signs{NoQuorum: c.noQuorum, Errors: len(errors) > 0,
 		Curable: slices.ContainsFunc(errors, isCuredByRecover), Planned: r.planWithoutRewind != nil,
-		Unfinished: c.lastRepair.Next.Suggests("recover")})
+		Unfinished: c.LastRepair.Next.Suggests("recover")})
 }
 
 // hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.
-func (c *checkRun) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
+func (c *decision) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
 
 // needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
 //
@@ -112,11 +99,45 @@ func (c *checkRun) hasRecoverPlan() bool { return c.recovery != nil && c.recover
 //   - There is an unusable directory, and no usable store has an error of its own.
 //   - p does not say that the directories belong to different clusters (ClusterMix).
 //   - The rehearsal of recover has made a plan for the usable stores.
-func (c *checkRun) needsOwnStep(p problem.Problem) bool {
-	usableHasError := slices.ContainsFunc(c.usable, func(s checkedStore) bool {
+func (c *decision) needsOwnStep(p problem.Problem) bool {
+	usableHasError := slices.ContainsFunc(c.usable, func(s *check.CheckResult) bool {
 		return slices.ContainsFunc(s.Problems, isError)
 	})
 	comesFromUnusable := len(c.unusable) > 0 && !usableHasError &&
 		!hasType[*problem.ClusterMix](p) && c.hasRecoverPlan()
 	return !comesFromUnusable
+}
+
+// PDNext returns the advice for the errors of PD among problems; nil if there are none. dirs are
+// all directories of PD and of the stores.
+//
+// If each error has one command that cures it, the advice joins these commands with &&. Otherwise
+// it suggests inspect --pd-steps, which prints a longer procedure.
+func PDNext(problems []problem.Problem, dirs []string) advice.Text {
+	var next advice.Text
+	seen := map[string]bool{}
+	for _, p := range problems {
+		start, _ := p.(*problem.PDStart)
+		switch {
+		case needsPDSteps(p):
+			return advice.Say("`inspect --pd-steps %D`; name all members of PD and all stores "+
+				"that are left", dirs)
+		case start != nil && !seen[start.Command.String()]:
+			seen[start.Command.String()] = true
+			if next != nil {
+				next = advice.Say("%s && ", next)
+			}
+			next = advice.Say("%s%s", next, problem.Advice(p))
+		}
+	}
+	return next
+}
+
+// needsPDSteps tells whether no single command cures an error of PD: a member cannot start, PD
+// knows no cluster, or it would give out ids that the stores use.
+func needsPDSteps(p problem.Problem) bool {
+	if start, ok := p.(*problem.PDStart); ok {
+		return len(start.Command) == 0
+	}
+	return hasType[*problem.PDNew](p) || hasType[*problem.PDIDs](p)
 }

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"cmp"
@@ -34,22 +34,9 @@ func (s setupFindings) all() []problem.Problem {
 	return slices.Concat(append(slices.Collect(maps.Values(s.ofStores)), s.ofCluster)...)
 }
 
-// findInstalled returns what the deployment starts on each store; nil without one.
-func (c *checkRun) findInstalled() map[string]deploy.Installation {
-	t := c.deployment.cluster
-	if t == nil {
-		return nil
-	}
-	all := map[string]deploy.Installation{}
-	for _, n := range t.ArgNodes.Of(deploy.TiKV) {
-		all[n.Data.String()] = t.Installed(n)
-	}
-	return all
-}
-
 // takeSetupProblems moves the problems of the setup out of the result of a store. With --for, they
 // are the answer itself, and stay.
-func (c *checkRun) takeSetupProblems(r *check.CheckResult) {
+func (c *decision) takeSetupProblems(r *check.CheckResult) {
 	if c.isNarrowCheck() {
 		return
 	}
@@ -66,22 +53,18 @@ func (c *checkRun) takeSetupProblems(r *check.CheckResult) {
 }
 
 // addSetupProblems gives the problems of the setup to the output.
-func (c *checkRun) addSetupProblems() {
-	for i, s := range c.Stores {
+func (c *decision) addSetupProblems() {
+	for _, s := range c.Stores {
 		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
 		problem.Sort(s.Problems)
-		c.Stores[i] = describeStore(s.CheckResult)
 	}
 	for _, p := range c.setup.ofCluster {
 		c.crossCheck.Add(p)
 	}
-	if c.Together != nil {
-		c.Together.Findings = problem.Describe(c.crossCheck.Problems)
-	}
 }
 
 // clusterOfAllStores returns the cluster id on which all stores agree; 0 if they do not.
-func (c *checkRun) clusterOfAllStores() (id uint64) {
+func (c *decision) clusterOfAllStores() (id uint64) {
 	for _, s := range c.Stores {
 		if id = cmp.Or(id, s.ClusterID); s.ClusterID != 0 && s.ClusterID != id {
 			return 0
@@ -93,7 +76,7 @@ func (c *checkRun) clusterOfAllStores() (id uint64) {
 // setOtherPDsAside lets check go on without the members that belong to another cluster than all
 // stores, and returns the rest. It does so if another given member fits the stores. A deployment
 // can also replace a new PD, but only such a one.
-func (c *checkRun) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
+func (c *decision) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
 	id := c.clusterOfAllStores()
 	var fitting []string
 	for _, m := range members {
@@ -123,15 +106,15 @@ func (c *checkRun) setOtherPDsAside(members []*check.PDResult) []*check.PDResult
 
 // setPDAside takes a directory of PD out of the suggested commands. In a deployment, its node then
 // counts like an empty one.
-func (c *checkRun) setPDAside(dir string, why problem.Problem) {
-	without := func(dirs []string) []string { // an early check shares these lists
+func (c *decision) setPDAside(dir string, why problem.Problem) {
+	without := func(dirs []string) []string { // the lists belong to the caller
 		return slices.DeleteFunc(slices.Clone(dirs), func(d string) bool { return d == dir })
 	}
 	c.setup.otherPDs = append(c.setup.otherPDs, dir)
 	c.setup.ofCluster = append(c.setup.ofCluster, why)
-	c.pdDirs = without(c.pdDirs)
-	if d := &c.deployment; d.cluster != nil {
-		ids := d.cluster.Nodes.Named(dir).IDs()
+	c.PDDirs = without(c.PDDirs)
+	if d := &c.Nodes; d.Cluster != nil {
+		ids := d.Cluster.Nodes.Named(dir).IDs()
 		d.PDs, d.Gone.Members = without(d.PDs), d.Gone.Members+len(ids)
 		d.Gone.Others = slices.Concat(d.Gone.Others, ids)
 		d.Gone.Without = slices.Concat(d.Gone.Without, ids)
@@ -139,8 +122,8 @@ func (c *checkRun) setPDAside(dir string, why problem.Problem) {
 }
 
 // compareWithDeployment compares PD's members and its version with the deployment.
-func (c *checkRun) compareWithDeployment() {
-	t := c.deployment.cluster
+func (c *decision) compareWithDeployment() {
+	t := c.Nodes.Cluster
 	if t == nil || c.isNarrowCheck() {
 		return
 	}
@@ -158,8 +141,8 @@ func (c *checkRun) compareWithDeployment() {
 }
 
 // compareReleases finds the stopped stores whose release PD would refuse.
-func (c *checkRun) compareReleases() {
-	t, demanded := c.deployment.cluster, c.pdSummary.ClusterVersion
+func (c *decision) compareReleases() {
+	t, demanded := c.Nodes.Cluster, c.pdSummary.ClusterVersion
 	p := &problem.ClusterVersion{Cluster: demanded}
 	var refused deploy.Nodes
 	for _, n := range t.Remaining(deploy.TiKV).Without(t.State().Running) {
@@ -176,33 +159,33 @@ func (c *checkRun) compareReleases() {
 }
 
 // describeOtherPDs says with which directories of PD check has gone on; nil if it had no choice.
-func (c *checkRun) describeOtherPDs() advice.Text {
-	if len(c.setup.otherPDs) == 0 || len(c.pdDirs) == 0 {
+func (c *decision) describeOtherPDs() advice.Text {
+	if len(c.setup.otherPDs) == 0 || len(c.PDDirs) == 0 {
 		return nil
 	}
-	return advice.Words("the PD of these stores is in " + SomeDirs(c.pdDirs) +
+	return advice.Words("the PD of these stores is in " + SomeDirs(c.PDDirs) +
 		": never start the one in " + SomeDirs(c.setup.otherPDs))
 }
 
 // nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
 // a server down. Otherwise its text is nil.
-func (c *checkRun) nextForSetup() nextStep {
+func (c *decision) nextForSetup() Step {
 	const sound = "the stores need no repair, but not all servers can start"
 	hasOwnStep := func(p problem.Problem) bool { return isError(p) && !c.isCuredBySetupSteps(p) }
-	next := nextStep{steps: c.setup.steps}
+	next := Step{Kind: Prepare, Steps: c.setup.steps}
 	switch {
 	case slices.ContainsFunc(c.setup.all(), hasOwnStep):
-		next.text = advice.Words(sound + ": follow the next step of each error, and check again")
-	case len(next.steps) > 0:
-		next.text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
+		next.Text = advice.Words(sound + ": follow the next step of each error, and check again")
+	case len(next.Steps) > 0:
+		next.Text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
 			c.adviseMovedStores(), advice.Words(sound+". They will after these steps:"))
-		next.steps = slices.Concat(next.steps, c.stepsForLostPods())
+		next.Steps = slices.Concat(next.Steps, c.stepsForLostPods())
 	}
 	return next
 }
 
 // isCuredBySetupSteps tells whether the advice for a start deals with a problem.
-func (c *checkRun) isCuredBySetupSteps(p problem.Problem) bool {
+func (c *decision) isCuredBySetupSteps(p problem.Problem) bool {
 	return isOfMovedStore(p) || isError(p) && slices.Contains(c.setup.ofCluster, p)
 }
 
@@ -213,20 +196,20 @@ func isOfMovedStore(p problem.Problem) bool {
 
 // adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
 // it has last run there.
-func (c *checkRun) adviseMovedStores() advice.Text {
-	moved := slices.DeleteFunc(slices.Clone(c.storeDirs), func(dir string) bool {
+func (c *decision) adviseMovedStores() advice.Text {
+	moved := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
 		return !slices.ContainsFunc(c.setup.ofStores[dir], isOfMovedStore)
 	})
 	if len(moved) == 0 {
 		return nil
 	}
 	return advice.Say("TiKV has last run at other paths, so first set last_tikv.toml aside: %s",
-		c.command("clean", c.withoutFlag(c.deployment.Gone.Without), moved))
+		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), moved))
 }
 
 // adviseFor names the flag that judges a release; nil if check has known the release.
-func (c *checkRun) adviseFor() advice.Text {
-	for _, installed := range c.options.Installed {
+func (c *decision) adviseFor() advice.Text {
+	for _, installed := range c.Nodes.Installed() {
 		if _, err := release.Parse(installed.Release); err == nil {
 			return nil
 		}

@@ -1,4 +1,4 @@
-package look
+package verdict
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 // This file builds the command lines and the texts that check suggests.
 
 // command returns a command line with those flags of check that the command has, too.
-func (c *checkRun) command(name string, flags []advice.Arg, dirs []string) advice.Text {
-	args := slices.Concat(literal(name), flags, c.flagsSharedWith(name))
+func (c *decision) command(name string, flags []advice.Arg, dirs []string) advice.Text {
+	args := slices.Concat(literal(name), flags, c.FlagsSharedWith(name))
 	for _, dir := range dirs {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 	}
@@ -21,12 +21,12 @@ func (c *checkRun) command(name string, flags []advice.Arg, dirs []string) advic
 
 // fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
 // directory that has the problem. It is "" for a problem between several directories.
-func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
+func (c *decision) fillInDirs(next advice.Text, dir string) advice.Text {
 	if dir != "" {
 		next = next.In(dir)
 	}
 	if c.recovery != nil { // otherwise check may have seen only a part of the cluster
-		next = next.InCluster(c.usableDirs(), c.pdDirs)
+		next = next.InCluster(c.usableDirs(), c.PDDirs)
 	}
 	return next
 }
@@ -58,10 +58,30 @@ func listFlagArgs(flag string, values []string) []advice.Arg {
 	return []advice.Arg{{Text: flag}, {Text: strings.Join(values, ","), Kind: advice.Value}}
 }
 
-// formatIDs returns the ids sorted, each once.
-func formatIDs(ids []uint64) (out []string) {
+// FormatIDs returns the ids sorted, each once.
+func FormatIDs(ids []uint64) (out []string) {
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		out = append(out, fmt.Sprint(id))
 	}
 	return out
+}
+
+// Share returns "2 of 3 stores" or "all 3 stores". If total is 1, it returns single, such
+// as "this store".
+func Share(n, total int, single, many string) string {
+	switch {
+	case total == 1:
+		return single
+	case n == total:
+		return fmt.Sprintf("all %d %s", n, many)
+	}
+	return fmt.Sprintf("%d of %d %s", n, total, many)
+}
+
+// SomeDirs names the first directories of a list.
+func SomeDirs(dirs []string) string {
+	if len(dirs) > 2 {
+		return fmt.Sprintf("%s and %d more", dirs[0], len(dirs)-1)
+	}
+	return strings.Join(dirs, ", ")
 }

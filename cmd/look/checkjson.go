@@ -1,0 +1,110 @@
+package look
+
+import (
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/page"
+	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// This file has the result of check for --json and --html.
+
+// checkedStore is the JSON form of one result.
+type checkedStore struct {
+	*check.CheckResult
+	Worst    string         `json:"worst_severity,omitempty"` // absent without a problem
+	Findings []problem.JSON `json:"findings"`
+}
+
+// checkedPD is the JSON form of the result for one member of PD.
+type checkedPD struct {
+	*check.PDResult
+	Worst    string         `json:"worst_severity,omitempty"` // absent without a problem
+	Findings []problem.JSON `json:"findings"`
+}
+
+// checkedTogether is the JSON form of the problems that show when stores are compared.
+type checkedTogether struct {
+	Findings   []problem.JSON    `json:"findings"`
+	More       map[string]uint64 `json:"more_findings"`
+	NotChecked []string          `json:"not_checked"`
+	examine.Coverage
+}
+
+// checkOutput is the result of check for --json.
+type checkOutput struct {
+	Stores   []checkedStore   `json:"stores"`
+	PD       []checkedPD      `json:"pd,omitempty"`
+	Together *checkedTogether `json:"together,omitempty"`
+	// State is nil unless the last repair is mixed.
+	State *backup.State `json:"cluster_state,omitempty"`
+	// Choices are the ways to run recover, if the cluster needs it. The advised one is the last.
+	Choices []choice.JSON `json:"choices,omitempty"`
+	// Steps are for people, if a server cannot start although no store needs a repair.
+	Steps []restart.Step `json:"steps,omitempty"`
+	// failures has the directories that could not be checked (Failed), and the first such error.
+	failures
+}
+
+// describe returns a verdict in the form of --json.
+func (c *checkRun) describe(v *verdict.Verdict) *checkOutput {
+	out := &checkOutput{Stores: []checkedStore{}, failures: c.failures, Choices: v.Next.Choices,
+		Steps: v.Next.Steps}
+	worst := func(sorted []problem.Problem) string {
+		if len(sorted) == 0 {
+			return ""
+		}
+		return sorted[0].Severity().String()
+	}
+	for _, s := range v.Stores {
+		out.Stores = append(out.Stores,
+			checkedStore{s, worst(s.Problems), problem.Describe(s.Problems)})
+	}
+	for _, m := range c.PD {
+		out.PD = append(out.PD, checkedPD{m, worst(m.Problems), problem.Describe(m.Problems)})
+	}
+	if t := v.Between; v.Compared {
+		out.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked,
+			c.coverage}
+	}
+	if c.LastRepair.Mixed() {
+		out.State = &c.LastRepair
+	}
+	return out
+}
+
+// Spell implements console.Advised.
+func (c *checkOutput) Spell(spell advice.Speller) {
+	for _, s := range c.Stores {
+		problem.Spell(spell, s.Findings)
+	}
+	for _, p := range c.PD {
+		problem.Spell(spell, p.Findings)
+	}
+	for i := range c.Choices {
+		j := &c.Choices[i]
+		spell.Respell(&j.Advice, &j.Command)
+		problem.Spell(spell, j.Refusals, j.Accepts)
+	}
+	if c.Together != nil {
+		problem.Spell(spell, c.Together.Findings)
+	}
+}
+
+// addToPage gives all problems to the page of --html.
+func (c *checkOutput) addToPage(p *page.Page) {
+	for _, member := range c.PD {
+		p.Problems(member.Findings)
+	}
+	for _, s := range c.Stores {
+		p.Problems(s.Findings)
+	}
+	if c.Together != nil {
+		p.Problems(c.Together.Findings)
+	}
+}

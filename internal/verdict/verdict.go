@@ -1,0 +1,185 @@
+// Package verdict decides what the operator of some stopped directories should do next. Facts go
+// in; a Verdict with one Step comes out. The package reads no file, and prints nothing.
+//
+//	facts.go      the input
+//	cluster.go    which stores a repair can use, and which are missing
+//	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
+//	setup.go      what keeps sound stores from serving
+//	next.go       the order of the rules for the next step
+//	summary.go    the last line
+//
+// A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
+package verdict
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// Verdict is the result of Decide.
+type Verdict struct {
+	// Stores are those of the Facts, with their final problems: a rehearsal can correct these.
+	Stores []*check.CheckResult
+	Dirs   []Dir
+	// Between has the problems that no directory shows alone. Compared is false if the directories
+	// were not compared with each other.
+	Between    check.Together
+	Compared   bool
+	NotChecked []string
+
+	Grade   Grade
+	Summary string // the result in one sentence
+	// Fails: the command must not end with the exit status 0.
+	Fails bool
+	Next  Step
+
+	// FillInDirs replaces placeholders such as DIR in the advice of a problem. dir has the
+	// problem, and is "" for one between several directories.
+	FillInDirs func(next advice.Text, dir string) advice.Text
+}
+
+// Grade says how bad a Verdict is.
+type Grade int
+
+// The grades.
+const (
+	Sound Grade = iota
+	Doubtful
+	Broken
+)
+
+// Kind says what a Step asks of the operator.
+type Kind string
+
+// The kinds of steps.
+const (
+	// Other is any advice that settles nothing yet, such as a wider check, or no advice at all.
+	Other Kind = ""
+	// Start: the servers can start as usual. Serving: they run, and need nothing.
+	Start   Kind = "start"
+	Serving Kind = "serving"
+	// Prepare: PD, the deployment or the configuration needs a change first.
+	Prepare Kind = "prepare"
+	// Resume and Recover are the commands of these names. RepairStore is mend or tombstone.
+	Resume      Kind = "resume"
+	Recover     Kind = "recover"
+	RepairStore Kind = "repair-store"
+	// FinishRepair: an earlier repair must be finished, or undone.
+	FinishRepair Kind = "finish-repair"
+)
+
+// Step is the advice with which a Verdict ends.
+type Step struct {
+	Kind Kind
+	// Text is nil if there is no advice.
+	Text advice.Text
+	// Steps follow the text. They have commands of other programs.
+	Steps []restart.Step
+	// Choices are the ways to run recover. The advised one is the last.
+	Choices []choice.JSON
+
+	covers func(problem.Problem) bool
+}
+
+// Covers tells whether the step deals with a problem, which then needs no advice of its own.
+func (s Step) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
+
+// decision is the working state of Decide, in the order in which its steps fill it.
+type decision struct {
+	Facts
+	rehearser Rehearser
+	// joined is IsCluster, from before any directory of PD was set aside.
+	joined bool
+
+	// From the comparison of the directories:
+	compared   bool
+	crossCheck check.Together // the problems between them
+	setup      setupFindings
+
+	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
+	diagnosis          // the missing stores, and the rehearsed recover
+	rehearsedMend      *mendRehearsal
+	rehearsedTombstone *tombstoneRehearsal
+}
+
+// Decide returns the verdict on some facts, and does not change them. It fails only if a rehearsal
+// is interrupted.
+func Decide(f Facts, r Rehearser) (*Verdict, error) {
+	c := &decision{Facts: f, rehearser: r, joined: f.IsCluster()}
+	c.Stores = nil
+	for _, s := range f.Stores {
+		own := *s
+		own.Problems, own.More = slices.Clone(s.Problems), maps.Clone(s.More)
+		c.takeSetupProblems(&own)
+		c.Stores = append(c.Stores, &own)
+	}
+	if err := c.examine(); err != nil {
+		return nil, err
+	}
+	c.compareWithDeployment()
+	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs}
+	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
+		v.Next = c.next()
+	}
+	c.addSetupProblems()
+	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()
+	v.Grade, v.Summary = c.sumUp()
+	// A silent or empty node fails the check, even if all others are sound. A lost quorum does so
+	// only with a deployment: without one, the operator may have given only some directories.
+	v.Fails = v.Grade == Broken || c.Nodes.Gone.Class != nil ||
+		c.noQuorum && c.hasDeployment() && !c.Nodes.Excluded
+	return v, nil
+}
+
+// examine compares the directories, and rehearses the repair that they may need.
+func (c *decision) examine() error {
+	switch {
+	case len(c.Stores) == 0:
+		c.joinPD()
+		return nil
+	case len(c.GivenDirs) == 1 && !c.joined:
+		return c.diagnoseStore()
+	case c.Checksums:
+		return c.diagnose()
+	}
+	c.compareDirs()
+	if err := c.diagnose(); err != nil {
+		return err
+	}
+	if c.pdSummary != nil {
+		if effects := c.DescribeRelaxed(c.pdSummary); effects != "" {
+			c.crossCheck.Add(&problem.RelaxedReplicas{Effects: effects})
+		}
+	}
+	if c.unfit != nil { // the rehearsed plan would change stores that have a quorum
+		c.crossCheck.Add(c.unfit)
+	}
+	return nil
+}
+
+// compareDirs finds the problems between the stores, and between them and PD.
+func (c *decision) compareDirs() {
+	c.compared = true
+	t := &c.crossCheck
+	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	if c.joined {
+		*t = *check.CheckTogether(c.Stores, len(c.StoreDirs)-len(c.Stores))
+		t.Add(c.Replicas.Problems...)
+		t.NotChecked = append(t.NotChecked, c.Replicas.NotChecked...)
+	}
+	if c.HasRunningStore() { // the stores were read at different moments
+		t.Problems = slices.DeleteFunc(t.Problems,
+			func(p problem.Problem) bool { return !isAboutMissing(p) })
+	}
+	if c.Nodes.Live.hasRunningPD() {
+		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
+	} else {
+		t.WithPD(c.setOtherPDsAside(slices.Clone(c.PD)), c.Stores)
+	}
+}
