@@ -45,9 +45,10 @@ type Config struct {
 	RaftEngine RaftEngineConfig
 	TitanDir   string // rocksdb.titan.dirname; empty: <db>/titandb
 	Encryption EncryptionConfig
-	LogFile    string // log.file.filename; empty: standard error
-	Address    string // server.advertise-addr, by which PD knows the store
-	Engine     string // server.labels.engine, which TiFlash sets
+	LogFile    string            // log.file.filename; empty: standard error
+	Address    string            // server.advertise-addr, by which PD knows the store
+	Engine     string            // server.labels.engine, which TiFlash sets
+	Labels     map[string]string // server.labels; nil if there are none
 
 	// Warnings name the settings that could not be read.
 	Warnings []string
@@ -159,6 +160,12 @@ func ParseConfig(path string, b []byte) (*Config, error) {
 	c.TitanDir = t.str("rocksdb.titan.dirname")
 	c.LogFile, c.Address = t.str("log.file.filename"), t.str("server.advertise-addr")
 	c.Engine = t.str("server.labels.engine")
+	if labels, _ := t.get("server.labels").(map[string]any); len(labels) > 0 {
+		c.Labels = map[string]string{}
+		for key, value := range labels {
+			c.Labels[key] = fmt.Sprint(value)
+		}
+	}
 	c.Encryption = EncryptionConfig{
 		Method:          t.str("security.encryption.data-encryption-method"),
 		MasterKeyPath:   t.str("security.encryption.master-key.path"),

@@ -26,6 +26,9 @@ type Overrides struct {
 	// Config is the path of TiKV's configuration file (--config). Its directories are used only if
 	// they have files that the store lacks.
 	Config string
+	// WorkDir is the directory in which TiKV starts, and below which it looks for relative paths;
+	// "": unknown.
+	WorkDir string `json:",omitempty"`
 	// Warn gets a sentence for each directory of Config that is not used; it may be nil.
 	Warn func(string) `json:"-"`
 	// RaftLost accepts a store without raft data, for a repair that writes a new raft log.
@@ -257,13 +260,14 @@ func (l *Layout) StaleConfig() bool {
 func (d *discovery) isInside(path string) bool { return containsPath(d.layout.Dir, path) }
 
 // resolve converts a recorded path into a present one. A path below the recorded data directory has
-// moved with it. Any other path is unchanged.
+// moved with it. A relative path is below TiKV's working directory, for which the data directory
+// is only a guess. Any other path is unchanged.
 func (d *discovery) resolve(recorded string) string {
 	if recorded == "" {
 		return ""
 	}
 	if !filepath.IsAbs(recorded) {
-		return d.join(d.layout.Dir, filepath.Clean(recorded))
+		return d.join(cmp.Or(d.overrides.WorkDir, d.layout.Dir), filepath.Clean(recorded))
 	}
 	recorded = filepath.Clean(recorded)
 	if d.recordedDir == "" {

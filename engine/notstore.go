@@ -96,12 +96,14 @@ func suggestDataDir(fs base.FS, dir string, names []string) error {
 	return noData(dir, errNoDB, "name the TiKV data directory (storage.data-dir)")
 }
 
-// findDataDirs returns the data directories of PD and of TiKV among the children of a directory.
+// findDataDirs returns the data directories of PD and of TiKV below a directory.
 func findDataDirs(fs base.FS, dir string, names []string) (found []string) {
 	for _, name := range names {
-		child := fs.PathJoin(dir, name)
-		if isDir(fs, fs.PathJoin(child, "member")) || isDir(fs, fs.PathJoin(child, "db")) {
-			found = append(found, child)
+		// tiup playground has them in tikv-0/data and pd-0/data.
+		for _, child := range []string{fs.PathJoin(dir, name), fs.PathJoin(dir, name, "data")} {
+			if isDir(fs, fs.PathJoin(child, "member")) || isDir(fs, fs.PathJoin(child, "db")) {
+				found = append(found, child)
+			}
 		}
 	}
 	return found

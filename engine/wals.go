@@ -109,6 +109,10 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 		// old path of that directory.
 		d.warnf("%s is %s, which is not there; the WALs in %s are used", source, path, w.db)
 		return w.db, nil
+	case !filepath.IsAbs(recorded) && d.overrides.WorkDir == "":
+		return "", missingPartError(w.db, fmt.Sprintf("%s is %q, below the directory in which "+
+			"TiKV starts. That directory is not known", source, recorded),
+			"use --tiup, or name the directory with the WALs with "+w.flag)
 	}
 	return "", missingPartError(w.db, fmt.Sprintf(
 		"%s is %s, which is not there: newest writes would be missing", source, path),

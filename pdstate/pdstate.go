@@ -15,6 +15,8 @@ type Store struct {
 	Address string            `json:"address"`
 	State   string            `json:"state"` // Up, Offline, Tombstone
 	Labels  map[string]string `json:"labels,omitempty"`
+	// Destroyed: it was removed with force, and its address is free. Reports and plans lack that.
+	Destroyed bool `json:"-"`
 }
 
 // States of a store.
@@ -117,7 +119,7 @@ type Summary struct {
 	LabelRules     []LabelRule     `json:"label_rules,omitempty"`
 	ResourceGroups []ResourceGroup `json:"resource_groups,omitempty"`
 	Feeds          []Feed          `json:"feeds,omitempty"`
-	// LocationLabels and StrictLabels (strictly-match-label) are read only from a running PD.
+	// LocationLabels and StrictLabels (strictly-match-label) are absent in reports and plans.
 	LocationLabels []string `json:"-"`
 	StrictLabels   bool     `json:"-"`
 	// Sites is nil unless the replication mode is DR Auto-Sync.

@@ -40,6 +40,10 @@ func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
 			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
 }
 
+func (d deployment) Halt(nodes deploy.Nodes) []string { return d.change(nodes, "stop").Commands }
+
+func (d deployment) Prune() string { return Command{"cluster", "prune", d.Name}.String() }
+
 // Shelve puts a data directory beside the directories that a scale-in deletes.
 func (d deployment) Shelve(nodes deploy.Nodes, suffix string) (commands []string) {
 	for _, n := range nodes {

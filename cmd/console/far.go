@@ -32,6 +32,7 @@ type beginRequest struct {
 	At      remote.Address // the HOST:DIR of the store
 	Carried []advice.Arg   // see Hosts.carriedFlags
 	Flags   []string
+	WorkDir string // see Hosts.WorkDir
 }
 
 // The first and the last question of a session.
@@ -148,4 +149,13 @@ func (a *App) Locate(path string) string {
 		return o.At.Locate(path)
 	}
 	return path
+}
+
+// ServerWorkDir returns the directory in which a deployment starts the server of this far end; ""
+// if it is not known.
+func (a *App) ServerWorkDir() string {
+	if o := a.Hosts.origin; o != nil {
+		return o.WorkDir
+	}
+	return ""
 }

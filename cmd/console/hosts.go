@@ -24,10 +24,12 @@ type Hosts struct {
 	// Deprecated: use Route, which takes precedence.
 	SSHFlags func(remote.Address) []string
 
-	// A deployment (--tiup or --kube) sets the next three hooks. Otherwise they are nil.
+	// A deployment (--tiup or --kube) sets the next four hooks. Otherwise they are nil.
 
 	// Route says how to reach an address.
 	Route func(context.Context, remote.Address) (remote.Route, error)
+	// WorkDir returns the directory in which the server of an address starts; "": unknown.
+	WorkDir func(remote.Address) string
 	// Close is called after the last session of the run has ended.
 	Close func()
 	// Shorten removes arguments from a suggested command if --tiup or --kube makes them redundant.

@@ -34,7 +34,11 @@ var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "ma
 func (a *App) newBeginRequest(s *remote.Session, storesOnHost int) beginRequest {
 	// Each store gets an equal share, but at least 128 MiB, or all of --memory if that is less.
 	memory := max(uint64(a.Memory)/uint64(storesOnHost), min(uint64(a.Memory), 128<<20))
-	b := beginRequest{s.Address, a.Hosts.carriedFlags(), []string{fmt.Sprint("--memory=", memory)}}
+	b := beginRequest{At: s.Address, Carried: a.Hosts.carriedFlags(),
+		Flags: []string{fmt.Sprint("--memory=", memory)}}
+	if a.Hosts.WorkDir != nil {
+		b.WorkDir = a.Hosts.WorkDir(s.Address)
+	}
 	for _, f := range a.Hosts.commandLineFlags {
 		if f.isPathOnStoreHost() || slices.Contains(storeFlags, f.Name) {
 			b.Flags = append(b.Flags, f.argsFor(s)...)

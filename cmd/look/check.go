@@ -88,6 +88,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 		return c.failures.firstErr
 	}
 	v.Next.Text = a.Fit(v.Next.Text) // suggest no flag that the command lacks
+	a.SpellSteps(v.Next.Steps)
 	out := c.describe(v)
 	out.addToPage(a.Page)
 	if len(out.Choices) > 1 {

@@ -57,9 +57,14 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	}
 	if t.IsCheck() && t.MayRun() {
 		state := t.State()
-		a.Nodes.Live = &Live{Running: state.Running.Dirs(), Holds: state.Holds,
+		live := &Live{Running: state.Running.Dirs(), Holds: state.Holds,
 			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}
-		a.Nodes.Live.PD, a.Nodes.Live.PDRuns = t.UseRunningPD(ctx)
+		live.PD, live.PDRuns = t.UseRunningPD(ctx)
+		if live.PD != nil && !live.PD.New {
+			live.Regions, live.RegionsErr = deploy.AskRegions(ctx, a.FS, t.Deployment,
+				t.FirstMember())
+		}
+		a.Nodes.Live = live
 	}
 }
 

@@ -138,7 +138,7 @@ func (a *App) ScanOptions() scan.Options {
 	o.Overrides.WALDir, o.Overrides.RaftDir = a.walDir, a.raftDir
 	o.Overrides.RaftWALDir, o.Overrides.TitanDir = a.raftWALDir, a.titanDir
 	o.Overrides.Config, o.LookIn = a.Keys.Config, a.lookIn
-	o.Overrides.Warn = a.warnOnce
+	o.Overrides.Warn, o.Overrides.WorkDir = a.warnOnce, a.ServerWorkDir()
 	return o
 }
 

@@ -85,7 +85,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 		return err
 	}
 	t := target.New(d, a.requestOf(cmd, args), a.targetEnv(cmd))
-	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.RouteTo, t.Shorten
+	a.deployed, a.Hosts.Route, a.Hosts.Shorten, a.Hosts.WorkDir = t, t.RouteTo, t.Shorten, t.WorkDir
 	ctx := cmd.Context()
 	if err := t.Select(ctx); err != nil {
 		return err

@@ -36,6 +36,12 @@ type keyring struct {
 	corrected []byte
 }
 
+// TryKeys tries to open the key dictionary of a store with other master keys than those of fs.
+func TryKeys(fs base.FS, dir string, keys Keys) error {
+	_, err := loadKeys(fs, dir, keys)
+	return err
+}
+
 // loadKeys decrypts the key dictionary of a store (tikv/tikv master
 // components/encryption/src/master_key/mem.rs, kms.rs).
 func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {

@@ -33,18 +33,12 @@ func (e *unreadableError) Unwrap() error { return e.error }
 
 // findStartFaults returns the damage that PD would meet at its start, each with its cure. It checks
 // all that PD opens (tikv/pd release-8.5 server/server.go startEtcd and startServer,
-// server/join/join.go). st is etcd's database; nil if it is unreadable. badKey is the error of a
-// key that PD needs and cannot decode; nil: none.
-func findStartFaults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fault,
-	error) {
-	// Simulate follows the steps of etcd's start, and writes nothing. There are three outcomes:
+// server/join/join.go).
+func findStartFaults(fs base.FS, dir string, start *etcd.Start) ([]pdstate.Fault, error) {
+	// The simulated start of etcd has three outcomes:
 	//   - The start fails, but works without the files in Spare. The cure is to move them away.
 	//   - The start fails in any case. The member is lost, and must be replaced.
 	//   - The start works. Passed is damage that etcd gets past by itself, so its cure is "".
-	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
-	if err != nil {
-		return nil, err
-	}
 	var out []pdstate.Fault
 	switch {
 	case len(start.Spare) > 0:

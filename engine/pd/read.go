@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // Read reads a PD data directory whose PD is stopped. It holds shared locks while it reads and
@@ -86,7 +87,11 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 // directory's faults for FaultsOf. If the database did not open, st and badKey are nil. Otherwise
 // badKey is the error of the key that does not decode.
 func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) error {
-	found, err := findStartFaults(fs, dir, st, badKey)
+	var found []pdstate.Fault
+	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
+	if err == nil {
+		found, err = findStartFaults(fs, dir, start)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,7 +113,12 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 	if k.badKey != "" {
 		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
 	}
-	k.Faults, err = findStartFaults(fs, k.Dir, st, badKey)
+	start, err := etcd.Simulate(fs, fs.PathJoin(k.Dir, memberDir), st, badKey)
+	if err != nil {
+		return err
+	}
+	k.Etcd.takePeerURLs(start.Members)
+	k.Faults, err = findStartFaults(fs, k.Dir, start)
 	if err != nil {
 		return err
 	}
@@ -153,6 +163,16 @@ func Addresses(fs base.FS, dir string) []string {
 		out = append(out, a.ClientURLs...)
 	}
 	return out
+}
+
+// takePeerURLs replaces the peer URLs of the database, which can be outdated.
+func (e *Etcd) takePeerURLs(present []etcd.Member) {
+	for _, p := range present {
+		i := slices.IndexFunc(e.Members, func(m EtcdMember) bool { return m.ID == p.ID })
+		if i >= 0 {
+			e.Members[i].PeerURLs = p.PeerURLs
+		}
+	}
 }
 
 // addPublished adds the names and client URLs that the members published.

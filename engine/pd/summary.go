@@ -92,7 +92,7 @@ func inDir(s Source) string { return s.String() + " in " + s.Dir }
 
 // toPDState returns the part of a record that repairs use.
 func (s Store) toPDState() pdstate.Store {
-	out := pdstate.Store{ID: s.ID, Address: s.Address, State: s.State}
+	out := pdstate.Store{ID: s.ID, Address: s.Address, State: s.State, Destroyed: s.Destroyed}
 	for _, l := range s.Labels {
 		if out.Labels == nil {
 			out.Labels = map[string]string{}
@@ -172,9 +172,14 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 		Rules     string `json:"enable-placement-rules"` // "true" or "false"
 		Labels    string `json:"location-labels"`        // with commas
 		Isolation string `json:"isolation-level"`
+		Strict    string `json:"strictly-match-label"`
 	}
 	if err := json.Unmarshal(k.Config["replication"], &r); err == nil {
 		p.MaxReplicas = r.Max
+	}
+	p.StrictLabels = r.Strict == "true"
+	if r.Labels != "" {
+		p.LocationLabels = strings.Split(r.Labels, ",")
 	}
 	if r.Rules != "false" {
 		p.Rules = k.Rules

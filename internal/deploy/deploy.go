@@ -56,6 +56,8 @@ type Setup interface {
 	Rejoin(member, via Node, hasFiles bool) restart.Step
 	// Replace returns the step that removes lost nodes, or gives them new disks.
 	Replace(lost Nodes) restart.Step
+	// Halt returns the commands that end servers in order. Kubernetes then starts them anew.
+	Halt(nodes Nodes) []string
 }
 
 // Installation is what a deployment starts on a store. A field is "" if it is not known.

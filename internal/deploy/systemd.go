@@ -12,6 +12,8 @@ type Systemd interface {
 	// Kill disables and ends servers within seconds. An orderly stop waits minutes for a lost PD.
 	Kill(Nodes) Change
 
+	// Prune returns the command that deletes the nodes whose scale-in is done.
+	Prune() string
 	// Recall keeps the way open to nodes that a scale-in has removed from the topology.
 	Recall(Nodes)
 	// Shelve returns the commands that rename data directories, so that the deployment neither

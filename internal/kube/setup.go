@@ -54,3 +54,7 @@ func (c *cluster) Rejoin(n, _ deploy.Node, hasFiles bool) restart.Step {
 	step.What = "Let " + n.Host + " join PD anew"
 	return step
 }
+
+func (c *cluster) Halt(nodes deploy.Nodes) []string {
+	return []string{c.spell(append([]string{"delete", "pod"}, nodes.IDs()...)...)}
+}

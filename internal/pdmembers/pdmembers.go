@@ -211,7 +211,8 @@ func compareURLs(known, deployed string) match {
 	ipB, errB := netip.ParseAddr(hostB)
 	areIPs := errA == nil && errB == nil
 	switch {
-	case a.Port() != b.Port() || areIPs && ipA != ipB:
+	// After TLS was switched on or off, the members still call each other with the old scheme.
+	case a.Scheme != b.Scheme || a.Port() != b.Port() || areIPs && ipA != ipB:
 		return different
 	// One name may lack the domain of the other.
 	case areIPs || strings.HasPrefix(hostA+".", hostB+".") || strings.HasPrefix(hostB, hostA+"."):

@@ -73,7 +73,7 @@ func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
 	}
 	spell(res.Changed.Restore)
 	for _, step := range res.Left {
-		if step.Kind != restart.KindStopFeeds { // findTools has served these
+		if step.Kind != restart.KindStopFeeds { // FindTools has served these
 			spell(step.Commands)
 		}
 	}
@@ -91,7 +91,7 @@ func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
 
 // SetPDConnection gives resume the address of PD and the certificates, unless flags have done so.
 func (c *Cluster) SetPDConnection(ctx context.Context, o *resume.Options) (err error) {
-	o.URL, o.Tools = cmp.Or(o.URL, c.FirstMember().Advertised), c.findTools
+	o.URL, o.Tools = cmp.Or(o.URL, c.FirstMember().Advertised), c.FindTools
 	if o.Way, err = c.ReachPD(ctx, o.URL); err != nil {
 		return err
 	}

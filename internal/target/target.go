@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -174,4 +175,15 @@ func (c *Cluster) Names(nodes deploy.Nodes) (names []string) {
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// WorkDir returns the directory in which tiup starts the server of a data directory; "" if there is
+// none.
+func (c *Cluster) WorkDir(data remote.Address) string {
+	for _, n := range c.Nodes {
+		if n.Data == data {
+			return n.Deploy
+		}
+	}
+	return ""
 }

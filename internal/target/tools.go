@@ -2,9 +2,9 @@ package target
 
 import "github.com/tikv-repair/tikv-repair/plan/restart"
 
-// findTools says how the operator runs br and curl. The first member of PD can change while resume
+// FindTools says how the operator runs br and curl. The first member of PD can change while resume
 // reads the directories, so resume calls it late.
-func (c *Cluster) findTools() restart.Tools {
+func (c *Cluster) FindTools() restart.Tools {
 	if c.Flag.Name == "tiup" {
 		return restart.Tools{Tiup: true}
 	}

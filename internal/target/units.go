@@ -135,3 +135,18 @@ func (c *Cluster) refusesUndoneStores(ctx context.Context) bool {
 	return pd.ClusterID != 0 && slices.ContainsFunc(c.facts.Last.FailedStores,
 		func(id uint64) bool { return !nodestate.IsInService(pd, id) })
 }
+
+// StepsWithout returns the steps that start a cluster without stores that PD has removed, and then
+// take these out of the deployment.
+func (c *Cluster) StepsWithout(removed deploy.Nodes) []restart.Step {
+	forget := c.Replace(removed)
+	if c.systemd == nil { // the other pods start by themselves
+		return []restart.Step{forget}
+	}
+	if !slices.ContainsFunc(removed, func(n deploy.Node) bool { return !n.Offline }) {
+		forget = restart.Step{What: "Finish the scale-in", Commands: []string{c.systemd.Prune()},
+			Warnings: []string{"this deletes the directories of the removed stores"}}
+	}
+	others := append(c.Remaining(deploy.Servers...), c.ClientsToStart(deploy.Clients...)...)
+	return []restart.Step{c.StartByHand("Start them", c.Start(others.Without(removed))), forget}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
@@ -19,6 +20,10 @@ type Live struct {
 	PDRuns bool
 	// PD is the state that the running PD has sent over the network; nil if it has not answered.
 	PD *pdstate.Summary
+	// Regions are those of that PD, unless RegionsErr is set. They were read before the stores, so
+	// that the leader of each has at least its epoch.
+	Regions    []raftstate.Region
+	RegionsErr error
 	// Holds: servers stay stopped until resume.
 	Holds bool
 	// Outside names the parts of the cluster that the deployment can neither reach nor stop.

@@ -6,7 +6,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file chooses the one piece of advice with which check ends. It decides by the problems, and
@@ -37,6 +36,9 @@ func (c *decision) next() Step {
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
 		return Step{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+	}
+	if next := c.nextForAdmission(); next.Text != nil {
+		return next
 	}
 	if next := c.nextForPD(); next.Text != nil {
 		return next
@@ -100,10 +102,7 @@ func (c *decision) hasRecoverPlan() bool { return c.recovery != nil && c.recover
 //   - p does not say that the directories belong to different clusters (ClusterMix).
 //   - The rehearsal of recover has made a plan for the usable stores.
 func (c *decision) needsOwnStep(p problem.Problem) bool {
-	usableHasError := slices.ContainsFunc(c.usable, func(s *check.CheckResult) bool {
-		return slices.ContainsFunc(s.Problems, isError)
-	})
-	comesFromUnusable := len(c.unusable) > 0 && !usableHasError &&
+	comesFromUnusable := len(c.unusable) > 0 && !c.hasDamagedStore() &&
 		!hasType[*problem.ClusterMix](p) && c.hasRecoverPlan()
 	return !comesFromUnusable
 }

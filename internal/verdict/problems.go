@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file selects among the problems that check has found. Most predicates serve as
@@ -42,7 +43,8 @@ func stopsStart(p problem.Problem) bool {
 func isCuredByRecover(p problem.Problem) bool {
 	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) ||
 		hasType[*problem.StaleLock](p) || hasType[*problem.StoresUnfit](p) ||
-		hasType[*problem.LogConflict](p) || hasType[*problem.PDIDs](p)
+		hasType[*problem.LogConflict](p) || hasType[*problem.PDIDs](p) ||
+		hasType[*problem.PDRecovering](p) || hasType[*problem.StoresBehindPD](p)
 }
 
 func isDifference(p problem.Problem) bool {
@@ -70,4 +72,10 @@ func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
 func hasType[P problem.Problem](p problem.Problem) bool {
 	_, ok := problem.Facts(p).(P)
 	return ok
+}
+
+// hasDamagedStore tells whether a usable store has an error of its own.
+func (c *decision) hasDamagedStore() bool {
+	return slices.ContainsFunc(c.usable,
+		func(s *check.CheckResult) bool { return slices.ContainsFunc(s.Problems, isError) })
 }

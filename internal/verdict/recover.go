@@ -25,7 +25,7 @@ import (
 func (c *decision) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
-	next := joinAdvice(c.describeOtherPDs(), c.adviseLookIn(), bringBack)
+	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
 	warnings, refusals := joinAdvice(c.adviseQuick(), c.announceLivingStores()),
 		adviseRefusals(r.Rehearsal)
 	var decision advice.Text
@@ -55,6 +55,18 @@ func (c *decision) adviseRecover() advice.Text {
 		return joinAdvice(next, advice.Say(condition+"%s", decision))
 	}
 	return joinAdvice(next, advice.Words(condition+"go on:"), warnings, decision)
+}
+
+// adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
+func (c *decision) adviseBeyondRecover() (next advice.Text) {
+	if c.admission.Older != nil {
+		next = advice.Words("if newer disks of TiKV exist, check those instead")
+	}
+	if c.hasSetupErrorWithOwnStep() {
+		next = joinAdvice(next, advice.Words("before TiKV starts, follow the next step of each "+
+			"error that has one: recover does not cure these"))
+	}
+	return next
 }
 
 func (r *recoverRehearsal) purpose() string {

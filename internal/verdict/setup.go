@@ -58,7 +58,7 @@ func (c *decision) addSetupProblems() {
 		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
 		problem.Sort(s.Problems)
 	}
-	for _, p := range c.setup.ofCluster {
+	for _, p := range slices.Concat(c.setup.ofCluster, c.admission.Problems) {
 		c.crossCheck.Add(p)
 	}
 }
@@ -171,10 +171,9 @@ func (c *decision) describeOtherPDs() advice.Text {
 // a server down. Otherwise its text is nil.
 func (c *decision) nextForSetup() Step {
 	const sound = "the stores need no repair, but not all servers can start"
-	hasOwnStep := func(p problem.Problem) bool { return isError(p) && !c.isCuredBySetupSteps(p) }
 	next := Step{Kind: Prepare, Steps: c.setup.steps}
 	switch {
-	case slices.ContainsFunc(c.setup.all(), hasOwnStep):
+	case c.hasSetupErrorWithOwnStep():
 		next.Text = advice.Words(sound + ": follow the next step of each error, and check again")
 	case len(next.Steps) > 0:
 		next.Text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
@@ -182,6 +181,14 @@ func (c *decision) nextForSetup() Step {
 		next.Steps = slices.Concat(next.Steps, c.stepsForLostPods())
 	}
 	return next
+}
+
+// hasSetupErrorWithOwnStep tells whether a server stays down until the operator follows the advice
+// of an error, for example in its configuration. resume has no cure for that either.
+func (c *decision) hasSetupErrorWithOwnStep() bool {
+	return slices.ContainsFunc(c.admission.Problems, hasType[*problem.AddressTaken]) ||
+		c.admission.AcceptAnyLabels || slices.ContainsFunc(c.setup.all(),
+		func(p problem.Problem) bool { return isError(p) && !c.isCuredBySetupSteps(p) })
 }
 
 // isCuredBySetupSteps tells whether the advice for a start deals with a problem.

@@ -32,6 +32,8 @@ func (c *decision) chooseStart() Step {
 		return Step{}
 	case len(c.Stores) == 0: // check has read no store
 		return say(Other, c.advisePDMajority())
+	case c.hasSetupErrorWithOwnStep() && (c.awaitsResume() || c.hasRecoverPlan() && !c.noQuorum):
+		return forSetup
 	case c.awaitsResume():
 		return say(Resume, c.adviseResume())
 	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
@@ -51,9 +53,13 @@ func (c *decision) chooseStart() Step {
 	case c.lacksMajorityOfPDDirs():
 		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.advisePDMajority())
 	}
-	next := say(Start, c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
-		c.adviseFor(), c.advisePlainStart(), c.adviseEndOfHold())
-	next.Steps = c.stepsForLostPods()
+	next := c.nextWithoutRemoved()
+	if next.Text == nil {
+		next = say(Start, c.advisePlainStart())
+	}
+	next.Text = joinAdvice(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
+		c.adviseFor(), next.Text, c.adviseEndOfHold())
+	next.Steps = append(next.Steps, c.stepsForLostPods()...)
 	return next
 }
 

@@ -181,6 +181,8 @@ func findStuckRegions(errors []problem.Problem) (regions []uint64) {
 	for _, p := range errors {
 		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
 			regions = append(regions, start.Region)
+		} else if file, ok := problem.Facts(p).(*problem.IngestFile); ok && len(file.Others) > 0 {
+			regions = append(regions, file.Region)
 		} else if isBadLog(p) {
 			regions = append(regions, problem.Facts(p).(*problem.RaftEntries).Region)
 		}

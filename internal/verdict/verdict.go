@@ -4,7 +4,7 @@
 //	facts.go      the input
 //	cluster.go    which stores a repair can use, and which are missing
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
-//	setup.go      what keeps sound stores from serving
+//	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	next.go       the order of the rules for the next step
 //	summary.go    the last line
 //
@@ -16,6 +16,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/admission"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -101,6 +102,7 @@ type decision struct {
 	compared   bool
 	crossCheck check.Together // the problems between them
 	setup      setupFindings
+	admission  admission.Result
 
 	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
 	diagnosis          // the missing stores, and the rehearsed recover
@@ -157,7 +159,10 @@ func (c *decision) examine() error {
 			c.crossCheck.Add(&problem.RelaxedReplicas{Effects: effects})
 		}
 	}
-	if c.unfit != nil { // the rehearsed plan would change stores that have a quorum
+	c.checkAdmission()
+	// The planner gives up the stores that PD has removed. That is no reason for a repair while
+	// they can return.
+	if c.unfit != nil && len(c.admission.Returning) == 0 {
 		c.crossCheck.Add(c.unfit)
 	}
 	return nil

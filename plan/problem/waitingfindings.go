@@ -34,6 +34,8 @@ type IngestFile struct {
 	File      string `json:"file"` // name, or for a file that is missing the part that is known
 	Missing   bool   `json:"missing,omitempty"`
 	Reason    string `json:"reason"`
+	// Others are the other stores of the region. Only check sets them.
+	Others []uint64 `json:"other_store_ids,omitempty"`
 }
 
 func (*IngestFile) Name() string       { return "ingest-file" }

@@ -30,8 +30,8 @@ type Store struct {
 	OnlyTiDB   bool     // all data keys begin with m or t
 	Last       Settings // last_tikv.toml
 	MovedFrom  string   // the data directory of the last start, if it is another one
-	// OptionsPath is RocksDB's OPTIONS file, and MultiThreadWrite that option in it; "": absent.
-	OptionsPath, MultiThreadWrite string
+	// OptionsPath is RocksDB's OPTIONS file. The others are options in it; "": absent.
+	OptionsPath, MultiThreadWrite, PipelinedCommit string
 }
 
 // Settings are a configuration file, flattened. Values is nil if the file is not known.
@@ -82,13 +82,17 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	return ps, unknown
 }
 
+// changedDefaults are the checked settings whose defaults differ between releases.
+var changedDefaults = []string{"rocksdb.titan.enabled", "raft-engine.enable", "raft-engine.dir"}
+
 // CheckConfig returns the settings in config with which no release starts on a store. It ignores
-// those that config lacks, because their defaults depend on the release.
+// those that config lacks, if their defaults depend on the release.
 func CheckConfig(s Store, config Settings) (ps []problem.Problem) {
 	const mostLenient = "v9.0.0"
 	for _, p := range checkSettings(mostLenient, s, config) {
 		refused := p.(*problem.RefusedSetting)
-		if _, isSet := config.Values[refused.Setting]; isSet || refused.IsOfMovedStore() {
+		_, isSet := config.Values[refused.Setting]
+		if isSet || !slices.Contains(changedDefaults, refused.Setting) {
 			refused.Release = ""
 			ps = append(ps, refused)
 		}

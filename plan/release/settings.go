@@ -54,7 +54,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 		}
 	}
 	c.checkDefaults()
-	c.checkOldOption()
+	c.checkOldOptions()
 	// MovedFrom is the data directory in last_tikv.toml, if the store is elsewhere now.
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
@@ -145,15 +145,22 @@ func (c *settingsCheck) checkDefaults() {
 	}
 }
 
-// checkOldOption finds an option that the first releases with RocksDB 8.10 have forgotten. RocksDB
-// skips unknown options only in the file of a newer version (tikv/tikv issue 18196).
-func (c *settingsCheck) checkOldOption() {
+// checkOldOptions finds the options that the first releases with RocksDB 8.10 have forgotten.
+// RocksDB skips unknown options only in the file of a newer version (tikv/tikv issue 18196). These
+// are all names in the tables of options of tikv/rocksdb, from its branch tikv-5.0 on, that the
+// branch 8.10.tikv lacks.
+func (c *settingsCheck) checkOldOptions() {
 	panics := since{"v8.4.0"}.includes(c.v) && !since{"v8.5.2"}.includes(c.v)
-	if panics && c.s.MultiThreadWrite != "" {
-		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
-			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
-			Change: problem.Step(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
-				"from 6.5 to 8.1, which writes this file anew"))})
+	for _, o := range []struct{ name, value, otherCure string }{
+		{"enable_multi_thread_write", c.s.MultiThreadWrite, "take TiKV 8.5.2 or later; or "},
+		{"enable_pipelined_commit", c.s.PipelinedCommit, ""}, // from TiKV 6.0 and 6.1
+	} {
+		if panics && o.value != "" {
+			c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: o.name, Value: o.value,
+				Reason: `it panics ("failed to load_latest_options")`,
+				Change: problem.Step(advice.Say(o.otherCure + "first start a release from 6.5 " +
+					"to 8.1, which writes this file anew"))})
+		}
 	}
 }
 
@@ -174,8 +181,9 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 		return path.Join(oldDataDir, otherwise)
 	}
 	requireSameDir := func(name, was, next string) {
-		// A relative path depends on the directory in which TiKV starts.
-		relative := next != "" && !path.IsAbs(next)
+		// A relative path depends on the directory in which TiKV starts. But TiKV compares a
+		// wal-dir as it is written.
+		relative := next != "" && !path.IsAbs(next) && !strings.HasSuffix(name, "wal-dir")
 		if was == next || relative {
 			return
 		}

@@ -145,7 +145,7 @@ func (a *agent) startJob(ctx context.Context, j Job) scan.Options {
 	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
 	if j.OnlyAnswers {
 		so.Mode, so.StoreID, so.ClusterID = base.LockShared, 0, 0
-		so.Overrides = engine.Overrides{Warn: so.Overrides.Warn}
+		so.Overrides = engine.Overrides{Warn: so.Overrides.Warn, WorkDir: so.Overrides.WorkDir}
 	}
 	so.Stop = func() error { return context.Cause(ctx) }
 	return so

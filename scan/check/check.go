@@ -100,6 +100,9 @@ type CheckResult struct {
 	tiflash []uint64
 	// splitting are the regions in whose logs checkRaft has found an unapplied split.
 	splitting []raftstate.Region
+	// ahead and labels are for Admission.
+	ahead  []raftstate.Region
+	labels map[string]string
 	// readOnce is the number of SSTs that runFirstPass has checked completely.
 	readOnce int
 }
@@ -192,7 +195,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	}
 	c.result.Tablets = layout.Tablets
 	if layout.Config != nil {
-		c.result.Address = layout.Config.Address
+		c.result.Address, c.result.labels = layout.Config.Address, layout.Config.Labels
 	}
 	if err := c.open(fs, layout); err != nil {
 		return nil, err
@@ -234,7 +237,7 @@ func (c *checker) chooseSteps() []checkStep {
 	}
 	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
 		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
-		c.checkUnlistedSSTs}
+		c.checkUnlistedSSTs, c.noteLaterEpochs}
 	if c.options.For != nil || c.options.Installed != (Installed{}) {
 		steps = append(steps, c.checkRelease)
 	}

@@ -27,6 +27,8 @@ type Installed struct {
 func (c *checker) checkInstalled(s release.Store) {
 	installed := c.options.Installed
 	config := c.readInstalledConfig(s.Last)
+	c.noteLabels(config)
+	c.checkMasterKey(config)
 	problems := release.CheckConfig(s, config)
 	if v, err := release.Parse(installed.Release); err == nil {
 		problems, _ = release.Check(v, s, config, release.Cluster{})

@@ -24,13 +24,16 @@ type Portable struct {
 	Survivors   []uint64
 	Splitting   []raftstate.Region
 	Address     string
+	Ahead       []raftstate.Region
+	Labels      map[string]string
 }
 
 // Pack returns the result as plain data.
 func (r *CheckResult) Pack() Portable {
 	p := Portable{Result: r, Problems: problem.Pack(r.Problems), Tablets: r.Tablets,
 		Regions: map[uint64]raftstate.RegionLocalState{}, RegionsRead: r.regionsRead,
-		Survivors: r.survivors, Splitting: r.splitting, Address: r.Address}
+		Survivors: r.survivors, Splitting: r.splitting, Address: r.Address, Ahead: r.ahead,
+		Labels: r.labels}
 	for _, region := range r.regions {
 		p.Regions[region.ID] = region.State
 	}
@@ -45,6 +48,7 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	r.Dir, r.Tablets, r.Address = locate(r.Dir), p.Tablets, p.Address
 	r.Problems, r.regions = []problem.Problem{}, nil
 	r.regionsRead, r.survivors, r.splitting = p.RegionsRead, p.Survivors, p.Splitting
+	r.ahead, r.labels = p.Ahead, p.Labels
 	for _, x := range p.Problems {
 		x.JSON = x.MapDirs(locate)
 		x.Where = strings.Replace(x.Where, p.Result.Dir, r.Dir, 1)

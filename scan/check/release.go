@@ -123,6 +123,7 @@ func (c *checker) checkRelease(ctx context.Context) error {
 	}
 	if o := c.store.Layout.Options; o != nil {
 		s.OptionsPath, s.MultiThreadWrite = o.Path, o.MultiThreadWrite
+		s.PipelinedCommit = o.PipelinedCommit
 	}
 	if c.options.For == nil {
 		c.checkInstalled(s)
@@ -134,6 +135,7 @@ func (c *checker) checkRelease(ctx context.Context) error {
 			t.clusterID))
 		t.cluster = release.Cluster{}
 	}
+	c.checkMasterKey(t.config)
 	problems, unknown := release.Check(t.Release, s, t.config, t.cluster)
 	for _, p := range problems {
 		c.add(p)

@@ -138,7 +138,8 @@ func (c *checker) checkImports(ctx context.Context) error {
 	// Each file that an entry ingests must exist, be readable, and lie within the region.
 	for _, ingest := range c.ingests {
 		p := &problem.IngestFile{Store: c.storeID(), Region: ingest.region.ID, Index: ingest.index,
-			Committed: ingest.committed}
+			Committed: ingest.committed,
+			Others:    ingest.region.State.Region.OtherStores(c.storeID())}
 		i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(ingest.sst) })
 		if i < 0 {
 			p.File = raftstate.UUIDText(ingest.sst.UUID) + "_….sst"

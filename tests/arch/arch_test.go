@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	"compare":        {"cluster", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"export": {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate",
 		"internal/rowjson", "internal/catalog"},
-	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"scan":           {"internal/admission", "plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
 	"plan": {"internal/pdschema", "internal/catalog", "tidb", "mvcc", "pdstate",
 		"raftstate"},
@@ -92,7 +92,8 @@ var mayImport = map[string][]string{
 	"pdstate":       {"mvcc", "raftstate"},
 	"raftstate":     {"mvcc"},
 	// A deployment, and its two kinds.
-	"internal/deploy": {"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate"},
+	"internal/deploy": {"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate",
+		"raftstate"},
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
 		"engine/progress", "engine/pd/api"},
 	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
@@ -101,7 +102,8 @@ var mayImport = map[string][]string{
 	// Decisions.
 	"internal/verdict": {"internal/choice", "internal/target", "internal/nodestate",
 		"internal/deploy", "internal/pdmembers", "repair", "scan", "plan", "engine/base",
-		"pdstate"},
+		"internal/admission", "pdstate", "raftstate"},
+	"internal/admission": {"plan", "pdstate", "raftstate"},
 	"internal/closing": {"internal/deploy", "plan/restart", "engine/base", "engine/pd/api",
 		"pdstate"},
 	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
@@ -128,7 +130,7 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/pdschema", "internal/catalog", "internal/caps"}
+	"internal/pdschema", "internal/catalog", "internal/caps", "internal/admission"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",

@@ -166,18 +166,6 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 	if err != nil {
 		return nil, err
 	}
-	var labels struct {
-		Replication struct {
-			Location string `json:"location-labels"`
-			Strict   string `json:"strictly-match-label"`
-		} `json:"replication"`
-	}
-	if err := c.decode(config, &labels); err != nil {
-		return nil, err
-	}
-	e.LocationLabels = strings.FieldsFunc(labels.Replication.Location,
-		func(r rune) bool { return r == ',' })
-	e.StrictLabels = labels.Replication.Strict == "true"
 	var m members
 	if err := c.get(ctx, "members", &m); err != nil {
 		return nil, err

@@ -22,6 +22,8 @@ type Start struct {
 	Spare []string
 	// Alarms are the members that have raised NOSPACE. While there is one, etcd takes no write.
 	Alarms []uint64
+	// Members are those of the database, with their present peer URLs.
+	Members []Member
 }
 
 // ownEntries is the number of entries that etcd appends at its start before PD writes: that of the
@@ -80,6 +82,7 @@ type simulation struct {
 	// damage in its keys.
 	known  *State
 	badKey error
+	urls   peerURLs
 }
 
 // position names an entry of the raft log.
@@ -156,9 +159,10 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 		if err != nil {
 			return position{}, err
 		}
-		if p, ok := decodeSnapshot(b); !ok {
+		if p, tree, ok := decodeSnapshot(b); !ok {
 			s.Passed = append(s.Passed, base.Corruptf(path, 0, "the checksum does not fit"))
 		} else if slices.Contains(listed, p) {
+			s.urls.readSnapshot(tree)
 			return p, nil
 		}
 	}
@@ -170,26 +174,28 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 //	snappb.Snapshot  1 CRC-32 (Castagnoli) of data, 2 data
 //	data             raftpb.Snapshot: 1 members, 2 metadata
 //	metadata         1 voters, 2 index, 3 term
-func decodeSnapshot(b []byte) (p position, ok bool) {
+func decodeSnapshot(b []byte) (p position, members []byte, ok bool) {
 	const checksumField, dataField = 1, 2
 	outer, data, err := decodeFields(b, dataField)
 	if err != nil || len(data) == 0 {
-		return p, false
+		return p, nil, false
 	}
 	if uint32(outer[checksumField]) != crc32.Checksum(data, castagnoli) {
-		return p, false
+		return p, nil, false
 	}
 	const metadataField = 2
 	_, metadata, err := decodeFields(data, metadataField)
 	if err != nil {
-		return p, false
+		return p, nil, false
 	}
 	const indexField, termField = 2, 3
 	n, err := decodeNumbers(metadata)
 	if err != nil {
-		return p, false
+		return p, nil, false
 	}
-	return position{n[indexField], n[termField]}, true
+	const membersField = 1
+	_, members, _ = decodeFields(data, membersField) // data has decoded above
+	return position{n[indexField], n[termField]}, members, true
 }
 
 // chooseDatabase returns the database from which etcd continues after a snapshot.
@@ -280,6 +286,7 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 				return base.Corruptf(r.path, r.at, "entry %d follows entry %d", index, last)
 			}
 			last = index
+			s.urls.readEntry(index, n[fieldEntryType], data)
 			if index > db.Index && n[fieldEntryType] == entryNormal {
 				applyAlarm(alarms, data)
 			}
@@ -298,5 +305,6 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	case last == 0:
 		return nil, base.Corruptf(dir, 0, "the log has no entry")
 	}
+	s.Members = s.urls.apply(db.Members, max(commit, db.Index))
 	return alarms, nil
 }

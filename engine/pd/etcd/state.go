@@ -28,7 +28,7 @@ type KV struct {
 }
 
 // Member is one member of the etcd cluster. etcd 3.5.15 does not update PeerURLs and Learner in its
-// database when a member gets other URLs or is promoted.
+// database when a member gets other URLs or is promoted. Start.Members has the present URLs.
 type Member struct {
 	ID       uint64   `json:"id"`
 	Name     string   `json:"name"` // empty: it joined after the cluster was made

@@ -1,0 +1,210 @@
+package verdict
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/admission"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/nodestate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// PD can refuse sound stores. This file gives package admission its facts, and turns its result
+// into steps. They change only PD, so they cost no commit. They end with another check: the need
+// for a repair depends on what PD knows.
+
+// checkAdmission sets c.admission. It needs the result of diagnose.
+func (c *decision) checkAdmission() {
+	if c.pdSummary == nil || c.pdSummary.New || len(c.usable) == 0 || c.isNarrowCheck() {
+		return
+	}
+	f := admission.Facts{PD: c.pdSummary, AllGiven: len(c.missing) == 0,
+		AwaitsResume: c.awaitsResume()}
+	// The logs of running stores are not read, and a missing store may have the leader.
+	f.Current = !c.hasDamagedStore() && (f.AllGiven || !c.HasRunningStore()) &&
+		!slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
+	switch live := c.Nodes.Live; {
+	case c.pdEvidence != nil:
+		f.Regions, f.KnowsRegions = c.pdEvidence.Regions, true
+	case live.RegionsErr == nil:
+		f.Regions, f.KnowsRegions = live.Regions, true
+	default:
+		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
+			"the regions of PD: "+base.Reason(live.RegionsErr))
+	}
+	for _, result := range c.Stores {
+		s := result.Admission()
+		for _, n := range c.nodesAt(s.Dir) {
+			s.Address = n.Advertised
+		}
+		switch {
+		case s.ID == 0 || c.isNewStore(result): // both have problems of their own
+		case s.ClusterID == c.pdSummary.ClusterID:
+			f.Stores = append(f.Stores, s)
+		default:
+			f.Foreign = append(f.Foreign, s)
+		}
+	}
+	c.admission = admission.Check(f)
+	if older := c.admission.Older; older != nil {
+		older.Until = c.pdSummary.Window.Value
+		if c.hasRecoverPlan() && c.recovery.StaysWrong() != nil {
+			older.Newest = c.recovery.StaysWrong().Newest
+		}
+	}
+}
+
+// nodesAt returns the nodes that have some directories; none without a deployment.
+func (c *decision) nodesAt(dirs ...string) deploy.Nodes {
+	if c.Nodes.Cluster == nil {
+		return nil
+	}
+	return c.Nodes.Cluster.Nodes.Where(
+		func(n deploy.Node) bool { return slices.Contains(dirs, n.Data.String()) })
+}
+
+// canPDStart tells whether PD can be started for some requests. Without a deployment, members that
+// were not given count as sound, unless a majority of the stores is missing, too.
+func (c *decision) canPDStart() bool {
+	return !c.hasLostPDQuorum() && !(c.noQuorum && c.lacksMajorityOfPDDirs()) &&
+		!slices.ContainsFunc(c.errors(), hasType[*problem.PDStart])
+}
+
+// nextForAdmission returns the steps after which PD accepts the stores. Its text is nil if there
+// are none, or if another step has to come first.
+func (c *decision) nextForAdmission() Step {
+	a := c.admission
+	// A repair sets the regions of PD aside, and resume deletes the marker.
+	isCuredByRepair := len(a.Forget)+len(a.Unmoved) == 0 && !a.AcceptAnyLabels
+	if len(a.Problems) == 0 || c.needsRecover() && (isCuredByRepair || !c.canPDStart()) {
+		return Step{}
+	}
+	steps, later := c.stepsWhilePDRuns()
+	if len(steps) > 0 && c.canPDStart() {
+		steps = c.withRunOfPD(steps)
+	} else {
+		steps = nil
+	}
+	why := "PD would keep TiKV from serving. These steps change only PD, and keep all commits:"
+	switch {
+	case len(a.Unmoved) > 0:
+		why = "all these stores are of one cluster, whose restore has stopped. If BR cannot go on:"
+	case a.Older != nil:
+		why = "if newer disks of TiKV exist, check those. ONLY if none do, go on without the " +
+			"missing commits:"
+		steps = append(steps, c.stepThatCleansPD())
+	}
+	if len(steps) == 0 {
+		return Step{}
+	}
+	again := c.command("check", nil, c.GivenDirs)
+	if c.hasDeployment() {
+		again = c.checkOfAll()
+	}
+	steps = append(steps, restart.Step{What: "Check again, and do as it says", Run: again})
+	return Step{Kind: Prepare, Text: advice.Words(why), Steps: append(steps, later...),
+		covers: c.isCuredByAdmission}
+}
+
+// isCuredByAdmission tells whether nextForAdmission deals with a problem, or its next check will.
+func (c *decision) isCuredByAdmission(p problem.Problem) bool {
+	if taken, ok := p.(*problem.AddressTaken); ok {
+		return slices.Contains(c.admission.Forget, taken.Holder)
+	}
+	return isCuredByRecover(p) || isError(p) && slices.Contains(c.admission.Problems, p) ||
+		hasType[*problem.ClusterMix](p) && len(c.admission.Unmoved) > 0
+}
+
+// stepsWhilePDRuns returns the steps that need a running PD, and those for a cluster that serves.
+func (c *decision) stepsWhilePDRuns() (steps, later []restart.Step) {
+	a := c.admission
+	if len(a.Unmoved) > 0 {
+		var dirs []string
+		for _, s := range a.Unmoved {
+			dirs = append(dirs, s.Dir)
+		}
+		start := c.stepThatStarts("Start TiKV on "+strings.Join(dirs, ", "), c.nodesAt(dirs...))
+		start.Why, start.Done = "under the marker, it takes the cluster id of PD", "TiKV listens"
+		return []restart.Step{start, c.stepThatHalts("these stores", c.nodesAt(dirs...))}, nil
+	}
+	in := restart.Input{Live: c.pdSummary, MayLose: a.Older != nil}
+	change := restart.Admission{Forget: a.Forget, DeleteMarker: a.DeleteMarker,
+		AcceptAnyLabels: a.AcceptAnyLabels}
+	if t := c.Nodes.Cluster; t != nil {
+		in.URL, in.Tools = t.FirstMember().Advertised, t.FindTools()
+		in.LateClients.EmptyTiFlash = t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))
+		change.Curl = t.Curl(t.FirstMember())
+	}
+	steps, later = change.Steps(in)
+	if a.DeleteMarker && c.HasRunningStore() { // TiKV reads the marker only at its start
+		steps = append(steps, c.stepThatHalts("TiKV", c.nodesAt(c.StoreDirs...)))
+	}
+	return steps, later
+}
+
+// withRunOfPD puts the start and the stop of PD around some steps. PD reads its records of stores
+// only when it starts.
+func (c *decision) withRunOfPD(steps []restart.Step) []restart.Step {
+	members := c.nodesAt(c.Nodes.PDs...).Without(c.setup.members.Rejoin)
+	if !c.Nodes.Live.hasRunningPD() {
+		steps = slices.Insert(steps, 0, c.stepThatStarts("Start only PD", members))
+	}
+	return append(steps, c.stepThatHalts("PD", members))
+}
+
+func (c *decision) stepThatStarts(what string, nodes deploy.Nodes) restart.Step {
+	t := c.Nodes.Cluster
+	if t == nil || t.StopsServers() && !t.IsHolding() { // Kubernetes starts them by itself
+		return restart.Step{What: what}
+	}
+	return t.StartByHand(what, t.Start(nodes))
+}
+
+func (c *decision) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
+	switch t := c.Nodes.Cluster; {
+	case t == nil:
+		return restart.Step{What: "Stop " + name}
+	case t.StopsServers():
+		return restart.Step{What: "Restart " + name, Commands: t.Halt(nodes)}
+	default:
+		return restart.Step{What: "Stop " + name, Commands: t.Halt(nodes)}
+	}
+}
+
+// stepThatCleansPD sets region-meta aside, from which PD would load the newer regions.
+func (c *decision) stepThatCleansPD() restart.Step {
+	step := restart.Step{What: "While PD is stopped, let it forget its regions",
+		Why: "it learns them again from the stores", Run: c.command("clean", nil, c.PDDirs)}
+	if c.hasDeployment() {
+		step.Run = c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), c.Nodes.PDs)
+	} else if lost := c.pdSummary.Lost; len(lost) > 0 {
+		step.Warnings = []string{"do the same on " + strings.Join(lost, ", ")}
+	}
+	return step
+}
+
+// nextWithoutRemoved returns the start of a cluster that still has stores which PD has removed for
+// good. tiup would wait for them in vain, and start no TiDB. The text is nil if there are none.
+func (c *decision) nextWithoutRemoved() Step {
+	names, t := c.admission.Removed, c.Nodes.Cluster
+	var steps []restart.Step
+	if t != nil {
+		scaledIn := t.States.In(nodestate.Unused).
+			Where(func(n deploy.Node) bool { return n.Offline })
+		removed := append(c.nodesAt(names...), scaledIn...)
+		if len(removed) == 0 {
+			return Step{}
+		}
+		names, steps = removed.IDs(), t.StepsWithout(removed)
+	}
+	if len(names) == 0 {
+		return Step{}
+	}
+	return Step{Kind: Start, Steps: steps, Text: joinAdvice(c.describeMissing(),
+		advice.Words("nothing to repair, but PD refuses "+strings.Join(names, ", ")+
+			": start only the other servers"))}
+}

@@ -1,0 +1,78 @@
+package check
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"os"
+	"path"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/release"
+)
+
+// This tool also takes a master key from a flag, or from last_tikv.toml. TiKV has only its
+// configuration: it tries master-key, and then previous-master-key (tikv/tikv v8.5.7
+// components/encryption/src/manager/mod.rs DataKeyManager::new).
+
+const (
+	masterKey   = "security.encryption.master-key"
+	previousKey = "security.encryption.previous-master-key"
+)
+
+// errUntried says that a configuration names a master key that Check cannot try.
+var errUntried = errors.New("the master key was not tried")
+
+// checkMasterKey reports a configuration whose master keys do not open the store.
+func (c *checker) checkMasterKey(config release.Settings) {
+	if config.Values == nil {
+		return
+	}
+	isSealed := false
+	err := crypt.TryKeys(c.store.FS, c.store.Layout.Dir, func(seal crypt.Seal) ([][]byte, error) {
+		isSealed = true
+		return c.readMasterKeys(config, seal)
+	})
+	switch {
+	case errors.Is(err, errUntried):
+		c.noteUnchecked("whether the master key of the configuration is the right one")
+	case isSealed && errors.Is(err, base.ErrUnsupported):
+		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path, Setting: masterKey,
+			Value:  cmp.Or(config.Values[masterKey+".path"], config.Values[masterKey+".type"]),
+			Reason: `it does not start ("Both master key failed"): the store needs another key`,
+			Change: problem.Step(advice.Words("copy [security.encryption] from last_tikv.toml to " +
+				"the configuration file, and make sure that its key exists"))})
+	}
+}
+
+// readMasterKeys returns the keys with which TiKV would try to open a seal.
+func (c *checker) readMasterKeys(config release.Settings, seal crypt.Seal) ([][]byte, error) {
+	var keys [][]byte
+	workDir := c.options.Open.Overrides.WorkDir
+	for _, name := range []string{masterKey, previousKey} {
+		kind, file := config.Values[name+".type"], config.Values[name+".path"]
+		if kind == "kms" && seal.Vendor != "" {
+			return nil, errUntried
+		}
+		if kind != "file" {
+			continue
+		}
+		if !path.IsAbs(file) {
+			file = path.Join(workDir, file)
+		}
+		content, err := base.ReadText(c.store.FS, file, engine.MaxConfig)
+		// Only under tiup is it certain that TiKV sees the same files.
+		if err != nil && (workDir == "" || !errors.Is(err, os.ErrNotExist)) {
+			return nil, errUntried
+		}
+		if key, err := hex.DecodeString(strings.TrimSpace(string(content))); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}
