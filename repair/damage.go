@@ -59,6 +59,16 @@ func (d *driver) checkNoDamageMet(ctx context.Context, reports *plan.Input) erro
 		})
 }
 
+// checkNoDamageMetLate fails if a store has read past damage since its report. The guard would take
+// the rows of a bad block for rows that the plan deletes, although a second attempt can save them.
+func (d *driver) checkNoDamageMetLate(ctx context.Context) error {
+	// With neverSearches, such a read has failed by itself.
+	if !d.mode.healsOnRetry() || d.neverSearches() {
+		return nil
+	}
+	return d.checkNoDamageMet(ctx, new(plan.Input))
+}
+
 // skippedSearch tells whether a store was not searched for damage.
 func (d *driver) skippedSearch(s *clusterStore) bool {
 	storeSkippedSearch := s.Unread

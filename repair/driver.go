@@ -16,7 +16,7 @@
 // The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
 // meets damage, or a rewind finds rows that cannot be read and that another replica has.
 //
-// The package is a part of the program tikv-repair. Its names may change with each release.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package repair
 
 import (
@@ -200,7 +200,10 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
 		return err
 	}
-	return d.prepare(ctx, run)
+	if err := d.prepare(ctx, run); err != nil {
+		return err
+	}
+	return d.checkNoDamageMetLate(ctx)
 }
 
 // examineAndResetPD compares the repaired stores, and then sets PD's region-meta aside. Run calls

@@ -52,3 +52,16 @@ func TestCheckReadsOnce(t *testing.T) {
 		})
 	}
 }
+
+// Only the guard reads the bad block, when it looks for the rows of the replica that is deleted.
+func TestQuickHealsDamageThatItMeetsLate(t *testing.T) {
+	t.Parallel()
+	w := withPDs{t, fixtures.Mem(t, "multi4-dr-learner")}
+	for _, dir := range []string{"/store0", "/store3"} {
+		values := must(many.AddOldRows(fixtures.Disk(w.mem), dir, time.Unix(1, 0)))
+		if dir == "/store3" { // it has the longer log
+			w.flip(values[1], 200_000)
+		}
+	}
+	w.run(0, "recover -n --quick --failed-stores 1,8 /store0 /store3", "reading all files")
+}
