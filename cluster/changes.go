@@ -87,19 +87,24 @@ func (s *rowsAtTime) next() (err error) {
 // A changed row takes two records: kindOld, then kindPut.
 func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *scan.Meter,
 	out encoder) (err error) {
-	var sides [2]rowsAtTime
+	var views [2]*scan.View
 	for i, t := range []mvcc.TS{q.From, q.T} {
-		var v *scan.View
-		if v, err = l.view(t); err != nil {
+		if views[i], err = l.view(t); err != nil {
 			return err
 		}
+	}
+	written, err := views[1].SliceOfChanges(ctx, views[0], s.Lower, s.Upper, m)
+	if err != nil {
+		return err
+	}
+	var sides [2]rowsAtTime
+	for i, v := range views {
 		var rows *scan.Rows
-		if rows, err = v.SliceRows([]scan.Slice{v.SliceOf(s.Lower, s.Upper)}); err != nil {
+		if rows, err = v.SliceRows([]scan.Slice{written}); err != nil {
 			return err
 		}
 		defer func() { err = cmp.Or(err, rows.Close()) }()
-		rows.Watch(ctx, m)
-		m = nil // only the first side reports progress: both read the same SSTs
+		rows.Watch(ctx, nil)
 		sides[i] = rowsAtTime{rows: rows, strict: q.Strict}
 		if err := sides[i].next(); err != nil {
 			return err

@@ -6,7 +6,7 @@
 // to their stores (ask.Store). On the host of each store, a Local answers them from the opened
 // files (scan.Store).
 //
-// The package is a part of the program tikv-repair. Its names may change with each release.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package cluster
 
 import (

@@ -82,7 +82,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return fn(&r)
 	}
 	// First the Puts and Deletes of the write column family. Undecodable records are skipped.
-	in, err := l.store.DB.CF(scan.CFWrite).NewStream(s.Lower, s.Upper, nil)
+	in, err := l.store.WritesAfter(q.After, s.Lower, s.Upper)
 	if err != nil {
 		return err
 	}

@@ -150,6 +150,9 @@ func (c *viewPosition) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
 			rows.Add(d.Start, d.End)
 		}
 	}
+	if !chunk.MayHaveAfter(c.lastSeq) {
+		return nil
+	}
 	it := chunk.Iter()
 	for ok := it.First(); ok; ok = it.Next() {
 		if k := it.Key(); k.Seq > c.lastSeq {

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -152,46 +153,62 @@ func (top *logMaxima) add(e raftstate.Entry) error {
 // longLog is the number of entries from which it pays to remember that a raft log is intact.
 const longLog = 64
 
-// intactLog is a raft log whose entries were all read and decoded.
-type intactLog struct {
+// IntactLog is a raft log whose entries were all read and decoded. As long as its files stay the
+// same, a store returns the same pointer for it.
+type IntactLog struct {
 	first, last uint64
 	top         logMaxima
 }
 
-// readLongLog reads a long raft log once, and remembers it if it is intact. ok is false for a short
-// or damaged one. The caller then reads it in its own way.
-func (s *Store) readLongLog(id uint64) (log intactLog, ok bool) {
+// KnownLog returns the raft log of a region if ReadLongLog has found it intact; otherwise nil.
+func (s *Store) KnownLog(id uint64) *IntactLog {
+	known, _ := s.intactLogs.Load(id)
+	log, _ := known.(*IntactLog)
+	return log
+}
+
+// ReadLongLog passes the entries of a long raft log to visit, and remembers the log if it is
+// intact. If visit is nil, a known log is not read again. The result is nil for a short or damaged
+// log, and if visit fails. The caller then reads the log in its own way.
+func (s *Store) ReadLongLog(id uint64, visit func(raftstate.Entry) error) *IntactLog {
 	first, last, has, err := s.Raft.Bounds(id)
-	if err != nil || !has || last-first < longLog {
-		return log, false
+	if err != nil || !has || last-first < uint64(caps.Of(longLog)) {
+		return nil
 	}
-	if known, ok := s.intactLogs.Load(id); ok {
-		return known.(intactLog), true
+	known := s.KnownLog(id)
+	if known != nil && visit == nil {
+		return known
 	}
-	log, entries := intactLog{first: first, last: last}, uint64(0)
-	err = s.Raft.Entries(id, first, raftlog.After(last), func(e raftstate.Entry) error {
+	log, entries := &IntactLog{first: first, last: last}, uint64(0)
+	err = s.Raft.Entries(id, first, raftlog.After(last), func(e raftstate.Entry) (err error) {
 		entries++
-		return log.top.add(e)
+		if known == nil {
+			err = log.top.add(e)
+		}
+		if err != nil || visit == nil {
+			return err
+		}
+		return visit(e)
 	})
 	if err != nil || entries != last-first+1 {
-		return log, false
+		return nil
 	}
-	s.intactLogs.Store(id, log)
-	return log, true
+	s.intactLogs.LoadOrStore(id, log)
+	return s.KnownLog(id)
 }
 
 // HasLongIntactLog tells whether a region has a long raft log without damage, which includes the
 // entries from first to last. Maxima need not read that log again.
 func (s *Store) HasLongIntactLog(id, first, last uint64) bool {
-	log, ok := s.readLongLog(id)
-	return ok && log.first <= first && last <= log.last
+	log := s.ReadLongLog(id, nil)
+	return log != nil && log.first <= first && last <= log.last
 }
 
 // readLogMaxima reads the raft log of the region with an id. It skips damaged entries, and calls
 // noteDamage for those above the truncated index. With an error, top has the maxima so far.
 func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
 	noteDamage func(error)) (top logMaxima, err error) {
-	if log, ok := s.readLongLog(id); ok {
+	if log := s.ReadLongLog(id, nil); log != nil {
 		return log.top, nil
 	}
 	// read raises top by the entries in [from, to).

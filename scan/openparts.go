@@ -68,6 +68,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 // the store. A bad identity is no error here.
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
+		HeadProps: boundProps, Bound: boundOf,
 		Manifest: s.options.Manifest, Rebuild: kvtables.Options(families)})
 	if err != nil {
 		return err

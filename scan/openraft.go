@@ -3,6 +3,7 @@ package scan
 import (
 	"cmp"
 	"math"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -30,6 +31,11 @@ func (s *Store) openRaft() error {
 	if s.Raft != nil || !needed {
 		return nil
 	}
+	if sh := s.shared(); sh != nil {
+		sh.opening.Lock()
+		defer sh.opening.Unlock()
+	}
+	s.intactLogs = new(sync.Map)
 	if s.Layout.Raft == engine.RaftEngine {
 		return s.openRaftEngine()
 	}
@@ -46,8 +52,12 @@ func (s *Store) openRaftEngine() error {
 	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
 		Before: s.raftBefore, Threads: s.logThreads()}
-	if s.options.Memo != nil {
-		o.Before = s.options.Memo.raft
+	memo, shared := s.options.Memo, s.shared()
+	if shared != nil {
+		memo = &shared.memo
+	}
+	if memo != nil {
+		o.Before = memo.raft
 		// Cached entries may take an eighth of the memory. A Memory of 0 means no limit.
 		o.Keep = min(cmp.Or(s.options.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
 	}
@@ -61,8 +71,14 @@ func (s *Store) openRaftEngine() error {
 		return err // s.Raft is an interface: with a nil *Engine in it, it would not be nil
 	}
 	s.Raft, s.RaftReport = e, rep
-	if s.options.Memo != nil {
-		s.options.Memo.raft = e
+	if memo != nil {
+		memo.raft = e
+	}
+	if shared != nil {
+		if e.IsAsBefore() {
+			s.intactLogs = shared.intactLogs
+		}
+		shared.intactLogs = s.intactLogs
 	}
 	return nil
 }
@@ -75,6 +91,9 @@ func (s *Store) openRaftDB() (err error) {
 		SkipDamage: s.options.SkipDamage, Manifest: s.options.Manifest, Logged: true,
 		Rebuild: rebuild.Options{Families: []string{CFDefault},
 			InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}
+	if sh := s.shared(); sh != nil {
+		o.Replay = s.prepareReplay(&sh.raftLogs, "raft")
+	}
 	s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir, o)
 	if err != nil {
 		return err

@@ -2,9 +2,11 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -108,38 +110,62 @@ func (s *Store) BareKeys() (uint64, error) {
 // keys: deleted keys count, and the search ends early.
 func (s *Store) countBareKeys(detectOnly bool) (n uint64, err error) {
 	cf := s.DB.CF(CFDefault)
-	countIfRaw := func(key []byte) {
-		if len(key) == 0 || key[0] != mvcc.DataPrefix {
-			return
-		}
-		if _, _, txn := mvcc.SplitKey(key); txn {
-			return
-		}
+	count := func(key []byte) (goOn bool) {
 		if !detectOnly { // for detection, even a deleted key shows the form of the data
 			if _, _, there, err := cf.Get(key); !there && err == nil {
-				return
+				return true
 			}
 		}
 		n++
+		return !detectOnly
 	}
 	for _, f := range cf.Files() {
 		for _, k := range []ikey.Key{f.Smallest, f.Largest} {
 			// The ends of a range tombstone are borders of regions or tables and have no timestamp.
-			if k.Kind != ikey.KindRangeDelete {
-				countIfRaw(k.User)
+			if k.Kind != ikey.KindRangeDelete && isBareKey(k.User) && !count(k.User) {
+				return n, nil
 			}
 		}
 	}
-	it := cf.Log().Iter()
-	for ok := it.First(); ok; ok = it.Next() {
-		if detectOnly && n > 0 {
-			break
-		}
-		if k := it.Key(); k.Kind == ikey.KindPut || k.Kind == ikey.KindBlobIndex {
-			countIfRaw(k.User)
+	for _, chunk := range cf.Log().Chunks() {
+		if err := s.eachBareKey(chunk, count); err != nil || detectOnly && n > 0 {
+			return n, err
 		}
 	}
-	return n, it.Err()
+	return n, nil
+}
+
+// isBareKey tells whether a database key is a data key without a timestamp.
+func isBareKey(key []byte) bool {
+	_, _, isTxn := mvcc.SplitKey(key)
+	return len(key) > 0 && key[0] == mvcc.DataPrefix && !isTxn
+}
+
+// eachBareKey calls fn for the bare keys that a chunk of the logs puts, until fn returns false. It
+// reads a spilled chunk without such keys only once.
+func (s *Store) eachBareKey(chunk *rocks.LogChunk, fn func(key []byte) bool) error {
+	known := &s.txnChunks
+	if sh := s.shared(); sh != nil {
+		known = &sh.txnChunks
+	}
+	if _, hasNone := known.Load(chunk); hasNone {
+		return nil
+	}
+	it, found := chunk.Iter(), false
+	for ok := it.First(); ok; ok = it.Next() {
+		k := it.Key()
+		if (k.Kind == ikey.KindPut || k.Kind == ikey.KindBlobIndex) && isBareKey(k.User) {
+			found = true
+			if !fn(k.User) {
+				break
+			}
+		}
+	}
+	err := cmp.Or(it.Err(), it.Close())
+	if err == nil && !found && chunk.IsSpilled() {
+		known.Store(chunk, true)
+	}
+	return err
 }
 
 // hasTTLSSTs reports whether the SSTs were written with TTL. It reads one SST, because all

@@ -10,8 +10,8 @@
 // write-ahead log, collected.go and destroyed.go find what GC has deleted, and openrunning.go opens
 // a running store.
 //
-// The package is a part of the program tikv-repair, and its names may change with each release. The
-// names that the example uses stay, so that other programs can read rows.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
+// The example shows how other programs can read rows.
 package scan
 
 import (
@@ -89,6 +89,8 @@ type Options struct {
 	// Memo passes what one Open has read on to the next Open of the same store. With it, the store
 	// also keeps some raft log entries in memory. It may be nil.
 	Memo *Memo
+	// Shared does the same for all parts of a store that is only read. It may be nil.
+	Shared *Shared
 	// Sums gets the sums of the replicas from each pass over all rows. It may be nil.
 	Sums *Sums
 	// Pass gets the result of check's pass over all rows, or has it already. It may be nil.
@@ -174,8 +176,10 @@ type Store struct {
 	bounds       map[string]*TimeBounds
 	newestLogged map[string]newestLogged
 
-	// intactLogs has the results of readLongLog, by region id. Reopen empties it.
-	intactLogs sync.Map
+	// intactLogs has the results of ReadLongLog, by region id. It is nil until Raft is opened.
+	intactLogs *sync.Map
+	// txnChunks has the spilled chunks of the default column family that have no bare key.
+	txnChunks sync.Map
 
 	entryDamageMu sync.Mutex
 	// entryDamage has the unreadable raft log entries that readers have passed to Met.
@@ -287,6 +291,12 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 	if !s.Layout.Tablets {
 		o.Logged, o.Rebuild.InfoLog = true, infolog.Place(s.Layout.InfoLog)
 		o.Repairs = func() ([]manifest.Replaced, error) { return edit.Replaced(s.FS, s.Layout.Dir) }
+		if sh := s.shared(); sh != nil {
+			sh.opening.Lock()
+			defer sh.opening.Unlock()
+			o.Replay, o.Before = s.prepareReplay(&sh.kvLogs, "kv"), sh.db
+			defer func() { sh.db = s.DB }()
+		}
 		s.DB, err = rocks.Open(s.FS, s.Layout.KVDir, o)
 		return err
 	}
@@ -344,7 +354,7 @@ func (s *Store) Reopen() error {
 	s.bounds, s.newestLogged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.addedDamage, s.Restored, s.IdentLost = nil, nil, nil, false
 	s.Unlisted, s.unlistedRead, s.rowCheck = nil, false, nil
-	s.intactLogs.Clear()
+	s.txnChunks.Clear()
 	if err := s.open(); err != nil {
 		return err
 	}

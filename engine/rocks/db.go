@@ -143,11 +143,7 @@ func (db *DB) Close() error { return errors.Join(db.tables.close(), db.clearLogs
 
 func (db *DB) clearLogs() (err error) {
 	for _, cf := range db.cfs {
-		for _, c := range cf.log.closed {
-			if c.r != nil {
-				err = errors.Join(err, c.r.Close())
-			}
-		}
+		err = errors.Join(err, cf.log.closeSpilled(cf.log.borrowed))
 		cf.log = Log{mem: &Run{}}
 	}
 	return errors.Join(err, db.spill.clear(progress.Unrefused(db.FS)))

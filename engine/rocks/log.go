@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -22,6 +23,28 @@ type Log struct {
 	closed []*LogChunk
 	// mem is the last chunk. The replay and overlays add their records to it.
 	mem *Run
+	// borrowed counts the first chunks of closed that belong to another Log.
+	borrowed int
+}
+
+// branch returns a log with the same records, whose new records do not reach l. The caller must
+// not change l while the branch is in use.
+func (l *Log) branch() Log {
+	closed := slices.Clip(l.closed) // so that append copies the list
+	if !l.mem.Empty() {
+		closed = append(closed, &LogChunk{mem: l.mem, records: l.mem.Len()})
+	}
+	return Log{closed: closed, mem: &Run{}, borrowed: len(closed)}
+}
+
+// closeSpilled closes the temporary SSTs of a log, from one chunk on.
+func (l *Log) closeSpilled(from int) (err error) {
+	for _, c := range l.closed[min(from, len(l.closed)):] {
+		if c.r != nil {
+			err = errors.Join(err, c.r.Close())
+		}
+	}
+	return err
 }
 
 // LogChunk is one part of a Log, which a flush would write as one table: records in memory, a table
@@ -31,6 +54,7 @@ type LogChunk struct {
 
 	r       *sst.Reader // table in the spill directory
 	records int
+	lastSeq uint64          // of the point records of a spilled table
 	ranges  []ikey.RangeDel // of a spilled or an ingested table
 
 	cf       *CF
@@ -103,6 +127,12 @@ func (c *LogChunk) Iter() ikey.Iter {
 
 // Ingested is the ingested table of the chunk, nil if the chunk is of another kind.
 func (c *LogChunk) Ingested() *Ingested { return c.ingested }
+
+// IsSpilled tells whether the chunk is in a temporary SST. Such a chunk never changes.
+func (c *LogChunk) IsSpilled() bool { return c.r != nil }
+
+// MayHaveAfter is false if the chunk is known to have no point record after a sequence number.
+func (c *LogChunk) MayHaveAfter(seq uint64) bool { return !c.IsSpilled() || c.lastSeq > seq }
 
 // isOutside tells whether the chunk is known to have no point record with a user key of [lower,
 // upper); nil bounds are open.
@@ -211,6 +241,9 @@ func (db *DB) spillLog(cf *CF) error {
 	// The range tombstones move to the new chunk, but stay in memory.
 	c := &LogChunk{records: cf.log.mem.Len(), ranges: cf.log.mem.ranges}
 	cf.log.mem.ranges = nil
+	for _, r := range cf.log.mem.recs {
+		c.lastSeq = max(c.lastSeq, r.seq)
+	}
 	name := fmt.Sprintf("log-%d-%06d", cf.Meta.ID, len(cf.log.closed))
 	path, err := db.spill.moveToFile(db.FS, name, cf.log.mem)
 	if err != nil {

@@ -60,9 +60,11 @@ type Options struct {
 	// MANIFEST, and may be nil.
 	Repairs func() ([]manifest.Replaced, error)
 
-	// Before is an earlier view of the same directory, or nil. The directory must have been locked
-	// since. The new view reuses its bounds of SSTs.
+	// Before is an earlier view of the same directory, or nil. The new view reuses its bounds of
+	// SSTs, and does not notice if one of these was damaged since.
 	Before *DB
+	// Replay has the records of the write-ahead logs, or gets them. It may be nil.
+	Replay *SharedReplay
 
 	// joinedPaths is set only by Join, which shows several databases as one. Its table n is the
 	// file joinedPaths[n-1].
@@ -78,7 +80,7 @@ type Options struct {
 func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
 		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
-		joinedPaths: o.joinedPaths, cfs: map[string]*CF{},
+		joinedPaths: o.joinedPaths,
 		// These families ingest no SSTs, so the logs may still have all records of a lost table.
 		walOnlyCFs: o.Rebuild.Written}
 	if o.Before != nil {
@@ -116,11 +118,7 @@ func (db *DB) initTableCache(o Options) {
 // loadFamilies creates the column families of db.State, and fills them from the write-ahead logs.
 // Lost and torn tables become gaps.
 func (db *DB) loadFamilies(o Options) error {
-	byID := map[uint32]*CF{}
-	for _, meta := range db.State.CFs {
-		cf := &CF{db: db, Meta: meta}
-		byID[meta.ID], db.cfs[meta.Name] = cf, cf
-	}
+	db.createFamilies()
 	if err := db.findLost(); err != nil {
 		return err
 	}
@@ -131,13 +129,36 @@ func (db *DB) loadFamilies(o Options) error {
 		}
 		db.witness = db.State.Witness(names) // the evidence of which logs must exist
 	}
-	report, err := db.replayAsAsked(byID, o)
-	if err != nil {
+	if err := db.loadLogs(o); err != nil {
 		return err
 	}
-	db.Log, db.LastSeq = report, max(db.State.LastSeq, report.LastSequence)
+	db.LastSeq = max(db.State.LastSeq, db.Log.LastSequence)
 	db.addGapsOfLostTables()
 	db.addGapsOfTornTables()
+	return nil
+}
+
+func (db *DB) createFamilies() {
+	db.cfs = map[string]*CF{}
+	for _, meta := range db.State.CFs {
+		db.cfs[meta.Name] = &CF{db: db, Meta: meta}
+	}
+}
+
+// loadLogs gives the families their records of the write-ahead logs, and sets db.Log.
+func (db *DB) loadLogs(o Options) (err error) {
+	if o.Replay != nil && db.Rebuilt == nil {
+		if lent, err := o.Replay.lendTo(db, o); lent || err != nil {
+			return err
+		}
+	}
+	byID := map[uint32]*CF{}
+	for _, cf := range db.cfs {
+		byID[cf.Meta.ID] = cf
+	}
+	if db.Log, err = db.replayAsAsked(byID, o); err != nil {
+		return err
+	}
 	for _, cf := range byID {
 		if err := db.finishLog(cf); err != nil {
 			return err

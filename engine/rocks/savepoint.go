@@ -2,7 +2,6 @@ package rocks
 
 import (
 	"errors"
-	"slices"
 )
 
 // Savepoint lets the caller try changes in the view, and take them back. rollBack removes all
@@ -14,22 +13,13 @@ import (
 func (db *DB) Savepoint() (rollBack func() error) {
 	saved, lastSeq, overlaid := map[*CF]Log{}, db.LastSeq, db.overlaid
 	for _, cf := range db.cfs {
-		// New records must not reach the saved log. Continue with an empty mem, and keep the old
-		// mem visible as one more read-only chunk. Clip makes append copy the list.
 		saved[cf] = cf.log
-		cf.log = Log{closed: slices.Clip(cf.log.closed), mem: &Run{}}
-		if m := saved[cf].mem; !m.Empty() {
-			cf.log.closed = append(cf.log.closed, &LogChunk{mem: m, records: m.Len()})
-		}
+		cf.log = cf.log.branch()
+		cf.log.borrowed = saved[cf].borrowed // Close may come without a rollback
 	}
 	return func() (err error) {
 		for cf, old := range saved {
-			firstNew := min(len(old.closed), len(cf.log.closed))
-			for _, c := range cf.log.closed[firstNew:] {
-				if c.r != nil { // the chunk is in a temporary SST
-					err = errors.Join(err, c.r.Close())
-				}
-			}
+			err = errors.Join(err, cf.log.closeSpilled(len(old.closed)))
 			cf.log = old
 		}
 		db.LastSeq, db.overlaid = lastSeq, overlaid

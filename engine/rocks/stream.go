@@ -58,11 +58,17 @@ func (cf *CF) NewStreamOfLogs() (*Stream, error) {
 	for _, f := range cf.Files() {
 		older[f.Number] = f.LargestSeq < oldest
 	}
-	p, err := cf.newPass(nil, nil, older, nil, nil)
+	return cf.NewStreamWithout(older, nil, nil)
+}
+
+// NewStreamWithout opens the view of [lower, upper) as if some tables had only their range
+// tombstones.
+func (cf *CF) NewStreamWithout(tables map[uint64]bool, lower, upper []byte) (*Stream, error) {
+	p, err := cf.newPass(lower, upper, tables, nil, nil)
 	if err != nil {
 		return nil, err
 	}
-	// newPass has set the older tables aside, at the end of sources. Drop them, so that Jump does
+	// newPass has set these tables aside, at the end of sources. Drop them, so that Jump does
 	// not read them either.
 	p.sources, p.aside = p.sources[:len(p.sources)-len(p.aside)], nil
 	return &Stream{p: p}, nil

@@ -24,6 +24,8 @@ type Store struct {
 	// Replicas are its live replicas. Ahead are the descriptors that they get from their unapplied
 	// entries.
 	Replicas, Ahead []*raftstate.Region
+	// LastIndexes has the end of each raft log, by region.
+	LastIndexes map[uint64]uint64
 	// Survivors are the stores that its last recover has kept; nil if there was none.
 	Survivors []uint64
 }

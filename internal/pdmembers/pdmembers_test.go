@@ -19,12 +19,14 @@ func factsOf(words string) Facts {
 		n := deploy.Node{Role: deploy.PD, Host: fmt.Sprint(i + 1), Name: host,
 			PeerURL: "http://" + host + ":2380", Data: remote.Address{Host: host, Dir: "/pd"}}
 		m := pdstate.EtcdMember{ID: uint64(i + 1), Name: host, PeerURLs: []string{n.PeerURL}}
-		disk := map[string]Disk{"ok": HasData, "moved": HasData, "alias": HasData,
+		disk := map[string]Disk{"ok": HasData, "moved": HasData, "alias": HasData, "tls": HasData,
 			"removed": HasData, "runs": InUse, "gone": Gone, "unseen": Unseen, "emptied": Empty,
 			"added": Empty, "spare": Empty, "joining": Joining, "new": HasNewPD}[word]
 		switch word {
 		case "moved":
 			n.PeerURL = strings.Replace(n.PeerURL, "10.0.0", "10.0.9", 1)
+		case "tls":
+			n.PeerURL = strings.Replace(n.PeerURL, "http", "https", 1)
 		case "alias":
 			n.PeerURL = "http://pd.example:2380"
 		case "added", "joining", "ghost":
@@ -69,6 +71,7 @@ func TestCompare(t *testing.T) {
 		"ok unlisted":                "error pd-unlisted, revival",
 		"moved spare":                "error pd-moved, revival, moved",
 		"ok moved gone":              "error pd-moved, revival, moved",
+		"tls tls":                    "error pd-moved, error pd-moved, revival, moved",
 		"moved moved":                "error pd-moved, error pd-moved, revival, moved",
 	} {
 		r := Compare(factsOf(members))
@@ -111,11 +114,12 @@ func TestSoundMembersStay(t *testing.T) {
 
 func TestCompareURLs(t *testing.T) {
 	for pair, want := range map[[2]string]match{
-		{"http://pd-0.ns.svc:2380", "https://pd-0.ns.svc.local:2380"}: same,
-		{"http://[::1]:2380", "http://[0::1]:2380"}:                   same,
-		{"http://pd1:2380", "http://pd10:2380"}:                       otherName,
-		{"http://pd1:2380", "http://pd1:2382"}:                        different,
-		{"http://10.0.0.1:2380", "http://10.0.0.11:2380"}:             different,
+		{"http://pd-0.ns.svc:2380", "http://pd-0.ns.svc.local:2380"}: same,
+		{"http://pd1:2380", "https://pd1:2380"}:                      different,
+		{"http://[::1]:2380", "http://[0::1]:2380"}:                  same,
+		{"http://pd1:2380", "http://pd10:2380"}:                      otherName,
+		{"http://pd1:2380", "http://pd1:2382"}:                       different,
+		{"http://10.0.0.1:2380", "http://10.0.0.11:2380"}:            different,
 	} {
 		if compareURLs(pair[0], pair[1]) != want || compareURLs(pair[1], pair[0]) != want {
 			t.Errorf("%s: want %d", pair, want)

@@ -24,6 +24,9 @@ type Recent struct {
 	newest []mvcc.TS // ascending; at most busyStamps
 }
 
+// Clone returns a copy that shares no memory with r.
+func (r *Recent) Clone() Recent { return Recent{slices.Clone(r.newest)} }
+
 // Add adds a timestamp that PD has given out.
 func (r *Recent) Add(ts mvcc.TS) {
 	full := len(r.newest) == busyStamps

@@ -12,14 +12,20 @@ func TestReleasesThatForgetAnOldOption(t *testing.T) {
 	}
 }
 
-func TestWithoutAReleaseOnlyGivenSettingsCount(t *testing.T) {
+func TestWithoutAReleaseOnlyFixedDefaultsCount(t *testing.T) {
 	s := Store{Blobs: true, APIV2: true}
 	for _, c := range []struct {
 		name, value string
 		want        int
 	}{{"rocksdb.titan.enabled", "false", 1}, {"rocksdb.titan.enabled", "true", 0},
-		{"storage.api-version", "1", 1}, {"security.redact-info-log", "marker", 0}} {
-		config := Settings{Path: "tikv.toml", Values: map[string]string{c.name: c.value}}
+		{"storage.api-version", "1", 1}, {"storage.api-version", "", 1},
+		{"security.redact-info-log", "marker", 0}} {
+		config := Settings{Path: "tikv.toml", Values: map[string]string{"storage.api-version": "2",
+			"storage.enable-ttl": "true"}}
+		config.Values[c.name] = c.value
+		if c.value == "" {
+			delete(config.Values, c.name)
+		}
 		if problems := CheckConfig(s, config); len(problems) != c.want {
 			t.Errorf("%+v: %d problems", c, len(problems))
 		}

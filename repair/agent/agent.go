@@ -13,7 +13,7 @@
 // An error says in which state it leaves the store. result.go has the result of every repair,
 // forecast.go its expected time, and recorded.go the form of answers in files.
 //
-// The package is a part of the program tikv-repair. Its names may change with each release.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package agent
 
 import (
@@ -26,6 +26,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -33,6 +34,8 @@ import (
 type Host struct {
 	FS   base.FS
 	Scan scan.Options
+	// Logs is for report.Options.
+	Logs *report.LogCache
 	// Threads is shared by the stores that work side by side, unless Job.Threads is set.
 	Threads int
 }

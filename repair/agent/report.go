@@ -16,6 +16,7 @@ var Report = ask.NewOutput("store/report", (*agent).writeReport)
 
 func (a *agent) writeReport(ctx context.Context, o report.Options, out io.Writer) (ask.None,
 	error) {
+	o.Logs = a.host.Logs
 	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
 }
 

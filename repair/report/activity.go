@@ -44,6 +44,15 @@ type activity struct {
 	afterSplit bool // an unapplied split was seen: later entries are of a part of the range
 }
 
+// clone returns a copy that shares no memory with a.
+func (a activity) clone() activity {
+	a.Recent, a.tables, a.ingested = a.Recent.Clone(), maps.Clone(a.tables), maps.Clone(a.ingested)
+	for id, t := range a.tables {
+		a.tables[id] = new(t.Clone())
+	}
+	return a
+}
+
 // The values of the argument raisesMark. A timestamp may raise the mark only if it is in the data,
 // or in a committed entry.
 const raiseMark, keepMark = true, false
@@ -172,7 +181,7 @@ func (g *grouper) addLockRecord(entry entryFacts, key, value []byte) {
 		g.activity.addWrite(entry.raisesMark, key, l.StartTS, l.ForUpdateTS)
 		if entry.committed && !shared {
 			// Regions are read in parallel, so then.Do queues each change of the shared collector.
-			g.then.Do(func() { g.collector.logged.Prewrite(region, l) })
+			g.then.Do(func() { g.txns.Prewrite(region, l) })
 		}
 	}
 }
@@ -190,7 +199,7 @@ func (g *grouper) addWriteRecord(entry entryFacts, key, value []byte) {
 	if takesEffect && write.Type != mvcc.WriteRollback {
 		region, startTS := g.peer.Region.ID, write.StartTS
 		g.then.Do(func() {
-			g.collector.logged.Commit(region, row, startTS, commitTS, entry.applied)
+			g.txns.Commit(region, row, startTS, commitTS, entry.applied)
 		})
 	}
 }

@@ -56,6 +56,8 @@ type Options struct {
 	Host        string
 	// Name is HOST:DIR, if the operator has named the store so.
 	Name string
+	// Logs saves later reports of the store from reading its raft logs again. It may be nil.
+	Logs *LogCache `json:"-"`
 	// Regions is set to the number of regions in the report; nil is fine.
 	Regions *uint64
 }
@@ -148,6 +150,9 @@ func (c *collector) run(ctx context.Context) error {
 			return err
 		}
 		return c.writeLine(&c.end)
+	}
+	if err := c.fillLogCache(ctx); err != nil {
+		return err
 	}
 	// The head is the first line, but it needs numbers from all raft logs. To hold no region in
 	// memory, Collect reads the regions twice.

@@ -25,20 +25,11 @@ import (
 // run one after the other.
 func (c *collector) summarizeLog(p *plan.PeerReport, r scan.Region, first uint64,
 	then base.Then) error {
-	g := grouper{collector: c, region: r, peer: p, then: then, next: p.Truncated.Index + 1}
+	g := grouper{collector: c, region: r, peer: p, then: then, txns: &c.logged,
+		next: p.Truncated.Index + 1}
+	g.skipCached()
 	from, onUnreadable := max(g.next, first), c.store.MetThen(then)
-	err := raftlog.Readable(c.store.Raft, r.ID, from, p.Last+1, onUnreadable,
-		func(e raftstate.Entry) error {
-			g.addMissing(e.Index)
-			if err := g.addEntry(e); err != nil {
-				return err
-			}
-			if e.Index > p.Applied {
-				g.sums = append(g.sums, plan.EntrySums("").With(e.Data)...)
-			}
-			g.next = e.Index + 1
-			return nil
-		})
+	err := raftlog.Readable(c.store.Raft, r.ID, from, p.Last+1, onUnreadable, g.addNext)
 	g.addMissing(p.Last + 1)
 	p.Log, p.Sums = g.out, plan.EntrySums(g.sums)
 	// If the replica may lag, keep the timestamps of its entries for the report.
@@ -61,6 +52,24 @@ type grouper struct {
 
 	// activity has the timestamps of the entries so far, from addTimestamps.
 	activity activity
+	// txns gets the transactions, through then. It is a consistent.Logged, or a Trace for one.
+	txns interface {
+		Prewrite(*raftstate.Region, mvcc.Lock)
+		Commit(region uint64, key []byte, start, commit mvcc.TS, applied bool)
+	}
+}
+
+// addNext adds the next readable entry, and the missing ones in front of it.
+func (g *grouper) addNext(e raftstate.Entry) error {
+	g.addMissing(e.Index)
+	if err := g.addEntry(e); err != nil {
+		return err
+	}
+	if e.Index > g.peer.Applied {
+		g.sums = append(g.sums, plan.EntrySums("").With(e.Data)...)
+	}
+	g.next = e.Index + 1
+	return nil
 }
 
 // addMissing adds the missing entries in front of index.

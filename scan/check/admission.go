@@ -17,7 +17,7 @@ import (
 // Admission returns the store as TiKV would register it.
 func (r *CheckResult) Admission() admission.Store {
 	s := admission.Store{Dir: r.Dir, ID: r.StoreID, ClusterID: r.ClusterID, Address: r.Address,
-		Labels: r.labels, Survivors: r.survivors}
+		Labels: r.labels, Survivors: r.survivors, LastIndexes: r.lastIndexes}
 	for i := range r.regions {
 		if r.regions[i].Live() {
 			s.Replicas = append(s.Replicas, &r.regions[i].State.Region)

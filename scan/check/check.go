@@ -100,9 +100,10 @@ type CheckResult struct {
 	tiflash []uint64
 	// splitting are the regions in whose logs checkRaft has found an unapplied split.
 	splitting []raftstate.Region
-	// ahead and labels are for Admission.
-	ahead  []raftstate.Region
-	labels map[string]string
+	// ahead, lastIndexes and labels are for Admission.
+	lastIndexes map[uint64]uint64
+	ahead       []raftstate.Region
+	labels      map[string]string
 	// readOnce is the number of SSTs that runFirstPass has checked completely.
 	readOnce int
 }

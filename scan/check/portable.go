@@ -25,6 +25,7 @@ type Portable struct {
 	Splitting   []raftstate.Region
 	Address     string
 	Ahead       []raftstate.Region
+	LastIndexes map[uint64]uint64
 	Labels      map[string]string
 }
 
@@ -33,7 +34,7 @@ func (r *CheckResult) Pack() Portable {
 	p := Portable{Result: r, Problems: problem.Pack(r.Problems), Tablets: r.Tablets,
 		Regions: map[uint64]raftstate.RegionLocalState{}, RegionsRead: r.regionsRead,
 		Survivors: r.survivors, Splitting: r.splitting, Address: r.Address, Ahead: r.ahead,
-		Labels: r.labels}
+		LastIndexes: r.lastIndexes, Labels: r.labels}
 	for _, region := range r.regions {
 		p.Regions[region.ID] = region.State
 	}
@@ -48,7 +49,7 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	r.Dir, r.Tablets, r.Address = locate(r.Dir), p.Tablets, p.Address
 	r.Problems, r.regions = []problem.Problem{}, nil
 	r.regionsRead, r.survivors, r.splitting = p.RegionsRead, p.Survivors, p.Splitting
-	r.ahead, r.labels = p.Ahead, p.Labels
+	r.ahead, r.lastIndexes, r.labels = p.Ahead, p.LastIndexes, p.Labels
 	for _, x := range p.Problems {
 		x.JSON = x.MapDirs(locate)
 		x.Where = strings.Replace(x.Where, p.Result.Dir, r.Dir, 1)

@@ -42,7 +42,11 @@ func (c *checker) checkRaft(ctx context.Context) error {
 			logs[r.ID] = raftstate.Derive(st, r.Apply)
 		}
 	}
-	if err := c.verifyRaftBlocks(logs); err != nil {
+	c.result.lastIndexes = map[uint64]uint64{}
+	for region, d := range logs {
+		c.result.lastIndexes[region] = d.Last
+	}
+	if err := c.verifyRaftBlocks(ctx, logs); err != nil {
 		return err
 	}
 	for _, r := range s.Regions {
@@ -69,13 +73,23 @@ func (c *checker) checkRaft(ctx context.Context) error {
 }
 
 // verifyRaftBlocks verifies all raft-engine blocks that contain live entries.
-func (c *checker) verifyRaftBlocks(logs map[uint64]raftstate.Derived) error {
+func (c *checker) verifyRaftBlocks(ctx context.Context, logs map[uint64]raftstate.Derived) error {
 	e, ok := c.store.Raft.(*raftlog.Engine)
 	if !ok || c.options.Quick {
 		return nil
 	}
+	// The store remembers a long log that is intact, so no later step reads it for damage.
+	unverified := map[uint64]raftstate.Derived{}
+	for region, d := range logs {
+		if err := base.Interrupted(ctx); err != nil {
+			return err
+		}
+		if !c.store.HasLongIntactLog(region, d.Truncated.Index+1, d.Last) {
+			unverified[region] = d
+		}
+	}
 	dead := func(region, index uint64) bool {
-		d, live := logs[region]
+		d, live := unverified[region]
 		return !live || index <= d.Truncated.Index || index > d.Last
 	}
 	err := e.VerifyBlocks(dead, func(region uint64, err error) error {
@@ -139,6 +153,10 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	}
 	expected := d.Truncated.Index + 1
 	var entriesRead uint64
+	if d.Applied >= expected && c.store.HasLongIntactLog(region, expected, d.Last) {
+		entriesRead = min(d.Applied, d.Last) - d.Truncated.Index
+		expected += entriesRead
+	}
 	// The follower tracks the descriptor through the unapplied entries, to tell which of them TiKV
 	// would apply.
 	follower := raftstate.NewFollower(r.State, d.Applied)

@@ -1,0 +1,49 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// The tool has the right key in all these cases.
+func TestMasterKeyOfTheConfiguration(t *testing.T) {
+	mem := fixtures.Mem(t, "single-default")
+	fixtures.Encrypt(t, mem, "/data")
+	fs := fixtures.Disk(mem)
+	for name, key := range map[string][]byte{"/right": fixtures.MasterKey,
+		"/wrong": make([]byte, 32)} {
+		if err := base.WriteFileSync(fs, name, fmt.Appendf(nil, "%x\n", key), ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file := func(setting, path string) string {
+		return fmt.Sprintf("[%s]\ntype = 'file'\npath = %q\n", setting, path)
+	}
+	for config, starts := range map[string]bool{
+		"[log]":                   false,
+		file(masterKey, "/wrong"): false,
+		file(masterKey, "/gone"):  false,
+		file(masterKey, "right"):  true,
+		file(masterKey, "/wrong") + file(previousKey, "/right"): true,
+	} {
+		o := CheckOptions{Quick: true,
+			Installed: Installed{ConfigPath: "tikv.toml", Config: config}}
+		o.Open.Overrides.WorkDir = "/"
+		r, err := Check(t.Context(), fs, "/data", o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		isRefused := slices.ContainsFunc(r.Problems, func(p problem.Problem) bool {
+			refused, ok := p.(*problem.RefusedSetting)
+			return ok && refused.Setting == masterKey
+		})
+		if isRefused == starts {
+			t.Errorf("%s: refused: %t", config, isRefused)
+		}
+	}
+}
