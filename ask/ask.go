@@ -15,7 +15,7 @@
 // So arguments and answers are plain data that survive JSON. A store only answers: it has no way to
 // ask.
 //
-// The package is a part of the program tikv-repair. Its names may change with each release.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package ask
 
 import (

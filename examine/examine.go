@@ -3,7 +3,7 @@
 // removes a fence. dump reads no replica that it has found wrong.
 //
 // The package knows the files only: nothing of a plan, and none of the planner's proofs. It is a
-// part of the program tikv-repair. Its names may change with each release.
+// part of the program tikv-repair. Later releases keep its exported names.
 package examine
 
 import (

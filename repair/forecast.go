@@ -22,9 +22,10 @@ const (
 )
 
 // reportForecast hands the forecast to the caller, if this attempt is the first that reads all
-// data.
+// data. A rehearsal always does.
 func (d *driver) reportForecast() {
-	if d.options.Foresee == nil || d.options.Quick || d.mode.reading != agent.ReadAll {
+	readsAll := !d.options.Quick && d.mode.reading == agent.ReadAll
+	if d.options.Foresee == nil || !readsAll && d.options.Rehearsal == nil {
 		return
 	}
 	hosts := map[string][]agent.Load{}
@@ -35,7 +36,7 @@ func (d *driver) reportForecast() {
 	d.options.Foresee = nil
 }
 
-// The memory that a repair needs, in bytes. docs/benchmarks.md has the measurements.
+// The memory that a repair needs, in bytes. tests/bench/README.md has the measurements.
 const (
 	memoryOfProgram = 64 << 20
 	// An opened store keeps its replicas in memory, so these count only for stores of this machine.

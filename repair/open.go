@@ -27,10 +27,10 @@ func (d *driver) open(ctx context.Context) error {
 		return err
 	}
 	// A rehearsal ends here if reading the stores for the plan would take too long.
+	d.reportForecast()
 	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
 		return err
 	}
-	d.reportForecast()
 	d.warnOfMemory()
 	d.printWarnings()
 	for _, s := range d.stores {

@@ -8,11 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
-	"github.com/tikv-repair/tikv-repair/internal/closing"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
@@ -56,6 +56,7 @@ func (a *App) checkCmd() *cobra.Command {
 type checkRun struct {
 	verdict.Facts
 	options        checkArgs
+	stores         []ask.Store      // of StoreDirs
 	compareOptions compare.Options  // for replicas; they depend on PD
 	coverage       examine.Coverage // counts the compared regions
 	failures       failures
@@ -71,6 +72,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 		}
 	}
 	c := a.prepareCheck(dirs, o)
+	defer closeLocal(c.stores)
 	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 	if err := a.OneStore(c.StoreDirs); err != nil {
 		return err
@@ -87,6 +89,9 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	if c.failures.firstErr != nil && len(dirs) == 1 && !a.JSON {
 		return c.failures.firstErr
 	}
+	for _, command := range v.Rereads {
+		a.closeReread(command, a.names(c.StoreDirs))
+	}
 	v.Next.Text = a.Fit(v.Next.Text) // suggest no flag that the command lacks
 	a.SpellSteps(v.Next.Steps)
 	out := c.describe(v)
@@ -100,6 +105,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	return a.exitErrorOfCheck(c, v)
 }
 
+// prepareCheck returns a run whose stores the caller must close.
 func (a *App) prepareCheck(dirs []string, o checkArgs) *checkRun {
 	r := verdict.Request{GivenDirs: a.names(dirs), Nodes: a.Nodes, Quick: o.Quick,
 		Checksums: o.Checksums, Release: o.Release, HasLookIn: len(a.lookIn) > 0,
@@ -110,9 +116,16 @@ func (a *App) prepareCheck(dirs []string, o checkArgs) *checkRun {
 	if live := r.Nodes.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
 	}
-	notes := closing.Notes{FS: a.FS, Dir: a.CacheDir}
+	places := a.TryReach(r.StoreDirs)
+	for _, p := range places {
+		if p.Session == nil {
+			o.LocalStores++
+		}
+	}
+	notes := a.ClosingNotes()
 	return &checkRun{Facts: verdict.Facts{Request: r, DescribeRelaxed: notes.DescribeRelaxed},
-		options: o, failures: failures{Failed: []failedDir{}}} // not null in JSON
+		options: o, stores: a.AtAll(places),
+		failures: failures{Failed: []failedDir{}}} // not null in JSON
 }
 
 // exitErrorOfCheck returns the error that decides the exit status; nil if the check has passed.
@@ -182,9 +195,8 @@ func (a *App) checkStores(ctx context.Context, c *checkRun) error {
 	if len(c.StoreDirs) > 1 && !c.Quick {
 		c.options.Sums = new(c.compareOptions.Rule())
 	}
-	stores := a.TryReach(c.StoreDirs)
-	a.Track(stores)
-	for _, o := range askCheck.Try(ctx, a.AtAll(stores), c.options) {
+	a.Track(a.TryReach(c.StoreDirs))
+	for _, o := range askCheck.Try(ctx, c.stores, c.options) {
 		if o.Err == nil {
 			c.HasBadSectors = c.HasBadSectors || o.Answer.Holes
 			// This refuses a store of TiFlash. In any other result it notes the ids of TiFlash, so

@@ -11,6 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file has the silent, quick checks: before a long one, and at the end of other commands.
+
 var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (agent.Load, error) {
 	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
 })
@@ -24,21 +26,35 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 	}
 	// Estimate how long the full check takes. A short one needs no early advice.
 	hosts := map[string][]agent.Load{}
-	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(c.StoreDirs)), ask.None{}) {
+	for _, load := range askLoad.Try(ctx, c.stores, ask.None{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
 	if repair.ForecastOf(hosts).All <= a.patience() {
 		return nil
 	}
 	c.Quick, c.options.Quick, c.silent = true, true, true
+	c.LongRead = 5 * a.patience()
 	v, err := a.judge(ctx, &c)
 	if err != nil || v.Next.Kind != verdict.Recover {
 		return err
 	}
 	var d console.Doc
-	Steps(d.Section("The cluster needs recover, which reads everything itself. To save the time "+
-		"of this check, end it with Ctrl-C:"), v.Next.Text)
+	Steps(d.Section("The cluster needs recover, which does not need this check. To save its time, "+
+		"end it with Ctrl-C:"), v.Next.Text)
 	d.Gap()
 	a.SayDoc(&d)
 	return nil
+}
+
+// JudgeQuickly returns the verdict of a silent check --quick, for the ending of another command. It
+// is nil if the check is interrupted.
+func (a *App) JudgeQuickly(ctx context.Context, dirs []string) *verdict.Verdict {
+	c := a.prepareCheck(dirs, checkArgs{Quick: true})
+	defer closeLocal(c.stores)
+	c.silent = true
+	v, err := a.judge(ctx, c)
+	if err != nil {
+		return nil
+	}
+	return v
 }

@@ -34,6 +34,8 @@ type checkArgs struct {
 	// MayRun: TiKV may run on a store. Running are the directories on which it is known to run.
 	MayRun  bool
 	Running []string
+	// LocalStores counts the stores of the control host, which share its memory.
+	LocalStores int
 }
 
 // prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It
@@ -94,8 +96,16 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
 	}
-	// Keep the result of the pass over all rows, for the later steps of this run.
-	o.Open.Pass = a.passOf(a.Dir)
+	cache := a.cacheOf(a.Dir)
+	o.Open = cache.addTo(o.Open)
+	if !args.Checksums && args.Release == "" { // later steps read the store again
+		if a.Name == a.Dir { // a far end has only its share of the memory anyway
+			o.Open.Memory /= int64(max(1, args.LocalStores))
+		}
+		cache.shared.Enable()
+		cache.logs.Enable(o.Open.Memory / 8)
+		a.local.Defer(cache.shared.Close)
+	}
 	if args.Release != "" {
 		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
 			return c, err

@@ -91,6 +91,7 @@ func (r rehearser) newOptions(command string, out *choice.Rehearsal,
 		Rehearsal: &repair.Rehearsal{Patience: r.patience()},
 		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
 		Version: r.Version, DeletedRows: receipt.Options{FS: r.FS, Dirs: r.OutputDirs},
+		Foresee: func(f repair.Forecast) { out.Forecast = f },
 		Show: func(s *repair.Summary) {
 			out.Plan = s.Plan
 			setRefusals(out, preview.Problems(s), planner.Forced)

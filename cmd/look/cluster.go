@@ -102,9 +102,8 @@ func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 // openAs opens one store of a cluster, and returns the function that closes it.
 func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err error) {
 	if how.Checked {
-		o := a.tolerantOptions()
 		// Reuse the results of check's own pass over the store, such as the sums of its replicas.
-		o.Pass = a.passOf(dir)
+		o := a.cacheOf(dir).addTo(a.tolerantOptions())
 		if rule := o.Pass.Rule; rule != nil {
 			o.Sums = &scan.Sums{Rule: *rule}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 
 	"github.com/spf13/cobra"
 
@@ -132,6 +133,9 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		return err
 	}
 	if len(found.Differences) == 0 {
+		if len(o.Regions) == 0 && !damage.Any {
+			a.closeReread(restart.RereadReplicas, names)
+		}
 		return nil
 	}
 	e := &base.Error{Class: base.ErrProblems, Op: "compare",

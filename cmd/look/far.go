@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -86,16 +87,27 @@ func (a *App) newLocal(dir string) *ask.Local {
 // HostOf returns the file system, the options and the number of threads with which a repair opens
 // the local store in dir.
 func (a *App) HostOf(dir string) agent.Host {
-	o := a.ScanOptions()
-	o.Pass = a.passOf(dir)
-	return agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads}
+	cache := a.cacheOf(dir)
+	return agent.Host{FS: a.StoreFS(dir), Scan: cache.addTo(a.ScanOptions()), Logs: &cache.logs,
+		Threads: a.Threads}
 }
 
-// passOf returns the cache in which check keeps its results for a local store, so that the
-// rehearsal need not read the data again. The first call creates the cache. Only check fills it.
-func (a *App) passOf(dir string) *scan.Pass {
-	p, _ := a.passes.LoadOrStore(dir, new(scan.Pass))
-	return p.(*scan.Pass)
+// storeCache has what check has read of a local store, so that its comparison and its rehearsals
+// need not read that again. Only check fills it.
+type storeCache struct {
+	pass   scan.Pass
+	shared scan.Shared
+	logs   report.LogCache
+}
+
+func (a *App) cacheOf(dir string) *storeCache {
+	c, _ := a.caches.LoadOrStore(dir, new(storeCache))
+	return c.(*storeCache)
+}
+
+func (c *storeCache) addTo(o scan.Options) scan.Options {
+	o.Pass, o.Shared = &c.pass, &c.shared
+	return o
 }
 
 // unreachedStore is a directory whose far end has not started.

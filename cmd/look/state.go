@@ -6,6 +6,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
@@ -64,3 +66,21 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 func (a *App) State(ctx context.Context, given []console.Store) backup.State {
 	return backup.StateOf(a.Survey(ctx, given))
 }
+
+// AdviseOnStart returns a state whose next step says whether undone stores can start.
+func (a *App) AdviseOnStart(ctx context.Context, s backup.State) backup.State {
+	if s.Start != nil && !a.Nodes.Cluster.StopsServers() { // there, resume starts the servers
+		s.Next = a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(s.Start)
+	}
+	return s
+}
+
+// closeReread takes a reading of old rows that has found no error off the open steps of status.
+func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
+	if err := a.ClosingNotes().CloseReread(command, dirs); err != nil {
+		a.Warn("%v. status will still list this step", err)
+	}
+}
+
+// ClosingNotes returns the notes of the steps that resume has left.
+func (a *App) ClosingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }

@@ -42,8 +42,8 @@ type App struct {
 	// badSectorClass is the class of the error about such sectors; nil: ErrIO. check sets it.
 	badSectorClass error
 	statements     *export.Statements // of --schema, once they are read
-	// passes maps a local directory to its *scan.Pass. passOf fills it.
-	passes sync.Map
+	// caches maps a local directory to its *storeCache. cacheOf fills it.
+	caches sync.Map
 	// told has the messages about damage that were printed.
 	told map[string]bool
 	// warned has the messages that warnOnce has printed.

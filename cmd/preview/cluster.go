@@ -243,17 +243,7 @@ func durationClause(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
-	return ", " + roughDuration(d)
-}
-
-func roughDuration(d time.Duration) string {
-	switch {
-	case d > 3*time.Hour:
-		return fmt.Sprintf("about %.0f h", d.Hours())
-	case d > 2*time.Minute:
-		return fmt.Sprintf("about %.0f min", d.Minutes())
-	}
-	return fmt.Sprintf("about %.0f s", max(d.Seconds(), 1))
+	return ", " + text.RoughDuration(d)
 }
 
 // Question asks whether to repair a cluster. It repeats the loss of a rewind.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
@@ -16,9 +17,9 @@ func Forecast(f repair.Forecast) string {
 	}
 	saves := "little here"
 	if saved := f.All - f.Quick; saved > f.All/10 {
-		saves = roughDuration(saved)
+		saves = text.RoughDuration(saved)
 	}
 	return fmt.Sprintf("Reading all %s takes %s at %s/s. --quick saves %s: it skips old data, "+
-		"and finds no damage or unequal replicas there.", size(f.Bytes), roughDuration(f.All),
-		size(int64(float64(f.Bytes)/f.All.Seconds())), saves)
+		"and finds no damage or unequal replicas there.", size(f.Bytes),
+		text.RoughDuration(f.All), size(int64(float64(f.Bytes)/f.All.Seconds())), saves)
 }

@@ -58,7 +58,7 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 		return a.outputBackups(backups, dirs, d)
 	}
 	d := preview.UndoEnd(results)
-	state := a.deployed.AdviseOnHold(a.StateOnAllHosts(ctx, stores))
+	state := a.deployed.AdviseOnHold(a.AdviseOnStart(ctx, a.StateOnAllHosts(ctx, stores)))
 	for _, b := range backups {
 		b.SetNext(state.Next)
 	}

@@ -21,8 +21,6 @@ func (a *app) spellClosing(steps []restart.Step) []restart.Step {
 	return steps
 }
 
-func (a *app) closingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }
-
 // closingSubject returns the cluster of this run. d and nodes are nil without a deployment.
 func (a *app) closingSubject(repair backup.State, dirs []string) (s closing.Subject,
 	d closing.Deployment, nodes deploy.Nodes) {
@@ -38,7 +36,7 @@ func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 	subject, _, nodes := a.closingSubject(o.Cluster, slices.Concat(o.Dirs, o.Results))
 	note := closing.Note{ClusterID: res.ClusterID, Subject: subject, Steps: res.Left,
 		URL: res.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key}
-	if err := a.closingNotes().Save(note, nodes); err != nil {
+	if err := a.ClosingNotes().Save(note, nodes); err != nil {
 		a.Warn("%v. Keep the steps below: status will not know them", err)
 	}
 }
@@ -50,7 +48,7 @@ func (a *app) findOpenSteps(ctx context.Context, s backup.State, dirs []string) 
 		return nil
 	}
 	var open []restart.Step
-	notes := a.closingNotes()
+	notes := a.ClosingNotes()
 	subject, deployment, nodes := a.closingSubject(s, dirs)
 	for _, note := range notes.Find(subject) {
 		if s.Phase == backup.Done && s.RepairID != note.RepairID {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -163,7 +164,13 @@ func (a *app) showDisabledUnits(ctx context.Context, err error) {
 		a.ResultSays("tiup cluster enable") {
 		return
 	}
-	mayStart := err == nil || errors.Is(err, base.ErrDeclined) || resume.FoundNoRepair(err)
+	mayStart := func() bool {
+		if err != nil && !errors.Is(err, base.ErrDeclined) && !resume.FoundNoRepair(err) {
+			return false
+		}
+		return a.deployed.IsCheck() ||
+			!a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).NeedsPreparation()
+	}
 	if steps := a.deployed.StepsForDisabledUnits(ctx, mayStart); len(steps) > 0 {
 		var d console.Doc
 		d.Section("systemd").Append(look.RestartDoc(steps))

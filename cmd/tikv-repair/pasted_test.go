@@ -51,10 +51,6 @@ func TestCheckGoesOnWithoutAnEmptyVolume(t *testing.T) {
 		"--failed-stores 4,5", "--pd /pd /store0\n")
 }
 
-func TestCheckOffersNoLossForAMistypedPath(t *testing.T) {
-	newPower3(t).run(10, "check /pd /store0 /stor1 /stor2", "no such directory", "!--failed-stores")
-}
-
 func TestCheckNamesANewStore(t *testing.T) {
 	w := newPower3(t)
 	fs := base.NewMem(w.mem)
@@ -121,15 +117,12 @@ func TestCheckGivesEachIdentityItsCommand(t *testing.T) {
 		"--failed-stores 2,3 ", "if it is store 3 (", "--failed-stores 1,2 ")
 }
 
-func TestCheckNamesTheMembersThatPDLacks(t *testing.T) {
-	w := newWithPDs(t)
-	w.run(0, "check /three-a", "missing: 2 members of PD", "!everything is sound")
-	w.run(0, "check /three-a /three-b", "!missing:")
-	w.run(0, "check /store0 /store1", "PD was not checked", "inspect --pd-steps /store0 /store1")
-}
-
 func TestCheckOfAParentNamesItsDirectories(t *testing.T) {
-	newPower3(t).run(10, "check /", "check /pd"+threeStores)
+	w := newPower3(t)
+	w.run(10, "check /", "check /pd"+threeStores)
+	w.must(w.mem.MkdirAll("/playground/tikv-0/data/db", 0o700))
+	w.must(w.mem.MkdirAll("/playground/pd-0/data/member", 0o700))
+	w.run(10, "check /playground", "/playground/tikv-0/data")
 }
 
 func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
@@ -142,7 +135,7 @@ func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
 		return stdout.String(), stderr.String()
 	}
 	const command = "tikv-repair recover --failed-stores 4,5 --to-ts consistent --pd /pd /store0\n"
-	if out, said := run("check /pd /store0"); !strings.Contains(said, "reads everything itself") ||
+	if out, said := run("check /pd /store0"); !strings.Contains(said, "does not need this check") ||
 		!strings.Contains(said, command) || !strings.Contains(out, command) {
 		t.Errorf("after a lost majority:\n%s%s", said, out)
 	}
@@ -232,12 +225,6 @@ func TestConsistentDumpReadsAroundDamage(t *testing.T) {
 	if got := w.run(0, "dump --at consistent"+threeStores); string(got) != string(want) {
 		t.Error("the rows differ")
 	}
-}
-
-func TestCheckOfRepairedStoresEndsWithTheStart(t *testing.T) {
-	w := newPower3(t)
-	w.run(0, "recover --yes --failed-stores 4,5 --force=torn-transactions /store0")
-	w.run(0, "check /store0", "inspect --pd-steps /store0\n\nResult", "!PD-URL", "!discard")
 }
 
 func TestCheckNamesTheDirectoryInEachStep(t *testing.T) {

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
+	"slices"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/receipt"
@@ -144,10 +148,22 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		if o.out != "" && r.State == commit.StateDryRun {
 			return keptPlanDoc(o.out, dirs, o.pd)
 		}
-		return screen.ClusterEnd(r, func() *console.Doc {
+		d := screen.ClusterEnd(r, func() *console.Doc {
 			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
 		})
+		if r.State == commit.StateUnchanged && !r.DoneBefore && len(o.pd) > 0 {
+			a.addObstacleToStart(cmd.Context(), d, slices.Concat(o.pd, dirs))
+		}
+		return d
 	})
+}
+
+// addObstacleToStart keeps "Nothing to do" from being the last word if the cluster would not serve.
+func (a *app) addObstacleToStart(ctx context.Context, d *console.Doc, dirs []string) {
+	if v := a.JudgeQuickly(ctx, dirs); v.NeedsPreparation() {
+		look.Steps(d.Section("Next"), v.AdviseCheck(dirs))
+		d.Result(console.Warning, "The stores need no repair, but the cluster would not serve.")
+	}
 }
 
 // finishRepair runs after the driver has succeeded. finishPD moves PD's damaged LevelDBs into a

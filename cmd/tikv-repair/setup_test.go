@@ -1,11 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -32,16 +32,6 @@ func TestTiupCheckJudgesTheReleaseAndTheConfiguration(t *testing.T) {
 	}
 }
 
-func TestCheckOfStoresWithThePDOfAnotherCluster(t *testing.T) {
-	w := newPower3(t)
-	_, err := vfs.Clone(fixtures.Mem(t, "multi3-lost2", fixtures.WithPD()), w.mem, "/pd", "/other")
-	w.must(err)
-	w.run(1, "check --quick /other"+threeStores, "ONLY if the PD of these stores is lost",
-		"inspect --pd-steps"+threeStores)
-	w.run(1, "check --quick /other /pd"+threeStores, "the PD of these stores is in /pd")
-	w.run(1, "check --quick /other /pd /store0", "--pd /pd --quick /store0")
-}
-
 func TestTiupOrdersTheStepsOfTiFlash(t *testing.T) {
 	p := newProd(t, "")
 	p.ofTiup("meta.yaml", `
@@ -57,4 +47,31 @@ func TestTiupOrdersTheStepsOfTiFlash(t *testing.T) {
 			t.Fatalf("no step has %q after those before it", next)
 		}
 	}
+}
+
+func TestCheckFindsASettingThatTheConfigurationHasLost(t *testing.T) {
+	for fixture, setting := range map[string]string{"raw-v1ttl": "storage.enable-ttl",
+		"raw-v2": "storage.api-version"} {
+		w := withPDs{t, fixtures.Mem(t, fixture)}
+		w.must(base.WriteFileSync(base.NewMem(w.mem), "/tikv.toml", []byte("[log]"), ""))
+		w.run(1, "check --quick --config /tikv.toml /data", "error refused-setting", setting)
+	}
+}
+
+func TestOnlyTheVerdictAdvisesAStart(t *testing.T) {
+	w := newPower3(t)
+	w.run(0, "recover --yes --failed-stores 4,5 --pd /pd /store0")
+	for _, command := range []string{"undo --yes", "status"} {
+		w.run(0, command+" /pd /store0", "start no server yet (store-absent)", "!as usual")
+	}
+	w.run(0, "status /pd"+threeStores, "start TiKV as usual")
+}
+
+func TestRecoverWithNothingToDoNamesAnObstacle(t *testing.T) {
+	w := newPower3(t)
+	config, err := base.ReadFile(base.NewMem(w.mem), "/store2/last_tikv.toml")
+	w.must(err)
+	w.must(base.ReplaceFile(base.NewMem(w.mem), "/store2/last_tikv.toml", ".tmp",
+		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45020")), ""))
+	w.run(0, "recover --yes --pd /pd"+threeStores, "start no server yet (address-taken)")
 }

@@ -57,7 +57,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 				Advice: advice.Words("correct the path, or mount its volume")}
 		}
 	}
-	state := a.withResume(backup.StateOf(dirs), dirs)
+	state := a.withResume(a.AdviseOnStart(ctx, backup.StateOf(dirs)), dirs)
 	var errs []error
 	for i, s := range dirs[:len(args)] {
 		switch {

@@ -25,6 +25,8 @@ type Rehearsal struct {
 	// MissingStores are the stores that they call missing.
 	Announced     []problem.JSON
 	MissingStores []uint64
+	// Forecast says how long the command would read, with and without --quick.
+	Forecast repair.Forecast
 	// Err is nil if the command would work.
 	Err error
 }

@@ -87,11 +87,14 @@ func (ns Notes) Find(s Subject) (found []Note) {
 // nodes are all nodes of the deployment.
 func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps),
-		func(s restart.Step) bool { return len(s.Nodes)+len(s.Relaxed) == 0 })
+		func(s restart.Step) bool { return len(s.Nodes)+len(s.Relaxed) == 0 && s.Reread == nil })
 	n.Counts = countRoles(nodes)
-	if old := ns.read(n.ClusterID); old.is(n.Subject) { // a clone has the same id
+	old := ns.read(n.ClusterID)
+	if old.is(n.Subject) { // a clone has the same id
 		for _, s := range old.Steps {
-			if !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
+			// A later repair has read the old rows, or has steps of its own for them.
+			isOutdated := s.Reread != nil && old.RepairID != n.RepairID
+			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
 				return slices.Equal(newer.Commands, s.Commands)
 			}) {
 				n.Steps = append(n.Steps, s)
@@ -101,11 +104,25 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 			n.Counts[role] = max(n.Counts[role], count)
 		}
 	}
-	if ns.Dir == "" || len(n.Steps) == 0 {
+	if ns.Dir == "" || len(n.Steps) == 0 && !old.is(n.Subject) {
 		return nil
 	}
+	for _, s := range n.Steps {
+		if s.Reread != nil { // so that a check of any of these stores finds the note
+			n.Dirs = slices.Concat(n.Dirs, s.Reread.Dirs)
+		}
+	}
+	n.Dirs = slices.Compact(slices.Sorted(slices.Values(n.Dirs)))
 	for _, file := range []*string{&n.CACert, &n.Cert, &n.Key} {
 		*file, _ = base.Abs(*file) // "" stays ""
+	}
+	return ns.write(n)
+}
+
+// write replaces the note of a cluster. It deletes one without steps.
+func (ns Notes) write(n Note) error {
+	if len(n.Steps) == 0 {
+		return ns.FS.Remove(ns.Path(n.ClusterID))
 	}
 	b, err := json.Marshal(n)
 	if err != nil {
@@ -148,6 +165,8 @@ func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy
 		switch {
 		case s.Kind == restart.KindRestore:
 			s = s.OpenIn(pd)
+		case s.Reread != nil:
+			s = rereadOf(*s.Reread, nodes)
 		case d == nil:
 			continue
 		case s.Kind == restart.KindForget:

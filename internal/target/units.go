@@ -52,8 +52,8 @@ func (c *Cluster) refuseUnaskedStop() error {
 }
 
 // StepsForDisabledUnits returns the steps that a run ends with if units are disabled, and its
-// result does not lead to resume. mayStart is false if the run has found a reason against a start.
-func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart bool) []restart.Step {
+// result does not lead to resume. mayStart looks for a reason against a start.
+func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() bool) []restart.Step {
 	isAboutService := c.request.Writes || c.request.Command == "status" || c.isPlainCheck()
 	if c.systemd == nil || !isAboutService || c.request.DryRun || len(c.ArgNodes) == 0 {
 		return nil
@@ -70,13 +70,16 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart bool) []re
 			"run, enable them"
 		return []restart.Step{enable}
 	}
-	if !mayStart || !c.HasAllStores() || c.needsResume(ctx) {
+	if !c.HasAllStores() || c.needsResume(ctx) {
 		return []restart.Step{enable}
 	}
 	steps := c.stepsAgainstRevival()
 	if steps == nil && c.refusesUndoneStores(ctx) {
 		return []restart.Step{{What: "Start no server yet: resume has already told PD that stores " +
 			"are lost. Check for the way on", Run: c.Command("check")}, enable}
+	}
+	if !mayStart() {
+		return []restart.Step{enable}
 	}
 	return append(steps, c.StartByHand("These servers are disabled. To start the cluster as it is, "+
 		"and after each reboot", c.Start(stopped), c.Finish(disabled)))

@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
@@ -24,6 +25,9 @@ type Request struct {
 	// These are the flags --quick, --checksums, --look-in and --for.
 	Quick, Checksums, HasLookIn bool
 	Release                     string
+	// LongRead is set for the early advice of a long check. If recover would read for longer, the
+	// advice may add --quick.
+	LongRead time.Duration
 	// FlagsSharedWith returns the flags of this run that another command has, too.
 	FlagsSharedWith func(command string) []advice.Arg
 }

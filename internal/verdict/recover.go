@@ -83,14 +83,14 @@ func (c *decision) adviseForEachCandidate() advice.Text {
 	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, r.purpose())
 	for _, candidate := range r.possibleIdentities {
-		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial)
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial, c.advisesQuick())
 		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
 	return next
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *decision) recoverCommand(missing []MissingStore, t choice.Trial) advice.Text {
+func (c *decision) recoverCommand(missing []MissingStore, t choice.Trial, quick bool) advice.Text {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
 	if c.recovery.raftLost {
@@ -101,6 +101,9 @@ func (c *decision) recoverCommand(missing []MissingStore, t choice.Trial) advice
 			"--cluster-id", fmt.Sprint(r.clusterID))...)
 	}
 	flags = append(flags, literal(t.Flags()...)...)
+	if quick {
+		flags = append(flags, literal("--quick")...)
+	}
 	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
 		for _, dir := range c.PDDirs {
 			flags = append(flags, advice.Arg{Text: "--pd"}, advice.Arg{Text: dir, Kind: advice.Dir})
@@ -178,7 +181,7 @@ func (c *decision) commandOf(t choice.Trial) advice.Text {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
-	return c.recoverCommand(c.missing, t)
+	return c.recoverCommand(c.missing, t, c.advisesQuick())
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
@@ -206,14 +209,6 @@ func (c *decision) announceLivingStores() (next advice.Text) {
 		}
 	}
 	return next
-}
-
-// adviseQuick says what the command leaves out, if it gets --quick from check.
-func (c *decision) adviseQuick() advice.Text {
-	if !slices.Contains(advice.FlagNames(c.FlagsSharedWith("recover")), "quick") {
-		return nil
-	}
-	return advice.Words("with --quick, the command finds no damage and no difference in old rows")
 }
 
 // adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It

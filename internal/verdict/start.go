@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/admission"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -58,7 +59,7 @@ func (c *decision) chooseStart() Step {
 		next = say(Start, c.advisePlainStart())
 	}
 	next.Text = joinAdvice(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
-		c.adviseFor(), next.Text, c.adviseEndOfHold())
+		c.adviseFor(), c.adviseLateStart(), next.Text, c.adviseEndOfHold())
 	next.Steps = append(next.Steps, c.stepsForLostPods()...)
 	return next
 }
@@ -74,6 +75,20 @@ func (c *decision) advisePlainStart() advice.Text {
 			"peer there. Start the cluster without that directory"))
 	}
 	return advice.Words("nothing to repair: start the cluster")
+}
+
+// adviseLateStart names the stores whose votes could cost a commit; nil if there are none.
+func (c *decision) adviseLateStart() advice.Text {
+	var stores []admission.Store
+	for _, s := range c.usable {
+		stores = append(stores, s.Admission())
+	}
+	late := admission.FindLateStarters(stores)
+	if len(late) == 0 || len(late) == len(stores) {
+		return nil
+	}
+	return advice.Words("far behind: " + strings.Join(late, ", ") + "; if a disk there is an " +
+		"older copy, start its TiKV a minute after the others, or the last commits can be lost")
 }
 
 // adviseUncheckedPD warns of a start without a look at PD; nil if check has seen PD.

@@ -39,6 +39,8 @@ type Verdict struct {
 	// Fails: the command must not end with the exit status 0.
 	Fails bool
 	Next  Step
+	// Rereads are the steps after a repair with --quick that this check has done.
+	Rereads []restart.RereadCommand
 
 	// FillInDirs replaces placeholders such as DIR in the advice of a problem. dir has the
 	// problem, and is "" for one between several directories.
@@ -136,6 +138,9 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	// only with a deployment: without one, the operator may have given only some directories.
 	v.Fails = v.Grade == Broken || c.Nodes.Gone.Class != nil ||
 		c.noQuorum && c.hasDeployment() && !c.Nodes.Excluded
+	if v.Grade != Broken {
+		v.Rereads = c.listRereads()
+	}
 	return v, nil
 }
 

@@ -43,7 +43,7 @@ func (a Admission) Steps(in Input) (requests, later []Step) {
 		for i, line := range step.Commands {
 			if rest, isCurl := strings.CutPrefix(line, s.program("curl")+" "); isCurl {
 				// PD fails a request until it has elected a leader.
-				step.Commands[i] = cmp.Or(a.Curl, s.program("curl")) + " -f --retry 8 " + rest
+				step.Commands[i] = cmp.Or(a.Curl, s.program("curl")) + " -fsS --retry 8 " + rest
 			}
 		}
 	}

@@ -33,6 +33,8 @@ type Step struct {
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
+	// Reread is set if the step makes up for --quick.
+	Reread *Reread `json:"reread,omitempty"`
 	// NeedsClients: people can do the step only when TiFlash and TiCDC run again.
 	NeedsClients bool `json:"needs_clients,omitempty"`
 	// Stores are the stores that the step keeps, removes or starts.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Plural puts a number in front of its noun. Both forms are written out, so that irregular nouns
@@ -66,4 +67,15 @@ func Bytes(n uint64) string {
 		return fmt.Sprintf("%.0f%s", f, units[i])
 	}
 	return fmt.Sprintf("%.1f%s", f, units[i])
+}
+
+// RoughDuration prints an estimate, such as "about 5 min".
+func RoughDuration(d time.Duration) string {
+	switch {
+	case d > 3*time.Hour:
+		return fmt.Sprintf("about %.0f h", d.Hours())
+	case d > 2*time.Minute:
+		return fmt.Sprintf("about %.0f min", d.Minutes())
+	}
+	return fmt.Sprintf("about %.0f s", max(d.Seconds(), 1))
 }

@@ -3,7 +3,7 @@
 //
 // state.go has the states, and next.go the command that follows each.
 //
-// The package is a part of the program tikv-repair. Its names may change with each release.
+// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package backup
 
 import (

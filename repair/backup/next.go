@@ -22,8 +22,8 @@ import (
 // stands for directories.
 
 // nextStep returns the advice for a repair in state s: one command, then remarks. It never says
-// that TiKV can start while a panic_mark_file exists.
-func (r *clusterRepair) nextStep(s State) advice.Text {
+// that TiKV can start while a panic_mark_file exists. It may set s.Start.
+func (r *clusterRepair) nextStep(s *State) advice.Text {
 	if len(s.Busy) > 0 {
 		return advice.Say("`status %D`; first wait until the other run of tikv-repair has ended",
 			r.allDirNames())
@@ -34,9 +34,9 @@ func (r *clusterRepair) nextStep(s State) advice.Text {
 	}
 	switch s.Phase {
 	case Unfinished:
-		return r.adviseUnfinished(s)
+		return r.adviseUnfinished(*s)
 	case PartlyUndone:
-		return r.adviseUndo(s)
+		return r.adviseUndo(*s)
 	}
 	return r.adviseUnmixed(s)
 }
@@ -69,7 +69,7 @@ func (r *clusterRepair) adviseUndo(s State) advice.Text {
 }
 
 // adviseUnmixed returns the advice if no repair or undo is under way.
-func (r *clusterRepair) adviseUnmixed(s State) advice.Text {
+func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
 	if len(s.Marked) > 0 { // stores with a panic_mark_file that belongs to no known repair
 		return advice.Say("`check %D`; read TiKV's log, too: TiKV does not start while %s exists",
 			s.Marked, engine.PanicMark)
@@ -80,27 +80,34 @@ func (r *clusterRepair) adviseUnmixed(s State) advice.Text {
 	}
 	switch s.Phase {
 	case Undone:
-		return r.adviseUndone(s)
+		if s.NotGiven > 0 {
+			return r.adviseUndoOfOthers(*s)
+		}
+		s.Start = r.adviseStart()
+		return advice.Say("%s; before you start a server: `check %D`", s.Start.Discard,
+			s.Start.Dirs)
 	case InService: // TiKV has run since the repair
 		return advice.Say("%s; this deletes the undo files: wait until all is well. Undo is no "+
 			"longer possible", r.discardCommand())
 	case Untouched:
-		return r.adviseUntouched(s)
+		return r.adviseUntouched(*s)
 	}
-	return r.adviseDone(s)
+	return r.adviseDone(*s)
 }
 
-// adviseUndone returns the advice if the stores that have answered are undone. Other stores may
+// adviseUndoOfOthers returns the advice if the stores that have answered are undone, and others may
 // still be repaired.
-func (r *clusterRepair) adviseUndone(s State) advice.Text {
-	switch {
-	case r.hasUnknownPlaces(s): // s.Undo cannot name all other stores
+func (r *clusterRepair) adviseUndoOfOthers(s State) advice.Text {
+	if r.hasUnknownPlaces(s) { // s.Undo cannot name all other stores
 		return advice.Say("%s; after that: %s", undoOthersText(s), r.discardCommand())
-	case s.NotGiven > 0: // s.Undo names the other stores by their recorded places
-		return advice.Say("%s; %s", s.Undo, undoOthersText(s))
 	}
-	return advice.Say("%s; this deletes the undo files. With or without them, %s as usual",
-		r.discardCommand(), r.startText())
+	return advice.Say("%s; %s", s.Undo, undoOthersText(s))
+}
+
+func (r *clusterRepair) adviseStart() *StartAdvice {
+	discard := advice.Say("%s; this deletes the undo files", r.discardCommand())
+	return &StartAdvice{Dirs: r.allDirNames(), Discard: discard,
+		IfSound: advice.Say("%s. With or without them, %s as usual", discard, r.startText())}
 }
 
 // adviseUntouched returns the advice if no data has changed. A repair may still have left a journal
@@ -132,7 +139,8 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
 			r.resumeCommand(stores), undoOrDiscard)
 	}
-	return advice.Say("`check %D`; then %s%s", r.allDirNames(), r.startText(), undoOrDiscard)
+	return advice.Say("`check %D`; it tells whether you can %s%s", r.allDirNames(), r.startText(),
+		undoOrDiscard)
 }
 
 // hasUnknownPlaces tells whether the repair has stores that no command can name.

@@ -61,6 +61,15 @@ type State struct {
 	Next advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.
 	Undo advice.Text `json:"-"`
+	// Start is set if the repair is undone on all stores. Next then asks for a check.
+	Start *StartAdvice `json:"-"`
+}
+
+// StartAdvice lets a caller that makes the check itself replace State.Next.
+type StartAdvice struct {
+	Dirs []string // to check
+	// IfSound is the advice if the servers can start. Discard is its part that holds anyway.
+	IfSound, Discard advice.Text
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -136,7 +145,7 @@ func StateOf(dirs []*DirStatus) State {
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.Undo = r.undoCommand()
-	s.Next = r.nextStep(s)
+	s.Next = r.nextStep(&s)
 	return s
 }
 

@@ -47,7 +47,7 @@ func TestStatusNext(t *testing.T) {
 		{"killed before it verified", reset, edit.Published, ours, again, true},
 		{"killed before the fence went", reset, edit.Done, ours, again, true},
 		{"done", reset, edit.Done, none, "tikv-repair resume ", true},
-		{"by hand, done", byHand, edit.Done, none, check + "then start TiKV", true},
+		{"by hand, done", byHand, edit.Done, none, check + "it tells whether you can start TiKV", true},
 		{"done; TiKV has marked it", reset, edit.Done, foreign, check + "read TiKV's log", false},
 		{"done; another one in progress", reset, edit.Done, others, check, false},
 		{"done; TiKV has been started", started, edit.Done, none, drop, false},
@@ -57,7 +57,7 @@ func TestStatusNext(t *testing.T) {
 		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, check, false},
 		{"discard killed", reset, edit.Discarding, none, drop, false},
 		{"by hand, killed", byHand, edit.Begun, ours, undo + "; the interrupted cut-tail", true},
-		{"PD, done", pd, edit.Done, none, check + "then start PD", true},
+		{"PD, done", pd, edit.Done, none, check + "it tells whether you can start PD", true},
 		{"PD, undone", pd, edit.Undone, none, drop, false},
 	} {
 		fs := base.NewMem(vfs.NewMem())

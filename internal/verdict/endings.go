@@ -1,0 +1,45 @@
+package verdict
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// Other commands than check also advise a start. They first get the verdict of a quick check. The
+// methods of this file accept nil, which stands for a check that has not come to a verdict.
+
+// AllowsStart tells whether the servers can start as they are.
+func (v *Verdict) AllowsStart() bool { return v != nil && v.Next.Kind == Start && !v.Fails }
+
+// NeedsPreparation tells whether sound stores would not serve, because of PD or of a setting.
+func (v *Verdict) NeedsPreparation() bool { return v != nil && v.Next.Kind == Prepare }
+
+// AdviseAfterUndo returns the next step of an undone repair. The stores have their old problems
+// back, and resume may have changed PD meanwhile.
+func (v *Verdict) AdviseAfterUndo(s *backup.StartAdvice) advice.Text {
+	if v.AllowsStart() {
+		return s.IfSound
+	}
+	return joinAdvice(s.Discard, v.AdviseCheck(s.Dirs))
+}
+
+// AdviseCheck sends the operator to check, and names what speaks against a start.
+func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
+	if v == nil || v.Next.Kind == Other {
+		return advice.Say("before you start a server: `check %D`", dirs)
+	}
+	var names []string
+	for _, d := range append(slices.Clip(v.Dirs), Dir{Problems: v.Between.Problems}) {
+		for _, p := range d.Problems {
+			if (isError(p) || showsNoQuorum(p)) && !slices.Contains(names, p.Name()) {
+				names = append(names, p.Name())
+			}
+		}
+	}
+	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
+	return advice.Say("start no server yet (%s). See what to do: `check %D`", why, dirs)
+}

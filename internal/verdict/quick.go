@@ -1,0 +1,69 @@
+package verdict
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// After the loss of a site, reading all old rows can take hours, and nobody is served meanwhile.
+// This file decides whether the advised recover leaves that reading for later.
+
+// savesLongRead tells whether --quick is worth an offer.
+func (c *decision) savesLongRead() bool {
+	f := c.recovery.Forecast
+	return c.LongRead > 0 && f.All > c.LongRead && f.Quick < f.All && len(c.missing) > 0 &&
+		c.recovery.possibleIdentities == nil && !c.hintsAtDamage()
+}
+
+func (c *decision) hintsAtDamage() bool {
+	return len(c.errorsOfStores())+len(c.unusable) > 0 ||
+		slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
+}
+
+// advisesQuick tells whether the advised command gets --quick. A bad block then shows only later,
+// and costs no more rows than in a full repair: see tests/real/quick_test.go.
+//
+// That does not hold if the plan deletes the only good copy of the block. The guard notices that,
+// so the rehearsal must have run to its end, and must have needed no --force.
+func (c *decision) advisesQuick() bool {
+	r := c.recovery
+	return c.savesLongRead() && r.Err == nil && len(r.Refusals)+len(r.Accepts) == 0
+}
+
+// adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
+func (c *decision) adviseQuick() advice.Text {
+	const risk = "finds no damage and no difference in old rows"
+	if slices.Contains(advice.FlagNames(c.FlagsSharedWith("recover")), "quick") {
+		return advice.Words("with --quick, the command " + risk)
+	}
+	if !c.savesLongRead() {
+		return nil
+	}
+	r := c.recovery
+	const readingLogs = time.Minute // the forecast counts only SSTs and blob files
+	all := text.RoughDuration(r.Forecast.All + readingLogs)
+	quick := text.RoughDuration(r.Forecast.Quick + readingLogs)
+	other := c.recoverCommand(c.missing, r.Trial, !c.advisesQuick())
+	if c.advisesQuick() {
+		return advice.Say("with --quick, the command takes %s, and %s. resume says how to read "+
+			"them later; to read them first, in %s: %s", quick, risk, all, other)
+	}
+	return advice.Say("the command takes %s. This one takes %s, but %s: %s", all, quick, risk, other)
+}
+
+// listRereads returns the steps after a repair with --quick that this check has done.
+func (c *decision) listRereads() []restart.RereadCommand {
+	switch {
+	case c.Checksums:
+		return []restart.RereadCommand{restart.RereadChecksums}
+	case c.Quick || c.HasRunningStore():
+		return nil
+	case c.ComparesReplicas() && len(c.Replicas.NotChecked) == 0:
+		return []restart.RereadCommand{restart.RereadChecksums, restart.RereadReplicas}
+	}
+	return []restart.RereadCommand{restart.RereadChecksums}
+}

@@ -1,0 +1,197 @@
+package verdict
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/internal/admission"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+const testCluster = 7
+
+// world is the input of Decide: three stores with one region, their PD, and how recover would end.
+type world struct {
+	Facts
+	Rehearser // nil: no test rehearses the repair of one store
+	pds       []*pd.Knowledge
+	stores    []check.Portable
+	// repair is the rehearsal if stores are lost or damaged.
+	repair choice.Rehearsal
+}
+
+func newPD(dir string, cluster uint64) *pd.Knowledge {
+	k := &pd.Knowledge{Dir: dir, ClusterID: pd.Number{Value: cluster}, Bootstrapped: true,
+		AllocID: &pd.Number{Value: 1000},
+		Etcd:    pd.Etcd{MemberID: 1, Members: []pd.EtcdMember{{ID: 1, Name: "a"}}}}
+	for id := uint64(1); id <= 3; id++ {
+		k.Stores = append(k.Stores, pd.Store{ID: id, Address: fmt.Sprint("h", id), State: "Up"})
+	}
+	return k
+}
+
+func newWorld() *world {
+	w := &world{pds: []*pd.Knowledge{newPD("/pd", testCluster)}}
+	w.FlagsSharedWith = func(string) []advice.Arg { return nil }
+	w.DescribeRelaxed = func(*pdstate.Summary) string { return "" }
+	w.repair.Plan = &plan.Plan{Final: true, Stores: []plan.StorePlan{{StoreID: 1, Heal: true}}}
+	region := raftstate.Region{ID: 10, Epoch: raftstate.Epoch{ConfVer: 5, Version: 5},
+		Peers: []raftstate.Peer{{ID: 11, StoreID: 1}, {ID: 12, StoreID: 2}, {ID: 13, StoreID: 3}}}
+	w.pds[0].EtcdRegions = []raftstate.Region{region}
+	for _, s := range w.pds[0].Stores {
+		w.stores = append(w.stores, check.Portable{Address: s.Address, RegionsRead: true,
+			Regions: map[uint64]raftstate.RegionLocalState{region.ID: {Region: region}},
+			Result: &check.CheckResult{Dir: fmt.Sprint("/s", s.ID), StoreID: s.ID,
+				ClusterID: testCluster}})
+	}
+	return w
+}
+
+func (w *world) Recover(args RecoverArgs) choice.Rehearsal {
+	if len(args.FailedStores) > 1 || len(w.stores[0].Problems) > 0 {
+		return w.repair
+	}
+	return choice.Rehearsal{Plan: &plan.Plan{Final: true}}
+}
+
+func (w *world) decide(t *testing.T) *Verdict {
+	for _, k := range w.pds {
+		result, _ := check.OfPD(k.Dir, k, nil)
+		w.PD, w.PDDirs = append(w.PD, result), append(w.PDDirs, k.Dir)
+	}
+	for _, s := range w.stores {
+		result := s.Unpack(func(path string) string { return path })
+		w.Stores, w.StoreDirs = append(w.Stores, result), append(w.StoreDirs, result.Dir)
+	}
+	w.StoreDirs = append(w.StoreDirs, w.Failed...)
+	w.GivenDirs = slices.Concat(w.PDDirs, w.StoreDirs)
+	v, err := Decide(w.Facts, w)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// events change a world.
+var events = map[string]func(*world){
+	"lost":     func(w *world) { w.stores = w.stores[:len(w.stores)-1] },
+	"mistyped": func(w *world) { w.Failed = []string{"/typo"} },
+	"empty":    func(w *world) { w.Failed, w.EmptyDirs = []string{"/new"}, []string{"/new"} },
+	"damaged": func(w *world) {
+		w.stores[0].Problems = problem.Pack([]problem.Problem{&problem.DamagedFile{Store: 1}})
+	},
+	"sectors": func(w *world) { w.HasBadSectors = true },
+	"noPD":    func(w *world) { w.pds = nil },
+	"otherPD": func(w *world) { w.pds = append(w.pds, newPD("/other", testCluster+1)) },
+	"minority": func(w *world) {
+		e := &w.pds[0].Etcd
+		e.Members = append(e.Members, pd.EtcdMember{ID: 2, Name: "b"},
+			pd.EtcdMember{ID: 3, Name: "c"})
+	},
+	"marker":  func(w *world) { w.pds[0].Markers = []string{admission.Marker} },
+	"foreign": func(w *world) { w.stores[2].Result.ClusterID++ },
+	"buried":  func(w *world) { w.pds[0].Stores[1].State = pdstate.StoreTombstone },
+	"swapped": func(w *world) { w.stores[0].Address, w.stores[1].Address = "h2", "h1" },
+	"newerPD": func(w *world) { w.pds[0].EtcdRegions[0].Epoch.Version++ },
+	"repaired": func(w *world) {
+		w.LastRepair = backup.State{Phase: backup.Done,
+			Next: advice.Say("`resume --pd-url http://pd %D`", "/s1")}
+	},
+	"unfinished": func(w *world) {
+		w.LastRepair = backup.State{Phase: backup.Unfinished, Next: advice.Say("`undo %D`", "/s1")}
+	},
+	"early":   func(w *world) { w.Quick, w.LongRead = true, 5*time.Minute },
+	"small":   func(w *world) { w.repair.Forecast.All = 5 * time.Minute },
+	"large":   func(w *world) { w.repair.Forecast.All = 4 * time.Hour },
+	"tooLong": func(w *world) { w.repair.Err = repair.ErrTooLong },
+}
+
+func play(t *testing.T, names ...string) *Verdict {
+	w := newWorld()
+	for _, name := range names {
+		events[name](w)
+	}
+	return w.decide(t)
+}
+
+func TestNextStep(t *testing.T) {
+	const plain = "recover --failed-stores 2,3 --pd /pd /s1"
+	const quick = "recover --failed-stores 2,3 --quick --pd /pd /s1"
+	for _, c := range []struct {
+		events string
+		kind   Kind
+		fails  bool
+		says   string // a regular expression
+	}{
+		{"", Start, false, "nothing to repair: start the cluster$"},
+		{"lost", Start, false, "store 3 .*all regions have a quorum"},
+		{"lost empty", Start, true, "/new has no data"},
+		{"noPD", Start, false, "PD was not checked.*inspect --pd-steps /s1 /s2 /s3"},
+		{"otherPD", Start, true, "the PD of these stores is in /pd: never start the one in /other"},
+		{"noPD otherPD", Other, true, "ONLY if the PD of these stores is lost.*--pd-steps /s1"},
+		{"minority", Other, false, "missing: 2 members of PD"},
+		{"lost lost mistyped", Other, true, "^$"},
+		{"damaged sectors", Other, true, "^$"},
+		{"damaged", Recover, true, "--look-in.*recover --pd /pd /s1 /s2 /s3$"},
+		{"lost lost", Recover, false, "ONLY if.*" + plain + "$"},
+		{"lost lost otherPD", Recover, true, plain + "$"},
+		{"repaired", Resume, false, "start no TiKV yet.*resume"},
+		{"repaired marker", Resume, false, "resume"},
+		{"unfinished damaged", FinishRepair, true, "undo /s1$"},
+
+		{"marker", Prepare, true, "Start only PD.*Delete the marker.*Stop PD.*Check again"},
+		{"marker foreign", Prepare, true, "Start TiKV on /s3; Stop these stores"},
+		{"marker lost lost", Recover, true, plain + "$"},
+		{"buried", Prepare, true, "keep all commits.*forget store 2;"},
+		{"swapped", Prepare, true, "forget stores 2, 1;"},
+		{"newerPD", Prepare, true, "if newer disks.*forget its regions.*full backup"},
+		{"newerPD lost lost", Recover, false, plain + "$"}, // the survivor may just lag
+
+		{"lost lost early large", Recover, false, "60 s.*4 h.*" + plain + ".*" + quick + "$"},
+		{"lost lost early large tooLong", Recover, false, quick + ".*" + plain + "$"},
+		{"lost lost early large damaged", Recover, true, plain + "$"},
+		{"lost lost early small", Recover, false, plain + "$"},
+		{"lost lost large", Recover, false, plain + "$"},
+	} {
+		v := play(t, strings.Fields(c.events)...)
+		says := v.Next.Text.String()
+		for _, step := range v.Next.Steps {
+			says += "; " + step.What
+		}
+		if v.Next.Kind != c.kind || v.Fails != c.fails ||
+			!regexp.MustCompile(c.says).MatchString(says) {
+			t.Errorf("%q: kind %q, fails %t: %s", c.events, v.Next.Kind, v.Fails, says)
+		}
+	}
+}
+
+// No obstacle hides another one, and none lets a whole disk be given up.
+func TestNoStartWithAnyObstacles(t *testing.T) {
+	obstacles := []string{"marker", "buried", "swapped", "newerPD", "minority", "damaged"}
+	for set := range 1 << len(obstacles) {
+		var chosen []string
+		for i, name := range obstacles {
+			if set>>i&1 == 1 {
+				chosen = append(chosen, name)
+			}
+		}
+		v := play(t, chosen...)
+		if (v.Next.Kind == Start) != (set == 0) || v.Next.Text == nil ||
+			v.Next.Text.HasFlag("failed-stores") {
+			t.Errorf("%v: kind %q: %s", chosen, v.Next.Kind, v.Next.Text)
+		}
+	}
+}
