@@ -317,15 +317,18 @@ func (c *cluster) stop() {
 	for _, i := range c.all() {
 		stores = append(stores, c.stores[i].process)
 	}
-	for _, servers := range [][]*process{stores, {c.pd}} {
-		for _, p := range servers {
-			p.mayEnd = true
-			p.signal(syscall.SIGINT) // after SIGTERM, TiKV first tries to give its leaders away
-		}
-		c.await(fmt.Sprint(len(servers), " servers have stopped"), func() bool {
-			return !slices.ContainsFunc(servers, (*process).runs)
-		})
+	c.shutDown(stores...)
+	c.shutDown(c.pd)
+}
+
+func (c *cluster) shutDown(servers ...*process) {
+	for _, p := range servers {
+		p.mayEnd = true
+		p.signal(syscall.SIGINT) // after SIGTERM, TiKV first tries to give its leaders away
 	}
+	c.await(fmt.Sprint(len(servers), " servers have stopped"), func() bool {
+		return !slices.ContainsFunc(servers, (*process).runs)
+	})
 }
 
 // lose crashes the cluster, and deletes stores.

@@ -7,7 +7,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -40,13 +39,7 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 
 // makeUpForQuick types the commands with which resume has ended, while TiKV runs.
 func (c *cluster) makeUpForQuick(resumed string) {
-	printed := func(command string) []string {
-		line := regexp.MustCompile(`tikv-repair (` + command + ` .*)`).FindStringSubmatch(resumed)
-		if line == nil {
-			c.Fatalf("resume does not advise %s", command)
-		}
-		return strings.Fields(line[1])
-	}
+	printed := func(command string) []string { return c.printed(resumed, command) }
 	c.run(0, printed("compare")...)
 	c.compact(0)
 	c.run(0, printed("check")...)

@@ -78,21 +78,24 @@ type member struct {
 	isActive           bool
 }
 
-// tiupSite is a bank with three members of PD.
+// tiupSite is a bank that tiup has deployed.
 type tiupSite struct {
 	*cluster
 	members []*member
 	// obeyed is how much of tiup's log supervise has read.
 	obeyed int
+	// storage has more settings for that section of TiKV's configuration.
+	storage string
 }
 
-// tiupScript notes the nodes to start, and waits until they listen, as tiup does.
+// tiupScript notes the nodes to start or to stop, and waits for their ports, as tiup does.
 const tiupScript = `#!/bin/bash
-[[ $2 == *start ]] || exit 0
-echo "$6," >> "$0.log"
-for node in ${6//,/ }; do until (: < /dev/tcp/${node/://}) 2> /dev/null; do sleep 0.2; done; done`
+case $2 in *start) verb=start ;; stop) verb=stop ;; *) exit 0 ;; esac
+state() { (: < /dev/tcp/${1/://}) 2> /dev/null && echo start || echo stop; }
+echo "$(printf "$verb %s," ${6//,/ })" >> "$0.log"
+for node in ${6//,/ }; do until [[ $(state $node) == $verb ]]; do sleep 0.2; done; done`
 
-func newTiupSite(t *testing.T) *tiupSite {
+func newSiteWithOnePD(t *testing.T) *tiupSite {
 	s := &tiupSite{cluster: newBank(t, threeStores)}
 	s.members = []*member{{process: s.pd, name: "pd", client: s.pdAddress, peer: s.pdPeer}}
 	s.install("tools/tiup", tiupScript)
@@ -100,6 +103,11 @@ func newTiupSite(t *testing.T) *tiupSite {
 	s.install("tools/systemctl", "#!/bin/sh")
 	s.env = append(s.env, "TIUP_HOME="+s.path("tiup"), "no_proxy=*", "TIKV_REPAIR_RSH=env ssh",
 		"TIKV_REPAIR_REMOTE_PATH="+*tool, "PATH="+s.path("tools")+":"+os.Getenv("PATH"))
+	return s
+}
+
+func newTiupSite(t *testing.T) *tiupSite {
+	s := newSiteWithOnePD(t)
 	for range 2 {
 		m := s.addMember()
 		s.installPD(m, "--join=http://"+s.pdAddress)
@@ -149,16 +157,23 @@ func (s *tiupSite) deploy() {
 		meta += fmt.Sprintf("  - {host: 127.0.0.1, port: %s, data_dir: %s, deploy_dir: %s}\n",
 			port(store.address), s.path(store.dir), s.path("deploy/tikv"))
 	}
-	s.install("deploy/tikv/conf/tikv.toml", fmt.Sprintf(tikvConfig, "0MB", ""))
+	config := strings.Replace(fmt.Sprintf(tikvConfig, "0MB", ""), "[storage]",
+		"[storage]\n"+s.storage, 1)
+	s.install("deploy/tikv/conf/tikv.toml", config)
+	s.write("tikv.toml", config)
 	s.install("tiup/storage/cluster/clusters/prod/meta.yaml", meta)
 }
 
-// supervise starts the nodes that tiup was given, and restarts members that have died.
+// supervise does what tiup was asked for, and restarts members that have died.
 func (s *tiupSite) supervise() {
 	log, _ := os.ReadFile(s.path("tools/tiup.log"))
 	asked := string(log[s.obeyed:])
 	for _, m := range s.members {
-		if strings.Contains(asked, m.client+",") {
+		if strings.Contains(asked, "stop "+m.client+",") && m.process != nil {
+			m.isActive = false
+			s.shutDown(m.process)
+		}
+		if strings.Contains(asked, "start "+m.client+",") {
 			m.isActive = true
 			if s.obeyed == 0 { // the stores call a member of the first start
 				s.pdAddress = m.client
@@ -172,7 +187,7 @@ func (s *tiupSite) supervise() {
 	}
 	s.obeyed = len(log)
 	for i, store := range s.stores {
-		if strings.Contains(asked, store.address+",") && !store.runs() {
+		if strings.Contains(asked, "start "+store.address+",") && !store.runs() {
 			s.start(i)
 		}
 	}

@@ -3,8 +3,8 @@ package real
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -52,18 +52,27 @@ func (c *cluster) restoreFrom(m moment, dir string) {
 	c.copyDir(fmt.Sprint(m.folder, "/", dir), c.dir)
 }
 
+// fork returns a stopped cluster for one more outage, in the same folder.
+func (c *cluster) fork(t *testing.T) *cluster {
+	own := new(*c)
+	own.T, own.began, own.story, own.processes = t, time.Now(), nil, slices.Clone(c.processes)
+	t.Cleanup(own.end)
+	check(t, os.RemoveAll(c.path("cache"))) // has the state of the last resume
+	outputs, _ := filepath.Glob(c.path("line*.out"))
+	for _, path := range append(outputs, c.path("resume.out")) {
+		check(t, os.RemoveAll(path))
+	}
+	return own
+}
+
 // from runs a subtest on the cluster as a crash at a moment would have left it.
 func (c *sqlBank) from(m moment, name string, outage func(*sqlBank)) {
 	c.crash()
 	c.Run(name, func(t *testing.T) {
 		own := *c
-		own.cluster = new(*c.cluster)
-		own.T, own.story, own.processes = t, nil, slices.Clone(c.processes)
+		own.cluster = c.fork(t)
 		own.bank = &clients{stop: func() {}, acked: m.ledger}
 		own.skipsLeases = true
-		t.Cleanup(own.end)
-		check(t, os.RemoveAll(c.path("cache"))) // has the state of the last resume
-		check(t, os.RemoveAll(c.path("resume.out")))
 		own.restoreFrom(m, "pd")
 		for _, s := range c.stores {
 			s.lost = false
@@ -76,18 +85,14 @@ func (c *sqlBank) from(m moment, name string, outage func(*sqlBank)) {
 // revokeLeasesOfTiDB ends the leases of a killed TiDB. resume and the next TiDB wait for them.
 func (c *cluster) revokeLeasesOfTiDB() {
 	c.Helper()
-	call := func(path string, body object) ([]byte, error) {
-		b, err := json.Marshal(body)
-		check(c.T, err)
-		return request(http.MethodPost, "http://"+c.pdAddress+"/v3/"+path, b)
-	}
-	answer, err := call("kv/range", object{"key": []byte("/tidb/"), "range_end": []byte("/tidb0")})
+	answer, err := c.callEtcd("kv/range",
+		object{"key": []byte("/tidb/"), "range_end": []byte("/tidb0")})
 	check(c.T, err)
 	var keys struct{ KVs []struct{ Lease string } }
 	check(c.T, json.Unmarshal(answer, &keys))
 	for _, kv := range keys.KVs {
 		if kv.Lease != "" {
-			_, _ = call("lease/revoke", object{"ID": kv.Lease}) // keys can share a lease
+			_, _ = c.callEtcd("lease/revoke", object{"ID": kv.Lease}) // keys can share a lease
 		}
 	}
 }

@@ -247,14 +247,20 @@ func (c *cluster) repair(preview []string, acceptable ...string) bool {
 	return r.State != "unchanged"
 }
 
-// follow types the repair that the text of another command names.
-func (c *cluster) follow(output, command string) {
+// printed returns the first line of a command in the text of another one.
+func (c *cluster) printed(output, command string) []string {
 	c.Helper()
 	line := regexp.MustCompile(`tikv-repair (` + command + ` [^\n;]*)`).FindStringSubmatch(output)
 	if line == nil {
 		c.Fatalf("the output does not advise %s", command)
 	}
-	c.run(0, append(without(strings.Fields(line[1]), "--dry-run"), "--yes")...)
+	return strings.Fields(line[1])
+}
+
+// follow types the repair that the text of another command names.
+func (c *cluster) follow(output, command string) {
+	c.Helper()
+	c.run(0, append(without(c.printed(output, command), "--dry-run"), "--yes")...)
 }
 
 // believe adds the statements of a repair to those that the verdict tests.

@@ -296,3 +296,10 @@ func (c *cluster) scaleIn(i int) {
 	check(c.T, err)
 	c.tell("store %d is being scaled in", i)
 }
+
+// callEtcd sends a request to the etcd in PD.
+func (c *cluster) callEtcd(path string, body object) ([]byte, error) {
+	b, err := json.Marshal(body)
+	check(c.T, err)
+	return request(http.MethodPost, "http://"+c.pdAddress+"/v3/"+path, b)
+}

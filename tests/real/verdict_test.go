@@ -109,6 +109,19 @@ func (c *cluster) verdict() bank.Verdict {
 	c.Helper()
 	client := c.connect()
 	defer client.Close()
+	rows, v := c.judgeRows(client)
+	c.stopBalancing()
+	c.collectGarbage(client)
+	c.serves(client, rows, "after GC")
+	c.eachStoreServes(client, rows)
+	c.writeAllAgain(client, rows)
+	c.sameReplicas()
+	return v
+}
+
+// judgeRows reads all rows, and holds them against the ledger and the claims.
+func (c *cluster) judgeRows(client *txnkv.Client) (string, bank.Verdict) {
+	c.Helper()
 	rows := c.read(client)
 	books, err := bank.Read(rows)
 	check(c.T, err)
@@ -120,19 +133,6 @@ func (c *cluster) verdict() bank.Verdict {
 			c.Errorf("fault %d of %d: %s", i+1, len(v.Faults), f)
 		}
 	}
-
-	c.stopBalancing()
-	c.collectGarbage(client)
-	c.serves(client, rows, "after GC")
-	c.eachStoreServes(client, rows)
-	txn, err := client.Begin()
-	check(c.T, err)
-	check(c.T, scan(c.Context(), client, func(key, value []byte) error {
-		return txn.Set(key, value)
-	}))
-	check(c.T, txn.Commit(c.Context()))
-	c.serves(client, rows, "after all were written again")
-
 	said := "whole"
 	if c.claims.MayBeTorn {
 		said = "may be torn"
@@ -142,8 +142,19 @@ func (c *cluster) verdict() bank.Verdict {
 		line += fmt.Sprintf("; first row after %.1f s", c.firstRow.Seconds())
 	}
 	c.Log(line)
-	c.sameReplicas()
-	return v
+	return rows, v
+}
+
+// writeAllAgain demands that all regions take writes.
+func (c *cluster) writeAllAgain(client *txnkv.Client, rows string) {
+	c.Helper()
+	txn, err := client.Begin()
+	check(c.T, err)
+	check(c.T, scan(c.Context(), client, func(key, value []byte) error {
+		return txn.Set(key, value)
+	}))
+	check(c.T, txn.Commit(c.Context()))
+	c.serves(client, rows, "after all were written again")
 }
 
 // serves demands that a client reads these rows.
