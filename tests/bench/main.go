@@ -24,7 +24,7 @@
 //	             is repaired
 //	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large
 //	             and site)
-//	BENCH_SITE   the size of site, in percent of 10 GB a store (default 100)
+//	BENCH_SITE   the sizes of site, in percent of 10 GB a store (default 20,100)
 //
 // Of many-files only inspect is measured, of three-stores only our side, of tables only
 // dump --format sql: against mariadb-dump of the same rows. rounds-x10 shows how reset and recover
@@ -167,7 +167,7 @@ func bench() error {
 		}
 	}
 	for _, t := range b.tables {
-		fmt.Printf("For docs/benchmarks.md, %s\n\n%s\n", t.title, t.text)
+		fmt.Printf("For tests/bench/README.md, %s\n\n%s\n", t.title, t.text)
 	}
 	return failed
 }
@@ -179,7 +179,7 @@ type runner struct {
 	tables                             []*table
 }
 
-// table is a table of docs/benchmarks.md.
+// table is a table of tests/bench/README.md.
 type table struct{ title, text string }
 
 // table returns the table with a title. A new one begins with head.

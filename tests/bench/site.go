@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,19 +14,52 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-const siteHead = "| command | seconds | processor, s | read | memory, MiB |\n" +
-	"|---|---|---|---|---|\n"
+const siteHead = "| command | seconds | processor, s | read | times `inspect` | memory, MiB |\n" +
+	"|---|---|---|---|---|---|\n"
 
 // mostEstimateError is the factor by which a printed estimate may be off.
 const mostEstimateError = 2
 
-// site measures the loss of three stores of five at a real size, once, with a cold cache. It fails
-// if recover reads too much, or if its estimates are far off.
-func (b *runner) site(s shape, _ float64) (failed error) {
-	percent, err := strconv.Atoi(env("BENCH_SITE", "100"))
-	if err != nil {
-		return fmt.Errorf("BENCH_SITE: %w", err)
+// siteCommand is a row of the table. ofStores and ofInspect bound the bytes that it reads, as
+// multiples of the size of the stores, and of what inspect reads; 0: no bound.
+type siteCommand struct {
+	name, flags         string
+	ofStores, ofInspect float64
+}
+
+// siteCommands begins with inspect, which only opens the stores.
+func siteCommands() []siteCommand {
+	known := " --safe-point " + safePoint.String()
+	repair := known + " --failed-stores=3,4,5 --yes"
+	from, to := ago(4500*time.Millisecond), ago(3*time.Second) // all regions have reached that
+	return []siteCommand{
+		{name: "inspect"},
+		{name: "check --quick", flags: known, ofInspect: 2},
+		{name: "check", flags: known, ofStores: mostRead},
+		{name: "diff", flags: fmt.Sprintf("%s --from %s --to %s", known, from, to), ofInspect: 2},
+		{name: "history", flags: fmt.Sprintf(" --since %s --until %s", from, to), ofInspect: 2},
+		{name: "recover", flags: repair, ofStores: mostRead},
+		{name: "recover --to-ts consistent", flags: repair},
+		{name: "recover --quick", flags: repair},
+		{name: "recover --quick --to-ts consistent", flags: repair},
 	}
+}
+
+// site measures the loss of three stores of five, at a fifth of a real size and at the full one.
+func (b *runner) site(s shape, _ float64) (failed error) {
+	for size := range strings.SplitSeq(env("BENCH_SITE", "20,100"), ",") {
+		percent, err := strconv.Atoi(size)
+		if err != nil {
+			return fmt.Errorf("BENCH_SITE: %w", err)
+		}
+		failed = errors.Join(failed, b.measureSite(s, percent))
+	}
+	return failed
+}
+
+// measureSite runs each command once, with a cold cache. It fails if one reads too much, or if the
+// estimates of recover are far off.
+func (b *runner) measureSite(s shape, percent int) (failed error) {
 	dir, err := b.generateInChild(s.name, percent)
 	if err != nil || b.only == "generate" {
 		return err
@@ -40,31 +74,28 @@ func (b *runner) site(s shape, _ float64) (failed error) {
 	if err != nil {
 		return err
 	}
-	out.add("| merely reading the files | %.0f | | 1.00 | |", seconds)
+	out.add("| merely reading the files | %.0f | | 1.00 | | |", seconds)
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
-	const rewind = " --to-ts consistent"
-	for _, command := range []string{"check", "recover", "recover" + rewind, "recover --quick",
-		"recover --quick" + rewind} {
+	var opening float64 // the bytes that inspect reads
+	for _, c := range siteCommands() {
 		if err := errors.Join(clone(dir, work), evict(work)); err != nil {
 			return err
 		}
-		args := append(strings.Fields(command), "--progress=none",
-			"--safe-point", safePoint.String())
-		if command != "check" {
-			args = append(args, "--failed-stores=3,4,5", "--yes")
-		}
+		args := strings.Fields(c.name + c.flags + " --progress=none")
 		u, err := run(b.ours, append(args, storeDirs(work, 2)...)...)
 		if err != nil {
 			return err
 		}
-		read := float64(u.read) / float64(bytes)
-		out.add("| `%s` | %.0f | %.0f | %.2f | %d |", command, u.wall, u.cpu, read, u.rss>>20)
-		if command == "recover" {
-			failed = judgeEstimates(u, dir)
-			if read > mostRead {
-				failed = errors.Join(failed, fmt.Errorf("recover reads %.2f times", read))
-			}
+		opening = cmp.Or(opening, float64(u.read))
+		ofStores, ofInspect := float64(u.read)/float64(bytes), float64(u.read)/opening
+		out.add("| `%s` | %.0f | %.0f | %.2f | %.1f | %d |", c.name, u.wall, u.cpu, ofStores,
+			ofInspect, u.rss>>20)
+		if c.ofStores > 0 && ofStores > c.ofStores || c.ofInspect > 0 && ofInspect > c.ofInspect {
+			failed = errors.Join(failed, fmt.Errorf("at %d %%, %s reads too much", percent, c.name))
+		}
+		if c.name == "recover" {
+			failed = errors.Join(failed, judgeEstimates(u, dir))
 		}
 	}
 	fmt.Println()
