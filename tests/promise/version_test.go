@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// A build names the newest version of the changelog. Commits behind its tag have another name.
+// A build names the newest version of the changelog. Later commits say that they are unreleased.
 func TestVersion(t *testing.T) {
 	root, err := fixtures.ModuleRoot()
 	must(t, err)
@@ -19,13 +19,14 @@ func TestVersion(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "packaging"), 0o755))
 	must(t, os.WriteFile(filepath.Join(dir, "packaging", "version"), script, 0o755))
-	const later = `-0\.\d{14}-[0-9a-f]{12}`
+	const later = `-0\.\d{14}-[0-9a-f]{12}\+unreleased`
 	for _, c := range []struct{ step, want string }{
 		{"echo '## [0.2.0] - 2027-01-01' > CHANGELOG.md", "unknown"},
 		{"printf '## [Unreleased]\n\n## [0.1.0] - 2026-12-24\n\n## [0.0.9]\n' > CHANGELOG.md; " +
 			"git init -q; git add .; git commit -qm 1", `v0\.1\.0`},
 		{"git commit -q --allow-empty -m 2", `v0\.1\.0`},
-		{"git tag -am 0.1.0 v0.1.0", `v0\.1\.0`},
+		{"sed -i.old 's/^$/- news/' CHANGELOG.md", `v0\.1\.1` + later + `\.dirty`},
+		{"git checkout -q .; git tag -am 0.1.0 v0.1.0", `v0\.1\.0`},
 		{"echo >> CHANGELOG.md", `v0\.1\.0\+dirty`},
 		{"git commit -qam 3", `v0\.1\.1` + later},
 		{"echo '## [0.2.0-rc.1] - 2027-01-01' > CHANGELOG.md; git commit -qam 4", `v0\.2\.0-rc\.1`},
