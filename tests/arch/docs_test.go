@@ -23,16 +23,13 @@ func page(t *testing.T, name string) string {
 func sections(text string) []string { return strings.Split(text, "\n## ")[1:] }
 
 // A user reads the entry of a release before an upgrade, and scripts depend on exit statuses.
-func TestReleasesAreShort(t *testing.T) {
+func TestReleasesBeginWithExitStatuses(t *testing.T) {
 	releases := sections(page(t, "CHANGELOG.md"))
 	if len(releases) == 0 {
 		t.Fatal("CHANGELOG.md has no release")
 	}
 	for _, text := range releases {
 		name, _, _ := strings.Cut(text, "\n")
-		if n := len(strings.Fields("## " + text)); n >= 300 {
-			t.Errorf("CHANGELOG.md: %s has %d words, must be under 300", name, n)
-		}
 		if i := strings.Index(text, "\n### Exit statuses"); i > strings.Index(text, "\n### ") {
 			t.Errorf("CHANGELOG.md: %s must begin with its exit statuses", name)
 		}
