@@ -30,6 +30,10 @@ type Store struct {
 	Survivors []uint64
 }
 
+func (s Store) hasGivenUp(store uint64) bool {
+	return len(s.Survivors) > 0 && !slices.Contains(s.Survivors, store)
+}
+
 // Facts are the input of Check.
 type Facts struct {
 	PD *pdstate.Summary
@@ -79,7 +83,7 @@ func Check(f Facts) (r Result) {
 	starting := slices.DeleteFunc(slices.Clone(f.Stores),
 		func(s Store) bool { return slices.Contains(r.Removed, s.Dir) })
 	for _, s := range starting {
-		r.checkAddress(f.PD, s, starting)
+		r.checkAddress(f, s, starting)
 	}
 	for _, s := range starting {
 		r.checkLabels(f.PD, s)
@@ -126,14 +130,15 @@ func findRecord(pd *pdstate.Summary, id uint64) pdstate.Store {
 // checkAddress finds another store that PD knows at the address of s. If that one starts at a new
 // address, PD can forget its old one. A missing store keeps its record: PD has to replace its
 // replicas.
-func (r *Result) checkAddress(pd *pdstate.Summary, s Store, starting []Store) {
-	for _, holder := range pd.Stores {
-		isFree := holder.State == pdstate.StoreTombstone || holder.Destroyed
+func (r *Result) checkAddress(f Facts, s Store, starting []Store) {
+	for _, holder := range f.PD.Stores {
+		resumeRemovesIt := f.AwaitsResume && s.hasGivenUp(holder.ID)
+		isFree := holder.State == pdstate.StoreTombstone || holder.Destroyed || resumeRemovesIt
 		if s.Address == "" || holder.Address != s.Address || holder.ID == s.ID || isFree {
 			continue
 		}
 		r.Problems = append(r.Problems, &problem.AddressTaken{Store: s.ID, Dir: s.Dir,
-			Address: s.Address, OldAddress: findRecord(pd, s.ID).Address, Holder: holder.ID})
+			Address: s.Address, OldAddress: findRecord(f.PD, s.ID).Address, Holder: holder.ID})
 		hasMoved := func(o Store) bool { return o.ID == holder.ID && o.Address != s.Address }
 		if slices.ContainsFunc(starting, hasMoved) && !slices.Contains(r.Forget, holder.ID) {
 			r.Forget = append(r.Forget, holder.ID)

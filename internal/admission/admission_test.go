@@ -96,11 +96,12 @@ func TestCheck(t *testing.T) {
 		"marker foreign3 stranger": "error pd-recovering, delete",
 		"foreign3":                 "",
 
-		"3moves":                "",
-		"1at3 3moves":           "error address-taken, forget [3]",
-		"1at3":                  "error address-taken",
-		"1at3 missing3":         "error address-taken",
-		"1at3 missing3 buried3": "",
+		"3moves":                          "",
+		"1at3 3moves":                     "error address-taken, forget [3]",
+		"1at3":                            "error address-taken",
+		"1at3 missing3":                   "error address-taken",
+		"1at3 missing3 buried3":           "",
+		"1at3 missing3 givenUp3 repaired": "",
 
 		"noLabel":         "error store-labels",
 		"noLabel pdLabel": "",

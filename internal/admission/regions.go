@@ -160,9 +160,7 @@ func countNeededReplicas(removed, kept []Store, allGiven bool) map[uint64]int {
 		}
 	}
 	for _, s := range kept {
-		maps.DeleteFunc(needed, func(id uint64, _ int) bool {
-			return len(s.Survivors) > 0 && !slices.Contains(s.Survivors, id)
-		})
+		maps.DeleteFunc(needed, func(id uint64, _ int) bool { return s.hasGivenUp(id) })
 	}
 	return needed
 }

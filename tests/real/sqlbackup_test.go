@@ -3,7 +3,6 @@ package real
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -119,9 +118,7 @@ func (c *cluster) readLogCheckpoint() (ts mvcc.TS) {
 // tellKeysOfBR puts BR's records into the story. The tests of engine/pd have such bytes.
 func (c *cluster) tellKeysOfBR() {
 	start, end := pdstate.BR.KeyRange()
-	body, err := json.Marshal(object{"key": []byte(start), "range_end": []byte(end)})
-	check(c.T, err)
-	answer, err := request(http.MethodPost, "http://"+c.pdAddress+"/v3/kv/range", body)
+	answer, err := c.callEtcd("kv/range", object{"key": []byte(start), "range_end": []byte(end)})
 	check(c.T, err)
 	var keys struct{ KVs []struct{ Key, Value []byte } }
 	check(c.T, json.Unmarshal(answer, &keys))
