@@ -64,8 +64,9 @@ func (p *StoreLabels) Where() string    { return atStore(p.Store) + ", " + p.Dir
 type StoresBehindPD struct {
 	Regions int    `json:"regions"`
 	First   uint64 `json:"first_region_id"`
-	// The commits after Newest, the last one of the stores, are missing. They may reach up to
-	// Until, the last timestamp of PD. Each is 0 if it is unknown.
+	// The commits after Newest, the last one of the stores, are missing, and so may be those that
+	// were not yet acknowledged then. They may reach up to Until, the last timestamp of PD. Each
+	// is 0 if it is unknown.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 	Until  mvcc.TS `json:"pd_ts,omitempty"`
 }

@@ -207,8 +207,13 @@ func (s *tiupSite) believeCheck() {
 	if m := named.FindSubmatch(stdout); m != nil {
 		after, err := strconv.ParseUint(string(m[1]), 10, 64)
 		check(s.T, err)
-		s.claims.Losses = append(s.claims.Losses,
-			bank.Loss{Kind: bank.NotOnDisk, After: mvcc.TS(after)})
+		// A commit gets its timestamp before it reaches a disk, so the time of its answer counts.
+		for _, c := range s.bank.ledger() {
+			if time.UnixMilli(c.UnixMilli).After(mvcc.TS(after).Time()) {
+				s.claims.Losses = append(s.claims.Losses,
+					bank.Loss{Kind: bank.NotOnDisk, After: c.CommitTS - 1, Until: c.CommitTS})
+			}
+		}
 	}
 }
 
