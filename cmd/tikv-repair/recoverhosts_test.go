@@ -147,6 +147,10 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		}
 		late := strings.HasSuffix(cut.Name, "close") || cut.Name == "end" ||
 			writes && cut.Name == "backups/status" // for the last lines of undo
+		// A finished undo checks the cluster. After a cut, it must leave that to the operator.
+		if line == c.undo && old == len(c.dirs) {
+			late = late || strings.Contains(out.String(), "before you start a server")
+		}
 		if old > 0 && repaired > 0 || old+repaired+fenced != len(c.dirs) ||
 			fenced > 0 && status != 3 || status != 3 && status != 8 && !(late && status == 0) {
 			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",
