@@ -85,6 +85,7 @@ func TestOddBatchesAgree(t *testing.T) {
 	logOf := func(id string) string {
 		return "region " + id + " first 5 last 6\n" + lineOf(5, entry) + lineOf(6, two[len(entry):])
 	}
+	const newerType = "only we refuse it"
 	for _, c := range []struct {
 		name    string
 		rewrite bool
@@ -116,10 +117,10 @@ func TestOddBatchesAgree(t *testing.T) {
 			reads("region 18446744073709551615 empty\nkey 6B 76\n")},
 		{"more items than there are", false, []odd{{section: append([]byte{2}, put7...)}},
 			reads(none)},
-		{"an unknown item", false, []odd{{section: items("\x07\x04")}}, reads(none)},
-		{"an unknown command", false, []odd{{section: items("\x07\x02\x03")}}, reads(none)},
+		{"an unknown item", false, []odd{{section: items("\x07\x04")}}, newerType},
+		{"an unknown command", false, []odd{{section: items("\x07\x02\x03")}}, newerType},
 		{"an unknown operation on a key", false, []odd{{section: items("\x07\x03\x03\x01k")}},
-			reads(none)},
+			newerType},
 		{"a key longer than the batch", false, []odd{{section: items("\x07\x03\x01\x7fk")}},
 			longKey},
 		{"an empty key and an empty value", false, []odd{{section: items("\x07\x03\x01\x00\x00")}},
@@ -214,6 +215,14 @@ func TestOddBatchesAgree(t *testing.T) {
 		try := Trial{Mode: raftlog.TolerateTail}
 		got := Trials(t, dir, []Trial{try}, "recovery-threads=1")[0]
 		ours := oursAfter(t, logFiles(t, dir), try)
+		if c.want == newerType {
+			// raft-engine cuts the log there. The checksum is right, so a newer one may read on.
+			if got.Verdict != Reads || strings.Contains(got.Dump, "region 7") ||
+				ours.Verdict != Refused || !strings.Contains(ours.Why, "newer TiKV") {
+				t.Errorf("%s: ours %+v, raft-engine %+v", c.name, ours, got)
+			}
+			continue
+		}
 		if c.want == longKey {
 			// The checksum vouches for such a length, so it never comes from damage. raft-engine
 			// panics on it; for us it is a bad batch.
