@@ -61,7 +61,7 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}
 		live.PD, live.PDRuns = t.UseRunningPD(ctx)
 		if live.PD != nil && !live.PD.New {
-			live.Regions, live.RegionsErr = deploy.AskRegions(ctx, a.FS, t.Deployment,
+			live.Regions, live.Led, live.RegionsErr = deploy.AskRegions(ctx, a.FS, t.Deployment,
 				t.FirstMember())
 		}
 		a.Nodes.Live = live

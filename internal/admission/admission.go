@@ -40,6 +40,8 @@ type Facts struct {
 	// Regions are those that PD remembers. They count only with KnowsRegions.
 	Regions      []raftstate.Region
 	KnowsRegions bool
+	// Served are those that have a leader while TiKV runs. Its files may lag behind them.
+	Served map[uint64]bool
 	// Stores have the cluster id of PD, and Foreign have another one.
 	Stores, Foreign []Store
 	// AllGiven: no store is missing. Current: the stores have each committed log entry, because

@@ -73,6 +73,7 @@ var events = map[string]func(*Facts){
 		f.Stores[2].Ahead = []*raftstate.Region{&f.Regions[0], &f.Regions[1]}
 	},
 	"newPeer":  func(f *Facts) { f.Regions[0].Epoch.ConfVer++ },
+	"served":   func(f *Facts) { f.Served = map[uint64]bool{9: true} },
 	"oldPD":    func(f *Facts) { f.Regions[0].Epoch.Version-- },
 	"noQuorum": func(f *Facts) { f.Current = false },
 }
@@ -110,6 +111,7 @@ func TestCheck(t *testing.T) {
 
 		"split":          "error stores-behind-pd",
 		"newPeer":        "error stores-behind-pd",
+		"newPeer served": "",
 		"split logged":   "",
 		"split noQuorum": "",
 		"oldPD":          "",

@@ -62,7 +62,9 @@ func (r *Result) checkEpochs(f Facts) {
 	}
 	var inPD []replica
 	for i := range f.Regions {
-		inPD = append(inPD, replica{Region: &f.Regions[i]})
+		if !f.Served[f.Regions[i].ID] {
+			inPD = append(inPD, replica{Region: &f.Regions[i]})
+		}
 	}
 	onDisks := replicasOf(f.Stores...)
 	for _, s := range f.Stores {

@@ -35,25 +35,27 @@ func connect(ctx context.Context, fs base.FS, d Deployment, member Node) (*api.C
 	return api.New(fs, options)
 }
 
-// AskRegions returns the ranges, the epochs and the peers that a running PD knows.
+// AskRegions returns the ranges, the epochs and the peers that a running PD knows. led has the ids
+// of the regions whose leader it has heard from.
 func AskRegions(ctx context.Context, fs base.FS, d Deployment, member Node) (all []raftstate.Region,
-	_ error) {
+	led map[uint64]bool, _ error) {
 	client, err := connect(ctx, fs, d, member)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	led = map[uint64]bool{}
 	for r, err := range client.Regions(ctx, "") {
 		start, startErr := hex.DecodeString(r.Start)
 		end, endErr := hex.DecodeString(r.End)
 		if err := cmp.Or(err, startErr, endErr); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		region := raftstate.Region{ID: r.ID, StartKey: start, EndKey: end,
 			Epoch: raftstate.Epoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version}}
 		for _, p := range r.Peers {
 			region.Peers = append(region.Peers, raftstate.Peer{ID: p.ID, StoreID: p.Store})
 		}
-		all = append(all, region)
+		all, led[r.ID] = append(all, region), r.Leader.Store != 0
 	}
-	return all, nil
+	return all, led, nil
 }

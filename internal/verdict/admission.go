@@ -32,6 +32,9 @@ func (c *decision) checkAdmission() {
 		f.Regions, f.KnowsRegions = c.pdEvidence.Regions, true
 	case live.RegionsErr == nil:
 		f.Regions, f.KnowsRegions = live.Regions, true
+		if c.HasRunningStore() {
+			f.Served = live.Led
+		}
 	default:
 		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
 			"the regions of PD: "+base.Reason(live.RegionsErr))

@@ -23,6 +23,7 @@ type Live struct {
 	// Regions are those of that PD, unless RegionsErr is set. They were read before the stores, so
 	// that the leader of each has at least its epoch.
 	Regions    []raftstate.Region
+	Led        map[uint64]bool // by id: PD knows a leader
 	RegionsErr error
 	// Holds: servers stay stopped until resume.
 	Holds bool
