@@ -37,8 +37,8 @@ func rewindMeets(err error, problems ...problem.Problem) func(Trial) Rehearsal {
 	}
 }
 
-func commandOf(t Trial) advice.Text {
-	return advice.Words(strings.Join(append([]string{"recover"}, t.Flags()...), " "))
+func commandOf(c Choice) advice.Text {
+	return advice.Words(strings.Join(append([]string{"recover"}, c.Flags()...), " "))
 }
 
 // screen returns all that check says about the choices.

@@ -31,7 +31,7 @@ type JSON struct {
 }
 
 // Describe returns the choices for --json. command returns the command line of one.
-func Describe(choices []Choice, command func(Trial) advice.Text) (out []JSON) {
+func Describe(choices []Choice, command func(Choice) advice.Text) (out []JSON) {
 	for i, c := range choices {
 		j := JSON{Trial: c.Trial, Advised: i == len(choices)-1, Price: c.Price,
 			StaysWrong: c.StaysWrong(), Refusals: append([]problem.JSON{}, c.Refusals...),
@@ -39,7 +39,7 @@ func Describe(choices []Choice, command func(Trial) advice.Text) (out []JSON) {
 		if c.Fails() {
 			j.Failure = base.Reason(c.Err)
 		} else if j.Advised || !c.isNoRepair() {
-			j.Advice = command(c.Trial)
+			j.Advice = command(c)
 			j.Command = j.Advice.String()
 		}
 		out = append(out, j)
@@ -54,11 +54,11 @@ func (p *Price) String() string { return consistent.DescribePrice(p.Price, p.T, 
 // List words several choices as a list, each with its price and its command. The advised one is the
 // last. command returns the command line of a choice, or nil. refusals are the steps that announce
 // the refusals of the advised command.
-func List(choices []Choice, command func(Trial) advice.Text,
+func List(choices []Choice, command func(Choice) advice.Text,
 	refusals advice.Text) (steps []advice.Text) {
 	advised := choices[len(choices)-1]
 	for i, c := range choices {
-		words, line := fmt.Sprintf("%c. ", 'A'+i), command(c.Trial)
+		words, line := fmt.Sprintf("%c. ", 'A'+i), command(c)
 		isAdvised := i == len(choices)-1
 		if isAdvised {
 			words += "Advised. "

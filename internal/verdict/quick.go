@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -24,14 +25,18 @@ func (c *decision) hintsAtDamage() bool {
 		slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
 }
 
-// advisesQuick tells whether the advised command gets --quick. A bad block then shows only later,
-// and costs no more rows than in a full repair: see tests/real/quick_test.go.
+// advisesQuick tells whether the advised command gets --quick. Only then may another choice get it.
+func (c *decision) advisesQuick() bool {
+	return c.savesLongRead() && isSafeWithQuick(c.recovery.Choice)
+}
+
+// isSafeWithQuick tells whether a bad old block, which --quick leaves for later, costs no more rows
+// than in a full repair: see tests/real/quick_test.go.
 //
 // That does not hold if the plan deletes the only good copy of the block. The guard notices that,
 // so the rehearsal must have run to its end, and must have needed no --force.
-func (c *decision) advisesQuick() bool {
-	r := c.recovery
-	return c.savesLongRead() && r.Err == nil && len(r.Refusals)+len(r.Accepts) == 0
+func isSafeWithQuick(c choice.Choice) bool {
+	return c.Err == nil && len(c.Refusals)+len(c.Accepts) == 0
 }
 
 // adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
@@ -52,7 +57,8 @@ func (c *decision) adviseQuick() advice.Text {
 		return advice.Say("with --quick, the command takes %s, and %s. resume says how to read "+
 			"them later; to read them first, in %s: %s", quick, risk, all, other)
 	}
-	return advice.Say("the command takes %s. This one takes %s, but %s: %s", all, quick, risk, other)
+	return advice.Say("the command takes %s. This one takes %s, but %s: %s", all, quick, risk,
+		other)
 }
 
 // listRereads returns the steps after a repair with --quick that this check has done.

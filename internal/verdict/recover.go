@@ -36,9 +36,9 @@ func (c *decision) adviseRecover() advice.Text {
 	case r.possibleIdentities != nil:
 	case bringBack == nil: // no server and no raft log is missing
 		decision = advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
-			c.commandOf(r.Trial))
+			c.commandOf(r.Choice))
 	default:
-		decision = advice.Say("%s: %s", r.purpose(), c.commandOf(r.Trial))
+		decision = advice.Say("%s: %s", r.purpose(), c.commandOf(r.Choice))
 	}
 	if len(r.others) == 0 {
 		warnings = joinAdvice(r.Explain(), warnings, refusals)
@@ -83,7 +83,7 @@ func (c *decision) adviseForEachCandidate() advice.Text {
 	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
 		r.dirWithoutID, r.purpose())
 	for _, candidate := range r.possibleIdentities {
-		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial, c.advisesQuick())
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial, false)
 		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
 	return next
@@ -177,11 +177,12 @@ func (c *decision) describeChoices() []choice.JSON {
 }
 
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
-func (c *decision) commandOf(t choice.Trial) advice.Text {
+func (c *decision) commandOf(way choice.Choice) advice.Text {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
-	return c.recoverCommand(c.missing, t, c.advisesQuick())
+	quick := c.advisesQuick() && isSafeWithQuick(way)
+	return c.recoverCommand(c.missing, way.Trial, quick)
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.

@@ -86,7 +86,7 @@ func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
 	// look like this: none has an error, and only some start. So the operator must decide.
 	question := advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
-		"seconds: %s", c.commandOf(c.recovery.Trial))
+		"seconds: %s", c.commandOf(c.recovery.Choice))
 	return Other, joinAdvice(notes, question, c.adviseEndOfHold())
 }
 

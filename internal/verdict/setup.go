@@ -177,7 +177,8 @@ func (c *decision) nextForSetup() Step {
 		next.Text = advice.Words(sound + ": follow the next step of each error, and check again")
 	case len(next.Steps) > 0:
 		next.Text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
-			c.adviseMovedStores(), advice.Words(sound+". They will after these steps:"))
+			c.adviseMovedStores(), c.adviseLateStart(),
+			advice.Words(sound+". They will after these steps:"))
 		next.Steps = slices.Concat(next.Steps, c.stepsForLostPods())
 	}
 	return next

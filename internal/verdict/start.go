@@ -52,7 +52,8 @@ func (c *decision) chooseStart() Step {
 		return say(Start, c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(),
 			c.adviseEndOfHold())
 	case c.lacksMajorityOfPDDirs():
-		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.advisePDMajority())
+		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.adviseLateStart(),
+			c.advisePDMajority())
 	}
 	next := c.nextWithoutRemoved()
 	if next.Text == nil {

@@ -106,6 +106,11 @@ var events = map[string]func(*world){
 	"buried":  func(w *world) { w.pds[0].Stores[1].State = pdstate.StoreTombstone },
 	"swapped": func(w *world) { w.stores[0].Address, w.stores[1].Address = "h2", "h1" },
 	"newerPD": func(w *world) { w.pds[0].EtcdRegions[0].Epoch.Version++ },
+	"lag": func(w *world) {
+		for i, last := range []uint64{100, 99, 50} {
+			w.stores[i].LastIndexes = map[uint64]uint64{10: last}
+		}
+	},
 	"repaired": func(w *world) {
 		w.LastRepair = backup.State{Phase: backup.Done,
 			Next: advice.Say("`resume --pd-url http://pd %D`", "/s1")}
@@ -143,6 +148,8 @@ func TestNextStep(t *testing.T) {
 		{"otherPD", Start, true, "the PD of these stores is in /pd: never start the one in /other"},
 		{"noPD otherPD", Other, true, "ONLY if the PD of these stores is lost.*--pd-steps /s1"},
 		{"minority", Other, false, "missing: 2 members of PD"},
+		{"lag", Start, false, "far behind: /s3;.*start the cluster$"},
+		{"lag minority", Other, false, "far behind: /s3;.*missing: 2 members of PD"},
 		{"lost lost mistyped", Other, true, "^$"},
 		{"damaged sectors", Other, true, "^$"},
 		{"damaged", Recover, true, "--look-in.*recover --pd /pd /s1 /s2 /s3$"},
@@ -174,6 +181,27 @@ func TestNextStep(t *testing.T) {
 		if v.Next.Kind != c.kind || v.Fails != c.fails ||
 			!regexp.MustCompile(c.says).MatchString(says) {
 			t.Errorf("%q: kind %q, fails %t: %s", c.events, v.Next.Kind, v.Fails, says)
+		}
+	}
+}
+
+// A rehearsal vouches only for its own command.
+func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
+	c := &decision{}
+	c.FlagsSharedWith = func(string) []advice.Arg { return nil }
+	c.LongRead, c.missing = time.Minute, []MissingStore{{ID: 2}}
+	clean := choice.Choice{Rehearsal: choice.Rehearsal{Forecast: repair.Forecast{All: time.Hour}}}
+	tooLong, refused, forced := clean, clean, clean
+	tooLong.Err = repair.ErrTooLong
+	refused.Refusals = []problem.JSON{{Name: "certain-loss"}}
+	forced.Accepts = []problem.JSON{{Name: "job-at-t"}}
+	all := []choice.Choice{clean, tooLong, refused, forced}
+	for i, advised := range all {
+		c.recovery = &recoverRehearsal{Choice: advised}
+		for j, other := range all {
+			if line := c.commandOf(other); line.HasFlag("quick") != (i == 0 && j == 0) {
+				t.Errorf("choice %d beside the advised %d: %s", j, i, line)
+			}
 		}
 	}
 }
