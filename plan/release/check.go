@@ -30,8 +30,8 @@ type Store struct {
 	OnlyTiDB   bool     // all data keys begin with m or t
 	Last       Settings // last_tikv.toml
 	MovedFrom  string   // the data directory of the last start, if it is another one
-	// OptionsPath is RocksDB's OPTIONS file. The others are options in it; "": absent.
-	OptionsPath, MultiThreadWrite, PipelinedCommit string
+	// OptionsPath is RocksDB's OPTIONS file, and MultiThreadWrite that option in it; "": absent.
+	OptionsPath, MultiThreadWrite string
 }
 
 // Settings are a configuration file, flattened. Values is nil if the file is not known.

@@ -54,7 +54,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 		}
 	}
 	c.checkDefaults()
-	c.checkOldOptions()
+	c.checkOldOption()
 	// MovedFrom is the data directory in last_tikv.toml, if the store is elsewhere now.
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
@@ -145,22 +145,18 @@ func (c *settingsCheck) checkDefaults() {
 	}
 }
 
-// checkOldOptions finds the options that the first releases with RocksDB 8.10 have forgotten.
-// RocksDB skips unknown options only in the file of a newer version (tikv/tikv issue 18196). These
-// are all names in the tables of options of tikv/rocksdb, from its branch tikv-5.0 on, that the
-// branch 8.10.tikv lacks.
-func (c *settingsCheck) checkOldOptions() {
+// checkOldOption finds an option that the first releases with RocksDB 8.10 have forgotten. RocksDB
+// skips unknown options only in the file of a newer version (tikv/tikv issue 18196).
+//
+// From its branch tikv-5.0 on, tikv/rocksdb has dropped only one other option:
+// enable_pipelined_commit. TiKV 8.4.0 has got that one back (tikv/tikv pull request 17732).
+func (c *settingsCheck) checkOldOption() {
 	panics := since{"v8.4.0"}.includes(c.v) && !since{"v8.5.2"}.includes(c.v)
-	for _, o := range []struct{ name, value, otherCure string }{
-		{"enable_multi_thread_write", c.s.MultiThreadWrite, "take TiKV 8.5.2 or later; or "},
-		{"enable_pipelined_commit", c.s.PipelinedCommit, ""}, // from TiKV 6.0 and 6.1
-	} {
-		if panics && o.value != "" {
-			c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: o.name, Value: o.value,
-				Reason: `it panics ("failed to load_latest_options")`,
-				Change: problem.Step(advice.Say(o.otherCure + "first start a release from 6.5 " +
-					"to 8.1, which writes this file anew"))})
-		}
+	if panics && c.s.MultiThreadWrite != "" {
+		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
+			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
+			Change: problem.Step(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
+				"from 6.5 to 8.1, which writes this file anew"))})
 	}
 }
 

@@ -123,7 +123,6 @@ func (c *checker) checkRelease(ctx context.Context) error {
 	}
 	if o := c.store.Layout.Options; o != nil {
 		s.OptionsPath, s.MultiThreadWrite = o.Path, o.MultiThreadWrite
-		s.PipelinedCommit = o.PipelinedCommit
 	}
 	if c.options.For == nil {
 		c.checkInstalled(s)

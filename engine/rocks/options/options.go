@@ -23,9 +23,9 @@ type Options struct {
 	WALDir string
 	// Collectors are the names of the table property collectors of the column family default.
 	Collectors []string
-	// These are the values of enable_multi_thread_write and enable_pipelined_commit, two options of
-	// older releases; "": the file lacks it.
-	MultiThreadWrite, PipelinedCommit string
+	// MultiThreadWrite is the value of enable_multi_thread_write, an option of older releases; "":
+	// the file lacks it.
+	MultiThreadWrite string
 }
 
 // FileNumber returns N of "OPTIONS-N". It returns false for any other name, also for
@@ -160,8 +160,6 @@ func (o *Options) set(section, cf, key, value string) {
 		o.WALDir = value
 	case section == "DBOptions" && key == "enable_multi_thread_write":
 		o.MultiThreadWrite = value
-	case section == "DBOptions" && key == "enable_pipelined_commit":
-		o.PipelinedCommit = value
 	case section == "CFOptions" && cf == "default" && key == "table_properties_collectors":
 		o.Collectors = strings.Split(value, ":")
 	}
