@@ -103,6 +103,8 @@ type ClusterResult struct {
 	PDCleaned  []string       `json:"pd_cleaned,omitempty"`
 	PDProblems []problem.JSON `json:"pd_problems,omitempty"`
 	Restart    restart.Input  `json:"-"`
+	// StartObstacles keep stores from serving that need no repair. The caller sets them, too.
+	StartObstacles []problem.JSON `json:"start_obstacles,omitempty"`
 
 	dirsInPlanOrder []string // of the stores, for UndoDirs
 }
@@ -110,7 +112,7 @@ type ClusterResult struct {
 // Spell adds hosts and flags to the commands that the problems suggest. It skips the problems in
 // the plan, because the hash of the plan covers them.
 func (r *ClusterResult) Spell(spell advice.Speller) {
-	problem.Spell(spell, r.PDProblems)
+	problem.Spell(spell, r.PDProblems, r.StartObstacles)
 	for _, s := range r.Stores {
 		s.Spell(spell)
 	}

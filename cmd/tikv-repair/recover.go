@@ -143,6 +143,10 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err == nil {
 		err = a.finishRepair(command, res, pdReports, dirs, o)
 	}
+	var beforeStart advice.Text
+	if err == nil && res != nil {
+		beforeStart = a.findObstaclesToStart(cmd.Context(), res, o.pd, dirs)
+	}
 	// --json prints the result after an error, too.
 	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
 		if o.out != "" && r.State == commit.StateDryRun {
@@ -151,19 +155,28 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		d := screen.ClusterEnd(r, func() *console.Doc {
 			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
 		})
-		if r.State == commit.StateUnchanged && !r.DoneBefore && len(o.pd) > 0 {
-			a.addObstacleToStart(cmd.Context(), d, slices.Concat(o.pd, dirs))
+		if beforeStart != nil {
+			look.Steps(d.Section("Next"), beforeStart)
+			d.Result(console.Warning, "The stores need no repair, but the cluster would not serve.")
 		}
 		return d
 	})
 }
 
-// addObstacleToStart keeps "Nothing to do" from being the last word if the cluster would not serve.
-func (a *app) addObstacleToStart(ctx context.Context, d *console.Doc, dirs []string) {
-	if v := a.JudgeQuickly(ctx, dirs); v.NeedsPreparation() {
-		look.Steps(d.Section("Next"), v.AdviseCheck(dirs))
-		d.Result(console.Warning, "The stores need no repair, but the cluster would not serve.")
+// findObstaclesToStart keeps "Nothing to do" from being the last word if the cluster would not
+// serve. It then sets res.StartObstacles, and returns the next step; otherwise nil.
+func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResult,
+	pds, stores []string) advice.Text {
+	if res.State != commit.StateUnchanged || res.DoneBefore || len(pds) == 0 {
+		return nil
 	}
+	dirs := slices.Concat(pds, stores)
+	v := a.JudgeQuickly(ctx, dirs)
+	if !v.NeedsPreparation() {
+		return nil
+	}
+	res.StartObstacles = problem.Describe(v.Obstacles())
+	return v.AdviseCheck(dirs)
 }
 
 // finishRepair runs after the driver has succeeded. finishPD moves PD's damaged LevelDBs into a

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
@@ -17,6 +18,18 @@ func (v *Verdict) AllowsStart() bool { return v != nil && v.Next.Kind == Start &
 
 // NeedsPreparation tells whether sound stores would not serve, because of PD or of a setting.
 func (v *Verdict) NeedsPreparation() bool { return v != nil && v.Next.Kind == Prepare }
+
+// Obstacles returns the problems that speak against a start.
+func (v *Verdict) Obstacles() (found []problem.Problem) {
+	if v == nil {
+		return nil
+	}
+	for _, d := range v.Dirs {
+		found = append(found, d.Problems...)
+	}
+	return slices.DeleteFunc(append(found, v.Between.Problems...),
+		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
+}
 
 // AdviseAfterUndo returns the next step of an undone repair. The stores have their old problems
 // back, and resume may have changed PD meanwhile.
@@ -33,11 +46,9 @@ func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
 		return advice.Say("before you start a server: `check %D`", dirs)
 	}
 	var names []string
-	for _, d := range append(slices.Clip(v.Dirs), Dir{Problems: v.Between.Problems}) {
-		for _, p := range d.Problems {
-			if (isError(p) || showsNoQuorum(p)) && !slices.Contains(names, p.Name()) {
-				names = append(names, p.Name())
-			}
+	for _, p := range v.Obstacles() {
+		if !slices.Contains(names, p.Name()) {
+			names = append(names, p.Name())
 		}
 	}
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
