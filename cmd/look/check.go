@@ -79,6 +79,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	}
 	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.badSectorClass = base.ErrProblems
+	a.estimateReading(ctx, c)
 	if err := a.adviseEarly(ctx, *c); err != nil {
 		return err
 	}

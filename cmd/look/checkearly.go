@@ -2,6 +2,7 @@ package look
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -9,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // This file has the silent, quick checks: before a long one, and at the end of other commands.
@@ -17,26 +19,32 @@ var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (
 	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
 })
 
-// adviseEarly saves the operator the wait for a long check. It first runs a quick check, on its own
-// copy of the run. If that shows that the cluster needs recover, it prints the command at once. It
-// fails only if it is interrupted.
-func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
+// estimateReading sets ReadTime and LongRead for a check that reads all data of a cluster.
+func (a *App) estimateReading(ctx context.Context, c *checkRun) {
 	if !c.IsCluster() || c.Quick || c.Checksums {
-		return nil
+		return
 	}
-	// Estimate how long the full check takes. A short one needs no early advice.
 	hosts := map[string][]agent.Load{}
 	for _, load := range askLoad.Try(ctx, c.stores, ask.None{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
-	if repair.ForecastOf(hosts).All <= a.patience() {
+	c.ReadTime, c.LongRead = repair.ForecastOf(hosts).All, 5*a.patience()
+}
+
+// adviseEarly saves the operator the wait for a long check. It first runs a quick check, on its own
+// copy of the run. If that shows that the cluster needs recover, it prints the command at once. It
+// fails only if it is interrupted.
+func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
+	if c.ReadTime <= a.patience() {
 		return nil
 	}
-	c.Quick, c.options.Quick, c.silent = true, true, true
-	c.LongRead = 5 * a.patience()
+	c.IsEarly, c.Quick, c.options.Quick, c.silent = true, true, true, true
 	v, err := a.judge(ctx, &c)
 	if err != nil || v.Next.Kind != verdict.Recover {
 		return err
+	}
+	if !slices.ContainsFunc(c.Stores, func(s *check.CheckResult) bool { return !s.Running }) {
+		return nil // check reads no rows of running stores, so its own advice comes as soon
 	}
 	var d console.Doc
 	Steps(d.Section("The cluster needs recover, which does not need this check. To save its time, "+

@@ -25,9 +25,11 @@ type Request struct {
 	// These are the flags --quick, --checksums, --look-in and --for.
 	Quick, Checksums, HasLookIn bool
 	Release                     string
-	// LongRead is set for the early advice of a long check. If recover would read for longer, the
-	// advice may add --quick.
-	LongRead time.Duration
+	// IsEarly marks the quick check that gives the early advice of a long one.
+	IsEarly bool
+	// ReadTime estimates how long it takes to read all stores. If recover would read for longer
+	// than LongRead, the advice may add --quick. Both are 0 unless the check is to read all data.
+	ReadTime, LongRead time.Duration
 	// FlagsSharedWith returns the flags of this run that another command has, too.
 	FlagsSharedWith func(command string) []advice.Arg
 }

@@ -13,10 +13,12 @@ import (
 // After the loss of a site, reading all old rows can take hours, and nobody is served meanwhile.
 // This file decides whether the advised recover leaves that reading for later.
 
-// savesLongRead tells whether --quick is worth an offer.
+// savesLongRead tells whether --quick is worth an offer. Only advice that has not waited for the
+// long reading makes one: the early advice, and that for running stores, whose rows check skips.
 func (c *decision) savesLongRead() bool {
 	f := c.recovery.Forecast
-	return c.LongRead > 0 && f.All > c.LongRead && f.Quick < f.All && len(c.missing) > 0 &&
+	isLong := c.LongRead > 0 && f.All > c.LongRead && f.Quick < f.All
+	return isLong && (c.IsEarly || c.HasRunningStore()) && len(c.missing) > 0 &&
 		c.recovery.possibleIdentities == nil && !c.hintsAtDamage()
 }
 
@@ -52,6 +54,9 @@ func (c *decision) adviseQuick() advice.Text {
 	const readingLogs = time.Minute // the forecast counts only SSTs and blob files
 	all := text.RoughDuration(r.Forecast.All + readingLogs)
 	quick := text.RoughDuration(r.Forecast.Quick + readingLogs)
+	if c.HasRunningStore() { // only a rehearsal knows how much --quick reads
+		quick = "a minute or more"
+	}
 	other := c.recoverCommand(c.missing, r.Trial, !c.advisesQuick())
 	if c.advisesQuick() {
 		return advice.Say("with --quick, the command takes %s, and %s. resume says how to read "+

@@ -95,6 +95,8 @@ func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
 // which costs nothing if none is needed.
 func (c *decision) guessRecoverCommand() *recoverRehearsal {
 	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
-	r.choose(choice.Facts{Plain: choice.UnknownOutcome(), MayLag: true}, nil)
+	unrehearsed := choice.UnknownOutcome()
+	unrehearsed.Forecast.All = c.ReadTime
+	r.choose(choice.Facts{Plain: unrehearsed, MayLag: true}, nil)
 	return r
 }

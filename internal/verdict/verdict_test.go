@@ -60,6 +60,10 @@ func newWorld() *world {
 	return w
 }
 
+func (w *world) setReadTime(d time.Duration) {
+	w.LongRead, w.ReadTime, w.repair.Forecast.All = 5*time.Minute, d, d
+}
+
 func (w *world) Recover(args RecoverArgs) choice.Rehearsal {
 	if len(args.FailedStores) > 1 || len(w.stores[0].Problems) > 0 {
 		return w.repair
@@ -118,9 +122,12 @@ var events = map[string]func(*world){
 	"unfinished": func(w *world) {
 		w.LastRepair = backup.State{Phase: backup.Unfinished, Next: advice.Say("`undo %D`", "/s1")}
 	},
-	"early":   func(w *world) { w.Quick, w.LongRead = true, 5*time.Minute },
-	"small":   func(w *world) { w.repair.Forecast.All = 5 * time.Minute },
-	"large":   func(w *world) { w.repair.Forecast.All = 4 * time.Hour },
+	"running": func(w *world) {
+		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true
+	},
+	"early":   func(w *world) { w.IsEarly, w.Quick = true, true },
+	"small":   func(w *world) { w.setReadTime(5 * time.Minute) },
+	"large":   func(w *world) { w.setReadTime(4 * time.Hour) },
 	"tooLong": func(w *world) { w.repair.Err = repair.ErrTooLong },
 }
 
@@ -171,7 +178,11 @@ func TestNextStep(t *testing.T) {
 		{"lost lost early large tooLong", Recover, false, quick + ".*" + plain + "$"},
 		{"lost lost early large damaged", Recover, true, plain + "$"},
 		{"lost lost early small", Recover, false, plain + "$"},
-		{"lost lost large", Recover, false, plain + "$"},
+		{"lost lost large", Recover, false, "for good, repair.*" + plain + "$"},
+		{"lost lost running large", Recover, false,
+			"4 h.*a minute or more.*consistent --quick.*consistent --pd /pd /s1$"},
+		{"lost lost running small", Recover, false,
+			"go on:; [^-]*tikv-repair recover --failed-stores 2,3 --to-ts consistent --pd /pd /s1$"},
 	} {
 		v := play(t, strings.Fields(c.events)...)
 		says := v.Next.Text.String()
@@ -189,7 +200,7 @@ func TestNextStep(t *testing.T) {
 func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
 	c := &decision{}
 	c.FlagsSharedWith = func(string) []advice.Arg { return nil }
-	c.LongRead, c.missing = time.Minute, []MissingStore{{ID: 2}}
+	c.IsEarly, c.LongRead, c.missing = true, time.Minute, []MissingStore{{ID: 2}}
 	clean := choice.Choice{Rehearsal: choice.Rehearsal{Forecast: repair.Forecast{All: time.Hour}}}
 	tooLong, refused, forced := clean, clean, clean
 	tooLong.Err = repair.ErrTooLong
