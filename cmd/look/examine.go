@@ -23,8 +23,8 @@ func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compa
 	return o
 }
 
-// checkReplicas sets c.Replicas. The stores have computed the checksums
-// of their replicas during their own check.
+// checkReplicas sets c.Replicas. The stores have computed the checksums of their replicas during
+// their own check.
 func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 	dirs := c.comparableDirs()
 	if len(dirs) < 2 || !c.ComparesReplicas() {
