@@ -48,7 +48,9 @@ func newMachines(t *testing.T) *machines {
 			began: time.Now(), bank: &clients{stop: func() {}}}}}
 	c.findRequirements()
 	t.Cleanup(c.end)
-	c.must(c.scripts+"/machine.sh", "image", c.image())
+	// The suite's own network has no way out, so Debian is downloaded in that of its parent.
+	c.must("nsenter", "--net", "--target", fmt.Sprint(os.Getppid()), c.scripts+"/machine.sh",
+		"image", c.image())
 	key := c.must("chroot", c.image(), "sh", "-c", "cat ~dba/.ssh/id_rsa")
 	check(t, os.WriteFile(c.path("key"), []byte(key+"\n"), 0o600))
 	// Without an address of its own, a bridge takes that of a host, and loses it with the host.
@@ -78,7 +80,7 @@ func (c *machines) findRequirements() {
 	need(c.T, "tidb-server", installed.tidb)
 	c.programs = []string{installed.pd, installed.tikv, installed.tidb, find("tiup"),
 		find("tiup-cluster")}
-	for _, name := range []string{"debootstrap", "ip", "ssh"} {
+	for _, name := range []string{"debootstrap", "ip", "nsenter", "ssh"} {
 		find(name)
 	}
 	mount, _, _ := c.execute("findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET")
