@@ -192,6 +192,9 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	if err != nil {
 		return err
 	}
+	if o.safePoint > 0 { // refuseIfCollected has judged by that one
+		later.Blind = false
+	}
 	return a.reportChanges(later, tables, changes, unread)
 }
 
