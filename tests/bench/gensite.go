@@ -69,12 +69,21 @@ func addRecentWrites(l layout, regions []*loggedRegion, bytes int) {
 		region := i % busy * busyEvery
 		key := l.row(region, firstHandle+i)
 		at := ago(recentTime*time.Duration(n-i)/time.Duration(n)) + mvcc.TS(2+2*(i%1000))
-		row := commitRow(key, at, value())
+		row := commitRow(key, at, asRow(value()))
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: key, StartTS: at - 1, TTL: 3000}
 		regions[1+region].append(at-1,
 			writes{row[0], put(scan.CFLock, mvcc.LockKey(key), lock.Append(nil))})
 		regions[1+region].append(at, writes{row[1], remove(scan.CFLock, mvcc.LockKey(key))})
 	}
+}
+
+// asRow overwrites the beginning of a value with TiDB's row header, so that diff can decode it. The
+// rest becomes a column that the table has dropped.
+func asRow(value []byte) []byte {
+	const version, droppedColumn, headerBytes = 128, 11, 9
+	header := []byte{version, 0, 1, 0, 0, 0, droppedColumn} // no flags, one column, no NULLs
+	copy(value, binary.LittleEndian.AppendUint16(header, uint16(len(value)-headerBytes)))
+	return value
 }
 
 // textValues returns a source of values that ZSTD shrinks to about half: random letters alternate
