@@ -103,7 +103,7 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 			o.Open.Memory /= int64(max(1, args.LocalStores))
 		}
 		cache.shared.Enable()
-		cache.logs.Enable(o.Open.Memory / 8)
+		cache.logs.Enable(o.Open.Memory)
 		a.local.Defer(cache.shared.Close)
 	}
 	if args.Release != "" {

@@ -34,7 +34,7 @@ import (
 type Host struct {
 	FS   base.FS
 	Scan scan.Options
-	// Logs is for report.Options.
+	// Logs is for report.Options, if check has enabled it.
 	Logs *report.LogCache
 	// Threads is shared by the stores that work side by side, unless Job.Threads is set.
 	Threads int
@@ -60,9 +60,10 @@ type agent struct {
 	memo scan.Memo
 	// job is the running command. FindEarlier and Open set it, through startJob.
 	job Job
-	// opened is set by Open, plan by TakePlan, and change by Prepare. closeStore sets all three
-	// back to nil.
+	// opened and logs are set by Open, plan by TakePlan, and change by Prepare. closeStore sets
+	// them back to nil.
 	opened *openedStore
+	logs   *report.LogCache
 	plan   *plan.Plan
 	change *storeChange
 }

@@ -160,7 +160,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	if err != nil {
 		return nil, a.explainStop(a.explainUnreadable(err))
 	}
-	a.opened = s
+	a.opened, a.logs = s, a.chooseLogCache()
 	if j.OnlyAnswers {
 		// A mend repairs another store. Let the guard look up rows in this one.
 		a.local.Attach(Guarded(s.Store, j.Now))
@@ -194,14 +194,17 @@ func (a *agent) closeStore() {
 	if a.opened != nil {
 		a.opened.Close()
 	}
-	a.opened, a.plan, a.change, a.part = nil, nil, nil, nil
+	a.opened, a.logs, a.plan, a.change, a.part = nil, nil, nil, nil, nil
 }
 
 // Salvage looks for damage as the job says, and takes it out of the store's view.
 var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
 
-func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
+func (a *agent) salvage(ctx context.Context, _ ask.None) (*Opened, error) {
 	s := a.opened
+	if err := a.summarizeLogs(ctx); err != nil {
+		return a.state(), a.explainStop(err)
+	}
 	const damageSearched = true
 	defer forecastFromJob(s.Store, a.job, damageSearched)
 	err := s.salvage(a.job.Threads, a.job.Reading, a.job.Mend)

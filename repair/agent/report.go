@@ -16,8 +16,28 @@ var Report = ask.NewOutput("store/report", (*agent).writeReport)
 
 func (a *agent) writeReport(ctx context.Context, o report.Options, out io.Writer) (ask.None,
 	error) {
-	o.Logs = a.host.Logs
+	o.Logs = a.logs
 	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
+}
+
+// chooseLogCache returns the cache of check, or else one for the opened store alone.
+func (a *agent) chooseLogCache() *report.LogCache {
+	if a.host.Logs.IsEnabled() {
+		return a.host.Logs
+	}
+	own := new(report.LogCache)
+	own.Enable(a.job.Memory)
+	return own
+}
+
+// summarizeLogs lets one pass over the long raft logs serve both the search for damage and the
+// report. It leaves out a store that shows damage: healing may change its logs.
+func (a *agent) summarizeLogs(ctx context.Context) error {
+	s := a.opened
+	if a.job.Reading != ReadAll || s.Layout.Tablets || s.Raft == nil || s.showsDamage() {
+		return nil
+	}
+	return a.logs.Fill(ctx, s.Store)
 }
 
 // writeReport calls report.Collect, and tells it which damage the healing has found.

@@ -14,22 +14,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// LogCache lets several reports of one store read the applied entries of a long raft log only once.
-// Their summary depends on nothing but the log and the records of the replica. Unapplied entries
-// are read for each report. It keeps nothing before Enable.
+// LogCache lets the reports of one store read the applied entries of a long raft log only once.
+// Without it, each report reads them twice. Their summary depends on nothing but the log and the
+// records of the replica. Unapplied entries are read for each report. It keeps nothing before
+// Enable.
 type LogCache struct {
 	// room is the free memory, in bytes. If it has run out, no further log is kept.
 	room    atomic.Int64
 	regions map[uint64]*appliedLog
 }
 
-// Enable lets the cache take about so many bytes. Only the first call counts.
-func (c *LogCache) Enable(bytes int64) {
-	if c.regions == nil {
+// Enable lets the cache take about an eighth of a store's memory. Only the first call counts.
+func (c *LogCache) Enable(memory int64) {
+	if !c.IsEnabled() {
 		c.regions = map[uint64]*appliedLog{}
-		c.room.Store(bytes)
+		c.room.Store(memory / 8)
 	}
 }
+
+// IsEnabled accepts nil.
+func (c *LogCache) IsEnabled() bool { return c != nil && c.regions != nil }
 
 // appliedLog is the state of a grouper after the last applied entry.
 type appliedLog struct {
@@ -54,20 +58,19 @@ func (a *appliedLog) bytes() int64 {
 	return a.txns.Bytes() + int64(len(a.groups)*perGroup+len(a.activity.tables)*perTable+other)
 }
 
-// fillLogCache summarizes the long logs that the cache lacks. The store learns their maxima in the
-// same pass.
-func (c *collector) fillLogCache(ctx context.Context) error {
-	cache := c.options.Logs
-	if cache == nil || cache.room.Load() <= 0 {
+// Fill summarizes the long logs of a store that the cache lacks. In the same pass, the store learns
+// their maxima, and that they are intact. c may be nil.
+func (c *LogCache) Fill(ctx context.Context, s *scan.Store) error {
+	if c == nil || c.room.Load() <= 0 {
 		return nil
 	}
-	ph := progress.Begin(c.store.FS, "reading the raft logs").Items(len(c.store.Regions), "regions")
+	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(s.Regions), "regions")
 	defer ph.End()
-	added := map[uint64]*appliedLog{}
-	defer maps.Copy(cache.regions, added)
-	return c.store.ForRegions(func(r scan.Region, then base.Then) error {
-		if cache.regions[r.ID] == nil && cache.room.Load() > 0 && whyNoData(r) == "" {
-			if a := c.summarizeApplied(r); a != nil && cache.room.Add(-a.bytes()) >= 0 {
+	reader, added := &collector{store: s}, map[uint64]*appliedLog{}
+	defer maps.Copy(c.regions, added)
+	return s.ForRegions(func(r scan.Region, then base.Then) error {
+		if c.regions[r.ID] == nil && c.room.Load() > 0 && whyNoData(r) == "" {
+			if a := reader.summarizeApplied(r); a != nil && c.room.Add(-a.bytes()) >= 0 {
 				then.Do(func() { added[r.ID] = a })
 			}
 		}

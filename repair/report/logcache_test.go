@@ -43,7 +43,7 @@ func TestCachesChangeNoReport(t *testing.T) {
 			want, alone := collect(nil, nil)
 			shared, logs := new(scan.Shared), new(LogCache)
 			shared.Enable()
-			logs.Enable(int64(c.room))
+			logs.Enable(8 * int64(c.room))
 			first, _ := collect(shared, logs)
 			second, again := collect(shared, logs)
 			restore()
