@@ -136,6 +136,11 @@ func TestDiskReturnsAfterOnlineRecovery(t *testing.T) {
 	c.closeBank()
 	c.recoverOnline(2, 3, 4)
 	c.lose(3, 4)
+	// PD has the disk as a tombstone, so check first lets PD forget that store.
+	steps := c.checkAll()
+	c.startPD()
+	c.pasteLine(steps, `curl .*`)
+	c.shutDown(c.pd)
 	c.repair(c.keepingAllCommits(c.advised())) // the operator knows that the bank had closed
 	c.resume()
 	c.nothingLost()
