@@ -68,6 +68,9 @@ type Replica struct {
 	Quiet bool
 	// EmptyLog is true if it has no log entries that could show that.
 	EmptyLog bool
+	// Unconfirmed is true if its log ends with an entry that it does not know to be committed. A
+	// follower learns that with the next heartbeat, so it has not heard from its leader since.
+	Unconfirmed bool
 }
 
 // wasBusy tells whether the replica was written all the time until its mark.

@@ -42,6 +42,7 @@ func TestWhereReplicasEnd(t *testing.T) {
 	locked := func(r Range, d time.Duration) Range { r.Locked = ago(d); return r }
 	started := func(r Range, d time.Duration) Range { r.LastStarted = ago(d); return r }
 	quiet := func(r Range) Range { r.Quiet = true; return r }
+	unconfirmed := func(r Range) Range { r.Unconfirmed = true; return r }
 	on2 := func(r Range) Range { r.Store = 2; return r }
 	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
 	of := func(ranges ...Range) Evidence { return Evidence{Ranges: ranges} }
@@ -104,6 +105,8 @@ func TestWhereReplicasEnd(t *testing.T) {
 			ago(prewriteDelay), 1},
 		{"a store has stopped after a rare write", of(on2(hot(0)), rare(m), rare(3*m)),
 			ago(m + slack), 0},
+		{"or just after the CompactLog that follows it",
+			of(on2(hot(0)), unconfirmed(quiet(rare(m))), rare(3*m)), ago(m + slack), 0},
 		{"it ends in the last seconds", of(on2(hot(0)), rare(5*s), rare(m)), ago(5*s + slack), 0},
 		{"a busy store has stopped", of(on2(hot(0)), hot(m), hot(m), hot(m), rare(3*m)),
 			ago(m + slack), 0},

@@ -28,7 +28,7 @@ import (
 func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
 		Pause: time.Duration(a.PauseMS) * time.Millisecond, Quiet: p.Quiet(),
-		EmptyLog: len(p.Log) == 0}
+		EmptyLog: len(p.Log) == 0, Unconfirmed: p.Last > p.Commit}
 }
 
 // storeEnds describes the last write of each store, by store id.
