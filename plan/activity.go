@@ -57,6 +57,9 @@ type TableActivity struct {
 	Last  mvcc.TS `json:"last_ts"`
 	// PauseMS is the longest time between two of the last writes, in milliseconds.
 	PauseMS int64 `json:"pause_ms,omitempty"`
+	// Sporadic is true if its last writes came seconds or minutes apart: see consistent.Recent.
+	// Reports of older versions lack it.
+	Sporadic bool `json:"sporadic,omitempty"`
 	// Importing: the log ends with an ingest into the table, or a file of it waits in import/.
 	Importing bool `json:"importing,omitempty"`
 	// Ingest tells more about Importing; 0 in reports of older versions.

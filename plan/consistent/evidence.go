@@ -71,6 +71,9 @@ type Replica struct {
 	// Unconfirmed is true if its log ends with an entry that it does not know to be committed. A
 	// follower learns that with the next heartbeat, so it has not heard from its leader since.
 	Unconfirmed bool
+	// Sporadic is true if it was receiving writes seconds or minutes apart. Its leader compacts the
+	// log between two of them, so Quiet does not show that they have ended.
+	Sporadic bool
 }
 
 // wasBusy tells whether the replica was written all the time until its mark.

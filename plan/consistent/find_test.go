@@ -43,6 +43,7 @@ func TestWhereReplicasEnd(t *testing.T) {
 	started := func(r Range, d time.Duration) Range { r.LastStarted = ago(d); return r }
 	quiet := func(r Range) Range { r.Quiet = true; return r }
 	unconfirmed := func(r Range) Range { r.Unconfirmed = true; return r }
+	sporadic := func(r Range) Range { r.Sporadic = true; return r }
 	on2 := func(r Range) Range { r.Store = 2; return r }
 	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
 	of := func(ranges ...Range) Evidence { return Evidence{Ranges: ranges} }
@@ -107,6 +108,10 @@ func TestWhereReplicasEnd(t *testing.T) {
 			ago(m + slack), 0},
 		{"or just after the CompactLog that follows it",
 			of(on2(hot(0)), unconfirmed(quiet(rare(m))), rare(3*m)), ago(m + slack), 0},
+		{"or in a pause between such writes",
+			of(on2(hot(0)), sporadic(quiet(rare(m))), rare(3*m)), ago(m + slack), 0},
+		{"such a pause, on a store that goes on", of(hot(0), sporadic(quiet(rare(m)))),
+			ago(slack), 0},
 		{"it ends in the last seconds", of(on2(hot(0)), rare(5*s), rare(m)), ago(5*s + slack), 0},
 		{"a busy store has stopped", of(on2(hot(0)), hot(m), hot(m), hot(m), rare(3*m)),
 			ago(m + slack), 0},
@@ -241,6 +246,22 @@ func TestBusy(t *testing.T) {
 		}
 		if r.Mark() != ago(0) || r.Busy() != want {
 			t.Errorf("a timestamp each %s: mark %s, busy %t", gap, r.Mark().RFC3339(), r.Busy())
+		}
+	}
+}
+
+func TestSporadic(t *testing.T) {
+	// For each pause between two transactions, the fewest of them that count; 0: none do.
+	for pause, fewest := range map[time.Duration]int{900 * time.Millisecond: 0, 2 * time.Second: 4,
+		3 * time.Minute: 4, 4 * time.Minute: 0} {
+		var r Recent
+		r.Add(ago(24 * time.Hour))
+		for n := 1; n <= busyStamps; n++ {
+			r.Add(ago(time.Duration(n) * pause))
+			r.Add(ago(time.Duration(n)*pause + time.Millisecond))
+			if want := fewest != 0 && n >= fewest; r.Sporadic() != want {
+				t.Errorf("%d transactions, one each %s: sporadic must be %t", n, pause, want)
+			}
 		}
 	}
 }

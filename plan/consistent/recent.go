@@ -69,6 +69,20 @@ func (r *Recent) Pause() (d time.Duration) {
 	return d
 }
 
+// Sporadic tells whether the writes have gone on after several pauses of a second or more, all
+// within Reach of the mark. One more pause is then no sign that the work has ended. A batch has no
+// such pauses, and a single slow transaction has too few.
+func (r *Recent) Sporadic() bool {
+	const leastPause, leastPauses = time.Second, 3
+	since, pauses := Before(r.Mark(), Reach), 0
+	for i := 1; i < len(r.newest); i++ {
+		if began := r.newest[i-1]; since <= began && began <= Before(r.newest[i], leastPause) {
+			pauses++
+		}
+	}
+	return pauses >= leastPauses
+}
+
 // These constants say how long a table may be silent, and still count as being written.
 const (
 	silentPauses = 4

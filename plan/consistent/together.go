@@ -22,10 +22,12 @@ const (
 	leastShare = 4
 )
 
-// breaksOff tells whether the log of a replica ends with a write, or with an unconfirmed entry such
-// as the CompactLog after a write. An empty log, as a snapshot or a repair leaves it, does not show
-// that.
-func (r Replica) breaksOff() bool { return !r.EmptyLog && (!r.Quiet || r.Unconfirmed) }
+// breaksOff tells whether the log of a replica ends where more entries were due: with a write, with
+// an unconfirmed entry, or between sporadic writes. An empty log, as a snapshot or a repair leaves
+// it, does not show that.
+func (r Replica) breaksOff() bool {
+	return !r.EmptyLog && (!r.Quiet || r.Unconfirmed || r.Sporadic)
+}
 
 // brokenOffByStore returns the ranges whose logs break off, for each store with a replica of them.
 func (m *model) brokenOffByStore() map[uint64][]*Range {
@@ -43,8 +45,8 @@ func (m *model) brokenOffByStore() map[uint64][]*Range {
 
 // stopsUnderLoad tells whether a store has ended early, within Reach, in the middle of its work. A
 // store with only idle regions also ends early. But it still hears from their leaders, which
-// compact each log some seconds after its last write. So a log must break off at the store's end:
-// with a write, an unconfirmed entry, or locks whose commit only another store has.
+// compact each log some seconds after its last write. So a log must break off at the store's end,
+// or among locks whose commit only another store has.
 func (m *model) stopsUnderLoad(s Store, brokenOff []*Range) bool {
 	isAtEnd := func(r *Range) bool {
 		return max(r.Mark, r.Locked, r.LastLocked) >= Before(s.Last, Window)

@@ -143,23 +143,3 @@ func (df *doubtFinder) activeTables() map[int64]bool {
 	delete(active, 0) // 0 is no table
 	return active
 }
-
-type tableOnStore struct {
-	table int64
-	store uint64
-}
-
-// lastWritesOfReplicas returns, for each table and store, when each replica last wrote the table.
-func (df *doubtFinder) lastWritesOfReplicas() map[tableOnStore]*consistent.Recent {
-	times := map[tableOnStore]*consistent.Recent{}
-	for _, replica := range df.reports.Activity {
-		for _, writes := range replica.Tables {
-			key := tableOnStore{writes.Table, replica.StoreID}
-			if times[key] == nil {
-				times[key] = new(consistent.Recent)
-			}
-			times[key].Add(writes.Last)
-		}
-	}
-	return times
-}

@@ -110,6 +110,7 @@ func (rv *review) keptReplicaEnd(x *piece) consistent.Replica {
 	if activity.Busy && x.isSplitChild {
 		end.CutOff, end.Quiet = true, false
 	}
+	end.Sporadic = rv.ends.endsAmidSporadicWrites(x.replica, activity)
 	end.Locked = rv.txns.oldestLockOnlyCommit[x]
 	newest := rv.txns.newestLockOnly[x]
 	end.LastStarted, end.LastLocked = newest.start, newest.commit

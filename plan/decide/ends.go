@@ -39,6 +39,8 @@ type logEnds struct {
 	// writes of their region. consistent.Find takes both as signs of a lag.
 	stores          map[uint64]consistent.Store
 	laggingReplicas []consistent.Replica
+	// sporadicTables is the result of findSporadicTables.
+	sporadicTables map[tableOnStore]bool
 	// earlyTears are keys that a committed transaction has written, but whose replica had stopped
 	// before the transaction began.
 	earlyTears []tear
@@ -49,6 +51,7 @@ type logEnds struct {
 func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := newLogEnds(replicas, keys)
 	le.stores, le.laggingReplicas = le.storeEnds(), le.replicasBehind()
+	le.sporadicTables = le.findSporadicTables()
 	for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
 		le.skewed = le.hasMinorityCommit(&replicas.groups[i])
 	}

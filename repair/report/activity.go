@@ -115,7 +115,7 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 	}
 	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
 		l.Tables = append(l.Tables, plan.TableActivity{Table: id, Last: a.tables[id].Mark(),
-			PauseMS:   a.tables[id].Pause().Milliseconds(),
+			PauseMS: a.tables[id].Pause().Milliseconds(), Sporadic: a.tables[id].Sporadic(),
 			Importing: a.ingested[id] != 0, Ingest: a.ingested[id]})
 	}
 	return l

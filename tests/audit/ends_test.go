@@ -66,6 +66,28 @@ func TestOnceAMinute(t *testing.T) {
 	}
 }
 
+// Every ten seconds, a transaction writes one row to each of two tables. Store 4 stops after five of
+// eight, when its logs are compacted. No other store shows that it lags.
+func TestStoreStopsBetweenRareWrites(t *testing.T) {
+	dir, a, b, _ := survivors(t)
+	receiveWrites := func(store string, table int64, n int) {
+		var log []command
+		for i := range n {
+			ts := after(end, time.Hour+time.Duration(i)*10*time.Second)
+			log = append(log, prewrite(ts, row(a, i), row(table, i)),
+				commit(ts, ts+1, row(table, i)), nil)
+		}
+		receive(t, dir+store, true, map[int64][]command{table: log})
+	}
+	receiveWrites("/s1", a, 8)
+	receiveWrites("/s4", b, 5)
+	tool(t, dir, 0, lost...)
+	dump := tool(t, dir, 0, "dump", "--at", later, "s1", "s4")
+	if x, y := count(dump, a), count(dump, b); x != y || x < 4 {
+		t.Errorf("%d rows in one table, and %d in the other; store 4 had 5", x, y)
+	}
+}
+
 // One table is written until the end, and another one on the same store until 20 s before it.
 func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 	dir, a, b, shared := survivors(t)
