@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,6 +9,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // runUnits gives all hosts a systemd whose units run, and are enabled.
@@ -66,6 +77,40 @@ func TestTiupStopsOnlyForAPersonOrANamedProblem(t *testing.T) {
 	cleaned, _ := p.want(0, "clean")
 	if strings.Contains(out+cleaned, "cluster start") || p.ran() != "" {
 		t.Errorf("only resume may start the servers:\n%s\n%s\n%s", out, cleaned, p.ran())
+	}
+}
+
+// storesInUse is a file system in which TiKV holds the locks of all stores.
+type storesInUse struct{ base.FS }
+
+func (fs storesInUse) LockFile(name string, kind base.LockKind, mode base.LockMode) (
+	io.Closer, error) {
+	if strings.HasPrefix(name, "/store") && mode != base.LockProbe {
+		return nil, &base.Error{Class: base.ErrInUse, Op: "lock", Path: name}
+	}
+	return fs.FS.LockFile(name, kind, mode)
+}
+
+// check reads no rows of running stores, so early advice would only say all twice.
+func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
+	p := newLostSite(t, playPD(t).URL)
+	p.runUnits()
+	// The fixture has no SST that would take time to read.
+	must(many.AddSST(base.NewMem(p.far), "/store0", 6, time.Now(),
+		[]plan.Record{{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), 1), Value: []byte("v")}}))
+	var out strings.Builder
+	network := &hosts.Net{Down: p.down}
+	e := p.env(network, &out, "")
+	network.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
+		far := memEnv(p.far, nil, nil)
+		far.FS = storesInUse{far.FS}
+		console.ServeFar(t.Context(), far, addCommands, pipes)
+	}
+	e.Patience = time.Nanosecond
+	newApp(e).Run(t.Context(), []string{"check", "--tiup", "prod"})
+	said := out.String()
+	if strings.Count(said, " --quick") != 1 || strings.Contains(said, "Ctrl-C") {
+		t.Error(said)
 	}
 }
 
