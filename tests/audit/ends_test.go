@@ -66,8 +66,8 @@ func TestOnceAMinute(t *testing.T) {
 	}
 }
 
-// Every ten seconds, a transaction writes one row to each of two tables. Store 4 stops after five of
-// eight, when its logs are compacted. No other store shows that it lags.
+// Every ten seconds, a transaction writes one row to each of two tables. Store 4 stops after five
+// of eight, when its logs are compacted. No other store shows that it lags.
 func TestStoreStopsBetweenRareWrites(t *testing.T) {
 	dir, a, b, _ := survivors(t)
 	receiveWrites := func(store string, table int64, n int) {
