@@ -104,13 +104,17 @@ func (c *decision) nextForAdmission() Step {
 	if len(steps) == 0 {
 		return Step{}
 	}
+	steps = append(steps, c.stepThatChecksAgain())
+	return Step{Kind: Prepare, Text: advice.Words(why), Steps: append(steps, later...),
+		covers: c.isCuredByAdmission}
+}
+
+func (c *decision) stepThatChecksAgain() restart.Step {
 	again := c.command("check", nil, c.GivenDirs)
 	if c.hasDeployment() {
 		again = c.checkOfAll()
 	}
-	steps = append(steps, restart.Step{What: "Check again, and do as it says", Run: again})
-	return Step{Kind: Prepare, Text: advice.Words(why), Steps: append(steps, later...),
-		covers: c.isCuredByAdmission}
+	return restart.Step{What: "Check again, and do as it says", Run: again}
 }
 
 // isCuredByAdmission tells whether nextForAdmission deals with a problem, or its next check will.

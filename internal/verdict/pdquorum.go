@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -31,6 +32,30 @@ func (c *decision) adviseRevival() advice.Text {
 	}
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
 		goneServers, c.resumeCommand())
+}
+
+// waitsForSilentPD tells whether no store runs, beside a PD that runs and does not answer. That is
+// how a supervisor leaves a PD whose members cannot reach each other. check has then seen neither
+// its files nor its records, so it cannot tell whether a start would help.
+func (c *decision) waitsForSilentPD() bool {
+	isSilent := c.Nodes.Live.hasRunningPD() && c.Nodes.Live.PD == nil
+	resumeComesNext := c.hasLostPDQuorum() || c.awaitsResume()
+	return isSilent && !c.HasRunningStore() && !resumeComesNext && !c.isNarrowCheck()
+}
+
+// nextForSilentPD returns the steps after which check can read the files of PD.
+func (c *decision) nextForSilentPD() Step {
+	stop := c.stepThatHalts("PD", c.nodesAt(c.Nodes.PDs...))
+	if c.Nodes.Cluster != nil && c.Nodes.Cluster.StopsServers() { // a deleted pod would start anew
+		flags := append(literal("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
+		stop = restart.Step{What: "Let recover stop the cluster. It asks before any change",
+			Run: c.command("recover", flags, c.StoreDirs)}
+	}
+	return Step{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
+		Text: joinAdvice(c.describeMissing(),
+			advice.Words("the stores need no repair, but PD does not answer"),
+			advice.Words("if it has just started, wait a minute, and check again. Otherwise, let "+
+				"check read its files:"))}
 }
 
 // lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.

@@ -46,6 +46,8 @@ func (c *decision) chooseStart() Step {
 			"cluster: %s", strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
 	case c.joined && c.hasLostPDQuorum():
 		return say(Resume, c.adviseMovedStores(), c.adviseRevival())
+	case c.waitsForSilentPD():
+		return c.nextForSilentPD()
 	case forSetup.Text != nil:
 		return forSetup
 	case !c.joined: // one store alone

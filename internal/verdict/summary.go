@@ -121,6 +121,7 @@ func (c *decision) sumUp() (Grade, string) {
 		Share(len(cannotStart), len(c.PD), "this member", "members"))
 	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
 		"each directory alone has no errors, but they do not fit together")
+	say(c.waitsForSilentPD() && !c.noQuorum, "PD runs, but does not answer")
 	say(len(bad) == 0 && c.asksForUnknownLine(),
 		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
 		stores(len(c.Stores)))

@@ -125,10 +125,11 @@ var events = map[string]func(*world){
 	"running": func(w *world) {
 		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true
 	},
-	"early":   func(w *world) { w.IsEarly, w.Quick = true, true },
-	"small":   func(w *world) { w.setReadTime(5 * time.Minute) },
-	"large":   func(w *world) { w.setReadTime(4 * time.Hour) },
-	"tooLong": func(w *world) { w.repair.Err = repair.ErrTooLong },
+	"silentPD": func(w *world) { w.Nodes.Live, w.pds = &Live{PDRuns: true}, nil },
+	"early":    func(w *world) { w.IsEarly, w.Quick = true, true },
+	"small":    func(w *world) { w.setReadTime(5 * time.Minute) },
+	"large":    func(w *world) { w.setReadTime(4 * time.Hour) },
+	"tooLong":  func(w *world) { w.repair.Err = repair.ErrTooLong },
 }
 
 func play(t *testing.T, names ...string) *Verdict {
@@ -172,6 +173,10 @@ func TestNextStep(t *testing.T) {
 		{"buried", Prepare, true, "keep all commits.*forget store 2;"},
 		{"swapped", Prepare, true, "forget stores 2, 1;"},
 		{"newerPD", Prepare, true, "if newer disks.*forget its regions.*full backup"},
+		{"silentPD", Prepare, true, "PD does not answer.*Stop PD; Check again"},
+		{"silentPD lost", Prepare, true, "store 3.*Stop PD; Check again"},
+		{"silentPD lost lost", Recover, false, "recover --failed-stores 2,3"},
+		{"silentPD repaired", Resume, false, "resume"},
 		{"newerPD lost lost", Recover, false, plain + "$"}, // the survivor may just lag
 
 		{"lost lost early large", Recover, false, "60 s.*4 h.*" + plain + ".*" + quick + "$"},
@@ -219,7 +224,8 @@ func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
 
 // No obstacle hides another one, and none lets a whole disk be given up.
 func TestNoStartWithAnyObstacles(t *testing.T) {
-	obstacles := []string{"marker", "buried", "swapped", "newerPD", "minority", "damaged"}
+	obstacles := []string{"marker", "buried", "swapped", "newerPD", "minority", "damaged",
+		"silentPD"}
 	for set := range 1 << len(obstacles) {
 		var chosen []string
 		for i, name := range obstacles {
