@@ -82,19 +82,25 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 	// A question can return both an answer and an error. So decode the answer even after an error.
 	// That error takes precedence over any fault of the answer.
 	answer, callErr := f.receive(ctx, c, &endRecorder{Reader: in}, cancel)
+	fail := func(why error) error {
+		if callErr != nil {
+			return callErr
+		}
+		return f.rejectAnswer(c, why)
+	}
 	if answer == nil {
-		return cmp.Or(callErr, f.malformedError(c, errors.New("it is empty")))
+		return fail(errors.New("it is empty"))
 	}
 	if err := json.Unmarshal(answer, c.Answer); err != nil {
-		return cmp.Or(callErr, f.malformedError(c, err))
+		return fail(err)
 	}
 	if hasNilInList(reflect.ValueOf(c.Answer)) {
 		reflect.ValueOf(c.Answer).Elem().SetZero()
-		return cmp.Or(callErr, f.malformedError(c, errors.New("a list has a null")))
+		return fail(errors.New("a list has a null"))
 	}
 	// fits runs the question's own validation of the answer, set with Question.Checked.
 	if callErr == nil && !c.fits() {
-		return f.malformedError(c, errors.New("it does not fit the question"))
+		return f.rejectAnswer(c, errors.New("it does not fit the question"))
 	}
 	f.locate(c.Answer)
 	return callErr
@@ -175,13 +181,13 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 		}
 		switch {
 		case size > limit:
-			return nil, f.malformedError(c, fmt.Errorf("it has more than %d MiB", limit>>20))
+			return nil, f.rejectAnswer(c, fmt.Errorf("it has more than %d MiB", limit>>20))
 		case kind == frameAnswer:
 			answer = append(answer, frame...)
 		case kind == frameMessage:
 			Say(ctx, "%s", f.host.Text(string(frame)))
 		case kind != frameOutput || c.Out == nil:
-			return nil, f.malformedError(c, fmt.Errorf("it has a frame of kind %d", kind))
+			return nil, f.rejectAnswer(c, fmt.Errorf("it has a frame of kind %d", kind))
 		case writeErr == nil:
 			if _, writeErr = c.Out.Write(frame); writeErr != nil {
 				stop()
@@ -198,7 +204,7 @@ func (f remoteStore) receive(ctx context.Context, c Call, in *endRecorder,
 		// The question or the link has failed. An answer may have arrived before that.
 		return answer, in.end
 	case readErr != io.EOF || in.end == nil:
-		return nil, f.malformedError(c, errors.New("its frames cannot be read"))
+		return nil, f.rejectAnswer(c, errors.New("its frames cannot be read"))
 	}
 	return answer, nil
 }
@@ -216,8 +222,12 @@ func readFrame(in *bufio.Reader, buf []byte) (kind byte, frame []byte, err error
 	return head[0], frame, err
 }
 
-func (f remoteStore) malformedError(c Call, why error) error {
-	return remote.Malformed(f.Dir(), "its answer to "+c.Name+" is not one of this program", why)
+// rejectAnswer returns the error for a malformed answer. The session remembers it, for a command
+// that goes on without that answer.
+func (f remoteStore) rejectAnswer(c Call, why error) error {
+	err := remote.Malformed(f.Dir(), "its answer to "+c.Name+" is not one of this program", why)
+	f.session.NoteLinkError(err)
+	return err
 }
 
 // Shared is a large argument that many stores get. It is encoded once.

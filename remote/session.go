@@ -226,7 +226,7 @@ func (s *Session) signal(path, id string) {
 
 // closeWithError closes a link that has failed, and returns the error of its calls.
 func (s *Session) closeWithError() (err error) {
-	defer func() { s.linkErr.CompareAndSwap(nil, &err) }()
+	defer func() { s.NoteLinkError(err) }()
 	s.conn.Close()
 	if why := s.refused.Load(); why != nil {
 		return Malformed(s.String(), *why, errCut)
@@ -238,8 +238,11 @@ func (s *Session) closeWithError() (err error) {
 	return s.cutError(reason)
 }
 
-// LinkError returns the error of the first call that has failed because of the link; nil if none
-// has.
+// NoteLinkError sets the result of LinkError, unless an earlier call has failed.
+func (s *Session) NoteLinkError(err error) { s.linkErr.CompareAndSwap(nil, &err) }
+
+// LinkError returns the error of the first call that has failed because of the link, or of a
+// malformed answer; nil if none has.
 func (s *Session) LinkError() error {
 	if err := s.linkErr.Load(); err != nil {
 		return *err

@@ -306,7 +306,7 @@ func TestMalformedAnswersAreNoCrash(t *testing.T) {
 	type mutation struct{ line, question, patch string }
 	var all []mutation
 	seen := map[string]bool{}
-	for _, line := range fixtures.Some(4, patchedLines) {
+	for _, line := range patchedLines { // so that each sample puts a question with the same line
 		fresh().runPatched(t, line, func(r *response) {
 			if !seen[r.question] && r.err == nil {
 				seen[r.question] = true
@@ -332,6 +332,23 @@ func TestMalformedAnswersAreNoCrash(t *testing.T) {
 		if r.status == crashed || m.patch == "no JSON" && !optional[m.question] &&
 			!strings.Contains(r.screen, "is not one of this program") {
 			t.Errorf("%+v: status %d\n%s", m, r.status, r.screen)
+		}
+	}
+}
+
+// check goes on after errors in these questions. Its advice would rest on a part of the facts.
+func TestCheckGivesNoAdviceAfterAMalformedAnswer(t *testing.T) {
+	t.Parallel()
+	s := newTwoSides(t, "multi5-lost3")
+	for _, question := range []string{"backups/status", "store/open"} {
+		r := s.runPatched(t, "check"+patchedStores, func(r *response) {
+			if r.question == question {
+				r.answer = []byte("{")
+			}
+		})
+		if r.status != 8 || !strings.Contains(r.screen, "is not one of this program") ||
+			strings.Contains(r.screen, "\nNext\n") {
+			t.Errorf("%s: status %d\n%s", question, r.status, r.screen)
 		}
 	}
 }
