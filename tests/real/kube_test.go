@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
+
 	"github.com/tikv-repair/tikv-repair/tests/kubesim"
 )
 
@@ -65,6 +67,27 @@ func TestKubePDIsWiped(t *testing.T) {
 			return len(without(p.kvs, crashed...)) == 0
 		})
 		p.reviveOnlyPD(10)
+	})
+}
+
+// All pods restart under BR's marker, and PD has two of the three stores as tombstones.
+func TestKubePDRefusesStores(t *testing.T) {
+	onKubernetes(t, operator1, 1, func(p *pods) {
+		p.bank.close()
+		check(p.T, p.post(restoreMarker, nil))
+		check(p.T, p.setStoreStates(metapb.StoreState_Tombstone, 1, 2))
+		p.kubectl(slices.Concat([]string{"delete", "pod"}, p.members, p.kvs)...)
+		p.await("PD leads, and two stores crash", func() bool {
+			time.Sleep(time.Second)
+			return p.get("stores", new(object)) == nil &&
+				strings.Count(p.kubectl("get", "pods"), "CrashLoop") == 2
+		})
+		checked := p.person.Want(1, "check --kube "+p.name(), "pd-recovering", "removed-store")
+		p.pasteLine(checked.Text, `kubectl .*`)
+		if p.judge() > 0 {
+			p.Error("acknowledged commits are lost")
+		}
+		p.person.Want(0, checked.Command("check"))
 	})
 }
 

@@ -187,6 +187,9 @@ func (s *tiupSite) supervise() {
 	}
 	s.obeyed = len(log)
 	for i, store := range s.stores {
+		if strings.Contains(asked, "stop "+store.address+",") {
+			s.shutDown(store.process)
+		}
 		if strings.Contains(asked, "start "+store.address+",") && !store.runs() {
 			s.start(i)
 		}

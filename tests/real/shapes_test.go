@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/debugpb"
 	"github.com/tikv/client-go/v2/tikvrpc"
 	"github.com/tikv/client-go/v2/tikvrpc/interceptor"
 
@@ -83,19 +84,66 @@ func TestRareWrites(t *testing.T) {
 			c.tableApart(near, stores...)
 			c.tableApart(far, 1, 2, 3)
 			c.evictLeaders(1)
-			for i := range 8 {
-				if i == 5 {
-					c.freeze(1)
-				}
-				c.await("a rare transfer", func() bool {
-					return c.bank.transfer(t.Context(), c.rand, near, far) == nil
-				})
-				time.Sleep(4 * time.Second)
-			}
+			c.transferRarely(5)
+			c.freeze(1)
+			c.transferRarely(3)
 			c.lose(2, 3)
 			c.wholeIfVerified()
 		})
 	}
+}
+
+// The same, but the logs of both tables end with a CompactLog. So the frozen survivor looks idle,
+// and no log names the keys that it lacks.
+func TestRareWritesAndCompactedLogs(t *testing.T) {
+	l := twoSurvivors
+	l.raftstore = `raft-log-gc-threshold = 1`
+	c := newBank(t, l)
+	c.tableApart(far, 1, 2, 3)
+	c.evictLeaders(1)
+	c.transferRarely(4)
+	c.transferUntilCompacted(1, far)
+	c.freeze(1)
+	c.transferRarely(2)
+	c.transferUntilCompacted(0, near)
+	c.lose(2, 3)
+	c.wholeIfVerified()
+}
+
+// A store gets its only table after the last rare transfer. It ends early, but lacks nothing.
+func TestNewStoreIsIdle(t *testing.T) {
+	c := newBank(t, twoSurvivors)
+	c.transferRarely(5)
+	c.tableApart(far, 1, 2, 3)
+	time.Sleep(15 * time.Second)
+	c.lose(2, 3)
+	c.wholeIfVerified()
+	last := c.intact[len(c.intact)-1].CommitTS
+	if price := last.Time().Sub(cmp.Or(c.claims.T, last).Time()); price > 10*time.Second {
+		t.Errorf("the idle store has cost %s", price)
+	}
+}
+
+func (c *cluster) transferRarely(n int) {
+	for range n {
+		c.await("a rare transfer", func() bool {
+			return c.bank.transfer(c.Context(), c.rand, near, far) == nil
+		})
+		time.Sleep(4 * time.Second)
+	}
+}
+
+// transferUntilCompacted ends when a store has applied a CompactLog after the last transfer. Its
+// log of the table then has only two entries. Waiting would not do: TiKV compacts no short log.
+func (c *cluster) transferUntilCompacted(store int, table int64) {
+	debug := debugpb.NewDebugClient(c.dial(store))
+	question := &debugpb.RegionInfoRequest{RegionId: c.regionOf(row(table, 0)).ID}
+	c.await("the log is compacted", func() bool {
+		c.transferRarely(1)
+		info, err := debug.RegionInfo(c.Context(), question)
+		return err == nil &&
+			info.RaftLocalState.LastIndex == info.RaftApplyState.TruncatedState.Index+2
+	})
 }
 
 // The bank has 400 regions: a few hot ones, and a long tail. Two of three stores die at once.

@@ -42,14 +42,39 @@ func TestStart(t *testing.T) {
 			mishap := mishaps[seed%len(mishaps)]
 			mishap.do(s)
 			t.Logf("moments of PD and the stores: %v; %s", ages, mishap.name)
-			t.Log("pasted:", s.pasteUntilStart())
-			client := s.connect()
-			defer client.Close()
-			rows, _ := s.judgeRows(client)
-			s.writeAllAgain(client, rows)
-			s.awaitHeartbeats()
+			s.servesAfterPasting()
 		})
 	}
+}
+
+// restoreMarker is the path of BR's marker in the API of PD.
+const restoreMarker = "admin/cluster/markers/snapshot-recovering"
+
+// BR's restore of volume snapshots has stopped. PD is new, and only one store has taken its id.
+func TestRestoreHasStopped(t *testing.T) {
+	s := newSiteWithOnePD(t)
+	s.stopAll()
+	check(t, os.RemoveAll(s.path("pd")))
+	s.startPD()
+	s.await("PD has the marker", func() bool { return s.post(restoreMarker, nil) == nil })
+	s.start(2)
+	s.await("PD is bootstrapped", func() bool { return s.get("stores", new(object)) == nil })
+	kill(s.stores[2].process)
+	s.shutDown(s.pd)
+	if len(s.servesAfterPasting().Lost) > 0 {
+		t.Error("acknowledged commits are lost")
+	}
+}
+
+// servesAfterPasting follows check. Then all stores must run, and all rows be read and written.
+func (s *tiupSite) servesAfterPasting() bank.Verdict {
+	s.Log("pasted:", s.pasteUntilStart())
+	client := s.connect()
+	defer client.Close()
+	rows, v := s.judgeRows(client)
+	s.writeAllAgain(client, rows)
+	s.awaitHeartbeats()
+	return v
 }
 
 var mishaps = []struct {
@@ -61,7 +86,7 @@ var mishaps = []struct {
 	{"two tombstones", func(s *tiupSite) { s.markStores(2, metapb.StoreState_Tombstone) }},
 	{"two stores are Offline", func(s *tiupSite) { s.markStores(2, metapb.StoreState_Offline) }},
 	{"BR's marker", func(s *tiupSite) {
-		s.changePD(func() error { return s.post("admin/cluster/markers/snapshot-recovering", nil) })
+		s.changePD(func() error { return s.post(restoreMarker, nil) })
 	}},
 	{"strict labels", func(s *tiupSite) {
 		s.changePD(func() error {
@@ -118,33 +143,37 @@ func (s *tiupSite) changePD(change func() error) {
 	s.shutDown(s.pd)
 }
 
-// markStores gives n stores another state. PD's API would refuse, because their regions need them.
+// markStores gives n stores another state.
 func (s *tiupSite) markStores(n int, state metapb.StoreState) {
+	chosen := s.rand.Perm(len(s.stores))[:n]
+	s.changePD(func() error { return s.setStoreStates(state, chosen...) })
+}
+
+// setStoreStates edits the records of stores in etcd, which PD reads at its next start. PD's API
+// would refuse, because their regions need them.
+func (c *cluster) setStoreStates(state metapb.StoreState, stores ...int) error {
 	nodeState := metapb.NodeState_Removing
 	if state == metapb.StoreState_Tombstone {
 		nodeState = metapb.NodeState_Removed
 	}
-	chosen := s.rand.Perm(len(s.stores))[:n]
-	s.changePD(func() error {
-		var cluster struct{ ID uint64 }
-		if err := s.get("cluster", &cluster); err != nil {
-			return err
-		}
-		for _, i := range chosen {
-			key := fmt.Appendf(nil, "/pd/%d/raft/s/%020d", cluster.ID, s.stores[i].id)
-			var found struct{ KVs []struct{ Value []byte } }
-			answer, err := s.callEtcd("kv/range", object{"key": key})
-			check(s.T, errors.Join(err, json.Unmarshal(answer, &found)))
-			var record metapb.Store
-			check(s.T, record.Unmarshal(found.KVs[0].Value))
-			record.State, record.NodeState = state, nodeState
-			value, err := record.Marshal()
-			check(s.T, err)
-			_, err = s.callEtcd("kv/put", object{"key": key, "value": value})
-			check(s.T, err)
-		}
-		return nil
-	})
+	var cluster struct{ ID uint64 }
+	if err := c.get("cluster", &cluster); err != nil {
+		return err
+	}
+	for _, id := range c.ids(stores...) {
+		key := fmt.Appendf(nil, "/pd/%d/raft/s/%020d", cluster.ID, id)
+		var found struct{ KVs []struct{ Value []byte } }
+		answer, err := c.callEtcd("kv/range", object{"key": key})
+		check(c.T, errors.Join(err, json.Unmarshal(answer, &found)))
+		var record metapb.Store
+		check(c.T, record.Unmarshal(found.KVs[0].Value))
+		record.State, record.NodeState = state, nodeState
+		value, err := record.Marshal()
+		check(c.T, err)
+		_, err = c.callEtcd("kv/put", object{"key": key, "value": value})
+		check(c.T, err)
+	}
+	return nil
 }
 
 // pasteUntilStart follows check until the cluster is started. It returns the kinds of the advice.
