@@ -140,7 +140,7 @@ func FuzzResponse(f *testing.F) {
 		w := deflater(&b)
 		w.Write(frames)
 		w.Close()
-		at := remoteStore{host: Host{Text: strings.ToUpper}}
+		at := remoteStore{session: new(remote.Session), host: Host{Text: strings.ToUpper}}
 		answer, err := at.receive(t.Context(), Call{Out: io.Discard}, &endRecorder{Reader: &b}, nil)
 		if len(answer) > len(frames) || err != nil && !errors.Is(err, base.ErrIO) {
 			t.Errorf("%q, %v", answer, err)
