@@ -159,6 +159,8 @@ func majorityIsLost(p *pods) {
 	p.believeBackup(p.kvs[0])
 	p.sim.ReviveNode(p.T, p.Namespace, p.kvs[1])
 	p.staysDown()
+	p.person.Want(1, resume+" --yes", "living-store", p.kvs[1])
+	resume += " --force=living-store"
 	p.person.Want(declined, resume+" --yes", "--yes does not delete a claim")
 	p.person.Answers = "yes\nyes\n"
 	resumed := p.person.Want(0, resume, "Delete these claims?")
