@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -134,7 +135,7 @@ func (r *Refusal) Error() string {
 // Send sends a request and returns PD's answer. It returns no error if PD answers that there is
 // nothing to do. If PD refuses, the error wraps a *Refusal.
 func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
-	b, err := c.do(ctx, r.Method, r.URLPath(), r.Body)
+	b, err := c.do(ctx, r.Method, r.URLPath(), r.Body, wholeAnswer)
 	if refusal, ok := err.(*Refusal); ok {
 		// A request for a store has nothing to do if that is a tombstone, or forgotten.
 		gone := strings.HasPrefix(r.Path, "store/") &&
@@ -149,15 +150,32 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 	return b, err
 }
 
-// do sends a request, and returns the body of the answer. The error is a *Refusal if the status is
-// not 200, and has class ErrIO if PD cannot be reached.
-func (c *Client) do(ctx context.Context, method, path, body string) ([]byte, error) {
-	return c.doLimited(ctx, method, path, body, math.MaxInt64)
+// wholeAnswer, as the limit of a request, reads the answer to its end.
+const wholeAnswer = math.MaxInt64
+
+// read is do for a request that changes nothing. It repeats the request if the connection breaks.
+// A port-forward of kubectl can drop a connection although PD works, and the caller would then take
+// PD for silent.
+func (c *Client) read(ctx context.Context, method, path, body string, limit int64) ([]byte, error) {
+	const attempts, pause = 3, 200 * time.Millisecond
+	for attempt := 1; ; attempt++ {
+		b, err := c.do(ctx, method, path, body, limit)
+		if attempt == attempts || !isBrokenConnection(err) {
+			return b, err
+		}
+		time.Sleep(pause) // if ctx ends meanwhile, the next attempt says so
+	}
 }
 
-// doLimited is do for the first bytes of an answer.
-func (c *Client) doLimited(ctx context.Context, method, path, body string, limit int64) ([]byte,
-	error) {
+// isBrokenConnection tells whether the other side has accepted a connection, and then closed it.
+func isBrokenConnection(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// do sends a request, and returns at most limit bytes of the answer's body. The error is a *Refusal
+// if the status is not 200, and has class ErrIO if PD cannot be reached.
+func (c *Client) do(ctx context.Context, method, path, body string, limit int64) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path, strings.NewReader(body))
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "usage", Err: err}
@@ -183,8 +201,13 @@ func (c *Client) doLimited(ctx context.Context, method, path, body string, limit
 
 // transportError returns the error of a request that got no complete answer.
 func (c *Client) transportError(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
+	switch ctx.Err() {
+	case context.Canceled:
 		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
+	case context.DeadlineExceeded:
+		return &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url,
+			Reason: "the request has timed out", Err: ctx.Err(),
+			Advice: advice.Words("check that PD has a leader, and run the same command again")}
 	}
 	return &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url, Err: err,
 		Advice: advice.Words("start PD, and check --pd-url")}
@@ -201,7 +224,7 @@ func refusalText(b []byte) string {
 
 // get reads a part of PD's state.
 func (c *Client) get(ctx context.Context, path string, into any) error {
-	b, err := c.do(ctx, "GET", pdstate.APIPath+path, "")
+	b, err := c.read(ctx, "GET", pdstate.APIPath+path, "", wholeAnswer)
 	if err != nil {
 		return wrapReadError(err)
 	}

@@ -1,15 +1,20 @@
 package api
 
 import (
+	"context"
 	"encoding/pem"
 	"errors"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -102,5 +107,70 @@ func TestTLS(t *testing.T) {
 		if ready, err := c.Ready(t.Context()); ready != (file != "") || (err == nil) != ready {
 			t.Errorf("CA %q: %v, %v", file, ready, err)
 		}
+	}
+}
+
+// A port-forward of kubectl can accept a connection, and then drop it.
+func TestOnlyReadsAreRepeatedAfterABrokenConnection(t *testing.T) {
+	const answer = `{"kvs":[{"value":"AAAAAAAAAAE="}],"count":0}`
+	requests := []struct {
+		name     string
+		attempts int32
+		send     func(*Client) error
+	}{
+		{"API", 3, func(c *Client) error { _, err := c.Ready(t.Context()); return err }},
+		{"etcd", 3, func(c *Client) error { _, err := c.ClusterID(t.Context()); return err }},
+		{"list", 3, func(c *Client) error { _, _, err := c.Short(t.Context(), 1); return err }},
+		{"change", 1, func(c *Client) error { return c.Revoke(t.Context(), 1) }},
+	}
+	faults := map[string]func(*net.TCPConn){
+		"closed": func(*net.TCPConn) {},
+		"reset":  func(conn *net.TCPConn) { _ = conn.SetLinger(0) },
+		"half an answer": func(conn *net.TCPConn) {
+			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{")
+		},
+	}
+	var cases sync.WaitGroup // side by side, because they mostly wait
+	defer cases.Wait()
+	for _, request := range requests {
+		for name, beforeClose := range faults {
+			for broken := range int32(4) {
+				var got atomic.Int32
+				c := server(t, func(w http.ResponseWriter, _ *http.Request) {
+					if got.Add(1) > broken {
+						_, _ = io.WriteString(w, answer)
+					} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+						beforeClose(conn.(*net.TCPConn))
+						conn.Close()
+					}
+				})
+				cases.Go(func() {
+					var want error
+					if broken >= request.attempts {
+						want = base.ErrIO
+					}
+					err := request.send(c)
+					if !errors.Is(err, want) || got.Load() != min(broken+1, request.attempts) {
+						t.Errorf("%s, %s %d times: %d requests, %v", request.name, name, broken,
+							got.Load(), err)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestTimeoutIsNoInterruption(t *testing.T) {
+	c := server(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	limited, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if _, err := c.Ready(limited); !errors.Is(err, base.ErrIO) ||
+		!strings.Contains(err.Error(), c.URL()+": the request has timed out") {
+		t.Error("after a timeout:", err)
+	}
+	interrupted, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	if _, err := c.Ready(interrupted); !errors.Is(err, base.ErrInterrupted) {
+		t.Error("after Ctrl-C:", err)
 	}
 }

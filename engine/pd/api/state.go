@@ -206,7 +206,7 @@ func (c *Client) readKeyPage(ctx context.Context, start, end string) (out []etcd
 	if err != nil {
 		return nil, false, err
 	}
-	b, err := c.do(ctx, "POST", "/v3/kv/range", string(body))
+	b, err := c.read(ctx, "POST", "/v3/kv/range", string(body), wholeAnswer)
 	if refusal, ok := err.(*Refusal); ok {
 		return nil, false, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records",
 			Path: c.url, Err: refusal,
@@ -337,7 +337,7 @@ func (c *Client) Region(ctx context.Context, id uint64) (Region, error) {
 // Short returns how many regions lack a peer, and the ids of the first n of them. PD sends its list
 // in one piece, so Short reads only the beginning.
 func (c *Client) Short(ctx context.Context, n int) (count int, ids []uint64, err error) {
-	b, err := c.doLimited(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
+	b, err := c.read(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
 	if err != nil {
 		return 0, nil, wrapReadError(err)
 	}
