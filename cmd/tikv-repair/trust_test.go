@@ -353,6 +353,23 @@ func TestCheckGivesNoAdviceAfterAMalformedAnswer(t *testing.T) {
 	}
 }
 
+// Without the status of a store, a command cannot rule out an unfinished repair.
+func TestRepairsRefuseAMalformedStatus(t *testing.T) {
+	t.Parallel()
+	fresh := plannedSides(t)
+	for _, line := range []string{"apply --plan /plan -o /result h1:/store0", "clean h1:/pd",
+		"tombstone --regions 61 h1:/store1", "recover" + patchedLost + patchedStores} {
+		r := fresh().runPatched(t, line, func(r *response) {
+			if r.question == "backups/status" {
+				r.answer = []byte("{")
+			}
+		})
+		if r.status != 8 || !strings.Contains(r.screen, "is not one of this program") {
+			t.Errorf("%s: status %d\n%s", line, r.status, r.screen)
+		}
+	}
+}
+
 func TestTextOfAHostIsEscaped(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
