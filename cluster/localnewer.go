@@ -38,7 +38,7 @@ func (l *Local) writeNewer(ctx context.Context, q newerQuery, out io.Writer) (er
 	}
 	all := spanOf(nil, nil)
 	w := &newerWriter{newerQuery: q, out: newEncoder(out), appliedSeq: l.appliedSeq,
-		values:  versionValues{store: l.store, upper: all.Upper},
+		values:  versionValues{store: l.store, keys: all},
 		rowsAtT: l.store.NewRowProbe(q.After)}
 	if w.records, err = l.openRecentWrites(q); err != nil {
 		return err

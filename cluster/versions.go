@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -65,7 +64,7 @@ func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) 
 // damaged value sets Row.Err, and does not end the scan. track shows the progress, and may be nil.
 func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
 	fn func(*Row) error) (err error) {
-	values := &versionValues{store: l.store, upper: s.Upper}
+	values := &versionValues{store: l.store, keys: s}
 	defer func() { err = cmp.Or(err, values.close()) }()
 	var r Row
 	emitVersion := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
@@ -128,43 +127,3 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 
 // recordsPerCheck is how often a scan of versions reports progress, and looks for an interrupt.
 const recordsPerCheck = 1024
-
-// versionValues reads the values of versions. A long value is stored under the start_ts of its
-// transaction. Pessimistic transactions can commit in another order than they began, so these keys
-// do not always ascend, as scan.Values needs it.
-type versionValues struct {
-	store *scan.Store
-	upper []byte       // of all keys
-	long  *scan.Values // nil before the first long value
-	last  []byte       // the key that long has read last
-}
-
-// fill sets the value of a version, which is valid until the next call. If the value is damaged or
-// missing, it sets r.Err instead.
-func (v *versionValues) fill(r *Row, w mvcc.Write) error {
-	if !w.NeedsDefault() {
-		r.Value = w.ShortValue
-		return nil
-	}
-	key := mvcc.DataKey(r.Key, w.StartTS)
-	if v.long == nil || bytes.Compare(key, v.last) < 0 {
-		if err := v.close(); err != nil {
-			return err
-		}
-		v.long = v.store.Values(v.upper)
-	}
-	v.last = key
-	var found bool
-	if r.Value, found, r.Err = v.long.Get(key); !found && r.Err == nil {
-		r.Err = &base.Error{Class: base.ErrCorrupt, Op: "read", Path: v.store.Layout.KVDir,
-			CF: scan.CFDefault, Key: key, Reason: "the value of a version is missing"}
-	}
-	return base.IgnoreUnreadable(r.Err)
-}
-
-func (v *versionValues) close() error {
-	if v.long == nil {
-		return nil
-	}
-	return v.long.Close()
-}
