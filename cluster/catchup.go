@@ -287,7 +287,7 @@ func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err
 		if err := cmp.Or(err, progressErr); err != nil {
 			return nil, err
 		}
-		c.Replica = l.describeReplica(l.regions[g.Region])
+		c.Replica = l.describeReplica(l.Region(g.Region))
 		c.Replica.Children, c.Born = children, l.createSplitReplicas(children)
 		out = append(out, c)
 	}
@@ -301,7 +301,7 @@ func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica)
 		if _, recorded := l.store.Region(d.ID); !recorded {
 			r := scan.Region{ID: d.ID, State: raftstate.RegionLocalState{Region: d},
 				Apply: new(raftstate.InitialApplyState())}
-			l.regions[d.ID], out = r, append(out, l.describeReplica(r))
+			l.changed[d.ID], out = r, append(out, l.describeReplica(r))
 		}
 	}
 	return out
@@ -311,7 +311,7 @@ func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica)
 // entries have split off. If the replica cannot reach the goal, that is no error: out.Short then
 // has the reason.
 func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
-	s, r := l.store, l.regions[g.Region]
+	s, r := l.store, l.Region(g.Region)
 	if s.Raft == nil {
 		out.Short = "its raft log cannot be read"
 		return nil, nil
@@ -365,7 +365,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	// Without steps, BringTo stops at the first entry that changes the region, and says why.
 	if steps := course.Steps(); course.End == g.Index && len(steps) > 0 {
 		var sourcesReady bool // the source regions of the merges among the steps
-		if out.Merged, sourcesReady, err = course.ApplySources(s, l.regions); err != nil {
+		if out.Merged, sourcesReady, err = course.ApplySources(s, l.changed); err != nil {
 			return nil, err
 		}
 		if sourcesReady {
@@ -378,7 +378,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if goal.Steps != nil && err == nil {
 		rp.Region.State, children = course.At(done.To)
 	}
-	l.regions[r.ID] = rp.Region
+	l.changed[r.ID] = rp.Region
 	if err != nil || done.To == g.Index {
 		return children, err
 	}

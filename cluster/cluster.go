@@ -193,7 +193,11 @@ func (c *Cluster) Each(ctx context.Context,
 
 // byRegion returns all replicas by region id, in the order of Members.
 func (c *Cluster) byRegion() map[uint64][]storeReplica {
-	out := map[uint64][]storeReplica{}
+	atLeast := 0
+	for _, m := range c.Members {
+		atLeast = max(atLeast, len(m.Replicas))
+	}
+	out := make(map[uint64][]storeReplica, atLeast)
 	for _, m := range c.Members {
 		for i := range m.Replicas {
 			if p := &m.Replicas[i]; p.Region.ID != 0 {
@@ -231,8 +235,7 @@ func (p storeReplica) rank(all []storeReplica) plan.Rank {
 // layers. A replica of last resort is used only if it is the best one of its range.
 func (c *Cluster) rankReplicas() {
 	regions := c.byRegion()
-	var ranks []plan.Rank
-	var replicas []storeReplica
+	ranks, replicas := make([]plan.Rank, 0, len(regions)), make([]storeReplica, 0, len(regions))
 	for _, m := range c.Members {
 		for i := range m.Replicas {
 			p := storeReplica{&m.Replicas[i], m}
@@ -259,8 +262,9 @@ func (c *Cluster) rankReplicas() {
 		}
 	}
 	// List the replicas of each range, the best first, and at most one of each store.
-	depth := 1
-	for _, s := range plan.RankSpans(ranks) {
+	depth, spans := 1, plan.RankSpans(ranks)
+	c.ranges = make([]rankedRange, 0, len(spans))
+	for _, s := range spans {
 		r := rankedRange{Span: spanOf(s.Start, s.End)}
 		for n, i := range s.Replicas {
 			usable := n == 0 || !ranks[i].LastResort

@@ -45,8 +45,8 @@ type Local struct {
 
 	// raw is the form of the store's raw data. describe sets it.
 	raw scan.RawMode
-	// regions are the live replicas by id, with the entries that were applied in memory.
-	regions map[uint64]scan.Region
+	// changed has the replicas that entries have changed or created in memory, by id.
+	changed map[uint64]scan.Region
 	// ownLog reads the store's raft logs. describe sets it.
 	ownLog replay.Source
 
@@ -60,7 +60,7 @@ type Local struct {
 // Attach registers and returns the Local that answers for an opened store. threads limits the
 // threads that count rows.
 func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
-	l := &Local{store: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
+	l := &Local{store: s, threads: max(1, threads), changed: map[uint64]scan.Region{},
 		views: map[mvcc.TS]*scan.View{}}
 	to.Attach(l)
 	return l
@@ -84,9 +84,8 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 	l.rollBack, l.appliedSeq = s.Savepoint(), s.DB.LastSeq
 	var ahead map[uint64]*replay.Ahead
 	if q.ApplyLog && s.Raft != nil {
-		undo, regions := l.rollBack, s.Regions
-		s.Regions = slices.Clone(regions) // ReadAhead moves their apply states
-		l.rollBack = func() error { s.Regions = regions; return undo() }
+		undo, restore := l.rollBack, saveApplyStates(s.Regions)
+		l.rollBack = func() error { restore(); return undo() }
 		if ahead, err = replay.ReadAhead(s); err != nil {
 			return nil, err
 		}
@@ -117,19 +116,40 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 	return info, err
 }
 
+// saveApplyStates returns a function that puts back the apply states which ReadAhead replaces.
+func saveApplyStates(regions []scan.Region) (restore func()) {
+	saved := make([]*raftstate.RaftApplyState, len(regions))
+	for i, r := range regions {
+		saved[i] = r.Apply
+	}
+	return func() {
+		for i, apply := range saved {
+			regions[i].Apply = apply
+		}
+	}
+}
+
 // reset takes back all log entries that were applied in memory. describe must come next.
 func (l *Local) reset(context.Context, ask.None) (_ ask.None, err error) {
 	if l.rollBack != nil {
 		err = l.rollBack()
 	}
 	l.rollBack, l.counted = nil, nil
-	clear(l.regions)
+	clear(l.changed)
 	clear(l.views)
 	return ask.None{}, err
 }
 
 // Region returns a live replica, with the log entries that were applied to it in memory.
-func (l *Local) Region(id uint64) scan.Region { return l.regions[id] }
+func (l *Local) Region(id uint64) scan.Region {
+	if r, ok := l.changed[id]; ok {
+		return r
+	}
+	if r, _ := l.store.Region(id); r.Live() {
+		return r
+	}
+	return scan.Region{}
+}
 
 // hashSSTList returns a hash of the numbers and sizes of all SSTs.
 func (l *Local) hashSSTList() uint64 {
@@ -142,7 +162,7 @@ func (l *Local) hashSSTList() uint64 {
 	return h.Sum64()
 }
 
-// describeReplicas returns the live replicas, and fills l.regions. ahead has the state of the
+// describeReplicas returns the live replicas, and fills l.changed. ahead has the state of the
 // replicas that have applied entries in memory; it may be nil.
 //
 // If a replica may lack applied records, its Gaps says why, and its GapSpans at which keys. There
@@ -160,14 +180,22 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 	}
 	// damaged has the rows in lost SSTs, and in the damaged blocks that are known so far.
 	damaged := l.Damaged(dataFamilies...)
+	live := 0
+	for _, r := range s.Regions {
+		live += plan.Btoi(r.Live())
+	}
+	out = slices.Grow(out, live) // growing step by step would take twice the memory
+	clear(l.changed)
 	for _, r := range s.Regions {
 		if !r.Live() {
 			continue
 		}
 		a := cmp.Or(ahead[r.ID], &replay.Ahead{State: r.State})
 		mendGaps := mended.Gaps[r.ID]
-		r.State = a.State
-		l.regions[r.ID] = r
+		if ahead[r.ID] != nil {
+			r.State = a.State
+			l.changed[r.ID] = r
+		}
 		p := l.describeReplica(r)
 		p.Children, p.Gaps = a.Children, mendGaps
 		if a.Stopped != nil {

@@ -45,7 +45,7 @@ func RankSpans(replicas []Rank) []RankedSpan {
 
 // sortedBorders returns the empty key, and each key at which a replica begins or ends.
 func sortedBorders(replicas []Rank) []raftstate.Key {
-	borders := []raftstate.Key{nil}
+	borders := make([]raftstate.Key, 1, 1+2*len(replicas))
 	for _, r := range replicas {
 		borders = append(borders, r.Region.StartKey, r.Region.EndKey)
 	}

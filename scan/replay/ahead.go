@@ -121,7 +121,8 @@ type Ahead struct {
 func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 	ph := progress.Begin(s.FS, "applying log entries").Items(len(s.Regions), "regions")
 	defer ph.End()
-	a := readAhead{s: s, logs: map[uint64]*unappliedLog{}, done: map[uint64]*Ahead{}}
+	a := readAhead{s: s, logs: map[uint64]*unappliedLog{}, idle: map[uint64]idleReplica{},
+		done: map[uint64]*Ahead{}}
 	var ids []uint64
 	// Read the log of each replica that has all its data, but apply nothing yet.
 	for i := range s.Regions {
@@ -142,23 +143,30 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		l := &unappliedLog{region: r, view: ownLog(s, r.ID),
-			plan: RegionPlan{Region: *r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
+		ids = append(ids, r.ID)
+		if d := raftstate.Derive(raft, r.Apply); d.Last <= d.Applied {
+			a.idle[r.ID] = idleReplica{r, raft}
+			continue
+		}
+		l := newUnappliedLog(s, r, raft)
 		if err := l.follow(l.plan.Derived.Last); err != nil {
 			return nil, err
 		}
 		a.logs[r.ID] = l
-		ids = append(ids, r.ID)
 	}
 	// A merge can change the end of its source's log, so complete all logs before any is applied.
 	for _, id := range ids {
-		if err := a.addMergeEntries(a.logs[id]); err != nil {
-			return nil, err
+		if l := a.logs[id]; l != nil {
+			if err := a.addMergeEntries(l); err != nil {
+				return nil, err
+			}
 		}
 	}
 	for _, id := range ids {
-		if err := a.apply(a.logs[id]); err != nil {
-			return nil, err
+		if l := a.logs[id]; l != nil {
+			if err := a.apply(l); err != nil {
+				return nil, err
+			}
 		}
 		if err := ph.Did(1); err != nil {
 			return nil, err
@@ -170,10 +178,18 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 // readAhead is one call of ReadAhead. Its maps are by region id.
 type readAhead struct {
 	s *scan.Store
-	// logs has the replicas that can apply entries. It is filled before any entry is applied.
+	// logs has the replicas with unapplied entries, and the sources of merges.
 	logs map[uint64]*unappliedLog
+	// idle has the replicas that have applied their own logs: nearly all of a large store. An
+	// unappliedLog takes over a kilobyte, so they get one only if a merge needs it.
+	idle map[uint64]idleReplica
 	// done is the result. apply adds a replica when it begins, so that no log is applied twice.
 	done map[uint64]*Ahead
+}
+
+type idleReplica struct {
+	region *scan.Region
+	raft   *raftstate.RaftLocalState
 }
 
 // unappliedLog holds the unapplied entries of one replica.
@@ -187,6 +203,12 @@ type unappliedLog struct {
 	// missing or not understood.
 	last   uint64
 	course *Course
+}
+
+// newUnappliedLog returns the log of a replica. It has no entries before follow or endWith.
+func newUnappliedLog(s *scan.Store, r *scan.Region, raft *raftstate.RaftLocalState) *unappliedLog {
+	return &unappliedLog{region: r, view: ownLog(s, r.ID),
+		plan: RegionPlan{Region: *r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
 }
 
 // follow reads the entries up to last into a new course, without applying them. Entries that cannot
@@ -248,7 +270,11 @@ func (a *readAhead) sourceOf(target *unappliedLog, change regionChange) *unappli
 	if !committed {
 		return nil
 	}
-	return a.logs[change.merge.Source.ID]
+	id := change.merge.Source.ID
+	if idle, ok := a.idle[id]; ok && a.logs[id] == nil {
+		a.logs[id] = newUnappliedLog(a.s, idle.region, idle.raft)
+	}
+	return a.logs[id]
 }
 
 // apply applies a log, after the logs of the regions that it merges in.

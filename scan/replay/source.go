@@ -51,15 +51,15 @@ type Source interface {
 // storeSource is the Source that StoreSource returns.
 type storeSource struct {
 	s *scan.Store
-	// regions has s.Regions by id, as they were when StoreSource was called.
-	regions map[uint64]scan.Region
+	// regions points into the s.Regions of the time at which StoreSource was called, by id.
+	regions map[uint64]*scan.Region
 }
 
 // StoreSource returns a Source that reads the raft logs of s. The caller must keep s open.
 func StoreSource(s *scan.Store) Source {
-	o := storeSource{s, make(map[uint64]scan.Region, len(s.Regions))}
-	for _, r := range s.Regions {
-		o.regions[r.ID] = r
+	o := storeSource{s, make(map[uint64]*scan.Region, len(s.Regions))}
+	for i, r := range s.Regions {
+		o.regions[r.ID] = &s.Regions[i]
 	}
 	return o
 }

@@ -20,9 +20,10 @@ import (
 // ApplySources prepares the merges of the course. It applies the last entries of each source on top
 // of the store's view. Call it before the entries of the course itself are applied.
 //
-// regions has the replicas of the store, by id. ApplySources turns each source into a tombstone in
-// that map, and lists its id in merged. ok is false if a source cannot reach its merge, for example
-// because the source or one of its entries is missing. The changes up to then stay.
+// regions has at least the replicas that differ from s.Regions, by id. ApplySources turns each
+// source into a tombstone in that map, and lists its id in merged. ok is false if a source cannot
+// reach its merge, for example because the source or one of its entries is missing. The changes up
+// to then stay.
 func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (merged []uint64,
 	ok bool, err error) {
 	_, children := c.At(c.End) // the regions that the course splits off
@@ -50,7 +51,10 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 func applySource(s *scan.Store, regions map[uint64]scan.Region,
 	change regionChange) (merged []uint64, ok bool, err error) {
 	want := change.merge.Source
-	source := regions[want.ID]
+	source, listed := regions[want.ID]
+	if !listed {
+		source, _ = s.Region(want.ID)
+	}
 	hasAllData := source.State.State == raftstate.Normal || source.State.State == raftstate.Merging
 	if !source.Live() || source.Apply == nil || !hasAllData {
 		return nil, false, nil
@@ -59,8 +63,7 @@ func applySource(s *scan.Store, regions map[uint64]scan.Region,
 	if err != nil {
 		return nil, false, err
 	}
-	log := &unappliedLog{region: &source, view: ownLog(s, source.ID),
-		plan: RegionPlan{Region: source, Raft: raft, Derived: raftstate.Derive(raft, source.Apply)}}
+	log := newUnappliedLog(s, &source, raft)
 	// The CommitMerge carries the source's last entries, which its own log may lack. endWith adds
 	// them, and makes the dry run of the source: log.course.
 	if err := log.endWith(&plan.MergeEntries{Entry: change.entry},
