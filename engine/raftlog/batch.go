@@ -3,6 +3,7 @@ package raftlog
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -16,8 +17,20 @@ import (
 // record, and the deleted entries come back. Only Clean can empty a log or let it begin at a later
 // index.
 type Batch struct {
-	ops  []batchOp // in the order of the calls
-	size int64     // estimated bytes of ops on disk
+	// A repair keeps its batch from the preview to the verification, with two operations for each
+	// region. So they are stored without pointers. add and all convert them.
+	heads   []opHead          // in the order of the calls
+	data    []byte            // the key and the value of each operation, in that order
+	entries []raftstate.Entry // the entries of each operation, in that order
+
+	size int64 // estimated bytes on disk
+}
+
+// opHead is a batchOp with only the lengths of its key, its value and its entries.
+type opHead struct {
+	region              uint64
+	key, value, entries uint32
+	kind                opKind
 }
 
 type batchOp struct {
@@ -28,19 +41,43 @@ type batchOp struct {
 	entries []raftstate.Entry // opEntries: indexes ascending by one
 }
 
+// add appends an operation. It copies the key and the value, but not the bytes of the entries.
+func (b *Batch) add(op batchOp) {
+	b.heads = append(b.heads, opHead{region: op.region, kind: op.kind, key: uint32(len(op.key)),
+		value: uint32(len(op.value)), entries: uint32(len(op.entries))})
+	b.data = append(append(b.data, op.key...), op.value...)
+	b.entries = append(b.entries, op.entries...)
+}
+
+// all yields the operations in order. They share the memory of b.
+func (b *Batch) all() iter.Seq[batchOp] {
+	return func(yield func(batchOp) bool) {
+		data, entries := b.data, b.entries
+		for _, h := range b.heads {
+			op := batchOp{kind: h.kind, region: h.region}
+			op.key, data = data[:h.key], data[h.key:]
+			op.value, data = data[:h.value], data[h.value:]
+			op.entries, entries = entries[:h.entries], entries[h.entries:]
+			if !yield(op) {
+				return
+			}
+		}
+	}
+}
+
 // internalPrefix begins the keys that some releases of raft-engine keep to themselves (src/lib.rs,
 // is_internal_key).
 const internalPrefix = "__"
 
 // Empty tells whether there is nothing to do.
-func (b *Batch) Empty() bool { return len(b.ops) == 0 }
+func (b *Batch) Empty() bool { return len(b.heads) == 0 }
 
 // Size is about the number of bytes that the batch takes on disk.
 func (b *Batch) Size() int64 { return b.size }
 
 // Clean deletes all entries and all keys of a region.
 func (b *Batch) Clean(region uint64) {
-	b.ops = append(b.ops, batchOp{kind: opClean, region: region})
+	b.add(batchOp{kind: opClean, region: region})
 	b.size += 16
 }
 
@@ -49,8 +86,7 @@ func (b *Batch) Put(region uint64, key, value []byte) error {
 	if len(key) == 0 || bytes.HasPrefix(key, []byte(internalPrefix)) {
 		return fmt.Errorf("region %d: key %X is not for raft-engine's users", region, key)
 	}
-	b.ops = append(b.ops, batchOp{kind: opPut, region: region, key: bytes.Clone(key),
-		value: bytes.Clone(value)})
+	b.add(batchOp{kind: opPut, region: region, key: key, value: value})
 	b.size += int64(len(key) + len(value) + 24)
 	return nil
 }
@@ -85,7 +121,7 @@ func (b *Batch) Entries(region uint64, list []raftstate.Entry) error {
 		op.entries = append(op.entries, c)
 		b.size += int64(len(c.Raw) + 10)
 	}
-	b.ops = append(b.ops, op)
+	b.add(op)
 	b.size += 24
 	return nil
 }
@@ -145,8 +181,7 @@ func (o *outcome) appendEntries(list []raftstate.Entry) error {
 func (b *Batch) outcomes(s Store) ([]*outcome, error) {
 	var list []*outcome
 	byRegion := map[uint64]*outcome{}
-	for i := range b.ops {
-		op := &b.ops[i]
+	for op := range b.all() {
 		o := byRegion[op.region]
 		if o == nil {
 			o = &outcome{region: op.region}

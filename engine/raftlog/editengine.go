@@ -24,8 +24,9 @@ import (
 type engineEdit struct {
 	e *Engine
 	b *Batch
-	// outcomes are the expected states of the regions that b changes.
-	outcomes []*outcome
+	// regions is the number of regions that b changes. Their outcomes take more memory than b, so
+	// each verification computes them again.
+	regions int
 
 	// choosePaths sets the fields from here to cutBytes. version and seq are the format version and
 	// the number of the new file.
@@ -46,14 +47,14 @@ const maxSeq = 1e16 - 2
 
 // planEngine is PlanEdit for raft-engine.
 func planEngine(e *Engine, b *Batch, out []*outcome) (Edit, error) {
-	p := &engineEdit{e: e, b: b, outcomes: out}
+	p := &engineEdit{e: e, b: b, regions: len(out)}
 	if b.Empty() {
 		return p, nil
 	}
 	if err := p.choosePaths(); err != nil {
 		return nil, err
 	}
-	if err := p.checkAllowed(); err != nil {
+	if err := p.checkAllowed(out); err != nil {
 		return nil, err
 	}
 	var err error
@@ -135,9 +136,9 @@ func skippedBatchesError(f *FileReport) error {
 }
 
 // checkAllowed returns an error if this store does not allow the change.
-func (p *engineEdit) checkAllowed() error {
+func (p *engineEdit) checkAllowed(outcomes []*outcome) error {
 	cleaned := map[uint64]bool{}
-	for _, op := range p.b.ops {
+	for op := range p.b.all() {
 		switch op.kind {
 		case opClean:
 			cleaned[op.region] = true
@@ -156,7 +157,7 @@ func (p *engineEdit) checkAllowed() error {
 	}
 	// A Clean of raft-engine deletes the entries of a region, and all its key-value pairs. The
 	// batch must put each pair again, except for the raft state.
-	for _, o := range p.outcomes {
+	for _, o := range outcomes {
 		if !o.cleaned {
 			continue
 		}
@@ -184,12 +185,8 @@ func (p *engineEdit) Dirs() []string {
 func (p *engineEdit) Bytes() int64 { return p.size + p.cutBytes }
 
 func (p *engineEdit) Summary() Summary {
-	s := Summary{File: p.final, Regions: len(p.outcomes), Cut: p.cut, CutBytes: p.cutBytes,
-		Replaced: p.replace}
-	for _, op := range p.b.ops {
-		s.Entries += len(op.entries)
-	}
-	return s
+	return Summary{File: p.final, Regions: p.regions, Entries: len(p.b.entries), Cut: p.cut,
+		CutBytes: p.cutBytes, Replaced: p.replace}
 }
 
 func (p *engineEdit) Stage(sink Sink) (err error) {
@@ -262,21 +259,25 @@ func (p *engineEdit) openAndVerify(fs base.FS) (Store, error) {
 		return nil,
 			readBackError(noRegion, "%s: %d bytes of %d, %s", f.Path, f.Size, p.size, f.Stop)
 	}
-	if err := p.verifyKeptEntries(after); err != nil {
+	outcomes, err := p.b.outcomes(p.e)
+	if err != nil {
 		return nil, err
 	}
-	return after, verify(p.e, after, p.outcomes)
+	if err := p.verifyKeptEntries(after, outcomes); err != nil {
+		return nil, err
+	}
+	return after, verify(p.e, after, outcomes)
 }
 
 // verifyKeptEntries verifies that every kept entry is still read from the same place.
-func (p *engineEdit) verifyKeptEntries(after *Engine) error {
+func (p *engineEdit) verifyKeptEntries(after *Engine, outcomes []*outcome) error {
 	before := p.e
 	if n := len(before.blocks); n > len(after.blocks) ||
 		!slices.Equal(before.blocks, after.blocks[:n]) {
 		return readBackError(noRegion, "the batches of the old files are not the same")
 	}
 	keep := map[uint64]uint64{}
-	for _, o := range p.outcomes {
+	for _, o := range outcomes {
 		keep[o.region] = o.keepBelow
 	}
 	for id, oldLog := range before.groups {

@@ -138,7 +138,7 @@ func (l *logWriter) endBatch() error {
 
 // add encodes the operations of b, and writes each log batch that becomes full.
 func (l *logWriter) add(b *Batch) error {
-	for _, op := range b.ops {
+	for op := range b.all() {
 		for more := true; more; {
 			op, more = l.bw.add(op)
 			if more || l.bw.isFull() {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 )
 
 // File header, all integers big endian; tikv/raft-engine 0.4.2 src/file_pipe_log/format.rs
@@ -156,9 +157,12 @@ var badSpan = span{1<<32 - 1, 1<<32 - 1}
 // counted item are ignored, as the engine does.
 func decodeItems(dst []item, section []byte) ([]item, error) {
 	r := itemReader{b: section}
-	dst = dst[:0]
+	// A damaged count must not reserve more memory than the items of the section can need.
+	const smallestItem = 3 // bytes
+	n := r.uvarint()
+	dst = slices.Grow(dst[:0], int(min(n, uint64(len(section)/smallestItem))))
 	var prevEnd uint64
-	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
+	for ; n > 0 && r.err == nil; n-- {
 		it := item{group: r.uvarint()}
 		switch t := r.byte(); t {
 		case itemEntries:

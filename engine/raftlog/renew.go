@@ -111,9 +111,12 @@ func (r *Renewal) write(w io.Writer) error {
 	if e, ok := r.old.(*Engine); ok {
 		ids = e.Groups() // also group 0, and the groups that have neither a raft state nor entries
 	}
+	cleaned := map[uint64]bool{}
+	for _, o := range r.outcomes {
+		cleaned[o.region] = o.cleaned
+	}
 	for _, id := range ids {
-		cleaned := func(o *outcome) bool { return o.region == id && o.cleaned }
-		if slices.ContainsFunc(r.outcomes, cleaned) {
+		if cleaned[id] {
 			continue
 		}
 		b, err := contentOf(r.old, id, r.firstNeeded(id))
@@ -137,12 +140,12 @@ func contentOf(s Store, id, from uint64) (*Batch, error) {
 	if e, ok := s.(*Engine); ok {
 		for _, k := range e.Keys(id) {
 			v, _ := e.Value(id, k)
-			b.ops = append(b.ops, batchOp{kind: opPut, region: id, key: k, value: v})
+			b.add(batchOp{kind: opPut, region: id, key: k, value: v})
 		}
 	} else if raw, ok, err := s.RaftState(id); err != nil {
 		return nil, err
 	} else if ok {
-		b.ops = append(b.ops, batchOp{kind: opPut, region: id, key: []byte(stateKey), value: raw})
+		b.add(batchOp{kind: opPut, region: id, key: []byte(stateKey), value: raw})
 	}
 	first, last, ok, err := s.Bounds(id)
 	if err != nil {
@@ -158,7 +161,7 @@ func contentOf(s Store, id, from uint64) (*Batch, error) {
 		op.entries = append(op.entries, e)
 		return nil
 	})
-	b.ops = append(b.ops, op)
+	b.add(op)
 	return b, err
 }
 
