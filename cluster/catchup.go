@@ -83,6 +83,9 @@ type Lag struct {
 // Replica. The entries come from the replica's own log or from that of another replica. It takes
 // two round trips for each LogBudget of entries. It does not rank the replicas again.
 func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
+	if len(lags) == 0 {
+		return nil
+	}
 	regions := c.byRegion()
 	for len(lags) > 0 {
 		logs, err := c.fetchLogs(ctx, lags, regions)

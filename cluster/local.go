@@ -47,7 +47,8 @@ type Local struct {
 	raw scan.RawMode
 	// changed has the replicas that entries have changed or created in memory, by id.
 	changed map[uint64]scan.Region
-	// ownLog reads the store's raft logs. describe sets it.
+	// ownLog reads the store's raft logs. describe sets it. reset clears it, or it would keep the
+	// old regions of a reopened store in memory.
 	ownLog replay.Source
 
 	mu sync.Mutex
@@ -134,7 +135,7 @@ func (l *Local) reset(context.Context, ask.None) (_ ask.None, err error) {
 	if l.rollBack != nil {
 		err = l.rollBack()
 	}
-	l.rollBack, l.counted = nil, nil
+	l.rollBack, l.counted, l.ownLog = nil, nil, nil
 	clear(l.changed)
 	clear(l.views)
 	return ask.None{}, err

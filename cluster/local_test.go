@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"weak"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -55,4 +56,19 @@ func TestResetRestoresApplyStates(t *testing.T) {
 	if !reflect.DeepEqual(s.Regions, stored) {
 		t.Error("the regions differ from the stored ones")
 	}
+}
+
+// A repair reopens its store to verify it. With many regions, there is no memory for both lists.
+func TestResetLetsGoOfTheRegions(t *testing.T) {
+	s, stores := attachStore(t, base.NewMem(fixtures.Mem(t, "bank-lost2-catching-up-1")), "/store0")
+	_, err := Open(t.Context(), stores, Options{})
+	must(t, err)
+	must(t, Reset(t.Context(), stores))
+	old := weak.Make(&s.Regions[0])
+	must(t, s.Reopen())
+	runtime.GC()
+	if old.Value() != nil {
+		t.Error("the old regions are still in memory")
+	}
+	runtime.KeepAlive(stores)
 }

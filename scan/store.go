@@ -17,6 +17,7 @@ package scan
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -350,7 +351,9 @@ func (s *Store) Reopen() error {
 	s.dbBefore = s.DB
 	s.raftBefore, _ = s.Raft.(*raftlog.Engine)
 	defer func() { s.dbBefore, s.raftBefore = nil, nil }()
-	s.DB, s.Raft, s.RaftDB, s.Titan, s.Regions = nil, nil, nil, nil, nil
+	s.DB, s.Raft, s.RaftDB, s.Titan = nil, nil, nil, nil
+	// Expect as many regions as before. Growing step by step would take twice their memory.
+	s.Regions = slices.Grow([]Region(nil), len(s.Regions))
 	s.bounds, s.newestLogged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.addedDamage, s.Restored, s.IdentLost = nil, nil, nil, false
 	s.Unlisted, s.unlistedRead, s.rowCheck = nil, false, nil
