@@ -129,6 +129,7 @@ func simulate(in plan.Input, p *plan.Plan) *checker {
 	c := &checker{in: in, p: p, actions: make([]*plan.Action, len(in.Peers))}
 	for i := range p.Stores {
 		s := &p.Stores[i]
+		c.changed = slices.Grow(c.changed, len(s.Actions))
 		for j := range s.Actions {
 			a := &s.Actions[j]
 			at := findPeer(in.Peers, a.RegionID, s.StoreID)

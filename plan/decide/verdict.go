@@ -215,7 +215,8 @@ func (rv *review) tablesOf(doubts []*doubt) plan.Tables { return rv.nameDoubts(d
 
 // nameDoubts is tablesOf with a choice of how to name keys.
 func (rv *review) nameDoubts(doubts []*doubt, name func([]plan.Span) plan.Tables) plan.Tables {
-	var tables, others []plan.Span
+	var others []plan.Span
+	tables := make([]plan.Span, 0, len(doubts)) // there can be one for each region
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
 		regions[d.piece] = true
