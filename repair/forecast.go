@@ -43,15 +43,22 @@ const (
 	memoryPerReplica = 1200
 	// The planner and the plan need this for each replica of a region without a quorum.
 	memoryPerRepair = 3200
+	// The price of a rewind ranks all replicas. For those without a quorum, it reuses the memory of
+	// the planner.
+	memoryPerRanked = 650
 )
 
 // warnOfMemory says how much memory the repair will need, if that is more than the option allows.
 // It does so once, before any row is read.
 func (d *driver) warnOfMemory() {
 	needed, repairs := int64(memoryOfProgram), 0
+	mayRewind := d.options.Plan.ToTS != 0 || d.options.Plan.Consistent
 	for _, s := range d.stores {
 		needed += memoryPerReplica * int64(s.load.Replicas*plan.Btoi(s.Host() == ""))
 		needed += memoryPerRepair * int64(s.load.WithoutQuorum)
+		if mayRewind {
+			needed += memoryPerRanked * int64(s.load.Replicas-s.load.WithoutQuorum)
+		}
 		repairs += s.load.WithoutQuorum
 	}
 	if limit := d.options.Memory; repairs > 0 && limit > memoryOfProgram && needed > limit &&

@@ -36,15 +36,19 @@ func TestForecast(t *testing.T) {
 func TestWarningOfMemory(t *testing.T) {
 	for _, c := range []struct {
 		replicas, withoutQuorum int
+		rewinds                 bool
 		want                    string
 	}{
-		{100_000, 100_000, ""},
-		{300_000, 0, ""},
-		{300_000, 300_000, "300000 replicas without a quorum need about 1322 MiB"},
+		{100_000, 100_000, true, ""},
+		{300_000, 0, false, ""},
+		{300_000, 20_000, false, ""},
+		{300_000, 20_000, true, "20000 replicas without a quorum need about 641 MiB"},
+		{300_000, 300_000, false, "300000 replicas without a quorum need about 1322 MiB"},
 	} {
 		var said strings.Builder
 		o := ClusterOptions{Memory: 512 << 20,
 			Say: func(format string, args ...any) { fmt.Fprintf(&said, format, args...) }}
+		o.Plan.Consistent = c.rewinds
 		d := newDriver([]ask.Store{ask.NewLocal("/data")}, o)
 		d.stores[0].load = agent.Load{Replicas: c.replicas, WithoutQuorum: c.withoutQuorum}
 		d.warnOfMemory()
