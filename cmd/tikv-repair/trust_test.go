@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -357,7 +359,12 @@ func TestCheckGivesNoAdviceAfterAMalformedAnswer(t *testing.T) {
 func TestRepairsRefuseAMalformedStatus(t *testing.T) {
 	t.Parallel()
 	fresh := plannedSides(t)
+	pd := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("resume has gone on to PD: %s", r.URL)
+	}))
+	defer pd.Close()
 	for _, line := range []string{"apply --plan /plan -o /result h1:/store0", "clean h1:/pd",
+		"resume --pd-url " + pd.URL + patchedStores,
 		"tombstone --regions 61 h1:/store1", "recover" + patchedLost + patchedStores} {
 		r := fresh().runPatched(t, line, func(r *response) {
 			if r.question == "backups/status" {
