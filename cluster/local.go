@@ -185,7 +185,7 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 	for _, r := range s.Regions {
 		live += plan.Btoi(r.Live())
 	}
-	out = slices.Grow(out, live) // growing step by step would take twice the memory
+	out = make([]Replica, 0, live) // growing step by step would take twice the memory
 	clear(l.changed)
 	for _, r := range s.Regions {
 		if !r.Live() {

@@ -5,8 +5,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
-	"weak"
 	"time"
+	"weak"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
