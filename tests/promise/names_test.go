@@ -58,7 +58,7 @@ func TestAPINames(t *testing.T) {
 }
 
 // namedReleases are the releases with a names.txt, the oldest first.
-var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f"}
+var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f", "3f4d539"}
 
 var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
 
