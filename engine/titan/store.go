@@ -258,7 +258,10 @@ func (s *Store) load(file File) (_ *handle, err error) {
 		return nil, base.IO("stat", path, err)
 	}
 	h := &handle{number: file.Number, path: path, f: f, end: st.Size()}
-	if err = h.readEnds(); errors.Is(err, base.ErrCorrupt) {
+	if err = h.readEnds(); errors.Is(err, base.ErrUnsupported) && !h.hasDictionary() {
+		err = base.ConfirmFormat(s.fs, path, err, s.checkHeader)
+	}
+	if errors.Is(err, base.ErrCorrupt) {
 		h.damage, err = err, nil
 	}
 	if uint64(st.Size()) != file.Size {
@@ -268,10 +271,36 @@ func (s *Store) load(file File) (_ *handle, err error) {
 	return h, err
 }
 
+const longestHeader = 20
+
+// checkHeader returns the error of the header of any blob file.
+func (s *Store) checkHeader(path string) error {
+	f, err := s.fs.Open(path)
+	if err != nil {
+		return base.IO("open", path, err)
+	}
+	defer f.Close()
+	head := make([]byte, longestHeader)
+	if err = readAt(f, path, head, 0); err == nil {
+		_, err = parseHeader(path, head)
+	}
+	return err
+}
+
+// hasDictionary tells whether the footer shows meta blocks. Unlike the flag in the header, it has a
+// checksum. h.end must still be the size of the file.
+func (h *handle) hasDictionary() bool {
+	foot, at := make([]byte, footerSize), h.end-footerSize
+	if at < 0 || readAt(h.f, h.path, foot, at) != nil {
+		return false
+	}
+	hasMeta, _ := parseFooter(h.path, at, foot)
+	return hasMeta
+}
+
 // readEnds reads the header and the footer. h.end is the size of the file at first.
 func (h *handle) readEnds() error {
 	size := h.end
-	const longestHeader = 20
 	head := make([]byte, min(longestHeader, size))
 	err := readAt(h.f, h.path, head, 0)
 	if err != nil {

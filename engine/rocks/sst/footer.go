@@ -2,6 +2,7 @@ package sst
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -153,6 +154,23 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	}
 	f.meta = handle{f.off - trailerSize - metaSize, metaSize}
 	return f, nil
+}
+
+// confirmFooter returns the error of decodeFooter, or calls it damage if only this SST has an
+// unknown version or checksum type. One flipped bit can cause these, but no other magic number.
+func confirmFooter(fs base.FS, path string, tail []byte, err error) error {
+	if !errors.Is(err, base.ErrUnsupported) ||
+		binary.LittleEndian.Uint64(tail[len(tail)-8:]) != magicBlockBased {
+		return err
+	}
+	return base.ConfirmFormat(fs, path, err, func(other string) error {
+		const sizeUnknown = 0
+		end, size, err := base.ReadEnd(fs, other, sizeUnknown, make([]byte, footerSize+1))
+		if err == nil {
+			_, err = decodeFooter(other, end, uint64(size))
+		}
+		return err
+	})
 }
 
 // decodeHandles sets f.meta and f.index from a footer before version 6, and checks them.

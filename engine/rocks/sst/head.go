@@ -171,7 +171,7 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 // readProps reads the requested properties of r into h.head.
 func (h *HeadReader) readProps(r *Reader) error {
 	clear(h.head.Values)
-	if err := r.readEnd(h.buf[:headRead]); err != nil {
+	if err := r.readEnd(h.fs, h.buf[:headRead]); err != nil {
 		return err
 	}
 	payload, err := r.propertiesBlock()
@@ -186,7 +186,7 @@ func (h *HeadReader) readProps(r *Reader) error {
 }
 
 // readEnd reads and decodes footer and metaindex. buf is memory for the end of the file.
-func (r *Reader) readEnd(buf []byte) error {
+func (r *Reader) readEnd(fs base.FS, buf []byte) error {
 	st, err := r.f.Stat()
 	if err != nil {
 		return base.IO("stat", r.path, err)
@@ -202,7 +202,7 @@ func (r *Reader) readEnd(buf []byte) error {
 		return err
 	}
 	if r.foot, err = decodeFooter(r.path, r.tail, uint64(r.size)); err != nil {
-		return err
+		return confirmFooter(fs, r.path, r.tail, err)
 	}
 	return r.readMetaindex()
 }

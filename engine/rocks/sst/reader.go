@@ -123,7 +123,7 @@ func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 		return nil, openError(path, o.CF, err)
 	}
 	r := &Reader{path: path, f: f, o: o}
-	if err := r.open(); err != nil {
+	if err := r.open(fs); err != nil {
 		f.Close()
 		var e *base.Error
 		if errors.As(err, &e) && e.CF == "" {
@@ -135,20 +135,20 @@ func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 }
 
 // readEndAndProperties reads footer, metaindex and properties through a pooled buffer.
-func (r *Reader) readEndAndProperties() error {
+func (r *Reader) readEndAndProperties(fs base.FS) error {
 	buf := headPool.Get().(*[]byte)
 	defer func() {
 		r.tail = nil
 		headPool.Put(buf)
 	}()
-	if err := r.readEnd(*buf); err != nil {
+	if err := r.readEnd(fs, *buf); err != nil {
 		return err
 	}
 	return r.readProperties()
 }
 
-func (r *Reader) open() error {
-	if err := r.readEndAndProperties(); err != nil {
+func (r *Reader) open(fs base.FS) error {
+	if err := r.readEndAndProperties(fs); err != nil {
 		return err
 	}
 	if err := r.readGlobalSeq(); err != nil {
