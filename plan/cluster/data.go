@@ -169,26 +169,35 @@ func (d *Data) names() (out []string) {
 	}
 	ids := slices.Concat(byOwner[plan.OwnerUser], byOwner[plan.OwnerUnknown],
 		byOwner[plan.OwnerSystem], byOwner[plan.OwnerHousekeeping])
+	// The partitions of a table need not have adjacent ids.
+	nameOf := func(id int64) [2]string {
+		return [2]string{d.f.input.Tables[id].DB, d.f.input.Tables[id].Name}
+	}
+	idsLeft := map[[2]string]int{}
+	for _, id := range ids {
+		idsLeft[nameOf(id)]++
+	}
 	more := 0
-	for i, next := 0, 0; i < len(ids); i = next {
-		t, named := d.f.input.Tables[ids[i]]
-		for next = i + 1; named && next < len(ids); next++ { // the partitions of one table
-			if u := d.f.input.Tables[ids[next]]; u.DB != t.DB || u.Name != t.Name {
-				break
-			}
+	for _, id := range ids {
+		t, named := d.f.input.Tables[id]
+		parts := idsLeft[nameOf(id)]
+		if named && parts == 0 {
+			continue
 		}
+		delete(idsLeft, nameOf(id))
+		hasSeveral := named && parts > 1
 		switch {
 		case len(out) == most:
 			more++
-		case next > i+1 && d.marksParts && d.lacksPartitionOf(t):
+		case hasSeveral && d.marksParts && d.lacksPartitionOf(t):
 			out = append(out, "parts of "+t.DB+"."+t.Name)
 		case t.Partition == "" && d.marksParts && d.lacksPartitionOf(t):
 			// No other keys have the id of a partitioned table itself.
 			out = append(out, "any global index of "+t.DB+"."+t.Name)
-		case next > i+1:
+		case hasSeveral:
 			out = append(out, t.DB+"."+t.Name)
 		default:
-			out = append(out, d.f.input.TableName(ids[i]))
+			out = append(out, d.f.input.TableName(id))
 		}
 	}
 	if more > 0 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -115,4 +116,25 @@ func (b border) describe() string {
 	}
 	inTable := b.user[min(len(b.user), tablePrefixLen):]
 	return "key " + text.Shorten(mvcc.DescribeKey(inTable, noKeyspaces).String())
+}
+
+// markGlobalIndexes narrows the entries that have the id of a partitioned table itself. Only global
+// indexes are stored under that id, so the bare name would make a false claim about the partitions.
+func (c *Catalog) markGlobalIndexes(tables []plan.TableLoss) {
+	isPartitioned := map[string]bool{}
+	for _, t := range c.tables {
+		if t.Partition != "" {
+			isPartitioned[t.DB+"."+t.Name] = true
+		}
+	}
+	for _, name := range c.names { // an amended statement has only the names
+		if table, _, isPartition := strings.Cut(name, " partition "); isPartition {
+			isPartitioned[table] = true
+		}
+	}
+	for i, t := range tables {
+		if t.Rows == 0 && isPartitioned[t.Name] {
+			tables[i].Keys = "any global index"
+		}
+	}
 }

@@ -401,6 +401,7 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 			out = append(out, c.sum(g))
 		}
 	}
+	c.markGlobalIndexes(out)
 	slices.SortStableFunc(out, func(a, b plan.TableLoss) int {
 		return cmp.Or(cmp.Compare(slices.Index(fates, a.Fate), slices.Index(fates, b.Fate)),
 			cmp.Compare(b.Rows, a.Rows))

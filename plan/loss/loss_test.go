@@ -43,6 +43,8 @@ func TestLabels(t *testing.T) {
 	shared := finding(rowKey(10, 5), rowKey(12, 7), plan.FateLost, 900)
 	shared.Shared = true
 	v2, bank := shop(), NewCatalog(nil, 70)
+	partitioned := NewCatalog(map[int64]plan.TableName{10: {DB: "d", Name: "t"},
+		11: {DB: "d", Name: "t", Partition: "p0"}})
 	v2.Keyspaces, bank.NoTiDB = true, true
 	between := func(start, end string, fate plan.Fate, cause plan.LossCause) Finding {
 		f := finding(encoded(start), encoded(end), fate, 0)
@@ -55,6 +57,9 @@ func TestLabels(t *testing.T) {
 		want    string
 	}{
 		{shop(), nil, "3 complete"},
+		{partitioned, []Finding{{Span: plan.TableSpan(10),
+			Missing: plan.Missing{Fate: plan.FateIdle}}},
+			"no-recent-write: d.t (any global index) (0); 1 complete"},
 		{shop(), []Finding{finding(rowKey(10, 41000), rowKey(10, 50000), plan.FateLost, 9),
 			finding(rowKey(10, 50000), rowKey(10, 59000), plan.FateLost, 8)},
 			"lost: shop.orders (rows 41000..58999) (17); 2 complete"},
