@@ -29,7 +29,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	if a := p.AfterRepair; a != nil {
 		work := *a
 		work.RemovePeers, work.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
-		work.OpenJobs = p.OpenJobs
+		work.OpenJobs, work.DeletedRows = p.OpenJobs, p.DeletedRows
 		if c := p.Verdict(); c != nil && !c.Unanswered && !c.OldVersion {
 			work.InDoubt = new(c.InDoubt())
 		}

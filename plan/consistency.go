@@ -47,6 +47,12 @@ type Consistency struct {
 	TornSince     mvcc.TS `json:"torn_since_ts,omitempty"`
 	TornSinceTime string  `json:"torn_since_time,omitempty"`
 	TornIn        Tables  `json:"torn_in,omitzero"`
+	// Partial lists them, the oldest first. It omits those that only an earlier repair has seen.
+	Partial []PartialTxn `json:"partial_transactions,omitempty"`
+
+	// Outage describes the stores before the repair. It is nil if all regions are proven complete,
+	// and in plans of older releases.
+	Outage *Outage `json:"outage,omitempty"`
 
 	// The rewind that the plan offers.
 

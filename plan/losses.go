@@ -76,7 +76,7 @@ func (c LossCause) String() string { return lossCauses[c] }
 
 // Losses is the loss statement of a repair: it tells the operator which keys have lost writes,
 // which may have, and which are proven complete. It leaves out the versions that a rewind was asked
-// to delete.
+// to delete, but includes the writes after T that only lost replicas had.
 type Losses struct {
 	// Tables sum up the ranges that are not complete: one entry for each table and fate. The worst
 	// fate comes first, then the most rows, then the lowest key.

@@ -35,7 +35,13 @@ type Options struct {
 	// Consistency count. With many regions, the rest would take most of the memory.
 	MayOutline bool
 	// Found gives the second plan the verdict of the first. At sets it together with ToTS.
-	Found      *Consistency
+	Found *Consistency
+	// Outage is that of a first plan without a rewind, if there was one. A plan with a rewind does
+	// not examine the transactions after its T.
+	Outage *Outage
+	// Running: TiKV runs, so the stores were read at different moments. The plan then trusts each
+	// region with a quorum. Only its verdict and its loss statement may be used.
+	Running    bool
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
 	GCNeverRan bool    // as stated by the operator
 	// AllocID is the highest id that PD may have allocated, as stated by the operator; 0: not
@@ -70,7 +76,7 @@ func (o Options) At(found *Consistency) Options {
 		found = new(*found)
 		found.TS, found.Price = s.To, nil
 	}
-	o.ToTS, o.Found = found.TS, found
+	o.ToTS, o.Found, o.Outage = found.TS, found, found.Outage
 	return o
 }
 

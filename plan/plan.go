@@ -87,6 +87,9 @@ type Plan struct {
 	OpenJobs []restart.OpenJob `json:"open_jobs,omitempty"`
 	// JobsTakenBack are the DDL jobs and the imports that began after ToTS, the oldest first.
 	JobsTakenBack []tidb.Job `json:"jobs_taken_back,omitempty"`
+	// SchemaChanges are the differences between the newest schema and that of ToTS. They do not
+	// depend on the records of jobs, whose regions may lag.
+	SchemaChanges []SchemaChange `json:"schema_changes_reverted,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
 	Problems []problem.JSON    `json:"problems"` // sorted; accepted ones included

@@ -54,6 +54,16 @@ type Schema struct {
 	Partial bool `json:"partial,omitempty"`
 }
 
+// SchemaChange is a difference between two definitions of a table or a database.
+type SchemaChange struct {
+	Action string `json:"action"`         // such as ADD COLUMN, in the words of tidb.Job
+	Table  string `json:"table"`          // or the database
+	Name   string `json:"name,omitempty"` // of the column or the index
+}
+
+// OtherAlteration is the Action of a SchemaChange that has no more exact one.
+const OtherAlteration = "ALTER TABLE"
+
 // FormerID is the id of a table or a partition, and the commit that has ended its definition.
 type FormerID struct {
 	ID    int64   `json:"id"`

@@ -25,6 +25,8 @@ func (d *driver) makePlan(ctx context.Context) error {
 		if err := d.takeConsistentT(ctx); err != nil {
 			return err
 		}
+	} else if err := d.examineOutage(ctx); err != nil {
+		return err
 	}
 	if err := d.decide(ctx, d.options.Plan); err != nil {
 		return err
@@ -60,6 +62,23 @@ func (d *driver) makeTrialPlan(ctx context.Context) error {
 	trial := d.options.Plan
 	trial.Consistent, trial.FindsT = false, true // find the time, but plan no rewind to it
 	return d.decide(ctx, trial)
+}
+
+// examineOutage makes a trial plan without the operator's T, if stores are lost. That gives the
+// preview the same recommendation as check, and finds the partial transactions after T.
+func (d *driver) examineOutage(ctx context.Context) error {
+	asked := d.options.Plan
+	if asked.ToTS == 0 || asked.Consistent || len(asked.FailedStores) == 0 || asked.Outage != nil ||
+		d.mode.fromFiles || d.options.Rehearsal != nil {
+		return nil
+	}
+	d.options.Plan.ToTS, d.options.Plan.FindsT = 0, true // the reports depend on T, too
+	err := d.decide(ctx, d.options.Plan)
+	if err == nil {
+		asked.Outage = d.plan.Consistency.Outage
+	}
+	d.options.Plan = asked
+	return err
 }
 
 // hasFoundTLate tells whether the plan rewinds although the trial plan needed no T. The trial skips

@@ -28,15 +28,22 @@ func (r Reports) collect(in *plan.Input, o report.Options) error {
 // FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
 // finds it.
 func FindConsistent(reports Reports) (*plan.Consistency, error) {
-	var in plan.Input
-	if err := reports.collect(&in, report.Options{}); err != nil {
-		return nil, err
-	}
-	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, reports.collect)
+	p, err := Survey(reports, nil, plan.Options{Consistent: true})
 	if err != nil {
 		return nil, err
 	}
 	return p.Consistency, nil
+}
+
+// Survey plans from the reports alone. Nobody has searched the stores for damage or compared them,
+// so the plan must not be applied.
+func Survey(reports Reports, pd []*plan.PDReport, o plan.Options) (*plan.Plan, error) {
+	in := plan.Input{PD: pd}
+	if err := reports.collect(&in, report.Options{}); err != nil {
+		return nil, err
+	}
+	o.PlanID = "read"
+	return planWithAnswers(&in, o, reports.collect)
 }
 
 // FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of

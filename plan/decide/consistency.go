@@ -27,10 +27,14 @@ import (
 // the replica with that counter has missed a write.
 func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
-	evidence, incomplete := rv.evidenceOfLags(mergedLags(rv.txns.lags, counterLags))
+	missing := mergedLags(rv.txns.lags, counterLags)
+	evidence, incomplete := rv.evidenceOfLags(missing)
 	times := consistent.Find(evidence)
+	outage := rv.describeOutage(evidence, times, missing)
+	backdateEnds(evidence, times, outage)
 	doubts := rv.findDoubts(times, counterLags)
 	verdict := rv.newVerdict(times, evidence.Newest, incomplete)
+	verdict.Outage = outage
 	verdict.Collected = rv.checkGC() // whether GC may have deleted versions of T
 
 	// Count the torn transactions: first those that show now, then those of a previous repair.
@@ -113,18 +117,18 @@ func (rv *review) tearsAfterRepair() []*tear {
 	return left
 }
 
-// countTears sets how many transactions are torn, since when, and in which tables.
+// countTears sets which transactions are torn, since when, and in which tables.
 func (rv *review) countTears(verdict *plan.Consistency, tears []*tear) {
-	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
+	regions := map[*piece]bool{}
 	var keys []plan.Span
 	for _, tear := range tears {
 		key := mvcc.EncodeBytes(nil, tear.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
-		torn[tear.startTS] = true
 		verdict.TornSince = min(cmp.Or(verdict.TornSince, tear.commitTS), tear.commitTS)
 		regions[tear.piece] = true
 	}
-	verdict.Torn, verdict.TornIn = len(torn), rv.Tables(keys)
+	verdict.Partial = rv.listPartial(tears)
+	verdict.Torn, verdict.TornIn = len(verdict.Partial), rv.Tables(keys)
 	verdict.TornIn.Regions = len(regions)
 }
 

@@ -2,7 +2,6 @@ package decide
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -49,6 +48,9 @@ type doubtFinder struct {
 
 // findDoubts returns all doubts. They have three sources: logs that may end too early, committed
 // entries that are lost, and locks whose commit record may be lost.
+//
+// A doubt can begin after T. The writes that it may be missing are then lost like those that the
+// rewind deletes, but no file has them.
 func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []*doubt {
 	df := &doubtFinder{review: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
 		counterLags: counterLags}
@@ -63,8 +65,7 @@ func (rv *review) findDoubts(historyEnds *consistent.Time, counterLags lags) []*
 	}
 	df.addOpenLocks()
 	df.worsenIdlePartsOfActiveTables()
-	return slices.DeleteFunc(df.doubts,
-		func(d *doubt) bool { return !df.keepsWritesAfter(d.Since) })
+	return df.doubts
 }
 
 // endOf tells up to which time a piece has its writes; nil if it has the last ones.

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"cmp"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -41,6 +43,22 @@ func (rv *review) inheritDoubts(verdict, previous *plan.Consistency) {
 	}
 	if rv.keepsCurableTears(previous) {
 		rv.inheritTears(verdict, previous)
+	}
+}
+
+// inheritOutage takes over the facts whose evidence the previous repair has removed.
+func (rv *review) inheritOutage(o *plan.Outage) {
+	for _, s := range rv.reports.Stores {
+		if s.Earlier == nil {
+			continue
+		}
+		previous := cmp.Or(s.Earlier.Outage, &plan.Outage{Stopped: s.Earlier.TornSince})
+		o.WorkedUntil = max(o.WorkedUntil, previous.WorkedUntil)
+		if !s.Earlier.HoldsWithoutGC() {
+			o.Unsynced = o.Unsynced || previous.Unsynced
+			o.LagIsProven = o.LagIsProven || previous.LagIsProven || s.Earlier.Torn > 0
+			o.Stopped = max(o.Stopped, previous.Stopped)
+		}
 	}
 }
 

@@ -50,10 +50,13 @@ type logEnds struct {
 // the stores no questions.
 func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := newLogEnds(replicas, keys)
-	le.stores, le.laggingReplicas = le.storeEnds(), le.replicasBehind()
+	le.stores = le.storeEnds()
 	le.sporadicTables = le.findSporadicTables()
-	for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
-		le.skewed = le.hasMinorityCommit(&replicas.groups[i])
+	if !le.opt.Running { // running stores differ, because they were read at different moments
+		le.laggingReplicas = le.replicasBehind()
+		for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
+			le.skewed = le.hasMinorityCommit(&replicas.groups[i])
+		}
 	}
 	le.findEarlyTears()
 	return le
@@ -96,6 +99,9 @@ func hasLostLogEnd(p *plan.PeerReport) bool {
 //  1. With DR Auto-Sync, each commit has reached the surviving site.
 //  2. Each majority includes a survivor.
 func (le *logEnds) completeUntil(x *piece) mvcc.TS {
+	if le.isServing(x) {
+		return mvcc.MaxTS
+	}
 	if !x.hasReplica() || le.lacksCommitted(x) {
 		return 0
 	}
@@ -110,6 +116,21 @@ func (le *logEnds) completeUntil(x *piece) mvcc.TS {
 		return 0
 	}
 	return le.provenByMajoritiesUntil(g, beforeLog, afterLog)
+}
+
+// hasQuorum tells whether a majority of a region's voters is on surviving stores.
+func (le *logEnds) hasQuorum(r *raftstate.Region) bool {
+	return plan.Quorum(r, func(q raftstate.Peer) bool {
+		return le.Store(q.StoreID) != nil && !le.Abandoned(q.StoreID)
+	})
+}
+
+// isServing tells whether TiKV runs, and the region of a piece has a quorum without damaged logs.
+// A write that seems to be missing there has arrived after its store was read.
+func (le *logEnds) isServing(x *piece) bool {
+	hasDamagedLog := func(q raftstate.Peer) bool { return le.logDamaged[q.StoreID] }
+	return le.opt.Running && x.hasReplica() && le.hasQuorum(x.replica.Region) &&
+		!slices.ContainsFunc(x.replica.Region.Peers, hasDamagedLog)
 }
 
 // provenByMajoritiesUntil is the second proof of completeUntil, and has the same results.

@@ -24,12 +24,12 @@ func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 	if rv.Alone() {
 		return nil
 	}
-	until := rv.opt.ToTS // no missing write is newer; 0: not known
+	var until mvcc.TS // no missing write is newer; 0: not known
 	for _, p := range rv.reports.PD {
-		// Without a rewind, PD's last timestamp (TSO) bounds the missing writes. That fails if a
-		// later timestamp is known: this directory of PD is then old. It also fails if stores are
-		// lost: they may have gone on with other members of PD.
-		if !rv.rewinds() && p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
+		// PD's last timestamp (TSO) bounds the missing writes. That fails if a later timestamp is
+		// known: this directory of PD is then old. It also fails if stores are lost: they may have
+		// continued with other PD members.
+		if p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
 			until = max(until, p.TSO)
 		}
 	}
@@ -37,7 +37,7 @@ func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 	for _, d := range doubts {
 		d.Until = until
 		// Imported rows can have timestamps of any age.
-		if d.importing {
+		if d.importing && d.Since < rv.lastTS() {
 			d.Since = 0
 		}
 		rv.notes.losses = append(rv.notes.losses, d.Finding)
@@ -116,8 +116,8 @@ func (rv *review) rateDamage() {
 }
 
 // describeWindow tells the operator in which period writes may be missing. The period begins at
-// c.TS, the newest time at which no replica shows a lag, or else at the newest commit. It ends at
-// PD's last timestamp, if that is known. The result is "" if no commit is known.
+// the first sign of lag, or else at the newest commit. It ends at PD's last timestamp, if that is
+// known. The result is "" if no commit is known.
 func (rv *review) describeWindow(c *plan.Consistency) string {
 	last := mvcc.TS(0)
 	for _, p := range rv.reports.PD {
@@ -128,8 +128,8 @@ func (rv *review) describeWindow(c *plan.Consistency) string {
 		return ""
 	}
 	s := "the newest commit that is left is of " + since.RFC3339()
-	if c.TS != 0 {
-		since, s = c.TS, "commits may be missing from "+c.Time+" on"
+	if lag := olderNonZero(c.TS, c.SilentSince); lag != 0 {
+		since, s = lag, "commits may be missing from "+lag.RFC3339()+" on"
 	}
 	if last > since {
 		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",

@@ -72,6 +72,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	verdict, doubts := rv.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
+	rv.noteRecoveryPoint(verdict)
 	dropped, recoverable := rv.findDroppedWithGaps(), rv.findRecoverable()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs

@@ -58,7 +58,7 @@ func (le *logEnds) explainImpossibleTears() {
 	}
 	isComplete := func(t tear) bool { return le.completeUntil(t.piece) == mvcc.MaxTS }
 	provesSkew := func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commitTS) }
-	if slices.ContainsFunc(le.earlyTears, provesSkew) {
+	if !le.opt.Running && slices.ContainsFunc(le.earlyTears, provesSkew) {
 		le.skewed = true
 	} else {
 		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)

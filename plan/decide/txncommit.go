@@ -25,6 +25,10 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	if !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
 		return
 	}
+	if tj.opt.Running && !slices.ContainsFunc(t.keys,
+		func(key string) bool { return !tj.ends.isServing(tj.keys.pieceOf([]byte(key))) }) {
+		return // its client is committing it right now
+	}
 	toCommit := tj.keysToCommit(t, commit)
 	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
 	for key := range toCommit {

@@ -44,7 +44,7 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	// deleted the record.
 	for _, key := range t.keys {
 		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
-			!tj.mayBeCollected(commit) {
+			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.pieceOf([]byte(key))) {
 			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
 		}
 	}
@@ -52,7 +52,8 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	// async commit sends all commits at once, so a client that dies can leave any key locked.
 	primary := []byte(t.Primary)
 	async := slices.ContainsFunc(t.locks, func(l *plan.LockReport) bool { return l.AsyncCommit })
-	if !async && tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
+	if !async && tj.txns.evidence.state(primary, t.StartTS) == keyLocked &&
+		!tj.ends.isServing(tj.keys.pieceOf(primary)) {
 		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
 	}
 }

@@ -46,7 +46,11 @@ const (
 func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Time,
 	doubts []*doubt) {
 	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
-	someReplicaLags := verdict.TS != 0
+	doubts = slices.DeleteFunc(slices.Clone(doubts),
+		func(d *doubt) bool { return d.Since >= rv.lastTS() })
+	// After a partial outage, the consistent time may only mark the stop of the healthy regions.
+	isHealthyStop := verdict.Outage.IsTooLate(verdict.TS) && !verdict.Outage.LagIsProven
+	someReplicaLags := verdict.TS != 0 && !isHealthyStop
 	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
 	lagsMatter := someReplicaLags && newestKept > verdict.TS
 	var relevant, housekeeping []*doubt
@@ -62,6 +66,9 @@ func (rv *review) classifyDoubts(verdict *plan.Consistency, ends *consistent.Tim
 	for _, d := range relevant {
 		end := cmp.Or(ends.At(d.piece.start), &consistent.End{Believed: mvcc.MaxTS})
 		class := classOfDoubt(d, end, newestKept, lagsMatter)
+		if class == doubtBehind && isSuspectedBefore(d, end, verdict.TS) {
+			class = doubtSilent // a rewind to the consistent time would not end this doubt
+		}
 		byClass[class] = append(byClass[class], d)
 	}
 	if suspects := byClass[doubtSilent]; len(suspects) > 0 {
@@ -134,10 +141,15 @@ func classOfDoubt(d *doubt, end *consistent.End, newestKept mvcc.TS, lagsMatter 
 		return doubtIdle
 	case showsLag:
 		return doubtBehind
-	case end.Silent && d.hasRecentWrites && end.Suspected < newestKept:
+	case isSuspectedBefore(d, end, newestKept):
 		return doubtSilent
 	}
 	return doubtUnproven
+}
+
+// isSuspectedBefore tells whether the keys of a doubt have an old sign of lag from before ts.
+func isSuspectedBefore(d *doubt, end *consistent.End, ts mvcc.TS) bool {
+	return end.Silent && d.hasRecentWrites && end.Suspected < ts
 }
 
 // listDoubtfulTables puts the tables of each class into the verdict, with SQL to check them.

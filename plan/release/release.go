@@ -87,3 +87,7 @@ func (v Version) Line() string {
 	}
 	return ""
 }
+
+// HasOnlineRecovery tells whether PD's online unsafe recovery is fit for production in a release.
+// Earlier ones have an experimental form, or none.
+func (v Version) HasOnlineRecovery() bool { return since{"v6.1.0"}.includes(v) }

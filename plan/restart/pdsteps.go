@@ -95,8 +95,9 @@ type AfterRepair struct {
 	// Counters are TiDB's id counters that may be lower than the ids in the repaired rows. They
 	// come from the plan.
 	Counters *Counters `json:"-"`
-	// OpenJobs come from the plan, too.
-	OpenJobs []OpenJob `json:"-"`
+	// OpenJobs and the path of the deleted-rows file come from the plan, too.
+	OpenJobs    []OpenJob `json:"-"`
+	DeletedRows string    `json:"-"`
 	// InDoubt are the tables that the verdict on transactions names; nil without a verdict.
 	InDoubt *[]int64 `json:"-"`
 }

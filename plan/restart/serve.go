@@ -119,28 +119,37 @@ func (s *stepBuilder) addDataChecks() {
 		return
 	}
 	s.addReplaceTiFlash()
-	if !r.NoTiDB {
-		s.addCheckTables()
+	s.steps = append(s.steps, r.CheckSteps(*cmp.Or(r.InDoubt, &r.Tables))...)
+	if r.DeletedRows != "" {
+		s.add(Step{Kind: KindAfter,
+			What: "Re-enter the deleted transactions that you need from " + r.DeletedRows,
+			Why:  "the rewind has saved them there. docs/runbooks/deleted-rows.md has a script"})
 	}
 }
 
-// addCheckTables names the tables whose rows and index entries may differ.
-func (s *stepBuilder) addCheckTables() {
+// IfCheckFails stands beside each ADMIN CHECK TABLE.
+const IfCheckFails = "rebuild each index that fails the check: docs/runbooks/keep-commits.md"
+
+// CheckSteps returns the steps that compare the rows and the index entries of some tables.
+func (r *AfterRepair) CheckSteps(tables []int64) (steps []Step) {
+	if r.NoTiDB {
+		return nil
+	}
 	const why = "rows and index entries of these tables are in different regions, and the " +
 		"repair may have lost some of them"
 	var names []string
 	var unnamed []int64
 	seen := map[string]bool{}
-	toCheck := *cmp.Or(s.input.Repair.InDoubt, &s.input.Repair.Tables)
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(toCheck))) {
-		if name := s.input.Repair.TableNames[id]; name == "" {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(tables))) {
+		if name := r.TableNames[id]; name == "" {
 			unnamed = append(unnamed, id)
 		} else if !seen[name] { // partitions have ids of their own
 			names, seen[name] = append(names, name), true
 		}
 	}
 	if len(names) > 0 {
-		step := Step{Kind: KindAfter, What: "Check these tables", Why: why}
+		step := Step{Kind: KindAfter, What: "Check these tables", Why: why,
+			Warnings: []string{IfCheckFails}}
 		for _, system := range []bool{false, true} { // users' tables come first
 			for _, name := range names {
 				if strings.HasPrefix(name, "`mysql`.") == system {
@@ -148,11 +157,11 @@ func (s *stepBuilder) addCheckTables() {
 				}
 			}
 		}
-		s.add(step)
+		steps = append(steps, step)
 	}
 	if len(unnamed) > 0 {
 		ids := strings.ReplaceAll(text.IDs(unnamed), " ", "")
-		s.add(Step{Kind: KindAfter, Why: why,
+		steps = append(steps, Step{Kind: KindAfter, Why: why, Warnings: []string{IfCheckFails},
 			What: "Run ADMIN CHECK TABLE on the tables that these statements list",
 			Commands: []string{
 				"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.tables WHERE " +
@@ -160,4 +169,5 @@ func (s *stepBuilder) addCheckTables() {
 				"SELECT DISTINCT TABLE_SCHEMA, TABLE_NAME FROM information_schema.partitions " +
 					"WHERE TIDB_PARTITION_ID IN (" + ids + ");"}})
 	}
+	return steps
 }

@@ -81,7 +81,8 @@ func (g *guard) schemaSurvivedUpTo() mvcc.TS {
 		if r == nil {
 			return 0
 		}
-		if r.Fate != plan.FateComplete {
+		isAfterT := g.Plan.ToTS != 0 && r.Since >= g.Plan.ToTS
+		if r.Fate != plan.FateComplete && !isAfterT {
 			upTo = min(upTo, r.Since)
 		}
 		if plan.CompareEnds(r.End, definitions.End) >= 0 {

@@ -33,7 +33,7 @@ type activity struct {
 	// newest of them.
 	consistent.Recent
 	// tables has the newest timestamps by table id, committed or not. addWrite adds them.
-	tables map[int64]*consistent.Recent
+	tables map[int64]*tableWrites
 	// ingested are the tables with an ingest after the last compaction of the log, or with a file
 	// in import/.
 	ingested map[int64]plan.Ingest
@@ -44,11 +44,17 @@ type activity struct {
 	afterSplit bool // an unapplied split was seen: later entries are of a part of the range
 }
 
+// tableWrites has the newest timestamps of one table in a replica.
+type tableWrites struct {
+	consistent.Recent
+	lastCommit mvcc.TS
+}
+
 // clone returns a copy that shares no memory with a.
 func (a activity) clone() activity {
 	a.Recent, a.tables, a.ingested = a.Recent.Clone(), maps.Clone(a.tables), maps.Clone(a.ingested)
 	for id, t := range a.tables {
-		a.tables[id] = new(t.Clone())
+		a.tables[id] = &tableWrites{t.Clone(), t.lastCommit}
 	}
 	return a
 }
@@ -67,19 +73,23 @@ func (a *activity) addStamps(raisesMark bool, stamps ...mvcc.TS) {
 	}
 }
 
-// addWrite adds a write to an encoded key.
-func (a *activity) addWrite(raisesMark bool, key []byte, stamps ...mvcc.TS) {
+// addWrite adds a write to an encoded key, and returns the timestamps of its table.
+func (a *activity) addWrite(raisesMark bool, key []byte, stamps ...mvcc.TS) *tableWrites {
 	a.addStamps(raisesMark, stamps...)
 	t := a.table(plan.TableOf(key))
 	for _, ts := range stamps {
 		t.Add(ts)
 	}
+	return t
 }
 
 // addVersion adds the timestamps of a write record. It ignores a start_ts after the commit_ts,
 // which only damage can cause. That timestamp would raise the mark, and so hide a lag.
-func (a *activity) addVersion(raisesMark bool, key []byte, commit, start mvcc.TS) {
-	a.addWrite(raisesMark, key, commit, min(start, commit))
+func (a *activity) addVersion(raisesMark bool, key []byte, commit mvcc.TS, w mvcc.Peeked) {
+	t := a.addWrite(raisesMark, key, commit, min(w.StartTS, commit))
+	if w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete {
+		t.lastCommit = max(t.lastCommit, commit)
+	}
 }
 
 // addIngest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
@@ -94,12 +104,12 @@ func (a *activity) addIngest(key []byte, sign plan.Ingest) {
 }
 
 // table returns the timestamps of a table, and adds the table if it is new.
-func (a *activity) table(id int64) *consistent.Recent {
+func (a *activity) table(id int64) *tableWrites {
 	t := a.tables[id]
 	if t == nil {
-		t = new(consistent.Recent)
+		t = new(tableWrites)
 		if a.tables == nil {
-			a.tables = map[int64]*consistent.Recent{}
+			a.tables = map[int64]*tableWrites{}
 		}
 		a.tables[id] = t
 	}
@@ -116,7 +126,8 @@ func (a *activity) line(store, region uint64) *plan.Activity {
 	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
 		l.Tables = append(l.Tables, plan.TableActivity{Table: id, Last: a.tables[id].Mark(),
 			PauseMS: a.tables[id].Pause().Milliseconds(), Sporadic: a.tables[id].Sporadic(),
-			Importing: a.ingested[id] != 0, Ingest: a.ingested[id]})
+			Importing: a.ingested[id] != 0, Ingest: a.ingested[id],
+			LastCommit: a.tables[id].lastCommit})
 	}
 	return l
 }
@@ -193,7 +204,7 @@ func (g *grouper) addWriteRecord(entry entryFacts, key, value []byte) {
 	if !ok || err != nil {
 		return
 	}
-	g.activity.addVersion(entry.raisesMark, key, commitTS, write.StartTS)
+	g.activity.addVersion(entry.raisesMark, key, commitTS, write)
 	// TiKV may have skipped an applied entry, too. writeTxns checks that in the data.
 	takesEffect := entry.committed && (entry.applied || entry.epochFits)
 	if takesEffect && write.Type != mvcc.WriteRollback {
@@ -241,7 +252,7 @@ func (c *collector) writeActivity() error {
 	}
 	walErr := c.store.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.activityOf(c.finder.ID(v.Key)); a != nil {
-			a.addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
+			a.addVersion(raiseMark, v.Key[1:], v.TS, v.Peeked)
 		}
 	})
 	sstErr := c.addActivityInSSTs()
@@ -361,7 +372,7 @@ func (c *collector) addVersionsOfSST(f rocks.LevelFile, spans []plan.Span,
 	return c.store.InOrder(parts, func(part int, _ base.Then) error {
 		from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
 		return c.store.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-			activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.StartTS)
+			activities[from+i].addVersion(raiseMark, v.Key[1:], v.TS, v.Peeked)
 		})
 	})
 }

@@ -67,6 +67,7 @@ func (p *earlierPlan) doubt() *plan.Consistency {
 	case p.Consistency == nil && p.ToTS == 0:
 		return &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true}
 	case !p.Consistency.Verified():
+		p.Consistency.Partial = nil // the list is too long for the head of a report
 		return p.Consistency
 	}
 	return nil
