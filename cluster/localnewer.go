@@ -58,7 +58,7 @@ func (l *Local) writeNewer(ctx context.Context, q newerQuery, out io.Writer) (er
 	if err := w.sendRecordsUpTo(ctx, all.Upper); err != nil {
 		return err
 	}
-	return cmp.Or(w.out.endSpan(), w.out.Flush())
+	return cmp.Or(w.sendPrevious(), w.out.endSpan(), w.out.Flush())
 }
 
 // openRecentWrites opens the write column family without the SSTs that cannot have a wanted
@@ -93,8 +93,8 @@ type newerWriter struct {
 	// lastKey is the database key of the last version that was sent, and existed its Existed.
 	lastKey []byte
 	existed bool
-	// measured counts the bytes of values that were read for their size.
-	measured int64
+	// measured counts the values that were read for their size, and measuredBytes adds them up.
+	measured, measuredBytes int64
 }
 
 // sendRecordsUpTo sends the write records up to a database key, including that key.
@@ -141,8 +141,13 @@ func (w *newerWriter) send(key, record []byte, unapplied bool) error {
 	if isIndex && w.Rows {
 		return nil
 	}
-	if !w.Rows && !bytes.HasPrefix(w.lastKey, row) {
-		if w.existed, err = w.rowsAtT.Exists(row); err != nil {
+	if isNextRow := !bytes.HasPrefix(w.lastKey, row); isNextRow {
+		if w.Rows {
+			err = w.sendPrevious()
+		} else {
+			w.existed, err = w.rowsAtT.Exists(row)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -159,24 +164,58 @@ func (w *newerWriter) send(key, record []byte, unapplied bool) error {
 	if err != nil {
 		return err
 	}
-	if err := w.out.writeRow(&r); err != nil {
+	return w.encode(&NewerVersion{Row: r, RecordSize: int64(len(key) + len(record)),
+		ValueSize: valueSize, Existed: w.existed, unapplied: unapplied})
+}
+
+// sendPrevious ends the versions of the last row: see NewerOptions.Previous.
+func (w *newerWriter) sendPrevious() error {
+	row, _, hasSent := mvcc.SplitKey(w.lastKey)
+	if !w.Previous || !hasSent {
+		return nil
+	}
+	commit, record, err := w.rowsAtT.Find(row)
+	if commit == 0 && err == nil || base.IgnoreUnreadable(err) != nil {
+		return err
+	}
+	user, _ := mvcc.UserKey(row) // send has decoded it
+	r := Row{Key: user, CommitTS: commit, Deleted: record == nil}
+	if err != nil {
+		r = Row{Key: user, Err: err}
+	} else if record != nil {
+		var write mvcc.Write
+		if write, r.Err = mvcc.ParseWrite(record); r.Err == nil {
+			if err := w.values.fill(&r, write); err != nil {
+				return err
+			}
+		}
+	}
+	return w.encode(&NewerVersion{Row: r})
+}
+
+// encode writes a version to the stream.
+func (w *newerWriter) encode(v *NewerVersion) error {
+	if err := w.out.writeRow(&v.Row); err != nil {
 		return err
 	}
 	facts := w.out.AvailableBuffer()
-	for _, n := range [...]int{len(key) + len(record), int(valueSize), plan.Btoi(w.existed),
-		plan.Btoi(unapplied)} {
+	for _, n := range [...]int{int(v.RecordSize), int(v.ValueSize), plan.Btoi(v.Existed),
+		plan.Btoi(v.unapplied)} {
 		facts = binary.AppendUvarint(facts, uint64(n))
 	}
-	_, err = w.out.Write(facts)
+	_, err := w.out.Write(facts)
 	return err
 }
 
 // measureValue returns NewerVersion.ValueSize.
 func (w *newerWriter) measureValue(r Row, write mvcc.Write) (int64, error) {
-	if w.measured >= w.SizeLimit {
-		return w.SizeLimit, nil
+	if !write.NeedsDefault() {
+		return int64(len(write.ShortValue)), nil
+	}
+	if w.measuredBytes >= w.SizeLimit {
+		return w.measuredBytes / max(w.measured, 1), nil
 	}
 	err := w.values.fill(&r, write)
-	w.measured += int64(len(r.Value))
+	w.measured, w.measuredBytes = w.measured+1, w.measuredBytes+int64(len(r.Value))
 	return int64(len(r.Value)), err
 }

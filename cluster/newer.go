@@ -40,8 +40,11 @@ type NewerOptions struct {
 	OnlyPending bool
 	// Rows leaves out index entries, and sets Value instead of ValueSize and Existed.
 	Rows bool
-	// SizeLimit is how many bytes of values a store reads to set ValueSize. Once it has read them,
-	// each further value counts with SizeLimit.
+	// Previous needs Rows. After the versions of a key, it adds the one that the rewind restores,
+	// if there is any. Replicas that differ add several. If damage hides it, its CommitTS is 0.
+	Previous bool
+	// SizeLimit is how many bytes of long values a store reads to set ValueSize. Once it has read
+	// them, each further one counts with their mean size.
 	SizeLimit int64
 }
 
@@ -164,7 +167,7 @@ func (s *newerStream) advance() (bool, error) {
 	if kind == kindEnd {
 		return false, s.End()
 	}
-	var facts [4]uint64 // as newerWriter.send writes them
+	var facts [4]uint64 // as newerWriter.encode writes them
 	for i := range facts {
 		if facts[i], err = s.Number(); err != nil {
 			return false, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/price"
@@ -27,7 +28,7 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 	}
 	d.result.Loss = describeLoss(d.plan, d.reports, d.members, count)
 	p := d.plan
-	p.Price = d.result.Loss.Price()
+	p.Price, p.SchemaChanges = d.result.Loss.Price(), count.SchemaChanges
 	if c := p.Consistency; c != nil && c.Price != nil && c.TS == p.ToTS {
 		if count.Txns == nil { // only the planner has estimated the commits
 			p.Price.Commits = c.Price.Commits
@@ -42,11 +43,33 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 
 func (d *driver) priceOptions() price.Options {
 	wish := d.options.DeletedRows
-	o := price.Options{T: d.plan.ToTS, ListAll: wish.IsDemanded(), InTurn: d.options.Threads == 1}
-	if wish.File == "" { // the size decides about the file
-		o.SizeLimit = receipt.MaxBytes
+	o := price.Options{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
+	// A rehearsal writes no file, so an estimate is enough for a large rewind.
+	o.ListAll = wish.SavesAnyNumber(d.describeRewind()) && d.options.Rehearsal == nil
+	if wish.File != receipt.None {
+		o.SizeLimit = receipt.SampleBytes
 	}
 	return o
+}
+
+func (d *driver) describeRewind() receipt.Rewind {
+	newest := d.plan.Consistency.Newest
+	for _, m := range rewoundMembers(d.members) {
+		newest = max(newest, m.Preview.NewestCommitTS)
+	}
+	return receipt.Rewind{Period: newest.Time().Sub(d.plan.ToTS.Time()),
+		Encrypted: slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })}
+}
+
+// listSpaceNeeded returns the bytes that each store will write, by its path on its host. That host
+// can be this machine, even if ssh reaches it.
+func (d *driver) listSpaceNeeded() map[string]int64 {
+	needed := map[string]int64{}
+	for _, m := range rewoundMembers(d.members) {
+		path := strings.TrimPrefix(m.Store.Dir(), m.Store.Host()+":")
+		needed[path] = max(needed[path], m.Preview.SpaceNeeded)
+	}
+	return needed
 }
 
 // chooseReceipt decides whether the deleted rows are saved, and where.
@@ -55,17 +78,20 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 	for _, t := range count.Once.Tables {
 		lines -= t.IndexVersions
 	}
-	encrypted := slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })
-	if unsaved := d.options.DeletedRows.FindObstacle(count, lines, encrypted); unsaved != nil {
+	if unsaved := d.options.DeletedRows.FindObstacle(count, d.describeRewind()); unsaved != nil {
 		d.result.DeletedRows = unsaved
 		return nil
 	}
 	if count.Damage != nil {
 		return d.noteReceipt("", count.Damage)
 	}
+	content := receipt.Content{T: d.plan.ToTS, Schema: count.Schema, Reported: d.reports.Tables}
+	if o := d.plan.Consistency.Outage; o != nil {
+		content.Partial = o.Partial
+	}
 	write := func(w io.Writer) error {
 		return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
-			n, err := receipt.WriteLines(ctx, newer, count.Schema, d.reports.Tables, w)
+			n, err := content.WriteLines(ctx, newer, w)
 			if err == nil && n != lines {
 				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
 					lines, n)
@@ -73,7 +99,11 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 			return err
 		})
 	}
-	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS, Write: write}
+	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS, Write: write,
+		Size: receipt.EstimateSize(lines, count.RowBytes), Reserved: d.listSpaceNeeded()}
+	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
+		d.receipt.Write = func(io.Writer) error { return nil }
+	}
 	return d.noteReceipt(d.receipt.Choose())
 }
 

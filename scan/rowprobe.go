@@ -2,13 +2,14 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// RowProbe tells whether single rows exist at a time. It reads only the blocks of these rows, and
+// RowProbe looks up single rows at a time. It reads only the blocks of these rows, and
 // ignores locks. It is fastest if the keys ascend.
 type RowProbe struct {
 	store  *Store
@@ -21,22 +22,39 @@ func (s *Store) NewRowProbe(at mvcc.TS) *RowProbe { return &RowProbe{store: s, a
 
 // Exists tells whether a reader finds a row. row is its database key without a timestamp. A row
 // that damage hides does not exist.
-func (p *RowProbe) Exists(row []byte) (_ bool, err error) {
-	first := mvcc.AppendTS(bytes.Clone(row), p.at)
+func (p *RowProbe) Exists(row []byte) (bool, error) {
+	_, record, err := p.Find(row)
+	return record != nil, base.IgnoreUnreadable(err)
+}
+
+// Find returns the version that a reader finds for a row. commit is 0 if there is none. record is
+// nil unless it is a Put, and is valid until the next call. If damage may hide another version,
+// base.Unreadable is true for the error.
+func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
+	first, writes := mvcc.AppendTS(bytes.Clone(row), p.at), p.store.DB.CF(CFWrite)
 	if p.writes == nil {
-		if p.writes, err = p.store.DB.CF(CFWrite).NewStream(nil, nil, nil); err != nil {
-			return false, base.IgnoreUnreadable(err)
+		if p.writes, err = writes.NewStream(nil, nil, nil); err != nil {
+			return 0, nil, err
 		}
 	}
 	reading := mvcc.Reading{T: p.at}
 	for ok := p.writes.Jump(first); ok && bytes.HasPrefix(p.writes.User(), row); {
 		var write mvcc.Peeked
-		if write.Read(p.writes.Value()) == nil {
+		if readErr := write.Read(p.writes.Value()); readErr == nil {
 			reading.See(write)
+		} else {
+			err = base.Corruptf(p.store.Layout.KVDir, 0, "%v", readErr)
 		}
 		ok = !reading.Ended && p.writes.Next()
 	}
-	return reading.Found, base.IgnoreUnreadable(p.writes.Err())
+	if reading.Ended {
+		_, commit, _ = mvcc.SplitKey(p.writes.User())
+	}
+	if reading.Found {
+		record = p.writes.Value()
+	}
+	last := mvcc.AppendTS(bytes.Clone(row), commit)
+	return commit, record, cmp.Or(p.writes.Err(), err, writes.GapIn(first, last))
 }
 
 // Close closes the SSTs.

@@ -22,7 +22,8 @@ import (
 )
 
 // MaxListed is the number of write records after T up to which the versions are listed one by one.
-// A larger rewind does not read its SSTs a second time, and its price is an estimate.
+// Unless its rows are saved, a larger rewind does not read its SSTs a second time, and its price is
+// an estimate.
 const MaxListed = 100_000
 
 // An estimate ignores the locks if there is at most one for every fewLocks records.
@@ -38,10 +39,12 @@ type Count struct {
 	DropsEntries bool
 	// Exact is false if these numbers are estimates.
 	Exact bool
-	// RowBytes is the size of the keys and values of rows, if it is below Options.SizeLimit.
+	// RowBytes estimates the size of the keys and values of the listed rows.
 	RowBytes int64
 	// Schema defines the tables of the versions, as far as it is known.
 	Schema Schema `json:"-"`
+	// SchemaChanges are those that the rewind reverts.
+	SchemaChanges []plan.SchemaChange `json:"-"`
 	// Damage is the error that has kept the versions from being listed.
 	Damage error `json:"-"`
 }
@@ -70,7 +73,7 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 	case o.ListAll || max(records.Once.VersionsRemoved, perStore) <= MaxListed:
 		c.All, c.Once, c.Txns = keptBy(&records.All), keptBy(&records.Once), new(txn.Sample)
 		query.OnlyPending = records.All.VersionsRemoved == 0 // the SSTs have nothing to list
-	case !records.DropsEntries &&
+	case !records.DropsEntries && !changesMeta(&records.All) &&
 		records.Once.LocksRemoved*fewLocks <= records.Once.VersionsRemoved:
 		return &records, nil
 	default:
@@ -83,6 +86,12 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 		if err := newer.Each(ctx, query, c.add); err != nil {
 			return err
 		}
+		if changesMeta(&c.All) {
+			c.SchemaChanges, err = findSchemaChanges(ctx, newer, o.T)
+			if base.IgnoreUnreadable(err) != nil {
+				return err
+			}
+		}
 		c.Schema, err = readSchema(ctx, newer, o.T, c.tables)
 		return err
 	})
@@ -92,6 +101,16 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 		return &records, nil
 	}
 	return &c.Count, err
+}
+
+// changesMeta tells whether a rewind deletes versions of TiDB's schema, or of its counters.
+func changesMeta(t *rewrite.Tally) bool {
+	for _, table := range t.Tables {
+		if table.Name == mvcc.KeyMeta {
+			return true
+		}
+	}
+	return false
 }
 
 // ErrViewChanged means that a store still shows log entries that Read has applied in memory. The

@@ -75,6 +75,10 @@ type File struct {
 	T mvcc.TS
 	// Write writes the content. It can be called several times.
 	Write func(io.Writer) error
+	// Size is the result of EstimateSize. Reserved has the bytes that the repair will write, by the
+	// path of each store.
+	Size     int64
+	Reserved map[string]int64
 
 	sum []byte // of the content; nil until it has been written once
 }
@@ -91,7 +95,10 @@ func (f *File) Save() (path string, err error) {
 			_ = f.FS.Remove(path + base.OutputSuffix)
 			return base.SyncDir(f.FS, f.FS.PathDir(path))
 		}
-		if err := base.WriteNewOutput(f.FS, progress.Unrefused(f.FS), path, f.writeTo); err != nil {
+		write := func(w io.Writer) error {
+			return f.writeTo(&spaceGuard{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
+		}
+		if err := base.WriteNewOutput(f.FS, progress.Unrefused(f.FS), path, write); err != nil {
 			return err
 		}
 		if same, err := f.isIn(path); err != nil || same {
@@ -136,7 +143,7 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 	for number := 2; ; number++ {
 		st, err := f.FS.Stat(path)
 		if errors.Is(err, os.ErrNotExist) {
-			return path, false, nil
+			return path, false, f.checkSpace(dir, f.Size)
 		} else if err != nil {
 			return "", false, base.IO("stat", path, err)
 		}

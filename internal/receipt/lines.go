@@ -2,6 +2,8 @@ package receipt
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -33,43 +35,97 @@ type line struct {
 	Value *string `json:"value,omitempty"`
 	// Unreadable replaces Row and Value if damage has taken the value from all replicas.
 	Unreadable bool `json:"unreadable,omitempty"`
+
+	// These are the same for the previous version. Before is null if the row did not exist.
+	Before           *rowjson.Row `json:"before,omitempty"`
+	BeforeValue      *string      `json:"before_value,omitempty"`
+	BeforeUnreadable bool         `json:"before_unreadable,omitempty"`
+
+	// Handle repeats that of KeyDecoded as a string, because readers of JSON round large numbers.
+	Handle *int64 `json:"handle,omitempty,string"`
+	// Partial: the transaction is known to have more keys than the surviving stores have.
+	Partial bool `json:"partial,omitempty"`
 }
 
-// WriteLines writes the versions of rows, and returns their number. As in the price, reported names
-// the tables that the schema lacks: only a replica that lags may still know them.
-func WriteLines(ctx context.Context, newer cluster.Newer, schema price.Schema,
-	reported map[int64]plan.TableName, w io.Writer) (n int64, err error) {
+// Content describes the lines of one rewind.
+type Content struct {
+	T      mvcc.TS
+	Schema price.Schema
+	// Reported names the tables that Schema is missing: only a replica that lags may know them.
+	Reported map[int64]plan.TableName
+	// Partial has the start_ts of the transactions that are known to be partially committed.
+	Partial map[mvcc.TS]bool
+}
+
+// WriteLines writes the versions of rows, and returns their number.
+func (c Content) WriteLines(ctx context.Context, newer cluster.Newer, w io.Writer) (int64, error) {
 	out := bufio.NewWriterSize(w, 64<<10)
-	lines := json.NewEncoder(out)
-	d := describer{schema, reported, map[*tidb.TableInfo]*tidb.Rows{}}
-	err = newer.Each(ctx, cluster.NewerOptions{Rows: true}, func(v *cluster.NewerVersion) error {
-		n++
-		return base.IO("write", "the deleted rows", lines.Encode(d.describe(&v.Row)))
-	})
-	if err != nil {
-		return n, err
+	lw := &lineWriter{Content: c, out: json.NewEncoder(out), current: decoders{},
+		previous: decoders{}}
+	query := cluster.NewerOptions{Rows: true, Previous: true}
+	if err := newer.Each(ctx, query, lw.add); err != nil {
+		return lw.lines, err
 	}
-	return n, base.IO("write", "the deleted rows", out.Flush())
+	err := cmp.Or(lw.writeHeld(nil), base.IO("write", "the deleted rows", out.Flush()))
+	return lw.lines, err
 }
 
-// describer turns versions into lines.
-type describer struct {
-	schema   price.Schema
-	reported map[int64]plan.TableName
-	decoders map[*tidb.TableInfo]*tidb.Rows
+// lineWriter turns versions into lines. They come by key, the newest first. So it holds each one
+// until the next shows what the row was before.
+type lineWriter struct {
+	Content
+	out   *json.Encoder
+	lines int64
+	held  cluster.Row // none if its CommitTS is 0
+	// A decoder reuses its memory, so the two rows of a line need one each.
+	current, previous decoders
 }
 
-// describe returns the line of a version. It is valid until the next call.
-func (d describer) describe(v *cluster.Row) line {
+func (w *lineWriter) add(v *cluster.NewerVersion) error {
+	if err := w.writeHeld(&v.Row); err != nil || v.CommitTS <= w.T {
+		return err
+	}
+	key, value := append(w.held.Key[:0], v.Key...), append(w.held.Value[:0], v.Value...)
+	w.held = v.Row
+	w.held.Key, w.held.Value = key, value
+	return nil
+}
+
+// writeHeld writes the line of the held version, if there is one. next is nil at the end.
+func (w *lineWriter) writeHeld(next *cluster.Row) error {
+	v := &w.held
+	if v.CommitTS == 0 {
+		return nil
+	}
+	table := w.Schema.At(v.Key, v.CommitTS)
+	l := w.describe(v, table)
+	switch {
+	case next == nil || next.Deleted || !bytes.Equal(next.Key, v.Key):
+		l.Before = new(rowjson.Row)
+	case next.Err != nil:
+		l.BeforeUnreadable = true
+	default:
+		l.BeforeValue = new(text.Hex(next.Value))
+		if row := w.previous.decode(table, next); row != nil {
+			l.Before = &row
+		}
+	}
+	w.lines++
+	v.CommitTS = 0
+	return base.IO("write", "the deleted rows", w.out.Encode(&l))
+}
+
+// describe returns the line of a version, without the previous row. table may be nil.
+func (w *lineWriter) describe(v *cluster.Row, table *price.Definition) line {
 	key := mvcc.DescribeUserKey(v.Key)
 	l := line{CommitTS: v.CommitTS, CommitTime: v.CommitTS.RFC3339(), Transaction: v.StartTS,
-		Table: key.Space(), Change: "put", Key: text.Hex(v.Key), KeyDecoded: key}
-	table := d.schema.At(v.Key, v.CommitTS)
+		Table: key.Space(), Change: "put", Key: text.Hex(v.Key), KeyDecoded: key,
+		Handle: key.Handle, Partial: w.Partial[v.StartTS]}
 	var name plan.TableName
 	if table != nil {
 		name = table.TableName
 	} else if key.KeyspaceID == nil {
-		name = d.reported[key.TableID]
+		name = w.Reported[key.TableID]
 	}
 	if name.Name != "" {
 		l.Table, l.Partition = name.DB+"."+name.Name, name.Partition
@@ -80,20 +136,24 @@ func (d describer) describe(v *cluster.Row) line {
 	case v.Err != nil:
 		l.Unreadable = true
 	default:
-		l.Value = new(text.Hex(v.Value))
-		if table != nil && key.Kind == mvcc.KeyRow {
-			l.Row = d.decodeRow(table.Info, v)
-		}
+		l.Value, l.Row = new(text.Hex(v.Value)), w.current.decode(table, v)
 	}
 	return l
 }
 
-// decodeRow returns the columns of a row by name; nil if the row does not fit its table.
-func (d describer) decodeRow(table *tidb.TableInfo, v *cluster.Row) rowjson.Row {
-	if d.decoders[table] == nil {
-		d.decoders[table] = tidb.NewRows(table)
+// decoders has a decoder of rows for each definition of a table.
+type decoders map[*tidb.TableInfo]*tidb.Rows
+
+// decode returns the columns of a row by name, which are valid until the next call. It returns nil
+// if table is nil, or if the version is no row of that table.
+func (d decoders) decode(table *price.Definition, v *cluster.Row) rowjson.Row {
+	if table == nil || mvcc.DescribeUserKey(v.Key).Kind != mvcc.KeyRow {
+		return nil
 	}
-	rows := d.decoders[table]
+	if d[table.Info] == nil {
+		d[table.Info] = tidb.NewRows(table.Info)
+	}
+	rows := d[table.Info]
 	values, err := rows.Decode(v.Key, v.Value)
 	if err != nil {
 		return nil

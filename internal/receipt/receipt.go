@@ -3,6 +3,7 @@
 //
 //	receipt.go  whether there is a file, and what the screens say of it
 //	file.go     where the file may be, and how it is written
+//	space.go    how much of the disk it may take
 //	lines.go    its content
 package receipt
 
@@ -10,6 +11,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -20,9 +22,9 @@ import (
 // None is the value of --deleted-rows that asks for no file.
 const None = "none"
 
-// MaxBytes is the size of keys and values up to which a rewind saves its rows unasked. The other
-// limit is price.MaxListed.
-const MaxBytes = 32 << 20
+// MaxPeriod is the longest rewind that saves any number of rows unasked. A longer one does so up to
+// price.MaxListed.
+const MaxPeriod = 10 * time.Minute
 
 // Options say where a receipt may be. The zero value saves none, for a command without receipts.
 type Options struct {
@@ -67,9 +69,19 @@ const (
 // Failure returns the receipt of a file that could not be made.
 func Failure(err error) *Receipt { return &Receipt{NotSaved: Failed, Error: err.Error()} }
 
-// FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one. lines is
-// the number of its versions without index entries.
-func (o Options) FindObstacle(c *price.Count, lines int64, encrypted bool) *Receipt {
+// Rewind has the facts that decide whether a rewind gets a file.
+type Rewind struct {
+	Period    time.Duration // from T to the newest commit
+	Encrypted bool          // any of the stores
+}
+
+// SavesAnyNumber tells whether the rewind gets a file, however many rows it deletes.
+func (o Options) SavesAnyNumber(r Rewind) bool {
+	return o.IsDemanded() || o.FS != nil && o.File == "" && !r.Encrypted && r.Period <= MaxPeriod
+}
+
+// FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one.
+func (o Options) FindObstacle(c *price.Count, r Rewind) *Receipt {
 	switch {
 	case o.FS == nil:
 		return &Receipt{NotSaved: ByPlan}
@@ -79,9 +91,9 @@ func (o Options) FindObstacle(c *price.Count, lines int64, encrypted bool) *Rece
 		return nil
 	case c.Damage != nil:
 		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
-	case encrypted: // the file is not
+	case r.Encrypted: // the file is not
 		return &Receipt{NotSaved: Encrypted}
-	case c.Txns == nil || lines > price.MaxListed || c.RowBytes > MaxBytes:
+	case c.Txns == nil && !o.SavesAnyNumber(r):
 		return &Receipt{NotSaved: TooLarge}
 	}
 	return nil
@@ -117,8 +129,8 @@ func (r *Receipt) Why() string {
 	case Encrypted:
 		return "the stores are encrypted, and the file would not be"
 	case TooLarge:
-		return fmt.Sprintf("the rewind deletes more than %s records or %d MiB",
-			text.Number(price.MaxListed), MaxBytes>>20)
+		return fmt.Sprintf("the rewind deletes more than %.0f minutes and %s records",
+			MaxPeriod.Minutes(), text.Number(price.MaxListed))
 	case Continued:
 		return "the first run of this repair wrote no file"
 	}

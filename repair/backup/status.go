@@ -34,6 +34,8 @@ type Backup struct {
 	ToTS   mvcc.TS `json:"to_ts,omitempty"`
 	ToTime string  `json:"to_time,omitempty"`
 	Path   string  `json:"path"`
+	// DeletedRows is the deleted-rows file of the rewind, on the control host. An undo voids it.
+	DeletedRows string `json:"deleted_rows_file,omitempty"`
 	// SavedFiles and SavedBytes count the files in the backup. They are hard links: they take space
 	// only after TiKV has deleted its own files.
 	SavedFiles int    `json:"saved_files"`
@@ -161,6 +163,7 @@ func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 		j.Places, j.PDs = record.Preview.Dirs, record.Preview.PDDirs
 	}
 	if clusterPlan := planOf(t); clusterPlan != nil {
+		b.DeletedRows = clusterPlan.DeletedRows
 		j.Plan = decisionsOf(clusterPlan)
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
 			record.Force))))
