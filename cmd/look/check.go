@@ -97,7 +97,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	a.SpellSteps(v.Next.Steps)
 	out := c.describe(v)
 	out.addToPage(a.Page)
-	if len(out.Choices) > 1 {
+	if len(out.Choices) > 1 && !out.OnlineRecovery {
 		a.Page.Offer(a.Spell(v.Next.Text))
 	}
 	if err := a.OutputDoc(out, c.doc(v)); err != nil {

@@ -45,7 +45,9 @@ type checkOutput struct {
 	State *backup.State `json:"cluster_state,omitempty"`
 	// Choices are the ways to run recover, if the cluster needs it. The advised one is the last.
 	Choices []choice.JSON `json:"choices,omitempty"`
-	// Steps are for people, if a server cannot start although no store needs a repair.
+	// OnlineRecovery: PD's online recovery is recommended, and Choices are only the fallback.
+	OnlineRecovery bool `json:"online_recovery,omitempty"`
+	// Steps are for people: those of the online recovery, or those that let intact stores start.
 	Steps []restart.Step `json:"steps,omitempty"`
 	// failures has the directories that could not be checked (Failed), and the first such error.
 	failures
@@ -54,7 +56,7 @@ type checkOutput struct {
 // describe returns a verdict in the form of --json.
 func (c *checkRun) describe(v *verdict.Verdict) *checkOutput {
 	out := &checkOutput{Stores: []checkedStore{}, failures: c.failures, Choices: v.Next.Choices,
-		Steps: v.Next.Steps}
+		Steps: v.Next.Steps, OnlineRecovery: v.Next.Kind == verdict.RecoverOnline}
 	worst := func(sorted []problem.Problem) string {
 		if len(sorted) == 0 {
 			return ""

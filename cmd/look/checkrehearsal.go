@@ -32,9 +32,7 @@ func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
 	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
 	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
 	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
-	if args.PD != nil {
-		o.PD = []*plan.PDReport{report.FromPD(args.PD, r.Version)}
-	}
+	o.PD = r.reportPD(args)
 	out.Err = r.tryOn(args.Dirs, func(stores []ask.Store) error {
 		res, err := repair.Cluster(r.ctx, stores, o)
 		if res != nil && res.DoneBefore { // the driver then makes no plan
@@ -43,6 +41,26 @@ func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
 		return err
 	})
 	return out
+}
+
+func (r rehearser) Survey(args verdict.RecoverArgs) *plan.Plan {
+	o := r.newOptions(agent.CommandRecover, new(choice.Rehearsal), nil).Plan
+	o.FailedStores, o.Running, o.MayOutline = args.FailedStores, r.run.HasRunningStore(), true
+	stores := r.AtAll(r.TryReach(args.Dirs))
+	defer closeLocal(stores)
+	defer askCloseReporter.Try(r.ctx, stores, ask.None{})
+	p, err := repair.Survey(reportsOf(r.ctx, stores), r.reportPD(args), o)
+	if err != nil {
+		r.Log.Info("cannot tell whether a rewind is needed: " + err.Error())
+	}
+	return p
+}
+
+func (r rehearser) reportPD(args verdict.RecoverArgs) []*plan.PDReport {
+	if args.PD == nil {
+		return nil
+	}
+	return []*plan.PDReport{report.FromPD(args.PD, r.Version)}
 }
 
 func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {

@@ -69,6 +69,12 @@ func init() {
 
 var askReport = ask.NewOutput("read/report", ask.Writes((*reporter).report))
 
+// askCloseReporter frees a store for other steps, also on another host.
+var askCloseReporter = ask.New("read/close-report",
+	func(r *reporter, _ context.Context, none ask.None) (ask.None, error) {
+		return none, r.close()
+	})
+
 // report writes the report of the store to w. The store stays open for further calls.
 func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
 	if r.s == nil {
@@ -96,8 +102,12 @@ func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consiste
 	}
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
-	return repair.FindConsistent(func(o report.Options, w io.Writer) error {
+	return repair.FindConsistent(reportsOf(ctx, stores))
+}
+
+func reportsOf(ctx context.Context, stores []ask.Store) repair.Reports {
+	return func(o report.Options, w io.Writer) error {
 		_, err := askReport.All(ctx, stores, o, w)
 		return err
-	})
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -62,6 +63,8 @@ func checked30(change func(r *check.CheckResult)) *checkRun {
 type tooLong struct{ verdict.Rehearser }
 
 func (tooLong) Recover(verdict.RecoverArgs) choice.Rehearsal { return choice.UnknownOutcome() }
+
+func (tooLong) Survey(verdict.RecoverArgs) *plan.Plan { return nil }
 
 func decidedDoc(t *testing.T, c *checkRun) *console.Doc {
 	v, err := verdict.Decide(c.Facts, tooLong{})

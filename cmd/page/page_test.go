@@ -157,7 +157,7 @@ func TestPageOfLostStores(t *testing.T) {
 		t.Errorf("the page loads something: %s", m)
 	}
 	for _, want := range []string{"Dry run, nothing was written; the last writes may be lost",
-		"<code>tikv-repair recover --failed-stores 1,5,9 /data/tikv-4 /data/tikv-8</code>"} {
+		"not the recommended choice", " --to-ts consistent</code>", "are in no file"} {
 		if !strings.Contains(html, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -174,6 +175,9 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 		}
 	}
 	made := p.plan
+	if loss := choice.DescribeUnseenLoss(made.Verdict()); loss != "" {
+		add("Not counted", loss)
+	}
 	if rewound := preview.Rewound(made, p.loss); rewound != "" {
 		add("Deleted", sentence(rewound))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -314,11 +315,10 @@ func (v *view) setVerdict(p *Page, failed error) {
 		}
 	}
 	v.Verdict = sentence(strings.Trim(did+"; "+reservation, "; "))
-	// Choose the next step. A rewind that cures torn transactions comes before all others.
-	if txns != nil && txns.State == plan.TxnsTorn && consistent.Cures(p.plan) {
-		v.Next = advice.Say("For whole transactions, at the price of %s: %s",
-			consistent.Price(txns),
-			console.WithT(p.Args, console.Consistent))
+	// Choose the next step. The recommended choice comes first, if the plan is still a preview, or
+	// leaves transactions torn.
+	if next := p.adviseOtherChoice(dry); next != nil {
+		v.Next = next
 		return
 	}
 	if idle {
@@ -373,4 +373,22 @@ func outcome(r *plan.RegionPlan) state {
 		return outdated
 	}
 	return repaired
+}
+
+// adviseOtherChoice returns the recommended command; nil if the plan needs no such advice.
+func (p *Page) adviseOtherChoice(isPreview bool) advice.Text {
+	if p.plan == nil {
+		return nil
+	}
+	best, differs := choice.RecommendInstead(p.plan)
+	if !differs {
+		return nil
+	}
+	txns := p.plan.Verdict()
+	curesTears := txns.Torn > 0 && best.Kind == choice.Consistent && consistent.Cures(p.plan)
+	if !curesTears && (!isPreview || p.Command != "recover") {
+		return nil
+	}
+	return advice.Say("This is not the recommended choice. %s. Instead: %s",
+		best.Reason.Explain(txns.Outage), console.WithT(p.Args, best.ToTS()))
 }

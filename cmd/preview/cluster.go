@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -64,6 +65,9 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		if sum.Loss != nil && sum.Loss.Limits != nil {
 			evidence.Locks(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
+		if !s.showsOnlyRefusal() {
+			s.addRecommendation(&s.Doc, p)
+		}
 		s.addErrors(problems.blocking)
 		s.addPlanSummary(sum)
 	})
@@ -81,7 +85,7 @@ func (s *screen) explainT(p *plan.Plan) {
 	if lag.Torn > 0 {
 		d.Line("Without the rewind, at least %s torn.",
 			text.Count(lag.Torn, "transaction is", "transactions are"))
-	} else if s.WithT != nil {
+	} else if _, differs := choice.RecommendInstead(p); !differs && s.WithT != nil {
 		d.Line("No torn transaction was found. The rewind guards against an unseen one.")
 		const noRewind = ""
 		d.Verbose().Line("To keep all commits, at that risk:")
@@ -146,6 +150,9 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	}, func(d *console.Doc, rest []string) {
 		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
 	})
+	if r := p.AfterRepair; r != nil && r.Quick && len(p.FailedStores) > 0 {
+		d.Item(console.Warning, "--quick has not read all SSTs. %s", choice.QuickRisk)
+	}
 	// The short checks that have passed share one line.
 	var ok []string
 	// Alone means that the plan rewinds one store without the rest of its cluster.
@@ -182,6 +189,9 @@ func addChoiceOfT(d *console.Doc, p *plan.Plan) {
 	case rewinds && c != nil && c.Step != nil: // the planner has moved T before a DDL job
 		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
 			"replica shows a lag", c.Step.Job, text.Between(c.Step.To, c.Step.From))
+	case rewinds && c != nil && c.Silent.Regions > 0:
+		d.Item(console.Warning,
+			"T is before the recent signs of lag, but not before the older ones")
 	case rewinds:
 		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
 	case p.Final:

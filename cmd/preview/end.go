@@ -53,6 +53,7 @@ func givesUpRows(res *agent.Result) bool {
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.addTxnVerdict(d, p, " before TiKV starts")
+	r.addDiff(d, p)
 	addCheckSQL(d, p)
 	addJobSteps(d, p)
 	addCounterSteps(d, p.Counters)
@@ -65,6 +66,9 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	d := new(console.Doc)
 	if r.Quiet || !shown {
 		r.addTxnVerdict(d, p, "")
+	}
+	if r.Quiet && shown {
+		r.addRecommendation(d, p)
 	}
 	addCounterSteps(d, p.Counters)
 	return d
@@ -108,6 +112,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	addDone(d, isVerified(p), res.Seconds, what)
 	addCoverage(d, res)
 	var loss console.Doc
+	addUnseenLoss(&loss, p)
 	// Repeat the losses of the preview in their shortest form, without the unlikely ones.
 	const tablesPerLine = 1
 	addFacts(&loss, slices.DeleteFunc(Losses(p, tablesPerLine), func(f Fact) bool {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/internal/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -106,15 +107,25 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, saved *receipt.R
 		verdict = ": not checked yet"
 	}
 	// The versions that a rewind deletes come first. Other losses then get their own section.
+	hasUnseenLoss := scope == "" && choice.DescribeUnseenLoss(p.Verdict()) != ""
 	switch {
+	case rewound != "" && hasUnseenLoss:
+		section = s.Section("Data loss: all commits after T, at least %s of work",
+			text.Between(p.ToTS, max(p.ToTS, p.Verdict().Outage.WorkedUntil)))
 	case rewound != "":
 		section = s.Section("Data loss%s: %s", scope, rewound)
-	case len(facts) > 0:
+	case len(facts) > 0, hasUnseenLoss:
 		section = s.Section("Data loss%s", verdict)
 	case p.ToTS != 0:
 		section = s.Section("Data loss%s: none; no version is newer than T", scope)
 	default:
 		section = s.Section("Data loss: none")
+	}
+	if hasUnseenLoss {
+		addUnseenLoss(section, p)
+		if rewound != "" {
+			section.Line("The rewind deletes the others: %s", rewound)
+		}
 	}
 	if rewindLoss != nil && rewound != "" {
 		s.addRewoundVersions(section, rewindLoss)
@@ -122,7 +133,7 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, saved *receipt.R
 	if !s.showsOnlyRefusal() {
 		addReceipt(section, p, saved, "add --deleted-rows FILE")
 	}
-	s.addJobsTakenBack(section, p.JobsTakenBack)
+	s.addJobsTakenBack(section, p)
 	if rewound != "" && len(facts) > 0 {
 		section = s.Section("Other data loss%s", verdict)
 	}
@@ -133,12 +144,22 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, saved *receipt.R
 	// open, or if GC may have deleted rows of any table.
 	mayClaim := len(facts) > 0 && !hasOpenChecks && !mayBeCollected(p)
 	if losses := p.Loss(); mayClaim && losses != nil && losses.CompleteTables > 0 {
-		s.ifRoomy(section).Field("none", "%s proven complete",
-			text.Count(losses.CompleteTables, "table is", "tables are"))
+		claim := text.Count(losses.CompleteTables, "table is", "tables are") + " proven complete"
+		if p.ToTS != 0 {
+			claim += " up to T"
+		}
+		s.ifRoomy(section).Field("none", "%s", claim)
 	}
 	s.Gap()
 	const inPreview = ""
 	s.addTxnVerdict(&s.Doc, p, inPreview)
+}
+
+// addUnseenLoss warns of the commits that only lost stores had, if there can be any.
+func addUnseenLoss(d *console.Doc, p *plan.Plan) {
+	if loss := choice.DescribeUnseenLoss(p.Verdict()); loss != "" {
+		d.Line("%s.", loss)
+	}
 }
 
 func addFacts(d *console.Doc, all []Fact) {

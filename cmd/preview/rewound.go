@@ -108,14 +108,9 @@ func countRows(c *repair.Counts, keys, indexEntries int64) string {
 
 // addJobsTakenBack names the DDL and the imports that a rewind takes back. Statements that have
 // deleted data come first: their tables return.
-func (s *screen) addJobsTakenBack(d *console.Doc, jobs []tidb.Job) {
+func (s *screen) addJobsTakenBack(d *console.Doc, p *plan.Plan) {
 	var deleting, others []string
-	for _, j := range jobs {
-		statement := cmp.Or(j.Action, "DDL")
-		if j.Kind == tidb.JobImport {
-			statement = "IMPORT INTO"
-		}
-		statement = strings.TrimSpace(statement + " " + j.Table)
+	for _, statement := range listReverted(p) {
 		if strings.HasPrefix(statement, "DROP") || strings.HasPrefix(statement, "TRUNCATE") {
 			deleting = append(deleting, statement)
 		} else {
@@ -126,6 +121,34 @@ func (s *screen) addJobsTakenBack(d *console.Doc, jobs []tidb.Job) {
 		d.Brief().Line("Taken back: %s", joinFirst(all, s.listLimit+3))
 		d.Verbose().Line("Taken back: %s", joinFirst(all, verboseLimit))
 	}
+}
+
+// listReverted returns the jobs that a plan reverts, and the schema changes that no job explains.
+func listReverted(p *plan.Plan) (statements []string) {
+	// Each job explains one change of its kind. A TRUNCATE gives its table a new id.
+	explained := map[plan.SchemaChange]int{}
+	for _, j := range p.JobsTakenBack {
+		action := cmp.Or(j.Action, "DDL")
+		if j.Kind == tidb.JobImport {
+			action = "IMPORT INTO"
+		}
+		statements = append(statements, strings.TrimSpace(action+" "+j.Table))
+		effects := []string{action, plan.OtherAlteration}
+		if action == "TRUNCATE TABLE" {
+			effects = []string{"DROP TABLE", "CREATE TABLE"}
+		}
+		for _, effect := range effects {
+			explained[plan.SchemaChange{Action: effect, Table: j.Table}]++
+		}
+	}
+	for _, c := range p.SchemaChanges {
+		kind := plan.SchemaChange{Action: c.Action, Table: c.Table}
+		if explained[kind]--; explained[kind] < 0 {
+			statements = append(statements,
+				strings.TrimSuffix(c.Action+" "+c.Table+"."+c.Name, "."))
+		}
+	}
+	return statements
 }
 
 // logicalCounts returns the loss as a client sees it, not once for each replica; nil without l.

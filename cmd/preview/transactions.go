@@ -6,9 +6,11 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
@@ -37,25 +39,18 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	for _, sentence := range verdict[1:] {
 		d.Line("%s", sentence)
 	}
+	addPartial(d, c.Partial)
 	// Offer the rewind if it gives a better result. If nothing speaks against the transactions, but
 	// they are not verified, offer a way to be sure.
-	if consistent.Cures(p) && r.Consistent != nil {
-		what := "whole transactions"
-		if c.Incomplete.Regions > 0 {
-			what += " in the rows that are left"
-		}
-		// After a repair that leaves a proven tear, the rewind is the next step.
-		if isNextStep := when != "" && c.Torn > 0; !isNextStep && r.leavesChoicesToCheck() {
-			d.Brief().Line("For %s, repeat with --to-ts consistent%s.", what, when)
-			d = d.Verbose()
-		}
-		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
-		d.Command("%s", r.Consistent)
-		r.announceRefusals(d, c)
+	if consistent.Cures(p) && !c.Outage.IsTooLate(c.TS) && r.Consistent != nil {
+		r.offerConsistent(d, p, when)
 	} else if c.SilentSince != 0 {
-		d.Line("That is usual after a batch, or a killed client. You can go on, and check these " +
-			"tables later.")
-		if r.leavesChoicesToCheck() && when == "" {
+		cause := "a batch, or a killed client"
+		if c.Outage.IsPartial() {
+			cause = "a lost quorum"
+		}
+		d.Line("That is usual after %s. You can go on, and check these tables later.", cause)
+		if r.leavesChoicesToCheck() && when == "" && !c.Outage.IsPartial() {
 			d.Brief().Line("If their writes went on, choose the earlier T of check or --verbose.")
 		}
 		d = r.placeOfOffers(d)
@@ -64,6 +59,66 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
 		r.offerProof(d, p, when)
+	}
+}
+
+// addPartial names the first partially committed transactions, as far as the screen has room.
+func addPartial(d *console.Doc, all []plan.PartialTxn) {
+	const most = 3
+	for i, t := range all[:min(len(all), most)] {
+		d.IfRoom(i).Line("transaction %s", choice.DescribePartial(t))
+	}
+	if len(all) > 1 {
+		d.Line("--json lists all %s.", text.Number(len(all)))
+	}
+}
+
+// offerConsistent offers --to-ts consistent. Unless that is recommended, the offer needs --verbose.
+func (r Run) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
+	c, gain := p.Verdict(), "whole transactions"
+	switch {
+	case c.Silent.Regions > 0: // these signs of lag are older than that recovery point
+		gain = "fewer partial transactions"
+	case c.Incomplete.Regions > 0:
+		gain += " in the rows that are left"
+	}
+	switch {
+	case c.Outage != nil && choice.Recommend(c.Outage).Kind != choice.Consistent:
+		d = d.Verbose()
+	case !r.leavesChoicesToCheck(), when != "" && c.Torn > 0: // the rewind is the next step
+	case when == "" && r.WithT != nil: // addRecommendation prints the command
+		d = d.Verbose()
+	default:
+		d.Brief().Line("For %s, repeat with --to-ts consistent%s.", gain, when)
+		d = d.Verbose()
+	}
+	d.Line("For %s, return to %s%s. That deletes %s:", gain, c.Time, when, consistent.Price(c))
+	d.Command("%s", r.Consistent)
+	r.announceRefusals(d, c)
+}
+
+// addRecommendation prints the recommended command, if the plan is another choice.
+func (r Run) addRecommendation(d *console.Doc, p *plan.Plan) {
+	best, differs := choice.RecommendInstead(p)
+	if !differs || r.WithT == nil {
+		return
+	}
+	c, caption := p.Verdict(), "Rewind, unless that preview warns of another loss"
+	if best.Kind == choice.KeepAll {
+		caption = "Keep all commits"
+	}
+	d.Gap()
+	d.Verdict(console.Warning, "This is not the recommended choice. %s. %s:",
+		best.Reason.Explain(c.Outage), caption)
+	d.Command("%s", r.WithT(best.ToTS()))
+}
+
+// addDiff prints the command that shows the commits which may be partial.
+func (r Run) addDiff(d *console.Doc, p *plan.Plan) {
+	if flags := choice.DiffFlags(p); flags != nil && r.Diff != nil {
+		d = d.Indent()
+		d.Line("%s, before TiKV starts:", choice.DiffCaption)
+		d.Command("%s", r.Diff(flags))
 	}
 }
 
@@ -132,7 +187,7 @@ func addCheckSQL(d *console.Doc, p *plan.Plan) {
 	}
 	all := p.Consistency.CheckSQL
 	d = d.Indent()
-	d.Line("When TiDB runs, compare their rows and indexes:")
+	d.Line("When TiDB runs, check these tables, and %s", restart.IfCheckFails)
 	d = d.Indent()
 	d.Verbatim(strings.Join(all[:min(most, len(all))], "\n"))
 	if len(all) > most {

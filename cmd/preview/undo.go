@@ -1,6 +1,8 @@
 package preview
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -65,6 +67,13 @@ func UndoEnd(all []Undone) *console.Doc {
 		if b.Earlier != "" {
 			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier,
 				joinFirst(dirs, maxDirsNamed))
+		}
+	}
+	for _, g := range groupBy(all, func(u Undone) string { return u.DeletedRows }) {
+		// After an earlier undo, a newer rewind may have taken over the file.
+		isUndoneNow := slices.ContainsFunc(g, func(u Undone) bool { return !u.Unchanged })
+		if file := g[0].DeletedRows; file != "" && isUndoneNow {
+			d.Line("%s is void: its transactions are back. Do not re-enter them.", file)
 		}
 	}
 	return d

@@ -199,6 +199,31 @@ func TestNewerBlobFilesAreLeftAlone(t *testing.T) {
 	w.expectUnsupported("blob file has version 4", "/data", "recover /data", "mend /data")
 }
 
+// No checksum covers these fields, so one file alone shows no newer format.
+func TestOneUnknownFormatIsDamage(t *testing.T) {
+	for name, c := range map[string]struct {
+		dir, suffix string
+		flip        func([]byte)
+	}{
+		"checksum type":   {"/data/db", ".sst", func(b []byte) { b[len(b)-53] = 5 }},
+		"table version":   {"/data/db", ".sst", func(b []byte) { b[len(b)-12] = 10 }},
+		"blob version":    {"/data/db/titandb", ".blob", func(b []byte) { b[4] ^= 4 }},
+		"blob flags":      {"/data/db/titandb", ".blob", func(b []byte) { b[8] ^= 4 }},
+		"blob dictionary": {"/data/db/titandb", ".blob", func(b []byte) { b[8] ^= 1 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := withFixture(t, "single-titan")
+			s, files := &site{T: t, mem: w.mem}, w.filesIn(c.dir, c.suffix)
+			w.editEach(files[len(files)-1:], c.flip)
+			out, _ := s.run(1, "check /data")
+			s.wantTexts(out, "damaged-file", "!unsupported-format")
+			w.editEach(files[:len(files)-1], c.flip)
+			out, _ = s.run(1, "check /data")
+			s.wantTexts(out, "unsupported-format")
+		})
+	}
+}
+
 // Without these files, a command cannot even begin.
 func TestNewerKeysAndPDAreLeftAlone(t *testing.T) {
 	const encrypted = " --master-key-file /master.key /data"

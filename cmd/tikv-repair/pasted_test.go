@@ -170,7 +170,8 @@ func TestRewindSaysWhy(t *testing.T) {
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
 	w.run(0, "check /pd /store0 /store1 /store2", "A. Keep all commits",
 		"B. Go before a suspected lag", "Deletes 453 commits with 426 rows, the last 11.3s",
-		"C. Advised. Make transactions whole. Deletes 242 commits with 236 rows, the last 8.4s")
+		"C. Recommended. Rewind past the recent signs", "!transactions whole",
+		"Deletes 242 commits with 236 rows, the last 8.4s")
 	w.run(0, recover+" --to-ts consistent", "Why this T: a transaction has locks",
 		"not provable: writes end abruptly, or with a leftover lock, in: table 70, table 71",
 		"!tikv-repair recover")

@@ -12,10 +12,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/price"
 	"github.com/tikv-repair/tikv-repair/internal/receipt"
@@ -33,7 +36,10 @@ type savedVersion struct {
 	Transaction               mvcc.TS
 	Table, Change, Key, Value string
 	KeyDecoded                mvcc.KeyInfo `json:"key_decoded"`
-	Row                       map[string]any
+	Row, Before               map[string]any
+	BeforeValue               *string `json:"before_value"`
+	Handle                    string
+	Partial                   bool
 }
 
 func (s *site) readReceipt(path string) (all []savedVersion) {
@@ -95,7 +101,7 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 			}
 			t.Parallel()
 			plain, s := newSite(t, name), newSite(t, name)
-			plain.runPriced("recover" + s.failed())
+			partial := plain.runPriced("recover" + s.failed()).Plan.Consistency.Partial
 			want := plain.dumpRows()
 			res := s.runPriced("recover --safe-point 1 --force=job-at-t,most-rows-lost --to-ts=" +
 				to + s.failed())
@@ -107,6 +113,7 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 			}
 			saved := s.readReceipt(res.DeletedRows.File)
 			for _, v := range slices.Backward(saved) {
+				compareLine(t, v, rows, partial)
 				rows[v.Key] = v.Value
 				if v.Change == "delete" {
 					delete(rows, v.Key)
@@ -121,6 +128,23 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 			}
 			comparePrice(t, res, saved)
 		})
+	}
+}
+
+// compareLine demands that a line has the previous row, an exact handle, and the mark of a partial
+// transaction. rows are those just before its commit.
+func compareLine(t *testing.T, v savedVersion, rows map[string]string, partial []plan.PartialTxn) {
+	before, existed := rows[v.Key]
+	if existed != (v.BeforeValue != nil) || existed && *v.BeforeValue != before ||
+		strings.HasPrefix(v.Table, "shop.") && existed != (v.Before != nil) {
+		t.Errorf("the row was %q before %+v", before, v)
+	}
+	if h := v.KeyDecoded.Handle; h != nil && v.Handle != fmt.Sprint(*h) {
+		t.Errorf("the handle of %+v", v)
+	}
+	if v.Partial != slices.ContainsFunc(partial,
+		func(p plan.PartialTxn) bool { return p.StartTS == v.Transaction }) {
+		t.Errorf("the mark of %+v", v)
 	}
 }
 
@@ -269,7 +293,8 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 func TestDamageAdvisesNoReceipt(t *testing.T) {
 	options := receipt.Options{FS: base.NewMem(vfs.NewMem())}
 	for _, encrypted := range []bool{false, true} {
-		got := options.FindObstacle(&price.Count{Damage: base.ErrCorrupt}, 1, encrypted)
+		got := options.FindObstacle(&price.Count{Damage: base.ErrCorrupt},
+			receipt.Rewind{Encrypted: encrypted})
 		if got.NotSaved != receipt.Damaged || got.NeedsFlag() {
 			t.Errorf("%+v", got)
 		}
@@ -296,10 +321,10 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	}
 }
 
-// addNewerRows gives a store rows of one size, in one transaction after all others.
-func (s *site) addNewerRows(rows, size int) {
+// addNewerRows gives a store rows of one size, in one transaction some time after all others.
+func (s *site) addNewerRows(rows, size int, after time.Duration) {
 	var records []plan.Record
-	start := mvcc.TS(s.facts.End)
+	start := mvcc.FromTime(mvcc.TS(s.facts.End).Time().Add(after), true)
 	for i := range rows {
 		key := fmt.Appendf(nil, "newer%07d", i)
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
@@ -317,13 +342,12 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 	fixtures.Long(t)
 	for _, c := range []struct {
 		fixture, flags string
-		rows, size     int
+		rows           int
 		want           string
 	}{
 		{fixture: "single-default", flags: " --deleted-rows none", want: "not saved: the command"},
 		{fixture: "single-encrypted", want: "NOT saved: the stores are encrypted"},
-		{fixture: "single-default", rows: price.MaxListed, size: 1, want: "changes of about 100,"},
-		{fixture: "single-default", rows: 32, size: 1 << 20, want: "records or 32 MiB"},
+		{fixture: "single-default", rows: price.MaxListed, want: "changes of about 100,"},
 	} {
 		s, reset := smallRewind(t, c.fixture)
 		if fixtures.IsEncrypted(c.fixture) {
@@ -331,7 +355,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 		}
 		reset += " --force=most-rows-lost"
 		if c.rows > 0 {
-			s.addNewerRows(c.rows, c.size)
+			s.addNewerRows(c.rows, 1, receipt.MaxPeriod)
 		}
 		out, _ := s.run(0, reset+" --yes"+c.flags, s.dirs...)
 		if strings.Count(out, c.want) != 2 || len(s.listReceipts()) > 0 {
@@ -340,6 +364,41 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 		s.run(0, "undo --yes", s.dirs...)
 		res := s.runPriced(reset + " --deleted-rows /rows.jsonl")
 		comparePrice(t, res, s.readReceipt("/rows.jsonl"))
+	}
+}
+
+func TestShortRewindSavesAnyNumberOfRows(t *testing.T) {
+	fixtures.Long(t)
+	for rows, size := range map[int]int{price.MaxListed + 1: 1, 33: 1 << 20} {
+		s, reset := smallRewind(t, "single-default")
+		s.addNewerRows(rows, size, time.Second)
+		res := s.runPriced(reset + " --force=most-rows-lost")
+		comparePrice(t, res, s.readReceipt(res.DeletedRows.File))
+	}
+}
+
+func TestLaterCommandsNameTheReceipt(t *testing.T) {
+	s := newSite(t, "tidb-torn-in-job")
+	file := s.runPriced(tornShop).DeletedRows.File
+	if steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...); !strings.Contains(steps, file) {
+		t.Errorf("the steps of resume omit the file:\n%s", steps)
+	}
+	if undone, _ := s.run(0, "undo --yes", s.dirs...); !strings.Contains(undone, file+" is void") {
+		t.Error(undone)
+	}
+}
+
+// The schema alone shows these changes, so a lag in the region of their jobs cannot hide them.
+func TestRevertedSchemaChanges(t *testing.T) {
+	s := newSite(t, "tidb-mistakes")
+	p := s.runPriced("reset --dry-run --pd /pd --to-ts 2026-12-30T12:48:31.647Z").Plan
+	p.JobsTakenBack = nil
+	shown := preview.Run{}.Cluster(&repair.Summary{Plan: p}).Text(console.Format{Verbose: true})
+	for _, want := range []string{"DROP TABLE shop.archive", "DROP TABLE shop.events",
+		"CREATE TABLE shop.scratch", "ALTER TABLE shop.accounts", "ADD INDEX shop.items."} {
+		if !strings.Contains(strings.Join(strings.Fields(shown), " "), want) {
+			t.Errorf("the preview omits %s: %+v", want, p.SchemaChanges)
+		}
 	}
 }
 

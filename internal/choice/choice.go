@@ -1,6 +1,6 @@
-// Package choice decides which recover check advises: one that keeps all commits, or a rewind that
-// makes transactions whole. It drops no choice. Each is a value with its price, its refusals, and
-// what stays wrong after it, which the text, the page and --json all print.
+// Package choice decides which recover to recommend: one that keeps all commits, or a rewind.
+// table.go has the rule. Each choice is a value with its price, its refusals, and what stays wrong
+// after it, which the text, the page and --json all print.
 //
 // The package reads no store. The caller rehearses each command for it.
 package choice
@@ -25,6 +25,8 @@ const (
 	KeepAll Kind = "keep-all-commits"
 	// Consistent rewinds to the newest time at which no replica shows a lag.
 	Consistent Kind = "consistent"
+	// Short rewinds at most a minute, although Consistent would go further.
+	Short Kind = "short-rewind"
 	// Earlier also goes before the lags that are only suspected.
 	Earlier Kind = "before-suspected-lag"
 )
@@ -32,7 +34,7 @@ const (
 // Trial has the flags in which the commands of the choices differ.
 type Trial struct {
 	Kind Kind    `json:"kind"`
-	T    mvcc.TS `json:"-"` // of Earlier
+	T    mvcc.TS `json:"-"` // of Short and Earlier
 	// Accepts are the problems that the command accepts with --force.
 	Accepts []problem.JSON `json:"accepts,omitempty"`
 }
@@ -45,13 +47,21 @@ func (t Trial) Forced() (names []string) {
 	return names
 }
 
-// Flags returns the words that a trial adds to the command line.
-func (t Trial) Flags() (flags []string) {
+// ToTS returns the value of --to-ts; "" without a rewind.
+func (t Trial) ToTS() string {
 	switch t.Kind {
 	case Consistent:
-		flags = []string{"--to-ts", "consistent"}
-	case Earlier:
-		flags = []string{"--to-ts", t.T.String()}
+		return "consistent"
+	case Short, Earlier:
+		return t.T.String()
+	}
+	return ""
+}
+
+// Flags returns the words that a trial adds to the command line.
+func (t Trial) Flags() (flags []string) {
+	if to := t.ToTS(); to != "" {
+		flags = []string{"--to-ts", to}
 	}
 	for _, name := range t.Forced() {
 		flags = append(flags, "--force="+name)
@@ -65,6 +75,11 @@ type Choice struct {
 	Rehearsal
 	// Price is nil if the command rewinds nothing, or if its T is not known yet.
 	Price *Price
+	// Reason is set for the choice that Recommend has made.
+	Reason Reason
+
+	// basis is the verdict on transactions that has led to this choice; nil if there is none.
+	basis *plan.Consistency
 }
 
 // Price is what a rewind deletes: the commits after T, up to Newest.
@@ -85,10 +100,21 @@ func (c *Choice) setPrice(estimate Price) {
 
 // StaysWrong returns the verdict on transactions after the command; nil if it is not known.
 func (c Choice) StaysWrong() *plan.Consistency {
-	if c.Plan == nil {
-		return nil
+	if c.Plan != nil {
+		return c.Plan.Verdict()
 	}
-	return c.Plan.Verdict()
+	if c.Kind == KeepAll {
+		return c.basis
+	}
+	return nil
+}
+
+// precedesAllSigns tells whether the recovery point of a rewind is before each known sign of lag.
+func (c Choice) precedesAllSigns() bool {
+	if v := c.StaysWrong(); v != nil {
+		return v.Torn+v.Behind.Regions+v.Silent.Regions == 0
+	}
+	return c.basis.Silent.Regions == 0
 }
 
 // Facts are what check knows before it chooses.
@@ -97,8 +123,6 @@ type Facts struct {
 	// plan, and so lacks the refusals of the later steps.
 	Plain       Rehearsal
 	OnlyPlanned bool
-	// MayLag: stores are missing, or still run.
-	MayLag bool
 	// Repaired: an earlier repair is done. TiKV has run since, or resume is still to come.
 	Repaired bool
 }
@@ -107,10 +131,6 @@ type Facts struct {
 func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: f.Plain}
 	if keep.Plan == nil {
-		// No plan tells whether a rewind is needed. The flag costs nothing if none is.
-		if keep.IsOutcomeUnknown() && f.MayLag {
-			keep.Kind = Consistent
-		}
 		return []Choice{keep}
 	}
 	if f.Repaired && !keep.ChangesStores() {
@@ -122,23 +142,61 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 		keep.Rehearsal = rehearse(keep.Trial)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
-	choices := []Choice{keep}
-	if consistent.Cures(f.Plain.Plan) {
+	return weigh(keep, f.Plain.Plan, rehearse)
+}
+
+// DecideUnrehearsed is Decide if stores run, or if a rehearsal would take too long. survey is the
+// result of repair.Survey. If it is nil, nothing justifies a rewind; the preview may still
+// recommend one.
+func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan) []Choice {
+	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: unknown}
+	if survey == nil {
+		return []Choice{keep}
+	}
+	return weigh(keep, survey, func(Trial) Rehearsal { return unknown })
+}
+
+// weigh returns keep and the rewinds, the recommended choice last. plain is the plan without a
+// rewind.
+func weigh(keep Choice, plain *plan.Plan, rehearse func(Trial) Rehearsal) []Choice {
+	if keep.basis = plain.Verdict(); keep.basis == nil {
+		return []Choice{keep}
+	}
+	best := Recommend(keep.basis.Outage)
+	if best.Kind == KeepAll && keep.isNoRepair() {
+		return []Choice{keep}
+	}
+	choices := append([]Choice{keep}, listRewinds(plain, best, rehearse)...)
+	i := slices.IndexFunc(choices, func(c Choice) bool { return c.Kind == best.Kind })
+	if i == 0 || i > 0 && prefersRewind(keep, choices[i]) {
+		choices[i].Reason = best.Reason
+	} else {
+		i = 0
+	}
+	return slices.Concat(choices[:i], choices[i+1:], choices[i:i+1])
+}
+
+// listRewinds rehearses the rewinds that can repair something.
+func listRewinds(plain *plan.Plan, best Recommendation,
+	rehearse func(Trial) Rehearsal) (rewinds []Choice) {
+	v := plain.Verdict()
+	add := func(c Choice, t mvcc.TS, estimate *plan.Price) {
+		c.basis = v
+		c.setPrice(Price{t, v.Newest, estimate})
+		rewinds = append(rewinds, c)
+	}
+	if consistent.Cures(plain) && (best.Kind == Consistent || !v.Outage.IsTooLate(v.TS)) {
 		rewind := rehearseRewind(Trial{Kind: Consistent}, rehearse)
-		found := cmp.Or(rewind.StaysWrong(), keep.StaysWrong())
-		rewind.setPrice(Price{found.TS, found.Newest, found.Price})
-		choices = []Choice{keep, rewind}
-		if !prefersRewind(keep, rewind) {
-			slices.Reverse(choices)
+		v = cmp.Or(rewind.StaysWrong(), v)
+		add(rewind, v.TS, v.Price)
+		if best.Kind == Short {
+			add(rehearseRewind(best.Trial, rehearse), best.T, nil)
 		}
 	}
-	advised := choices[len(choices)-1]
-	if v := advised.StaysWrong(); v != nil && v.SilentSince != 0 && advised.ChangesStores() {
-		earlier := rehearseRewind(Trial{Kind: Earlier, T: v.SilentSince}, rehearse)
-		earlier.setPrice(Price{v.SilentSince, v.Newest, v.SilentPrice})
-		choices = slices.Insert(choices, len(choices)-1, earlier)
+	if t := v.SilentSince; t != 0 {
+		add(rehearseRewind(Trial{Kind: Earlier, T: t}, rehearse), t, v.SilentPrice)
 	}
-	return choices
+	return rewinds
 }
 
 // rehearseRewind rehearses a rewind. If T is inside jobs that TiDB can cancel or finish, the
@@ -162,10 +220,10 @@ func jobOf(p problem.JSON) (job problem.JobAtT) {
 
 func isResumingJob(p problem.JSON) bool { return jobOf(p).Resumes }
 
-// prefersRewind tells whether the rewind is the better advice. It always is if a tear is proven,
-// and some flag lets it run. Without a proof, it must not risk more than it prevents.
+// prefersRewind tells whether a rewind stays recommended after its rehearsal. It does if a tear is
+// proven, and some flag lets it run. Otherwise it must not risk more than it prevents.
 func prefersRewind(keep, rewind Choice) bool {
-	if !keep.ChangesStores() {
+	if keep.isNoRepair() {
 		return true // there is no other repair
 	}
 	added := slices.DeleteFunc(slices.Clone(rewind.Refusals), func(p problem.JSON) bool {

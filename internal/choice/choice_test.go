@@ -1,6 +1,7 @@
 package choice
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,6 +24,8 @@ func ago(d time.Duration) mvcc.TS { return consistent.Before(end, d) }
 // planned returns a rehearsal that changes a store, and has this verdict.
 func planned(v plan.Consistency) Rehearsal {
 	v.Newest = end
+	v.Outage = cmp.Or(v.Outage,
+		&plan.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS, LagIsProven: v.Torn > 0})
 	return Rehearsal{Plan: &plan.Plan{Final: true, Consistency: &v,
 		Stores: []plan.StorePlan{{Rewind: true}}}}
 }
@@ -96,7 +99,6 @@ func TestKinds(t *testing.T) {
 	}{
 		"no lag":              {Facts{Plain: planned(plan.Consistency{})}, []Kind{KeepAll}},
 		"not rehearsed":       {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
-		"and stores are lost": {Facts{Plain: UnknownOutcome(), MayLag: true}, []Kind{Consistent}},
 		"only torn":           {Facts{Plain: sound}, []Kind{KeepAll, Consistent}},
 		"and repaired before": {Facts{Plain: sound, Repaired: true}, []Kind{KeepAll}},
 		"an old suspicion":    {Facts{Plain: suspected}, []Kind{Earlier, KeepAll}},

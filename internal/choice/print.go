@@ -18,7 +18,8 @@ import (
 // JSON is a choice in the output of --json.
 type JSON struct {
 	Trial
-	Advised bool `json:"advised"`
+	Advised bool   `json:"advised"`
+	Reason  Reason `json:"reason,omitempty"`
 	// Command is absent if the choice needs no repair, or if that would fail.
 	Command    string            `json:"command,omitempty"`
 	Advice     advice.Text       `json:"advice,omitempty"` // Command in structured form
@@ -33,7 +34,7 @@ type JSON struct {
 // Describe returns the choices for --json. command returns the command line of one.
 func Describe(choices []Choice, command func(Choice) advice.Text) (out []JSON) {
 	for i, c := range choices {
-		j := JSON{Trial: c.Trial, Advised: i == len(choices)-1, Price: c.Price,
+		j := JSON{Trial: c.Trial, Advised: i == len(choices)-1, Reason: c.Reason, Price: c.Price,
 			StaysWrong: c.StaysWrong(), Refusals: append([]problem.JSON{}, c.Refusals...),
 			Rehearsed: !c.IsOutcomeUnknown()}
 		if c.Fails() {
@@ -47,23 +48,29 @@ func Describe(choices []Choice, command func(Choice) advice.Text) (out []JSON) {
 	return out
 }
 
-func (c Choice) isNoRepair() bool { return c.Kind == KeepAll && !c.ChangesStores() }
+func (c Choice) isNoRepair() bool {
+	return c.Kind == KeepAll && c.Plan != nil && !c.ChangesStores()
+}
 
-func (p *Price) String() string { return consistent.DescribePrice(p.Price, p.T, p.Newest) }
+func (p *Price) String() string {
+	if p.Price == nil {
+		return "the commits of the last " + text.Between(p.T, p.Newest)
+	}
+	return consistent.DescribePrice(p.Price, p.T, p.Newest)
+}
 
 // List words several choices as a list, each with its price and its command. The advised one is the
 // last. command returns the command line of a choice, or nil. refusals are the steps that announce
 // the refusals of the advised command.
 func List(choices []Choice, command func(Choice) advice.Text,
 	refusals advice.Text) (steps []advice.Text) {
-	advised := choices[len(choices)-1]
 	for i, c := range choices {
 		words, line := fmt.Sprintf("%c. ", 'A'+i), command(c)
 		isAdvised := i == len(choices)-1
 		if isAdvised {
-			words += "Advised. "
+			words += "Recommended. "
 		}
-		words += strings.Join(c.describe(advised), ". ")
+		words += strings.Join(c.describe(), ". ")
 		switch {
 		case isAdvised && refusals != nil:
 			steps, words = append(steps, advice.Words(words), refusals), "run"
@@ -86,13 +93,19 @@ func List(choices []Choice, command func(Choice) advice.Text,
 
 // describe returns the sentences of a choice in a list: its purpose, its price, what stays wrong,
 // and the problems that it accepts.
-func (c Choice) describe(advised Choice) []string {
+func (c Choice) describe() []string {
 	if c.Kind == KeepAll {
-		return []string{"Keep all commits, although " + c.describeRisk()}
+		sentences := []string{"Keep all commits, although " + c.describeRisk()}
+		if c.Reason != "" {
+			sentences = append(sentences, c.Reason.Explain(c.basis.Outage))
+		}
+		return sentences
 	}
-	purpose := "Make transactions whole"
+	purpose := "Rewind past the recent signs of lag, but not past the older ones"
 	if c.Kind == Earlier {
-		purpose = "Go before a suspected lag: " + consistent.Suspicion(advised.StaysWrong())
+		purpose = "Go before a suspected lag: " + consistent.Suspicion(c.basis)
+	} else if c.Kind == Consistent && c.precedesAllSigns() {
+		purpose = "Make transactions whole"
 	}
 	price := "Deletes " + c.Price.String()
 	if c.Plan != nil && c.Plan.DeletedRows != "" {
@@ -140,8 +153,8 @@ func (r Rehearsal) describeRefusals() string {
 // Explain returns the warning before a command that is the only choice; nil if it needs none.
 func (c Choice) Explain() advice.Text {
 	if c.Kind != KeepAll {
-		return advice.Words("the command may delete the commits of the last seconds, to make " +
-			"transactions whole")
+		return advice.Words("the command rewinds only if the stopped stores show a lag. Its " +
+			"preview states the data loss")
 	}
 	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
 		return advice.Words("after the command, " + c.describeRisk())

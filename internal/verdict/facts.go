@@ -84,6 +84,9 @@ type Facts struct {
 // Rehearser makes dry runs that print nothing.
 type Rehearser interface {
 	Recover(RecoverArgs) choice.Rehearsal
+	// Survey plans recover from the reports alone, also while stores run. It returns nil if that
+	// fails.
+	Survey(RecoverArgs) *plan.Plan
 	// Mend and Tombstone are for the only store of a Request.
 	Mend(how plan.Mend, raftLost bool) choice.Rehearsal
 	Tombstone(regions []uint64) choice.Rehearsal

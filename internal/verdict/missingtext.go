@@ -102,6 +102,11 @@ func (c *decision) adviseReplacement() (next advice.Text) {
 
 // deletionOf returns the command that makes PD give up a store.
 func (c *decision) deletionOf(m MissingStore) string {
+	return c.spellRequest("DELETE", fmt.Sprintf("store/%d?force", m.ID))
+}
+
+// spellRequest returns the command that sends a request to PD's API.
+func (c *decision) spellRequest(method, path string) string {
 	curl, url := "curl", "http://PD-HOST:2379"
 	if c.Nodes.Live != nil {
 		curl = c.Nodes.Live.Curl
@@ -109,8 +114,7 @@ func (c *decision) deletionOf(m MissingStore) string {
 	if c.pdSummary != nil && len(c.pdSummary.Newest.ClientURLs) > 0 {
 		url = c.pdSummary.Newest.ClientURLs[0]
 	}
-	request := fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID)
-	return curl + " -X DELETE " + advice.Quote(request)
+	return curl + " -X " + method + " " + advice.Quote(url+"/pd/api/v1/"+path)
 }
 
 // stepsForLostPods is adviseReplacement for the stores whose pods cannot get their volumes. Such a

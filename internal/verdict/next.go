@@ -47,6 +47,10 @@ func (c *decision) next() Step {
 		return next
 	}
 	if c.needsRecover() {
+		c.weighUnrehearsed()
+		if c.advisesOnlineRecovery() {
+			return c.nextOnlineRecovery()
+		}
 		return Step{Kind: Recover, Text: c.adviseRecover(), covers: isCuredByRecover,
 			Choices: c.describeChoices()}
 	}

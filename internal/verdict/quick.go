@@ -33,7 +33,7 @@ func (c *decision) advisesQuick() bool {
 }
 
 // isSafeWithQuick tells whether a bad old block, which --quick leaves for later, costs no more rows
-// than in a full repair: see tests/real/quick_test.go.
+// than in a full repair: see tests/real/quick_test.go. The exception is choice.QuickRisk.
 //
 // That does not hold if the plan deletes the only good copy of the block. The guard notices that,
 // so the rehearsal must have run to its end, and must have needed no --force.
@@ -43,7 +43,7 @@ func isSafeWithQuick(c choice.Choice) bool {
 
 // adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
 func (c *decision) adviseQuick() advice.Text {
-	const risk = "finds no damage and no difference in old rows"
+	const risk = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
 	if slices.Contains(advice.FlagNames(c.FlagsSharedWith("recover")), "quick") {
 		return advice.Words("with --quick, the command " + risk)
 	}
@@ -60,7 +60,7 @@ func (c *decision) adviseQuick() advice.Text {
 	other := c.recoverCommand(c.missing, r.Trial, !c.advisesQuick())
 	if c.advisesQuick() {
 		return advice.Say("with --quick, the command takes %s, and %s. resume says how to read "+
-			"them later; to read them first, in %s: %s", quick, risk, all, other)
+			"the SSTs later; to read them first, in %s: %s", quick, risk, all, other)
 	}
 	return advice.Say("the command takes %s. This one takes %s, but %s: %s", all, quick, risk,
 		other)

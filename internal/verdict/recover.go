@@ -26,12 +26,12 @@ func (c *decision) adviseRecover() advice.Text {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
 	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
-	warnings, refusals := joinAdvice(c.adviseQuick(), c.announceLivingStores()),
-		adviseRefusals(r.Rehearsal)
+	warnings := joinAdvice(c.adviseQuick(), c.announceLivingStores())
+	refusals := adviseRefusals(r.Rehearsal)
 	var decision advice.Text
 	switch {
 	case len(r.others) > 0:
-		decision = joinAdvice(advice.Words("choose:"),
+		decision = joinAdvice(advice.Words("choose:"), r.warnOfUnseenLoss(),
 			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
 	case r.possibleIdentities != nil:
 	case bringBack == nil: // no server and no raft log is missing
@@ -41,7 +41,7 @@ func (c *decision) adviseRecover() advice.Text {
 		decision = advice.Say("%s: %s", r.purpose(), c.commandOf(r.Choice))
 	}
 	if len(r.others) == 0 {
-		warnings = joinAdvice(r.Explain(), warnings, refusals)
+		warnings = joinAdvice(r.warnOfUnseenLoss(), r.Explain(), warnings, refusals)
 	}
 	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
 	// The condition directly follows the names of the missing servers.
@@ -55,6 +55,16 @@ func (c *decision) adviseRecover() advice.Text {
 		return joinAdvice(next, advice.Say(condition+"%s", decision))
 	}
 	return joinAdvice(next, advice.Words(condition+"go on:"), warnings, decision)
+}
+
+// warnOfUnseenLoss names the loss that all choices share; nil if there is none.
+func (r *recoverRehearsal) warnOfUnseenLoss() advice.Text {
+	if p := cmp.Or(r.planWithoutRewind, r.survey); p != nil {
+		if loss := choice.DescribeUnseenLoss(p.Verdict()); loss != "" {
+			return advice.Words(loss + ".")
+		}
+	}
+	return nil
 }
 
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.

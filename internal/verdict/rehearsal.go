@@ -27,6 +27,8 @@ type recoverRehearsal struct {
 	onlyPlan bool
 	// planWithoutRewind is the plan of the rehearsal without a rewind; nil if that has made none.
 	planWithoutRewind *plan.Plan
+	// survey takes its place if weighUnrehearsed has succeeded.
+	survey *plan.Plan
 	// Choice is the advised one. others are shown before it.
 	choice.Choice
 	others []choice.Choice
@@ -41,18 +43,34 @@ func (c *decision) findRecoverCommand() *recoverRehearsal {
 	for changed := true; changed; changed = c.adjust(r) {
 		r.Rehearsal = c.rehearseRecover(r, choice.Trial{Kind: choice.KeepAll})
 	}
-	facts := choice.Facts{Plain: r.Rehearsal, OnlyPlanned: r.onlyPlan, MayLag: len(c.missing) > 0,
+	facts := choice.Facts{Plain: r.Rehearsal, OnlyPlanned: r.onlyPlan,
 		Repaired: c.LastRepair.Phase == backup.InService || c.awaitsResume()}
 	r.planWithoutRewind, r.onlyPlan = r.Plan, false
-	r.choose(facts, func(t choice.Trial) choice.Rehearsal {
+	r.choose(choice.Decide(facts, func(t choice.Trial) choice.Rehearsal {
 		return c.rehearseRecover(r, t)
-	})
+	}))
 	return r
 }
 
-// choose sets the advised choice, and the others.
-func (r *recoverRehearsal) choose(f choice.Facts, rehearse func(choice.Trial) choice.Rehearsal) {
-	all := choice.Decide(f, rehearse)
+// weighUnrehearsed chooses for or against a rewind, if no rehearsal has got as far as a plan. That
+// reads the raft logs, so it waits until recover is known to be the next step.
+func (c *decision) weighUnrehearsed() {
+	r := c.recovery
+	if r.planWithoutRewind != nil || !r.IsOutcomeUnknown() {
+		return
+	}
+	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.Trial{Kind: choice.KeepAll}))
+	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey))
+	if c.HasRunningStore() && !c.advisesOnlineRecovery() && len(r.others) == 0 && r.survey != nil &&
+		choice.Recommend(r.survey.Verdict().Outage).Reason == "" {
+		// Only stopped stores show whether they are snapshots of different moments. No other lag
+		// shows, so the flag deletes nothing unless they are.
+		r.Kind = choice.Consistent
+	}
+}
+
+// choose sets the advised choice, which is the last of all, and the others.
+func (r *recoverRehearsal) choose(all []choice.Choice) {
 	r.others, r.Choice = all[:len(all)-1], all[len(all)-1]
 }
 
@@ -65,6 +83,10 @@ func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // rehearseRecover rehearses one command line.
 func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.Trial) choice.Rehearsal {
+	return c.rehearser.Recover(c.recoverArgs(r, t))
+}
+
+func (c *decision) recoverArgs(r *recoverRehearsal, t choice.Trial) RecoverArgs {
 	args := RecoverArgs{Trial: t, Dirs: c.usableDirs(), PD: c.pdEvidence, RaftLost: r.raftLost,
 		StoreID: r.storeID, ClusterID: r.clusterID, Quick: c.rehearsesQuickly(),
 		OnlyPlan: r.onlyPlan}
@@ -73,7 +95,7 @@ func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.Trial) choice.R
 			args.FailedStores = append(args.FailedStores, m.ID)
 		}
 	}
-	return c.rehearser.Recover(args)
+	return args
 }
 
 // rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no

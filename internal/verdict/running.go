@@ -91,12 +91,12 @@ func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
 }
 
 // guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
-// finds the flags by a rehearsal, but that needs stopped stores. The guess always has a rewind,
-// which costs nothing if none is needed.
+// finds the flags by a rehearsal, but that needs stopped stores. The guess has a rewind, which
+// intact stores with a quorum need only if they are snapshots. In any other case,
+// weighUnrehearsed decides again.
 func (c *decision) guessRecoverCommand() *recoverRehearsal {
 	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
-	unrehearsed := choice.UnknownOutcome()
-	unrehearsed.Forecast.All = c.ReadTime
-	r.choose(choice.Facts{Plain: unrehearsed, MayLag: true}, nil)
+	r.Kind, r.Rehearsal = choice.Consistent, choice.UnknownOutcome()
+	r.Forecast.All = c.ReadTime
 	return r
 }

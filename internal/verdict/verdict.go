@@ -6,6 +6,7 @@
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	next.go       the order of the rules for the next step
+//	online.go     PD's online recovery, if that is the smaller step
 //	summary.go    the last line
 //
 // A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
@@ -73,6 +74,8 @@ const (
 	Resume      Kind = "resume"
 	Recover     Kind = "recover"
 	RepairStore Kind = "repair-store"
+	// RecoverOnline is PD's online recovery. The Choices of its Step are the fallback.
+	RecoverOnline Kind = "recover-online"
 	// FinishRepair: an earlier repair must be finished, or undone.
 	FinishRepair Kind = "finish-repair"
 )

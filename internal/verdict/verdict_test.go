@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -31,6 +32,8 @@ type world struct {
 	stores    []check.Portable
 	// repair is the rehearsal if stores are lost or damaged.
 	repair choice.Rehearsal
+	// outage is the one that a survey finds.
+	outage *plan.Outage
 }
 
 func newPD(dir string, cluster uint64) *pd.Knowledge {
@@ -69,6 +72,15 @@ func (w *world) Recover(args RecoverArgs) choice.Rehearsal {
 		return w.repair
 	}
 	return choice.Rehearsal{Plan: &plan.Plan{Final: true}}
+}
+
+func (w *world) Survey(RecoverArgs) *plan.Plan {
+	c := &plan.Consistency{Outage: w.outage}
+	if o := w.outage; o != nil {
+		c.TS, c.Newest = o.ConsistentTS, o.Newest
+	}
+	return &plan.Plan{Final: true, Consistency: c, AfterRepair: &restart.AfterRepair{
+		Tables: []int64{100}, TableNames: map[int64]string{100: "`d`.`t`"}}}
 }
 
 func (w *world) decide(t *testing.T) *Verdict {

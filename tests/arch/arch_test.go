@@ -47,9 +47,9 @@ var mayImport = map[string][]string{
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
 	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
-		"internal/receipt", "pdstate"},
+		"internal/receipt", "internal/choice", "pdstate"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
-		"raftstate"},
+		"internal/choice", "raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
 		"internal/smallpages"},
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",

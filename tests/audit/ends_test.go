@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -126,6 +127,39 @@ func TestImportsAreWrites(t *testing.T) {
 		if possible, _, _ = strings.Cut(possible, "unlikely"); verified(out) ||
 			!strings.Contains(possible, c[2]) {
 			t.Errorf("%s: %s is not named as possibly lost", c[0], c[2])
+		}
+	}
+}
+
+// Store 1 is busy until the end. Store 4 has ended five minutes earlier, amid its writes. Only a
+// transaction that names one of its keys can justify so long a rewind.
+func TestLongRewindNeedsAProof(t *testing.T) {
+	for _, isProven := range []bool{false, true} {
+		dir, a, b, _ := survivors(t)
+		writeSteadily := func(table, ofPrimary int64, from time.Duration) map[int64][]command {
+			var log []command
+			for i := range 40 {
+				ts := after(end, from+time.Duration(i)*time.Second/4)
+				log = append(log, prewrite(ts, row(ofPrimary, i), row(table, i)),
+					commit(ts, ts+1, row(table, i)))
+			}
+			return map[int64][]command{table: log}
+		}
+		ofPrimary, wantPeriod := a, "the last 1.5s"
+		if isProven {
+			ofPrimary, wantPeriod = b, "the last 5m"
+		}
+		receive(t, dir+"/s1", true, writeSteadily(a, ofPrimary, time.Hour))
+		receive(t, dir+"/s4", true, writeSteadily(b, b, 55*time.Minute))
+		out := want(t, dir, 0, "check --safe-point "+end.String()+" s1 s4", "the last 5m")
+		_, recommended, _ := strings.Cut(out, "Recommended. ")
+		contains(t, recommended, wantPeriod)
+		if strings.Contains(recommended, "transactions whole") != isProven {
+			t.Errorf("proven %t: the promise is wrong", isProven)
+		}
+		command := regexp.MustCompile(`recover .*`).FindString(recommended)
+		if strings.Contains(want(t, dir, 0, command+" --yes"), "not the recommended") {
+			t.Errorf("proven %t: the preview contradicts check", isProven)
 		}
 	}
 }

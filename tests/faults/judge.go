@@ -160,6 +160,7 @@ func (p *person) judgeResult() {
 	}
 	v.judgeReceipts()
 	v.judgePrice()
+	v.judgeHealthyCommits()
 	v.judgeOffers()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())
 	var records map[slot]string

@@ -39,7 +39,8 @@ type life struct {
 	stores []storeLife // in the order of origin.dirs
 	// logsProve is a write that no survivor has, and that their raft logs prove; zero: none.
 	logsProve prewrite
-	lull      *lull // nil: the life ends without one
+	lull      *lull          // nil: the life ends without one
+	partial   *partialOutage // nil: all stores stop together
 }
 
 // storeLife is all in which the lives of the stores differ.
@@ -277,6 +278,9 @@ func (l *life) String() string {
 	}
 	if l.lull != nil {
 		fmt.Fprint(&b, ", ", l.lull)
+	}
+	if l.partial != nil {
+		fmt.Fprint(&b, ", ", l.partial)
 	}
 	if l.oldPD {
 		b.WriteString(", an old PD")

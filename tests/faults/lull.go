@@ -90,11 +90,16 @@ func (o *outage) loseSite(survivor uint64) {
 	o.blows = nil
 	for i, id := range o.life.ids {
 		if id != survivor {
-			o.blows = append(o.blows, blow{number: len(o.blows) + 1, stage: volume, store: i,
-				fault: fault{name: lostStore, do: removeAll("")}, copyTo: -1})
+			o.loseStore(i)
 		}
 	}
 	o.repair.way, o.repair.toTS, o.repair.consistent = byRecover, 0, true
+}
+
+// loseStore adds the loss of a store to the faults.
+func (o *outage) loseStore(store int) {
+	o.blows = append(o.blows, blow{number: len(o.blows) + 1, stage: volume, store: store,
+		fault: fault{name: lostStore, do: removeAll("")}, copyTo: -1})
 }
 
 func (l *lull) String() string {

@@ -23,6 +23,8 @@ type outage struct {
 	pdURL    string
 	// hasBadLinks is Seeds.Links.
 	hasBadLinks bool
+	// keepsServing is Seeds.Serving.
+	keepsServing bool
 }
 
 // blow is one fault of an outage.
@@ -148,15 +150,16 @@ const (
 	ofReturns
 	ofDDL
 	ofDDLBlows
+	ofPartialOutage
 )
 
 // stream returns the random numbers for one part of the outage of a seed.
 func stream(seed, part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 
-// drawOutage makes the outage of a seed.
-func drawOutage(t testing.TB, seed uint64, a age) *outage {
+// drawOutage makes the outage of a seed, from one of some fixtures.
+func drawOutage(t testing.TB, seed uint64, a age, fixtures []string) *outage {
 	r := stream(seed, ofLife)
-	from := originKey{choose(r, origins), a.splitSchema}
+	from := originKey{choose(r, fixtures), a.splitSchema}
 	if a.splitSchema && oneIn(r, 2) {
 		from.fixture = wideFixture
 	}

@@ -26,8 +26,9 @@ const (
 )
 
 var (
-	printedPrice = regexp.MustCompile(`(?m)^(?:Data loss|Deleted): (about )?([\d,]+) commits? ` +
-		`with (about )?([\d,]+) (rows? of your tables|row|index)`)
+	printedPrice = regexp.MustCompile(
+		`(?m)^(?:Data loss|Deleted|  The rewind deletes the others): ` +
+			`(about )?([\d,]+) commits? with (about )?([\d,]+) (rows? of your tables|row|index)`)
 	printedReceipt = regexp.MustCompile(`The deleted rows are saved in (\S+)`)
 )
 
@@ -123,6 +124,8 @@ func (v *verdict) readReceipt(s screen) receipt {
 			Transaction               mvcc.TS
 			Table, Change, Key, Value string
 			Unreadable                bool
+			BeforeValue               string `json:"before_value"`
+			BeforeUnreadable          bool   `json:"before_unreadable"`
 		}
 		must(v.t, json.Unmarshal(text, &line))
 		key, err := hex.DecodeString(line.Key)
@@ -130,6 +133,9 @@ func (v *verdict) readReceipt(s screen) receipt {
 		value, err := hex.DecodeString(line.Value)
 		must(v.t, err)
 		row := string(mvcc.EncodeBytes(nil, key))
+		if !line.BeforeUnreadable {
+			v.judgeBefore(row, line.CommitTS, line.BeforeValue)
+		}
 		r.add(row, version{commit: line.CommitTS, start: line.Transaction, value: string(value),
 			deleted: line.Change == "delete", broken: line.Unreadable})
 		if strings.Contains(line.Table, ".") && !strings.HasPrefix(line.Table, "mysql.") {
@@ -137,6 +143,20 @@ func (v *verdict) readReceipt(s screen) receipt {
 		}
 	}
 	return r
+}
+
+// judgeBefore demands that a line has the true previous value, in hex. Only damage, GC or a write
+// that the model has left undecided can change that.
+func (v *verdict) judgeBefore(row string, commit mvcc.TS, saved string) {
+	truth := v.life.history.at(row, commit-1)
+	if strings.EqualFold(saved, hex.EncodeToString([]byte(truth.value))) || !v.undamaged() ||
+		v.life.isGarbage(row, truth) {
+		return
+	}
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(v.life.undecided)),
+		func(p prewrite) bool { return p.row == row }) {
+		v.find(wrongReceipt, "%s was %s before %d, not %s", describe(row), truth, commit, saved)
+	}
 }
 
 func isIndexEntry(row string) bool { return describe(row).Kind == mvcc.KeyIndex }

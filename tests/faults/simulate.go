@@ -93,6 +93,8 @@ type Seeds struct {
 	Pastes bool
 	// Links is Pastes with tiup, in which links also break, and silent hosts come back.
 	Links bool
+	// Serving is Pastes after a partial outage: see serving.go.
+	Serving bool
 	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
 	Flaky bool
 	// NoLull: no life ends with a lull. The rest of each life stays the same.
@@ -105,14 +107,15 @@ type Seeds struct {
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
-// These prefixes begin the text of Seeds with Young, NoDDL, NoLull, Pastes, Links or Flaky.
+// These prefixes begin the text of Seeds that have the field of the same name set.
 const (
-	noDDLPrefix  = "noddl:"
-	youngPrefix  = "young:"
-	noLullPrefix = "nolull:"
-	pastePrefix  = "paste:"
-	linksPrefix  = "links:"
-	flakyPrefix  = "flaky:"
+	noDDLPrefix   = "noddl:"
+	youngPrefix   = "young:"
+	noLullPrefix  = "nolull:"
+	pastePrefix   = "paste:"
+	linksPrefix   = "links:"
+	servingPrefix = "serving:"
+	flakyPrefix   = "flaky:"
 )
 
 // ageOf returns the age of the cluster of one of the seeds.
@@ -129,7 +132,13 @@ func (s Seeds) ageOf(seed uint64) age {
 
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
-	o := drawOutage(t, seed, s.ageOf(seed))
+	if s.Serving {
+		o := drawOutage(t, seed, s.ageOf(seed), []string{wideFixture})
+		o.keepsServing = true
+		o.addPartialOutage(stream(seed, ofPartialOutage))
+		return o.without(s.Without).pasting(s.pdURL)
+	}
+	o := drawOutage(t, seed, s.ageOf(seed), origins)
 	if !s.NoLull {
 		o.addLull(stream(seed, ofLull))
 	}
@@ -149,6 +158,8 @@ func (s Seeds) String() string {
 	text := fmt.Sprint(s.First)
 	if s.Links {
 		text = linksPrefix + text
+	} else if s.Serving {
+		text = servingPrefix + text
 	} else if s.Pastes {
 		text = pastePrefix + text
 	}
@@ -175,8 +186,8 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:", "links:" or "flaky:", that may follow "nolull:", and all that "young:"
-// or "noddl:".
+// Each may follow "paste:", "links:", "serving:" or "flaky:", that may follow "nolull:", and all
+// that "young:" or "noddl:".
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	if !s.Young {
@@ -185,7 +196,8 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
 	text, s.Links = strings.CutPrefix(text, linksPrefix)
-	if !s.Pastes && !s.Links {
+	text, s.Serving = strings.CutPrefix(text, servingPrefix)
+	if !s.Pastes && !s.Links && !s.Serving {
 		text, s.Flaky = strings.CutPrefix(text, flakyPrefix)
 	}
 	seeds, without, _ := strings.Cut(text, "/")
@@ -288,7 +300,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
 		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old,
-		NoDDL: o.life.age.ddl == noDDL}
+		NoDDL: o.life.age.ddl == noDDL, Serving: o.keepsServing}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/tests/bank"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// wantTexts demands that a screen has some texts, and none of those that begin with "!".
+func (s *site) wantTexts(screen string, texts ...string) {
+	s.Helper()
+	for _, want := range texts {
+		words, isAbsent := strings.CutPrefix(want, "!")
+		if strings.Contains(strings.Join(strings.Fields(screen), " "), words) == isAbsent {
+			s.Errorf("want %q in:\n%s", want, screen)
+		}
+	}
+}
+
+// recommended returns the command with which check ends, without the name of the program.
+func (s *site) recommended(flags string) string {
+	out, _ := s.run(0, "check --json "+flags, s.dirs...)
+	var checked struct{ Choices []struct{ Command string } }
+	if err := json.Unmarshal([]byte(out), &checked); err != nil {
+		s.Fatal(err)
+	}
+	return strings.TrimPrefix(checked.Choices[len(checked.Choices)-1].Command, "tikv-repair ")
+}
+
+func TestClusterThatKeptServingKeepsItsCommits(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "tidb-served-on")
+	keep := s.recommended("--quick")
+	s.wantTexts(keep, "!--to-ts")
+	for _, to := range []string{"consistent", "471572851923091462"} {
+		out, _ := s.run(0, keep+" --dry-run --to-ts "+to)
+		s.wantTexts(out, "not the recommended choice", "Keep all commits: tikv-repair "+keep)
+	}
+	out, _ := s.run(0, keep+" --yes --verbose")
+	s.wantTexts(out, "!not the recommended", "!whole transactions", "!Commits after",
+		"ADMIN CHECK TABLE `shop`.`accounts1`", restart.IfCheckFails, choice.QuickRisk)
+	// The stores failed at 16:34:33.791.
+	diff := regexp.MustCompile(`diff --from \S+T16:34:2\S+ --to \S+T16:35:.*`).FindString(out)
+	changes, _ := s.run(0, diff)
+	s.wantTexts(changes, "shop.accounts0")
+}
+
+func TestPartialTransactionsAreNamed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "tidb-torn-in-job")
+	out, _ := s.run(0, "recover --dry-run --pd /pd"+s.failed(), s.dirs...)
+	s.wantTexts(out, "471501759201411073 is missing row 6 of shop.accounts",
+		"not the recommended choice", "--to-ts consistent")
+	c := s.recover(0, "--dry-run --pd /pd").Consistency
+
+	// The same T as a number is the same choice, and marks the same transactions.
+	out, _ = s.run(0, "recover --yes --pd /pd --force=job-at-t --deleted-rows /rows --to-ts "+
+		c.TS.String()+s.failed(), s.dirs...)
+	s.wantTexts(out, "!not the recommended")
+	marked := map[mvcc.TS]bool{}
+	for _, v := range s.readReceipt("/rows") {
+		marked[v.Transaction] = v.Partial
+	}
+	if len(c.Partial) != 14 ||
+		slices.ContainsFunc(c.Partial, func(p plan.PartialTxn) bool { return !marked[p.StartTS] }) {
+		t.Errorf("%v are marked, of %+v", marked, c.Partial)
+	}
+}
+
+// After the recommended repair, the books balance. Each row of a lost commit is in the deleted-rows
+// file, or in the keys and the period of the loss statement.
+func TestStatedLossIsTheEntireLoss(t *testing.T) {
+	for i, name := range append([]string{"wide-lost2-sudden-1", "wide-lost3-both-lag-3"},
+		banks...) {
+		t.Run(name, func(t *testing.T) {
+			if i != 2 {
+				fixtures.Long(t)
+			}
+			t.Parallel()
+			s := newSite(t, name)
+			p := s.runPriced(strings.TrimSuffix(s.recommended("/pd"),
+				strings.Join(s.dirs, " "))).Plan
+			ledger := must(bank.ReadLedger(string(s.file("/ledger.tsv"))))
+			v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{T: p.ToTS})
+			saved, unsaved := map[bank.Version]bool{}, 0
+			for _, line := range s.readReceipt(p.DeletedRows) {
+				saved[bank.Version{Key: line.Key, CommitTS: line.CommitTS}] = true
+			}
+			for _, commit := range v.Lost {
+				for _, change := range commit.Changes {
+					if saved[bank.Version{Key: text.Hex(change.Row()), CommitTS: commit.CommitTS}] {
+						continue
+					}
+					unsaved++
+					r := p.Losses.At(mvcc.EncodeBytes(nil, change.Row()))
+					if r.Fate == plan.FateComplete || commit.CommitTS <= r.Since ||
+						r.Until != 0 && commit.CommitTS > r.Until {
+						t.Fatalf("commit %s is outside of %+v", commit.CommitTS, r)
+					}
+				}
+			}
+			worked := p.Consistency.Outage.WorkedUntil
+			t.Logf("%d commits are lost, with %d rows in no file; at least %s of work",
+				len(v.Lost), unsaved, text.Between(p.ToTS, worked))
+			if len(v.Faults) > 0 || worked < p.Price.Newest {
+				t.Errorf("%.300v", v.Faults)
+			}
+		})
+	}
+}
+
+func TestSeedsOfPartialOutages(t *testing.T) {
+	for name, seed := range map[string]string{
+		"one partial transaction costs an hour":     "noddl:serving:5",
+		"a lost write outside of tables is no loss": "young:serving:10",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

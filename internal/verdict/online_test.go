@@ -1,0 +1,72 @@
+package verdict
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// newServingWorld has lost two stores an hour ago. PD and the last store still run.
+func newServingWorld() *world {
+	w := newWorld()
+	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+	end, lost := mvcc.FromTime(now, false), mvcc.FromTime(now.Add(-time.Hour), false)
+	w.outage = &plan.Outage{LagIsProven: true, Stopped: lost, ConsistentTS: lost - 1,
+		LastServed: end, Newest: end}
+	w.stores, w.pds = w.stores[:1], nil
+	w.stores[0].Result.Running = true
+	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true, Curl: "curl",
+		PD: &pdstate.Summary{ClusterID: testCluster, ClusterVersion: "6.1.0", Given: 1, Voters: 1,
+			Newest: pdstate.Member{ClientURLs: []string{"http://pd"}},
+			Stores: []pdstate.Store{{ID: 1, Address: "h1"}, {ID: 2}, {ID: 3}}}}
+	return w
+}
+
+func TestOnlineRecovery(t *testing.T) {
+	next := newServingWorld().decide(t).Next
+	said := fmt.Sprint(next.Text, next.Steps)
+	for _, want := range []string{"recover --failed-stores 2,3 /s1", "cannot be undone",
+		`http://pd/pd/api/v1/admin/unsafe/remove-failed-stores -d '{"stores":[2,3]}'`,
+		"ADMIN CHECK TABLE `d`.`t`;", restart.IfCheckFails} {
+		if next.Kind != RecoverOnline || !strings.Contains(said, want) {
+			t.Errorf("want %q in the step %q: %s", want, next.Kind, said)
+		}
+	}
+}
+
+// Each obstacle leads to recover, and only one to a rewind.
+func TestObstaclesToOnlineRecovery(t *testing.T) {
+	const rewinds = "nothing was served"
+	for name, change := range map[string]func(*world){
+		rewinds:           func(w *world) { w.outage.LastServed = 0 },
+		"an old release":  func(w *world) { w.Nodes.Live.PD.ClusterVersion = "6.0.0" },
+		"a silent PD":     func(w *world) { w.Nodes.Live.PD = nil },
+		"DR Auto-Sync":    func(w *world) { w.Nodes.Live.PD.Sites = new(pdstate.Sites) },
+		"held servers":    func(w *world) { w.Nodes.Live.Holds = true },
+		"a damaged store": events["damaged"],
+		"a stopped store, too large to rehearse": func(w *world) {
+			w.stores[0].Result.Running, w.repair = false, choice.UnknownOutcome()
+		},
+		"a region without a replica": func(w *world) {
+			state := w.stores[0].Regions[10]
+			state.Region.EndKey = []byte("k")
+			w.stores[0].Regions[10] = state
+		},
+	} {
+		w := newServingWorld()
+		change(w)
+		next := w.decide(t).Next
+		if next.Kind != Recover ||
+			strings.Contains(next.Choices[len(next.Choices)-1].Command, "--to-ts") !=
+				(name == rewinds) {
+			t.Errorf("%s: %q, %s", name, next.Kind, next.Text)
+		}
+	}
+}
