@@ -136,7 +136,7 @@ func bench() error {
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, tenfold, grown,
-		largeCluster, linked, large, costs, site, quick) {
+		largeCluster, linked, large, costs, busy, site, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -159,6 +159,8 @@ func bench() error {
 			run = b.quick
 		case costs.name:
 			run = b.costs
+		case busy.name:
+			run = b.busy
 		case site.name:
 			run = b.site
 		}
@@ -342,7 +344,7 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 	return dir, rounds, nil
 }
 
-// generateInChild returns the directory with the stores of site, or of a case of costs. Another
+// generateInChild returns the directory with the stores of site, busy or a case of costs. Another
 // process writes them if they are not there: the peak of memory of this one would count for all
 // later children.
 func (b *runner) generateInChild(name string, size int) (string, error) {
@@ -367,6 +369,9 @@ func writeOutage(name string, size int, dir string) error {
 	load := filepath.Join(filepath.Dir(dir), "bin", "load")
 	if name == site.name {
 		return writeSite(load, size, dir)
+	}
+	if name == busy.name {
+		return busyStore(size).write(load, dir)
 	}
 	return writeCostCase(load, name, size, dir)
 }

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The shape "busy" is the last store of a cluster under a heavy load of transactions across
+// regions. Some replicas lag, so the rewind deletes many rows, and saves them by default.
+
+const (
+	busyRate = 2000 // transactions a second, in the smaller run
+	// mostFileCost bounds the time of a repair with the deleted-rows file, against one without it.
+	mostFileCost = 4.0 / 3
+)
+
+const busyHead = "| transactions a second | processor, s | MiB | without the file, s | ratio |\n" +
+	"|---|---|---|---|---|\n"
+
+// busy measures the repair at two rates, and fails if it is beyond its bounds.
+func (b *runner) busy(s shape, _ float64) (failed error) {
+	out := b.table(s.name, busyHead)
+	work := filepath.Join(b.dir, "work")
+	defer os.RemoveAll(work)
+	saving := costCase{command: oneLeft + " --quick --yes"}
+	plain := costCase{command: saving.command + " --deleted-rows none"}
+	var used [2]usage
+	for i, rate := range []int{busyRate, busyRate * grownBy} {
+		dir, err := b.generateInChild(s.name, rate)
+		if err != nil {
+			return err
+		}
+		if b.only == "generate" {
+			continue
+		}
+		with, _, withErr := b.measureCost(saving, dir, work)
+		without, _, err := b.measureCost(plain, dir, work)
+		if err := errors.Join(withErr, err); err != nil {
+			return err
+		}
+		if !strings.Contains(with.out, "The deleted rows are saved") {
+			return fmt.Errorf("the repair has saved no file:\n%s", with.out)
+		}
+		used[i] = with
+		ratio := with.cpu / without.cpu
+		out.add("| %d | %.1f | %d | %.1f | %.2f |", rate, with.cpu, with.rss>>20, without.cpu,
+			ratio)
+		if ratio > mostFileCost {
+			failed = errors.Join(failed,
+				fmt.Errorf("%d: %.2f times the time with the file", rate, ratio))
+		}
+	}
+	fmt.Println()
+	if b.only == "generate" {
+		return nil
+	}
+	const anySize = 1 // the shape has no bound on reads
+	return errors.Join(failed, saving.judge(used[0], used[1], anySize))
+}
+
+// busyStore has 20 seconds of transactions, each with new rows in 4 of 40 regions. Ten replicas
+// have missed the last 8 seconds.
+func busyStore(rate int) storeAfterOutage {
+	const seconds, rowsOfTxn, firstLagging, lag, firstHandle = 20, 4, 30, 8 * time.Second, 1_000_000
+	l := layout{regions: 40, ownTables: true}
+	regions, random := l.split(3), rand.New(rand.NewPCG(1, 1))
+	for i := range seconds * rate {
+		// The logical part keeps the timestamps of one millisecond apart.
+		at := ago(time.Duration(seconds*rate-i)*time.Second/time.Duration(rate)) +
+			mvcc.TS(2*(i%1000)+2)
+		tables := random.Perm(l.regions)[:rowsOfTxn]
+		primary := l.row(tables[0], firstHandle+i)
+		for _, n := range tables {
+			if key := l.row(n, firstHandle+i); n < firstLagging || at < ago(lag) {
+				regions[1+n].append(at-1, prewriteRow(key, primary, at-1))
+				regions[1+n].append(at, append(commitRow(key, at, oneColumn),
+					remove(scan.CFLock, mvcc.LockKey(key))))
+			}
+		}
+	}
+	return storeAfterOutage{id: 1, regions: regions, compacted: l.oldRows(rate, shortValues)}
+}
+
+// oneColumn is a row of TiDB whose first column is 7, so that the file has columns to decode.
+var oneColumn = []byte{0x80, 0, 1, 0, 0, 0, 1, 1, 0, 7}
