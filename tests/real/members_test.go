@@ -95,8 +95,30 @@ state() { (: < /dev/tcp/${1/://}) 2> /dev/null && echo start || echo stop; }
 echo "$(printf "$verb %s," ${6//,/ })" >> "$0.log"
 for node in ${6//,/ }; do until [[ $(state $node) == $verb ]]; do sleep 0.2; done; done`
 
-func newSiteWithOnePD(t *testing.T) *tiupSite {
-	s := &tiupSite{cluster: newBank(t, threeStores)}
+// systemctlScript shows and kills the units that have a file with their process id.
+const systemctlScript = `#!/bin/sh
+for word; do
+  file=$0.${word%.service}
+  [ -f "$file" ] || continue
+  case $1 in show) echo ActiveState=active ;; kill) kill -9 $(cat "$file"); rm "$file" ;; esac
+done`
+
+// activateUnits lets systemd show PD and the remaining stores as running.
+func (s *tiupSite) activateUnits() {
+	s.install("tools/systemctl", systemctlScript)
+	s.install("tools/sudo", "#!/bin/sh\n[ $1 != -n ] || shift; exec \"$@\"")
+	s.write("tools/systemctl.pd-"+port(s.pdAddress), fmt.Sprint(s.pd.cmd.Process.Pid))
+	for _, i := range s.all() {
+		store := s.stores[i]
+		s.write("tools/systemctl.tikv-"+port(store.address), fmt.Sprint(store.cmd.Process.Pid))
+	}
+}
+
+func newSiteWithOnePD(t *testing.T) *tiupSite { return underTiup(newBank(t, threeStores)) }
+
+// underTiup installs the stand-ins for a running cluster.
+func underTiup(c *cluster) *tiupSite {
+	s := &tiupSite{cluster: c}
 	s.members = []*member{{process: s.pd, name: "pd", client: s.pdAddress, peer: s.pdPeer}}
 	s.install("tools/tiup", tiupScript)
 	s.install("tools/ssh", "#!/bin/sh\nexec sh -c \"$2\"")

@@ -5,8 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // The survivor of the accounts lags. TiDB first shows which transfers the survivors have, after a
@@ -14,6 +19,7 @@ import (
 // in the receipt, and the receipt must be enough to insert it again. A sequence must not repeat a
 // number.
 func TestSQLReceipt(t *testing.T) {
+	needPyMySQL(t)
 	c := newTiDB(t, twoSurvivors, 1000)
 	c.exec("CREATE SEQUENCE test.invoices NOCACHE")
 	c.rowsApart("bank", "accounts")
@@ -42,6 +48,10 @@ func TestSQLReceipt(t *testing.T) {
 			c.Errorf("the sequence gives %d after %d", next, invoice)
 		}
 		kept := len(column[string](c, transfers))
+		c.reenter(0, p.DeletedRows, "--shape", wholeTransfer)
+		for _, rule := range c.unbalanced(p.ToTS.Time()) {
+			c.Error("the script has entered a partial transfer:", rule)
+		}
 		receipt, err := os.ReadFile(p.DeletedRows)
 		check(c.T, err)
 		for text := range bytes.Lines(receipt) {
@@ -51,8 +61,8 @@ func TestSQLReceipt(t *testing.T) {
 			}
 			check(c.T, json.Unmarshal(text, &line))
 			if r := line.Row; line.Table == "bank.transfers" {
-				check(c.T, c.try(fmt.Sprintf("INSERT INTO transfers VALUES (%s, %s, %s)", r.ID,
-					r.Account, r.Version)))
+				check(c.T, c.try(fmt.Sprintf("REPLACE INTO transfers VALUES (%s, %s, %s)",
+					r.ID, r.Account, r.Version)))
 			}
 		}
 		all := column[string](c, transfers)
@@ -62,4 +72,81 @@ func TestSQLReceipt(t *testing.T) {
 			c.Error("the cluster and the receipt do not add up to the transfers of the survivors")
 		}
 	})
+}
+
+// wholeTransfer is the shape of a transfer, as the runbook's script prints it.
+const wholeTransfer = "bank.accounts=2,bank.notes=1,bank.receipts=1,bank.transfers=1"
+
+// A rewind deletes 500 transfers, a new column, and changes of rows of many types. The runbook's
+// script must restore all of them once, and must keep a newer change.
+func TestSQLReenter(t *testing.T) {
+	needPyMySQL(t)
+	c := newTiDB(t, threeStores, 1000)
+	const columns = `n BIGINT UNSIGNED, d DECIMAL(30,10), f FLOAT, g DOUBLE, j JSON, b BLOB,
+		x BIT(9), e ENUM('a', 'b'), ts TIMESTAMP(3) NULL, y YEAR`
+	const values = `18446744073709551615, -0.0000000001, 0.1, 1e-300, '{"a": [1, "\\\\"]}',
+		x'00ff27', 257, 'b', '2020-02-03 04:05:06.789', 2020`
+	others := map[string]string{"keyed": " COLLATE utf8mb4_general_ci PRIMARY KEY", "keyless": ""}
+	for table, key := range others {
+		c.exec(fmt.Sprintf("CREATE TABLE %s (k VARCHAR(20)%s, %s)", table, key, columns))
+		c.fill(table, 3, "('It''s %d%%', "+values+")")
+	}
+	var to mvcc.TS
+	c.quietly(func() { to = c.now() })
+	c.work(500)
+	c.closeBank()
+	const addColumn = "ALTER TABLE keyed ADD COLUMN memo TEXT"
+	c.exec(addColumn)
+	for table := range others {
+		c.exec(fmt.Sprintf(`DELETE FROM %s LIMIT 1; UPDATE %[1]s SET n = n - 1, f = NULL LIMIT 1;
+			INSERT INTO %[1]s (k, b) VALUES ('new', '')`, table))
+	}
+	readAll := func() (rows []string) {
+		const typed = "k, n, d, f, g, j, HEX(b), x + 0, e, ts, y"
+		for table, columns := range map[string]string{"keyed": typed, "keyless": typed,
+			"accounts": "id, balance, version", "transfers": "id, account, version",
+			"receipts": "id, amount", "notes": "amount"} {
+			rows = append(rows, column[string](c,
+				fmt.Sprintf("SELECT CONCAT_WS(',', '%s', %s) FROM %[1]s", table, columns))...)
+		}
+		return slices.Sorted(slices.Values(rows))
+	}
+	want := readAll()
+	time.Sleep(2 * time.Second) // the survivor receives the last commits
+	c.lose(1, 2)
+	c.skipsLeases = true
+	p := c.backInService(c.recover("--to-ts", to.String()), "most-rows-lost")
+	if got := fmt.Sprint(p.SchemaChanges); got != "[{ADD COLUMN bank.keyed memo}]" {
+		t.Error("the plan reverts", got)
+	}
+
+	c.exec("UPDATE accounts SET balance = balance + 7")
+	args := []string{p.DeletedRows, "--shape", wholeTransfer, "--shape", "bank.keyed=1",
+		"--shape", "bank.keyless=1"}
+	c.reenter(1, args...) // the column is missing
+	c.exec(addColumn)
+	c.reenter(0, args...)
+	c.exec("UPDATE accounts SET balance = balance - 7")
+	if got := readAll(); !slices.Equal(got, want) {
+		t.Errorf("the %d rows differ from the %d before the rewind", len(got), len(want))
+	}
+}
+
+func needPyMySQL(t *testing.T) {
+	if exec.Command("python3", "-c", "import pymysql").Run() != nil {
+		need(t, "PyMySQL", "")
+	}
+}
+
+// reenter runs the runbook's script, which must exit with a status.
+func (c *sqlBank) reenter(want int, args ...string) {
+	c.Helper()
+	script, err := filepath.Abs(checkout + "/docs/runbooks/reenter.py")
+	check(c.T, err)
+	out, talk, status := c.execute(script, append(args, "--port", port(c.address),
+		"--amount", "bank.accounts.balance", "--amount", "bank.accounts.version")...)
+	c.Logf("reenter.py:\n%s%s", out, talk)
+	if status != want {
+		c.Fatalf("exit status %d, want %d", status, want)
+	}
 }
