@@ -22,6 +22,9 @@ const (
 	mostFileCost = 4.0 / 3
 )
 
+// savesNoRows is for the shapes that measure a rewind alone, as its peers do it.
+const savesNoRows = "--deleted-rows=none"
+
 const busyHead = "| transactions a second | processor, s | MiB | without the file, s | ratio |\n" +
 	"|---|---|---|---|---|\n"
 
@@ -31,7 +34,7 @@ func (b *runner) busy(s shape, _ float64) (failed error) {
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
 	saving := costCase{command: oneLeft + " --quick --yes"}
-	plain := costCase{command: saving.command + " --deleted-rows none"}
+	plain := costCase{command: saving.command + " " + savesNoRows}
 	var used [2]usage
 	for i, rate := range []int{busyRate, busyRate * grownBy} {
 		dir, err := b.generateInChild(s.name, rate)

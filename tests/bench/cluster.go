@@ -146,7 +146,7 @@ func (r *clusterRepair) run(cold bool) (usage, error) {
 	args := []string{"recover"}
 	switch {
 	case r.reset:
-		args = []string{"reset", "--to-ts", r.t, "--safe-point", "1"}
+		args = []string{"reset", "--to-ts", r.t, "--safe-point", "1", savesNoRows}
 	case r.lost > 0:
 		args = append(args, "--failed-stores", "2,3")
 	}

@@ -21,7 +21,7 @@ func (b *runner) parallel(s shape, scale float64) error {
 	defer fmt.Println()
 	t := rounds[len(rounds)-1-above]
 	if err := b.cores("`reset`", store, []string{"-ts", t}, "reset", "--to-ts", t, "--safe-point",
-		"1"); err != nil {
+		"1", savesNoRows); err != nil {
 		return err
 	}
 	rows := sizeOf(cluster, scale)

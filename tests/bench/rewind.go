@@ -104,7 +104,7 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 		}
 	}
 	ours, err := b.median(dir, work, b.ours, "reset", "--to-ts", t, "--safe-point", "1", "--yes",
-		"--json", "--progress=none", work)
+		"--json", "--progress=none", savesNoRows, work)
 	if err != nil {
 		return err
 	}

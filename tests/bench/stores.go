@@ -34,7 +34,7 @@ func (b *runner) stores(s shape, scale float64) error {
 	}
 	fmt.Printf("%s: %s\n", s.name, s.what)
 	args := []string{"reset", "--to-ts", t, "--safe-point", "1", "--yes", "--json",
-		"--progress=none"}
+		"--progress=none", savesNoRows}
 	var took []float64
 	for _, of := range [][]string{dirs[:1], dirs[1:]} {
 		u, err := b.median(dir, work, b.ours, slices.Concat(args, of)...)
