@@ -9,6 +9,7 @@ import collections
 import decimal
 import json
 import os
+import struct
 import sys
 
 NUMBERS = {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year"}
@@ -66,8 +67,11 @@ class Table:
             return str(int.from_bytes(data, "big")) if kind == "bit" else f"x'{data.hex()}'"
         if kind in NUMBERS:  # SQL would compare a string with a number as two floats
             return format(decimal.Decimal(value), "f")
-        if kind in ("json", "float"):
-            return f"CAST({self.escape(value)} AS {kind})"
+        if kind == "float":  # SQL compares it as a double, so the literal needs all those digits
+            single, = struct.unpack("f", struct.pack("f", float(value)))
+            return format(single, ".17e")
+        if kind == "json":
+            return f"CAST({self.escape(value)} AS JSON)"
         return self.escape(value)
 
     def where(self, row, columns):
@@ -99,7 +103,7 @@ class Table:
 
 def enter(cursor, lines, tables):
     """Runs one transaction up to its commit. Returns False if an earlier run has entered it."""
-    if not cursor.execute(f"INSERT IGNORE INTO {JOURNAL} VALUES (%s)", lines[0]["transaction"]):
+    if not cursor.execute(f"INSERT IGNORE INTO {JOURNAL} VALUES (%s)", [lines[0]["transaction"]]):
         return False
     # Deletes come first and inserts last, so that a unique value is free before it is used again.
     for line in sorted(lines, key=lambda line: (line["change"] == "put", not line.get("before"))):
