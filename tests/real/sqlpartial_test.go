@@ -158,9 +158,7 @@ func (c *partialOutage) pasteDiff(screen string) {
 func (c *partialOutage) judgeTenants(screen string) {
 	var failed []string
 	for _, line := range printedSQL(screen) {
-		err := c.try(line)
-		c.tell("> %s (error: %v)", line, err)
-		if err != nil {
+		if c.findsInconsistency(line) {
 			failed = append(failed, line)
 		}
 	}
@@ -169,7 +167,7 @@ func (c *partialOutage) judgeTenants(screen string) {
 		c.Fatalf("the screen omits a damaged table; these checks fail: %q", failed)
 	}
 	for _, rebuild := range c.readRunbook("keep-commits.md", "sql") {
-		if c.try(failed[0]) == nil {
+		if !c.findsInconsistency(failed[0]) {
 			c.Error("the scenario has not damaged the index of", rebuild)
 		}
 		c.exec(strings.ReplaceAll(rebuild, "shop.", "bank."))
@@ -184,6 +182,25 @@ func (c *partialOutage) judgeTenants(screen string) {
 			c.Errorf("tenant %d has lost transfers", n)
 		}
 	}
+}
+
+// findsInconsistency runs an ADMIN CHECK. As the runbook says, it repeats one that times out on PD.
+func (c *partialOutage) findsInconsistency(statement string) bool {
+	const attempts = 5
+	for range attempts {
+		err := c.try(statement)
+		c.tell("> %s (error: %v)", statement, err)
+		switch {
+		case err == nil:
+			return false
+		case strings.Contains(err.Error(), "Error 8223"):
+			return true
+		case !strings.Contains(err.Error(), "Error 9001"):
+			c.Fatal(statement, err)
+		}
+	}
+	c.Fatal(statement, "always times out")
+	return false
 }
 
 // readRunbook returns the blocks of code in one language.
