@@ -58,7 +58,10 @@ func (l *Local) writeNewer(ctx context.Context, q newerQuery, out io.Writer) (er
 	if err := w.sendRecordsUpTo(ctx, all.Upper); err != nil {
 		return err
 	}
-	return cmp.Or(w.sendPrevious(), w.out.endSpan(), w.out.Flush())
+	if err := w.sendPrevious(); err != nil {
+		return err // a complete stream would claim that the last row has no previous version
+	}
+	return cmp.Or(w.out.endSpan(), w.out.Flush())
 }
 
 // openRecentWrites opens the write column family without the SSTs that cannot have a wanted
