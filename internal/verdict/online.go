@@ -20,6 +20,9 @@ import (
 
 const onlineRecoveryPath = "admin/unsafe/remove-failed-stores"
 
+// partialShown is how many partially committed transactions the steps name.
+const partialShown = 3
+
 // advisesOnlineRecovery tells whether PD's online recovery is a smaller step than recover.
 func (c *decision) advisesOnlineRecovery() bool {
 	r, live := c.recovery, c.Nodes.Live
@@ -66,6 +69,10 @@ func (c *decision) listOnlineRequests() []restart.Step {
 		Commands: []string{c.spellRequest("POST", onlineRecoveryPath) + " -d " +
 			advice.Quote(`{"stores":[`+list+`]}`)},
 		Warnings: []string{"this cannot be undone. These stores must never start again"}}
+	if n := len(c.recovery.survey.Verdict().Partial); n > partialShown {
+		start.Warnings = append(start.Warnings, "first save the output of check --json: it lists "+
+			"all "+text.Number(n)+" partially committed transactions, and a later check cannot")
+	}
 	if len(pdstate.TiFlashIDs(c.Nodes.Live.PD.Stores)) > 0 {
 		start.Warnings = append(start.Warnings,
 			"add the id of each failed TiFlash store, or PD waits for it")
@@ -81,7 +88,6 @@ func (c *decision) listOnlineRequests() []restart.Step {
 
 // listChecksAfterOnline returns the steps for the data, which recover would print in its result.
 func (c *decision) listChecksAfterOnline() []restart.Step {
-	const partialShown = 3
 	p := c.recovery.survey
 	steps := p.Counters.Steps()
 	for _, job := range p.OpenJobs {
@@ -93,10 +99,6 @@ func (c *decision) listChecksAfterOnline() []restart.Step {
 		partial := p.Verdict().Partial
 		for _, t := range partial[:min(len(partial), partialShown)] {
 			step.Warnings = append(step.Warnings, "transaction "+choice.DescribePartial(t))
-		}
-		if len(partial) > partialShown {
-			step.Warnings = append(step.Warnings, "before step 1, check --json lists all "+
-				text.Number(len(partial))+" partially committed transactions")
 		}
 		steps = append(steps, step)
 	}
