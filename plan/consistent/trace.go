@@ -2,6 +2,7 @@ package consistent
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -12,52 +13,109 @@ import (
 // have an effect, so it is far smaller than the log. The zero value is empty.
 type Trace struct {
 	// open has the prewrites that are not committed yet.
-	open    Logged
-	commits []tracedCommit
-	bytes   int64
+	open Logged
+	// commits has a record for each commit. A busy store has millions, so they are packed:
+	//
+	//	start_ts - previous start_ts, commit_ts - start_ts, applied, number of keys, keys
+	//
+	// The first key is that of the commit record, and the others are those that the prewrites have
+	// named. Each key omits the prefix that it shares with the same key of the previous record.
+	commits []byte
+	last    tracedCommit
 }
 
 // tracedCommit has the arguments of Logged.Commit, and the keys that the prewrites have named.
 type tracedCommit struct {
-	named         []raftstate.Key
-	key           []byte
+	keys          []raftstate.Key
 	start, commit mvcc.TS
 	applied       bool
 }
 
-// The memory that a transaction and a key take in a Trace, besides the bytes of the key.
-const txnOverhead, keyOverhead = 128, 32
-
 // Prewrite records a call of Logged.Prewrite.
-func (t *Trace) Prewrite(r *raftstate.Region, l mvcc.Lock) {
-	known := len(t.open.named[l.StartTS])
-	t.open.Prewrite(r, l)
-	for _, key := range t.open.named[l.StartTS][known:] {
-		t.bytes += int64(len(key) + keyOverhead)
-	}
-}
+func (t *Trace) Prewrite(r *raftstate.Region, l mvcc.Lock) { t.open.Prewrite(r, l) }
 
 // Commit records a call of Logged.Commit.
 func (t *Trace) Commit(_ uint64, key []byte, start, commit mvcc.TS, applied bool) {
 	if named := t.open.named[start]; len(named) > 0 {
 		delete(t.open.named, start)
-		t.commits = append(t.commits, tracedCommit{named, bytes.Clone(key), start, commit, applied})
-		t.bytes += int64(len(key) + txnOverhead)
+		c := tracedCommit{slices.Insert(named, 0, bytes.Clone(key)), start, commit, applied}
+		t.commits, t.last = c.pack(t.commits, t.last), c
 	}
 }
 
 // Bytes is about the memory that the trace takes.
-func (t *Trace) Bytes() int64 { return t.bytes + int64(len(t.open.named))*txnOverhead }
+func (t *Trace) Bytes() int64 {
+	const txnOverhead, keyOverhead = 128, 32
+	n := cap(t.commits) + len(t.open.named)*txnOverhead
+	for _, named := range t.open.named {
+		for _, key := range named {
+			n += len(key) + keyOverhead
+		}
+	}
+	return int64(n)
+}
 
 // Replay has the effect of the recorded calls. They must be the first ones of their region.
 func (t *Trace) Replay(g *Logged) {
 	g.region, g.named = t.open.region, map[mvcc.TS][]raftstate.Key{}
-	for _, c := range t.commits {
-		g.named[c.start] = slices.Clone(c.named)
-		g.Commit(g.region, c.key, c.start, c.commit, c.applied)
-		delete(g.named, c.start)
+	var c tracedCommit
+	for rest := t.commits; len(rest) > 0; {
+		c, rest = unpackCommit(rest, c)
+		if g.level.Keeps(c.start) {
+			g.named[c.start] = slices.Clone(c.keys[1:])
+			g.Commit(g.region, c.keys[0], c.start, c.commit, c.applied)
+		}
 	}
 	for start, named := range t.open.named {
 		g.named[start] = slices.Clone(named)
 	}
+}
+
+// keyAt returns nil if the commit has fewer keys.
+func (c tracedCommit) keyAt(i int) raftstate.Key {
+	if i < len(c.keys) {
+		return c.keys[i]
+	}
+	return nil
+}
+
+// pack appends the record of c to b.
+func (c tracedCommit) pack(b []byte, previous tracedCommit) []byte {
+	put := func(n int64) { b = binary.AppendVarint(b, n) }
+	put(int64(c.start - previous.start))
+	put(int64(c.commit - c.start))
+	if c.applied {
+		put(1)
+	} else {
+		put(0)
+	}
+	put(int64(len(c.keys)))
+	for i, key := range c.keys {
+		shared, old := 0, previous.keyAt(i)
+		for shared < min(len(key), len(old)) && key[shared] == old[shared] {
+			shared++
+		}
+		put(int64(shared))
+		put(int64(len(key) - shared))
+		b = append(b, key[shared:]...)
+	}
+	return b
+}
+
+// unpackCommit reads the first record of b. Only pack has written b, so it cannot be malformed.
+func unpackCommit(b []byte, previous tracedCommit) (c tracedCommit, rest []byte) {
+	next := func() int64 {
+		n, size := binary.Varint(b)
+		b = b[size:]
+		return n
+	}
+	c.start = previous.start + mvcc.TS(next())
+	c.commit = c.start + mvcc.TS(next())
+	c.applied = next() == 1
+	c.keys = make([]raftstate.Key, next())
+	for i := range c.keys {
+		shared, own := next(), next()
+		c.keys[i], b = slices.Concat(previous.keyAt(i)[:shared], b[:own]), b[own:]
+	}
+	return c, b
 }
