@@ -115,8 +115,10 @@ def enter(cursor, lines, tables):
 
 def enter_all(transactions, args):
     """Enters each transaction entirely or not at all, and returns the number of conflicts."""
-    import pymysql  # only now, because counting the shapes does not need it
-
+    try:
+        import pymysql  # only now, because counting the shapes does not need it
+    except ImportError:
+        sys.exit("cannot connect to TiDB: install PyMySQL, for example the package python3-pymysql")
     db = pymysql.connect(host=args.host, port=args.port, user=args.user, charset="utf8mb4",
                          password=os.environ.get("MYSQL_PWD", ""), read_default_file="~/.my.cnf",
                          client_flag=pymysql.constants.CLIENT.FOUND_ROWS)
@@ -160,6 +162,10 @@ def main():
         print(f"{n:7}  {shape or 'known to be partial'}")
     for shape in set(args.shape) - set(shapes):
         parser.error(f"no transaction has the shape {shape}")
+    columns = {f"{line['table']}.{column}" for lines in transactions for line in lines
+               for column in line.get("row") or line.get("before") or ()}
+    for amount in set(args.amount) - columns:
+        parser.error(f"no row has the column {amount}")
     selected = [lines for lines in transactions if shape_of(lines) in args.shape]
     if selected and enter_all(selected, args):
         sys.exit(1)
