@@ -148,10 +148,17 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 // DecideUnrehearsed is Decide if stores run, or if a rehearsal would take too long. survey is the
 // result of repair.Survey. If it is nil, nothing justifies a rewind; the preview may still
 // recommend one.
-func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan) []Choice {
+//
+// Running stores do not show the first state of the table: whether they are snapshots of different
+// moments. If they may be, and no region is in doubt otherwise, the command gets --to-ts
+// consistent. That flag then rewinds only in the first state, however late the operator pastes it.
+func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan, mayBeUnsynced bool) []Choice {
 	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: unknown}
 	if survey == nil {
 		return []Choice{keep}
+	}
+	if v := survey.Verdict(); mayBeUnsynced && v != nil && v.Outage == nil {
+		return []Choice{{Trial: Trial{Kind: Consistent}, Rehearsal: unknown, basis: v}}
 	}
 	return weigh(keep, survey, func(Trial) Rehearsal { return unknown })
 }

@@ -20,7 +20,7 @@ const (
 	SuspectedLag Reason = "suspected-lag"
 )
 
-// Recommendation is a choice with its reason. It has no reason if nothing shows a lag.
+// Recommendation is a choice with its reason. It has no reason if there is nothing to weigh.
 type Recommendation struct {
 	Trial
 	Reason Reason
@@ -45,6 +45,8 @@ func Recommend(o *plan.Outage) Recommendation {
 		return Recommendation{keep, KeptServing}
 	case o.LagIsProven && o.ConsistentTS != 0:
 		return Recommendation{rewind, ProvenLag}
+	case o.LagIsProven: // no recovery point repairs it
+		return Recommendation{Trial: keep}
 	}
 	return Recommendation{chooseShortRewind(o), SuspectedLag}
 }

@@ -57,7 +57,7 @@ func TestTable(t *testing.T) {
 func comparePreviews(t *testing.T, name string, o *plan.Outage) {
 	plain := planned(plan.Consistency{TS: o.ConsistentTS, SilentSince: ago(2 * time.Hour),
 		Outage: o})
-	all, want := DecideUnrehearsed(UnknownOutcome(), plain.Plan), Recommend(o).Kind
+	all, want := DecideUnrehearsed(UnknownOutcome(), plain.Plan, true), Recommend(o).Kind
 	rehearsed := Decide(Facts{Plain: plain}, rewindMeets(nil))
 	if all[len(all)-1].Kind != want || rehearsed[len(rehearsed)-1].Kind != want {
 		t.Errorf("%s: check does not end with %s", name, want)
@@ -76,11 +76,32 @@ func comparePreviews(t *testing.T, name string, o *plan.Outage) {
 func TestNoPromiseAfterASignOfLag(t *testing.T) {
 	for silent := range 2 {
 		r := planned(plan.Consistency{TS: ago(time.Second), Silent: plan.Tables{Regions: silent}})
-		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan),
+		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
 			Decide(Facts{Plain: r}, func(Trial) Rehearsal { return r })} {
 			if got := screen(all); strings.Contains(got, "transactions whole") != (silent == 0) {
 				t.Errorf("with %d older signs: %s", silent, got)
 			}
 		}
+	}
+}
+
+// A region without a quorum can show a lag by the time that the operator pastes the command.
+func TestRunningStoresWithoutASignOfLag(t *testing.T) {
+	for o, want := range map[*plan.Outage]Kind{
+		nil:                         Consistent,
+		{Newest: end, Stopped: end}: KeepAll,
+	} {
+		survey := planned(plan.Consistency{}).Plan
+		survey.Verdict().Outage = o
+		if all := DecideUnrehearsed(UnknownOutcome(), survey, true); all[len(all)-1].Kind != want {
+			t.Errorf("%+v: want %s", o, want)
+		}
+	}
+}
+
+func TestProvenLagIsNeverCalledSuspected(t *testing.T) {
+	o := &plan.Outage{Newest: end, Stopped: ago(time.Hour), LagIsProven: true}
+	if got := Recommend(o); got.Kind != KeepAll || got.Reason != "" {
+		t.Errorf("without a recovery point: %+v", got)
 	}
 }

@@ -47,14 +47,16 @@ func (c *decision) advisesOnlineRecovery() bool {
 func (c *decision) nextOnlineRecovery() Step {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
-	return Step{Kind: RecoverOnline, covers: isCuredByRecover, Choices: c.describeChoices(),
+	fallbacks := c.describeChoices()
+	fallbacks[len(fallbacks)-1].Advised = false
+	return Step{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
 		Steps: append(c.listOnlineRequests(), c.listChecksAfterOnline()...),
 		Text: joinAdvice(c.adviseBringingServersBack(),
 			advice.Words("ONLY if they are gone for good, choose:"), r.warnOfUnseenLoss(),
 			advice.Say("A. The fallback, if B fails. It stops the entire cluster, and can be "+
 				"undone: %s", c.commandOf(r.Choice)),
 			advice.Words("B. Recommended. Keep all commits with PD's online recovery, which stops "+
-				"no server. "+cmp.Or(reason, "No rewind is needed")+":"))}
+				"no server. "+cmp.Or(reason, "No rewind is recommended")+":"))}
 }
 
 // listOnlineRequests returns the steps that start the recovery, and wait for its end.

@@ -31,6 +31,9 @@ func newServingWorld() *world {
 
 func TestOnlineRecovery(t *testing.T) {
 	next := newServingWorld().decide(t).Next
+	if fallback := next.Choices[len(next.Choices)-1]; fallback.Advised {
+		t.Errorf("--json recommends the fallback: %s", fallback.Command)
+	}
 	said := fmt.Sprint(next.Text, next.Steps)
 	for _, want := range []string{"recover --failed-stores 2,3 /s1", "cannot be undone",
 		`http://pd/pd/api/v1/admin/unsafe/remove-failed-stores -d '{"stores":[2,3]}'`,

@@ -60,13 +60,8 @@ func (c *decision) weighUnrehearsed() {
 		return
 	}
 	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.Trial{Kind: choice.KeepAll}))
-	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey))
-	if c.HasRunningStore() && !c.advisesOnlineRecovery() && len(r.others) == 0 && r.survey != nil &&
-		choice.Recommend(r.survey.Verdict().Outage).Reason == "" {
-		// Only stopped stores show whether they are snapshots of different moments. No other lag
-		// shows, so the flag deletes nothing unless they are.
-		r.Kind = choice.Consistent
-	}
+	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
+	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey, mayBeUnsynced))
 }
 
 // choose sets the advised choice, which is the last of all, and the others.

@@ -197,9 +197,9 @@ func TestNextStep(t *testing.T) {
 		{"lost lost early small", Recover, false, plain + "$"},
 		{"lost lost large", Recover, false, "for good, repair.*" + plain + "$"},
 		{"lost lost running large", Recover, false,
-			"4 h.*a minute or more.*consistent --quick.*consistent --pd /pd /s1$"},
+			"4 h.*a minute or more.*2,3 --quick.*2,3 --pd /pd /s1$"},
 		{"lost lost running small", Recover, false,
-			"go on:; [^-]*tikv-repair recover --failed-stores 2,3 --to-ts consistent --pd /pd /s1$"},
+			"go on:; [^-]*tikv-repair recover --failed-stores 2,3 --pd /pd /s1$"},
 	} {
 		v := play(t, strings.Fields(c.events)...)
 		says := v.Next.Text.String()
