@@ -37,9 +37,9 @@ type line struct {
 	Unreadable bool `json:"unreadable,omitempty"`
 
 	// These are the same for the previous version. Before is null if the row did not exist.
-	Before           *rowjson.Row `json:"before,omitempty"`
-	BeforeValue      *string      `json:"before_value,omitempty"`
-	BeforeUnreadable bool         `json:"before_unreadable,omitempty"`
+	Before           rowjson.Row `json:"before,omitempty"`
+	BeforeValue      *string     `json:"before_value,omitempty"`
+	BeforeUnreadable bool        `json:"before_unreadable,omitempty"`
 
 	// Handle repeats that of KeyDecoded as a string, because readers of JSON round large numbers.
 	Handle *int64 `json:"handle,omitempty,string"`
@@ -60,8 +60,7 @@ type Content struct {
 // WriteLines writes the versions of rows, and returns their number.
 func (c Content) WriteLines(ctx context.Context, newer cluster.Newer, w io.Writer) (int64, error) {
 	out := bufio.NewWriterSize(w, 64<<10)
-	lw := &lineWriter{Content: c, out: json.NewEncoder(out), current: decoders{},
-		previous: decoders{}}
+	lw := &lineWriter{Content: c, out: json.NewEncoder(out), decoders: decoders{}}
 	query := cluster.NewerOptions{Rows: true, Previous: true}
 	if err := newer.Each(ctx, query, lw.add); err != nil {
 		return lw.lines, err
@@ -74,11 +73,10 @@ func (c Content) WriteLines(ctx context.Context, newer cluster.Newer, w io.Write
 // until the next shows what the row was before.
 type lineWriter struct {
 	Content
-	out   *json.Encoder
-	lines int64
-	held  cluster.Row // none if its CommitTS is 0
-	// A decoder reuses its memory, so the two rows of a line need one each.
-	current, previous decoders
+	out      *json.Encoder
+	lines    int64
+	held     cluster.Row // none if its CommitTS is 0
+	decoders decoders
 }
 
 func (w *lineWriter) add(v *cluster.NewerVersion) error {
@@ -101,14 +99,11 @@ func (w *lineWriter) writeHeld(next *cluster.Row) error {
 	l := w.describe(v, table)
 	switch {
 	case next == nil || next.Deleted || !bytes.Equal(next.Key, v.Key):
-		l.Before = new(rowjson.Row)
+		l.Before = rowjson.Row("null")
 	case next.Err != nil:
 		l.BeforeUnreadable = true
 	default:
-		l.BeforeValue = new(text.Hex(next.Value))
-		if row := w.previous.decode(table, next); row != nil {
-			l.Before = &row
-		}
+		l.BeforeValue, l.Before = new(text.Hex(next.Value)), w.decoders.decode(table, next)
 	}
 	w.lines++
 	v.CommitTS = 0
@@ -136,7 +131,7 @@ func (w *lineWriter) describe(v *cluster.Row, table *price.Definition) line {
 	case v.Err != nil:
 		l.Unreadable = true
 	default:
-		l.Value, l.Row = new(text.Hex(v.Value)), w.current.decode(table, v)
+		l.Value, l.Row = new(text.Hex(v.Value)), w.decoders.decode(table, v)
 	}
 	return l
 }
@@ -144,8 +139,8 @@ func (w *lineWriter) describe(v *cluster.Row, table *price.Definition) line {
 // decoders has a decoder of rows for each definition of a table.
 type decoders map[*tidb.TableInfo]*tidb.Rows
 
-// decode returns the columns of a row by name, which are valid until the next call. It returns nil
-// if table is nil, or if the version is no row of that table.
+// decode returns the columns of a row by name. It returns nil if table is nil, or if the version is
+// no row of that table.
 func (d decoders) decode(table *price.Definition, v *cluster.Row) rowjson.Row {
 	if table == nil || mvcc.DescribeUserKey(v.Key).Kind != mvcc.KeyRow {
 		return nil
