@@ -242,7 +242,8 @@ func TestBrowser(t *testing.T) {
 	b.click("header .copy")
 	b.reads("header .copy", "Copied")
 	b.is(`navigator.clipboard.readText()`,
-		"tikv-repair recover --failed-stores 1,5,9 /data/tikv-4 /data/tikv-8")
+		"tikv-repair recover --failed-stores 1,5,9 --dry-run /data/tikv-4 /data/tikv-8 "+
+			"--to-ts consistent")
 
 	pdf, err := chromedp.Run(b.ctx, chromedp.PrintToPDF(chromedp.PDFPrintBackground()))
 	b.must(err)
