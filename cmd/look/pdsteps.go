@@ -66,8 +66,8 @@ func (a *App) printPDSteps(dirs []string) error {
 // and then the command resume. resume finds the repair by the arguments in repaired.
 func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	d := RestartDoc(restart.Short(in, repaired...))
-	d.Gap()
-	d.Line("To type every step yourself: `inspect --pd-steps PD-DIR… DIR…`")
+	d.IfRoom(1).Gap()
+	d.IfRoom(1).Line("To type every step yourself: `inspect --pd-steps PD-DIR… DIR…`")
 	return d
 }
 

@@ -81,7 +81,8 @@ func forceable() []string {
 	})
 }
 
-// More regions and more rows cost no more round trips, and the rows stay on their host.
+// More regions and more rows cost no more round trips, and the rows stay on their host. Only the
+// deleted-rows file needs them on the control host.
 func TestTrafficOfRecover(t *testing.T) {
 	fixtures.Long(t)
 	ts := mvcc.TS(fixtures.Facts(t, "single-default").T3)
@@ -100,7 +101,7 @@ func TestTrafficOfRecover(t *testing.T) {
 		e.FS, e.TempDir = fs, t.TempDir()
 		status := newApp(overNet(e, n)).Run(t.Context(), []string{"recover", "-y", "--safe-point=1",
 			"--force", strings.Join(forceable(), ","), "--failed-stores=1002,1003", "--quick",
-			"--to-ts", ts.String(), "h1:" + dir})
+			"--deleted-rows=none", "--to-ts", ts.String(), "h1:" + dir})
 		all, _ := n.Wait()
 		if status != 0 {
 			t.Fatalf("status %d\n%s", status, &out)
@@ -111,7 +112,7 @@ func TestTrafficOfRecover(t *testing.T) {
 	few, sentSmall, storedSmall := cost(2, 10)
 	more, sent, stored := cost(20, 300_000)
 	t.Logf("%d calls; %d of %d bytes, and %d of %d", few, sentSmall, storedSmall, sent, stored)
-	if more > few || sent*100 > stored { // the large rewind saves no rows, and so takes fewer
+	if more > few || sent*100 > stored {
 		t.Errorf("the larger store takes %d calls and %d bytes", more, sent)
 	}
 }

@@ -101,7 +101,7 @@ func (s carried) sameLoss(local, planned string) {
 
 func TestPlanPreviewsRewind(t *testing.T) {
 	fixtures.Long(t)
-	const toTS = "--to-ts 471206527097896961"
+	const toTS = "--verbose --to-ts 471206527097896961" // a full screen would shorten the loss
 	s := newCarried(t, "v857-restored3", "/store0", "/store1", "/store2")
 	local := s.run(1, "reset -n --pd /pd "+toTS+s.all())
 	status, out := s.plan(toTS, "")

@@ -72,10 +72,10 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 }
 
 // Less than 1 % of a large store crosses the network, and no command takes more round trips than
-// for a small one.
+// for a small one. The deleted-rows file is the exception, because its rows must cross.
 func TestTrafficOfClusters(t *testing.T) {
 	fixtures.Long(t)
-	const flags = " --pd h4:/pd --force=most-rows-lost --to-ts "
+	const flags = " --pd h4:/pd --force=most-rows-lost --deleted-rows=none --to-ts "
 	lines := []string{"check", "check --quick", fmt.Sprint("reset", flags, restoredT),
 		"reset" + flags + "consistent"}
 	few, _ := trafficOf(t, 10, lines)

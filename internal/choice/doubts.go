@@ -30,6 +30,7 @@ func DescribePartial(t plan.PartialTxn) string {
 	key := "key " + text.Hex(first.Key)
 	switch d := first.Decoded; {
 	case first.Table == "":
+		key = "key " + text.Shorten(d.String())
 	case d.Handle != nil:
 		key = fmt.Sprintf("row %d of %s", *d.Handle, first.Table)
 	default:

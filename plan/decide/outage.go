@@ -172,7 +172,7 @@ func (rv *review) listPartial(tears []*tear) (txns []plan.PartialTxn) {
 			txns = append(txns, plan.PartialTxn{StartTS: t.startTS, CommitTS: t.commitTS,
 				CommitTime: t.commitTS.RFC3339()})
 		}
-		key := plan.MissingKey{Key: t.key, Decoded: mvcc.DescribeUserKey(t.key)}
+		key := plan.MissingKey{Key: t.key, Decoded: mvcc.DescribeKey(t.key, rv.Layout.Keyspaces)}
 		if table := tableOf(t.key); table != 0 {
 			key.Table = rv.reports.TableName(table)
 		}
