@@ -72,6 +72,8 @@ type Plan struct {
 	// Recoverable are the ids of dropped tables and partitions that GC has not reached. FLASHBACK
 	// TABLE needs their rows.
 	Recoverable []int64 `json:"recoverable_table_ids,omitempty"`
+	// Garbage has keys of dropped tables that GC has reached. A rewind does not check their values.
+	Garbage []Span `json:"garbage_keys,omitempty"`
 	// SameRows names the tables to hash when verifying that replicas are equal after a rewind. It
 	// is set if a rewind changes a region with several replicas. Plans of older versions lack it,
 	// and the stores then hash as those versions did.

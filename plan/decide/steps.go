@@ -74,6 +74,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	verdict.Step = rv.checkJobs(late, verdict.TS)
 	rv.noteRecoveryPoint(verdict)
 	dropped, recoverable := rv.findDroppedWithGaps(), rv.findRecoverable()
+	garbage := rv.findDroppedInLogs()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
@@ -88,7 +89,7 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
 	p.OpenJobs, p.JobsTakenBack, p.Recoverable = rv.jobs.open, rv.jobs.takenBack, recoverable
-	p.Losses = rv.stateLosses(doubts)
+	p.Losses, p.Garbage = rv.stateLosses(doubts), garbage
 	p.Summary = summarise(in, changes, effects)
 	if in.rewinds() {
 		describeRewind(p, in, rv.schemas[p.ToTS])

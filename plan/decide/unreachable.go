@@ -124,6 +124,25 @@ func (rv *review) findDroppedWithGaps() []plan.Span {
 		rv.findDropped(rv.gapTables.lackingValues, rv.explainedByGCUntil())))
 }
 
+// findDroppedInLogs returns the keys of the dropped tables to which the raft logs write. GC does
+// not wait for a replica to apply its log. So a rewind can apply a commit whose value GC has
+// destroyed, although the store has reported no gap.
+func (rv *review) findDroppedInLogs() []plan.Span {
+	live := rv.schemas[rv.lastTS()].LiveTables()
+	if !rv.rewinds() || len(live) == 0 {
+		return nil
+	}
+	undefined := map[int64]bool{}
+	for _, a := range rv.reports.Activity {
+		for _, t := range a.Tables {
+			if _, isLive := live[t.Table]; !isLive && t.Table != 0 {
+				undefined[t.Table] = true
+			}
+		}
+	}
+	return rv.findDropped(undefined, rv.ReachedSafePoint())
+}
+
 // findDropped returns the keys of those of some tables that were dropped before a safe point.
 func (rv *review) findDropped(tables map[int64]bool, safePoint mvcc.TS) (dropped []plan.Span) {
 	// If GC may have passed T, the schema may lack a table that existed then.

@@ -56,7 +56,7 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
 	endOfData := []byte{mvcc.DataPrefix + 1}
-	values := newValueChecker(w.store, endOfData, &e.Unreadable)
+	values := w.newValueChecker(endOfData, &e.Unreadable)
 	ps, err := w.store.DecideLocks(w.options.T, func(d txn.LockDecision) error {
 		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.options.Values {
 			if err := values.check(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {

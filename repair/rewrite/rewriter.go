@@ -37,6 +37,8 @@ type Options struct {
 	// Values makes Read look up the value of every row that a reader finds at T. If Read skips
 	// settled SSTs, it looks up only the rows that the rewind changes.
 	Values bool
+	// Garbage are sorted, disjoint key ranges that no reader reaches. Values skips them.
+	Garbage []plan.Span
 	// ReadAll makes Read read the "settled" SSTs, too. These were written so long before T that a
 	// rewind cannot change them, and Read usually skips them.
 	ReadAll bool

@@ -91,7 +91,7 @@ func (r *shardReader) open(lower, upper []byte) (err error) {
 		return err
 	}
 	if w.options.Values {
-		r.values = newValueChecker(w.store, upper, &r.effect.Unreadable)
+		r.values = w.newValueChecker(upper, &r.effect.Unreadable)
 	}
 	return nil
 }

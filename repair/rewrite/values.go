@@ -19,7 +19,7 @@ type valueChecker struct {
 	store *scan.Store
 	in    *scan.Values
 	// unchecked are the rows that check must look up. An earlier pass over the store has verified
-	// all other rows.
+	// all other rows, except for garbage.
 	unchecked []plan.Span
 	// key is the buffer for the key that check looks up. check adds the unreadable values to lost.
 	key     []byte
@@ -28,8 +28,9 @@ type valueChecker struct {
 }
 
 // newValueChecker returns a checker for the database keys below upper, which adds to *lost.
-func newValueChecker(s *scan.Store, upper []byte, lost *LostValues) *valueChecker {
-	return &valueChecker{store: s, in: s.Values(upper), unchecked: s.Unchecked(), lost: lost}
+func (w *Rewriter) newValueChecker(upper []byte, lost *LostValues) *valueChecker {
+	return &valueChecker{store: w.store, in: w.store.Values(upper), lost: lost,
+		unchecked: plan.Outside(w.store.Unchecked(), w.options.Garbage)}
 }
 
 // LostValues are the rows whose value cannot be read, by the region that has them; region 0: none.

@@ -25,6 +25,8 @@ type age struct {
 	longDown bool
 	// halfDestroyed: GC has deleted the long values of a dropped table, and not yet its versions.
 	halfDestroyed bool
+	// hasLastID: even a young schema has TiDB's counter of ids, without which no table is garbage.
+	hasLastID bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.
 	valuesFirst bool
 	// ddl is what has happened to the table of the first hot row.

@@ -54,7 +54,7 @@ func (l *life) createSchema() bool {
 				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
 			table, partitioning, strings.Join(indexes[id], ","))})
 	}
-	if l.age.old {
+	if l.age.old || l.age.hasLastID {
 		lastID, _ := tidb.GlobalIDRange()
 		writes = append(writes, rowWrite{string(mvcc.EncodeBytes(nil, lastID)), "1000"})
 	}

@@ -133,7 +133,9 @@ func (s Seeds) ageOf(seed uint64) age {
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if s.Serving {
-		o := drawOutage(t, seed, s.ageOf(seed), []string{wideFixture})
+		a := s.ageOf(seed)
+		a.hasLastID = true
+		o := drawOutage(t, seed, a, []string{wideFixture})
 		o.keepsServing = true
 		o.addPartialOutage(stream(seed, ofPartialOutage))
 		return o.without(s.Without).pasting(s.pdURL)
