@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -16,7 +17,10 @@ type Trace struct {
 	open Logged
 	// commits has a record for each commit. A busy store has millions, so they are packed:
 	//
-	//	start_ts - previous start_ts, commit_ts - start_ts, applied, number of keys, keys
+	//	+---------------------+----------------------+---------+----------------+------+
+	//	| start_ts - previous | commit_ts - start_ts | applied | number of keys | keys |
+	//	+---------------------+----------------------+---------+----------------+------+
+	//	key: shared length | own length | own bytes. All numbers are signed varints.
 	//
 	// The first key is that of the commit record, and the others are those that the prewrites have
 	// named. Each key omits the prefix that it shares with the same key of the previous record.
@@ -84,11 +88,7 @@ func (c tracedCommit) pack(b []byte, previous tracedCommit) []byte {
 	put := func(n int64) { b = binary.AppendVarint(b, n) }
 	put(int64(c.start - previous.start))
 	put(int64(c.commit - c.start))
-	if c.applied {
-		put(1)
-	} else {
-		put(0)
-	}
+	put(int64(plan.Btoi(c.applied)))
 	put(int64(len(c.keys)))
 	for i, key := range c.keys {
 		shared, old := 0, previous.keyAt(i)
