@@ -5,6 +5,7 @@ package pdstate
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -106,6 +107,8 @@ type Summary struct {
 	AddPeer map[uint64]float64 `json:"add_peer,omitempty"`
 	// DefaultAddPeer is the same for future stores; 0 if PD does not keep it.
 	DefaultAddPeer float64 `json:"default_add_peer,omitempty"`
+	// GCSafePoint is the highest safe point that GC may have used. Reports and plans lack it.
+	GCSafePoint mvcc.TS `json:"-"`
 	// LowSpaceRatio is how full a store may be for PD to add replicas to it; 0: unknown.
 	LowSpaceRatio float64 `json:"-"`
 	// ClusterVersion is the oldest release of TiKV in the cluster. PD refuses older ones.
@@ -179,4 +182,14 @@ type Sites struct {
 	LabelKey string `json:"label_key"`
 	Primary  string `json:"primary"`
 	DR       string `json:"dr"`
+}
+
+// NoAddress ends the addresses with which resume replaces those of a copy's original. Such a name
+// never resolves (RFC 6761). Each store registers its own address again when it starts.
+const NoAddress = ".invalid:0"
+
+// IsIsolated tells whether resume has erased the addresses of all stores, and none has started.
+func (p *Summary) IsIsolated() bool {
+	return len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores,
+		func(s Store) bool { return !strings.HasSuffix(s.Address, NoAddress) })
 }

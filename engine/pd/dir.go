@@ -26,6 +26,15 @@ const (
 	lockFile     = "LOCK"
 )
 
+// StagedMember is the directory in which resume prepares the files that replace member/.
+const StagedMember = "member.new"
+
+// isHalfReplaced tells whether resume was killed between its two renames. The directory must not
+// pass for an empty one then: a new PD would replace it.
+func isHalfReplaced(fs base.FS, dir string) bool {
+	return isDir(fs, dir, StagedMember) && !isDir(fs, dir, memberDir)
+}
+
 func isDir(fs base.FS, elem ...string) bool {
 	st, err := fs.Stat(fs.PathJoin(elem...))
 	return err == nil && st.IsDir()
@@ -33,7 +42,8 @@ func isDir(fs base.FS, elem ...string) bool {
 
 // Is tells whether dir looks like a PD data directory.
 func Is(fs base.FS, dir string) bool {
-	if isDir(fs, dir, memberDir, "snap") || isDir(fs, dir, memberDir, "wal") {
+	if isDir(fs, dir, memberDir, "snap") || isDir(fs, dir, memberDir, "wal") ||
+		isHalfReplaced(fs, dir) {
 		return true
 	}
 	hasCache := isDir(fs, dir, regionmeta.Dir) || isDir(fs, dir, hotRegionDir)
@@ -64,6 +74,13 @@ func Check(fs base.FS, dir string) error {
 	notPD := func(reason, next string) error {
 		return &base.Error{Class: base.ErrNotStore, Op: "open PD directory", Path: dir,
 			Reason: reason, Advice: advice.Words(next)}
+	}
+	if isHalfReplaced(fs, dir) {
+		return &base.Error{Class: base.ErrPartial, Op: "open PD directory", Path: dir,
+			Reason: "resume was interrupted while it replaced the files of this member",
+			Advice: advice.Words("on its host, finish that: mv " +
+				advice.Quote(fs.PathJoin(dir, StagedMember)) + " " +
+				advice.Quote(fs.PathJoin(dir, memberDir)))}
 	}
 	if Is(fs, dir) {
 		return nil

@@ -107,7 +107,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 		}
 		records = append(records, k.Regions()...)
 	}
-	e.Regions = newestRegions(records)
+	e.Regions, e.GCSafePoint = newestRegions(records), e.SafePoint.TS
 	return c, e, nil
 }
 

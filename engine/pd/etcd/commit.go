@@ -1,13 +1,6 @@
 package etcd
 
-import (
-	"encoding/binary"
-	"hash/crc32"
-
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/tikv-repair/tikv-repair/engine/base"
-)
+import "github.com/tikv-repair/tikv-repair/engine/base"
 
 // logEnd is how the log of a member ends.
 type logEnd struct {
@@ -64,38 +57,14 @@ func CommitApplied(fs base.FS, memberDir string) error {
 }
 
 // writeCommit appends a hard state with this commit index to the log, by replacing the segment file
-// that has the last record. The new bytes are:
-//
-//	length u64le | walpb.Record{1 type, 2 crc, 3 data: HardState{1 term, 2 vote, 3 commit}} | zeros
-//
-// The crc continues from that of the previous record.
+// that has the last record.
 func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
-	// varints encodes its arguments as the protobuf fields 1, 2 and so on.
-	varints := func(values ...uint64) (b []byte) {
-		for i, v := range values {
-			b = protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType)
-			b = protowire.AppendVarint(b, v)
-		}
-		return b
-	}
-	state := varints(e.term, e.vote, commit)
-	checksum := crc32.Update(e.last.sum, castagnoli, state)
-	record := varints(recordState, uint64(checksum))
-	record = protowire.AppendTag(record, fieldRecordData, protowire.BytesType)
-	record = protowire.AppendBytes(record, state)
-	// Zeros pad the record to a multiple of 8 bytes. If there are any, the top byte of the length
-	// is 0x80 plus their number.
-	length := uint64(len(record))
-	padding := (8 - len(record)%8) % 8
-	if padding > 0 {
-		length |= uint64(0x80|padding) << 56
-	}
 	segment, err := base.ReadFile(fs, e.last.path)
 	if err != nil {
 		return err
 	}
 	// What follows the last record is zeros, or a torn record that etcd would cut off.
-	segment = binary.LittleEndian.AppendUint64(segment[:e.last.end], length)
-	segment = append(append(segment, record...), make([]byte, padding)...)
-	return base.ReplaceFile(fs, e.last.path, ".tmp", segment, e.last.path)
+	w := logWriter{segment: segment[:e.last.end], sum: e.last.sum}
+	w.add(recordState, encodeNumbers(e.term, e.vote, commit))
+	return base.ReplaceFile(fs, e.last.path, ".tmp", w.segment, e.last.path)
 }

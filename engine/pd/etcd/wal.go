@@ -208,3 +208,20 @@ func decodeNumbers(b []byte) ([4]uint64, error) {
 	n, _, err := decodeFields(b, noField)
 	return n, err
 }
+
+// logWriter appends records to a segment. sum is the checksum of the last one.
+type logWriter struct {
+	segment []byte
+	sum     uint32
+}
+
+func (w *logWriter) add(kind uint64, data []byte) {
+	w.sum = crc32.Update(w.sum, castagnoli, data)
+	record := encodeNumbers(kind, uint64(w.sum)).withBytes(fieldRecordData, data)
+	length, padding := uint64(len(record)), (8-len(record)%8)%8
+	if padding > 0 {
+		length |= uint64(0x80|padding) << 56
+	}
+	w.segment = binary.LittleEndian.AppendUint64(w.segment, length)
+	w.segment = append(append(w.segment, record...), make([]byte, padding)...)
+}

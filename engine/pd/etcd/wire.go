@@ -56,3 +56,28 @@ func decodeKeyValue(b []byte) (kv KV, err error) {
 	})
 	return kv, err
 }
+
+// encodeKeyValue is the reverse of decodeKeyValue, for a key without a lease.
+func encodeKeyValue(kv KV) []byte {
+	return message{}.withBytes(1, kv.Key).withNumber(2, uint64(kv.Create)).
+		withNumber(3, uint64(kv.Mod)).withNumber(4, uint64(kv.Version)).withBytes(5, kv.Value)
+}
+
+// message is an encoded protobuf message.
+type message []byte
+
+func (m message) withNumber(field protowire.Number, value uint64) message {
+	return protowire.AppendVarint(protowire.AppendTag(m, field, protowire.VarintType), value)
+}
+
+func (m message) withBytes(field protowire.Number, value []byte) message {
+	return protowire.AppendBytes(protowire.AppendTag(m, field, protowire.BytesType), value)
+}
+
+// encodeNumbers encodes its arguments as the fields 1, 2 and so on.
+func encodeNumbers(values ...uint64) (m message) {
+	for i, v := range values {
+		m = m.withNumber(protowire.Number(i+1), v)
+	}
+	return m
+}

@@ -1,4 +1,5 @@
-// Package bolt reads the bbolt file of etcd's backend through base.FS, page by page.
+// Package bolt reads the bbolt file of etcd's backend through base.FS, page by page. It also
+// builds new files.
 //
 // go.etcd.io/bbolt itself is not used: it maps the file, so it needs a real one, and on damaged
 // pages it follows lengths and page numbers unchecked, into a fault or an endless recursion that no
