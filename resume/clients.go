@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
@@ -61,6 +62,10 @@ func (r *run) awaitClients(ctx context.Context) error {
 		if lost == len(live) {
 			return "PD still lists " + names + " of a lost host. You need do nothing: its lease " +
 				"ends within a minute. If it lasts longer, that host is alive, so stop the client"
+		}
+		if r.Location.Kind != location.Same {
+			return "PD shows " + names + ". Stop them only if they use this PD: a copied PD also " +
+				"lists the clients of its original. PD forgets both kinds within a minute"
 		}
 		return "PD shows " + names + ". Stop them, and keep them stopped. PD forgets a stopped " +
 			"client within a minute"

@@ -33,7 +33,7 @@ func (r *run) doSteps(ctx context.Context) error {
 	for r.saved.Done < len(r.saved.Steps) {
 		s := r.saved.Steps[r.saved.Done]
 		switch {
-		case s.Automatic():
+		case s.Automatic(), s.Kind == restart.KindIsolate:
 			r.Say("%s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
 			r.Say("for you: %s: %s", s.What,
@@ -82,6 +82,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
 	case restart.KindReplace: // awaitEffect sends these requests, as often as needed
 		return nil
+	case restart.KindIsolate:
+		return r.pd.Isolate(ctx, r.saved.ClusterID)
 	case restart.KindAnyLabels:
 		if ok, err := r.awaitAllTombstones(ctx, s.Stores); !ok || err != nil {
 			return err
@@ -155,7 +157,7 @@ func (r *run) postpone(err error) bool {
 // awaitEffect waits until PD shows the effect of a step whose requests are sent.
 func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
-	case restart.KindLeader:
+	case restart.KindLeader, restart.KindIsolate:
 		return r.reelectPDLeader(ctx)
 	case restart.KindCancelScaleIn:
 		return r.wait(ctx, r.admitUntilAccepted(s.Stores))
@@ -236,9 +238,9 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 			if ready {
 				return leaderElected, err
 			}
-			// On Kubernetes, a pod may need minutes until it listens. So do not count the
-			// error as a failure, of which wait allows only a few.
-			if r.Launcher.holds() && !isPermanent(err) {
+			// On Kubernetes, a pod may need minutes until it listens, and so may the operator. So
+			// do not count the error as a failure, of which wait allows only a few.
+			if (r.Launcher.holds() || r.awaitsIsolatedPD) && !isPermanent(err) {
 				silence, err = err, nil
 			}
 			return leaderMissing, err
@@ -267,7 +269,7 @@ func (r *run) withAddresses(ids []uint64) string {
 			}
 		}
 	}
-	if len(ids) > few || len(addresses) < len(ids) {
+	if r.saved.OldStores != nil || len(ids) > few || len(addresses) < len(ids) {
 		return text.Stores(ids)
 	}
 	return text.Stores(ids) + ", last seen at " + strings.Join(addresses, ", ")

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -25,23 +24,18 @@ func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error 
 	// During a hold, the tool itself keeps these stores stopped. Their heartbeats are then from
 	// before the hold.
 	if len(startedEarly) > 0 && !r.Launcher.holds() {
-		return r.tikvRunsError(startedEarly, ", and PD is not ready for it")
+		return r.refuseOriginal("TiKV runs on " + text.Stores(startedEarly))
 	}
 	lostButRunning := filterStores(stores, lostStores(steps), hasReported)
 	if len(lostButRunning) > 0 {
-		return r.tikvRunsError(lostButRunning, ", which the repair has given up")
+		return r.refuseOriginal("TiKV runs on " + text.Stores(lostButRunning) +
+			", which the repair has declared lost")
 	}
 	return nil
 }
 
 // hasReported tells whether PD has had a heartbeat from the store at any time since PD started.
 func hasReported(s api.Store) bool { return s.Reported }
-
-func (r *run) tikvRunsError(ids []uint64, whyWrong string) error {
-	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
-		Reason: "TiKV runs on " + text.Stores(ids) + whyWrong,
-		Advice: advice.Words("stop TiKV on all stores, restart PD, and run the same command again")}
-}
 
 // describeSilentStores names the kept stores that send no heartbeats, and says what to do; "" if
 // there are none.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -20,23 +21,66 @@ import (
 // launch shows the steps, asks the operator, and starts PD. It does nothing if PD answers already.
 // It returns a result only for a dry run.
 func (r *run) launch(ctx context.Context) (*Result, error) {
-	const probeFor = 3 * time.Second // how long a running PD may take to answer
-	probe, cancel := context.WithTimeout(ctx, probeFor)
-	defer cancel()
-	if ready, _ := r.pd.Ready(probe); ready {
+	if r.Launcher == nil {
+		return r.isolateGivenPD(ctx)
+	}
+	if r.Launcher.PDStarted {
 		return nil, nil
 	}
-	input, outline, err := r.prepareLaunch(ctx)
+	if _, hasLeader := r.probePD(ctx); hasLeader {
+		return nil, nil
+	}
+	input, err := r.prepareLaunch(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.refuseIfManualSteps(input); err != nil {
 		return nil, err
 	}
-	steps := r.stepsWhilePDIsStopped(input)
+	return r.previewAndConfirm(ctx, input)
+}
+
+// probePD tells whether a PD runs at the URL already.
+func (r *run) probePD(ctx context.Context) (answers, hasLeader bool) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	hasLeader, err := r.pd.Ready(ctx)
+	return err == nil, hasLeader
+}
+
+// preview shows all that the operator is about to confirm.
+func (r *run) preview(ctx context.Context, steps []restart.Step) error {
+	const dryRun = true
+	if err := r.cleanStores(ctx, dryRun); err != nil {
+		return err
+	}
 	r.Preview(steps)
+	return nil
+}
+
+// cleanStores lets TiKV start at the paths of a deployment. Without one, only the operator knows at
+// which paths TiKV will see the stores.
+func (r *run) cleanStores(ctx context.Context, dryRun bool) error {
+	stale := r.Location.Names(location.Dir.HasStaleConfig)
+	if r.Launcher == nil || r.Launcher.Clean == nil || stale == nil || !r.isBeforeStartOfTiKV() {
+		return nil
+	}
+	return r.Launcher.Clean(ctx, stale, dryRun)
+}
+
+func (r *run) isBeforeStartOfTiKV() bool {
+	return r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps)
+}
+
+// previewAndConfirm shows the steps for a stopped PD, and calls confirmAndStartPD. It returns a
+// result only for a dry run.
+func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Result, error) {
+	steps := r.stepsWhilePDIsStopped(input)
+	if err := r.preview(ctx, steps); err != nil {
+		return nil, err
+	}
 	if r.DryRun {
-		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: outline.ClusterID,
+		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: input.Stores[0].ClusterID,
 			Steps: steps, Left: []restart.Step{}}, nil
 	}
 	if err := r.confirmAndStartPD(ctx); err != nil {
@@ -46,12 +90,12 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	return nil, nil
 }
 
-// prepareLaunch returns the input for the steps, and the outline of the repair's plan. If PD needs
-// a revival, as after the loss of its majority, it also chooses the member to revive.
-func (r *run) prepareLaunch(ctx context.Context) (restart.Input, *backup.Outline, error) {
+// prepareLaunch returns the input for the steps. If PD needs a revival, as after the loss of its
+// majority, it also chooses the member to revive.
+func (r *run) prepareLaunch(ctx context.Context) (restart.Input, error) {
 	input, outline, err := r.readStoppedCluster(ctx)
 	if err != nil {
-		return input, nil, err
+		return input, err
 	}
 	revival := input.Revival()
 	if onlyPDIsBroken := revival != nil && input.Repair == nil; onlyPDIsBroken {
@@ -60,18 +104,18 @@ func (r *run) prepareLaunch(ctx context.Context) (restart.Input, *backup.Outline
 		input, outline = r.withOnlyPD(input)
 	}
 	if outline == nil {
-		return input, nil, r.refuseNoRepair()
+		return input, r.refuseNoRepair()
 	}
 	if isOfOtherCluster(input.PD, outline.ClusterID) {
-		return input, nil, r.otherClusterError(input.PD.ClusterID, "the plan", outline.ClusterID)
+		return input, r.otherClusterError(input.PD.ClusterID, "the plan", outline.ClusterID)
 	}
 	if revival != nil {
 		if input.ReviveAt, err = r.chooseMemberToRevive(*revival); err != nil {
-			return input, nil, err
+			return input, err
 		}
 	}
 	input.URL = r.pd.URL()
-	return input, outline, nil
+	return input, nil
 }
 
 // readStoppedCluster reads the repair, and the directories of PD. The outline is nil if there was
@@ -119,7 +163,7 @@ func (r *run) refuseIfManualSteps(input restart.Input) error {
 	if manualSteps == nil {
 		return nil
 	}
-	r.Preview(manualSteps)
+	r.Preview(append(input.Warning(), manualSteps...))
 	return &base.Error{Class: base.ErrProblems, Op: "resume",
 		Reason: "a start as usual is not enough; nothing was started",
 		Advice: advice.Words("do the steps above, and run the same command again")}
@@ -177,8 +221,11 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	case r.Launcher == nil:
 		return nil
 	}
-	beforeStartOfTiKV := r.saved == nil || r.saved.Done <= indexOfStart(r.saved.Steps)
-	if beforeStartOfTiKV {
+	const dryRun = false
+	if err := r.cleanStores(ctx, dryRun); err != nil {
+		return err
+	}
+	if r.isBeforeStartOfTiKV() {
 		if err := r.Launcher.StopClients(ctx); err != nil {
 			return err
 		}

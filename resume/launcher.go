@@ -19,6 +19,8 @@ type Launcher struct {
 	// These functions start the servers of one kind, some of which may run already. The function PD
 	// first carries out the revival. TiDB is nil if the cluster has no TiDB.
 	PD, TiKV, TiDB func(context.Context) error
+	// Clean sets the stale last_tikv.toml of some stores aside. A dry run announces that.
+	Clean func(ctx context.Context, dirs []string, dryRun bool) error
 	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
 	StopClients func(context.Context) error
 	Clients     []string

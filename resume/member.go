@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
 
 // If a majority of PD's members is lost, PD cannot elect a leader. Revive then makes one member the
@@ -44,9 +45,10 @@ func (s MemberState) Lost() bool { return s == MemberEmpty || s == MemberBroken 
 
 // StateOf returns the state of the member with the data directory dir.
 func StateOf(fs base.FS, dir string) (MemberState, error) {
-	if there, err := base.Exists(fs, fs.PathJoin(dir, "member")); err != nil {
+	files := []string{fs.PathJoin(dir, "member"), fs.PathJoin(dir, pd.StagedMember)}
+	if found, err := base.Existing(fs, files); err != nil {
 		return "", base.IO("open", dir, err)
-	} else if !there {
+	} else if len(found) == 0 {
 		return MemberEmpty, nil
 	}
 	knowledge, err := pd.Read(fs, dir)
@@ -84,7 +86,7 @@ type Server struct {
 const reviveFor = 15 * time.Minute
 
 // KeptPrefix begins the name of the directory with the old files of a member.
-const KeptPrefix = "before-resume-"
+const KeptPrefix = steps.KeptPrefix
 
 // KeptName returns that name for a revival at some time. Later names sort after earlier ones.
 func KeptName(at time.Time) string { return KeptPrefix + at.UTC().Format("20060102T150405.000Z") }
@@ -126,6 +128,9 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 // directory with the old files. If it is interrupted, the same call starts anew.
 func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Revival,
 	now time.Time) (kept string, err error) {
+	if r.Isolates {
+		return isolateMember(fs, dir, s.Name, s.PeerURL, now)
+	}
 	var force []string
 	if r.Dir == "" { // all members are lost, so this one starts without data, as a new PD
 		kept, err = Retire(fs, dir, now)

@@ -23,6 +23,8 @@ type savedState struct {
 	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
 	Flags []advice.Flag `json:"flags,omitempty"`
 	Dirs  []string      `json:"dirs,omitempty"`
+	// OldStores are the addresses from which the cluster has moved; none if it has not.
+	OldStores []string `json:"old_stores,omitempty"`
 	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
 	Limits         []pdstate.Limit    `json:"limits"`
 	AddPeer        map[uint64]float64 `json:"add_peer"`

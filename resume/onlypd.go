@@ -19,7 +19,10 @@ func (r *run) newEmptyPlan(input restart.Input) *plan.Plan {
 // withOnlyPD returns the input and the plan for a repair of only PD. Its steps are those after a
 // repair that has lost no store.
 func (r *run) withOnlyPD(input restart.Input) (restart.Input, *backup.Outline) {
-	input.Edited, input.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
+	input.Edited, input.Repair = false, new(restart.AfterRepair)
+	if r.Launcher != nil {
+		input.Repair.Replicas = r.Launcher.Stores
+	}
 	return input, &backup.Outline{Plan: r.onlyPD}
 }
 

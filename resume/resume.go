@@ -5,6 +5,7 @@
 package resume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -37,6 +39,8 @@ type Options struct {
 	Results []string // result files of apply, or data directories
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster backup.State
+	// Location says whether Dirs, and the PD of a Launcher, are where they last ran.
+	Location location.Fact
 	// Reach connects to the hosts of Dirs.
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: backup.ReadResults.
@@ -116,6 +120,8 @@ type run struct {
 	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
 	// sets it.
 	onlyPD *plan.Plan
+	// awaitsIsolatedPD is set when isolateGivenPD has asked the operator to start PD.
+	awaitsIsolatedPD bool
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.
 	unmetWaits []restart.Step
@@ -145,10 +151,8 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
-	if o.Launcher != nil && !o.Launcher.PDStarted {
-		if dryRunResult, err := r.launch(ctx); dryRunResult != nil || err != nil {
-			return dryRunResult, err
-		}
+	if dryRunResult, err := r.launch(ctx); dryRunResult != nil || err != nil {
+		return dryRunResult, err
 	}
 	if err := r.awaitPDLeader(ctx); err != nil {
 		return nil, err
@@ -175,7 +179,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		r.takeIfFurther(parseCopy(o.Launcher.Kept), live.ClusterID)
 	}
 	res, err := r.confirmAndDoSteps(ctx, live)
-	if err != nil && r.begun {
+	if err != nil && r.begun && !errors.Is(err, ErrServing) {
 		err = r.addRestoreAdvice(ctx, err)
 	}
 	return res, err
@@ -200,7 +204,9 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 		return r.res, nil
 	}
 	if !r.confirmed {
-		r.Preview(r.saved.Steps[r.saved.Done:])
+		if err := r.preview(ctx, r.saved.Steps[r.saved.Done:]); err != nil {
+			return nil, err
+		}
 	}
 	if r.DryRun {
 		r.res.State = StateDryRun
@@ -230,7 +236,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
 	lockedByOurTiKV := unfinished && errors.Is(err, base.ErrInUse)
 	if err != nil && !lockedByOurTiKV {
-		return err
+		return r.explainRunningStores(err, live)
 	}
 	if r.Launcher != nil {
 		// The Launcher must not start a store that the repair has given up.
@@ -253,6 +259,9 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		if err := r.checkStateCluster(ctx, in, outline, live.ClusterID); err != nil {
 			return err
 		}
+		if err := r.checkPDOfContinued(live); err != nil {
+			return err
+		}
 		r.begun = true
 	}
 	if unfinished && (outline == nil || outline.PlanID == r.saved.PlanID) {
@@ -261,6 +270,17 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 			return r.checkTiKVStopped(ctx, r.saved.Steps)
 		}
 		return nil // TiKV runs since the interrupted run
+	}
+	in.Live = live
+	if err := r.checkPDOfMoved(ctx, &in); err != nil {
+		return err
+	}
+	if outline == nil && in.Location.HasMoved() && len(in.Stores) > 0 {
+		if id := in.Stores[0].ClusterID; id != live.ClusterID {
+			return r.otherClusterError(live.ClusterID, in.Stores[0].Dir, id)
+		}
+		r.onlyPD = r.newEmptyPlan(in)
+		in, outline = r.withOnlyPD(in)
 	}
 	if outline == nil {
 		return r.refuseNoRepair()
@@ -287,7 +307,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = original.Limits, original.AddPeer,
 		original.DefaultAddPeer
-	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
+	in.URL, in.Release = r.pd.URL(), r.Release
 	pdRegions, newerInPD, err := r.countPDRegions(ctx, p)
 	if err != nil {
 		return err
@@ -309,6 +329,9 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
 		Runs: map[string]advice.Text{}}
+	if in.Location.HasMoved() {
+		r.saved.OldStores = in.Location.OldStores()
+	}
 	for _, s := range list {
 		// Keep suggested commands apart from the steps, so that a later run can add its own flags.
 		if s.Run != nil {
@@ -321,6 +344,26 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		}
 	}
 	return nil
+}
+
+// explainRunningStores handles the error of reading the stores beside a PD that has a leader. If
+// TiKV has locked them, and no repair waits, the cluster needs no resume. The result is nil if
+// r.saved shows that this resume was done before.
+func (r *run) explainRunningStores(err error, live *pdstate.Summary) error {
+	if !errors.Is(err, base.ErrInUse) || errors.Is(err, base.ErrOtherRun) || live.New {
+		return err
+	}
+	last := cmp.Or(r.saved, readCopy(r.fs, r.Cache, r.Cluster, r.Dirs))
+	switch {
+	case last != nil && last.Finished != "" && last.PlanID == r.Cluster.RepairID:
+		r.saved = last
+		return nil
+	case r.Cluster.Next.Suggests("resume"):
+		return err
+	}
+	return &base.Error{Class: base.ErrInUse, Op: "resume", Err: ErrServing,
+		Reason: "nothing is left to resume: PD and TiKV run, and no repair waits",
+		Advice: advice.Say("for the steps that are still open: `status %D`", r.Dirs)}
 }
 
 // refuseNoRepair returns the error for stores on which no repair waits for resume.
@@ -366,7 +409,9 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, e
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
 			return in, nil, err
 		}
+		r.dirs.Location = r.Location
 		in, p, err = r.dirs.Read(ctx)
+		in.ResumeCleans = r.Launcher != nil && r.Launcher.Clean != nil
 		if r.onlyPD != nil {
 			in, p = r.withOnlyPD(in)
 		}

@@ -135,8 +135,7 @@ func filterStores(stores []api.Store, ids []uint64, meets func(api.Store) bool) 
 	return out
 }
 
-func without(ids, others []uint64) []uint64 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
-		return slices.Contains(others, id)
-	})
+func without[T comparable](all, others []T) []T {
+	return slices.DeleteFunc(slices.Clone(all),
+		func(x T) bool { return slices.Contains(others, x) })
 }

@@ -157,7 +157,7 @@ func (a *App) buildRootCommand() {
 	a.Root = &cobra.Command{
 		Use:   "tikv-repair",
 		Short: "Repair stopped TiKV stores",
-		Long: "Stop TiKV and PD, and type: tikv-repair check --tiup CLUSTER\n" +
+		Long: "Begin with this, which stops no server: tikv-repair check --tiup CLUSTER\n" +
 			"It ends with the command that repairs the cluster. Every repair shows a\n" +
 			"preview, asks, and keeps the old files.",
 		SilenceErrors: true, SilenceUsage: true, DisableSuggestions: true,

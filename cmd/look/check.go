@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
@@ -152,7 +153,10 @@ func (a *App) judge(ctx context.Context, c *checkRun) (*verdict.Verdict, error) 
 	if err := a.checkStores(ctx, c); err != nil {
 		return nil, err
 	}
-	c.LastRepair = a.State(ctx, a.TryReach(c.GivenDirs))
+	if !c.Checksums && !c.HasRunningStore() {
+		c.Location = a.FindLocation(ctx, c.GivenDirs)
+	}
+	c.LastRepair = backup.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs)), c.Location)
 	if err := a.checkReplicas(ctx, c); err != nil {
 		return nil, err
 	}

@@ -46,10 +46,9 @@ func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
 func (r rehearser) Survey(args verdict.RecoverArgs) *plan.Plan {
 	o := r.newOptions(agent.CommandRecover, new(choice.Rehearsal), nil).Plan
 	o.FailedStores, o.Running, o.MayOutline = args.FailedStores, r.run.HasRunningStore(), true
-	stores := r.AtAll(r.TryReach(args.Dirs))
-	defer closeLocal(stores)
-	defer askCloseReporter.Try(r.ctx, stores, ask.None{})
-	p, err := repair.Survey(reportsOf(r.ctx, stores), r.reportPD(args), o)
+	reports, closeStores := r.OpenReports(r.ctx, args.Dirs)
+	defer closeStores()
+	p, err := repair.Survey(reports, r.reportPD(args), o)
 	if err != nil {
 		r.Log.Info("cannot tell whether a rewind is needed: " + err.Error())
 	}

@@ -111,3 +111,12 @@ func reportsOf(ctx context.Context, stores []ask.Store) repair.Reports {
 		return err
 	}
 }
+
+// OpenReports returns the source of the reports of some stores, on which TiKV may run.
+func (a *App) OpenReports(ctx context.Context, dirs []string) (_ repair.Reports, closeAll func()) {
+	stores := a.AtAll(a.TryReach(dirs))
+	return reportsOf(ctx, stores), func() {
+		askCloseReporter.Try(ctx, stores, ask.None{})
+		closeLocal(stores)
+	}
+}

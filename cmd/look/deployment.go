@@ -7,9 +7,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -99,4 +101,31 @@ func describeGone(ctx context.Context, t *target.Cluster) Gone {
 	gone.WithoutAtResume = t.Names(toName.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || t.Sight(n).Err != nil }))
 	return gone
+}
+
+// FindLocation finds out whether some directories are where they last ran. A part of a deployment
+// says nothing about the cluster: one store may have got a new address.
+func (a *App) FindLocation(ctx context.Context, dirs []string) location.Fact {
+	var deployed []string
+	t := a.Nodes.Cluster
+	if t != nil {
+		for _, n := range t.Nodes.Of(deploy.TiKV) {
+			deployed = append(deployed, n.Advertised)
+		}
+	}
+	stores := a.AtAll(a.TryReach(dirs))
+	defer closeLocal(stores)
+	place := steps.Locate(ctx, stores, deployed)
+	if t != nil && !t.HasAllStores() && place.HasMoved() {
+		place.Kind = location.Unknown
+	}
+	return place
+}
+
+// deployedURL returns the client URL of PD in the deployment; "" without one.
+func (a *App) deployedURL() string {
+	if t := a.Nodes.Cluster; t != nil {
+		return t.FirstMember().Advertised
+	}
+	return ""
 }

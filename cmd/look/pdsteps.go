@@ -6,6 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
 
@@ -15,9 +16,9 @@ import (
 // A console.Doc lowers its level of detail, the "room", from console.Roomy to 0 until it fits the
 // screen. A part made with IfRoom(n) appears only while the room is at least n.
 
-// init makes each directory answer the questions of package steps.
+// init makes each directory answer the questions of resume.
 func init() {
-	Attach(func(a *App, l *ask.Local) { steps.Attach(l, a.FS, a.ReadOptions()) })
+	Attach(func(a *App, l *ask.Local) { resume.Attach(l, a.FS, a.ReadOptions()) })
 }
 
 // StepsDirs reaches the directories from which the steps are computed.
@@ -38,6 +39,8 @@ func (a *App) printPDSteps(dirs []string) error {
 		return err
 	}
 	from.Tablets = true // accept stores of partitioned-raft-kv
+	from.Location = a.FindLocation(a.Root.Context(), dirs)
+	from.URL = a.deployedURL()
 	s, err := from.ForPD(a.Root.Context())
 	if err != nil {
 		return err

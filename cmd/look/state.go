@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -84,3 +85,6 @@ func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
 
 // ClosingNotes returns the notes of the steps that resume has left.
 func (a *App) ClosingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }
+
+// ResultForbidsStart tells whether the result has the advice of AdviseOnStart against a start.
+func (a *App) ResultForbidsStart() bool { return a.ResultSays(verdict.StartNoServer) }

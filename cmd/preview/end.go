@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -234,10 +235,10 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 		// pkg/schedule/checker/rule_checker.go fixRulePeer).
 		d.Section("PD makes new replicas only when the deleted peers are removed. If the cluster " +
 			"runs:").Verbatim(fmt.Sprintf(
-			"for r in %s; do pd-ctl -u PD-URL operator add remove-peer $r %d; done",
-			strings.ReplaceAll(text.IDs(replaced), ",", ""), res.StoreID))
+			"for r in %s; do pd-ctl -u %s operator add remove-peer $r %d; done",
+			strings.ReplaceAll(text.IDs(replaced), ",", ""), location.URLVariable, res.StoreID))
 		d.Line("If it is stopped, start PD and no TiKV. Then:")
-		d.Command("`resume --pd-url PD-URL %D`", dir)
+		d.Command("`resume --pd-url "+location.URLVariable+" %D`", dir)
 	}
 	if len(replaced) > 0 && r.Command == agent.CommandMend {
 		d.Verdict(console.Warning,

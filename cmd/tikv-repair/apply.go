@@ -31,10 +31,7 @@ type applyOptions struct {
 func (a *app) applyCmd() *cobra.Command {
 	var o applyOptions
 	cmd := console.Command("apply", func(cmd *cobra.Command, args []string) error {
-		several := len(args) != 1 || len(o.pd) > 0
-		switch {
-		case o.until != "" && o.until != "fence":
-			return console.Usagef("--until is fence, not %q", o.until)
+		switch several := len(args) != 1 || len(o.pd) > 0; {
 		case o.until != "" && (several || o.out != ""):
 			return console.Usagef("--until is for one store, without --pd and -o")
 		case several:
@@ -42,6 +39,13 @@ func (a *app) applyCmd() *cobra.Command {
 		}
 		return a.apply(cmd.Context(), args[0], &o)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if o.until != "" && o.until != "fence" {
+			return console.Usagef("--until is fence, not %q", o.until)
+		}
+		a.checkBeforeStop = func() error { return a.checkPlanFile(o.plan) }
+		return nil
+	}
 	cmd.Args = dirsOrPD(&o.pd)
 	f := cmd.Flags()
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
@@ -170,8 +174,10 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	var out releasedStores
 	// released becomes true if a store is now ready to start. Only then do the next steps follow.
 	released := false
+	var names []string
 	for _, s := range dirs {
 		dir := s.Name
+		names = append(names, dir)
 		res, err := a.releaseOne(ctx, s, request, yes)
 		if err != nil {
 			return err
@@ -211,6 +217,6 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Append(a.afterRepairDoc(plan.RestartOf(p), "--plan", planFile))
+	d.Append(a.afterRepairDoc(plan.RestartOf(p), names, "--plan", planFile))
 	return a.PrintDoc(d)
 }

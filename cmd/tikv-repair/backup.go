@@ -32,6 +32,18 @@ func (a *app) backupCmd(name string,
 		}
 		return run(cmd.Context(), args, flags)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if flags.until != "" && undoneUntil[backup.UndoStep(flags.until)] == "" {
+			return console.Usagef("--until is check, fence or restore, not %q", flags.until)
+		}
+		if flags.plan != "" && flags.planID != "" {
+			return console.Usagef("--plan and --plan-id exclude each other")
+		}
+		if flags.plan != "" {
+			a.checkBeforeStop = func() error { return a.checkPlanFile(flags.plan) }
+		}
+		return nil
+	}
 	flags.add(a, cmd)
 	return cmd
 }
@@ -119,17 +131,11 @@ var undoneUntil = map[backup.UndoStep]string{
 	backup.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
 }
 
-// resolveBackupFlags checks the flags, and turns them into options. The operator has to answer
+// resolveBackupFlags turns the flags into options. The operator has to answer
 // question before anything changes.
 func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	question string) (backup.Options, error) {
 	o := backup.Options{RepairID: flags.planID, Spell: a.Spell, Until: backup.UndoStep(flags.until)}
-	if flags.until != "" && undoneUntil[o.Until] == "" {
-		return o, console.Usagef("--until is check, fence or restore, not %q", flags.until)
-	}
-	if flags.plan != "" && flags.planID != "" {
-		return o, console.Usagef("--plan and --plan-id exclude each other")
-	}
 	if flags.plan != "" {
 		p, err := a.readPlanFile(flags.plan)
 		if err != nil {

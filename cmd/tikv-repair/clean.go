@@ -10,6 +10,13 @@ import (
 
 func (a *app) cleanCmd() *cobra.Command {
 	var dryRun, yes, space bool
+	checkCount := func(dirs int) error {
+		if dirs > 1 && (a.Keys.Config != "" || a.Overridden()) {
+			return console.Usagef("--config and the flags for directories are for one store: " +
+				"clean one store at a time")
+		}
+		return nil
+	}
 	cmd := console.Command("clean", func(cmd *cobra.Command, args []string) error {
 		if space {
 			if a.Keys.Config != "" {
@@ -18,17 +25,21 @@ func (a *app) cleanCmd() *cobra.Command {
 			return a.cleanSpace(cmd.Context(), args, dryRun, yes)
 		}
 		o := cleanOptions(a.App, dryRun)
-		if len(args) > 1 && (a.Keys.Config != "" || a.Overridden()) {
-			return console.Usagef("--config and the flags for directories are for one store: " +
-				"clean one store at a time")
+		if err := checkCount(len(args)); err != nil {
+			return err
 		}
 		o.Preview = func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) }
 		o.Confirm = func() (bool, error) {
 			return a.Ask("Move these files to the undo files?", yes)
 		}
 		res, err := a.cleanAll(cmd.Context(), args, o)
-		return printOutcome(a, res, err, preview.CleanEnd)
+		return printOutcome(a, res, err, func(r *clean.Result) *console.Doc {
+			return warnOfMove(a.FindLocation(cmd.Context(), args), preview.CleanEnd(r))
+		})
 	})
+	cmd.PreRun = func(*cobra.Command, []string) {
+		a.checkBeforeStop = func() error { return checkCount(len(a.deployed.ArgNodes)) }
+	}
 	f := cmd.Flags()
 	f.BoolVar(&space, "space", false, "delete files that nothing needs, if a disk is full")
 	f.BoolVarP(&dryRun, "dry-run", "n", false, "show what would change, and write nothing")

@@ -11,12 +11,15 @@ func (a *app) cutTailCmd() *cobra.Command {
 	var o editOptions
 	var keep bool
 	cmd := console.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
-		if o.all == (len(o.regions) > 0) { // both flags, or neither
-			return console.Usagef("missing flag: --regions IDS, or --all")
-		}
 		return a.editRegions(cmd, args[0], region.CutTail,
 			region.Args{Regions: o.ids(), KeepHistory: keep}, &o)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if o.all == (len(o.regions) > 0) { // both flags, or neither
+			return console.Usagef("missing flag: --regions IDS, or --all")
+		}
+		return nil
+	}
 	o.add(a, cmd, "`ids` of the regions")
 	cmd.Flags().BoolVar(&o.all, "all", false, "all regions with unapplied entries")
 	cmd.Flags().BoolVar(&keep, "keep-history", false, "keep applied entries for other replicas")

@@ -140,42 +140,60 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 	return tiup.Open(a.FS, cmd.Flag("tiup").Value.String(), c)
 }
 
-// adviseOnNodes says that servers stay stopped, unless the output already suggests resume. It
-// returns err with the advice of the deployment, if that has any.
+// adviseOnNodes says how stopped servers start again, unless the output already suggests resume. It
+// returns err with the advice of the deployment, whose last line is then that start.
 func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	t := a.deployed
 	if t == nil {
 		return err
 	}
-	if t.LeavesServersHeld() && !a.ResultSays(advice.Program+" resume") {
-		a.Say("the servers stay stopped until you type: %s", t.Command("resume"))
-	}
-	a.showDisabledUnits(ctx, err)
 	if next := t.AdviseOn(ctx, console.ClassOf(err), err); next != nil {
-		return advise(err, next)
+		err = advise(err, next)
 	}
-	return err
-}
-
-// showDisabledUnits ends the output with the way to enable units, unless it has one already.
-func (a *app) showDisabledUnits(ctx context.Context, err error) {
-	leadsOn := func(command string) bool { return a.ResultSays(advice.Program + " " + command) }
-	if leadsOn("resume") || a.deployed.IsCheck() && leadsOn("recover") ||
-		a.ResultSays("tiup cluster enable") {
-		return
-	}
-	mayStart := func() bool {
-		if err != nil && !errors.Is(err, base.ErrDeclined) && !resume.FoundNoRepair(err) {
-			return false
-		}
-		return a.deployed.IsCheck() ||
-			!a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).NeedsPreparation()
-	}
-	if steps := a.deployed.StepsForDisabledUnits(ctx, mayStart); len(steps) > 0 {
+	var start advice.Text
+	steps := a.findStepsForDisabledUnits(ctx, err)
+	switch {
+	case t.LeavesServersHeld() && !a.ResultSays(advice.Program+" resume"):
+		start = advice.Say("the servers stay stopped until you type: %s", t.Command("resume"))
+	case err != nil && !t.IsCheck() && len(steps) == 1 && steps[0].Kind == restart.KindStart:
+		start = advice.Words("the servers are stopped and disabled. To start the cluster as it " +
+			"is:\n    " + strings.Join(steps[0].Commands, " && "))
+	case len(steps) > 0:
 		var d console.Doc
 		d.Section("systemd").Append(look.RestartDoc(steps))
 		a.ShowDoc(&d)
 	}
+	switch {
+	case start == nil:
+		return err
+	case err == nil:
+		a.Say("%s", start)
+		return nil
+	case a.NextStep(err) == nil:
+		return advise(err, start)
+	}
+	return advise(err, advice.Say("%s; %s", a.NextStep(err), start))
+}
+
+// findStepsForDisabledUnits returns the way to enable units, unless the output has one already.
+func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restart.Step {
+	t := a.deployed
+	leadsOn := func(command string) bool { return a.ResultSays(advice.Program + " " + command) }
+	if leadsOn("resume") || t.IsCheck() && leadsOn("recover") ||
+		a.ResultSays("tiup cluster enable") {
+		return nil
+	}
+	return t.StepsForDisabledUnits(ctx, func() bool {
+		isRefused := t.HasBegunRepair() || errors.Is(err, base.ErrDeclined) ||
+			resume.FoundNoRepair(err)
+		switch {
+		case err != nil && !isRefused, a.ResultForbidsStart():
+			return false
+		case t.IsCheck():
+			return true
+		}
+		return !a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).NeedsPreparation()
+	})
 }
 
 // requestOf returns a command line as a value.
@@ -261,25 +279,13 @@ func (c targetConsole) LogError(what string, err error) { c.Log.Info(what, "erro
 func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(look.RestartDoc(steps)) }
 
 func (c targetConsole) ConfirmStop(stop deploy.Change, question string) error {
-	if err := checkToTS(c.cmd); err != nil {
-		return err
-	}
 	c.showChanges(c.cmd.Name()+" first makes these changes. No data changes yet:", stop)
 	return c.confirm(c.cmd.Name(), question, isSet(c.cmd, "yes"))
 }
 
-// checkToTS finds a wrong --to-ts. The command would find it only after its servers have stopped.
-func checkToTS(cmd *cobra.Command) error {
-	f := cmd.Flag("to-ts")
-	if f == nil {
+func (c targetConsole) CheckBeforeStop() error {
+	if c.checkBeforeStop == nil {
 		return nil
 	}
-	switch value := f.Value.String(); {
-	case value == "" && cmd.Name() == "reset":
-		return look.MissingTime("to-ts")
-	case value != "" && value != console.Consistent && value != look.MinResolvedTS:
-		_, err := look.ParseT("to-ts", value)
-		return err
-	}
-	return nil
+	return c.checkBeforeStop()
 }

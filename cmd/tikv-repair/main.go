@@ -43,6 +43,8 @@ func Main() int { return console.Main(version, addCommands) }
 type app struct {
 	*look.App
 	deployed *target.Cluster // nil without --tiup and --kube
+	// checkBeforeStop is set by the PreRunE of some commands: see precheck.go.
+	checkBeforeStop func() error
 }
 
 // addCommands lists the commands in the order in which an operator needs them.

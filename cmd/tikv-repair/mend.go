@@ -36,15 +36,13 @@ type mendOptions struct {
 func (a *app) mendCmd() *cobra.Command {
 	var o mendOptions
 	cmd := console.Command("mend", func(cmd *cobra.Command, args []string) error {
-		if err := o.parse(); err != nil {
-			return err
-		}
 		if editsKeys(cmd) {
 			return a.editRegions(cmd, args[0], mend.Command, mend.Args{Keys: o.keys},
 				&o.editOptions)
 		}
 		return a.mendStore(cmd.Context(), args[0], &o)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) error { return o.parse() }
 	f := cmd.Flags()
 	o.addCommon(a, f)
 	a.LookInFlag(f)

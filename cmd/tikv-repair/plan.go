@@ -65,57 +65,69 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 // command.
 func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []*plan.PDReport,
 	error) {
+	out, err := o.parse()
+	if err != nil {
+		return out, nil, err
+	}
 	now := a.Now().UTC()
-	out := plan.Options{PlanID: fmt.Sprintf("%s-%s-%06x", command, now.Format("20060102T150405Z"),
-		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
-		AllocID: o.allocID, Winners: map[uint64]uint64{}}
+	out.PlanID = fmt.Sprintf("%s-%s-%06x", command, now.Format("20060102T150405Z"),
+		now.Nanosecond()/1000)
+	out.Tool, out.Made = a.Version, now.Format("2006-01-02T15:04:05Z")
 	if a.deployed != nil {
 		out.LostNodes, out.LivingNodes = a.deployed.LeftOut.IDs(), a.deployed.ListLivingNodes()
-	}
-	if err := o.released.applyTo(&out); err != nil {
-		return out, nil, err
 	}
 	reports, evidence, err := a.PDReports(o.pd)
 	if err != nil {
 		return out, nil, err
 	}
-	out.Consistent = o.toTS == console.Consistent
 	// Without --pd, the command plan finds the min resolved ts later, in its reports.
-	comesFromReports := command == "plan" && o.toTS == look.MinResolvedTS && evidence == nil
-	if o.toTS != "" && !out.Consistent && !comesFromReports {
-		if out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
-			return out, nil, err
+	if o.toTS == look.MinResolvedTS && (command != "plan" || evidence != nil) {
+		out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence)
+	}
+	return out, reports, err
+}
+
+// parse returns the options of the planner that follow from the flags alone.
+func (o *planOptions) parse() (out plan.Options, err error) {
+	out = plan.Options{AllocID: o.allocID, Winners: map[uint64]uint64{},
+		Consistent: o.toTS == console.Consistent}
+	if err := o.released.applyTo(&out); err != nil {
+		return out, err
+	}
+	if o.toTS != "" && !out.Consistent && o.toTS != look.MinResolvedTS {
+		if out.ToTS, err = look.ParseT("to-ts", o.toTS); err != nil {
+			return out, err
 		}
 	}
 	if o.safePoint != "" {
 		if out.SafePoint, err = mvcc.ParseTS(o.safePoint); err != nil {
-			return out, nil, console.Usagef("--safe-point: %v", err)
+			return out, console.Usagef("--safe-point: %v", err)
 		}
 		out.GCNeverRan = out.SafePoint == 0
 	}
 	for _, w := range o.winners {
 		region, store, err := parseIDPair(w, "=")
 		if err != nil {
-			return out, nil, console.Usagef("--winner %s: %v", w, err)
+			return out, console.Usagef("--winner %s: %v", w, err)
 		}
 		out.Winners[region] = store
 	}
 	for _, w := range o.tombstones {
 		region, store, err := parseIDPair(w, "@")
 		if err != nil {
-			return out, nil, console.Usagef("--tombstone %s: %v", w, err)
+			return out, console.Usagef("--tombstone %s: %v", w, err)
 		}
 		out.Tombstones = append(out.Tombstones, plan.RegionStore{Region: region, Store: store})
 	}
 	force, err := parseForce(o.force)
 	if err != nil {
-		return out, nil, err
+		return out, err
 	}
 	for n := range force {
 		out.Forced = append(out.Forced, n)
 	}
 	slices.Sort(out.Forced)
-	return out, reports, nil
+	return out, nil
 }
 
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the

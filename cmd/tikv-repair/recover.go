@@ -26,11 +26,14 @@ func (a *app) recoverCmd() *cobra.Command {
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
+		return a.repairCluster(cmd, "recover", args, &o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if o.out != "" && !o.dryRun {
 			return console.Usagef("-o keeps a plan for later: add --dry-run")
 		}
-		return a.repairCluster(cmd, "recover", args, &o)
-	})
+		return a.checkRepairFlags(cmd, &o)
+	}
 	cmd.Aliases = []string{dropPeers}
 	f := cmd.Flags()
 	o.add(f)
@@ -158,8 +161,11 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			return keptPlanDoc(o.out, dirs, o.pd)
 		}
 		d := screen.ClusterEnd(r, func() *console.Doc {
-			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
+			return a.afterRepairDoc(r.Restart, slices.Concat(o.pd, dirs), r.Stores[0].Dir)
 		})
+		if r.State == commit.StateUnchanged && !r.DoneBefore { // any other result has steps
+			d = warnOfMove(a.FindLocation(cmd.Context(), slices.Concat(o.pd, dirs)), d)
+		}
 		if beforeStart != nil {
 			look.Steps(d.Section("Next"), beforeStart)
 			d.Result(console.Warning, "The stores need no repair, but the cluster would not serve.")

@@ -18,9 +18,6 @@ func (a *app) resumeCmd() *cobra.Command {
 	var o resume.Options
 	var yes bool
 	cmd := console.Command("resume", func(cmd *cobra.Command, args []string) error {
-		if _, err := parseForce(*listFlag(cmd, "force")); err != nil {
-			return err
-		}
 		// The arguments are the data directories. With --plan, they name the results of the stores
 		// instead, as files or as directories.
 		o.Dirs = args
@@ -29,6 +26,15 @@ func (a *app) resumeCmd() *cobra.Command {
 		}
 		return a.resume(cmd, o, yes)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if _, err := parseForce(*listFlag(cmd, "force")); err != nil {
+			return err
+		}
+		if (o.Cert == "") != (o.Key == "") {
+			return console.Usagef("--cert and --key need each other")
+		}
+		return nil
+	}
 	cmd.Args = func(_ *cobra.Command, args []string) (err error) {
 		for i, arg := range args {
 			if args[i], err = console.Place(arg); err != nil {
@@ -64,12 +70,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 			return err
 		}
 	}
-	switch {
-	case o.URL == "" && !launches:
+	if o.URL == "" && !launches {
 		return console.Usagef("missing flag: --pd-url URL, the client URL of the running PD, " +
 			"such as http://HOST:2379")
-	case (o.Cert == "") != (o.Key == ""):
-		return console.Usagef("--cert and --key need each other")
 	}
 	var err error
 	// With --plan, an argument may be a file of results. Only directories have the state of a
@@ -82,6 +85,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
+	o.Location = a.FindLocation(cmd.Context(), o.Dirs)
 	// Give package resume its access to the clock, the hosts and the terminal.
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach, o.Cache = a.StepsDirs, a.CacheDir
@@ -93,7 +97,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
-	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
+	o.Confirm = func() (bool, error) {
+		return a.Ask("Do these steps for the PD at "+o.URL+"?",
+			yes)
+	}
 	var res *resume.Result
 	if launches {
 		res, err = a.resumeDeployment(cmd.Context(), o, yes)

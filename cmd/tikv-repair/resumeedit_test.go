@@ -15,8 +15,10 @@ func TestResumeAfterTombstone(t *testing.T) {
 	const removal = `POST /pd/api/v1/operators {"name":"remove-peer","region_id":61,"store_id":8}`
 	dir := filepath.Join(fixtures.Dir(t, "multi5-lost3"), "store1")
 	status, out := runApp(t, "tombstone", "--regions=61", "--yes", dir)
-	if status != 0 || !strings.Contains(out, "for r in 61; do pd-ctl -u PD-URL operator add "+
-		"remove-peer $r 8; done") || !strings.Contains(out, "resume --pd-url PD-URL "+dir) {
+	if status != 0 || !strings.Contains(out,
+		"for r in 61; do pd-ctl -u \"${PD_URL:?}\" operator add "+
+			"remove-peer $r 8; done") ||
+		!strings.Contains(out, "resume --pd-url \"${PD_URL:?}\" "+dir) {
 		t.Fatal(status, out)
 	}
 	pd := playPD(t)

@@ -5,12 +5,15 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/closing"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
@@ -69,6 +72,7 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		Stopped:     l.pd.ReadStoppedMembers,
 		Choose:      l.pd.Choose,
 		HasMoved:    l.pd.HasMoved,
+		Clean:       l.cleanStores,
 		StopClients: l.stopClients,
 		TiKV:        t.Start(l.stores).Run,
 	}
@@ -89,6 +93,26 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		}
 	}
 	return launcher
+}
+
+// cleanStores sets last_tikv.toml aside. That file also keeps TiKV from starting with a wrong
+// configuration, so the dry run refuses if anything but the path differs.
+func (l *launch) cleanStores(ctx context.Context, dirs []string, dryRun bool) error {
+	if !dryRun {
+		o := cleanOptions(l.App, dryRun)
+		o.Preview, o.Confirm = func(*clean.Result) {}, func() (bool, error) { return true, nil }
+		_, err := l.cleanAll(ctx, dirs, o)
+		return err
+	}
+	if p := l.JudgeQuickly(ctx, dirs).FindRefusedSetting(); p != nil {
+		return &base.Error{Class: base.ErrProblems, Op: "resume", Path: p.Where(),
+			Reason: problem.What(p) + "; nothing was started", Advice: problem.Advice(p)}
+	}
+	var d console.Doc
+	d.Line("The stores have new paths, so resume sets last_tikv.toml aside. To list its settings: "+
+		"`clean --dry-run %D`", dirs)
+	l.ShowDoc(&d)
+	return l.Disconnect() // the check has left the stores locked
 }
 
 // stopClients also stops the lost servers that answer, because these could serve old data.

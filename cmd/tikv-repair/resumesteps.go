@@ -5,6 +5,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
@@ -12,8 +13,12 @@ import (
 // for the operator.
 
 // afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
-// by which resume finds the repair.
-func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc {
+// by which resume finds the repair, and dirs the directories that the command has used.
+func (a *app) afterRepairDoc(in restart.Input, dirs []string, repaired ...string) *console.Doc {
+	in.Location = a.FindLocation(a.Root.Context(), dirs)
+	if a.deployed != nil {
+		in.URL = a.deployed.FirstMember().Advertised
+	}
 	if t := a.deployed; t == nil || !t.HasAllStores() {
 		return look.ShortDoc(in, repaired...)
 	}
@@ -24,8 +29,9 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 		in.PD = new(*in.PD)
 		in.PD.HasMeta = false
 	}
-	// Second, resume reads the directories of PD, even if the repair has not.
-	in.PDUnseen = false
+	// Second, resume reads the directories of PD, even if the repair has not, and cleans the
+	// stores.
+	in.PDUnseen, in.ResumeCleans = false, true
 	// Third, resume does a revival itself. It chooses the member later, so any name will do here.
 	if in.Revival() != nil {
 		in.ReviveAt = "one member"
@@ -37,7 +43,26 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 		// TiDB's counters may be behind the data. People then start TiDB, and raise them.
 		what = "stops the clients, and starts PD and TiKV"
 	}
-	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
+	if in.Location.HasMoved() {
+		what = "first isolates it. It then " + what
+	}
+	steps := append(in.Warning(), restart.BeforeStart(in)...)
+	return look.RestartDoc(append(steps, restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
 		Run:  advice.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
+}
+
+// warnOfMove puts the warning for a cluster that has moved above a result.
+func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
+	if !place.HasMoved() {
+		return result
+	}
+	d := new(console.Doc)
+	for _, line := range place.Warnings() {
+		d.Line("%s", line)
+	}
+	d.Line("Start no server before resume has isolated this cluster: %s", location.Runbook)
+	d.Gap()
+	d.Append(result)
+	return d
 }

@@ -14,17 +14,18 @@ import (
 func (a *app) setPeersCmd() *cobra.Command {
 	var o editOptions
 	var list []string
+	var peers []raftstate.Peer
 	cmd := console.Command("set-peers", func(cmd *cobra.Command, args []string) error {
-		if len(o.regions) != 1 {
-			return console.Usagef("missing flag: --regions ID, the id of one region")
-		}
-		peers, err := parsePeers(list)
-		if err != nil {
-			return err
-		}
 		return a.editRegions(cmd, args[0], region.SetPeers,
 			region.Args{Regions: o.ids(), Peers: peers}, &o)
 	})
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if len(o.regions) != 1 {
+			return console.Usagef("missing flag: --regions ID, the id of one region")
+		}
+		peers, err = parsePeers(list)
+		return err
+	}
 	o.add(a, cmd, "`id` of the region")
 	cmd.Flags().Var((*console.List)(&list), "peer",
 		"a `peer`, as PEER@STORE or PEER@STORE:learner; repeat for each")

@@ -16,7 +16,7 @@ import (
 // words in capitals are placeholders. README.md shows the same commands, in the form that forTiup
 // returns.
 var scenarios = [][2]string{
-	{"The cluster is down. Stop TiKV and PD, and keep them stopped", "check PD-DIR DIR…"},
+	{"The cluster is down, or was restored from snapshots", "check PD-DIR DIR…"},
 	{"A release or a person corrupted rows", "reset --to-ts T --pd PD-DIR DIR…"},
 	{"One statement was wrong", "history --since T1 --until T2 DIR…"},
 	{"Only the data is needed", "dump --at T --format sql -o OUT DIR…"},

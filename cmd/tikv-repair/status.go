@@ -57,7 +57,8 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 				Advice: advice.Words("correct the path, or mount its volume")}
 		}
 	}
-	state := a.withResume(a.AdviseOnStart(ctx, backup.StateOf(dirs)), dirs)
+	place := a.FindLocation(ctx, args)
+	state := a.withResume(a.AdviseOnStart(ctx, backup.StateAt(dirs, place)), dirs)
 	var errs []error
 	for i, s := range dirs[:len(args)] {
 		switch {
@@ -82,7 +83,8 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	}
 	if len(errs) < len(args) {
 		open := a.findOpenSteps(ctx, state, args)
-		if err := a.OutputDoc(all, statusDoc(dirs, state, open...)); err != nil {
+		d := warnOfMove(place, statusDoc(dirs, state, open...))
+		if err := a.OutputDoc(all, d); err != nil {
 			return err
 		}
 	}

@@ -266,7 +266,7 @@ func TestCommandsOfCodeParse(t *testing.T) {
 // shellReads returns the arguments that a real shell gives to each of these commands.
 func shellReads(t *testing.T, commands []string) (all [][]string) {
 	t.Helper()
-	script := `f() { printf '%s\0' "$@"; printf '\1'; }`
+	script := `PD_URL='"${PD_URL:?}"'; f() { printf '%s\0' "$@"; printf '\1'; }`
 	for _, c := range commands {
 		script += "\nf " + strings.TrimPrefix(c, advice.Program+" ")
 	}

@@ -155,9 +155,8 @@ func TestTiupFromStopToService(t *testing.T) {
 			before = len(pd.writes)
 		}
 	}
-	p.want(1, "resume", "left out: h2, h3", "set last_tikv.toml aside", "nothing was started")
-	p.want(0, "clean h1")
-	p.want(0, "resume --dry-run", "tiup cluster start prod -y -N h1:2379")
+	p.want(0, "resume --dry-run", "left out: h2, h3", "sets last_tikv.toml aside",
+		"tiup cluster start prod -y -N h1:2379")
 	if p.ran() != "" {
 		t.Fatalf("tiup has run: %s", p.ran())
 	}
@@ -165,6 +164,7 @@ func TestTiupFromStopToService(t *testing.T) {
 	p.want(0, "resume", "all regions have a leader",
 		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000",
 		"tikv-repair check --tiup prod --checksums")
+	p.want(0, "clean h1", "Nothing was written")
 	p.want(0, "check --checksums", "Check 2 directories", "every checksum is right")
 	if want := `cluster stop prod -y -N h1:4000
 cluster disable prod -y -N h1:4000

@@ -121,12 +121,20 @@ func TestTiupSaysHowToEnableUnits(t *testing.T) {
 	p := newLostSite(t, pd.URL)
 	p.runUnits()
 	const declined = 32 // the preview gets a no
-	p.want(declined, recoverSite, "MAY STILL SERVE: PD and 2 of 5 stores run. Stop these servers?",
-		startAndEnable)
+	afterNo, _ := p.want(declined, recoverSite,
+		"MAY STILL SERVE: PD and 2 of 5 stores run. Stop these servers?")
 	p.wantKilled(unitsOfH1...)
-	p.want(1, recoverSite+" --to-ts 2020-01-01T00:00:00Z", "tiup cluster enable "+nodesOfH1)
+	afterRefusal, _ := p.want(1, recoverSite+" --to-ts 2020-01-01T00:00:00Z")
+	for _, out := range []string{afterNo, afterRefusal} {
+		if !strings.HasSuffix(out,
+			"cluster start "+nodesOfH1+" && tiup cluster enable "+nodesOfH1) {
+			t.Errorf("the last line does not start the cluster: %s", out)
+		}
+	}
 	p.want(0, recoverSite)
-	p.want(0, "undo", startAndEnable)
+	if out, _ := p.want(0, "undo", startAndEnable); strings.Contains(out, "start no server") {
+		t.Errorf("undo contradicts itself: %s", out)
+	}
 	p.want(0, "status", startAndEnable)
 }
 

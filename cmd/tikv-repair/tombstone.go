@@ -10,11 +10,14 @@ import (
 func (a *app) tombstoneCmd() *cobra.Command {
 	var o editOptions
 	cmd := console.Command("tombstone", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], region.Tombstone, region.Args{Regions: o.ids()}, &o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if len(o.regions) == 0 {
 			return console.Usagef("missing flag: --regions IDS")
 		}
-		return a.editRegions(cmd, args[0], region.Tombstone, region.Args{Regions: o.ids()}, &o)
-	})
+		return nil
+	}
 	o.add(a, cmd, "`ids` of the regions")
 	return cmd
 }

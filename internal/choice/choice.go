@@ -142,6 +142,10 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 		keep.Rehearsal = rehearse(keep.Trial)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
+	if keep.ChangesStores() {
+		keep = acceptHarmless(keep, rehearse)
+		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
+	}
 	return weigh(keep, f.Plain.Plan, rehearse)
 }
 
@@ -206,15 +210,44 @@ func listRewinds(plain *plan.Plan, best Recommendation,
 	return rewinds
 }
 
-// rehearseRewind rehearses a rewind. If T is inside jobs that TiDB can cancel or finish, the
-// command accepts that: the outage has cut them anyway, and no commit is given up for it.
+// rehearseRewind rehearses a rewind.
 func rehearseRewind(t Trial, rehearse func(Trial) Rehearsal) Choice {
-	r := rehearse(t)
-	if i := slices.IndexFunc(r.Refusals, isResumingJob); i >= 0 {
-		t.Accepts = r.Refusals[i : i+1]
-		r = rehearse(t)
+	return acceptHarmless(Choice{Trial: t, Rehearsal: rehearse(t)}, rehearse)
+}
+
+// acceptHarmless lets the command accept two refusals that cost no data:
+//   - T is inside jobs that TiDB can cancel or finish. The outage has cut them anyway.
+//   - PD's snapshot was taken shortly before those of the stores.
+//
+// One refusal can hide the other, so each new flag needs another rehearsal.
+func acceptHarmless(c Choice, rehearse func(Trial) Rehearsal) Choice {
+	for {
+		i := slices.IndexFunc(c.Refusals, func(p problem.JSON) bool {
+			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD()
+			return isHarmless && !slices.Contains(c.Forced(), p.Name)
+		})
+		if i < 0 {
+			return c
+		}
+		c.Accepts = append(slices.Clip(c.Accepts), c.Refusals[i])
+		c.Rehearsal = rehearse(c.Trial)
 	}
-	return Choice{Trial: t, Rehearsal: r}
+}
+
+func isOldPD(p problem.JSON) bool { return p.Name == new(problem.PDBehindStore).Name() }
+
+// hasRecentPD tells whether PD and the recovery point are both within the ten minutes that TiDB
+// keeps at least. The safe point that PD has missed is then below the recovery point.
+func (c Choice) hasRecentPD() bool {
+	return c.Plan != nil && !slices.ContainsFunc(c.Refusals, func(p problem.JSON) bool {
+		if !isOldPD(p) {
+			return false
+		}
+		var old problem.PDBehindStore
+		_ = json.Unmarshal(p.Details, &old) // the planner has just encoded them
+		oldest := min(old.TSOFloor, cmp.Or(c.Plan.ToTS, old.TSOFloor))
+		return oldest < consistent.Before(old.Newest, consistent.Reach)
+	})
 }
 
 // jobOf returns the details of a job-at-t; zero for any other problem.

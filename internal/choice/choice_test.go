@@ -64,6 +64,11 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		"few rows": {rewindMeets(nil, &problem.MostRowsLost{}), rewind, rewind, "may be torn"},
 		"a DDL job": {rewindMeets(nil, index), rewind + " --force=job-at-t",
 			rewind + " --force=job-at-t", "ADMIN CANCEL DDL JOBS 7"},
+		"PD was copied first": {
+			rewindMeets(nil, &problem.PDBehindStore{Newest: end, TSOFloor: ago(time.Minute)}),
+			rewind + " --force=pd-behind-store", rewind + " --force=pd-behind-store", "shortly"},
+		"an old PD": {rewindMeets(nil, &problem.PDBehindStore{Newest: end, TSOFloor: ago(time.Hour)}),
+			keep, rewind, "without --force=pd-behind-store"},
 		"a restore": {rewindMeets(nil, restore), keep, rewind, "without --force=job-at-t"},
 		"a raw key": {rewindMeets(nil, &problem.RawData{Beside: true}), keep, rewind,
 			"without --force=raw-data"},

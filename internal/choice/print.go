@@ -116,6 +116,11 @@ func (c Choice) describe() []string {
 		sentences = append(sentences, "Even then, "+c.describeRisk())
 	}
 	for _, p := range c.Accepts {
+		if isOldPD(p) {
+			sentences = append(sentences, "It needs --force="+p.Name+", because PD was copied "+
+				"shortly before the stores. That loses no data")
+			continue
+		}
 		job := jobOf(p)
 		then := "TiDB then finishes it"
 		if sql := job.CancelSQL(); sql != "" {

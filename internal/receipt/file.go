@@ -27,6 +27,19 @@ func (o Options) Check() error {
 	return checkDir(o.FS, o.FS.PathDir(o.File))
 }
 
+// CheckUnused fails if the file that the operator has named exists. It is for a cluster that still
+// serves, whose deleted rows cannot be those of an earlier run.
+func (o Options) CheckUnused() error {
+	if !o.IsDemanded() {
+		return nil
+	}
+	exists, err := base.Exists(o.FS, o.File)
+	if exists {
+		return refusePlace(o.File, "this file exists")
+	}
+	return err
+}
+
 // checkDir fails unless dir exists, and is outside of all data directories. People delete these,
 // or copy them to other hosts.
 func checkDir(fs base.FS, dir string) error {

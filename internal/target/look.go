@@ -46,8 +46,9 @@ func (d Dir) look(_ context.Context, how depth) (s nodestate.Sight, _ error) {
 		s.Obstacle = describeObstacle(err)
 		return s, nil
 	}
-	s.Empty = !slices.ContainsFunc(names,
-		func(name string) bool { return name == "db" || name == "tablets" || name == "member" })
+	s.Empty = !slices.ContainsFunc(names, func(name string) bool {
+		return slices.Contains([]string{"db", "tablets", "member", resume.StagedMember}, name)
+	})
 	s.HasJoinFile = slices.Contains(names, "join")
 	s.BeforeRevivals = slices.DeleteFunc(names,
 		func(name string) bool { return !strings.HasPrefix(name, resume.KeptPrefix) })

@@ -29,7 +29,9 @@ func (c *Cluster) Select(ctx context.Context) error {
 	if err := c.refuseNewerRelease(); err != nil {
 		return err
 	}
-	if stopped, err := c.stopIfNeeded(ctx); err != nil || !stopped {
+	stopped, err := c.stopIfNeeded(ctx)
+	c.hasStopped = err == nil
+	if err != nil || !stopped {
 		return err
 	}
 	// The files are no longer locked. On Kubernetes, they are now reached through helper pods.

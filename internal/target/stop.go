@@ -3,12 +3,14 @@ package target
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
@@ -31,10 +33,13 @@ func (c *Cluster) stopIfNeeded(ctx context.Context) (stopped bool, _ error) {
 	case len(stop.Effects) == 0: // at most the record of the hold changes, so do not ask
 		return false, stop.Run(ctx)
 	}
-	if err := c.checkFailedStores(); err != nil {
+	if err := c.checkStoreNames(ctx); err != nil {
 		return false, err
 	}
 	if err := c.refuseUnaskedStop(); err != nil {
+		return false, err
+	}
+	if err := c.env.CheckBeforeStop(); err != nil {
 		return false, err
 	}
 	if err := c.env.ConfirmStop(stop, c.describeService(ctx)+"Stop these servers?"); err != nil {
@@ -62,6 +67,11 @@ func (c *Cluster) describeService(ctx context.Context) string {
 		return fmt.Sprintf("The cluster MAY STILL SERVE: PD and %d of %d stores run. ", running, all)
 	}
 	return "The cluster STILL SERVES. "
+}
+
+// MayServe tells whether a stop may cause an outage.
+func (c *Cluster) MayServe(ctx context.Context) bool {
+	return len(c.State().Running.Of(deploy.TiKV)) > 0 && c.hasPDLeader(ctx)
 }
 
 // hasPDLeader tells whether PD works. Under tiup, the members on silent hosts may run all the same,
@@ -176,13 +186,21 @@ func (c *Cluster) requireOpenRepair(ctx context.Context) (backup.State, error) {
 		Reason: s.String() + "; nothing was stopped", Advice: c.Command("status")}
 }
 
-// checkFailedStores finds a value of --failed-stores that is no node, no id and no address. The
+// checkStoreNames finds a value of --failed-stores or --tiflash-stores that names no store. The
 // command itself would find it only after its servers have stopped.
-func (c *Cluster) checkFailedStores() error {
-	for _, name := range c.failedNonNodes() {
-		if _, err := strconv.ParseUint(name, 10, 64); err != nil &&
-			!strings.ContainsAny(name, ".:") {
+func (c *Cluster) checkStoreNames(ctx context.Context) error {
+	for _, name := range slices.Concat(c.failedNonNodes(), c.request.TiFlashStores) {
+		if _, err := strconv.ParseUint(name, 10, 64); err == nil {
+			continue
+		}
+		known := c.ReadPDSummary(ctx).Stores
+		_, err := plan.FindStores([]string{name}, []*plan.PDReport{{Stores: known}})
+		switch {
+		case err == nil:
+		case !strings.ContainsAny(name, ".:") && len(c.Nodes.Named(name)) == 0:
 			return c.unknownNodeError(name)
+		case len(known) > 0:
+			return usageError(err.Error())
 		}
 	}
 	return nil

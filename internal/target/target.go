@@ -84,6 +84,8 @@ type Screen interface {
 	// FirstError returns the first of several errors, and prints the others.
 	FirstError([]error) error
 	ShowSteps([]restart.Step)
+	// CheckBeforeStop fails if the command would refuse after the stop.
+	CheckBeforeStop() error
 	// ConfirmStop fails unless the operator wants the servers to be stopped.
 	ConfirmStop(stop deploy.Change, question string) error
 }
@@ -101,6 +103,8 @@ type Cluster struct {
 	// answered has the nodes that have answered at any time of the run.
 	answered       map[deploy.Node]bool
 	hasReconnected bool
+	// hasStopped is set when the servers of the command are known to be stopped.
+	hasStopped bool
 }
 
 // selection is the result of Select.
@@ -133,6 +137,14 @@ func New(d deploy.Deployment, r Request, env Env) *Cluster {
 
 // IsEntire tells whether the command is about the entire cluster: it has no arguments.
 func (c *Cluster) IsEntire() bool { return c.facts.Operator.EntireCluster }
+
+// HasBegunRepair tells whether the command is recover or reset, and has got past the stop.
+func (c *Cluster) HasBegunRepair() bool { return c.request.isNewRepair() && c.hasStopped }
+
+// DeclaresLosses tells whether the repair will have failed stores.
+func (c *Cluster) DeclaresLosses() bool {
+	return len(c.request.FailedStores)+len(c.StillFailedStores()) > 0
+}
 
 // IsCheck tells whether the command is check.
 func (c *Cluster) IsCheck() bool { return c.request.Command == "check" }

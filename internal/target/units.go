@@ -81,8 +81,10 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() boo
 	if !mayStart() {
 		return []restart.Step{enable}
 	}
-	return append(steps, c.StartByHand("These servers are disabled. To start the cluster as it is, "+
-		"and after each reboot", c.Start(stopped), c.Finish(disabled)))
+	start := c.StartByHand("These servers are disabled. To start the cluster as it is, and after "+
+		"each reboot", c.Start(stopped), c.Finish(disabled))
+	start.Kind = restart.KindStart
+	return append(steps, start)
 }
 
 // findDisabled returns the nodes with disabled units that belong to the cluster. It logs in to the

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/resume"
 )
 
 // This file has the errors and the advice for nodes that a command needs, and cannot use.
@@ -84,6 +85,7 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 	case err == nil:
 	case !c.IsEntire() && c.Named() == nil: // the command has used no node
 	case errors.Is(err, errUnasked): // it has these lines already
+	case errors.Is(err, resume.ErrServing):
 	case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 		// The directory is in use, but not by another run of this tool: its server must stop.
 		return c.AdviseStop(c.scope())

@@ -86,6 +86,9 @@ func (c *decision) nextForAdmission() Step {
 	if len(a.Problems) == 0 || c.needsRecover() && (isCuredByRepair || !c.canPDStart()) {
 		return Step{}
 	}
+	if c.needsIsolation() && len(a.Unmoved) == 0 { // PD must not start before that
+		return Step{}
+	}
 	steps, later := c.stepsWhilePDRuns()
 	if len(steps) > 0 && c.canPDStart() {
 		steps = c.withRunOfPD(steps)
@@ -138,7 +141,7 @@ func (c *decision) stepsWhilePDRuns() (steps, later []restart.Step) {
 		start.Why, start.Done = "under the marker, it takes the cluster id of PD", "TiKV listens"
 		return []restart.Step{start, c.stepThatHalts("these stores", c.nodesAt(dirs...))}, nil
 	}
-	in := restart.Input{Live: c.pdSummary, MayLose: a.Older != nil}
+	in := restart.Input{Live: c.pdSummary, MayLose: a.Older != nil, Location: c.Location}
 	change := restart.Admission{Forget: a.Forget, DeleteMarker: a.DeleteMarker,
 		AcceptAnyLabels: a.AcceptAnyLabels}
 	if t := c.Nodes.Cluster; t != nil {

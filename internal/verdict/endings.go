@@ -17,7 +17,13 @@ import (
 func (v *Verdict) AllowsStart() bool { return v != nil && v.Next.Kind == Start && !v.Fails }
 
 // NeedsPreparation tells whether sound stores would not serve, because of PD or of a setting.
-func (v *Verdict) NeedsPreparation() bool { return v != nil && v.Next.Kind == Prepare }
+// It is also true for a copy that must first be isolated.
+func (v *Verdict) NeedsPreparation() bool {
+	return v != nil && (v.Next.Kind == Prepare || v.needsIsolation)
+}
+
+// StartNoServer begins the advice against a start.
+const StartNoServer = "start no server yet"
 
 // Obstacles returns the problems that speak against a start.
 func (v *Verdict) Obstacles() (found []problem.Problem) {
@@ -31,11 +37,29 @@ func (v *Verdict) Obstacles() (found []problem.Problem) {
 		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
 }
 
+// FindRefusedSetting returns a setting other than its path with which a store must not start; nil
+// if there is none.
+func (v *Verdict) FindRefusedSetting() problem.Problem {
+	for _, p := range v.Obstacles() {
+		if hasType[*problem.RefusedSetting](p) && !isOfMovedStore(p) {
+			return p
+		}
+	}
+	return nil
+}
+
 // AdviseAfterUndo returns the next step of an undone repair. The stores have their old problems
 // back, and resume may have changed PD meanwhile.
 func (v *Verdict) AdviseAfterUndo(s *backup.StartAdvice) advice.Text {
 	if v.AllowsStart() {
 		return s.IfSound
+	}
+	// undo has not looked at the stores that the repair had declared lost. They may be back.
+	isOtherObstacle := func(p problem.Problem) bool { return !isAboutMissing(p) }
+	if v != nil && v.omitsNodes && !v.NeedsPreparation() &&
+		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle) {
+		return advice.Say("%s; if the lost stores are back, start the cluster; if they are still "+
+			"lost: `check %D`", s.Discard, s.Dirs)
 	}
 	return joinAdvice(s.Discard, v.AdviseCheck(s.Dirs))
 }
@@ -46,11 +70,14 @@ func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
 		return advice.Say("before you start a server: `check %D`", dirs)
 	}
 	var names []string
+	if v.needsIsolation {
+		names = []string{"the cluster has moved"}
+	}
 	for _, p := range v.Obstacles() {
 		if !slices.Contains(names, p.Name()) {
 			names = append(names, p.Name())
 		}
 	}
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
-	return advice.Say("start no server yet (%s). See what to do: `check %D`", why, dirs)
+	return advice.Say(StartNoServer+" (%s). See what to do: `check %D`", why, dirs)
 }

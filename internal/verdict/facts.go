@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/internal/target"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -74,6 +75,7 @@ type Facts struct {
 	// have no data.
 	Failed, EmptyDirs []string
 	HasBadSectors     bool // on the disk of any store
+	Location          location.Fact
 	LastRepair        backup.State
 	// Replicas is the comparison of the replicas. It is empty unless ComparesReplicas.
 	Replicas check.Together

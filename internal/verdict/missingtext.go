@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
@@ -107,14 +108,13 @@ func (c *decision) deletionOf(m MissingStore) string {
 
 // spellRequest returns the command that sends a request to PD's API.
 func (c *decision) spellRequest(method, path string) string {
-	curl, url := "curl", "http://PD-HOST:2379"
-	if c.Nodes.Live != nil {
-		curl = c.Nodes.Live.Curl
+	curl, url := "curl", ""
+	if t := c.Nodes.Cluster; t != nil {
+		curl, url = t.Curl(t.FirstMember()), t.FirstMember().Advertised
+	} else if c.pdSummary != nil {
+		url = c.Location.TrustedURL(c.pdSummary.Newest.ClientURLs...)
 	}
-	if c.pdSummary != nil && len(c.pdSummary.Newest.ClientURLs) > 0 {
-		url = c.pdSummary.Newest.ClientURLs[0]
-	}
-	return curl + " -X " + method + " " + advice.Quote(url+"/pd/api/v1/"+path)
+	return curl + " -X " + method + " " + location.QuoteURL(url, "/pd/api/v1/"+path)
 }
 
 // stepsForLostPods is adviseReplacement for the stores whose pods cannot get their volumes. Such a

@@ -71,7 +71,7 @@ func (c *decision) nextForPD() Step {
 	errors := c.errors()
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
 	// no advice, because resume raises the ids.
-	if c.needsRecover() || c.awaitsResume() {
+	if c.needsRecover() || c.awaitsResume() || c.needsIsolation() {
 		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
 	}
 	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.GivenDirs),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -21,7 +22,7 @@ func newServingWorld() *world {
 	w.outage = &plan.Outage{LagIsProven: true, Stopped: lost, ConsistentTS: lost - 1,
 		LastServed: end, Newest: end}
 	w.stores, w.pds = w.stores[:1], nil
-	w.stores[0].Result.Running = true
+	w.stores[0].Result.Running, w.Location.Kind = true, location.Same
 	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true, Curl: "curl",
 		PD: &pdstate.Summary{ClusterID: testCluster, ClusterVersion: "6.1.0", Given: 1, Voters: 1,
 			Newest: pdstate.Member{ClientURLs: []string{"http://pd"}},

@@ -202,19 +202,6 @@ func isOfMovedStore(p problem.Problem) bool {
 	return ok && setting.IsOfMovedStore()
 }
 
-// adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
-// it has last run there.
-func (c *decision) adviseMovedStores() advice.Text {
-	moved := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
-		return !slices.ContainsFunc(c.setup.ofStores[dir], isOfMovedStore)
-	})
-	if len(moved) == 0 {
-		return nil
-	}
-	return advice.Say("TiKV has last run at other paths, so first set last_tikv.toml aside: %s",
-		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), moved))
-}
-
 // adviseFor names the flag that judges a release; nil if check has known the release.
 func (c *decision) adviseFor() advice.Text {
 	for _, installed := range c.Nodes.Installed() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/admission"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -40,12 +41,14 @@ func (c *decision) chooseStart() Step {
 	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
 		// Only a rehearsed plan and a quorum show that the cluster can start.
 		return Step{}
+	case c.needsIsolation():
+		return say(Resume, c.describeMissing(), c.adviseLateStart(), c.adviseIsolation())
 	case c.setup.members.Moved:
-		return say(Resume, c.describeMissing(), c.adviseMovedStores(), advice.Say("the stores "+
+		return say(Resume, c.describeMissing(), advice.Say("the stores "+
 			"need no repair, but the disks of PD come from %s; give PD its new address, and start the "+
 			"cluster: %s", strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
 	case c.joined && c.hasLostPDQuorum():
-		return say(Resume, c.adviseMovedStores(), c.adviseRevival())
+		return say(Resume, c.adviseRevival())
 	case c.waitsForSilentPD():
 		return c.nextForSilentPD()
 	case forSetup.Text != nil:
@@ -124,15 +127,19 @@ func (c *decision) withoutFlag(others []string) []advice.Arg {
 func (c *decision) adviseResume() advice.Text {
 	const repaired = "the stores are repaired: start no TiKV yet"
 	resume := c.LastRepair.Next[:1]
+	lacksURL := slices.Contains(resume[0].Command, location.URLArg(""))
 	switch {
 	case c.hasDeployment():
 		return advice.Say("%s; bring the cluster back: %s", repaired, resume)
-	// PD may be unable to start as it is. It has no majority, or so little is known of it that the
-	// command has a placeholder for its URL.
-	case c.lacksMajorityOfPDDirs() ||
-		slices.Contains(resume[0].Command, advice.Arg{Text: "PD-URL"}):
+	case c.Location.HasMoved():
+		return advice.Say("the stores are repaired; %s", c.adviseIsolationByHand())
+	// PD may be unable to start as it is. It has no majority, or nobody has seen it.
+	case c.lacksMajorityOfPDDirs() || len(c.PDDirs) == 0 && lacksURL:
 		return advice.Say("%s; bring PD and TiKV back by these steps: %s", repaired,
 			c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, resume.Dirs())))
+	case lacksURL:
+		return joinAdvice(advice.Words(repaired), c.adviseMovedStores(),
+			advice.Say("start PD, %s, and then: %s", location.SetURL, resume))
 	}
 	return advice.Say("%s; start PD, and then: %s", repaired, resume)
 }

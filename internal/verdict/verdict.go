@@ -5,6 +5,7 @@
 //	cluster.go    which stores a repair can use, and which are missing
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
+//	moved.go      the step for a cluster that has moved, or is a copy
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
 //	summary.go    the last line
@@ -19,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/admission"
 	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -46,6 +48,10 @@ type Verdict struct {
 	// FillInDirs replaces placeholders such as DIR in the advice of a problem. dir has the
 	// problem, and is "" for one between several directories.
 	FillInDirs func(next advice.Text, dir string) advice.Text
+
+	needsIsolation bool
+	// omitsNodes: the run has left stores of a deployment out.
+	omitsNodes bool
 }
 
 // Grade says how bad a Verdict is.
@@ -130,9 +136,16 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 		return nil, err
 	}
 	c.compareWithDeployment()
-	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs}
+	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs,
+		needsIsolation: c.needsIsolation()}
+	if t := c.Nodes.Cluster; t != nil {
+		v.omitsNodes = len(t.LeftOut.Of(deploy.TiKV)) > 0
+	}
 	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
 		v.Next = c.next()
+	}
+	if v.Next.Text != nil {
+		v.Next.Text = c.Location.Warn(v.Next.Text)
 	}
 	c.addSetupProblems()
 	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()

@@ -34,6 +34,7 @@ func (a Admission) Steps(in Input) (requests, later []Step) {
 		s.add(step)
 	}
 	s.addStopFeeds()
+	s.explainURL()
 	requests, s.steps = s.steps, nil
 	if in.MayLose {
 		s.addReplaceTiFlash()

@@ -30,13 +30,17 @@ func (s *stepBuilder) mayLose() bool {
 	return s.input.MayLose || r != nil && (r.ToTime != "" || len(r.Tables) > 0)
 }
 
-// addStopFeeds adds a step for each log backup, and one for all changefeeds of a program.
 func (s *stepBuilder) addStopFeeds() {
-	if !s.mayLose() || s.pd == nil {
-		return
+	if s.mayLose() && s.pd != nil {
+		s.steps = append(s.steps, s.listStepsThatStopFeeds()...)
 	}
+}
+
+// listStepsThatStopFeeds returns a step for each log backup, and one for all changefeeds of a
+// program.
+func (s *stepBuilder) listStepsThatStopFeeds() (steps []Step) {
 	for _, f := range feedsOf(s.pd.Feeds, pdstate.BR) {
-		s.add(Step{Kind: KindStopFeeds, Feeds: []pdstate.Feed{f},
+		steps = append(steps, Step{Kind: KindStopFeeds, Feeds: []pdstate.Feed{f},
 			What:     fmt.Sprintf("Stop the %s, and keep its files", f),
 			Why:      "it would go on without an error, and restore commits that the cluster lacks",
 			Commands: []string{s.spellStopOfLogBackup(f.Name)}})
@@ -49,7 +53,7 @@ func (s *stepBuilder) addStopFeeds() {
 		// "cdc cli changefeed remove" needs a running TiCDC, which would first continue the
 		// changefeeds. So delete their keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow
 		// release-8.5 pkg/etcd/etcd.go ClearAllCDCInfo).
-		s.add(Step{Kind: KindStopFeeds, Feeds: feeds,
+		steps = append(steps, Step{Kind: KindStopFeeds, Feeds: feeds,
 			What: fmt.Sprintf("While %s is stopped, save and remove all its changefeeds: %s",
 				program, joinNames(feeds)),
 			Why: "their sinks may have commits that the cluster lacks",
@@ -57,6 +61,7 @@ func (s *stepBuilder) addStopFeeds() {
 				s.curlKeys("deleterange", program)},
 			Warnings: []string{"changefeeds.json gets the passwords of the sinks"}})
 	}
+	return steps
 }
 
 // spellStopOfLogBackup returns the command that stops a log backup. It needs only PD.
@@ -75,7 +80,7 @@ func (s *stepBuilder) spellStopOfLogBackup(name string) string {
 		}
 	}
 	return fmt.Sprintf("%s log stop --task-name %s --pd %s%s", br, advice.Quote(name),
-		advice.Quote(s.url()), s.spellCertificates("--ca"))
+		s.quoteURL(""), s.spellCertificates("--ca"))
 }
 
 // curlKeys returns the command that applies an operation of etcd to all keys of a program.
@@ -128,9 +133,13 @@ func (s *stepBuilder) addNewFullBackup() {
 	}
 	s.add(full)
 	if changefeeds := feedsOf(feeds, pdstate.TiCDC, pdstate.TiKVCDC); len(changefeeds) > 0 {
-		s.add(Step{Kind: KindAfter, NeedsClients: true,
+		refill := Step{Kind: KindAfter, NeedsClients: true,
 			What: "Fill the sinks from a new full copy, and make the changefeeds anew: " +
-				joinNames(changefeeds)})
+				joinNames(changefeeds)}
+		if s.input.Location.HasMoved() {
+			refill.Warnings = []string{"skip this in a copy: the sinks belong to the original"}
+		}
+		s.add(refill)
 	}
 }
 

@@ -192,7 +192,7 @@ func (s *stepBuilder) addReplaceMembers() {
 			name = s.pd.Lost[0]
 		}
 		s.add(Step{What: fmt.Sprintf("Remove the member of %s from PD. Then start it on an empty "+
-			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.url()),
+			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.quoteURL("")),
 			Why:      "this member cannot start: " + f.Reason,
 			Commands: []string{s.curl(del("members/name/%s", name))},
 			Done:     s.curlGet("members") + " shows the member again"})
@@ -212,7 +212,7 @@ func (s *stepBuilder) addReplaceAbsentMembers() {
 		}
 		s.add(Step{What: fmt.Sprintf("Only if the member at %s has no data: remove it. Then start it "+
 			"on an empty directory, with --join=%s in place of --initial-cluster",
-			strings.Join(m.PeerURLs, ","), s.url()),
+			strings.Join(m.PeerURLs, ","), s.quoteURL("")),
 			Why:      "its directory was not given, and PD refuses a member that it knows already",
 			Commands: []string{s.curl(del("members/id/%d", m.ID))}})
 	}

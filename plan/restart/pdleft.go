@@ -50,7 +50,7 @@ func (in Input) Route() PDRoute {
 		return PDRouteUnseen
 	case p == nil, p.Dead, in.isNewPD():
 		return PDRouteRecover
-	case p.Majority() && !in.PDMoved:
+	case p.Majority() && !in.PDMoved && !in.Location.HasMoved():
 		return PDRouteStart
 	}
 	return PDRouteForce

@@ -26,6 +26,10 @@ func (s *stepBuilder) addStartPD() {
 		s.addRevive()
 		return
 	}
+	if s.input.isolatesStoppedPD() {
+		movedSteps{s}.addIsolateByHand()
+		return
+	}
 	switch s.route {
 	case PDRouteStart:
 		s.addClearAlarm()
@@ -63,7 +67,7 @@ func (s *stepBuilder) addStartAll() {
 		step.Warnings = append(step.Warnings, p.Newest.Dir+" is damaged: "+p.Damaged+
 			". PD starts only if the other members are a majority without it")
 	}
-	s.add(step)
+	s.add(s.warnIfUnlocated(step))
 }
 
 // addAskForMembers adds the question whether the members that were not given still exist. They
@@ -105,12 +109,12 @@ func (s *stepBuilder) addForceNewCluster() {
 		"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
 		advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, peerURL, clientURL, clientURL)
 	restoreOwner := fmt.Sprintf("chown -R --reference=%s %s", d, d)
-	s.add(Step{What: "Only if the other members are lost for ever: let " + memberLabel(p.Newest) +
-		" forget them. After that, start it as usual",
+	s.add(s.warnIfUnlocated(Step{What: "Only if the other members are lost for ever: let " +
+		memberLabel(p.Newest) + " forget them. After that, start it as usual",
 		Why:      s.whyThisMember() + ". Alone, it cannot get a majority",
 		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
 		Done:     s.curlGet("members") + " shows one member, which is the leader",
-		Warnings: s.forceWarnings()})
+		Warnings: s.forceWarnings()}))
 }
 
 // whyThisMember returns the reason for the choice of the member that goes on alone.
@@ -149,7 +153,7 @@ func (s *stepBuilder) emptyPDStep() Step {
 		Commands: []string{"pd-server --name=NAME --data-dir=NEW-DIR " +
 			"--initial-cluster=NAME=PEER-URL --peer-urls=http://0.0.0.0:2380 " +
 			"--advertise-peer-urls=PEER-URL --client-urls=http://0.0.0.0:2379 " +
-			"--advertise-client-urls=PD-URL"},
+			"--advertise-client-urls=" + s.quoteURL("")},
 		Warnings: []string{"do not use the start script of the old PD: it waits for the lost " +
 			"members for ever"}}
 	if given != nil {
@@ -184,7 +188,7 @@ func (s *stepBuilder) addRecoverPD() {
 			s.maxID.Value, s.maxID.Where),
 		Done: "after the restart " + s.curlGet("members") + " shows a leader",
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
-			s.program("pd-recover"), advice.Quote(s.url()), cluster, s.newID)},
+			s.program("pd-recover"), s.quoteURL(""), cluster, s.newID)},
 		Warnings: []string{
 			"a new PD has no configuration, no keyspaces, and no rules that were set by hand or by " +
 				"ALTER RANGE: set them again. Changefeeds and log backups have ended: start them anew",
@@ -198,7 +202,7 @@ func (s *stepBuilder) forceWarnings() []string {
 	if len(p.Others) > 0 {
 		out = append(out, fmt.Sprintf("never start %s on the old directories: they would be a "+
 			"second cluster. Wipe these, then let new members join (pd-server --join=%s)",
-			strings.Join(p.Others, ", "), advice.Quote(s.url())))
+			strings.Join(p.Others, ", "), s.quoteURL("")))
 	}
 	return out
 }

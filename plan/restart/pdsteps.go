@@ -4,10 +4,10 @@
 package restart
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/internal/pdschema"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
@@ -33,6 +33,10 @@ type Input struct {
 	// ReviveAt names the member that resume makes the only one of PD. If it is empty, the operator
 	// has to do that.
 	ReviveAt string `json:"-"`
+	// ResumeCleans: resume itself sets a stale last_tikv.toml aside.
+	ResumeCleans bool `json:"-"`
+	// Location says whether the cluster is where it last ran.
+	Location location.Fact `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
 	// each other in the cluster that they were copied from.
 	PDMoved     bool        `json:"-"`
@@ -107,21 +111,31 @@ type AfterRepair struct {
 // left out.
 func Steps(in Input) []Step {
 	s := newStepBuilder(in)
+	s.addAll()
+	s.explainURL()
+	return s.steps
+}
+
+func (s *stepBuilder) addAll() {
+	in := s.input
+	s.steps = in.Warning()
+	movedSteps{s}.addIsolateRunningPD()
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
 		s.addStopFeeds()
 		s.addStartTiKV()
 		s.addRemovePeers()
+		movedSteps{s}.addDecideOnFeeds()
 		s.addNewFullBackup()
 		s.addDiscardBackups()
-		return s.steps
+		return
 	}
 	s.addStopClients()
 	if in.Live == nil {
 		s.addAskForDirs()
 		if s.route == PDRouteUnseen {
-			return s.steps // the suggested inspect --pd-steps prints the remaining steps
+			return // the suggested inspect --pd-steps prints the remaining steps
 		}
 		s.addSetMetaAside()
 	}
@@ -152,9 +166,10 @@ func Steps(in Input) []Step {
 	s.steps = append(s.steps, laterForSchema...)
 	s.addDataChecks()
 	s.addSkippedChecks()
+	movedSteps{s}.addDecideOnFeeds()
+	movedSteps{s}.addSetPeerURL()
 	s.addNewFullBackup()
 	s.addDiscardBackups()
-	return s.steps
 }
 
 // stepBuilder makes the list of steps for one Input. A method such as addRaiseIDs or addStartTiKV
@@ -217,9 +232,6 @@ func (s *stepBuilder) noteStoppedPD(p *pdstate.Summary) {
 	// pd-recover makes a new PD, which has none of the old one's stores and settings.
 	if s.route == PDRouteRecover {
 		s.pdBeforeRecover, s.pd, s.input.PD = p, nil, nil
-		if len(p.Newest.ClientURLs) > 0 {
-			s.input.URL = cmp.Or(s.input.URL, p.Newest.ClientURLs[0])
-		}
 	}
 }
 
@@ -279,7 +291,7 @@ func (s *stepBuilder) addAskForDirs() {
 // directories.
 func (s *stepBuilder) addSetMetaAside() {
 	p := s.pd
-	if p == nil || !p.HasMeta {
+	if p == nil || !p.HasMeta || s.input.isolatesStoppedPD() { // an isolation moves it, too
 		return
 	}
 	dirs, machines := uniqueDirs(p.Dirs)
@@ -296,8 +308,15 @@ func (s *stepBuilder) addSetMetaAside() {
 // addSetConfigAside adds the step that moves last_tikv.toml out of the stores whose path has
 // changed.
 func (s *stepBuilder) addSetConfigAside() {
-	if r := s.input.Repair; r != nil && len(r.MovedDirs) > 0 {
-		dirs, machines := uniqueDirs(r.MovedDirs)
+	var stale []string
+	if r := s.input.Repair; r != nil {
+		stale = r.MovedDirs
+	}
+	if stale == nil && s.input.Location.HasMoved() {
+		stale = s.input.Location.Names(location.Dir.HasStaleConfig)
+	}
+	if len(stale) > 0 && !s.input.ResumeCleans {
+		dirs, machines := uniqueDirs(stale)
 		s.add(Step{What: "Only if TiKV is to see the stores at these paths, set last_tikv.toml " +
 			"aside" + machines + ". Do not if a container mounts them where TiKV ran, or if " +
 			"you move them back",

@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/tikv-repair/tikv-repair/internal/location"
 )
 
 // The stories of a restart. The input is a Input in JSON.
 func TestRestartSteps(t *testing.T) {
 	datadriven.Walk(t, "testdata/pdsteps", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			var in Input
+			in := Input{Location: location.Fact{Kind: location.Same}}
 			dec := json.NewDecoder(bytes.NewReader([]byte(d.Input)))
 			dec.DisallowUnknownFields()
 			if err := dec.Decode(&in); err != nil {

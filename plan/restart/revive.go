@@ -19,6 +19,9 @@ type Revival struct {
 	AllocID   uint64 // above every id that was ever given out
 	// Moved: the member also has to learn its new peer URL.
 	Moved bool
+	// Isolates: the entire cluster has moved. The member must lose all old addresses, and pause its
+	// feeds, before it first runs.
+	Isolates bool
 }
 
 // Revival returns how resume can bring PD back; nil if that is not necessary, or not possible.
@@ -29,6 +32,8 @@ type Revival struct {
 func (in Input) Revival() *Revival {
 	s := newStepBuilder(in)
 	switch {
+	case in.isolatesStoppedPD():
+		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, Isolates: true}
 	case s.route == PDRouteForce && len(s.faultsCuredBy(pdstate.CureDisarm)) == 0 &&
 		s.ruleFault() == nil:
 		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID,
@@ -71,6 +76,10 @@ func (s *stepBuilder) addRevive() {
 				"the new PD has only its configuration file. Placement rules, keyspaces, resource " +
 					"groups, changefeeds and log backups are lost",
 				"it does not know the lost stores, and would accept their old disks: wipe them"}})
+		return
+	}
+	if s.input.isolatesStoppedPD() {
+		movedSteps{s}.addIsolateByResume()
 		return
 	}
 	p := s.pd

@@ -12,7 +12,7 @@ func TestRevivalOfAMinority(t *testing.T) {
 		Newest: pdstate.Member{Name: "a", Dir: "h1:/pd"}, Others: []string{"b", "c", "d", "e"},
 		Lost: []string{"c", "d", "e"}}
 	in := Input{PD: pd, Stores: []KeptStore{{ClusterID: 9, MaxID: pdstate.IDFound{Value: 5000}}}}
-	if r := in.Revival(); r == nil || *r != (Revival{"h1:/pd", 9, 5000 + IDMargin, false}) {
+	if r := in.Revival(); r == nil || *r != (Revival{"h1:/pd", 9, 5000 + IDMargin, false, false}) {
 		t.Fatalf("%+v", r)
 	}
 	if BeforeStart(in) == nil {

@@ -33,6 +33,9 @@ func (s *stepBuilder) addStartTiKV() {
 	for _, st := range s.input.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
+	if s.input.Location.HasMoved() { // TiKV caches an address for that long
+		step.Warnings = []string{"the stores can need a minute to learn their new addresses"}
+	}
 	// Check the count first: a PD that knows no region yet also reports no holes.
 	step.Done = s.curlGet("regions/count") + " shows more than 0. After that, " +
 		s.curlGet("regions/range-holes") + " shows []"

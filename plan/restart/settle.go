@@ -132,9 +132,7 @@ func (s *stepBuilder) addRaiseTimestamps() {
 	if s.isFromMinority() || s.pd == nil {
 		why += ". A lost member may have given out later ones, up to the time at which it stopped"
 	}
-	step := Step{What: fmt.Sprintf("Compare the clock of PD's machine with %s. If the clock is "+
-		"earlier, raise PD's timestamps", floor.RFC3339()), Why: why,
-		Commands: []string{"date -u"},
+	step := Step{What: "Raise PD's timestamps to at least " + floor.RFC3339(), Why: why,
 		Done: `the answer is "Reset ts successfully", or "the specified ts is smaller than now": ` +
 			"then PD's timestamps are late enough",
 		Warnings: []string{"PD refuses jumps of 24h or more (max-gap-reset-ts). If its clock is " +

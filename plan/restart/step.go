@@ -1,12 +1,14 @@
 package restart
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -55,6 +57,11 @@ type Kind string
 const (
 	// KindByHand sets PD's stored regions aside. Only an operator who does not use resume does it.
 	KindByHand Kind = "by-hand"
+	// KindMoved warns that the cluster may be a copy.
+	KindMoved Kind = "moved"
+	// KindIsolate isolates a running PD, and waits for a new leader. The step lists no requests,
+	// because the records of changefeeds have passwords.
+	KindIsolate Kind = "isolate"
 	// KindStopClients stops TiDB and all other clients. The operator or tiup does it.
 	KindStopClients Kind = "stop-clients"
 	// KindLeader changes PD in a way that needs a new leader, and waits for the election.
@@ -113,14 +120,20 @@ func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 // repairArgs name the repair on that command line: data directories, or "--plan" and a file.
 func Short(in Input, repairArgs ...string) []Step {
 	s := newStepBuilder(in)
+	if in.Location.HasMoved() && s.route != PDRouteRecover {
+		s.steps = in.Warning()
+		s.addSetConfigAside()
+		isStore := func(d location.Dir) bool { return !d.IsMember() }
+		return append(s.steps, movedSteps{s}.isolationCommand(in.Location.Names(isStore)))
+	}
 	if s.route == PDRouteUnseen {
 		// PD's directories were not read. resume reads what it needs from the running PD.
 		s.addStopClients()
 		s.addSetConfigAside()
-		s.add(Step{What: "Start PD as usual, and no TiKV yet",
+		s.add(s.warnIfUnlocated(Step{What: "Start PD as usual, and no TiKV yet",
 			Warnings: []string{advice.Say("if all directories of PD are lost, make a new PD " +
 				"first: `inspect --pd-steps DIR…`").String(),
-				advice.Say("if PD does not start: `check PD-DIR`").String()}})
+				advice.Say("if PD does not start: `check PD-DIR`").String()}}))
 	} else {
 		s.steps = stepsBeforeResume(in)
 	}
@@ -130,10 +143,17 @@ func Short(in Input, repairArgs ...string) []Step {
 
 // stepsBeforeResume returns the steps that the operator must do before resume can talk to PD.
 func stepsBeforeResume(in Input) []Step {
-	steps := Steps(in)
+	s := newStepBuilder(in)
+	s.addAll()
+	steps := s.steps
 	// The steps for a stopped PD always have a request: the one that stops the schedulers.
 	firstAutomatic := slices.IndexFunc(steps, Step.Automatic)
 	manual := slices.Clip(steps[:firstAutomatic])
+	for i, p := range manual {
+		if strings.Contains(p.Done, location.URLVariable) {
+			manual[i].Done = "" // the variable is not set yet, and resume waits for PD anyway
+		}
+	}
 	return slices.DeleteFunc(manual, func(p Step) bool { return p.Kind == KindByHand })
 }
 
@@ -142,8 +162,11 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 	resume := s.resumeCommand(repairArgs)
 	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
 		Commands: []string{resume.String()}, Run: resume}
+	if s.url() == "" {
+		step.What = "Set PD_URL to PD's client URL, and run this. It tells you when to start TiKV"
+	}
 	if s.input.Repair != nil {
-		step.What += ", and when to start " + s.clientsName()
+		step.What += " and " + s.clientsName()
 	}
 	if ids := s.storesInScaleIn(); len(ids) > 0 {
 		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
@@ -156,16 +179,17 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 func (s *stepBuilder) resumeCommand(repairArgs []string) advice.Text {
 	// In advice.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
 	// a file.
-	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repairArgs)
+	resume := advice.Say("`resume %D`", repairArgs)
 	if len(repairArgs) == 2 && repairArgs[0] == "--plan" {
-		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repairArgs[1])
+		resume = advice.Say("`resume --plan %F`", repairArgs[1])
 	}
-	var certificates []advice.Arg
+	var flags []advice.Arg
 	for flag := range strings.FieldsSeq(s.tlsFlags()) {
-		certificates = append(certificates, advice.Arg{Text: flag})
+		flags = append(flags, advice.Arg{Text: flag})
 	}
+	flags = append(flags, advice.Arg{Text: "--pd-url"}, location.URLArg(s.url()))
 	// The flags follow the first word of the command.
-	resume[0].Command = slices.Insert(resume[0].Command, 1, certificates...)
+	resume[0].Command = slices.Insert(resume[0].Command, 1, flags...)
 	return resume
 }
 
@@ -185,27 +209,29 @@ func (s *stepBuilder) addRequests(p *Step, reqs ...pdstate.Request) {
 	}
 }
 
-// unknownURL stands for the address of PD if nobody has given one. A guess could reach the PD of
-// another cluster.
-const unknownURL = "PD-URL"
-
-// url returns a client URL of PD. PD's directory has the client URLs of its last leader only.
+// url returns a client URL of PD; "" if none is known. A guess could reach the original of a copy.
 func (s *stepBuilder) url() string {
-	switch {
-	case s.input.URL != "":
-		return strings.TrimSuffix(s.input.URL, "/")
-	case s.pd != nil && len(s.pd.Newest.ClientURLs) > 0:
-		return s.pd.Newest.ClientURLs[0]
-	}
-	return unknownURL
+	return cmp.Or(strings.TrimSuffix(s.input.URL, "/"),
+		s.input.Location.TrustedURL(s.recordedURL()))
 }
+
+// recordedURL returns the client URL at which PD last ran; "" if its directory has none.
+func (s *stepBuilder) recordedURL() string {
+	if p := cmp.Or(s.pd, s.pdBeforeRecover); p != nil && len(p.Newest.ClientURLs) > 0 {
+		return p.Newest.ClientURLs[0]
+	}
+	return ""
+}
+
+// quoteURL returns PD's URL and a path as one word of a shell.
+func (s *stepBuilder) quoteURL(path string) string { return location.QuoteURL(s.url(), path) }
 
 // program returns the name of a program that talks to PD, followed by Certificates if PD uses TLS.
 func (s *stepBuilder) program(name string) string { return name + s.tlsFlags() }
 
 // tlsFlags returns Certificates if PD uses TLS, and else "".
 func (s *stepBuilder) tlsFlags() string {
-	if strings.HasPrefix(s.url(), "https:") {
+	if strings.HasPrefix(cmp.Or(s.input.URL, s.recordedURL()), "https:") {
 		return Certificates
 	}
 	return ""
@@ -220,7 +246,7 @@ func (s *stepBuilder) curl(r pdstate.Request) string {
 	if r.Method != "GET" {
 		line += " -X " + r.Method
 	}
-	line += " " + advice.Quote(s.url()+r.URLPath())
+	line += " " + s.quoteURL(r.URLPath())
 	if r.Body != "" {
 		line += " -d " + advice.Quote(r.Body)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
@@ -105,9 +106,19 @@ func (r *clusterRepair) adviseUndoOfOthers(s State) advice.Text {
 }
 
 func (r *clusterRepair) adviseStart() *StartAdvice {
-	discard := advice.Say("%s; this deletes the undo files", r.discardCommand())
-	return &StartAdvice{Dirs: r.allDirNames(), Discard: discard,
-		IfSound: advice.Say("%s. With or without them, %s as usual", discard, r.startText())}
+	stores, _ := r.dirNames()
+	discard := advice.Say("to delete the undo files: %s", r.discardCommand())
+	return &StartAdvice{Dirs: append(stores, r.listPDDirs()...), Discard: discard,
+		IfSound: advice.Say("%s; with or without them, %s as usual", discard, r.startText())}
+}
+
+// listPDDirs returns the given directories of PD, or else the recorded ones. If the stores have
+// moved since the repair, the recorded ones may belong to their original.
+func (r *clusterRepair) listPDDirs() []string {
+	if _, given := r.dirNames(); len(given) > 0 || !r.isAtRecordedPlaces() {
+		return given
+	}
+	return r.PDs
 }
 
 // adviseUntouched returns the advice if no data has changed. A repair may still have left a journal
@@ -136,8 +147,12 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 		r.discardCommand())
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:
+		if s.location.HasMoved() {
+			return advice.Say("%s; start no server before%s", r.resumeCommand(stores, s.location),
+				undoOrDiscard)
+		}
 		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
-			r.resumeCommand(stores), undoOrDiscard)
+			r.resumeCommand(stores, s.location), undoOrDiscard)
 	}
 	return advice.Say("`check %D`; it tells whether you can %s%s", r.allDirNames(), r.startText(),
 		undoOrDiscard)
@@ -202,10 +217,19 @@ func (r *clusterRepair) discardCommand() advice.Text {
 	return advice.Say("`discard --plan-id %s %D`", r.RepairID, r.allDirNames())
 }
 
-func (r *clusterRepair) resumeCommand(stores []string) advice.Text {
-	url := advice.Say("`--pd-url PD-URL`")
-	if r.Plan != nil && r.Plan.PDURL != "" {
-		url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
+// resumeCommand also names PD's directories if resume has to isolate them.
+func (r *clusterRepair) resumeCommand(dirs []string, place location.Fact) advice.Text {
+	url := ""
+	if r.Plan != nil {
+		url = place.TrustedURL(r.Plan.PDURL)
 	}
-	return joinCommandLine(slices.Concat(advice.Say("`resume`"), url), nil, stores)
+	words := []advice.Arg{{Text: "--pd-url"}, location.URLArg(url)}
+	if pds := r.listPDDirs(); place.HasMoved() && len(pds) == 0 {
+		words = append(words, advice.Arg{Text: "PD-DIR…"})
+	} else if place.HasMoved() {
+		dirs = slices.Concat(pds, dirs)
+	}
+	command := advice.Say("`resume %D`", dirs)
+	command[0].Command = slices.Insert(command[0].Command, 1, words...)
+	return command
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
@@ -63,6 +64,8 @@ type State struct {
 	Undo advice.Text `json:"-"`
 	// Start is set if the repair is undone on all stores. Next then asks for a check.
 	Start *StartAdvice `json:"-"`
+
+	location location.Fact
 }
 
 // StartAdvice lets a caller that makes the check itself replace State.Next.
@@ -103,7 +106,10 @@ func (s State) Refusal(command string) error {
 
 // StateOf returns the state of the cluster that has these directories of stores and of PD. It is
 // about the repair that needs attention first, and else about the newest one.
-func StateOf(dirs []*DirStatus) State {
+func StateOf(dirs []*DirStatus) State { return StateAt(dirs, location.Fact{}) }
+
+// StateAt is StateOf with a next step that fits the location of the directories.
+func StateAt(dirs []*DirStatus, place location.Fact) State {
 	var r *clusterRepair
 	all := repairsOf(dirs)
 	for _, other := range all {
@@ -114,7 +120,7 @@ func StateOf(dirs []*DirStatus) State {
 	if r == nil {
 		r = &clusterRepair{dirs: dirs, phase: Untouched}
 	}
-	s := State{Phase: r.phase, RepairID: r.RepairID}
+	s := State{Phase: r.phase, RepairID: r.RepairID, location: place}
 	for _, other := range all {
 		if other.phase == Undone && other.compare(r) > 0 {
 			s.UndoneLater = other.RepairID

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
@@ -138,12 +139,16 @@ func TestStateOf(t *testing.T) {
 		{"started half undone", "undone done~ . .", nil, InService, discard, ""},
 	} {
 		dirs := journals(c.dirs, c.change)
-		s := StateOf(dirs)
+		s := StateAt(dirs, location.Fact{Kind: location.Same})
 		missing := ""
 		if s.NotGiven > 0 {
 			missing = s.Missing()
 		}
-		if got := s.Next[0].String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
+		command := s.Next[0]
+		if s.Start != nil { // a caption comes first
+			command = s.Next[1]
+		}
+		if got := command.String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
 			missing != c.notGiven {
 			t.Errorf("%s: %s, not given: %q, next: %s", c.name, s.Phase, missing, s.Next)
 		}

@@ -54,12 +54,12 @@ func TestStatusNext(t *testing.T) {
 		{"done; TiKV has been started", started, edit.Done, none, drop, false},
 		{"undo killed", reset, edit.Undoing, ours, undo, true},
 		{"undo killed before it verified", reset, edit.Undone, ours, undo, true},
-		{"undone", reset, edit.Undone, none, drop, false},
+		{"undone", reset, edit.Undone, none, "to delete the undo files: " + drop, false},
 		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, check, false},
 		{"discard killed", reset, edit.Discarding, none, drop, false},
 		{"by hand, killed", byHand, edit.Begun, ours, undo + "; the interrupted cut-tail", true},
 		{"PD, done", pd, edit.Done, none, check + "it tells whether you can start PD", true},
-		{"PD, undone", pd, edit.Undone, none, drop, false},
+		{"PD, undone", pd, edit.Undone, none, "to delete the undo files: " + drop, false},
 	} {
 		fs := base.NewMem(vfs.NewMem())
 		write := func(path, text string) {

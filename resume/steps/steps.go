@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -26,6 +27,10 @@ type Dirs struct {
 	Stores []ask.Store
 	// Tablets accepts stores of partitioned-raft-kv.
 	Tablets bool
+	// Location is the result of Locate.
+	Location location.Fact
+	// URL is the address that a deployment gives PD; "" without one.
+	URL string
 	// FS is that of this machine, and Temp a directory that the caller deletes.
 	FS   base.FS
 	Temp string
@@ -53,7 +58,7 @@ func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
 // Commands such as mend and tombstone edit a single store. If only such edits were made, Read sets
 // Input.Edited. The outline then has only the id of an edit and that of the cluster.
 func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) {
-	in := restart.Input{Stores: []restart.KeptStore{}}
+	in := restart.Input{Stores: []restart.KeptStore{}, Location: d.Location, URL: d.URL}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
 	err := ask.Each(ctx, d.Stores, ask.InTurn,
 		func(ctx context.Context, i int, s ask.Store) (err error) {

@@ -108,6 +108,7 @@ var mayImport = map[string][]string{
 		"pdstate"},
 	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
 		"engine/base", "pdstate"},
+	"internal/location":  {"pdstate"}, // everybody above the engine may import it
 	"internal/pdmembers": {"internal/deploy", "plan/problem", "pdstate"},
 	"internal/pdschema":  {"internal/catalog", "tidb", "mvcc", "pdstate"},
 	"internal/catalog":   {"tidb", "mvcc"},
@@ -130,7 +131,8 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/pdschema", "internal/catalog", "internal/caps", "internal/admission"}
+	"internal/pdschema", "internal/catalog", "internal/caps", "internal/admission",
+	"internal/location"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
@@ -242,6 +244,7 @@ func TestArrowsGoDown(t *testing.T) {
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
 			if !ours || below(to, from) || to == "advice" || to == "internal/caps" ||
+				to == "internal/location" && !below(from, "engine") ||
 				(to == "remote" || to == "ask" && from != "remote") &&
 					!isPure(s.name) && !below(from, "engine") {
 				continue

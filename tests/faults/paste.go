@@ -157,6 +157,7 @@ func (p *person) startCluster(checked screen) bool {
 		return false
 	}
 	p.tryStart(checked)
+	p.deployCopy(checked)
 	for _, found := range unusableDir.FindAllStringSubmatch(checked.stdout, -1) {
 		p.giveUp(slices.Index(p.life.dirs, found[1]))
 	}
@@ -178,7 +179,7 @@ func (p *person) hasAcceptedErrors(checked screen) bool {
 }
 
 // tryStart types the commands that lead to the start of the servers, as far as they need no PD.
-// These may end with 1, and steps for the operator: the stores have moved, or no host has a PD.
+// These may end with 1, and steps for the operator: no host has a PD, for example.
 func (p *person) tryStart(checked screen) {
 	for _, command := range checked.commands() {
 		if command[0] == "resume" && p.withTiup {

@@ -96,6 +96,9 @@ func refusalsChangeNothing(s *site) {
 	s.Want(12, "undo --yes"+s.kube, "nothing was stopped")
 	s.Want(11, "recover --dry-run"+s.kube, "stops no pod")
 	s.Want(16, "reset --yes --to-ts noon"+s.kube, "noon")
+	s.Want(16, "tombstone --yes basic-tikv-0"+s.kube, "missing flag")
+	s.Want(1, "reset --yes --to-ts 2020-01-01T00:00:00Z --safe-point 2021-01-01T00:00:00Z"+s.kube,
+		"no server was stopped")
 	s.Want(16, "recover --yes basic-tikv-0"+s.kube, "it would stop basic-pd-0")
 	s.Want(declined, "recover"+s.kube, "pause the operator", "scale these StatefulSets to 0")
 
@@ -230,11 +233,9 @@ func suspendedAndUndone(s *site) {
 
 // The cluster has never run: it has no StatefulSet, and no ConfigMap.
 func restoredAtOtherPaths(s *site) {
-	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9 --force=living-store"+s.kube,
-		"last_tikv.toml")
-	s.Want(0, recovered.Command("clean")+" --yes")
+	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9 --force=living-store"+s.kube)
 	s.staysDown()
-	s.Want(0, recovered.Command("resume")+" --yes", "was paused before")
+	s.Want(0, recovered.Command("resume")+" --yes", "last_tikv.toml", "was paused before")
 	s.hasResumed()
 	s.before += "basic-pd: 1\nbasic-tidb: 1\nbasic-tikv: 5\n"
 	s.isAsBefore()

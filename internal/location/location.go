@@ -1,0 +1,220 @@
+// Package location decides whether the directories of a cluster are where they last ran.
+//
+// A restored copy has the ids and the addresses of its original, and can destroy it. No file tells
+// a copy from a cluster that has merely moved, so the two are treated alike.
+package location
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// Kind says where the directories are.
+type Kind int
+
+// The kinds.
+const (
+	// Unknown: there is no evidence, or it conflicts. The volumes of a container look like this.
+	Unknown Kind = iota
+	Same
+	Moved
+)
+
+// Dir is one directory, as its host sees it. Both pointers are nil if it tells nothing.
+type Dir struct {
+	Name   string
+	Store  *Store
+	Member *Member
+}
+
+// Store compares the last_tikv.toml of a store with its host.
+type Store struct {
+	Address string
+	Owner   Owner
+	// HasOtherPath: TiKV last saw the store at another path. HasTwin: a second directory with the
+	// same address is still at that path.
+	HasOtherPath, HasTwin bool
+	// IsCleaned: last_tikv.toml has been set aside, so that TiKV accepts a new path.
+	IsCleaned bool
+}
+
+// Owner says who has the last address of a store.
+type Owner int
+
+// The owners.
+const (
+	UnknownOwner Owner = iota
+	ThisHost
+	OtherHost
+	// Container: the address is not of this host, and in a range that Docker and Podman give out.
+	Container
+)
+
+// Member is a directory of PD. Only a stopped member with data has the three lists.
+type Member struct {
+	// IsRetired: resume has moved its files aside.
+	Runs, IsRetired bool
+
+	Stores   []pdstate.Store
+	PeerURLs []string
+	Feeds    []pdstate.Feed
+}
+
+// Fact is the location of a cluster, with its evidence. The zero value is Unknown.
+type Fact struct {
+	Kind Kind
+	Dirs []Dir
+}
+
+// HasMoved tells whether the cluster has moved, or is a copy.
+func (f Fact) HasMoved() bool { return f.Kind == Moved }
+
+// OfHosts decides without a deployment. The stores that tell anything must agree.
+func OfHosts(dirs []Dir) Fact {
+	f, found := Fact{Dirs: dirs}, map[Kind]bool{}
+	for _, d := range dirs {
+		if d.Store != nil {
+			found[d.Store.locate()] = true
+		}
+	}
+	switch inPD := f.addressesInPD(); {
+	case len(inPD) > 0 && !slices.ContainsFunc(inPD, isUsable):
+		f.Kind = Moved // resume has isolated PD, and no store has started since
+	case found[Moved] && !found[Same]:
+		f.Kind = Moved
+	case found[Same] && !found[Moved]:
+		// A start that fails at a new address also writes last_tikv.toml, but does not reach PD.
+		f.Kind = cmp.Or(compare(inPD, f.addressesInStores()), Same)
+	}
+	return f
+}
+
+func (s Store) locate() Kind {
+	switch {
+	case s.HasTwin, s.Owner == OtherHost:
+		return Moved
+	case s.HasOtherPath: // a container may mount it at the old path
+		return Unknown
+	case s.Owner == Container: // with the same path, a network of real hosts is more likely
+		return Moved
+	case s.Owner == ThisHost:
+		return Same
+	}
+	return Unknown
+}
+
+// OfDeployment compares the last addresses of the stores with those that a deployment gives them.
+// It prefers PD's records, because a supervisor may have let TiKV rewrite last_tikv.toml.
+func OfDeployment(dirs []Dir, deployed []string) Fact {
+	f := Fact{Dirs: dirs}
+	last := f.addressesInPD()
+	if len(last) == 0 {
+		last = f.addressesInStores()
+	}
+	// Pods cannot serve each other on loopback, so such a record says nothing about them.
+	if slices.ContainsFunc(deployed, isOfPod) {
+		last = slices.DeleteFunc(last, func(a string) bool { return strings.HasPrefix(a, "127.") })
+	}
+	f.Kind = compare(last, deployed)
+	return f
+}
+
+// compare returns Same if one address is in both lists: a copy cannot share any with an original
+// that it reaches. The other stores may be lost, or new.
+func compare(last, present []string) Kind {
+	if len(last) == 0 || len(present) == 0 {
+		return Unknown
+	}
+	isPresent := map[string]bool{}
+	for _, address := range present {
+		isPresent[normalize(address)] = true
+	}
+	if slices.ContainsFunc(last, func(a string) bool { return isPresent[normalize(a)] }) {
+		return Same
+	}
+	return Moved
+}
+
+// podSuffix matches what follows POD.SERVICE.NAMESPACE in the address of a pod.
+var podSuffix = regexp.MustCompile(`(-peer\.[^.:]+)(\.svc[^:]*)?:`)
+
+func isOfPod(address string) bool { return podSuffix.MatchString(address) }
+
+// normalize drops the cluster domain of a pod, which can change while the pod stays.
+func normalize(address string) string {
+	return podSuffix.ReplaceAllString(strings.ToLower(address), "$1:")
+}
+
+func isUsable(address string) bool { return !strings.HasSuffix(address, pdstate.NoAddress) }
+
+// members returns the directories of PD.
+func (f Fact) members() (all []Member) {
+	for _, d := range f.Dirs {
+		if d.Member != nil {
+			all = append(all, *d.Member)
+		}
+	}
+	return all
+}
+
+func (f Fact) addressesInPD() (addresses []string) {
+	for _, m := range f.members() {
+		for _, s := range m.Stores {
+			if s.State != pdstate.StoreTombstone {
+				addresses = append(addresses, s.Address)
+			}
+		}
+	}
+	return addresses
+}
+
+func (f Fact) addressesInStores() (addresses []string) {
+	for _, d := range f.Dirs {
+		if d.Store != nil && d.Store.Address != "" {
+			addresses = append(addresses, d.Store.Address)
+		}
+	}
+	return addresses
+}
+
+// OldStores returns the addresses at which the stores last ran.
+func (f Fact) OldStores() []string {
+	if known := sortUsable(f.addressesInPD()); len(known) > 0 {
+		return known
+	}
+	return sortUsable(f.addressesInStores())
+}
+
+func sortUsable(addresses []string) []string {
+	addresses = slices.DeleteFunc(addresses, func(a string) bool { return !isUsable(a) })
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
+}
+
+// Names returns the directories that pass a test, such as Dir.IsMember.
+func (f Fact) Names(passes func(Dir) bool) (names []string) {
+	for _, d := range f.Dirs {
+		if passes(d) {
+			names = append(names, d.Name)
+		}
+	}
+	return names
+}
+
+// IsMember tells whether the directory belongs to PD.
+func (d Dir) IsMember() bool { return d.Member != nil }
+
+// IsRunningMember tells whether PD runs on the directory.
+func (d Dir) IsRunningMember() bool { return d.IsMember() && d.Member.Runs }
+
+// IsStoppedMember tells whether the directory has the files of a PD that does not run.
+func (d Dir) IsStoppedMember() bool { return d.IsMember() && !d.Member.Runs && !d.Member.IsRetired }
+
+// HasStaleConfig tells whether TiKV would refuse to start at the present path of a store.
+func (d Dir) HasStaleConfig() bool {
+	return d.Store != nil && d.Store.HasOtherPath && !d.Store.IsCleaned
+}

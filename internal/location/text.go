@@ -1,0 +1,86 @@
+package location
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
+
+// Runbook describes the restore of a copy.
+const Runbook = "docs/runbooks/restore.md"
+
+// URLVariable stands for PD's client URL in a printed command, unless the cluster is known to be
+// at the recorded one. A shell refuses the command while the variable is unset.
+const URLVariable = `"${PD_URL:?}"`
+
+// SetURL is the instruction for URLVariable.
+const SetURL = "set PD_URL to the client URL of this cluster's PD"
+
+// URLArg returns PD's URL as a word of a command; URLVariable if url is "".
+func URLArg(url string) advice.Arg {
+	if url == "" {
+		return advice.Arg{Text: URLVariable}
+	}
+	return advice.Arg{Text: url, Kind: advice.Value}
+}
+
+// QuoteURL returns PD's URL and a path as one word of a shell. url is "" if it is not known.
+func QuoteURL(url, path string) string {
+	if url == "" && path != "" {
+		return URLVariable + advice.Quote(path)
+	}
+	return URLArg(url + path).String()
+}
+
+// TrustedURL returns the first of PD's recorded client URLs if the cluster is still there, and
+// otherwise "".
+func (f Fact) TrustedURL(recorded ...string) string {
+	if f.Kind != Same || len(recorded) == 0 {
+		return ""
+	}
+	return recorded[0]
+}
+
+// Warnings returns the lines that must precede the start of any server; none unless it has moved.
+func (f Fact) Warnings() []string {
+	if !f.HasMoved() {
+		return nil
+	}
+	var peers, feeds []string
+	for _, m := range f.members() {
+		peers = append(peers, m.PeerURLs...)
+		for _, feed := range m.Feeds {
+			feeds = append(feeds, feed.String())
+		}
+	}
+	lines := []string{"This cluster has MOVED, or is a COPY. If the original still runs, block " +
+		"the network between the two: they have the same ids"}
+	for _, list := range []struct {
+		title string
+		items []string
+	}{{"old addresses of the stores", f.OldStores()}, {"old addresses of PD", sortUsable(peers)},
+		{"inherited tasks", slices.Compact(slices.Sorted(slices.Values(feeds)))}} {
+		if len(list.items) > 0 {
+			lines = append(lines, list.title+": "+joinFirst(list.items))
+		}
+	}
+	return lines
+}
+
+// Warn puts the Warnings before a next step.
+func (f Fact) Warn(next advice.Text) advice.Text {
+	for _, line := range slices.Backward(f.Warnings()) {
+		next = advice.Say("%s; %s", line, next)
+	}
+	return next
+}
+
+func joinFirst(items []string) string {
+	const most = 6
+	if len(items) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
+	}
+	return strings.Join(items, ", ")
+}

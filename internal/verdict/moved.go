@@ -1,0 +1,62 @@
+package verdict
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/location"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// This file has the advice for directories that are not where they last ran.
+
+// needsIsolation tells whether resume must run before any server starts.
+func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
+
+// adviseIsolation returns the next step of moved stores that need no repair.
+func (c *decision) adviseIsolation() advice.Text {
+	const sound = "the stores need no repair"
+	if c.hasDeployment() {
+		return advice.Say("%s; start no server yourself. This isolates the cluster, and "+
+			"starts it: %s", sound, c.resumeCommand())
+	}
+	return advice.Say("%s; %s", sound, c.adviseIsolationByHand())
+}
+
+func (c *decision) adviseIsolationByHand() advice.Text {
+	if len(c.PDDirs) == 0 {
+		return advice.Say("start no server yet: check again with the directories of PD; "+
+			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), c.StoreDirs))
+	}
+	var clean advice.Text
+	if stale := c.Location.Names(location.Dir.HasStaleConfig); stale != nil {
+		clean = advice.Say("unless a container mounts the stores at their old paths, set "+
+			"last_tikv.toml aside: %s", c.command("clean", nil, stale))
+	}
+	member := "its newest member"
+	if e := check.JoinMembers(c.PD); e != nil {
+		member = e.Newest.Dir
+	}
+	resume := c.command("resume", literal("--pd-url", location.URLVariable),
+		slices.Concat(c.PDDirs, c.StoreDirs))
+	return joinAdvice(clean, advice.Say("%s: the NEW address of %s; start no server yet. This "+
+		"isolates the cluster, and tells you when to start each: %s", location.SetURL, member,
+		resume))
+}
+
+// adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
+// it has last run there. Without a deployment, TiKV may or may not see the present paths.
+func (c *decision) adviseMovedStores() advice.Text {
+	if !c.hasDeployment() && c.Location.Names(location.Dir.HasStaleConfig) != nil {
+		return advice.Words("unless a container mounts the stores at their old paths, " +
+			"first follow " + location.Runbook)
+	}
+	moved := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
+		return !slices.ContainsFunc(c.setup.ofStores[dir], isOfMovedStore)
+	})
+	if len(moved) == 0 {
+		return nil
+	}
+	return advice.Say("TiKV has last run at other paths, so first set last_tikv.toml aside: %s",
+		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), moved))
+}

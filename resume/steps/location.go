@@ -1,0 +1,121 @@
+package steps
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
+	"github.com/tikv-repair/tikv-repair/internal/location"
+)
+
+// This file collects the evidence for package location, on the host of each directory.
+
+// KeptPrefix begins the name of the directory in which resume keeps the old files of a PD member.
+const KeptPrefix = "before-resume-"
+
+var askLocation = ask.New("steps/location", local.describeLocation)
+
+// Locate finds out whether some directories are where they last ran. deployed are the addresses
+// that a deployment gives its stores; nil without one. A directory that cannot be read is no
+// evidence: the command itself reports that.
+func Locate(ctx context.Context, dirs []ask.Store, deployed []string) location.Fact {
+	var seen []location.Dir
+	for _, o := range askLocation.Try(ctx, dirs, deployed == nil) {
+		o.Answer.Name = o.Dir()
+		seen = append(seen, o.Answer)
+	}
+	if deployed == nil {
+		return location.OfHosts(seen)
+	}
+	return location.OfDeployment(seen, deployed)
+}
+
+func (l local) describeLocation(ctx context.Context, needsOwner bool) (location.Dir, error) {
+	if pd.Is(l.fs, l.dir) {
+		return location.Dir{Member: l.describeMember()}, nil
+	}
+	names, _ := l.fs.List(l.dir) // LoadConfig meets the same error
+	if slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, KeptPrefix) }) {
+		return location.Dir{Member: &location.Member{IsRetired: true}}, nil
+	}
+	config, _, err := engine.LoadConfig(l.fs, l.dir)
+	if err != nil || config == nil {
+		return location.Dir{}, err
+	}
+	s := &location.Store{Address: config.Address,
+		IsCleaned:    !slices.Contains(names, engine.LastConfig),
+		HasOtherPath: config.DataDir != "" && !base.SameDir(l.fs, config.DataDir, l.dir)}
+	if s.HasOtherPath {
+		twin, _, _ := engine.LoadConfig(l.fs, config.DataDir)
+		s.HasTwin = twin != nil && twin.Address == config.Address
+	}
+	if needsOwner {
+		s.Owner = findOwner(ctx, config.Address)
+	}
+	return location.Dir{Store: s}, nil
+}
+
+// describeMember reads only etcd's database, and not the regions.
+func (l local) describeMember() *location.Member {
+	db, err := etcd.Open(l.fs, l.fs.PathJoin(l.dir, "member"), etcd.Options{})
+	m := &location.Member{Runs: errors.Is(err, base.ErrInUse)}
+	if err != nil {
+		return m
+	}
+	records, err := pd.Live(l.dir, db.Keys)
+	if err != nil {
+		return m
+	}
+	m.Stores, m.Feeds = records.Stores, records.Feeds
+	if !records.New && !records.IsIsolated() { // otherwise its address is the new one
+		for _, member := range db.Members {
+			m.PeerURLs = append(m.PeerURLs, member.PeerURLs...)
+		}
+	}
+	return m
+}
+
+// containerRanges are the default address pools of Docker and Podman.
+var containerRanges = []netip.Prefix{netip.MustParsePrefix("172.16.0.0/12"),
+	netip.MustParsePrefix("10.88.0.0/15")}
+
+// awsRange is the default network of AWS, which lies within the pool of Docker.
+var awsRange = netip.MustParsePrefix("172.31.0.0/16")
+
+// findOwner compares HOST:PORT with the interfaces of this host. It resolves a name, but sends
+// nothing to the address.
+func findOwner(ctx context.Context, address string) location.Owner {
+	host, _, _ := net.SplitHostPort(address)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return location.UnknownOwner
+	}
+	interfaces, err := net.InterfaceAddrs()
+	if err != nil {
+		return location.UnknownOwner
+	}
+	owner := location.OtherHost
+	for _, ip := range ips {
+		ip = ip.Unmap()
+		hasIP := func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") }
+		if ip.IsLoopback() || slices.ContainsFunc(interfaces, hasIP) {
+			return location.ThisHost
+		}
+		containsIP := func(p netip.Prefix) bool { return p.Contains(ip) }
+		if slices.ContainsFunc(containerRanges, containsIP) && !containsIP(awsRange) {
+			owner = location.Container
+		}
+	}
+	return owner
+}
