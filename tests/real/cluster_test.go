@@ -85,12 +85,14 @@ type store struct {
 // cluster is one PD and some TiKV, with a bank. Its methods end the test if they fail.
 type cluster struct {
 	*testing.T
-	dir       string
-	began     time.Time
-	rand      *rand.Rand
-	processes []*process
-	far       map[string]string // HOST:DIR by directory, after toHosts
-	env       []string          // for all programs
+	dir        string
+	began      time.Time
+	rand       *rand.Rand
+	processes  []*process
+	far        map[string]string // HOST:DIR by directory, after toHosts
+	group      uint32            // of the processes that spawn starts; 0: that of the suite
+	tikvConfig string
+	env        []string // for all programs
 
 	pd                *process
 	pdAddress, pdPeer string
@@ -118,6 +120,10 @@ func newCluster(t *testing.T, l layout) *cluster {
 		t.Skip("needs real servers: make real")
 	}
 	t.Parallel()
+	return configureCluster(t, l)
+}
+
+func configureCluster(t *testing.T, l layout) *cluster {
 	seed := fnv.New64()
 	seed.Write([]byte(t.Name()))
 	c := &cluster{T: t, dir: t.TempDir(), began: time.Now(), pdAddress: freeAddress(),
@@ -138,6 +144,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 		config = strings.Replace(config, "[log-backup]\nenable = false",
 			"[log-backup]\nmax-flush-interval = '15s'", 1)
 	}
+	c.tikvConfig = config
 	c.write("tikv.toml", config)
 	c.write("pd.toml", fmt.Sprintf(pdConfig, min(3, len(c.stores)), l.pd))
 	return c

@@ -243,13 +243,10 @@ func volumesAreRestored(p *pods) {
 	p.deploy()
 
 	recover := p.person.Type("check", "--kube", p.name()).Command("recover") + " --yes"
-	done := p.person.Type(strings.Fields(recover)...)
-	if done.Says("--force=pd-behind-store") {
-		done = p.person.Want(0, recover+" --force=pd-behind-store")
-	}
+	done := p.person.Want(0, recover, "COPY", "basic-tikv-peer.tidb.svc")
 	p.believeBackup(p.kvs[0])
 	p.staysDown()
-	p.person.Want(0, done.Command("resume")+" --yes", "cut the network", "was paused before")
+	p.person.Want(0, done.Command("resume")+" --yes", "Isolate PD", "was paused before")
 	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p", `{"spec":{"paused":null}}`)
 	p.judge()
 }

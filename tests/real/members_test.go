@@ -86,6 +86,10 @@ type tiupSite struct {
 	obeyed int
 	// storage has more settings for that section of TiKV's configuration.
 	storage string
+	// pause follows the start of each store.
+	pause time.Duration
+	// closingSteps are those that the resume of a restore has left.
+	closingSteps string
 }
 
 // tiupScript notes the nodes to start or to stop, and waits for their ports, as tiup does.
@@ -130,13 +134,18 @@ func underTiup(c *cluster) *tiupSite {
 
 func newTiupSite(t *testing.T) *tiupSite {
 	s := newSiteWithOnePD(t)
+	s.growPD()
+	return s
+}
+
+// growPD adds two members.
+func (s *tiupSite) growPD() {
 	for range 2 {
 		m := s.addMember()
 		s.installPD(m, "--join=http://"+s.pdAddress)
 		m.isActive = true
 		s.awaitMembers()
 	}
-	return s
 }
 
 func (s *tiupSite) addMember() *member {
@@ -179,8 +188,7 @@ func (s *tiupSite) deploy() {
 		meta += fmt.Sprintf("  - {host: 127.0.0.1, port: %s, data_dir: %s, deploy_dir: %s}\n",
 			port(store.address), s.path(store.dir), s.path("deploy/tikv"))
 	}
-	config := strings.Replace(fmt.Sprintf(tikvConfig, "0MB", ""), "[storage]",
-		"[storage]\n"+s.storage, 1)
+	config := strings.Replace(s.tikvConfig, "[storage]", "[storage]\n"+s.storage, 1)
 	s.install("deploy/tikv/conf/tikv.toml", config)
 	s.write("tikv.toml", config)
 	s.install("tiup/storage/cluster/clusters/prod/meta.yaml", meta)
@@ -212,8 +220,10 @@ func (s *tiupSite) supervise() {
 		if strings.Contains(asked, "stop "+store.address+",") {
 			s.shutDown(store.process)
 		}
-		if strings.Contains(asked, "start "+store.address+",") && !store.runs() {
+		if strings.Contains(asked, "start "+store.address+",") &&
+			(store.process == nil || !store.runs()) {
 			s.start(i)
+			time.Sleep(s.pause)
 		}
 	}
 }

@@ -34,6 +34,9 @@ func (c *cluster) spawn(name, program string, args ...string) *process {
 	p.cmd.Env = append(append(os.Environ(), "TMPDIR="+c.dir), c.env...)
 	// In the session of the suite, a frozen store would bring SIGHUP on all when a shell ends.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
+	if c.group != 0 {
+		p.cmd.SysProcAttr.Credential = &syscall.Credential{Gid: c.group}
+	}
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // Pdeathsig follows the thread

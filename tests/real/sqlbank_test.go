@@ -39,9 +39,9 @@ var counted = map[string]string{"notes": "_tidb_rowid", "receipts": "(id & ((1 <
 // sqlBank is a cluster whose clients speak SQL. Its ledger has only the times of the commits.
 type sqlBank struct {
 	*cluster
-	db       *sql.DB
-	address  string // of TiDB
-	accounts int64
+	db                     *sql.DB
+	address, statusAddress string // of TiDB
+	accounts               int64
 	// regionPerTable: TiDB gives each table a region, as it does by default.
 	regionPerTable bool
 	// typesLate: the operator types the printed SQL only after TiDB has ended its jobs.

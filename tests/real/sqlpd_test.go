@@ -106,7 +106,7 @@ func TestSQLSchemaInPD(t *testing.T) {
 func (c *cluster) pdSteps(pdDirs ...string) string {
 	c.Helper()
 	steps := c.run(0, slices.Concat([]string{"inspect", "--pd-steps"}, pdDirs, c.dirs())...)
-	return strings.ReplaceAll(steps, "PD-URL", "http://"+c.pdAddress)
+	return strings.ReplaceAll(steps, `"${PD_URL:?}"`, "http://"+c.pdAddress)
 }
 
 // replacePD deletes PD's directory, and makes a new one with the printed pd-recover.
