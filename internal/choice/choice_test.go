@@ -67,7 +67,8 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		"PD was copied first": {
 			rewindMeets(nil, &problem.PDBehindStore{Newest: end, TSOFloor: ago(time.Minute)}),
 			rewind + " --force=pd-behind-store", rewind + " --force=pd-behind-store", "shortly"},
-		"an old PD": {rewindMeets(nil, &problem.PDBehindStore{Newest: end, TSOFloor: ago(time.Hour)}),
+		"an old PD": {
+			rewindMeets(nil, &problem.PDBehindStore{Newest: end, TSOFloor: ago(time.Hour)}),
 			keep, rewind, "without --force=pd-behind-store"},
 		"a restore": {rewindMeets(nil, restore), keep, rewind, "without --force=job-at-t"},
 		"a raw key": {rewindMeets(nil, &problem.RawData{Beside: true}), keep, rewind,
