@@ -61,6 +61,9 @@ type Options struct {
 	Launcher *Launcher
 	// Tools says how a deployment runs br and curl; nil without one.
 	Tools func() restart.Tools
+	// AdaptCurl rewrites commands in place, so that they reach the PD of a deployment; it may be
+	// nil.
+	AdaptCurl func(commands []string)
 }
 
 // State of a Result.
@@ -79,6 +82,8 @@ type Result struct {
 	File  string         `json:"state_file"`
 	Steps []restart.Step `json:"steps"`
 	Left  []restart.Step `json:"left"`
+	// NoSQL: the deployment has a TiDB, and none runs.
+	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Changed are the settings of PD that differ from the old ones when a run ends.
 	Changed restart.Changed `json:"changed,omitzero"`
 }

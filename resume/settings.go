@@ -44,10 +44,11 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 			return 0, err
 		},
 		explain: func() string {
+			end := restart.Curl(r.pd.URL(),
+				pdstate.Request{Method: "POST", Path: "config?ttlSecond=0",
+					Body: fmt.Sprintf(`{%q:0}`, setting)})
 			return fmt.Sprintf("a tool such as BR or Lightning has set %s for some time. Stop "+
-				"that tool. To end the setting now: %s", setting,
-				restart.Curl(r.pd.URL(), pdstate.Request{Method: "POST", Path: "config?ttlSecond=0",
-					Body: fmt.Sprintf(`{%q:0}`, setting)}))
+				"that tool. To end the setting now: %s", setting, r.adaptCurl(end)[0])
 		}}
 }
 
@@ -91,6 +92,7 @@ func (r *run) findChangedSettings(ctx context.Context) restart.Changed {
 	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), current, r.saved.Steps, stepsSent)
 	// Unfinished runs for other plans may have left changes, too.
 	c.Add(r.saved.Earlier)
+	c.Restore = r.adaptCurl(c.Restore...)
 	return c
 }
 
@@ -116,4 +118,12 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 		"restore them:\n  %s", base.Next(err), verb, strings.Join(c.Settings, ", "),
 		strings.Join(c.Restore, "\n  "))
 	return err
+}
+
+// adaptCurl returns commands as the operator of a deployment must type them.
+func (r *run) adaptCurl(commands ...string) []string {
+	if r.AdaptCurl != nil {
+		r.AdaptCurl(commands)
+	}
+	return commands
 }

@@ -115,6 +115,9 @@ func (d deployment) StopClients(clients deploy.Nodes) deploy.Change {
 	return d.change(clients, "stop", "disable")
 }
 
+// JoinMembers has nothing to do: the operator gets the steps of Rejoin.
+func (deployment) JoinMembers(context.Context) error { return nil }
+
 // GiveUp has nothing to do: tiup starts only the nodes that it is given.
 func (deployment) GiveUp(context.Context, []deploy.LostServer) error { return nil }
 

@@ -1,11 +1,13 @@
 package tiup
 
 import (
+	"context"
 	"path"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
@@ -94,4 +96,23 @@ func (d deployment) EmptyTiFlash(nodes deploy.Nodes) (commands []string) {
 		}
 	}
 	return commands
+}
+
+// FindPending finds nothing: each server has its host.
+func (deployment) FindPending(context.Context, deploy.Nodes) []*problem.PendingPod { return nil }
+
+func (d deployment) ServesSQL(ctx context.Context, tidb deploy.Nodes) (serves, isCertain bool) {
+	isCertain = len(tidb) == len(d.Nodes.Of(deploy.TiDB))
+	for _, n := range tidb { // one at a time, because the first one mostly settles it
+		d.AskUnits(ctx, deploy.Nodes{n})
+		if d.Unit(n).Runs {
+			return true, true
+		}
+		isCertain = isCertain && d.Unit(n) != deploy.Unit{}
+	}
+	return false, isCertain
+}
+
+func (d deployment) StartSQL(tidb deploy.Nodes) restart.Step {
+	return restart.Step{What: "Start TiDB", Commands: d.change(tidb, "start", "enable").Commands}
 }

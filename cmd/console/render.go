@@ -164,7 +164,7 @@ func (r *renderer) splitWords(t advice.Text) []word {
 		text := Escape(p.String())
 		if p.Words == "" { // a command, or flags
 			glue(text, cyan)
-		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil && !r.Terminal {
+		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil {
 			// The plain text contains a shell command, such as one of pd-ctl. Keep it in one word.
 			commandStart, commandEnd := at[2], at[3]
 			split(text[:commandStart])

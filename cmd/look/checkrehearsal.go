@@ -65,6 +65,9 @@ func (r rehearser) reportPD(args verdict.RecoverArgs) []*plan.PDReport {
 func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 	o := r.newOptions(agent.CommandMend, &out, nil)
 	o.RaftLost = raftLost
+	if r.run.Stores[0].StoreID == 0 {
+		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
+	}
 	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
 		_, err := repair.Mend(r.ctx, stores[0], nil, how, o)
 		return err

@@ -66,6 +66,10 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 			live.Regions, live.Led, live.RegionsErr = deploy.AskRegions(ctx, a.FS, t.Deployment,
 				t.FirstMember())
 		}
+		if t.IsPlainCheck() && live.PD != nil {
+			live.StartSQL = t.FindSQLOutage(ctx)
+		}
+		live.Pending = t.FindPending(ctx, t.ArgNodes)
 		a.Nodes.Live = live
 	}
 }

@@ -108,6 +108,9 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	if err != nil {
 		return err
 	}
+	if o.storeID+o.clusterID == 0 && o.pd == "" {
+		o.storeID, o.clusterID = a.deployed.FindLostIdentity(ctx)
+	}
 	// Records deletes all broken records. If there are keys here, "all" is among them.
 	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
 		Raw: slices.Contains(o.keys, mend.RawKeys)}

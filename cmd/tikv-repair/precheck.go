@@ -38,6 +38,11 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 	if err := a.OneStore(t.ArgNodes.Dirs()); err != nil {
 		return err
 	}
+	if page := cmd.Flag("html").Value.String(); page != "" {
+		if _, err := a.FS.Stat(a.FS.PathDir(page)); err != nil {
+			return base.IO("create", page, err)
+		}
+	}
 	var reports repair.Reports
 	if t.MayServe(ctx) { // otherwise the stop costs nothing, and reading twice would cost time
 		if err := deletedRows.CheckUnused(); err != nil {

@@ -122,14 +122,16 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 
 func resumeDoc(r *resume.Result) *console.Doc {
 	d := new(console.Doc)
-	switch r.State {
-	case resume.StateDryRun:
+	switch {
+	case r.State == resume.StateDryRun:
 		d.Verdict(console.Unmarked,
 			"Dry run, nothing was sent. To do it: the same command without --dry-run.")
 		return d
-	case resume.StateBefore:
+	case r.NoSQL:
+		d.Result(console.Warning, "Done with PD and TiKV, but SQL is NOT available: no TiDB runs.")
+	case r.State == resume.StateBefore:
 		d.Result(console.OK, "Nothing to do: resume was done before (%s).", r.File)
-	case stateReleased:
+	case r.State == stateReleased:
 		d.Result(console.OK, "Done: the servers can start again.")
 	default:
 		d.Result(console.OK, "Done: all regions have a leader.")

@@ -203,11 +203,32 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
 	}
 	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
+	joinErr := t.JoinMembers(ctx)
+	reportIfFailed(deploy.Change{}, joinErr)
 	last := l.finalChange(res.Steps)
-	lastErr := last.Run(ctx)
-	reportIfFailed(last, lastErr)
+	if joinErr == nil {
+		reportIfFailed(last, last.Run(ctx))
+	}
 	if t.IsEntire() {
 		res.Left = closing.Order(t.WithClientSteps(res.Left), t.WithScaleOut(ctx, l.pd.LeftToDo()))
 	}
 	t.AdaptCurlCommands(res)
+	switch {
+	case len(l.tidb) > 0 && (l.tidbErr != nil || restart.Has(res.Steps, restart.KindCounters)):
+		res.NoSQL = true // a step says already how to start TiDB
+	case len(l.tidb) == 0 || t.StopsServers(): // otherwise tiup has waited for the port of TiDB
+		l.reportSQLOutage(ctx, res)
+	}
+}
+
+// reportSQLOutage lets resume fail at its end if no TiDB runs.
+func (a *app) reportSQLOutage(ctx context.Context, res *resume.Result) {
+	for _, step := range a.deployed.FindSQLOutage(ctx) {
+		others := slices.DeleteFunc(res.Left, func(s restart.Step) bool {
+			return s.What == step.What && slices.Equal(s.Commands, step.Commands)
+		})
+		res.NoSQL, res.Left = true, slices.Insert(others, 0, step)
+		a.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Reason: "no TiDB runs",
+			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
+	}
 }

@@ -59,6 +59,11 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	}
 	place := a.FindLocation(ctx, args)
 	state := a.withResume(a.AdviseOnStart(ctx, backup.StateAt(dirs, place)), dirs)
+	var startSQL []restart.Step
+	if state.Phase == backup.InService && !state.Resuming {
+		startSQL = a.deployed.FindSQLOutage(ctx)
+		state.NoSQL = startSQL != nil
+	}
 	var errs []error
 	for i, s := range dirs[:len(args)] {
 		switch {
@@ -82,7 +87,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	if len(errs) < len(args) {
-		open := a.findOpenSteps(ctx, state, args)
+		open := append(startSQL, a.findOpenSteps(ctx, state, args)...)
 		d := warnOfMove(place, statusDoc(dirs, state, open...))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
@@ -189,6 +194,9 @@ func verdictOf(s backup.State) (console.Mark, string) {
 	}
 	if s.Phase == backup.Done && s.UndoneLater != "" {
 		verdict = fmt.Sprintf("%s is undone, and the earlier %s stays", s.UndoneLater, s.RepairID)
+	}
+	if s.NoSQL {
+		mark, verdict = console.Warning, "TiKV has started, but SQL is NOT available: no TiDB runs"
 	}
 	if s.Resuming {
 		mark, verdict = console.Warning, "the stores are ready, but resume is unfinished"

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -58,6 +59,12 @@ type Setup interface {
 	Replace(lost Nodes) restart.Step
 	// Halt returns the commands that end servers in order. Kubernetes then starts them anew.
 	Halt(nodes Nodes) []string
+	// FindPending returns those of some servers with data for which no node has room.
+	FindPending(ctx context.Context, nodes Nodes) []*problem.PendingPod
+	// ServesSQL tells whether one of some TiDB servers runs. The answer is not certain if a host or
+	// a kubelet is silent. StartSQL returns the step that starts them.
+	ServesSQL(ctx context.Context, tidb Nodes) (serves, isCertain bool)
+	StartSQL(tidb Nodes) restart.Step
 }
 
 // Installation is what a deployment starts on a store. A field is "" if it is not known.
@@ -75,11 +82,13 @@ type Starter interface {
 	// StopClients stops clients, and keeps them stopped.
 	StopClients(clients Nodes) Change
 	// GiveUp keeps lost servers from starting with their old data. On Kubernetes, it offers to
-	// delete their volumes.
+	// delete their volumes, and the pods of clients on dead nodes.
 	GiveUp(ctx context.Context, lost []LostServer) error
 	// Start starts servers. Restart also makes clients that run already forget their state.
 	Start(nodes Nodes) Change
 	Restart(clients Nodes) Change
+	// JoinMembers lets the members of PD without data join, if the deployment can do that.
+	JoinMembers(ctx context.Context) error
 	// Finish hands the servers back to their supervisor.
 	Finish(started Nodes) Change
 	// LeftToDo returns the steps that remain for the operator, for the nodes that resume has left
@@ -161,6 +170,8 @@ type Scope struct {
 	Whole bool
 	// IsRepair: the command is recover or reset.
 	IsRepair bool
+	// HasNoPDLeader: no server could shut down in order, so a stop need not wait for that.
+	HasNoPDLeader bool
 }
 
 // Change is a change of a deployment. The zero value changes nothing.

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/resume"
 )
 
 // pdPatience is how long a running member may take to answer. Without a majority, it never does.
@@ -58,4 +61,70 @@ func AskRegions(ctx context.Context, fs base.FS, d Deployment, member Node) (all
 		all, led[r.ID] = append(all, region), r.Leader.Store != 0
 	}
 	return all, led, nil
+}
+
+// HasLeader is a quick test before AskRunningPD, for a member that probably has no majority.
+func HasLeader(ctx context.Context, fs base.FS, d Deployment, member Node) bool {
+	client, err := connect(ctx, fs, d, member)
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, pdPatience/2)
+	defer cancel()
+	hasLeader, _ := client.Ready(ctx)
+	return hasLeader
+}
+
+// HasTiDB tells whether a TiDB has a lease in PD.
+func HasTiDB(ctx context.Context, fs base.FS, d Deployment, member Node) bool {
+	client, err := connect(ctx, fs, d, member)
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, pdPatience)
+	defer cancel()
+	clients, _ := client.Registered(ctx)
+	return slices.ContainsFunc(clients, func(c api.Registered) bool { return c.Program == "TiDB" })
+}
+
+// heartbeatPatience is a little more than the 20 s after which PD calls a store disconnected.
+const heartbeatPatience = 25 * time.Second
+
+// FindHeartbeats returns those of some stores that are alive. PD still lists a store as up just
+// after its death, so this waits until PD gets another heartbeat, or changes its mind.
+func FindHeartbeats(ctx context.Context, fs base.FS, d Deployment, member Node,
+	ids []uint64) ([]uint64, error) {
+	client, err := connect(ctx, fs, d, member)
+	if err != nil {
+		return nil, err
+	}
+	defer progress.Begin(fs, "waiting for the next heartbeats of the silent stores").End()
+	first := map[uint64]string{}
+	for began := time.Now(); ; {
+		stores, err := client.Stores(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var living []uint64
+		isSettled := true
+		for _, s := range stores {
+			// The state of a store in a scale-in says nothing about its heartbeats.
+			mayLive := s.Reported && (s.State == "Up" || s.State == pdstate.StoreOffline)
+			if !mayLive || !slices.Contains(ids, s.ID) {
+				continue
+			}
+			first[s.ID] = cmp.Or(first[s.ID], s.LastHeartbeat)
+			if s.LastHeartbeat != first[s.ID] {
+				living = append(living, s.ID)
+			} else {
+				isSettled = false
+			}
+		}
+		if isSettled || time.Since(began) > heartbeatPatience {
+			return living, nil
+		}
+		if err := resume.Sleep(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
 }

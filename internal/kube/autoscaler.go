@@ -2,6 +2,9 @@ package kube
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -19,8 +22,9 @@ var keepNode = map[string]string{
 	"karpenter.sh/do-not-evict":                      "true", // before Karpenter 0.32
 }
 
-// handOverPatience bounds the wait for new pods. A helper can be in their way, as in a full quota.
-const handOverPatience = 15 * time.Second
+// These bound the wait for a new pod, and for its node. A helper can be in its way, as in a full
+// quota.
+const creationPatience, handOverPatience = time.Minute, 15 * time.Second
 
 // protectNodes gives a helper to each running server with data that the hold is about to stop.
 // The helpers need not run yet: they are bound to their nodes from the start.
@@ -37,24 +41,33 @@ func (c *cluster) protectNodes(ctx context.Context) error {
 	return nil
 }
 
-// handOverNodes removes the helpers of released servers, when the scheduler has judged their pods.
+// handOverNodes removes the helpers of released servers, when these have their nodes back. It fails
+// if the scheduler refuses one of them.
 func (c *cluster) handOverNodes(ctx context.Context, nodes deploy.Nodes) error {
-	helped := nodes.Where(func(n deploy.Node) bool {
-		return c.isHelper(c.pods[helperPrefix+n.Host])
-	})
-	if len(helped) == 0 {
+	nodeOf := map[string]string{}
+	for _, n := range nodes {
+		if helper := c.pods[helperPrefix+n.Host]; c.isHelper(helper) {
+			nodeOf[n.Host] = helper.Spec.NodeName
+		}
+	}
+	if len(nodeOf) == 0 {
 		return nil
 	}
 	began := time.Now()
-	err := c.awaitEach(ctx, helped.IDs(), "a node for %s", func(p *pod) bool {
-		isJudged := p != nil && p.Deleted == "" &&
-			(p.Spec.NodeName != "" || p.Status.Conditions.find("PodScheduled").Status != "")
-		return isJudged || time.Since(began) > handOverPatience
+	err := c.awaitEach(ctx, slices.Sorted(maps.Keys(nodeOf)), "a node for %s", func(p *pod) bool {
+		// Only one pod can have such a volume, so the helper is in the way.
+		needsItsVolume := strings.Contains(p.findRefusal(), "ReadWriteOncePod")
+		isRefused := p.findRefusal() != "" && time.Since(began) > handOverPatience
+		return p.isScheduled() || needsItsVolume || isRefused ||
+			time.Since(began) > creationPatience
 	})
 	if err != nil {
 		return err
 	}
-	return c.removeHelpers(ctx, c.helpersOf(helped))
+	if err := c.removeHelpers(ctx, c.helpersOf(nodes)); err != nil {
+		return err
+	}
+	return c.awaitNodes(ctx, nodeOf)
 }
 
 // helpersOf returns the names of the helpers that some servers have.

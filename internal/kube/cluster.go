@@ -49,6 +49,9 @@ type cluster struct {
 	// opened is the time at which the run has first read the pods.
 	opened time.Time
 
+	// hasNoPDLeader is that of the scope of Stop.
+	hasNoPDLeader bool
+
 	watch   podWatch
 	helpers helpers
 	tunnels tunnels
@@ -180,9 +183,24 @@ func (c *cluster) isOnDeadNode(p *pod) bool {
 	if n := c.nodes[p.Spec.NodeName]; n != nil {
 		return n.Status.Conditions.find("Ready").Status != "True"
 	}
-	// The node is deleted, or the user may not read it, so judge by the pod. If a kubelet is
-	// silent, Kubernetes sets Ready to false without a message, and leaves ContainersReady true. A
-	// living kubelet would give a reason.
+	// The node is deleted, or the user may not read it, so judge by the pods on it.
+	for _, other := range c.pods {
+		if other.Spec.NodeName == p.Spec.NodeName && other.wasMarkedUnready() {
+			return p.Status.Conditions.find("Ready").Status != "True"
+		}
+	}
+	// A client that was unready before its node died shows only that it never ends. TiKV and PD do
+	// not count: a dead disk can keep them from ending on a living node.
+	const margin = 30 * time.Second
+	due, err := time.Parse(time.RFC3339, p.Deleted)
+	isOverdue := err == nil && !p.hasEnded() && time.Since(due) > margin
+	s := c.serverOf(p.Name)
+	return p.wasMarkedUnready() || isOverdue && s != nil && !s.hasData()
+}
+
+// wasMarkedUnready recognizes the trace of a silent kubelet. Kubernetes then sets Ready to false
+// without a message, and leaves ContainersReady true. A living kubelet would give a reason.
+func (p *pod) wasMarkedUnready() bool {
 	ready := p.Status.Conditions.find("Ready")
 	return ready.Status == "False" && ready.Message == "" &&
 		p.Status.Conditions.find("ContainersReady").Status == "True"

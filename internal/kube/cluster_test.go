@@ -104,8 +104,8 @@ func TestServersOfASuspendedCluster(t *testing.T) {
 		"basic-tikv-0.basic-tikv-peer.ns.svc.east.test:20160 basic-tikv-0:/var/lib/tikv/data",
 		"[tikv-basic-tikv-0 tikv-wal-basic-tikv-0] basic-pd-0.basic-pd-peer.ns.svc.east.test https://")
 	wantAll(t, string(c.newHelper(s, roomy)), `"image":"registry.invalid:5000/tikv:v8.5.7"`,
-		`"nodeSelector":{"disk":"fast","site":"a"}`, `"tolerations":[{"key":"tikv"}]`,
-		`"affinity":{"nodeAffinity":{"x":1}}`, `"serviceAccountName":"kms"`,
+		`"nodeSelector":{"disk":"fast","site":"a"}`, `"tolerations":[{"key":"tikv"},`,
+		`"affinity":{"nodeAffinity":{"x":1},`, `"serviceAccountName":"kms"`,
 		`"limits":{"cpu":8,"memory":"2048Mi"}`, `{"name":"POD","value":"basic-tikv-0"}`,
 		`"secretName":"basic-tikv-cluster-secret"`)
 

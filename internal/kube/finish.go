@@ -29,6 +29,9 @@ func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 }
 
 func (c *cluster) endHold(ctx context.Context, held deploy.Nodes) error {
+	if err := c.JoinMembers(ctx); err != nil { // an interrupted resume may have left that
+		return err
+	}
 	r := c.record
 	r.Finishing = true
 	if err := c.saveRecord(ctx, r); err != nil {

@@ -93,6 +93,11 @@ func (c *cluster) checkReachable(s *server) error {
 		return s.cannotReach("its claim "+data+" is missing, or is being deleted",
 			"if its volume still exists, bind a claim of that name to it",
 			remote.ErrUnreachable, deploy.ErrNoVolume)
+	// A helper would bind such a claim to a node that the server itself cannot get.
+	case s.hasData() && c.claims[data].isBlank() && c.waitsForFirstNode(s):
+		return s.cannotReach("its claim "+data+" is new, and its pod has no node yet",
+			"add a node, or bind the claim to its old volume", remote.ErrUnreachable,
+			deploy.ErrNoVolume)
 	case c.isOnDeadNode(p) && !p.hasEnded():
 		return s.cannotReach("its node "+p.Spec.NodeName+" is not ready",
 			"bring the node back. If the volume can move, power the node off, and delete the pod "+
@@ -115,6 +120,14 @@ func (c *cluster) checkReachable(s *server) error {
 		}
 	}
 	return nil
+}
+
+// waitsForFirstNode tells whether the pod of a server has never been scheduled. During a hold, it
+// is false for PD, because resume may need the member's empty volume for a new PD.
+func (c *cluster) waitsForFirstNode(s *server) bool {
+	p := c.pods[s.Host]
+	return p != nil && p.Spec.NodeName == "" && !p.isPlaceholder() &&
+		!(p.isHeld() && s.Role == deploy.PD)
 }
 
 // startHelper returns when the helper of a server runs. If another run has made one, it uses that.
@@ -178,7 +191,10 @@ func (c *cluster) makeHelper(ctx context.Context, s *server) error {
 			[]json.RawMessage{c.newHelper(s, size)}, "create")
 		return err
 	}
-	err := create(roomy)
+	err := create(unreserved)
+	if err != nil && !says(err, "already exists") {
+		err = create(roomy)
+	}
 	if says(err, "exceeded quota") || says(err, "usage per") { // the second is of a LimitRange
 		err = create(tight)
 	}

@@ -57,7 +57,7 @@ func podTemplateOf(jobYAML []byte) (json.RawMessage, error) {
 	return json.Marshal(job.Spec.Template)
 }
 
-// smallRequests let a helper fit on a node that its crashing server has filled.
+// smallRequests satisfy most LimitRanges.
 var smallRequests = amounts{CPU: encode("100m"), Memory: encode("256Mi")}
 
 // newIdlePod returns a pod that does nothing, with the image, the user and the limits of a server.
@@ -72,12 +72,14 @@ func (c *cluster) newIdlePod(name string, like *server) pod {
 		GraceSeconds: 1, Containers: []container{own}}}
 }
 
-// helperSize selects the limits of a helper.
+// helperSize selects the requests and the limits of a helper.
 type helperSize int
 
 const (
-	roomy helperSize = iota
-	tight            // for a namespace whose quota has no room for more
+	// unreserved requests nothing. So it fits on a full node, and leaves room for its server.
+	unreserved helperSize = iota
+	roomy                 // for a namespace whose LimitRange demands requests
+	tight                 // for a namespace whose quota has no room for more
 )
 
 // memoryAnnotation has the --memory from which the limit of a helper is derived, in bytes.
@@ -92,7 +94,7 @@ func (c *cluster) limitsOfHelper(s *server, size helperSize) amounts {
 	if size == tight {
 		memory = c.console.Memory + 256<<20
 	}
-	needsMemoryOfPD := s.Role == deploy.PD && size == roomy // a revival runs PD in the helper
+	needsMemoryOfPD := s.Role == deploy.PD && size != tight // a revival runs PD in the helper
 	if limits.Memory != nil && !needsMemoryOfPD {
 		limits.Memory = encode(fmt.Sprint(memory>>20, "Mi"))
 	}
@@ -109,6 +111,10 @@ func (c *cluster) newHelper(s *server, size helperSize) json.RawMessage {
 	p.Labels["app"] = "tikv-repair"
 	p.Annotations = maps.Clone(keepNode)
 	p.Spec.NodeName = c.findNodeOfVolume(s)
+	p.Spec.Affinity.AntiPod = c.reserveNode(s, p.Spec.NodeName)
+	// A cordoned node still has its volumes.
+	p.Spec.Tolerations = append(slices.Clip(p.Spec.Tolerations),
+		json.RawMessage(`{"key":"node.kubernetes.io/unschedulable","operator":"Exists"}`))
 	// A PD that runs in the helper calls itself, and verifies its certificate. So the host name of
 	// its peer URL (Loopback) must resolve to the helper.
 	if name := c.Server(s.Node).Loopback; name != "" {
@@ -123,6 +129,9 @@ func (c *cluster) newHelper(s *server, size helperSize) json.RawMessage {
 	own := &p.Spec.Containers[0]
 	if own.Resources.Limits = c.limitsOfHelper(s, size); own.Resources.Limits.Memory != nil {
 		p.Annotations[memoryAnnotation] = fmt.Sprint(c.console.Memory)
+	}
+	if size == unreserved {
+		own.Resources.Requests = amounts{CPU: encode("0"), Memory: encode("0")}
 	}
 	own.Mounts = append(slices.Clone(s.container().Mounts), files)
 	own.Env = []variable{{Name: "TMPDIR", Value: files.Path}}

@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -13,20 +14,42 @@ import (
 // Members of PD with new volumes must join one at a time. If two add themselves at once, each exits
 // because the other has not started, and PD has lost its majority again.
 
-// joinPatience is how long resume waits for one member. It may need a new node or volume.
+// joinPatience is how long resume waits for one member.
 const joinPatience = 2 * time.Minute
 
-// findJoiners returns the released members of PD that must join one at a time. The members withData
-// are not among them: they start first, and form the PD that the others join.
-func (c *cluster) findJoiners(released, withData deploy.Nodes) deploy.Nodes {
-	return released.Of(deploy.PD).Without(withData).Where(func(n deploy.Node) bool {
-		// A member that blocks those with data cannot wait for its turn, and starts with them. Its
-		// start script waits a random time, as in a new cluster.
-		return !c.blocksAny(n, withData.Of(deploy.PD))
+// JoinMembers starts the members of PD that resume has left out, and that have no new pod yet.
+func (c *cluster) JoinMembers(ctx context.Context) error {
+	if !slices.Contains(c.record.Started, deploy.PD) {
+		return nil
+	}
+	if err := c.readPods(ctx); err != nil {
+		return err
+	}
+	members := c.allNodes().Of(deploy.PD)
+	out := members.Named(c.record.Out...)
+	joiners := out.Without(c.unjoined).Where(func(n deploy.Node) bool {
+		return !c.hasUndeletedPod(n.Host)
 	})
+	if len(joiners) == 0 || len(out) == len(members) {
+		return nil
+	}
+	return c.letJoin(ctx, joiners, members.Without(out)[0])
 }
 
-// blocksAny tells whether the hold of a member keeps one of the others from getting a pod. While
+// replaceDiscovery deletes a pod of the discovery service on a dead node, which Kubernetes would do
+// only after five minutes. That service has no data, and tells new members whom to join.
+func (c *cluster) replaceDiscovery(ctx context.Context) error {
+	var dead []string
+	for name, p := range c.pods {
+		if strings.HasPrefix(name, c.name+"-discovery-") && p.Deleted == "" && c.isOnDeadNode(p) &&
+			p.Labels["app.kubernetes.io/component"] == "discovery" {
+			dead = append(dead, name)
+		}
+	}
+	return c.deletePods(ctx, dead)
+}
+
+// blocksAny tells whether the hold of a server keeps one of the others from getting a pod. While
 // pd-0 is a placeholder, the StatefulSet does not make pd-1.
 func (c *cluster) blocksAny(member deploy.Node, others deploy.Nodes) bool {
 	ordinal := c.serverOf(member.Host).ordinal
@@ -61,9 +84,8 @@ func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, running dep
 		if err != nil {
 			return err
 		}
-		if !joined {
+		if !joined || slices.Contains(c.staleMembers, joiner) {
 			c.unjoined = append(c.unjoined, joiner)
-			c.console.Warn("%s has not joined PD yet. resume goes on without it", joiner.Host)
 		}
 	}
 	return nil
@@ -99,11 +121,16 @@ func (c *cluster) startJoiner(ctx context.Context, joiner deploy.Node) error {
 }
 
 // awaitMember waits until PD has a leader, and then until PD lists n as a member. The second wait
-// ends without an error when limit has passed since the call. isListed is PD's last answer.
+// ends without an error when limit has passed, or if n gets no node. isListed is PD's last answer.
 func (c *cluster) awaitMember(ctx context.Context, pd *api.Client, n deploy.Node,
 	limit time.Duration) (isListed bool, err error) {
 	began := time.Now()
-	err = c.await(ctx, func(map[string]*pod) (string, error) {
+	err = c.await(ctx, func(pods map[string]*pod) (string, error) {
+		c.pods = pods
+		p := pods[n.Host]
+		// The scheduler also refuses a pod for the moment in which its volume is made.
+		hasNoNode := c.isOnDeadNode(p) || p.findRefusal() != "" &&
+			time.Since(began) > shortNodePatience
 		names, err := pd.MemberNames(ctx)
 		isListed = slices.Contains(names, n.Name)
 		switch {
@@ -111,7 +138,7 @@ func (c *cluster) awaitMember(ctx context.Context, pd *api.Client, n deploy.Node
 			return "PD (" + base.Reason(err) + ")", base.Interrupted(ctx)
 		case names == nil:
 			return "a leader of PD", nil
-		case !isListed && time.Since(began) < limit:
+		case !isListed && !hasNoNode && time.Since(began) < limit:
 			return n.Host + " to join PD", nil
 		}
 		return "", nil

@@ -33,7 +33,8 @@ func deletionOf(claims []string) []string {
 }
 
 // GiveUp asks the user whether to delete the claims of the lost servers, and deletes them after a
-// yes. The flag --yes does not answer that question.
+// yes. So it does with the pods of clients on dead nodes. The flag --yes does not answer that
+// question.
 //
 // After a no, resume may go on if the old data can do no harm. GiveUp fails if one of these servers
 // keeps a claim:
@@ -48,21 +49,18 @@ func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error
 			mustDelete = append(mustDelete, s.Node)
 		}
 	}
-	claims := c.claimsOf(lost)
-	if len(claims) == 0 {
+	claims, clients := c.claimsOf(lost), c.findStuck(c.heldBy(c.record).Of(deploy.Clients...))
+	if len(claims)+len(clients) == 0 {
 		return nil
 	}
-	c.console.Warn("these claims are those of lost servers: %s\n"+
-		"Without them, the pods start with new volumes. A pod on a dead node is deleted by force, so "+
-		"power that node off.", listOf(claims))
-	for _, warning := range append(describeContents(servers), c.describeDeletion(claims)) {
-		c.console.Warn("%s", warning)
-	}
-	yes, err := c.console.Ask("Delete these claims?")
+	yes, err := c.askToGiveUp(servers, claims, clients)
 	if err != nil {
 		return err
 	}
 	if yes {
+		if err := c.deletePods(ctx, clients, "--force"); err != nil || len(claims) == 0 {
+			return err
+		}
 		return c.run(ctx, deletionOf(claims)...)
 	}
 	why := "if their nodes return, the old data would start, and PD could not refuse them"
@@ -79,6 +77,26 @@ func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error
 		Advice: advice.Words("--yes does not delete a claim. Answer on a terminal, or type this, " +
 			"and run the same command again\n    " + c.spell(
 			deletionOf(c.claimsOf(mustDelete))...))}
+}
+
+// askToGiveUp asks one question for the claims of lost servers, and the pods of stuck clients.
+func (c *cluster) askToGiveUp(servers []deploy.LostServer, claims, clients []string) (bool, error) {
+	var objects []string
+	if len(claims) > 0 {
+		objects = append(objects, "claims")
+		c.console.Warn("these claims are those of lost servers: %s\nWithout them, the pods start "+
+			"with new volumes.", listOf(claims))
+		for _, warning := range append(describeContents(servers), c.describeDeletion(claims)) {
+			c.console.Warn("%s", warning)
+		}
+	}
+	if len(clients) > 0 {
+		objects = append(objects, "pods")
+		c.console.Warn("these pods on dead nodes start elsewhere only if they are deleted: %s",
+			listOf(clients))
+	}
+	c.console.Warn("a pod on a dead node is deleted by force, so power that node off")
+	return c.console.Ask("Delete these " + strings.Join(objects, " and ") + "?")
 }
 
 // describeContents says what the volumes of lost servers have.
@@ -112,6 +130,9 @@ func describeContents(servers []deploy.LostServer) (warnings []string) {
 // resume has left out. They are about members that PD still lists or that have not joined, and
 // about the claims that the user has kept in GiveUp.
 func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
+	if stuck := c.findStuck(c.allNodes().Of(deploy.Clients...)); len(stuck) > 0 {
+		steps = append(steps, c.replaceStuck(stuck))
+	}
 	left := c.allNodes().Of(deploy.PD).Without(out)
 	if len(c.staleMembers) > 0 {
 		step := restart.Step{What: "If these members are lost for ever, let PD forget them",
@@ -123,11 +144,16 @@ func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 		}
 		steps = append(steps, step)
 	}
-	if len(c.unjoined) > 0 {
-		steps = append(steps, restart.Step{
-			What: "Find out why these members have not joined PD: " + listOf(c.unjoined.IDs()),
-			Why:  "until they do, PD survives fewer failures",
-			Run:  advice.Say("`check DIR…`")})
+	if unjoined := c.unjoined.Without(c.staleMembers); len(unjoined) > 0 {
+		step := restart.Step{
+			What: "Find out why these members have not joined PD: " + listOf(unjoined.IDs()),
+			Why:  "until they do, PD survives fewer failures", Run: advice.Say("`check DIR…`")}
+		if refusal := c.pods[unjoined[0].Host].findRefusal(); refusal != "" {
+			step.What = "Add nodes, one at a time. These members then join PD: " +
+				listOf(unjoined.IDs())
+			step.Why, step.Run = refusal, nil
+		}
+		steps = append(steps, step)
 	}
 	// Suggest a deletion only for those claims, and not for all of out. Any other pod that was left
 	// out has a new claim by now, and may have replicas on it.

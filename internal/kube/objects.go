@@ -63,7 +63,7 @@ type podSettings struct {
 	ImagePullSecrets  json.RawMessage   `json:"imagePullSecrets,omitempty"`
 	AutomountToken    *bool             `json:"automountServiceAccountToken,omitempty"`
 	NodeSelector      map[string]string `json:"nodeSelector,omitempty"`
-	Tolerations       json.RawMessage   `json:"tolerations,omitempty"`
+	Tolerations       []json.RawMessage `json:"tolerations,omitempty"`
 	PriorityClassName string            `json:"priorityClassName,omitempty"`
 	RuntimeClassName  string            `json:"runtimeClassName,omitempty"`
 	HostNetwork       bool              `json:"hostNetwork,omitempty"`
@@ -71,10 +71,10 @@ type podSettings struct {
 	HostAliases       []hostAlias       `json:"hostAliases,omitempty"`
 	DNSPolicy         string            `json:"dnsPolicy,omitempty"`
 	DNSConfig         json.RawMessage   `json:"dnsConfig,omitempty"`
-	// Only the node affinity is copied. Pod anti-affinity would keep a helper off its server's
-	// node.
+	// Only the node affinity is copied. reserveNode gives a helper its own anti-affinity.
 	Affinity struct {
-		Node json.RawMessage `json:"nodeAffinity,omitempty"`
+		Node    json.RawMessage `json:"nodeAffinity,omitempty"`
+		AntiPod antiAffinity    `json:"podAntiAffinity,omitzero"`
 	} `json:"affinity,omitzero"`
 }
 
@@ -216,6 +216,7 @@ func (p *pod) hasEnded() bool {
 
 type node struct {
 	object
+	Spec   struct{ Unschedulable bool }
 	Status struct{ Conditions conditions }
 }
 
@@ -223,8 +224,9 @@ type node struct {
 type claim struct {
 	object
 	Spec struct {
-		AccessModes []string
-		VolumeName  string
+		AccessModes                         []string
+		VolumeName                          string
+		DataSourceRef, DataSource, Selector json.RawMessage
 	}
 	Status struct{ Phase string }
 }
@@ -232,6 +234,13 @@ type claim struct {
 // hasVolume tells whether a pod may get data from the claim. One that is not bound yet may: a
 // volume can be restored from its snapshot when the first pod needs it.
 func (c *claim) hasVolume() bool { return c != nil && c.Deleted == "" && c.Status.Phase != "Lost" }
+
+// isBlank tells whether the claim will get an empty volume, on the node of the first pod that uses
+// it.
+func (c *claim) isBlank() bool {
+	return c.Status.Phase == "Pending" && c.Spec.VolumeName == "" && c.Spec.Selector == nil &&
+		c.Spec.DataSource == nil && c.Spec.DataSourceRef == nil
+}
 
 type configMap struct {
 	object

@@ -41,6 +41,9 @@ func (c *cluster) Start(wanted deploy.Nodes) deploy.Change {
 		if err := c.endSuspension(ctx); err != nil {
 			return err
 		}
+		if err := c.replaceDiscovery(ctx); err != nil {
+			return err
+		}
 		return c.startInOrder(ctx, released, wanted)
 	}
 	return change
@@ -74,17 +77,25 @@ func (c *cluster) endSuspension(ctx context.Context) error {
 	return nil
 }
 
-// startInOrder starts the released servers. Of PD, only the wanted members have the data. The
-// others start last, and join the running PD.
+// startInOrder first starts the wanted servers, so that no empty pod can take their nodes. The
+// other members of PD wait for JoinMembers.
 func (c *cluster) startInOrder(ctx context.Context, released, wanted deploy.Nodes) error {
-	joiners := c.findJoiners(released, wanted)
-	if err := c.startPods(ctx, released.Without(joiners), wanted); err != nil {
+	// A pod that blocks the wanted ones cannot wait. Their helpers keep it from their nodes.
+	later := released.Without(wanted).Where(func(n deploy.Node) bool {
+		return !c.blocksAny(n, wanted.Of(n.Role))
+	})
+	if err := c.startPods(ctx, released.Without(later), wanted); err != nil {
 		return err
 	}
-	if len(joiners) == 0 {
-		return nil
+	if others := later.Without(later.Of(deploy.PD)); len(others) > 0 {
+		if err := c.release(ctx, others, nil); err != nil {
+			return err
+		}
 	}
-	return c.letJoin(ctx, joiners, wanted.Of(deploy.PD)[0])
+	if tidb := wanted.Of(deploy.TiDB); len(tidb) > 0 {
+		return c.awaitSQL(ctx, tidb)
+	}
+	return nil
 }
 
 // startPods ends the hold of the released servers, so that at least the wanted ones get new pods.

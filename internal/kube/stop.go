@@ -28,11 +28,14 @@ const (
 	// graceSeconds is the time that a server gets to shut down. Operator 2 would give TiKV hours to
 	// move its leaders, which it cannot do without a quorum.
 	graceSeconds = 30
+	// shortGraceSeconds replaces it if PD has no leader, for which the servers would wait in vain.
+	shortGraceSeconds = 1
 )
 
 // Stop returns the change that holds the servers of scope. It changes nothing itself. The change is
 // empty if these servers are held already, and the record is up to date.
 func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, error) {
+	c.hasNoPDLeader = scope.HasNoPDLeader
 	r, err := c.planHold(scope)
 	if err != nil {
 		return deploy.Change{}, err
@@ -274,6 +277,10 @@ func (c *cluster) hold(ctx context.Context) error {
 // then, each time with a new list of pods. If a pod is replaced meanwhile, the next call holds the
 // new one.
 func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, error) {
+	grace := int64(graceSeconds)
+	if c.hasNoPDLeader {
+		grace = shortGraceSeconds
+	}
 	var placeholders []pod
 	var withoutFinalizer, undeleted, waiting []string
 	for _, name := range nodes.IDs() {
@@ -288,7 +295,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 			withoutFinalizer = append(withoutFinalizer, name)
 		}
 		// Deleting a pod again shortens its grace period.
-		if p == nil || p.Grace == nil || *p.Grace > graceSeconds {
+		if p == nil || p.Grace == nil || *p.Grace > grace {
 			undeleted = append(undeleted, name)
 		}
 	}
@@ -300,7 +307,7 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 		err = c.patchFinalizers(ctx, withoutFinalizer, addFinalizer)
 	}
 	if err == nil {
-		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", graceSeconds))
+		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", grace))
 	}
 	// These errors mean that a pod has changed since it was listed. The next step tries again.
 	if says(err, "already exists") || says(err, "(NotFound)") || says(err, "no new finalizers") {

@@ -15,8 +15,8 @@ const (
 	pollEvery = 400 * time.Millisecond
 	// patience bounds a wait for Kubernetes. It takes six minutes to move a volume off a dead node.
 	patience = 10 * time.Minute
-	// explainEvery is how often a wait says what it lacks.
-	explainEvery = 30 * time.Second
+	// A wait says what it lacks after explainAfter, and then repeatedly.
+	explainAfter, explainEvery = 5 * time.Second, 30 * time.Second
 )
 
 // podWatch lets all waits of a run share their calls of kubectl.
@@ -61,7 +61,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 // await fails when patience has passed.
 func (c *cluster) await(ctx context.Context,
 	step func(pods map[string]*pod) (lacking string, _ error)) error {
-	began, due := time.Now(), explainEvery
+	began, due := time.Now(), explainAfter
 	for {
 		pods, err := c.watch.list(ctx, c.kubectl)
 		if err != nil {
@@ -76,6 +76,9 @@ func (c *cluster) await(ctx context.Context,
 				Reason: "it has not happened within " + patience.String(),
 				Advice: advice.Words("solve this, and run the same command again. To see why: " +
 					c.spell("get", "events"))}
+		case waited > due && due == explainAfter:
+			c.console.Say("waiting for %s", lacking)
+			due = explainEvery
 		case waited > due:
 			c.console.Say("still waiting for %s", lacking)
 			due += explainEvery

@@ -80,10 +80,16 @@ func (d *decision) setLostAtLastRepair() {
 func (d *decision) isStillLost(n deploy.Node) bool {
 	sight, wasSeen := d.Seen[n]
 	// Nobody looks at a client, such as TiDB. To assume that it is absent would keep it lost for
-	// ever.
-	assumedAbsent := !wasSeen && (n.Role == deploy.TiKV || n.Role == deploy.PD)
+	// ever. And once TiKV has run, any node may have a new server.
+	mayBeNew := d.Last.Started || d.Last.Discarded
+	assumedAbsent := !wasSeen && !mayBeNew && (n.Role == deploy.TiKV || n.Role == deploy.PD)
 	switch {
-	case d.Last.InPlace || assumedAbsent || sight.Empty || d.hasLostStore(n):
+	case d.Last.InPlace || assumedAbsent || d.hasLostStore(n):
+		return true
+	case n.Role == deploy.TiKV && (!wasSeen || d.isReplaced(n)),
+		n.Role == deploy.PD && d.IsOver() && d.isMember(n):
+		return false
+	case sight.Empty:
 		return true
 	case remote.Unreachable(sight.Err): // a broken link may hide a new server
 		return !sight.HasAnswered

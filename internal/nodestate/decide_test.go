@@ -122,6 +122,7 @@ lost+id            L    L    L     L      L   L     L     L     L       L       
 lost+failed        F    F    F     F      F   F     F     F     F       F       F      F   F
 lost+named         .    .    .     .      .   .     .     E     E       M       S      B   B
 lost+ran           L    L    L     L      .   .     .     L     L       L       L      B   L
+lost+ran+replaced  L    L    .     .      .   .     .     E     E       M       S      B   B
 lost+ran+failed    F    F    F!    F      F   F!    F     F     F       F       F      F!  F!
 lost+discard       .    .    .     .      .   .     .     L     L       L       L      B   L
 lost+undone        .    .    .     .      .   .     .     E     E       M       S      B   B
@@ -208,6 +209,23 @@ func TestIDsAreMatchedByCountOnlyIfThatFits(t *testing.T) {
 		f.PD, f.Operator.FailedIDs = pdstate.Summary{}, []uint64{storeID, 6}
 		if out := Decide(f).LeftOut(); len(out) > 0 {
 			t.Errorf("%s: two ids give up %s", s.name, out.IDs())
+		}
+	}
+}
+
+// A command for one store looks at no other node. After a finished repair, it must not assume that
+// the others are still lost, or it would take that store for the entire cluster.
+func TestUnseenNodesAreLostOnlyUntilTiKVRuns(t *testing.T) {
+	for _, s := range sites {
+		for since, want := range map[string]int{"nothing": 2, "ran": 0, "discard": 0} {
+			f := s.facts(Sight{})
+			statements["lost"](&f)
+			statements[since](&f)
+			f.Last.LostNodes = append(f.Last.LostNodes, s.member.ID())
+			f.Operator, f.Seen = Operator{Named: deploy.Nodes{s.sound}}, nil
+			if lost := Decide(f).In(Lost); len(lost) != want {
+				t.Errorf("%s, %s: %s are lost", s.name, since, lost.IDs())
+			}
 		}
 	}
 }

@@ -92,9 +92,18 @@ func IsInService(pd pdstate.Summary, store uint64) bool {
 
 // isReplaced tells whether a store has registered at the address of a node since the last repair.
 func (f Facts) isReplaced(n deploy.Node) bool {
-	return slices.ContainsFunc(f.KeptPD.Stores, func(s pdstate.Store) bool {
-		return s.ID > f.Last.Highest && n.HasAddress(s.Address)
-	})
+	isNew := func(id uint64) bool {
+		return id > f.Last.Highest &&
+			!slices.Contains(f.Last.FailedStores, id)
+	}
+	return isNew(n.StoreID) || slices.ContainsFunc(f.KeptPD.Stores,
+		func(s pdstate.Store) bool { return isNew(s.ID) && n.HasAddress(s.Address) })
+}
+
+// IsOver tells whether each store that the last repair has given up has a successor on its node.
+func (f Facts) IsOver() bool {
+	lost := f.Lost().Of(deploy.TiKV)
+	return len(lost) > 0 && len(lost.Where(f.isReplaced)) == len(lost)
 }
 
 func (f Facts) hasNewStoreOn(host string) bool {

@@ -44,6 +44,23 @@ func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
 	}
 }
 
+// lookForReplacements asks PD whether the nodes that still look lost have new servers. A new server
+// can fail, too, and must then count as missing.
+func (c *Cluster) lookForReplacements(ctx context.Context) {
+	decidesOnLosses := c.IsPlainCheck() || c.request.isNewRepair()
+	if decidesOnLosses && c.facts.Last.Started && len(c.States.In(nodestate.Lost)) > 0 {
+		c.askKeptPD(ctx)
+	}
+}
+
+// forgetFinishedRepair empties the note when all lost nodes have new servers.
+func (c *Cluster) forgetFinishedRepair() {
+	if c.facts.Last.Discarded && c.facts.IsOver() && len(c.States.In(nodestate.Lost)) == 0 &&
+		len(c.returns.Members) == 0 {
+		c.writeNote(steps.LastRepair{})
+	}
+}
+
 // findLastRepair returns the newest repair that the stores know. To avoid a wait for dead hosts, it
 // first skips the nodes that the note calls lost. It tries them only if the other stores do not
 // confirm the note.

@@ -122,7 +122,7 @@ func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate
 }
 
 // askRunningPD asks PD over the network, and caches the answer for the run. The answer is empty,
-// with ClusterID 0, if no majority of the members runs, or if PD has no leader or does not answer.
+// with ClusterID 0, if no member that runs has a leader.
 func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.Summary {
 	if c.livePD != nil {
 		return c.livePD
@@ -131,19 +131,26 @@ func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.Summary {
 	running := c.State().Running.Of(deploy.PD)
 	// After a revival, the deployment still lists the lost members, but PD does not.
 	members := c.Nodes.Of(deploy.PD).Without(c.States.In(nodestate.Lost))
-	if 2*len(running) <= len(members) {
-		return c.livePD
+	isMajority := 2*len(running) > len(members)
+	asked := running.Without(c.LeftOut)
+	if isMajority && len(asked) == 0 {
+		asked = running
 	}
-	// Prefer a member that is not left out.
-	running = append(running.Without(c.LeftOut), running...)
-	live, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, running[0])
-	if err != nil {
-		c.env.Warn("%s runs, and does not answer: %v", running[0].ID(), err)
-		return c.livePD
+	for _, n := range asked {
+		// The members on silent nodes may run all the same, so even a minority is asked.
+		if !isMajority && !deploy.HasLeader(ctx, c.env.FS, c.Deployment, n) {
+			continue
+		}
+		live, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, n)
+		if err != nil {
+			c.env.Warn("%s runs, and does not answer: %v", n.ID(), err)
+		} else if isMajority || !live.New { // one emptied member does not speak for the others
+			live.Newest.ClientURLs = []string{n.Advertised}
+			c.livePD, c.liveMember = live, n
+			break
+		}
 	}
-	live.Newest.ClientURLs = []string{running[0].Advertised}
-	c.livePD = live
-	return live
+	return c.livePD
 }
 
 // FirstMember returns the member of PD that gets the requests. It prefers a remaining member that
@@ -151,7 +158,8 @@ func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.Summary {
 // address of an old member. Without any member, it returns the zero Node.
 func (c *Cluster) FirstMember() deploy.Node {
 	remaining := c.Remaining(deploy.PD)
-	bestFirst := slices.Concat(remaining.Among(c.State().Running), remaining, c.Nodes.Of(deploy.PD))
+	bestFirst := slices.Concat(remaining.Among(deploy.Nodes{c.liveMember}),
+		remaining.Among(c.State().Running), remaining, c.Nodes.Of(deploy.PD))
 	if len(bestFirst) == 0 {
 		return deploy.Node{}
 	}

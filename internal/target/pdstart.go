@@ -59,7 +59,11 @@ type PDStart struct {
 // neither if PD has been started already.
 func (c *Cluster) NewPDStart(ctx context.Context) *PDStart {
 	p := &PDStart{cluster: c}
-	if c.State().HasStarted(deploy.PD) {
+	if state := c.State(); state.HasStarted(deploy.PD) {
+		// That run may have made a new PD on a member that the repair had lost.
+		if state.Scope.Whole {
+			c.LeftOut = c.LeftOut.Without(c.Nodes.Of(deploy.PD).Without(state.Scope.Out))
+		}
 		return p
 	}
 	p.members = c.askMembers(ctx, c.unexcludedMembers())
@@ -209,6 +213,9 @@ func (p *PDStart) GiveUpLostVolumes(ctx context.Context) error {
 	}
 	c.look(ctx, lost, listDir)
 	c.look(ctx, lost.Of(deploy.TiKV), openStore)
+	if err := c.refuseListeners(ctx, lost); err != nil {
+		return err
+	}
 	var servers []deploy.LostServer
 	for _, n := range lost {
 		// A server with an empty directory has no old data to delete.

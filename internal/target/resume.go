@@ -28,7 +28,7 @@ func SplitAtClients(steps []restart.Step) (before, after []restart.Step) {
 // that resume has not started.
 func (c *Cluster) WithClientSteps(left []restart.Step) []restart.Step {
 	steps, afterStart := SplitAtClients(left)
-	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 {
+	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 && !c.StopsServers() {
 		steps = append(steps, restart.Step{
 			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
 			Why:  "resume has left them out, so they may have their state from before the repair"})
@@ -60,21 +60,21 @@ func (c *Cluster) StartByHand(what string, changes ...deploy.Change) restart.Ste
 // AdaptCurlCommands rewrites the curl commands in a result, so that they work on the control host.
 // On Kubernetes, for example, curl has to run in the pod of PD.
 func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
-	curl := c.Curl(c.FirstMember())
-	spell := func(lines []string) {
-		for i, line := range lines {
-			if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
-				// A guarded request has a second curl.
-				rest = strings.Replace(rest, "&& curl"+restart.Certificates, "&& curl", 1)
-				rest = strings.Replace(rest, "&& curl", "&& "+curl, 1)
-				lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)
-			}
-		}
-	}
-	spell(res.Changed.Restore)
 	for _, step := range res.Left {
 		if step.Kind != restart.KindStopFeeds { // FindTools has served these
-			spell(step.Commands)
+			c.adaptCurl(step.Commands)
+		}
+	}
+}
+
+func (c *Cluster) adaptCurl(lines []string) {
+	curl := c.Curl(c.FirstMember())
+	for i, line := range lines {
+		if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
+			// A guarded request has a second curl.
+			rest = strings.Replace(rest, "&& curl"+restart.Certificates, "&& curl", 1)
+			rest = strings.Replace(rest, "&& curl", "&& "+curl, 1)
+			lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)
 		}
 	}
 }
@@ -84,7 +84,11 @@ func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
 // (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
 // has to run until PD has moved its replicas away.
 func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
-	return c.Remaining(roles...).Where(func(n deploy.Node) bool {
+	clients := c.Remaining(roles...)
+	if c.StopsServers() { // a pod of a lost node starts on another one
+		clients = c.Nodes.Of(roles...)
+	}
+	return clients.Where(func(n deploy.Node) bool {
 		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
 	})
 }
@@ -92,6 +96,7 @@ func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
 // SetPDConnection gives resume the address of PD and the certificates, unless flags have done so.
 func (c *Cluster) SetPDConnection(ctx context.Context, o *resume.Options) (err error) {
 	o.URL, o.Tools = cmp.Or(o.URL, c.FirstMember().Advertised), c.FindTools
+	o.AdaptCurl = c.adaptCurl
 	if o.Way, err = c.ReachPD(ctx, o.URL); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/nodestate"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -24,7 +23,7 @@ import (
 // lookForReturns asks the nodes that the last repair has given up, and sets c.returns.
 func (c *Cluster) lookForReturns(ctx context.Context) {
 	last, isResume := c.facts.Last, c.request.Command == "resume"
-	asks := isResume || c.isPlainCheck() || c.request.Command == "status" && c.IsEntire()
+	asks := isResume || c.IsPlainCheck() || c.request.Command == "status" && c.IsEntire()
 	if !asks || !last.IsInEffect() {
 		return
 	}
@@ -46,8 +45,7 @@ func (c *Cluster) lookForReturns(ctx context.Context) {
 	c.look(ctx, unsettled.Where(func(n deploy.Node) bool { return c.Sight(n).Store == 0 }),
 		openStore)
 	if last.Started {
-		c.facts.KeptPD = c.askKeptPD(ctx)
-		c.decide()
+		c.askKeptPD(ctx)
 	}
 	c.returns = nodestate.FindReturns(c.facts)
 	c.returns.Members = c.returns.Members.Among(servers)
@@ -56,15 +54,21 @@ func (c *Cluster) lookForReturns(ctx context.Context) {
 	}
 }
 
-// askKeptPD asks the members that the last repair has kept. The result is empty if none can tell.
-func (c *Cluster) askKeptPD(ctx context.Context) pdstate.Summary {
+// askKeptPD asks the members that the last repair has kept, and decides again. It asks only once.
+func (c *Cluster) askKeptPD(ctx context.Context) {
+	defer c.decide()
+	if c.hasAskedKeptPD {
+		return
+	}
+	c.hasAskedKeptPD = true
 	kept := c.Remaining(deploy.PD).Without(c.facts.Lost())
 	for _, n := range c.findMembers(ctx, kept, resume.MemberRunning) {
 		if live, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, n); err == nil {
-			return *live
+			c.facts.KeptPD = *live
+			return
 		}
 	}
-	return c.readStoppedPD(ctx, kept)
+	c.facts.KeptPD = c.readStoppedPD(ctx, kept)
 }
 
 // ListLivingNodes returns plan.Options.LivingNodes for a new repair.

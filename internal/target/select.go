@@ -69,17 +69,21 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	if err := c.refuseReturns(); err != nil {
 		return err
 	}
-	if c.isPlainCheck() {
+	if c.IsPlainCheck() {
 		c.leaveOutGone()
 	}
 	c.ArgNodes, c.pdFlagNodes = nodes.Without(c.LeftOut), pdNodes.Without(c.LeftOut)
 	if c.request.Command == "status" { // it shows the nodes that answer, and names the others
 		return nil
 	}
-	if err := c.requireReached(); err != nil {
+	// Living stores come first: the advice for a silent node is to declare it lost, too.
+	if err := c.refuseLivingStores(); err != nil {
 		return err
 	}
-	return c.refuseLivingStores()
+	if err := c.refuseHeartbeats(ctx); err != nil {
+		return err
+	}
+	return c.requireReached()
 }
 
 // reconnect selects the nodes anew, over new links. A run does that only once.
@@ -103,7 +107,9 @@ func (c *Cluster) decide() {
 func (c *Cluster) collectFacts(ctx context.Context) {
 	c.lookForLastRepair(ctx, c.wanted.Without(c.LeftOut))
 	c.decide()
+	c.lookForReplacements(ctx)
 	c.lookForReturns(ctx)
+	c.forgetFinishedRepair()
 	c.lookAtUnits(ctx)
 	isOffline := func(n deploy.Node) bool { return n.Offline }
 	scalesIn := c.IsEntire() && slices.ContainsFunc(c.Remaining(deploy.TiKV), isOffline)
@@ -114,14 +120,14 @@ func (c *Cluster) collectFacts(ctx context.Context) {
 	c.facts.Operator.FailedHosts, c.facts.Operator.FailedIDs = c.failedHosts(), c.failedIDs()
 	c.lookAtFailedStores(ctx)
 	c.decide()
-	if c.isPlainCheck() {
+	if c.IsPlainCheck() {
 		c.lookFurtherForCheck(ctx)
 		c.decide()
 	}
 }
 
-// isPlainCheck tells whether the command is a check that can suggest a repair of the cluster.
-func (c *Cluster) isPlainCheck() bool {
+// IsPlainCheck tells whether the command is a check that can suggest a repair of the cluster.
+func (c *Cluster) IsPlainCheck() bool {
 	r := c.request
 	return c.IsCheck() && !r.Checksums && !r.HasFor && c.IsEntire()
 }

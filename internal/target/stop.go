@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
@@ -61,6 +60,9 @@ func (c *Cluster) describeService(ctx context.Context) string {
 		return ""
 	case running == 0:
 		return "None of these stores serves. "
+	case len(c.State().Running.Of(deploy.PD)) == 0 && len(c.LeftOut.Of(deploy.PD)) > 0:
+		return "No member of PD can be asked. If those that are left out run, the cluster " +
+			"MAY STILL SERVE. "
 	case !c.hasPDLeader(ctx):
 		return "The cluster does not serve: no leader of PD answers. "
 	case running < all:
@@ -74,19 +76,8 @@ func (c *Cluster) MayServe(ctx context.Context) bool {
 	return len(c.State().Running.Of(deploy.TiKV)) > 0 && c.hasPDLeader(ctx)
 }
 
-// hasPDLeader tells whether PD works. Under tiup, the members on silent hosts may run all the same,
-// so even a minority gets a moment to answer.
 func (c *Cluster) hasPDLeader(ctx context.Context) bool {
-	if c.askRunningPD(ctx).ClusterID != 0 {
-		return true
-	}
-	if c.systemd == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	_, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, c.FirstMember())
-	return err == nil
+	return c.askRunningPD(ctx).ClusterID != 0
 }
 
 // planStop returns the change that would stop the selected servers. It fails if people have yet to
@@ -98,6 +89,7 @@ func (c *Cluster) planStop(ctx context.Context) (deploy.Change, error) {
 	if c.IsHolding() && !c.request.isNewRepair() {
 		scope.Out = c.State().Scope.Out
 	}
+	scope.HasNoPDLeader = c.StopsServers() && scope.Whole && !c.hasPDLeader(ctx)
 	return c.Stop(ctx, scope)
 }
 

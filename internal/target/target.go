@@ -123,9 +123,12 @@ type selection struct {
 	// notedLost are the nodes that the lostNote calls lost. The note may be out of date.
 	notedLost deploy.Nodes
 	// returns are the lost nodes that answer again. Only lookForReturns finds them.
-	returns nodestate.Returns
+	returns        nodestate.Returns
+	hasAskedKeptPD bool
 	// livePD caches the answer of askRunningPD; nil before its first call.
 	livePD *pdstate.Summary
+	// liveMember has given that answer.
+	liveMember deploy.Node
 }
 
 // New returns a cluster without a selection.

@@ -54,7 +54,7 @@ func (c *Cluster) refuseUnaskedStop() error {
 // StepsForDisabledUnits returns the steps that a run ends with if units are disabled, and its
 // result does not lead to resume. mayStart looks for a reason against a start.
 func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() bool) []restart.Step {
-	isAboutService := c.request.Writes || c.request.Command == "status" || c.isPlainCheck()
+	isAboutService := c.request.Writes || c.request.Command == "status" || c.IsPlainCheck()
 	if c.systemd == nil || !isAboutService || c.request.DryRun || len(c.ArgNodes) == 0 {
 		return nil
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
@@ -25,6 +27,10 @@ type Live struct {
 	Regions    []raftstate.Region
 	Led        map[uint64]bool // by id: PD knows a leader
 	RegionsErr error
+	// Pending are the pods with data that get no node.
+	Pending []*problem.PendingPod
+	// StartSQL is set if PD serves, and no TiDB does.
+	StartSQL []restart.Step
 	// Holds: servers stay stopped until resume.
 	Holds bool
 	// Outside names the parts of the cluster that the deployment can neither reach nor stop.

@@ -37,6 +37,9 @@ func (c *decision) next() Step {
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
 		return Step{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
 	}
+	if next := c.nextForPending(); next.Text != nil {
+		return next
+	}
 	if next := c.nextForAdmission(); next.Text != nil {
 		return next
 	}

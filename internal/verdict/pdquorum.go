@@ -17,6 +17,9 @@ import (
 // hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone, or of
 // those that etcd lists. c.Nodes.PDs has only the remaining members.
 func (c *decision) hasLostPDQuorum() bool {
+	if live := c.Nodes.Live; live != nil && live.PD != nil && !live.PD.New {
+		return false // it has a leader, so its silent members may well run
+	}
 	gone := c.Nodes.Gone.Members
 	return gone > 0 && gone >= len(c.Nodes.PDs) || c.setup.members.NeedsRevival
 }

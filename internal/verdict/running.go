@@ -42,6 +42,15 @@ func (c *decision) nextWhileRunning() Step {
 		return next
 	}
 	kind, text := c.adviseUndamaged(down)
+	if kind == Serving && c.lacksSQL() {
+		return Step{Kind: Prepare, Text: joinAdvice(c.describeMissing(), c.adviseReplacement(),
+			advice.Words("the stores need no repair, but SQL is not available:")),
+			Steps: slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
+			covers: func(p problem.Problem) bool {
+				return isAboutMissing(p) ||
+					hasType[*problem.NoSQL](p)
+			}}
+	}
 	return Step{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}
 }
 

@@ -119,6 +119,8 @@ func (c *decision) sumUp() (Grade, string) {
 		func(p *check.PDResult) bool { return p.Starts })
 	say(len(cannotStart) > 0, "%s of PD cannot start",
 		Share(len(cannotStart), len(c.PD), "this member", "members"))
+	say(c.Nodes.Live != nil && len(c.Nodes.Live.Pending) > 0, "pods with data get no node")
+	say(c.lacksSQL(), "SQL is NOT available: no TiDB runs")
 	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
 		"each directory alone has no errors, but they do not fit together")
 	say(c.waitsForSilentPD() && !c.noQuorum, "PD runs, but does not answer")

@@ -5,6 +5,7 @@
 //	cluster.go    which stores a repair can use, and which are missing
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
+//	service.go    Pending pods, and a missing TiDB
 //	moved.go      the step for a cluster that has moved, or is a copy
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
@@ -148,6 +149,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 		v.Next.Text = c.Location.Warn(v.Next.Text)
 	}
 	c.addSetupProblems()
+	c.addServiceProblems()
 	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()
 	v.Grade, v.Summary = c.sumUp()
 	// A silent or empty node fails the check, even if all others are sound. A lost quorum does so

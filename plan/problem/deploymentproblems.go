@@ -28,6 +28,27 @@ func (*RunningServers) Name() string       { return "running-servers" }
 func (*RunningServers) Severity() Severity { return Error }
 func (*RunningServers) Where() string      { return "" }
 
+// PendingPod: the pod of a TiKV or PD has its data, and the scheduler gives it no node.
+type PendingPod struct {
+	Pod    string `json:"pod"`
+	Node   string `json:"node,omitempty"` // that has its volume; "": unknown
+	Reason string `json:"reason"`         // of the scheduler
+	// Cure is the caption of Command.
+	Cure    string `json:"cure"`
+	Command string `json:"command"`
+}
+
+func (*PendingPod) Name() string       { return "pending-pod" }
+func (*PendingPod) Severity() Severity { return Error }
+func (p *PendingPod) Where() string    { return p.Pod }
+
+// NoSQL: TiKV serves, but no TiDB of the deployment does.
+type NoSQL struct{}
+
+func (*NoSQL) Name() string       { return "sql-unavailable" }
+func (*NoSQL) Severity() Severity { return Error }
+func (*NoSQL) Where() string      { return "" }
+
 // PDMember has the facts of the problems about one member of PD.
 type PDMember struct {
 	// Node and DeployedURL are its id and its peer URL in the deployment; "": that lacks it.

@@ -31,6 +31,7 @@ func examples() []Problem {
 		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
 		&NewStore{Store: 1, Dir: "d"}, &LivingStore{Node: "h:1"},
 		&RunningServers{Nodes: []string{"h:1"}},
+		&PendingPod{Pod: "p", Reason: "full", Cure: "free the node", Command: "kubectl"}, &NoSQL{},
 		&PDRecovering{}, &RemovedStore{Store: 1, Dir: "d", Needed: 2},
 		&AddressTaken{Store: 1, Dir: "d", Address: "h:1", Holder: 2},
 		&StoreLabels{Store: 1, Dir: "d", Missing: []string{"zone"}},

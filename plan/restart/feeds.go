@@ -86,8 +86,12 @@ func (s *stepBuilder) spellStopOfLogBackup(name string) string {
 // curlKeys returns the command that applies an operation of etcd to all keys of a program.
 func (s *stepBuilder) curlKeys(operation string, program pdstate.FeedProgram) string {
 	start, end := program.KeyRange()
-	r := post("/v3/kv/"+operation,
-		map[string][]byte{"key": []byte(start), "range_end": []byte(end)})
+	return s.curlWithTools(post("/v3/kv/"+operation,
+		map[string][]byte{"key": []byte(start), "range_end": []byte(end)}))
+}
+
+// curlWithTools is curl with the operator's certificates, or in a pod.
+func (s *stepBuilder) curlWithTools(r pdstate.Request) string {
 	curl := cmp.Or(s.input.Tools.CurlInPod, "curl"+s.spellCertificates("--cacert"))
 	return curl + strings.TrimPrefix(s.curl(r), s.program("curl"))
 }

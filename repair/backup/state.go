@@ -58,6 +58,8 @@ type State struct {
 	OldPD bool `json:"-"`
 	// Resuming: resume has begun, and has not ended. Only the command status sets it.
 	Resuming bool `json:"resume_unfinished,omitempty"`
+	// NoSQL: TiKV has started, but no TiDB of the deployment runs. Only status sets it, too.
+	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.

@@ -92,11 +92,13 @@ var mayImport = map[string][]string{
 	"pdstate":       {"mvcc", "raftstate"},
 	"raftstate":     {"mvcc"},
 	// A deployment, and its two kinds.
-	"internal/deploy": {"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate",
+	"internal/deploy": {"plan/problem", "engine/progress",
+		"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate",
 		"raftstate"},
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
-		"engine/progress", "engine/pd/api"},
-	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
+		"engine/progress", "engine/pd/api", "plan/problem"},
+	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api",
+		"plan/problem"},
 	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
 		"internal/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.

@@ -243,8 +243,10 @@ type Store struct {
 	// Reported: the store, or a leader on it, has sent a heartbeat since PD started. The time of
 	// the last one cannot tell, because PD saves it, and its clock may have gone back.
 	Reported bool
-	Leaders  int
-	Regions  int // with a replica on the store, as far as PD knows
+	// LastHeartbeat is a time by the clock of PD.
+	LastHeartbeat string
+	Leaders       int
+	Regions       int // with a replica on the store, as far as PD knows
 }
 
 // Stores lists all stores but tombstones.
@@ -256,9 +258,10 @@ func (c *Client) Stores(ctx context.Context) ([]Store, error) {
 				State string `json:"state_name"`
 			} `json:"store"`
 			Status struct {
-				Leaders  int    `json:"leader_count"`
-				Regions  int    `json:"region_count"`
-				Capacity string `json:"capacity"` // PD does not save it
+				Leaders   int    `json:"leader_count"`
+				Regions   int    `json:"region_count"`
+				Heartbeat string `json:"last_heartbeat_ts"`
+				Capacity  string `json:"capacity"` // PD does not save it
 			} `json:"status"`
 		} `json:"stores"`
 	}
@@ -269,7 +272,7 @@ func (c *Client) Stores(ctx context.Context) ([]Store, error) {
 	for _, s := range all.Stores {
 		hasCapacity := s.Status.Capacity != "" && s.Status.Capacity != "0B"
 		out = append(out, Store{ID: s.Store.ID, State: s.Store.State, Leaders: s.Status.Leaders,
-			Regions:  s.Status.Regions,
+			Regions: s.Status.Regions, LastHeartbeat: s.Status.Heartbeat,
 			Reported: s.Status.Leaders > 0 || hasCapacity})
 	}
 	return out, nil
