@@ -12,13 +12,13 @@ import (
 // Three pods wait for a node during check. They run again before its command is pasted.
 func podsComeBack(s *site) {
 	for _, pod := range lostPods {
-		s.kubectl("cordon", kubesim.NodeOf(s.Namespace, pod))
+		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), "broken:NoSchedule")
 		s.kubectl("delete", "pod", pod)
 	}
 	s.labelLostPods()
 	checked := s.Want(8, "check"+s.kube, "a network volume outlives its node")
 	for _, pod := range lostPods {
-		s.kubectl("uncordon", kubesim.NodeOf(s.Namespace, pod))
+		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), "broken-")
 	}
 	s.awaitRunning(lostPods...)
 	refused := s.Want(1, checked.Command("recover")+" --yes", "living-store",
@@ -45,7 +45,7 @@ func disksAreDead(s *site) {
 		s.kubectl("delete", "pod", pod)
 	}
 	s.labelLostPods()
-	s.grantRole(wholeRole)
+	s.grantRole(kubesim.EntireRole)
 	s.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p",
 		`{"spec":{"pvReclaimPolicy":"Delete"}}`)
 	s.before = s.Describe(s.T)

@@ -51,6 +51,7 @@ func TestKubernetes(t *testing.T) {
 	})
 	kubesim.InstallCRDs(t)
 	one, two := kubesim.TiDB{Operator: 1}, kubesim.TiDB{Operator: 2}
+	spread := kubesim.TiDB{Operator: 1, Spread: true}
 	withCDC := []kubesim.Component{{Name: "ticdc", Replicas: 1}}
 	for _, c := range []struct {
 		name string
@@ -71,6 +72,11 @@ func TestKubernetes(t *testing.T) {
 		{"dead disks", one, disksAreDead},
 		{"upgrade", one, upgradeIsHalted},
 		{"quota", one, quotaIsFull},
+		{"no spare node", spread, noNodeIsSpare},
+		{"rival", spread, rivalWaitsDuringMend},
+		{"cordon", one, nodeIsCordoned},
+		{"lost TiDB", spread, onlyTiDBIsLost},
+		{"silent kubelet", one, kubeletIsSilent},
 		{"killed", one, killedAtEachCall},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -104,7 +110,7 @@ func refusalsChangeNothing(s *site) {
 
 	asUser := s.kube + "@" + kubesim.User
 	s.Want(8, "check"+asUser, "cannot list resource", "the Role")
-	s.grantRole(roleToLook)
+	s.grantRole(kubesim.RoleToLook)
 	s.Want(8, "recover --yes"+asUser, "you may not: patch pods")
 	s.loseNodes()
 	s.Want(8, "recover --yes"+s.kube, "is not ready", "--failed-stores basic-tikv-2,")
@@ -165,7 +171,7 @@ func storesAreLost(s *site) {
 	s.kubectl("delete", "--wait=false", "pod/"+lostPods[0], "pvc/tikv-"+lostPods[2],
 		"pvc/tikv-raft-"+lostPods[2], "pod/"+lostPods[2])
 	kubesim.Await(s.T, "a new pod", func() bool { return len(s.takeStarts()) > 0 })
-	s.grantRole(wholeRole)
+	s.grantRole(kubesim.EntireRole)
 	claims := s.claimIDs()
 
 	checked := s.Want(8, "check"+s.kube+"@"+kubesim.User, "basic-tikv-2, basic-tikv-3 (no answer)",
@@ -193,7 +199,7 @@ func storesAreLost(s *site) {
 
 func underOperator2(s *site) {
 	s.loseNodes()
-	s.grantRole(wholeRole)
+	s.grantRole(kubesim.EntireRole)
 	resume := s.Want(0, recoverLost+s.kube+"@"+kubesim.User).Command("resume")
 	// Not even an operator that runs can start a server.
 	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p", `{"spec":{"paused":false}}`)

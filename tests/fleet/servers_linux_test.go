@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -45,6 +46,11 @@ func playTiKV(dir string) error {
 	if err != nil || exists("panic_mark_file") || exists(crashMark) && !exists("tikv-repair") {
 		return fmt.Errorf("TiKV does not start: %v", err)
 	}
+	port, err := net.Listen("tcp", ":20160")
+	if err != nil {
+		return err
+	}
+	defer port.Close()
 	for ; ; time.Sleep(time.Second) {
 		if conn, err := net.Dial("tcp", "basic-pd-0.basic-pd-peer"+heartbeatPort); err == nil {
 			conn.Close()
@@ -56,6 +62,8 @@ const heartbeatPort = ":2380"
 
 // recording has what a real PD has answered after the repair of multi5-lost3.
 const recording = "/pd.jsonl"
+
+var lastHeartbeat = regexp.MustCompile(`("last_heartbeat_ts": ?")[^"]*`)
 
 // playPD holds the lock of a member, and gives the recorded answers. Its stores and regions depend
 // on whether the lost stores were deleted, and on whether a TiKV runs.
@@ -97,7 +105,8 @@ func playPD(dir string) error {
 		case isStores || strings.HasSuffix(r.URL.Path, "/regions/key"):
 			all = all[:1]
 		}
-		_, _ = io.WriteString(w, all[len(all)-1])
+		_, _ = io.WriteString(w,
+			lastHeartbeat.ReplaceAllString(all[len(all)-1], "${1}"+time.Now().Format(time.RFC3339)))
 	})
 	const certificates = "/var/lib/pd-tls/"
 	if _, err := os.Stat(certificates); err != nil {

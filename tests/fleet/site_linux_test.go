@@ -165,20 +165,7 @@ func (s *site) claimIDs() string {
 	return s.kubectl("get", "pvc", "-o=jsonpath={..metadata.uid}{..metadata.deletionTimestamp}")
 }
 
-// grantRole gives the user of kubesim.User the Role of the runbook, up to a comment in it.
-func (s *site) grantRole(until string) {
-	page, err := os.ReadFile("../../docs/runbooks/kubernetes.md")
-	s.must(err)
-	_, role, _ := strings.Cut(string(page), "```yaml\n")
-	role, _, _ = strings.Cut(role, until)
-	kubesim.Kubectl(s.T, role+`
----
-{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: repair},
-  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: tikv-repair},
-  subjects: [{kind: User, name: repair}]}`, "-n", s.Namespace, "apply", "--validate=false", "-f", "-")
-}
-
-const wholeRole, roleToLook = "```", "# To repair."
+func (s *site) grantRole(until string) { kubesim.GrantRole(s.T, "../..", s.Namespace, until) }
 
 // script runs a step of repair.sh.
 func (s *site) script(status int, variables []string, step string, texts ...string) {

@@ -75,6 +75,10 @@ type Cluster struct {
 	provided map[string]string
 	// dead are the nodes whose kubelet is silent.
 	dead map[string]bool
+	// full are the nodes whose kubelet rejects each pod that requests CPU.
+	full map[string]bool
+	// newVolumesOn has the node for the new claims of a namespace, if a test has chosen one.
+	newVolumesOn map[string]string
 }
 
 // gateway is the address of this machine in the network of the pods.
@@ -90,7 +94,8 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 	}
 	c := &Cluster{t: t, dir: "/run/kubesim", image: image, containers: map[string]*container{},
 		addresses: map[string]string{}, services: map[string]bool{}, volumes: map[string]string{},
-		provided: map[string]string{}, dead: map[string]bool{}}
+		provided: map[string]string{}, dead: map[string]bool{}, full: map[string]bool{},
+		newVolumesOn: map[string]string{}}
 	must(t, os.Setenv("PATH", bin+":"+os.Getenv("PATH")))
 	must(t, os.Setenv("KUBECONFIG", c.path("kubeconfig")))
 	must(t, os.Setenv("KUBECACHEDIR", c.path("cache")))

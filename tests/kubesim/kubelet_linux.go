@@ -44,6 +44,7 @@ func (p *pod) main() containerSpec { return p.Spec.Containers[len(p.Spec.Contain
 type containerSpec struct {
 	Name            string
 	Command         []string
+	Resources       struct{ Requests struct{ CPU string } }
 	SecurityContext struct{ ReadOnlyRootFilesystem bool }
 	VolumeMounts    []struct{ Name, MountPath string }
 	Env             []struct {
@@ -108,6 +109,13 @@ const longestGrace, backOff = 3 * time.Second, 5 * time.Second
 
 // supervise runs a container again and again, until its pod is deleted.
 func (c *Cluster) supervise(k *container) {
+	c.mu.Lock()
+	isFull := c.full[k.Spec.NodeName]
+	c.mu.Unlock()
+	if isFull && cmp.Or(k.main().Resources.Requests.CPU, "0") != "0" {
+		c.report(k, "Failed", 0, `{"waiting":{"reason":"OutOfcpu"}}`)
+		return
+	}
 	c.report(k, "Pending", 0, `{"waiting":{"reason":"ContainerCreating"}}`)
 	c.awaitMounts(k)
 	for restarts := 0; len(k.deleted) == 0; restarts++ {
@@ -278,21 +286,40 @@ func (c *Cluster) TakeStarts(namespace string) (pods []string) {
 	return pods
 }
 
-// KillNodes powers the nodes of some pods off, and does what the node controller would do.
-func (c *Cluster) KillNodes(t testing.TB, namespace string, pods ...string) {
+// FillNode leaves no CPU on the node of a pod.
+func (c *Cluster) FillNode(namespace, pod string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var killed []*container
+	c.full[NodeOf(namespace, pod)] = true
+}
+
+// KillNodes powers the nodes of some pods off.
+func (c *Cluster) KillNodes(t testing.TB, namespace string, pods ...string) {
+	c.cutOff(t, namespace, pods, func(k *container) {
+		if k.process != nil {
+			_ = k.process.Kill()
+		}
+		k.delete(0)
+	})
+}
+
+// SilenceKubelets lets some pods run on, although their nodes are not ready.
+func (c *Cluster) SilenceKubelets(t testing.TB, namespace string, pods ...string) {
+	c.cutOff(t, namespace, pods, func(*container) {})
+}
+
+// cutOff calls strike for the containers of some pods, and does what the node controller would do.
+func (c *Cluster) cutOff(t testing.TB, namespace string, pods []string, strike func(*container)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var struck []*container
 	for _, k := range c.containers {
 		if k.Namespace == namespace && slices.Contains(pods, k.Name) {
-			c.dead[k.Spec.NodeName], killed = true, append(killed, k)
-			if k.process != nil {
-				_ = k.process.Kill()
-			}
-			k.delete(0)
+			c.dead[k.Spec.NodeName], struck = true, append(struck, k)
+			strike(k)
 		}
 	}
-	for _, k := range killed {
+	for _, k := range struck {
 		must(t, c.request("PATCH", k.url()+"/status", `{"status":{"conditions":[
 			{"type":"Ready","status":"False"},{"type":"ContainersReady","status":"True"}]}}`, nil))
 		c.markNode(t, k.Spec.NodeName, "Unknown",

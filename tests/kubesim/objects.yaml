@@ -65,7 +65,7 @@ spec:
   {{- end}}
 {{end}}
 
-{{define "labels"}}{pingcap.com/cluster: basic, pingcap.com/component: {{.Name}}}{{end}}
+{{define "labels"}}{app.kubernetes.io/instance: basic, pingcap.com/cluster: basic, pingcap.com/component: {{.Name}}}{{end}}
 
 {{define "instance"}}
       version: v8.5.7
@@ -153,7 +153,15 @@ data:
 
 {{define "pod"}}
       securityContext: {{template "user"}}
-      {{if not .HasData}}nodeSelector: {kubernetes.io/hostname: spare}{{end}}
+      {{- if and .Spread .HasData}}
+      affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [
+        {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{template "labels" .}}}}]}}
+      {{- else if .Spread}}
+      affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [
+        {key: kubernetes.io/hostname, operator: In, values: [{{.Namespace}}-client-0, {{.Namespace}}-client-1]}]}]}}}
+      {{- else if not .HasData}}
+      nodeSelector: {kubernetes.io/hostname: spare}
+      {{- end}}
       containers:
         - {name: log, image: registry.invalid/sidecar, securityContext: {{template "locked" .}}}
         - name: {{.Name}}

@@ -28,6 +28,8 @@ type TiDB struct {
 	// Components have at least PD and TiKV.
 	Components                []Component
 	Paused, TLS, ReadOnlyRoot bool
+	// Spread: each node takes only one TiKV and one PD, and the clients have two nodes of their own.
+	Spread bool
 }
 
 // Component is a group of servers.
@@ -115,14 +117,12 @@ func AwaitCRDs(t testing.TB) {
 
 // Deploy makes a cluster. secrets has the files of each Secret. The pods of TiKV mount "key".
 func (c *Cluster) Deploy(t testing.TB, d TiDB, secrets map[string]map[string]string) {
-	text := d.render(t, "namespace")
-	for name, files := range secrets {
-		data, err := json.Marshal(files)
-		must(t, err)
-		text += fmt.Sprintf("\n---\n{apiVersion: v1, kind: Secret, metadata: {name: %s}, stringData: %s}\n",
-			name, data)
-	}
+	text := d.render(t, "namespace") + RenderSecrets(t, secrets)
 	text += d.render(t, fmt.Sprint("cluster", d.Operator))
+	if d.Spread {
+		c.addNode(NodeOf(d.Namespace, "client-0"))
+		c.addNode(NodeOf(d.Namespace, "client-1"))
+	}
 	if d.Paused { // as after a restore
 		text += d.render(t, "claims")
 	}
@@ -136,13 +136,15 @@ func (c *Cluster) Deploy(t testing.TB, d TiDB, secrets map[string]map[string]str
 // TLSSecrets returns the certificate of a cluster, under all names that the operators use.
 func (d TiDB) TLSSecrets(t testing.TB) map[string]map[string]string {
 	hosts := []string{"basic-pd"}
-	for _, name := range []string{"basic-pd", "*.basic-pd-peer", "*.basic-tikv-peer"} {
+	for _, name := range []string{"basic-pd", "*.basic-pd-peer", "*.basic-tikv-peer",
+		"*.basic-tidb-peer"} {
 		hosts = append(hosts, name+"."+d.Namespace, name+"."+d.Namespace+".svc")
 	}
 	certificate, key := NewCertificate(t, hosts...)
 	files := map[string]string{"ca.crt": certificate, "tls.crt": certificate, "tls.key": key}
 	return map[string]map[string]string{"basic-cluster-client-secret": files,
-		"basic-pd-cluster-secret": files, "basic-tikv-cluster-secret": files}
+		"basic-pd-cluster-secret": files, "basic-tikv-cluster-secret": files,
+		"basic-tidb-cluster-secret": files}
 }
 
 // operate is one round of the stand-in for an operator. It makes what is missing, all at once.
@@ -195,4 +197,15 @@ func (c *Cluster) Remove(t testing.TB, namespace string) {
 		"/api/v1" + in + "/persistentvolumeclaims"} {
 		must(t, c.request("DELETE", all, "{gracePeriodSeconds: 0}", nil))
 	}
+}
+
+// RenderSecrets returns Secrets as further documents of YAML.
+func RenderSecrets(t testing.TB, secrets map[string]map[string]string) (text string) {
+	for name, files := range secrets {
+		data, err := json.Marshal(files)
+		must(t, err)
+		text += fmt.Sprintf("\n---\n{apiVersion: v1, kind: Secret, metadata: {name: %s}, stringData: %s}\n",
+			name, data)
+	}
+	return text
 }

@@ -181,3 +181,19 @@ func (d TiDB) Describe(t testing.TB) string {
 	}
 	return text.String()
 }
+
+// The texts at which the Role of the runbook can end.
+const EntireRole, RoleToLook = "```", "# To repair."
+
+// GrantRole gives the user "repair" the Role of the runbook, up to a text in it.
+func GrantRole(t testing.TB, checkout, namespace, until string) {
+	page, err := os.ReadFile(checkout + "/docs/runbooks/kubernetes.md")
+	must(t, err)
+	_, role, _ := strings.Cut(string(page), "```yaml\n")
+	role, _, _ = strings.Cut(role, until)
+	Kubectl(t, role+`
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: repair},
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: tikv-repair},
+  subjects: [{kind: User, name: repair}]}`, "-n", namespace, "apply", "--validate=false", "-f", "-")
+}

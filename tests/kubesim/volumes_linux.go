@@ -1,6 +1,7 @@
 package kubesim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -37,6 +38,13 @@ func (c *Cluster) Volume(namespace, claim string) string {
 	return c.volumes[key]
 }
 
+// PutNewVolumesBeside gives all later claims a volume on the node of a pod.
+func (c *Cluster) PutNewVolumesBeside(namespace, pod string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.newVolumesOn[namespace] = NodeOf(namespace, pod)
+}
+
 var podOfClaim = regexp.MustCompile(`\w+-(tikv|pd)-\w+$`)
 
 // provision gives each new claim a local volume.
@@ -56,6 +64,7 @@ func (c *Cluster) provision() {
 			delete(c.volumes, m.key())
 			node = spareNode
 		}
+		node = cmp.Or(c.newVolumesOn[m.Namespace], node)
 		c.provided[m.key()] = m.UID
 		c.addNode(node)
 		must(c.t, c.request("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{

@@ -224,6 +224,12 @@ func (b *clients) close() {
 	})
 }
 
+func (b *clients) countFailures() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.failures)
+}
+
 func (b *clients) ledger() bank.Ledger {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -46,16 +46,7 @@ path = "/keys/master"
 // onKubernetes plays a scenario under an operator. Without OPERATOR_1 or OPERATOR_2, a stand-in
 // takes its place, and the cluster has no TLS.
 func onKubernetes(t *testing.T, d kubesim.TiDB, members int, scenario func(*pods)) {
-	if testing.Short() {
-		t.Skip("needs real servers: make real")
-	}
-	bin, err := filepath.Abs(cmp.Or(os.Getenv("KUBE_BIN"), checkout+"/.cache/fleet/kubernetes/bin"))
-	check(t, err)
-	server, _ := exec.LookPath(filepath.Join(bin, "kube-apiserver"))
-	need(t, "kube-apiserver", server)
-	if !kubesim.IsRoot() {
-		need(t, "root", "")
-	}
+	bin := needKubernetes(t)
 	if !kubesim.Isolate(t) {
 		return
 	}
@@ -287,4 +278,19 @@ func (p *pods) operatorIsBack() {
 		time.Sleep(time.Second)
 		return p.kubectl("get", "service", "basic-pd", "--ignore-not-found") != ""
 	})
+}
+
+// needKubernetes returns the folder with its programs, or skips the scenario.
+func needKubernetes(t *testing.T) string {
+	if testing.Short() {
+		t.Skip("needs real servers: make real")
+	}
+	bin, err := filepath.Abs(cmp.Or(os.Getenv("KUBE_BIN"), checkout+"/.cache/fleet/kubernetes/bin"))
+	check(t, err)
+	server, _ := exec.LookPath(filepath.Join(bin, "kube-apiserver"))
+	need(t, "kube-apiserver", server)
+	if !kubesim.IsRoot() {
+		need(t, "root", "")
+	}
+	return bin
 }

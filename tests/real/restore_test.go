@@ -2,16 +2,13 @@ package real
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -31,15 +28,7 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 	site.growPD()
 	original.createBooks(200)
 	original.startFeeds()
-	var failures atomic.Int64
-	original.load(func(ctx context.Context, r *rand.Rand) error {
-		time.Sleep(2 * time.Second) // two clusters share the machine
-		err := original.transfer(ctx, r)
-		if err != nil && ctx.Err() == nil {
-			failures.Add(1)
-		}
-		return err
-	})
+	original.loadLightly()
 	original.await("the log backup has files", original.hasLogFiles)
 	snapshots := site.takeSnapshots(8 * time.Second)
 
@@ -66,8 +55,9 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 			s.pasteClosingSteps()
 
 			commits = len(original.bank.ledger()) - commits
-			t.Logf("the original has made %d commits, and %d have failed", commits, failures.Load())
-			if commits == 0 || failures.Load() > 0 || original.readKey(changefeedKey) !=
+			failures := original.bank.countFailures()
+			t.Logf("the original has made %d commits, and %d have failed", commits, failures)
+			if commits == 0 || failures > 0 || original.readKey(changefeedKey) !=
 				changefeed {
 				t.Error("the original is harmed")
 			}

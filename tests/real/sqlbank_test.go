@@ -246,3 +246,11 @@ func TestBankOnMariaDB(t *testing.T) {
 		t.Errorf("%q reuse ids, want behind and colliding", got)
 	}
 }
+
+// loadLightly leaves most of the machine to another cluster, or to Kubernetes.
+func (c *sqlBank) loadLightly() {
+	c.load(func(ctx context.Context, r *rand.Rand) error {
+		time.Sleep(time.Second)
+		return c.transfer(ctx, r)
+	})
+}
