@@ -28,7 +28,8 @@ type TiDB struct {
 	// Components have at least PD and TiKV.
 	Components                []Component
 	Paused, TLS, ReadOnlyRoot bool
-	// Spread: each node takes only one TiKV and one PD, and the clients have two nodes of their own.
+	// Spread: each node takes only one TiKV and one PD, and the clients have two nodes of their
+	// own.
 	Spread bool
 }
 
@@ -139,6 +140,10 @@ func (d TiDB) TLSSecrets(t testing.TB) map[string]map[string]string {
 	for _, name := range []string{"basic-pd", "*.basic-pd-peer", "*.basic-tikv-peer",
 		"*.basic-tidb-peer"} {
 		hosts = append(hosts, name+"."+d.Namespace, name+"."+d.Namespace+".svc")
+	}
+	// etcd compares a peer's address with these names. For a wildcard, it would need reverse DNS.
+	for i := range 3 {
+		hosts = append(hosts, fmt.Sprintf("basic-pd-%d.basic-pd-peer.%s.svc", i, d.Namespace))
 	}
 	certificate, key := NewCertificate(t, hosts...)
 	files := map[string]string{"ca.crt": certificate, "tls.crt": certificate, "tls.key": key}
