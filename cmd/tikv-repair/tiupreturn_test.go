@@ -110,3 +110,17 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 	p.empty(lost...)
 	p.want(0, "status")
 }
+
+func TestTiupIsInServiceOnlyWithSQL(t *testing.T) {
+	p := newProd(t, playPD(t).URL)
+	p.editMeta(func(meta string) string { return strings.Replace(meta, "{host: h1}, ", "", 1) })
+	p.down = []string{"h2", "h3"}
+	p.want(0, recoverProd)
+	p.want(3, "resume", "Add a TiDB")
+	for _, dir := range []string{"/store0", "/store1"} {
+		if err := many.Start(base.NewMem(p.far), dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.want(0, "status", "SQL is NOT available", "Add a TiDB")
+}

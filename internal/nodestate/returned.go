@@ -93,8 +93,7 @@ func IsInService(pd pdstate.Summary, store uint64) bool {
 // isReplaced tells whether a store has registered at the address of a node since the last repair.
 func (f Facts) isReplaced(n deploy.Node) bool {
 	isNew := func(id uint64) bool {
-		return id > f.Last.Highest &&
-			!slices.Contains(f.Last.FailedStores, id)
+		return id > f.Last.Highest && !slices.Contains(f.Last.FailedStores, id)
 	}
 	return isNew(n.StoreID) || slices.ContainsFunc(f.KeptPD.Stores,
 		func(s pdstate.Store) bool { return isNew(s.ID) && n.HasAddress(s.Address) })

@@ -21,8 +21,8 @@ func (c *Cluster) FindSQLOutage(ctx context.Context) []restart.Step {
 		return nil
 	case len(tidb) == 0:
 		return []restart.Step{{What: "Add a TiDB with a scale-out, on any host",
-			Why: "all its nodes are left out: " + strings.Join(c.Nodes.Of(deploy.TiDB).IDs(),
-				", ")}}
+			Why: "all its nodes are left out: " +
+				strings.Join(c.Nodes.Of(deploy.TiDB).IDs(), ", ")}}
 	case len(tidb.Among(c.State().Held)) > 0:
 		return []restart.Step{{What: "Start TiDB", Run: c.Command("resume")}}
 	}

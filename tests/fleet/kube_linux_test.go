@@ -77,6 +77,7 @@ func TestKubernetes(t *testing.T) {
 		{"cordon", one, nodeIsCordoned},
 		{"lost TiDB", spread, onlyTiDBIsLost},
 		{"silent kubelet", one, kubeletIsSilent},
+		{"listener", one, lostStoreListens},
 		{"killed", one, killedAtEachCall},
 	} {
 		t.Run(c.name, func(t *testing.T) {

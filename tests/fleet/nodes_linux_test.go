@@ -79,9 +79,14 @@ func kubeletIsSilent(s *site) {
 	}
 	s.Want(1, "recover --yes --failed-stores "+pod+s.kube, "living-store")
 	s.isUntouched()
+}
 
-	claims := s.claimIDs()
-	s.Want(0, "recover --yes --force=living-store --to-ts consistent --failed-stores "+pod+s.kube)
+// PD has not heard from a store on a silent node, but that store still runs.
+func lostStoreListens(s *site) {
+	pod, claims := lostPods[0], s.claimIDs()
+	s.sim.SilenceKubelets(s.T, s.Namespace, pod)
+	s.sim.KillNodes(s.T, s.Namespace, lostPods[1:]...)
+	s.Want(0, recoverLost+s.kube)
 	s.Answers = "yes\n"
 	s.Want(1, "resume --yes"+s.kube, "still accept connections: "+pod)
 	if s.claimIDs() != claims {

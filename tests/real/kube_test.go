@@ -70,6 +70,27 @@ func TestKubePDIsWiped(t *testing.T) {
 	})
 }
 
+// All members of PD are lost with two stores. Ctrl-C hits resume after it has made a new PD.
+func TestKubeNewPDIsInterrupted(t *testing.T) {
+	onKubernetes(t, operator1, 3, func(p *pods) {
+		p.bank.close()
+		p.sim.KillNodes(p.T, p.Namespace, slices.Concat(p.members, p.kvs[1:])...)
+		repair := p.person.Want(8, "check --kube "+p.name()).Command("recover")
+		resume := p.person.Want(0, repair+" --yes").Command("resume") + " --yes"
+		p.person.Answers, p.person.Calls = "yes\n", nil
+		p.person.Signal, p.person.At, p.person.Counted = syscall.SIGINT, 1, "patch .*"+p.kvs[0]
+		stopped := p.person.Type(strings.Fields(resume)...)
+		_, restore, _ := strings.Cut(stopped.Text, "\nerror")
+		if !strings.Contains(restore, "-- curl") ||
+			regexp.MustCompile(`(?m)^\W*curl `).MatchString(restore) {
+			p.Error("the lines that restore PD's settings do not run in its pod")
+		}
+		p.person.At = 0
+		p.person.Want(0, resume)
+		p.person.Want(0, "status --kube "+p.name(), "in service")
+	})
+}
+
 // All pods restart under BR's marker, and PD has two of the three stores as tombstones.
 func TestKubePDRefusesStores(t *testing.T) {
 	onKubernetes(t, operator1, 1, func(p *pods) {
