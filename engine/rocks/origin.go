@@ -35,7 +35,7 @@ func ReadOrigin(fs base.FS, path string) (Origin, error) {
 	}
 	p := r.Props()
 	return Origin{DB: p.All["rocksdb.creating.db.identity"],
-		Session: p.All["rocksdb.creating.session.identity"], Number: p.OrigFileNumber,
+		Session: p.All[propSession], Number: p.OrigFileNumber,
 		Created: p.FileCreationTime, CF: p.CFID, Ingested: p.ExternalVersion != 0}, r.Close()
 }
 
@@ -79,6 +79,19 @@ func (o Origin) matchesUniqueID(id []byte) bool {
 	}
 	n, ok := new(big.Int).SetString(strings.ToLower(o.Session[len(o.Session)-digits:]), 36)
 	return ok && n.Uint64()&mask == binary.LittleEndian.Uint64(id)&mask
+}
+
+const propSession = "rocksdb.creating.session.identity"
+
+// foreignTo returns sst.ReaderOptions.IsForeign for an entry of a MANIFEST. RocksDB refuses such a
+// file with "Mismatch in unique ID on table file".
+func foreignTo(f *manifest.FileMeta) func(*sst.Properties) bool {
+	return func(p *sst.Properties) bool {
+		const sessionLength = 20 // without a proper session, RocksDB derives the id in another way
+		o := Origin{Session: p.All[propSession]}
+		return len(f.UniqueID) > 0 && len(o.Session) == sessionLength &&
+			!o.matchesUniqueID(f.UniqueID)
+	}
 }
 
 // Whole tells whether an SST reads without damage, and has the size, the keys and the sequence

@@ -194,7 +194,7 @@ func checkTable(fs base.FS, path, cf string, f LevelFile,
 	opened func(*sst.Reader)) []Violation {
 	c := &selfCheck{o: SelfCheckOptions{Batch: batch}}
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, Size: int64(f.Size),
-		LargestSeq: f.LargestSeq})
+		LargestSeq: f.LargestSeq, IsForeign: foreignTo(f.FileMeta)})
 	if err != nil {
 		return []Violation{{Rule: RuleFiles, CF: cf, Path: path, Err: err}}
 	}

@@ -74,7 +74,7 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	// file.
 	fromOverlay := f.Number >= firstIngested
 	o := sst.ReaderOptions{CF: cf, Size: int64(f.Size), LargestSeq: f.LargestSeq,
-		IgnoreStoredSeq: fromOverlay}
+		IgnoreStoredSeq: fromOverlay, IsForeign: foreignTo(f)}
 	if c.skip != nil {
 		o.Skip = c.skip(cf, f)
 	}

@@ -28,6 +28,9 @@ const (
 // errUntried says that a configuration names a master key that Check cannot try.
 var errUntried = errors.New("the master key was not tried")
 
+// errKeyFileForm says that TiKV refuses the file of master-key, whatever key it holds.
+var errKeyFileForm = errors.New("the master key file has a wrong form")
+
 // checkMasterKey reports a configuration whose master keys do not open the store.
 func (c *checker) checkMasterKey(config release.Settings) {
 	if config.Values == nil {
@@ -41,6 +44,13 @@ func (c *checker) checkMasterKey(config release.Settings) {
 	switch {
 	case errors.Is(err, errUntried):
 		c.noteUnchecked("whether the master key of the configuration is the right one")
+	case errors.Is(err, errKeyFileForm):
+		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path, Setting: masterKey,
+			Value: config.Values[masterKey+".path"],
+			Reason: `it does not start ("mismatch master key file size"): ` +
+				"the key file has a wrong form",
+			Change: problem.Step(advice.Words("rewrite the key file with exactly 64 hex digits " +
+				"and one line feed, 65 bytes"))})
 	case isSealed && errors.Is(err, base.ErrUnsupported):
 		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path, Setting: masterKey,
 			Value:  cmp.Or(config.Values[masterKey+".path"], config.Values[masterKey+".type"]),
@@ -70,9 +80,24 @@ func (c *checker) readMasterKeys(config release.Settings, seal crypt.Seal) ([][]
 		if err != nil && (workDir == "" || !errors.Is(err, os.ErrNotExist)) {
 			return nil, errUntried
 		}
-		if key, err := hex.DecodeString(strings.TrimSpace(string(content))); err == nil {
+		if err != nil {
+			continue
+		}
+		if key, ok := c.parseKeyFile(file, content); ok {
 			keys = append(keys, key)
+		} else if name == masterKey { // TiKV opens the previous key only if it needs it
+			return nil, errKeyFileForm
 		}
 	}
 	return keys, nil
+}
+
+// parseKeyFile is as strict as TiKV (components/encryption/src/master_key/file.rs). It looks at the
+// size of the file, because base.ReadText has taken a byte order mark out of content.
+func (c *checker) parseKeyFile(file string, content []byte) (key []byte, ok bool) {
+	const size = 64 + 1
+	digits, endsLine := strings.CutSuffix(string(content), "\n")
+	key, err := hex.DecodeString(digits)
+	info, statErr := c.store.FS.Stat(file)
+	return key, err == nil && endsLine && statErr == nil && info.Size() == size
 }

@@ -15,9 +15,12 @@ func TestMasterKeyOfTheConfiguration(t *testing.T) {
 	mem := fixtures.Mem(t, "single-default")
 	fixtures.Encrypt(t, mem, "/data")
 	fs := fixtures.Disk(mem)
-	for name, key := range map[string][]byte{"/right": fixtures.MasterKey,
-		"/wrong": make([]byte, 32)} {
-		if err := base.WriteFileSync(fs, name, fmt.Appendf(nil, "%x\n", key), ""); err != nil {
+	key := fmt.Sprintf("%x", fixtures.MasterKey)
+	for name, content := range map[string]string{"/right": key + "\n",
+		"/wrong": fmt.Sprintf("%064d\n", 0), "/bare": key, "/crlf": key + "\r\n",
+		"/space": key + " ",
+		"/lines": key + "\n\n", "/bom": "\uFEFF" + key + "\n"} {
+		if err := base.WriteFileSync(fs, name, []byte(content), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -28,7 +31,13 @@ func TestMasterKeyOfTheConfiguration(t *testing.T) {
 		"[log]":                   false,
 		file(masterKey, "/wrong"): false,
 		file(masterKey, "/gone"):  false,
-		file(masterKey, "right"):  true,
+		file(masterKey, "/bare"):  false,
+		file(masterKey, "/crlf"):  false,
+		file(masterKey, "/space"): false,
+		file(masterKey, "/lines"): false,
+		file(masterKey, "/bom"):   false,
+		file(masterKey, "/bare") + file(previousKey, "/right"):  false,
+		file(masterKey, "right"):                                true,
 		file(masterKey, "/wrong") + file(previousKey, "/right"): true,
 	} {
 		o := CheckOptions{Quick: true,

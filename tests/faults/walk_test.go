@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -126,10 +127,41 @@ func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
 	return nil
 }
 
+// foreignSST makes the MANIFEST expect another unique id, as if an SST came from another store.
+// Only the SSTs of a real RocksDB have such ids.
+var foreignSST = fault{"sst/foreign", false, func(v victim) bool {
+	var ids [][]byte
+	var manifests []string
+	v.look(func(s *scan.Store) {
+		manifests = named("db/MANIFEST-*")(v, s)
+		for _, cf := range s.DB.Names() {
+			for _, f := range s.DB.CF(cf).Files() {
+				if len(f.UniqueID) > 0 {
+					ids = append(ids, bytes.Clone(f.UniqueID))
+				}
+			}
+		}
+	})
+	if ids == nil {
+		return false
+	}
+	id := pick(v, ids)
+	for _, file := range manifests {
+		records := v.records(file)
+		for _, r := range records {
+			if at := bytes.Index(r, id); at >= 0 {
+				r[at] ^= 1
+			}
+		}
+		v.writeRecords(file, records)
+	}
+	return true
+}}
+
 // A case is named fixture/flush state/victim/kind/fault. The name decides where the fault is, so
 // that a sample has the cases of the whole walk.
 func TestWalk(t *testing.T) {
-	faults := sortedByName(slices.Concat(fileFaults(), recordFaults()))
+	faults := sortedByName(slices.Concat(fileFaults(), recordFaults(), []fault{foreignSST}))
 	n := 0
 	for _, of := range clusters {
 		only := regexp.MustCompile(of.only)

@@ -26,6 +26,9 @@ type ReaderOptions struct {
 	// Smallest and Largest are the user keys of the boundaries in the MANIFEST; nil: unknown. With
 	// Skip, a block is damaged if it has a record outside of them, or above LargestSeq.
 	Smallest, Largest []byte
+	// IsForeign tells by the properties that the file is not the table of the MANIFEST; it may be
+	// nil. Such a file is corrupt, and none of its records is salvaged.
+	IsForeign func(*Properties) bool
 	// IgnoreStoredSeq ignores the sequence number that is stored in a file made for ingestion. An
 	// ingest that a crash interrupted leaves one there.
 	IgnoreStoredSeq bool
@@ -100,6 +103,15 @@ func openError(path, cf string, err error) error {
 // table without readable blocks opens as an empty one, and is reported as a gap.
 func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	r, err := open(fs, path, o)
+	if err == nil && o.IsForeign != nil && o.IsForeign(r.props) {
+		r.Close()
+		err := r.corruptError(0, "its unique id is not that in the MANIFEST: it is another file, "+
+			"perhaps of another store")
+		if o.Skip == nil {
+			return nil, err
+		}
+		return newLostReader(path, o, err), nil
+	}
 	maySalvage := base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)
 	if o.Skip == nil || !maySalvage {
 		return r, err
