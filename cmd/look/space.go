@@ -71,6 +71,8 @@ func (a *App) printSpace(dirs []string) error {
 		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
 			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
 				console.Bytes(uint64(c.Deleted+c.Old)))
+			d.Line("To start them: tikv-ctl --host HOST:PORT compact --bottommost force " +
+				"-c write, and then -c default.")
 		}
 		if r.Compaction != nil && len(pdDirs) == 0 {
 			d.Line("To estimate the space of old versions, give the directory of PD, too.")
