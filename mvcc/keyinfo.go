@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 const keyspaceLen = 3
@@ -44,6 +46,27 @@ type KeyInfo struct {
 	// field of a hash, printable or upper-case hex
 	MetaField string `json:"meta_field,omitempty"`
 	Rest      string `json:"rest,omitempty"` // what is left unparsed, upper-case hex
+
+	// These names are set by callers that have read the schema.
+	Database  string `json:"database,omitempty"`
+	Table     string `json:"table,omitempty"`
+	Partition string `json:"partition,omitempty"`
+	Index     string `json:"index,omitempty"`
+}
+
+// SQLName returns "shop.orders partition p1 index by_day"; "" if the table has no name.
+func (k KeyInfo) SQLName() string {
+	name := strings.TrimPrefix(k.Database+"."+k.Table, ".")
+	if k.Partition != "" {
+		name += " partition " + k.Partition
+	}
+	if k.Index != "" {
+		name += " index " + k.Index
+	}
+	if strings.ContainsFunc(name, unicode.IsControl) {
+		return strconv.Quote(name)
+	}
+	return name
 }
 
 // DescribeUserKey decodes a user key (no 'z', no timestamp, memcomparable form undone). It never
@@ -154,6 +177,9 @@ func (k KeyInfo) String() string {
 		if k.Handle != nil {
 			b.WriteString(strconv.FormatInt(*k.Handle, 10))
 		} else {
+			if strings.Trim(k.CommonHandle, "0123456789") == "" && k.CommonHandle >= "1" {
+				b.WriteString("0x") // it would look like an integer handle
+			}
 			b.WriteString(k.CommonHandle)
 		}
 		return b.String()
@@ -162,7 +188,11 @@ func (k KeyInfo) String() string {
 	case KeyTable:
 		fmt.Fprintf(&b, "table %d %s", k.TableID, k.Rest)
 	case KeyMeta:
-		fmt.Fprintf(&b, "meta %s %s %s", k.MetaKey, k.MetaField, k.Rest)
+		field := k.MetaField
+		if isPlainString := k.MetaType == "s" && k.Rest == ""; field == "" && !isPlainString {
+			field = "(" + k.MetaType + ")"
+		}
+		fmt.Fprintf(&b, "meta %s %s %s", k.MetaKey, field, k.Rest)
 	default:
 		if k.KeyspaceID != nil {
 			b.WriteString(k.Kind + " ")
@@ -198,11 +228,17 @@ func keyText(key []byte) string {
 			isText = true
 		}
 	}
-	if !isText {
+	if !isText || looksLikeOtherKey.Match(key) {
 		return fmt.Sprintf("%X", key)
 	}
 	return string(append(text, '"'))
 }
+
+// looksLikeOtherKey matches a text that would be read as hex, a list, a name or an escaped key if
+// it were pasted into a flag.
+var looksLikeOtherKey = regexp.MustCompile(
+	`^(([[:xdigit:]]{2})+|[[:xdigit:]]{8,}|\?)$|` +
+		`^(0[xX]|\[|t_\d|(table|meta|keyspace|hex) )|\\[0-3x]`)
 
 func isPrintable(c byte) bool { return c >= ' ' && c <= '~' }
 

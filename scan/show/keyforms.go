@@ -1,6 +1,13 @@
 package show
 
-import "github.com/tikv-repair/tikv-repair/mvcc"
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
 
 // Decoded returns the user key in a key that is encoded as PD or the database has it, also with a
 // timestamp. ok is false if the key is not encoded. A user key can look like an encoded one.
@@ -34,4 +41,38 @@ func IsTableKey(user []byte) bool {
 	}
 	rest := string(user[prefixLen:min(len(user), prefixLen+2)])
 	return rest == "" || rest == "_r" || rest == "_i"
+}
+
+// IsTiDBKey is IsTableKey, but also true for a key of TiDB's schema.
+func IsTiDBKey(user []byte) bool {
+	return IsTableKey(user) || mvcc.DescribeUserKey(user).Kind == mvcc.KeyMeta
+}
+
+// beginsLikeTiDBKey is true for each form of a key of TiDB, and for the first bytes of a table's.
+func beginsLikeTiDBKey(key []byte) bool {
+	user, _ := Decoded(key)
+	bare := bytes.TrimPrefix(key, []byte{mvcc.DataPrefix})
+	return bytes.HasPrefix(bare, []byte("t\x80")) || IsTiDBKey(key) || IsTiDBKey(user) ||
+		mvcc.DescribeUserKey(bare).TableID != 0
+}
+
+// cutTableKey matches the hex of an encoded key of a table, from its start to "_r" or "_i".
+var cutTableKey = regexp.MustCompile(`^(7A)?7480.{12}FF..5F(72|69)`)
+
+// CheckComplete fails for an encoded key of a table that has lost its end. As a user key, it would
+// lie in another table.
+func CheckComplete(key []byte) error {
+	if _, ok := Decoded(key); !ok && cutTableKey.MatchString(text.Hex(key)) {
+		return &UnusableKeyError{Reason: "this is an encoded key of a table, but its end is " +
+			"missing or wrong"}
+	}
+	return nil
+}
+
+// DescribeInput tells the operator how a pasted key was understood.
+func DescribeInput(user []byte) string {
+	if name := mvcc.DescribeUserKey(user).String(); name != text.Hex(user) {
+		return fmt.Sprintf("%X (%s)", user, name)
+	}
+	return text.Hex(user)
 }

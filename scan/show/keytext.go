@@ -1,59 +1,150 @@
 package show
 
 import (
-	"cmp"
-	"encoding/binary"
+	"bytes"
+	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
-// ParseKey reads the key of any flag, in the forms in which tools print keys:
+// ParseKey reads the key of any flag, in the forms in which TiDB, TiKV, PD, their clients and this
+// tool print keys:
 //   - hex in upper or lower case, also with 0x
-//   - tikv-ctl's escapes; a text without any needs quotes, or the z of a database key
-//   - TiKV's list of decimal bytes, as in "DefaultNotFound { key: [116, 128, 0] }"
-//   - the names that TiDB and this tool give to the keys of tables, see parseName
+//   - the escapes of tikv-ctl, protobuf and Go, also if a logger has escaped them again. A text
+//     without any needs quotes, or the z of a database key
+//   - lists of bytes: [116, 128], [116 128], []byte{0x74, 0x80}
+//   - the names of TiDB's keys, see parseName
+//   - base64, for a key of TiDB
 //
-// The key may have quotes, and the name of its field in a log or in the output of pd-ctl. ParseKey
-// does not tell user keys from encoded ones: see Decoded.
+// The key may have quotes, and the name of its field in a log or an error. ParseKey does not tell
+// user keys from encoded ones: see Decoded.
 func ParseKey(text string) ([]byte, error) {
-	text = strings.TrimSpace(text)
-	if m := keyField.FindStringSubmatch(text); m != nil {
-		text = m[1]
-	}
-	inner := trimQuotes(text)
-	if key, ok := parseName(inner); ok {
+	key, err := parseWrapped(text)
+	var named *UnusableKeyError
+	switch {
+	case errors.As(err, &named):
+		return nil, err
+	case !mentionsKey.MatchString(text) || isMeantAsHex(trimQuotes(text)):
+		return key, err
+	case err == nil && (beginsLikeTiDBKey(key) || keyField.MatchString(text) && !utf8.Valid(key)):
 		return key, nil
 	}
-	quotedText := inner != text && !isMeantAsHex(inner)
-	switch {
-	case strings.HasPrefix(inner, "["):
-		return parseList(inner)
-	case strings.Contains(inner, `\`) || strings.HasPrefix(inner, "z") || quotedText:
-		return unescape(inner)
-	case inner == "?":
-		return nil, errors.New("the log hides its keys (security.redact-info-log)")
+	return nil, errNotOneKey
+}
+
+// UnusableKeyError says that a text stands for an encoded key, but does not give its bytes.
+type UnusableKeyError struct {
+	Reason string
+	// Candidates are the user keys that the text may stand for. The list may be incomplete.
+	Candidates [][]byte
+}
+
+func (e *UnusableKeyError) Error() string { return e.Reason }
+
+var errNotOneKey error = &UnusableKeyError{Reason: "this is not exactly one complete key: paste " +
+	"one key in hex, or name a row as 'table ID row HANDLE'; the command tables shows the ids"}
+
+var (
+	// mentionsKey finds a key of TiDB, or a part of its name, anywhere in a text.
+	mentionsKey = regexp.MustCompile(`748000[[:xdigit:]]{12}|t\\+(200|x80)\\+(000|x00)|` +
+		`0x74, 0x80|\[116,? 128|dIAAAAAA|tableID=|metaKey=|"table_id\\*"|` +
+		`\b(handle|row_id)(: |=)|^"?(t_\d+_[ri]_|table \d+ (row|index) )|^t200000000000`)
+	// keyField finds any key in [key=7480], start_key: "t\200", and "end_key": "7480",.
+	keyField = regexp.MustCompile(`^\[?"?(?:[\w -]*[kK]ey|primary\w*)"?(?:=|: +)` +
+		`([[:xdigit:]]+|\?|".+"|\[[\d, ]+\])\]?,?$`)
+	// wrappers find a value among other text. A key of RawKV can look the same, such as user:1234.
+	// So they count only for a key of TiDB.
+	wrappers = []*regexp.Regexp{
+		regexp.MustCompile(`(?s)^(.+),$`),
+		regexp.MustCompile(`(?s)^\[(.+)\]$`),
+		regexp.MustCompile(`(?s)^\w*\((.+)\)$`),                  // Some(…), Key(…)
+		regexp.MustCompile(`(?s)^[bxX](["'].+["'])$`),            // literals of Rust and SQL
+		regexp.MustCompile(`(?s)^\\*"?[\w. -]+\\*"?[:=] *(.+)$`), // any field
 	}
-	digits := strings.TrimSuffix(strings.TrimPrefix(inner, "‹"), "›") // the marks of redaction
-	b, err := hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(digits, "0x"), "0X"))
+	redactionMarks = strings.NewReplacer("‹", "", "›", "")
+	escapedByte    = regexp.MustCompile(`\\([0-3][0-7]{2}|x[[:xdigit:]]{2})`)
+)
+
+// maxWrappers bounds the layers of fields, quotes and escapes around a key.
+const maxWrappers = 8
+
+// parseWrapped removes one layer after the other, until it finds a key of TiDB. If there is none,
+// the text counts as it is.
+func parseWrapped(text string) ([]byte, error) {
+	text = strings.TrimSpace(text)
+	if m := keyField.FindStringSubmatch(redactionMarks.Replace(text)); m != nil {
+		text = m[1]
+	}
+	inner := redactionMarks.Replace(text)
+	for range maxWrappers {
+		key, err := parseBare(inner)
+		var named *UnusableKeyError
+		if errors.As(err, &named) || err == nil && beginsLikeTiDBKey(key) {
+			return key, err
+		}
+		if key, err := base64.StdEncoding.DecodeString(inner); err == nil &&
+			beginsLikeTiDBKey(key) {
+			return key, nil
+		}
+		inner = unwrap(inner)
+	}
+	return parseBare(text)
+}
+
+// unwrap removes the outermost layer around a key.
+func unwrap(text string) string {
+	for _, w := range wrappers {
+		if m := w.FindStringSubmatch(text); m != nil {
+			return m[1]
+		}
+	}
+	if inner, err := unescape(trimQuotes(text)); err == nil && utf8.Valid(inner) {
+		return string(inner)
+	}
+	return text
+}
+
+// parseBare reads a key without the name of a field.
+func parseBare(text string) ([]byte, error) {
+	inner := trimQuotes(text)
+	if key, err := parseName(inner); key != nil || err != nil {
+		return key, err
+	}
+	// A few hex digits in quotes are a text if their number is odd, such as "a".
+	isShortAndOdd := len(inner)%2 == 1 && len(inner) < 8
+	isQuotedText := inner != text && (!isMeantAsHex(inner) || isShortAndOdd)
+	switch {
+	case inner == "?":
+		return nil, &UnusableKeyError{Reason: "the log hides its keys (security.redact-info-log)"}
+	case strings.Contains(inner, `\ufffd`) || strings.Contains(inner, "\uFFFD"):
+		return nil, &UnusableKeyError{Reason: "the logger has replaced bytes of this key by " +
+			"U+FFFD: look for its hex form"}
+	case isList(inner):
+		return parseList(inner)
+	case strings.Contains(inner, `\`) || strings.HasPrefix(inner, "z") || isQuotedText:
+		return parseEscaped(inner)
+	}
+	return parseHex(redactionMarks.Replace(inner))
+}
+
+func parseHex(text string) ([]byte, error) {
+	b, err := hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(text, "0x"), "0X"))
 	switch {
 	case err == nil:
 		return b, nil
 	case errors.Is(err, hex.ErrLength):
-		return nil, fmt.Errorf("%q is not hex: the number of digits is odd", inner)
-	case isMeantAsHex(inner):
-		return nil, fmt.Errorf("%q is not hex: %w", inner, err)
+		return nil, fmt.Errorf("%q is not hex: the number of digits is odd", text)
+	case isMeantAsHex(text):
+		return nil, fmt.Errorf("%q is not hex: %w", text, err)
 	}
 	return nil, fmt.Errorf(`%q is not hex: write a key that is a text in double quotes, '"like so"'`,
-		inner)
+		text)
 }
-
-// keyField finds the key in [key=7480], start_key: "t\200", and "end_key": "7480",.
-var keyField = regexp.MustCompile(
-	`^\[?"?\w*key"?(?:=|: +)(‹?[[:xdigit:]]+›?|\?|".+"|\[[\d, ]+\])\]?,?$`)
 
 // isMeantAsHex tells whether a text is hex, or a hex key with a mistake.
 func isMeantAsHex(text string) bool {
@@ -75,108 +166,80 @@ func trimQuotes(text string) string {
 func PlainKey(text string) (key []byte, ok bool) {
 	inner := trimQuotes(strings.TrimSpace(text))
 	key, err := unescape(text)
-	return key, err == nil && !isMeantAsHex(inner) && !strings.HasPrefix(inner, "[")
+	return key, err == nil && !isMeantAsHex(inner) && !isList(inner)
 }
 
-var (
-	// regionsName is a key in SHOW TABLE REGIONS: t_70_, t_70_r_100, t_70_i_1_0380. A clustered
-	// primary key is in hex, and begins with 0.
-	regionsName = regexp.MustCompile(
-		`^t_(\d+)(?:_(?:(r)(?:_(-?[1-9]\d*|0))?|(i)(?:_(\d+))?)?)??(?:_((?:[[:xdigit:]]{2})*))?$`)
-	// rowName is a row in a message of this tool, or in an error of TiDB.
-	rowName = regexp.MustCompile(
-		`^(?:table (\d+) row (-?\d+)|(?:key=)?\{?tableID=(\d+),(?: tableName=.*,)? handle=(-?\d+)\}?)$`)
-)
+// goList is a slice of bytes as Go prints it with %#v.
+var goList = regexp.MustCompile(`^(?:\[\]byte|\[\]uint8|\w+\.Key)\{(.*)\}$`)
 
-// parseName returns the user key that the name of a table's key stands for.
-func parseName(text string) (key []byte, ok bool) {
-	var table, kind, number, rest string
-	if m := regionsName.FindStringSubmatch(text); m != nil {
-		// The groups of either a row or an index can match. The others are empty.
-		rowMark, handle, indexMark, indexID := m[2], m[3], m[4], m[5]
-		table, kind, number, rest = m[1], cmp.Or(rowMark, indexMark), cmp.Or(handle, indexID), m[6]
-	} else if m := rowName.FindStringSubmatch(text); m != nil {
-		ourTable, ourHandle, tidbTable, tidbHandle := m[1], m[2], m[3], m[4]
-		table, kind, number = cmp.Or(ourTable, tidbTable), "r", cmp.Or(ourHandle, tidbHandle)
-	} else {
-		return nil, false
-	}
-	id, err := strconv.ParseInt(table, 10, 64)
-	if err != nil {
-		return nil, false
-	}
-	key = appendInt([]byte{'t'}, id)
-	if kind != "" {
-		key = append(key, '_', kind[0])
-	}
-	if number != "" {
-		id, err = strconv.ParseInt(number, 10, 64)
-		if err != nil {
-			return nil, false
-		}
-		key = appendInt(key, id)
-	}
-	tail, _ := hex.DecodeString(rest) // regionsName has checked it
-	return append(key, tail...), true
-}
+func isList(text string) bool { return strings.HasPrefix(text, "[") || goList.MatchString(text) }
 
-// appendInt appends TiDB's form of an integer: big endian, with the sign bit flipped.
-func appendInt(key []byte, n int64) []byte {
-	return binary.BigEndian.AppendUint64(key, uint64(n)^1<<63)
-}
-
-func parseList(text string) ([]byte, error) {
+func parseList(text string) (out []byte, _ error) {
 	list, closed := strings.CutSuffix(text[1:], "]")
+	if m := goList.FindStringSubmatch(text); m != nil {
+		list, closed = m[1], true
+	}
 	if !closed {
 		return nil, fmt.Errorf("%q has no closing bracket: put quotes around the list", text)
 	}
-	var out []byte
-	for n := range strings.SplitSeq(list, ",") {
-		c, err := strconv.ParseUint(strings.TrimSpace(n), 10, 8)
+	for n := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+		c, err := strconv.ParseUint(n, 10, 8)
+		if digits, isHex := strings.CutPrefix(n, "0x"); isHex {
+			c, err = strconv.ParseUint(digits, 16, 8)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a list of bytes: %w", text, err)
 		}
 		out = append(out, byte(c))
 	}
-	return out, nil
-}
-
-// unescape decodes tikv-ctl's form of keys: printable ASCII characters, and the escapes \n \r \t \'
-// \" \\ \ooo \xhh. Source: tikv components/tikv_util/src/escape.rs (unescape), master.
-func unescape(s string) ([]byte, error) {
-	short := map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '\'': '\'', '"': '"', '\\': '\\'}
-	out := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		if s[i] != '\\' {
-			out = append(out, s[i])
-			continue
-		}
-		i++
-		if i == len(s) {
-			return nil, fmt.Errorf("the key ends with a backslash")
-		}
-		digits, base, from := 3, 8, i
-		if c, ok := short[s[i]]; ok {
-			out = append(out, c)
-			continue
-		}
-		if s[i] == 'x' {
-			digits, base, from = 2, 16, i+1
-		}
-		if from+digits > len(s) {
-			return nil, fmt.Errorf("escape %q is too short", s[i-1:])
-		}
-		v, err := strconv.ParseUint(s[from:from+digits], base, 8)
-		if err != nil {
-			return nil, fmt.Errorf("escape %q: %w", s[i-1:from+digits], err)
-		}
-		out = append(out, byte(v))
-		i = from + digits - 1
+	if out == nil {
+		return nil, fmt.Errorf("%q is an empty list", text)
 	}
 	return out, nil
 }
 
-// TableRowKey returns the user key of a TiDB row with an integer handle.
-func TableRowKey(table, handle int64) []byte {
-	return appendInt(append(appendInt([]byte{'t'}, table), "_r"...), handle)
+// parseEscaped is unescape, once more for each logger that has doubled the backslashes.
+func parseEscaped(text string) ([]byte, error) {
+	isBinary := func(r rune) bool { return r < ' ' || r == utf8.RuneError }
+	for {
+		if bareQuote.MatchString(text) && mentionsKey.MatchString(text) {
+			return nil, errors.New("the key ends before the text does")
+		}
+		key, err := unescape(text)
+		if err != nil || bytes.ContainsFunc(key, isBinary) || !escapedByte.Match(key) {
+			return key, err
+		}
+		text = trimQuotes(string(key))
+	}
+}
+
+// bareQuote finds a double quote that is not escaped.
+var bareQuote = regexp.MustCompile(`(^|[^\\])(\\\\)*"`)
+
+// unescape decodes the escapes of Go. They include those of protobuf's text format, and of tikv-ctl
+// (tikv components/tikv_util/src/escape.rs).
+func unescape(s string) ([]byte, error) {
+	out := make([]byte, 0, len(s))
+	for s != "" {
+		switch {
+		case s[0] != '\\':
+			out, s = append(out, s[0]), s[1:]
+		case len(s) == 1:
+			return nil, errors.New("the key ends with a backslash")
+		case s[1] == '\'':
+			out, s = append(out, s[1]), s[2:]
+		default:
+			r, isMultibyte, rest, err := strconv.UnquoteChar(s, '"')
+			if err != nil {
+				return nil, fmt.Errorf("escape %q is too short, or unknown", s[:min(len(s), 4)])
+			}
+			s = rest
+			if isMultibyte {
+				out = utf8.AppendRune(out, r)
+			} else {
+				out = append(out, byte(r))
+			}
+		}
+	}
+	return out, nil
 }

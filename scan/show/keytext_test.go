@@ -17,7 +17,7 @@ func TestHexForms(t *testing.T) {
 	if b, err := ParseKey("[116, 128,0]"); err != nil || !bytes.Equal(b, []byte{116, 128, 0}) {
 		t.Errorf("%X, %v", b, err)
 	}
-	for _, bad := range []string{"[116, 128", "[]", "[256]", "[1 2]"} {
+	for _, bad := range []string{"[116, 128", "[]", "[256]", "[1;2]"} {
 		if b, err := ParseKey(bad); err == nil {
 			t.Errorf("%s: %X", bad, b)
 		}
@@ -61,7 +61,18 @@ func TestPrintedKeys(t *testing.T) {
 		"748":                                   "digits is odd",
 		`"` + row + `O"`:                        "is not hex",
 		"[key=?]":                               "redact-info-log",
-		"t_70_r_99999999999999999999":           "is not hex",
+		"t_70_r_99999999999999999999":           "one complete key",
+		"key: " + row + ", primary: " + row:     "one complete key",
+		`key:"t\200\000" primary:"t\200\000"`:   "one complete key",
+		`"t\200\000" lock_ttl:3000`:             "one complete key",
+		`{"id":7,"table_id":"70"}`:              "one complete key",
+		"handle: 7":                             "one complete key",
+		"{tableID=70, handle={a, 1}}":           "originalKey",
+		`[key="t\ufffd\u0000"]`:                 "U+FFFD",
+		`"user:1234"`:                           "757365723A31323334",
+		"user:1234":                             "in double quotes",
+		`"a"`:                                   "61",
+		"table 70 row 100 (shop.orders)":        row,
 	} {
 		b, err := ParseKey(in)
 		if err == nil && text.Hex(b) != want || err != nil && !strings.Contains(err.Error(), want) {

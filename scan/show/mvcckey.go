@@ -205,10 +205,13 @@ func ParseUserKey(text string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if user, ok := Decoded(b); ok {
+	if user, ok := Decoded(b); ok && !IsTiDBKey(b) {
 		return user, nil
 	}
-	return b, nil
+	if bytes.HasPrefix(b, []byte{mvcc.DataPrefix}) {
+		return b, nil // check names a record with a damaged key by its database key
+	}
+	return b, CheckComplete(b)
 }
 
 // UserKeyOf returns the user key of a database key. It removes 'z', the encoding and a timestamp.

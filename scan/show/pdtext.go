@@ -286,7 +286,17 @@ func (t *pdText) addRulesAndSettings() {
 	for _, m := range k.Markers {
 		t.add("marker", "%s", m)
 	}
-	if n := len(k.Named); n > 0 {
+	ofTiDB := 0
+	for _, key := range k.Named {
+		if strings.Contains(key.Key, "tidb/") {
+			ofTiDB++
+		}
+	}
+	if ofTiDB > 0 {
+		t.add("keys of TiDB", "%d ordinary ones, such as servers, owners and schema versions; "+
+			"--json lists them", ofTiDB)
+	}
+	if n := len(k.Named) - ofTiDB; n > 0 {
 		t.addMinor("other keys", "%d of known purpose; --json lists them", n)
 	}
 	for _, u := range k.Unknown {

@@ -1,6 +1,8 @@
 package show
 
 import (
+	"encoding/hex"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -79,6 +81,12 @@ type LockView struct {
 	Unknown        string        `json:"unknown_fields,omitempty"`
 	Raw            string        `json:"raw,omitempty"`
 	Error          string        `json:"error,omitempty"`
+}
+
+// Txn names the transaction of a lock. ok is false if the lock does not decode.
+func (l LockView) Txn() (_ mvcc.TxnKey, ok bool) {
+	primary, err := hex.DecodeString(l.Primary)
+	return mvcc.TxnKey{Primary: string(primary), StartTS: l.StartTS}, err == nil && l.Error == ""
 }
 
 // viewLocks returns the locks of a record: one ordinary lock, or the inner locks of a shared lock.

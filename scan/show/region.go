@@ -33,6 +33,26 @@ type RegionInfo struct {
 	SnapshotRaft *raftstate.RaftLocalState `json:"snapshot_raft_state,omitempty"`
 	Flags        []string                  `json:"flags"`
 	Verdict      StartVerdict              `json:"verdict"`
+
+	// Regions leaves these unset. Bytes is the approximate size of a live region in the files.
+	Bytes    *uint64         `json:"approximate_bytes,omitempty"`
+	Versions *RegionVersions `json:"mvcc,omitempty"`
+}
+
+// RegionVersions counts the write records of a region. An index entry counts as a row.
+type RegionVersions struct {
+	Rows        int64 `json:"rows"`
+	DeletedRows int64 `json:"deleted_rows"`
+	Versions    int64 `json:"versions"`
+	// Most are the keys with the most versions, in descending order. They have at least two.
+	Most []KeyVersions `json:"most_versions"`
+}
+
+// KeyVersions counts the write records of a key.
+type KeyVersions struct {
+	Key        string        `json:"key"` // user key, upper-case hex
+	KeyDecoded *mvcc.KeyInfo `json:"key_decoded"`
+	Versions   int64         `json:"versions"`
 }
 
 // The values of StartVerdict.Starts.
