@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -39,7 +40,7 @@ type openMode struct {
 // allRows reads as much as the stores have.
 var allRows = openMode{Strays: true}
 
-// askOpen makes a store answer the questions of the packages cluster and compare.
+// askOpen makes a store answer the questions of the packages cluster, compare and forensics.
 var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
 	// The search for the consistent time may have left the store open.
 	if before, ok := ask.State[*reporter](j.local); ok {
@@ -51,6 +52,7 @@ var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) 
 	}
 	j.local.Defer(func() error { done(); return nil })
 	compare.Attach(j.local, s, j.threads())
+	forensics.Attach(j.local, s)
 	return ask.None{}, nil
 })
 
@@ -91,6 +93,17 @@ func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 		return err
 	}
 	a.Track(places)
+	return a.withOpened(ctx, places, how, do)
+}
+
+// Consult opens some stores for the questions of package cluster, and calls do.
+func (a *App) Consult(ctx context.Context, places []console.Store,
+	do func([]ask.Store) error) error {
+	return a.withOpened(ctx, places, openMode{NeedsLog: true}, do)
+}
+
+func (a *App) withOpened(ctx context.Context, places []console.Store, how openMode,
+	do func([]ask.Store) error) error {
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
 	if _, err := askOpen.All(ctx, stores, how, nil); err != nil {

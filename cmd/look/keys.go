@@ -3,16 +3,15 @@ package look
 import (
 	"bytes"
 	"errors"
-	"slices"
-
-	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -30,9 +29,12 @@ func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 	if err != nil || b == nil {
 		return nil, err
 	}
+	if err := show.CheckComplete(b); err != nil {
+		return nil, console.Usagef("--%s: %v", flag, err)
+	}
 	switch user, encoded := show.Decoded(b); {
-	case !encoded || show.IsTableKey(b):
-	case show.IsTableKey(user):
+	case !encoded || show.IsTiDBKey(b):
+	case show.IsTiDBKey(user):
 		a.Say("--%s is encoded: its user key is %X", flag, user)
 		return user, nil
 	default:
@@ -55,9 +57,9 @@ func (a *App) parseDBBound(flag, text string) ([]byte, error) {
 		return b, nil
 	}
 	switch user, encoded := show.Decoded(b); {
-	case show.IsTableKey(b):
+	case show.IsTiDBKey(b):
 		b = mvcc.LockKey(b)
-	case encoded && show.IsTableKey(user):
+	case encoded && show.IsTiDBKey(user):
 		b = append([]byte{mvcc.DataPrefix}, b...)
 	default:
 		a.Warn("--%s lies before all rows: their database keys begin with 7A ('z')", flag)
@@ -80,9 +82,9 @@ func (a *App) parseEncodedKey(flag, text string) ([]byte, error) {
 	const group = 9
 	isOneGroup := len(b) == group && b[group-1] == 0xFF
 	switch user, encoded := show.Decoded(b); {
-	case show.IsTableKey(b) && !isOneGroup: // the user key of a table
+	case show.IsTiDBKey(b) && !isOneGroup: // the user key of a table
 		b = mvcc.LockKey(b) // its database key, without a timestamp
-	case encoded && b[0] == mvcc.DataPrefix && show.IsTableKey(user): // a database key already
+	case encoded && b[0] == mvcc.DataPrefix && show.IsTiDBKey(user): // a database key already
 	default: // an encoded key, as expected
 		return append([]byte{mvcc.DataPrefix}, b...), nil
 	}
@@ -137,21 +139,15 @@ func (k *oneKey) check() error {
 
 // candidateKeys returns the user keys that the flags can mean, the most literal one first: a raw
 // key can look like an encoded one. It needs the form of the raw data to decode a database key.
+//
+// If there are keys beside an error, the error holds unless one of them is stored.
 func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
 	switch {
 	case k.user != "":
-		if plain, ok := show.PlainKey(k.user); ok {
-			keys = append(keys, plain)
+		if keys, err = forensics.ListReadings(k.user); err != nil {
+			err = console.Usagef("--key: %v", err)
 		}
-		b, err := parseKey("key", k.user)
-		if err != nil && keys != nil { // the text can only be a plain key
-			return keys, nil
-		}
-		keys = append(keys, b)
-		if user, encoded := show.Decoded(b); encoded {
-			keys = append(keys, user)
-		}
-		return slices.CompactFunc(keys, bytes.Equal), err
+		return keys, err
 	case k.db == "":
 		return [][]byte{show.TableRowKey(k.table, k.handle)}, nil
 	}

@@ -1,19 +1,23 @@
 package look
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
-
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/export"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
@@ -34,29 +38,21 @@ func (a *App) mvccCmd() *cobra.Command {
 	return cmd
 }
 
-// printMVCC prints the records of a key in its best replica.
+// printMVCC prints the records of a key in its best replica, and in those that differ from it.
 func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
-	keys, err := k.candidateKeys(c.Raw)
+	keys, keyErr := k.candidateKeys(c.Raw)
+	user, isStored, err := forensics.ChooseStored(ctx, c, keys)
+	if err != nil || !isStored && keyErr != nil {
+		return cmp.Or(err, keyErr)
+	}
+	r, err := forensics.ExplainKey(ctx, c, user)
 	if err != nil {
 		return err
 	}
-	// The typed key can be ambiguous: a raw key can look like an encoded one. keys has each
-	// possible meaning. Take the first that has records, or else the last.
-	user := keys[0]
-	r, from, err := c.Records(ctx, user)
-	if err != nil {
-		return err
+	if best := r.Replicas[0]; len(c.Members) > 1 {
+		a.Say("the records are those of store %d, %s", best.StoreID, best.Dir)
 	}
-	for i := 1; i < len(keys) && r.Empty(); i++ {
-		user = keys[i]
-		if r, from, err = c.Records(ctx, user); err != nil {
-			return err
-		}
-	}
-	if len(c.Members) > 1 {
-		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir())
-	}
-	if err := a.OutputDoc(r, keyDoc(r)); err != nil {
+	if err := a.OutputDoc(r, keyDoc(r, isStored)); err != nil {
 		return err
 	}
 	// Warn if the replica may lack records of this key, for example because it is damaged or lags.
@@ -70,12 +66,31 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 		const exact = false
 		_ = a.reportIncomplete(in, exact) // called only for its warnings
 	}
-	if hasUnreadableRecord(r) {
-		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir(),
+	if hasUnreadableRecord(r.KeyReport) {
+		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: r.Replicas[0].Dir,
 			Reason: "the key has a record that cannot be read",
 			Advice: advice.Say("another replica of region %d may have it", r.Region)}
 	}
-	return nil
+	return checkReplicasAgree(r.Replicas)
+}
+
+func checkReplicasAgree(replicas []forensics.Replica) error {
+	var different []uint64
+	var dirs []string
+	for _, r := range replicas {
+		dirs = append(dirs, r.Dir)
+		if r.Agreement == forensics.Different {
+			different = append(different, r.StoreID)
+		}
+	}
+	if different == nil {
+		return nil
+	}
+	slices.Sort(different)
+	return &base.Error{Class: base.ErrProblems, Op: "mvcc",
+		Reason: fmt.Sprintf("the replicas are inconsistent: store %d differs from %s",
+			replicas[0].StoreID, text.Stores(different)),
+		Advice: advice.Say("`check %D`", dirs)}
 }
 
 // hasUnreadableRecord tells whether any record of the key does not decode or lacks its value.
@@ -95,15 +110,71 @@ func hasUnreadableRecord(r *show.KeyReport) bool {
 	return bad
 }
 
-// keyDoc formats the records of a key: one table for each column family, and one for RawKV data.
-func keyDoc(r *show.KeyReport) *console.Doc {
+// keyDoc formats a key. isStored says that any replica has records of it.
+func keyDoc(r *forensics.Key, isStored bool) *console.Doc {
 	d := &console.Doc{Data: true}
 	d.Field("key", "%s", r.Key)
 	d.Field("is", "%s", r.KeyDecoded)
+	if name := r.KeyDecoded.SQLName(); name != "" {
+		d.Field("table", "%s", name)
+	}
 	d.Field("db key", "%s", r.DBKey)
 	d.Field("region", "%s", regionText(r.Region))
-	if r.Empty() {
+	if !isStored {
 		d.Title("nothing is stored under this key")
+		return d
+	}
+	for _, other := range r.Replicas[1:] {
+		d.Field("replica", "store %d, %s: %s", other.StoreID, other.Dir,
+			describeAgreement(other, r.Replicas[0]))
+	}
+	for _, t := range r.Transactions {
+		d.Field("lock", "transaction %s %s: %s", t.StartTS, outcomeTexts[t.Outcome], t.Reason)
+	}
+	addRecords(d, r.KeyReport, r.Replicas[0].StoreID)
+	if len(r.Rows) > 0 {
+		d.Title("values, by the newest definition of the table")
+	}
+	t := d.Table("commit_ts", "content")
+	for _, row := range r.Rows {
+		if row.CommitTS == 0 {
+			t.Add("(lock)", row.Text)
+		} else {
+			t.Add(row.CommitTS, row.Text)
+		}
+	}
+	for _, other := range r.Replicas {
+		if other.Agreement == forensics.Different || other.Agreement == forensics.OtherIndex {
+			d.Title("The replica on store %d, %s", other.StoreID, other.Dir)
+			addRecords(d, other.Records, other.StoreID)
+		}
+	}
+	return d
+}
+
+var outcomeTexts = map[txn.Outcome]string{
+	txn.OutcomeUnknown:    "has an unknown outcome",
+	txn.OutcomeCommitted:  "is committed",
+	txn.OutcomeRolledBack: "is rolled back",
+	txn.OutcomePending:    "is still open",
+}
+
+func describeAgreement(r, best forensics.Replica) string {
+	switch r.Agreement {
+	case forensics.OlderVersions:
+		return "only older versions differ, as GC can leave them"
+	case forensics.OtherIndex:
+		return fmt.Sprintf("differs, and is at log index %d instead of %d", r.Index, best.Index)
+	case forensics.Different:
+		return fmt.Sprintf("DIFFERS from store %d at the same log index", best.StoreID)
+	}
+	return "equal"
+}
+
+// addRecords adds one table for each column family, and one for RawKV data.
+func addRecords(d *console.Doc, r *show.KeyReport, store uint64) {
+	if r.Empty() {
+		d.Title("store %d has no record of this key", store)
 	}
 	table := func(title string, rows int, header ...string) *console.Table {
 		if rows > 0 {
@@ -133,7 +204,6 @@ func keyDoc(r *show.KeyReport) *console.Doc {
 		}
 		t.Add(ts, v.StartTime, v.Bytes, shortenHex(v.Value), detailsOfValue(v))
 	}
-	return d
 }
 
 func regionText(id uint64) string {
@@ -174,6 +244,14 @@ func (w *words) add(format string, args ...any) { *w = append(*w, fmt.Sprintf(fo
 func (w *words) addIf(ok bool, format string, args ...any) {
 	if ok {
 		w.add(format, args...)
+	}
+}
+
+// addKey adds a decoded key, which may be nil, and the name of its table.
+func (w *words) addKey(k *mvcc.KeyInfo) {
+	if k != nil {
+		w.add("(%s)", k)
+		w.addIf(k.Table != "", "%s", k.SQLName())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -27,7 +28,8 @@ const (
 // openedStore is the state that askOpenFor leaves for the later questions.
 type openedStore struct {
 	Job
-	s *scan.Store
+	s     *scan.Store
+	names *forensics.Store
 }
 
 // askOpenFor opens a store. It is a question of its own, so that its warnings come before the
@@ -47,7 +49,7 @@ var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.
 	// j.local holds the state of this directory between questions. Attach the store for the
 	// questions of this package and of rewindlimits, and close it together with j.local.
 	j.local.Defer(func() error { j.closeStore(s); return nil })
-	j.local.Attach(openedStore{j, s})
+	j.local.Attach(openedStore{j, s, forensics.Attach(j.local, s)})
 	rewindlimits.Attach(j.local, s)
 	return ask.None{}, nil
 })

@@ -85,7 +85,12 @@ func (a openedStore) printRaftLog(ctx context.Context, o *raftLogOptions, w io.W
 			return err
 		}
 	}
-	readErr := show.RaftLog(ctx, a.s, res, o.RaftLogOptions, emit)
+	readErr := show.RaftLog(ctx, a.s, res, o.RaftLogOptions, func(e *show.LogEntry) error {
+		for _, r := range e.Requests {
+			a.names.Name(ctx, r.KeyDecoded)
+		}
+		return emit(e)
+	})
 	finishErr := finishRaftLog(ctx, out, res, o.Format, readErr)
 	if err := cmp.Or(readErr, finishErr); err != nil {
 		return err
@@ -160,9 +165,7 @@ func requestText(r *show.LogRequest) string {
 	parts.addIf(r.Key == "" && r.DBKey != "", "%s", r.DBKey)
 	parts.addIf(r.EndKey != "", "..%s", r.EndKey)
 	parts.addIf(r.Key != "", "%s", r.Key)
-	if r.KeyDecoded != nil {
-		parts.add("(%s)", r.KeyDecoded)
-	}
+	parts.addKey(r.KeyDecoded)
 	parts.addIf(r.CommitTS != 0, "commit_ts %s %s", r.CommitTS, r.CommitTime)
 	parts.addIf(r.StartTS != 0, "start_ts %s %s", r.StartTS, r.StartTime)
 	if w := r.Write; w != nil && w.Error == "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -33,7 +34,7 @@ func (a *App) regionCmd() *cobra.Command {
 	})
 	f := cmd.Flags()
 	f.Var(&o.ids, "region", "`id` of the region; repeat for more")
-	f.StringVar(&o.key, "key", "", "show the region that holds this user `key`, in hex")
+	f.StringVar(&o.key, "key", "", "show the region that holds this user `key`")
 	f.StringVar(&o.encoded, "encoded-key", "", "the same, with the encoded `key` of a boundary")
 	f.StringVar(&o.db, "db-key", "", "the same, with a database `key`, in hex or escaped")
 	f.Var(&o.peerOn, "peer-on", "only regions with a peer on this `store`")
@@ -88,7 +89,8 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	if err != nil {
 		return err
 	}
-	all, err := askRegions.All(ctx, a.AtAll(stores), q, nil)
+	all, err := collectRegions(ctx, a.AtAll(stores),
+		regionQuery{q, a.Verbose && len(q.IDs)+keys == 1})
 	if err != nil {
 		return err
 	}
@@ -126,7 +128,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return raftErr
 	case missing:
 		return &base.Error{Class: base.ErrUsage, Op: "region",
-			Reason: "no store given here has such a region",
+			Reason: "no store given here has such a region" + describeKeyOf(q),
 			Advice: advice.Say("`region %D`", dirs)}
 	case blockingStart > 0:
 		return a.Told(&base.Error{Class: base.ErrProblems, Op: "region",
@@ -143,11 +145,40 @@ type regionsRead struct {
 	RaftErr            *base.Portable
 }
 
+type regionQuery struct {
+	show.RegionQuery
+	CountVersions bool
+}
+
 var askRegions = ask.New("region", readRegions)
+
+func describeKeyOf(q show.RegionQuery) string {
+	switch {
+	case q.Key != nil:
+		return "; the key is read as " + show.DescribeInput(q.Key)
+	case q.DBKey != nil:
+		return fmt.Sprintf("; the database key is read as %X", q.DBKey)
+	}
+	return ""
+}
+
+// collectRegions reads the regions of all stores, and names their tables.
+func collectRegions(ctx context.Context, stores []ask.Store, q regionQuery) ([]regionsRead, error) {
+	defer closeLocal(stores)
+	all, err := askRegions.All(ctx, stores, q, nil)
+	if err != nil {
+		return nil, err
+	}
+	var regions []*show.RegionInfo
+	for _, r := range all {
+		regions = append(regions, r.Regions...)
+	}
+	return all, forensics.NameRegions(ctx, stores, regions)
+}
 
 // readRegions reads the regions of one store. If the raft store is damaged, it sets RaftErr and
 // reads only the key-value database.
-func readRegions(a Job, _ context.Context, q show.RegionQuery) (r regionsRead, err error) {
+func readRegions(a Job, ctx context.Context, q regionQuery) (r regionsRead, err error) {
 	s, err := a.OpenStore(a.Dir, a.tolerantOptions())
 	if errors.Is(err, base.ErrCorrupt) {
 		first := err
@@ -159,8 +190,17 @@ func readRegions(a Job, _ context.Context, q show.RegionQuery) (r regionsRead, e
 	if err != nil {
 		return r, err
 	}
-	defer a.closeStore(s)
+	defer a.TellDamage(s)
+	a.local.Defer(s.Close) // it stays open for the names
+	store := forensics.Attach(a.local, s)
 	r.ClusterID, r.StoreID = s.Ident.ClusterID, s.Ident.StoreID
-	r.Regions, err = show.Regions(s, q)
-	return r, err
+	if r.Regions, err = show.Regions(s, q.RegionQuery); err != nil {
+		return r, err
+	}
+	if q.CountVersions && len(r.Regions) == 1 {
+		if err := store.CountVersions(ctx, r.Regions[0]); err != nil {
+			return r, err
+		}
+	}
+	return r, store.EstimateSizes(r.Regions)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -85,7 +86,14 @@ func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
 		d.Gap()
 		d.Field("peers", "7@3 is peer 7 on store 3; * marks the peer of this row")
 		d.Field("unapplied", "log entries that are committed + not known to be committed")
-		d.Brief().Line("--verbose adds the epoch, the term and more indexes.")
+		d.Field("size", "approximate, as stored; without Titan's blob files")
+		d.Brief().Line("--verbose adds the epoch, the term, more indexes, and the versions of a " +
+			"single region.")
+	}
+	for _, r := range rows {
+		if r.Versions != nil {
+			addVersions(d, r)
+		}
 	}
 	d.Gap()
 	return addRegionsVerdict(d, stores, rows)
@@ -96,7 +104,7 @@ func addRegionTable(d *console.Doc, rows []replica, verbose bool) {
 	if verbose {
 		header = append(header, "commit", "last", "truncated", "term", "conf_ver", "version")
 	}
-	t := d.Table(append(header, "notes")...)
+	t := d.Table(append(header, "size", "notes")...)
 	for _, r := range rows {
 		g := r.Local.Region
 		log := []any{"-", "-", "-", "-", "-", "-"}
@@ -109,12 +117,35 @@ func addRegionTable(d *console.Doc, rows []replica, verbose bool) {
 			peers = strings.TrimSpace(fmt.Sprintf("%s (seen on store %d)", peers, r.store))
 		}
 		const asStart, asEnd = false, true
-		start := show.BoundText(g.StartKey, r.Start, asStart)
+		start := withTable(show.BoundText(g.StartKey, r.Start, asStart), r.Start)
 		end := show.BoundText(g.EndKey, r.End, asEnd)
 		// row has the columns of --verbose, too. The header decides how many are printed.
 		row := slices.Concat([]any{r.RegionID, start, end, peers}, log,
 			[]any{g.Epoch.ConfVer, g.Epoch.Version})
-		t.Add(append(row[:len(header)], r.notes())...)
+		size := "-"
+		if r.Bytes != nil {
+			size = console.Bytes(*r.Bytes)
+		}
+		t.Add(append(row[:len(header)], size, r.notes())...)
+	}
+}
+
+// withTable adds the name of a key's table to its text.
+func withTable(key string, k *mvcc.KeyInfo) string {
+	if k == nil || k.Table == "" {
+		return key
+	}
+	return key + " (" + k.SQLName() + ")"
+}
+
+func addVersions(d *console.Doc, r replica) {
+	v := r.Versions
+	d.Title("Region %d on store %d: %s, %s deleted, %s", r.RegionID, r.store,
+		text.Count(v.Rows, "row or index entry", "rows or index entries"),
+		text.Number(v.DeletedRows), text.Count(v.Versions, "version", "versions"))
+	t := d.Table("versions", "key").Right(0)
+	for _, k := range v.Most {
+		t.Add(text.Number(k.Versions), withTable(fmt.Sprint(k.KeyDecoded), k.KeyDecoded))
 	}
 }
 

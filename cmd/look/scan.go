@@ -74,6 +74,7 @@ func (a openedStore) printRecords(ctx context.Context, o *rawScanFlags, w io.Wri
 	n, bad := 0, 0
 	scanErr := show.RawScan(ctx, a.s, o.RawScanOptions, func(r *show.RawRecord) error {
 		n++
+		a.names.Name(ctx, r.KeyDecoded)
 		if r.Unreadable() {
 			bad++
 		}
@@ -105,9 +106,7 @@ func recordText(r *show.RawRecord) string {
 	var parts words
 	parts.add("%s", r.DBKey)
 	parts.addIf(r.EndKey != "", "..%s", r.EndKey)
-	if r.KeyDecoded != nil {
-		parts.add("(%s)", r.KeyDecoded)
-	}
+	parts.addKey(r.KeyDecoded)
 	parts.addIf(r.Local != "", "(%s)", strings.TrimSpace(r.Local+regionSuffix(r.Region)))
 	if p := r.Physical; p != nil {
 		where := "log"

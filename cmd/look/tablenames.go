@@ -3,6 +3,7 @@ package look
 import (
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -54,12 +55,15 @@ var (
 	noSlashes   = strings.NewReplacer("/", "\x00") // a name is no path
 )
 
-// matches tells whether a value of --table means the table.
+// matches tells whether a value of --table means the table. The id of a partition means its table.
 func matches(pattern string, t *export.Table) (bool, error) {
+	if id, err := strconv.ParseInt(pattern, 10, 64); err == nil {
+		return id == t.Info.ID || slices.Contains(t.Info.RowIDs(), id), nil
+	}
 	p, ok := tableName(pattern, noWildcards.Replace)
 	matched, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(t.Name())))
 	if err != nil || !ok {
-		return false, console.Usagef("--table is db.table, not %q", pattern)
+		return false, console.Usagef("--table is db.table or an id, not %q", pattern)
 	}
 	return matched, nil
 }
@@ -75,10 +79,12 @@ func matchesAny(pattern string, tables []*export.Table) bool {
 // splitPatterns splits the values of --table that are lists. A name can have a comma or a space, so
 // a value that matches a table without being split is no list.
 func splitPatterns(values []string, tables []*export.Table) (patterns []string) {
+	isNoTable := func(p string) bool {
+		return !strings.Contains(p, ".") && strings.Trim(p, "0123456789") != ""
+	}
 	for _, v := range values {
 		list := console.SplitList(v)
-		if len(list) == 0 || matchesAny(v, tables) ||
-			slices.ContainsFunc(list, func(p string) bool { return !strings.Contains(p, ".") }) {
+		if len(list) == 0 || matchesAny(v, tables) || slices.ContainsFunc(list, isNoTable) {
 			list = []string{v}
 		}
 		patterns = append(patterns, list...)

@@ -2,6 +2,7 @@ package look
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -68,15 +69,17 @@ func (a *App) countAndPrint(ctx context.Context, c *export.Cluster,
 
 // tableLine is the JSON form of a table.
 type tableLine struct {
-	Database string  `json:"database"`
-	Table    string  `json:"table"`
-	Rows     int64   `json:"rows"`
-	Bytes    int64   `json:"bytes"`
-	NewestTS mvcc.TS `json:"newest_commit_ts,omitempty"`
-	Newest   string  `json:"newest_commit_time,omitempty"`
-	Unfit    int64   `json:"unreadable_rows,omitempty"`
-	Gaps     int     `json:"missing_ranges,omitempty"`
-	Missing  int64   `json:"missing_rows_estimate,omitempty"`
+	Database     string  `json:"database"`
+	Table        string  `json:"table"`
+	ID           int64   `json:"table_id"`
+	PartitionIDs []int64 `json:"partition_ids,omitempty"`
+	Rows         int64   `json:"rows"`
+	Bytes        int64   `json:"bytes"`
+	NewestTS     mvcc.TS `json:"newest_commit_ts,omitempty"`
+	Newest       string  `json:"newest_commit_time,omitempty"`
+	Unfit        int64   `json:"unreadable_rows,omitempty"`
+	Gaps         int     `json:"missing_ranges,omitempty"`
+	Missing      int64   `json:"missing_rows_estimate,omitempty"`
 }
 
 func tableLines(done []*export.Done) []tableLine {
@@ -87,7 +90,10 @@ func tableLines(done []*export.Done) []tableLine {
 		}
 		l := tableLine{Database: d.Table.DB.Name, Table: string(d.Table.Info.Name), Rows: d.Rows,
 			Bytes: d.Bytes, NewestTS: d.Newest, Unfit: d.Unfit, Gaps: len(d.Gaps),
-			Missing: d.Missing.Rows}
+			Missing: d.Missing.Rows, ID: d.Table.Info.ID}
+		if d.Table.Info.Partition != nil {
+			l.PartitionIDs = d.Table.Info.RowIDs()
+		}
 		if d.Newest > 0 {
 			l.Newest = d.Newest.RFC3339()
 		}
@@ -98,7 +104,7 @@ func tableLines(done []*export.Done) []tableLine {
 
 func tablesDoc(done []*export.Done) *console.Doc {
 	d := &console.Doc{Data: true}
-	t := d.Table("table", "rows", "size", "newest change", "").Right(1, 2)
+	t := d.Table("table", "rows", "size", "newest change", "id", "").Right(1, 2)
 	for _, l := range tableLines(done) {
 		missing := ""
 		switch {
@@ -107,7 +113,24 @@ func tablesDoc(done []*export.Done) *console.Doc {
 		case l.Gaps > 0:
 			missing = "rows are missing, nobody knows how many"
 		}
-		t.Add(l.Database+"."+l.Table, l.Rows, console.Bytes(uint64(l.Bytes)), l.Newest, missing)
+		ids := fmt.Sprint(l.ID)
+		if l.PartitionIDs != nil {
+			ids += " (partitions " + rangesText(findRuns(l.PartitionIDs)) + ")"
+		}
+		t.Add(l.Database+"."+l.Table, l.Rows, console.Bytes(uint64(l.Bytes)), l.Newest, ids,
+			missing)
 	}
 	return d
+}
+
+// findRuns returns the first and the last of each run of consecutive ids.
+func findRuns(ids []int64) (runs [][2]uint64) {
+	for _, id := range ids {
+		if n := len(runs) - 1; n >= 0 && runs[n][1]+1 == uint64(id) {
+			runs[n][1]++
+		} else {
+			runs = append(runs, [2]uint64{uint64(id), uint64(id)})
+		}
+	}
+	return runs
 }

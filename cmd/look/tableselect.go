@@ -164,7 +164,7 @@ func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*expor
 
 func addTableFlags(cmd *cobra.Command, patterns *[]string) {
 	cmd.Flags().StringArrayVar(patterns, "table", nil,
-		"only this `table`, as db.table; * stands for any name")
+		"only this `table`: db.table or id; * is any name")
 	markAsList(cmd, "table")
 	cmd.Flags().Uint32("keyspace", 0, "`id` of the only keyspace to read (API V2)")
 }

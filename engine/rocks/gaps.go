@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -183,6 +184,16 @@ func (cf *CF) GapIn(first, last []byte) error {
 		}
 	}
 	return nil
+}
+
+// ReadStrictly calls read without Options.SkipDamage, so that it adds no gaps. Iterators may stay
+// open, but nobody else may read meanwhile, and read must close its own.
+func (db *DB) ReadStrictly(read func() error) error {
+	usual := db.tables
+	defer func() { db.tables = usual }()
+	db.tables = newTableCache(usual.fs, usual.limit, usual.path)
+	db.tables.clip = usual.clip
+	return errors.Join(read(), db.tables.closeIdle())
 }
 
 // FailAtDamage switches Options.SkipDamage off: from now on, a read of a damaged block fails.

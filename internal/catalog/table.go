@@ -69,6 +69,21 @@ func (t Table) Parts() ([]Part, error) {
 	return o.Parts, err
 }
 
+// IndexNames returns the name for each id of Outline.Indexes.
+func (t Table) IndexNames() (map[int64]string, error) {
+	var x struct {
+		Indexes []tidb.Index `json:"index_info"`
+	}
+	err := json.Unmarshal(t.JSON, &x)
+	names := map[int64]string{}
+	for _, index := range x.Indexes {
+		for _, id := range IndexIDs(index.ID, index.State == tidb.Public) {
+			names[id] = string(index.Name)
+		}
+	}
+	return names, err
+}
+
 // IndexIDs returns the ids under which an index has entries. While a DDL job fills an index, the
 // changes of other transactions wait in a temporary index.
 //

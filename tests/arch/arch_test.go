@@ -43,6 +43,7 @@ var mayImport = map[string][]string{
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
 		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
 		"internal/deploy", "internal/verdict", "internal/receipt", "internal/closing",
+		"internal/forensics",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -60,6 +61,8 @@ var mayImport = map[string][]string{
 	"internal/receipt": {"internal/price", "cluster", "plan", "engine/base", "engine/progress",
 		"internal/rowjson", "tidb", "mvcc"},
 	"internal/rowjson": {"tidb"},
+	"internal/forensics": {"export", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
+		"internal/rowjson", "internal/catalog"},
 	"internal/price": {"repair/rewrite", "cluster", "plan", "engine/base", "tidb", "mvcc",
 		"internal/catalog"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",

@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// This file answers questions about one key or one transaction.
+
+// KeyReplica has the records of a key in one replica.
+type KeyReplica struct {
+	*show.KeyReport
+	On *Member
+	// Index is the last log entry that the replica has applied; 0 if no region has the key.
+	Index uint64
+}
+
+func (c *Cluster) replicasOfKey(user []byte) []storeReplica {
+	return overlapping(c.ranges, keySpan(c.Key(user)))[0].replicas
+}
+
+// ReadReplicas is Records for each replica of a key. The best one comes first.
+func (c *Cluster) ReadReplicas(ctx context.Context, user []byte) ([]KeyReplica, error) {
+	report, on, err := c.Records(ctx, user)
+	if err != nil {
+		return nil, err
+	}
+	all := []KeyReplica{{KeyReport: report, On: on}}
+	for _, r := range c.replicasOfKey(user) {
+		if r.on == on {
+			all[0].Index = r.Index
+			continue
+		}
+		found, err := AskReadableKeys.Of(ctx, r.on, [][]byte{user})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, KeyReplica{found[0], r.on, r.Index})
+	}
+	return all, nil
+}
+
+// JudgeTxn returns the outcome of one transaction.
+//
+// Any replica can prove a commit or a rollback by its record. To prove that there is no such
+// record takes a stopped majority of the voters. Without one, the outcome is unknown, and needed
+// has the stores of the other voters, as far as they are known.
+func (c *Cluster) JudgeTxn(ctx context.Context, k mvcc.TxnKey) (v txn.Verdict, needed []uint64,
+	err error) {
+	e := &quorumEvidence{evidence: evidence{c: c, lookups: map[*Member]*txn.Lookups{}}}
+	for hasNews := true; hasNews; {
+		e.openStarts, e.needed = nil, nil
+		if v, err = txn.NewJudge(mvcc.MaxTS, e).Verdict(k); err != nil {
+			return v, nil, err
+		}
+		hasNews, err = e.lookUp(ctx)
+		if err == nil && !hasNews && e.openStarts != nil && e.commits == nil {
+			hasNews = true
+			e.commits, err = c.Unresolved().searchCommits(ctx, e.openStarts)
+		}
+		if err != nil {
+			return v, nil, err
+		}
+	}
+	// The judge searches other keys only if the primary key has no record.
+	hasRecord := v.Outcome == txn.OutcomeCommitted || e.openStarts == nil
+	if hasRecord || e.needed == nil {
+		return v, nil, nil
+	}
+	slices.Sort(e.needed)
+	needed = slices.Compact(e.needed)
+	return txn.Verdict{Reason: "it may have committed on " + text.Stores(needed)}, needed, nil
+}
+
+// quorumEvidence notes the stores that are missing for a majority at any key that the judge reads.
+type quorumEvidence struct {
+	evidence
+	needed []uint64
+}
+
+func (e *quorumEvidence) Here(user []byte) bool {
+	replicas := e.c.replicasOfKey(user)
+	if len(replicas) == 0 {
+		return false
+	}
+	region := replicas[0].Region
+	var given, missing []uint64
+	for _, p := range region.Peers {
+		isGivenAndStopped := slices.ContainsFunc(replicas, func(r storeReplica) bool {
+			return r.on.StoreID == p.StoreID && r.on.AsOf.IsZero()
+		})
+		switch {
+		case p.Role == raftstate.Learner:
+		case isGivenAndStopped:
+			given = append(given, p.StoreID)
+		default:
+			missing = append(missing, p.StoreID)
+		}
+	}
+	if len(given) <= len(missing) || region.IsJoint() { // a joint region has two majorities
+		e.needed = append(e.needed, missing...)
+	}
+	return true
+}
