@@ -77,6 +77,8 @@ func describeChange(res *agent.Result) string {
 		return regionCount(len(res.Lines))
 	case res.Rewind != nil:
 		return "the data"
+	case res.Resolved.Committed+res.Resolved.RolledBack > 0 && len(repairedDamage(res)) == 0:
+		return text.Count(res.Locks, "lock", "locks")
 	}
 	return "the damaged files"
 }
@@ -93,9 +95,7 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 		s.addDamage(slices.Concat(problems.damage, repairedDamage(res)))
 		s.addEdits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
 		addRestoredRecords(&changes, res)
-		if res.Locks > 0 {
-			changes.Item(console.Removed, "%s removed", text.Count(res.Locks, "lock", "locks"))
-		}
+		addMendedLocks(&changes, res)
 		if res.Raft != nil {
 			changes.Verbose().Item(console.Added, "%s in the raft store, for %s", res.Raft.File,
 				regionCount(res.Raft.Regions))
@@ -153,4 +153,17 @@ func storeLosses(res *agent.Result, most int) (out []Fact) {
 		out = append(out, Fact{Possible, "rows in: " + res.MayLack})
 	}
 	return out
+}
+
+func addMendedLocks(changes *console.Doc, res *agent.Result) {
+	locks := func(n int64) string { return text.Count(n, "lock", "locks") }
+	if res.Resolved.Committed > 0 {
+		changes.Item(console.Added, "%s committed", locks(res.Resolved.Committed))
+	}
+	if res.Resolved.RolledBack > 0 {
+		changes.Item(console.Removed, "%s rolled back", locks(res.Resolved.RolledBack))
+	}
+	if others := res.Locks - res.Resolved.Committed - res.Resolved.RolledBack; others > 0 {
+		changes.Item(console.Removed, "%s removed", locks(others))
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -41,6 +42,8 @@ type editOptions struct {
 	all     bool
 	// sources are the stores of apply-tail --from.
 	sources []console.Store
+	// consulted are the opened stores of mend --other-store.
+	consulted []ask.Store
 }
 
 // add registers --regions with the given help text, and the common flags.
@@ -83,7 +86,7 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	}
 	options := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
-		Typed: backup.Repeatable(a.Typed())}
+		Others: o.consulted, Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
 	// can name all of them if the edit is refused.

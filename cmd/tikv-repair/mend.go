@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/hex"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -37,8 +39,7 @@ func (a *app) mendCmd() *cobra.Command {
 	var o mendOptions
 	cmd := console.Command("mend", func(cmd *cobra.Command, args []string) error {
 		if editsKeys(cmd) {
-			return a.editRegions(cmd, args[0], mend.Command, mend.Args{Keys: o.keys},
-				&o.editOptions)
+			return a.mendKeys(cmd, args[0], &o)
 		}
 		return a.mendStore(cmd.Context(), args[0], &o)
 	})
@@ -87,6 +88,24 @@ func (o *mendOptions) parse() error {
 		}
 	}
 	return nil
+}
+
+// mendKeys repairs the records of single keys. The stores of --other-store decide their locks.
+func (a *app) mendKeys(cmd *cobra.Command, dir string, o *mendOptions) error {
+	for _, key := range o.keys {
+		if user, err := hex.DecodeString(key); err == nil { // not "raw"
+			a.Say("--key is read as %s", show.DescribeInput(user))
+		}
+	}
+	// Reach refuses a store that is named twice.
+	stores, err := a.Reach(append([]string{dir}, o.stores...))
+	if err != nil {
+		return err
+	}
+	return a.Consult(cmd.Context(), stores[1:], func(others []ask.Store) error {
+		o.consulted = others
+		return a.editRegions(cmd, dir, mend.Command, mend.Args{Keys: o.keys}, &o.editOptions)
+	})
 }
 
 // mendStore repairs the files and the replicas of one store.

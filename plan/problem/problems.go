@@ -41,7 +41,31 @@ type UnresolvedLocks struct {
 	Keys  int           `json:"keys"`
 	Txns  []mvcc.TxnKey `json:"transactions"`
 	More  bool          `json:"more_transactions,omitempty"` // Txns is incomplete
+	// Named is set for a lock of mend --key.
+	Named *NamedLock `json:"named_lock,omitempty"`
 }
+
+// NamedLock says why mend --key cannot resolve a lock. The keys are user keys in hex.
+type NamedLock struct {
+	Cause   LockCause `json:"cause"`
+	Key     string    `json:"key"`
+	Primary string    `json:"primary"`
+	// Stores have replicas that can tell the outcome; nil if no given store knows them.
+	Stores []uint64 `json:"needed_store_ids,omitempty"`
+	// Dir is the store to mend, and Others are those of --other-store.
+	Dir    string   `json:"dir"`
+	Others []string `json:"other_dirs,omitempty"`
+}
+
+// LockCause is the reason why a lock cannot be resolved.
+type LockCause string
+
+// The values of LockCause.
+const (
+	LockOutcomeElsewhere LockCause = "outcome-elsewhere" // on a store that was not given
+	LockInRaftLog        LockCause = "in-raft-log"       // the lock or its outcome is unapplied
+	LockPrimaryOpen      LockCause = "primary-open"      // the transaction can still commit
+)
 
 func (*UnresolvedLocks) Name() string       { return "unresolved-locks" }
 func (*UnresolvedLocks) Severity() Severity { return Error }

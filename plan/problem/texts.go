@@ -75,6 +75,9 @@ func pipeToValue(list *parse.ListNode) {
 		case *parse.IfNode:
 			pipeToValue(n.List)
 			pipeToValue(n.ElseList)
+		case *parse.WithNode:
+			pipeToValue(n.List)
+			pipeToValue(n.ElseList)
 		case *parse.RangeNode:
 			pipeToValue(n.List)
 		}

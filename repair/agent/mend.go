@@ -64,6 +64,7 @@ func (sc *storeChange) finishMend() error {
 	sc.Problems = append(sc.Problems, problems...)
 	sc.Result.Lost, sc.Result.Locks = append(sc.Result.Lost, problem.Describe(lost)...),
 		sc.heal.Locks
+	sc.Result.Resolved = sc.heal.Resolved
 	return err
 }
 

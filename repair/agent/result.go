@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -83,6 +84,8 @@ type Result struct {
 	StaleLocks int64 `json:"stale_locks_deleted,omitempty"`
 	Tables     int   `json:"tables_mended,omitempty"` // SSTs that mend rewrites or drops
 	Locks      int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
+	// Resolved counts the Locks that mend has resolved by the outcome of their transactions.
+	Resolved heal.ResolvedLocks `json:"resolved_locks,omitzero"`
 
 	// DamagedSSTs are the paths of the SSTs that Tables counts.
 	DamagedSSTs []string `json:"damaged_ssts,omitempty"`

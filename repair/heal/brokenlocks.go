@@ -13,13 +13,19 @@ import (
 
 // This file is the part of FindBroken that finds the locks which must not stay in the store.
 
+// ResolvedLocks counts locks by the outcome of their transactions.
+type ResolvedLocks struct {
+	Committed  int64 `json:"committed"`
+	RolledBack int64 `json:"rolled_back"`
+}
+
 // findBrokenLocks calls found for each lock that must be deleted or committed. It first selects
 // the locks, for any of five reasons.
 //
 // resolved: the key has the commit record of the lock's transaction. The lock is back only because
 // its deletion is lost.
 //
-// named: the operator has named the key in keys.
+// named: the operator has named the key in keys. Then h.Verdicts decide: this store may lag.
 //
 // lacksValue: the lock's value is lost, so a commit would make a version without a value.
 //
@@ -33,7 +39,8 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 		return err
 	}
 	defer ev.Close()
-	_, err = h.Store.DecideLocks(mvcc.MaxTS, func(d txn.LockDecision) error {
+	h.Undecided = nil
+	visit := func(d txn.LockDecision) error {
 		// commitTS is that of the commit record, or 0 without one. A rollback does not count.
 		commitTS, _, resolved, err := ev.WriteByStart(d.UserKey, d.Lock.StartTS)
 		if err != nil {
@@ -55,7 +62,7 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 		}
 		// Each selected lock is deleted. Further changes depend on the state of its transaction.
 		// A named lock, for example, can be committed or rolled back. If the outcome is unknown,
-		// the lock gets no commit record, and its value is kept.
+		// the lock gets no commit record, its value is kept, and the version counts as lost.
 		//
 		// losesOnlyLock means that no data count as lost. That includes a rollback, whose value
 		// was never committed.
@@ -72,9 +79,21 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 			b.delete = append(b.delete,
 				recordKey{scan.CFDefault, mvcc.DataKey(d.UserKey, d.Lock.StartTS)})
 		}
+		if !lacksValue && !resolved && !d.Shared && !d.Lock.Pessimistic() {
+			b.act = d.Act
+		}
+		if b.act == txn.Undecided && h.KeepsUndecided {
+			h.Undecided = append(h.Undecided, txn.KeyOf(d.Lock))
+			return nil
+		}
 		found(b)
 		return nil
-	})
+	}
+	if len(keys) > 0 {
+		_, err = h.Store.DecideLocksBy(mvcc.MaxTS, h.Verdicts, visit)
+	} else {
+		_, err = h.Store.DecideLocks(mvcc.MaxTS, visit)
+	}
 	return err
 }
 

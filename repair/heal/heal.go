@@ -9,8 +9,10 @@ package heal
 import (
 	"cmp"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -98,6 +100,14 @@ type Healing struct {
 	searchedAll bool
 	// Locks counts the deleted broken locks.
 	Locks int64
+	// Resolved counts those among them that were resolved by their outcome.
+	Resolved ResolvedLocks
+	// Verdicts decide the locks if FindBroken is given keys.
+	Verdicts []txn.TxnVerdict
+	// KeepsUndecided makes FindBroken leave a lock with an unknown outcome, and list its
+	// transaction in Undecided. Otherwise it is deleted, and counts as a lost version.
+	KeepsUndecided bool
+	Undecided      []mvcc.TxnKey
 	// guessed has the regions whose lost apply state was replaced by a guess.
 	guessed map[uint64]bool
 	// StaleLocks counts the deleted stale locks.

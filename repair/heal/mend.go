@@ -33,7 +33,7 @@ func (h *Healing) dropRawIfAsked() (err error) {
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
-	h.Locks = 0 // the number of deleted broken locks, which DropBroken counts again
+	h.Locks, h.Resolved = 0, ResolvedLocks{} // DropBroken counts them again
 	// An intact replica is skipped, so that it stays equal to the others. There are two exceptions:
 	// no other store was given (Alone), or the operator wants all broken records deleted (Records).
 	skipIntact := !h.mend.Alone && !h.mend.Records

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -43,6 +44,8 @@ type brokenRecord struct {
 	// DropBroken adds commitRecord at commitKey, for a lock whose transaction has committed.
 	commitKey    *recordKey
 	commitRecord []byte
+	// act resolves a lock; "" if the record is deleted whatever the outcome.
+	act txn.Act
 	// lostValueKey is the database key of the value that the record lacks; nil: it lacks none.
 	lostValueKey []byte
 	// losesOnlyLock is true for a lock that lacks no value. Any other broken record means lost
@@ -293,8 +296,13 @@ func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Re
 		}
 		switch {
 		case b.bad != nil: // it does not decode; BadRecords reports it
+		case b.act == txn.Undecided: // it may have committed
+			h.Locks++
+			addLostVersion(p, b.userKey)
 		case b.losesOnlyLock:
 			h.Locks++
+			h.Resolved.Committed += int64(plan.Btoi(b.act == txn.Commit))
+			h.Resolved.RolledBack += int64(plan.Btoi(b.act == txn.Remove))
 		default:
 			addLostVersion(p, b.userKey)
 		}

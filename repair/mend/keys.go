@@ -5,6 +5,7 @@ package mend
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -28,17 +29,23 @@ func init() { region.Define[Args](Command) }
 // Absolute implements region.Arguments. Args has no paths to make absolute.
 func (a Args) Absolute() region.Arguments { return a }
 
+// namedKeys returns Keys without RawKeys.
+func (a Args) namedKeys() []string {
+	return slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
+}
+
 // Plan implements region.Arguments. It plans two steps, and lists their losses in e.Result:
 //   - Delete the broken versions and locks at the keys. If a raft log still has a lost value,
 //     restore the value instead.
 //   - Delete the stray raw keys among the keys, or all of them with RawKeys.
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 	// With Collected, old versions whose values GC has deleted count as broken, too.
-	h := &heal.Healing{Store: e.Store, Collected: true}
+	h := &heal.Healing{Store: e.Store, Collected: true, Verdicts: e.Verdicts,
+		KeepsUndecided: !e.Accepts(new(problem.UnresolvedLocks))}
 	// MultiStore reports a problem if a changed region has peers on other stores, because its
 	// replicas will differ.
 	noteChangedRegion := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
-	keys := slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
+	keys := a.namedKeys()
 	var lost []problem.Problem
 	if len(keys) > 0 { // without keys, FindBroken would search the entire store
 		const lastReplica = false // another store may decide a lock that this one cannot
@@ -50,6 +57,7 @@ func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		refuseUndecided(e, h.Undecided)
 		lost = h.BadRecords()
 		if lostVersions != nil {
 			lost = append(lost, lostVersions)
@@ -63,5 +71,15 @@ func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 		lost = append(lost, lostRaw)
 	}
 	e.Result.Lost, e.Result.Locks, e.Result.Restored = problem.Describe(lost), h.Locks, h.Restored
+	e.Result.Resolved = h.Resolved
 	return h.Broken() > 0 || h.Restored > 0 || lostRaw != nil, err
+}
+
+// refuseUndecided adds a problem for locks without a verdict, unless Consult has named the cause.
+func refuseUndecided(e *region.Edits, txns []mvcc.TxnKey) {
+	p := &problem.UnresolvedLocks{Store: e.Store.Ident.StoreID, Keys: len(txns), Txns: txns}
+	hasSameName := func(other problem.Problem) bool { return other.Name() == p.Name() }
+	if len(txns) > 0 && !slices.ContainsFunc(e.Problems, hasSameName) {
+		e.Problems = append(e.Problems, p)
+	}
 }

@@ -36,6 +36,8 @@ type Options struct {
 	Say     func(format string, args ...any)
 	// Sources are the stores from which apply-tail --from takes log entries.
 	Sources []ask.Store
+	// Others are further stores for a Consulter. They answer the questions of package cluster.
+	Others []ask.Store
 }
 
 // Command is the name of a command that changes regions of one store.
@@ -49,6 +51,13 @@ type Arguments interface {
 	Plan(e *Edits) (bool, error)
 	// Absolute returns the arguments with absolute paths.
 	Absolute() Arguments
+}
+
+// Consulter is implemented by Arguments whose plan depends on other stores.
+type Consulter interface {
+	// Consult runs on the control host, before Plan. stores are the opened store, and then
+	// Options.Others.
+	Consult(ctx context.Context, stores []ask.Store) error
 }
 
 // decoders has a function for each command that reads its arguments from JSON.
@@ -94,6 +103,11 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 			// needed.
 			if len(o.Sources) > 0 && !start.Published {
 				if err := forwardLogs(ctx, store, start, o.Sources); err != nil {
+					return nil, nil, start.explainSourceError(store, err)
+				}
+			}
+			if c, ok := o.Args.(Consulter); ok && !start.Published {
+				if err := c.Consult(ctx, append([]ask.Store{store}, o.Others...)); err != nil {
 					return nil, nil, start.explainSourceError(store, err)
 				}
 			}

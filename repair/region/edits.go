@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -28,6 +29,8 @@ type Edits struct {
 	Batch raftlog.Batch // changes of the raft store
 	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
 	Actions []plan.Action
+	// Verdicts are the outcomes of transactions that a Consulter has found.
+	Verdicts []txn.TxnVerdict
 
 	command   Command
 	arguments Arguments
@@ -61,6 +64,9 @@ func (e *Edits) CheckStart(input raftstate.StartInput) {
 	e.Problems = append(e.Problems,
 		replay.StartProblems(input.StoreID, input.Region.Region, raftstate.StartCheck(input))...)
 }
+
+// Accepts tells whether the operator has accepted a problem with --force.
+func (e *Edits) Accepts(p problem.Problem) bool { return e.options.Force[p.Name()] }
 
 // MultiStore adds the problem multi-store if some of the peers are on other stores. The edit
 // changes only this store, so their replicas would differ. The command then refuses, unless the

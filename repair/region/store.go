@@ -149,6 +149,9 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 	// e.planning is the handle by which package agent describes the change, or explains an error.
 	e.planning = agent.Begin(d.local, &e.Part, e.options)
 	d.local.Attach(e)
+	if _, ok := arguments.(Consulter); ok {
+		cluster.Attach(d.local, s, e.threads)
+	}
 	return e
 }
 
