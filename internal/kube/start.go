@@ -34,6 +34,13 @@ func (c *cluster) Start(wanted deploy.Nodes) deploy.Change {
 			"end the suspension: spec.suspendAction of "+c.name)
 	}
 	change.Do = func(ctx context.Context) error {
+		// tidb-operator 1 makes a missing StatefulSet of TiKV only when a majority of the specified
+		// members of PD is healthy. So here they cannot join last.
+		if c.resource != clustersV2 && len(c.withoutSet(wanted.Of(deploy.TiKV))) > 0 {
+			if err := c.JoinMembers(ctx); err != nil {
+				return err
+			}
+		}
 		// Record the start first, so that the next run knows of it after an interruption.
 		if err := c.recordStart(ctx, roles, released, wanted); err != nil {
 			return err
