@@ -213,8 +213,8 @@ func TestSizeOfDeletedRows(t *testing.T) {
 	}
 	before := measure()
 	for _, records := range [][]plan.Record{puts, deletes} {
-		if _, err := many.AddSST(base.NewMem(mem), "/store0", 0, lockStart.Time(), records); err !=
-			nil {
+		_, err := many.AddSST(base.NewMem(mem), "/store0", 0, lockStart.Time(), records)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

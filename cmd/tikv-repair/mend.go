@@ -97,12 +97,14 @@ func (a *app) mendKeys(cmd *cobra.Command, dir string, o *mendOptions) error {
 			a.Say("--key is read as %s", show.DescribeInput(user))
 		}
 	}
-	// Reach refuses a store that is named twice.
 	stores, err := a.Reach(append([]string{dir}, o.stores...))
 	if err != nil {
 		return err
 	}
-	return a.Consult(cmd.Context(), stores[1:], func(others []ask.Store) error {
+	// A loop over all stores may name this one, too.
+	places := slices.DeleteFunc(stores[1:],
+		func(s console.Store) bool { return s.Name == stores[0].Name })
+	return a.Consult(cmd.Context(), places, func(others []ask.Store) error {
 		o.consulted = others
 		return a.editRegions(cmd, dir, mend.Command, mend.Args{Keys: o.keys}, &o.editOptions)
 	})

@@ -98,8 +98,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
-		return a.Ask("Do these steps for the PD at "+o.URL+"?",
-			yes)
+		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
 	}
 	var res *resume.Result
 	if launches {

@@ -57,7 +57,7 @@ func TestUnreadableSchema(t *testing.T) {
 	shop.Add(t, mem)
 	times := []any{shop.T1, shop.T2}
 	for line, want := range map[string]string{
-		"tables /data": "\nunknown.table 9000     3    610B  2026-11-21T05:10:00.000Z\n",
+		"tables /data": "\nunknown.table 9000     3    610B  2026-11-21T05:10:00.000Z  9000\n",
 		fmt.Sprintf("history --since %s --until %s /data", times...): "  unknown.table 9000\n",
 		fmt.Sprintf("diff --from %s --to %s /data", times...):        "\n~ table 9000 row 1: ",
 	} {

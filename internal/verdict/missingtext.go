@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -109,6 +110,9 @@ func (c *decision) deletionOf(m MissingStore) string {
 // spellRequest returns the command that sends a request to PD's API.
 func (c *decision) spellRequest(method, path string) string {
 	curl, url := "curl", ""
+	if live := c.Nodes.Live; live != nil {
+		curl = cmp.Or(live.Curl, curl)
+	}
 	if t := c.Nodes.Cluster; t != nil {
 		curl, url = t.Curl(t.FirstMember()), t.FirstMember().Advertised
 	} else if c.pdSummary != nil {

@@ -47,8 +47,7 @@ func (c *decision) nextWhileRunning() Step {
 			advice.Words("the stores need no repair, but SQL is not available:")),
 			Steps: slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
 			covers: func(p problem.Problem) bool {
-				return isAboutMissing(p) ||
-					hasType[*problem.NoSQL](p)
+				return isAboutMissing(p) || hasType[*problem.NoSQL](p)
 			}}
 	}
 	return Step{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}

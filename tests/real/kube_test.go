@@ -70,12 +70,19 @@ func TestKubePDIsWiped(t *testing.T) {
 	})
 }
 
-// All members of PD are lost with two stores. Ctrl-C hits resume after it has made a new PD.
+// Two nodes are lost, and the third member is emptied. Ctrl-C hits resume after it has made a new
+// PD on that member.
 func TestKubeNewPDIsInterrupted(t *testing.T) {
 	onKubernetes(t, operator1, 3, func(p *pods) {
 		p.bank.close()
-		p.sim.KillNodes(p.T, p.Namespace, slices.Concat(p.members, p.kvs[1:])...)
-		repair := p.person.Want(8, "check --kube "+p.name()).Command("recover")
+		p.sim.KillNodes(p.T, p.Namespace, "basic-pd-0", "basic-pd-2", p.kvs[1], p.kvs[2])
+		p.kubectl("delete", "pvc/pd-basic-pd-1", "pod/basic-pd-1", "--grace-period=1")
+		p.await("the emptied member runs", func() bool {
+			time.Sleep(time.Second)
+			return regexp.MustCompile(`basic-pd-1 .*(Running|Crash)`).MatchString(
+				p.kubectl("get", "pods"))
+		})
+		repair := p.person.Type("check", "--kube", p.name()).Command("recover")
 		resume := p.person.Want(0, repair+" --yes").Command("resume") + " --yes"
 		p.person.Answers, p.person.Calls = "yes\n", nil
 		p.person.Signal, p.person.At, p.person.Counted = syscall.SIGINT, 1, "patch .*"+p.kvs[0]

@@ -57,8 +57,8 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 			commits = len(original.bank.ledger()) - commits
 			failures := original.bank.countFailures()
 			t.Logf("the original has made %d commits, and %d have failed", commits, failures)
-			if commits == 0 || failures > 0 || original.readKey(changefeedKey) !=
-				changefeed {
+			if commits == 0 || failures > 0 ||
+				original.readKey(changefeedKey) != changefeed {
 				t.Error("the original is harmed")
 			}
 		})
