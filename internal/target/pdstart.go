@@ -62,7 +62,7 @@ func (c *Cluster) NewPDStart(ctx context.Context) *PDStart {
 	if state := c.State(); state.HasStarted(deploy.PD) {
 		// That run may have made a new PD on a member that the repair had lost.
 		if state.Scope.Whole {
-			c.LeftOut = c.LeftOut.Without(c.Nodes.Of(deploy.PD).Without(state.Scope.Out))
+			p.readmit(c.LeftOut.Of(deploy.PD).Without(state.Scope.Out))
 		}
 		return p
 	}
@@ -95,11 +95,15 @@ func (p *PDStart) readmitMembers() bool {
 		state := p.members[n].State
 		return state != "" && !state.Lost()
 	})
+	p.readmit(back)
+	return len(back) > 0
+}
+
+func (p *PDStart) readmit(back deploy.Nodes) {
 	p.cluster.LeftOut = p.cluster.LeftOut.Without(back)
 	if len(back) > 0 {
 		p.cluster.env.Say("these members of PD are not lost: %s", strings.Join(back.IDs(), ", "))
 	}
-	return len(back) > 0
 }
 
 // ReadStoppedMembers reads the directories of the remaining members. If these are no majority, it
