@@ -32,9 +32,10 @@ func (a *app) cleanCmd() *cobra.Command {
 		o.Confirm = func() (bool, error) {
 			return a.Ask("Move these files to the undo files?", yes)
 		}
+		place := a.FindLocation(cmd.Context(), args) // while last_tikv.toml is still there
 		res, err := a.cleanAll(cmd.Context(), args, o)
 		return printOutcome(a, res, err, func(r *clean.Result) *console.Doc {
-			return warnOfMove(a.FindLocation(cmd.Context(), args), preview.CleanEnd(r))
+			return warnOfMove(place, preview.CleanEnd(r))
 		})
 	})
 	cmd.PreRun = func(*cobra.Command, []string) {

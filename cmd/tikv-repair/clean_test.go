@@ -129,7 +129,7 @@ func TestPDSteps(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &s); err != nil || s.Route != restart.PDRouteRecover {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	contains(t, out, "pd-recover -endpoints \"${PD_URL:?}\" -cluster-id ",
+	contains(t, out, `pd-recover -endpoints \"${PD_URL:?}\" -cluster-id `,
 		"-alloc-id 100000129")
 	other := fixtures.Mem(t, "multi3-lost2")
 	if err := vfsCopy(other, mem, "/store0", "/other"); err != nil {

@@ -59,7 +59,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 	refused("partly undone", "tikv-repair undo --tiup prod Result", repair,
 		"discard h1:2", "tombstone --regions 6 h1:2", "mend h1:1")
 	p.want(0, "undo", "Result: the repair of 2 stores is undone.")
-	p.want(16, "resume --without h2,h3", "is undone", "next: tikv-repair discard")
+	p.want(16, "resume --without h2,h3", "is undone", "undo files: tikv-repair discard")
 
 	p.want(0, "discard")
 	p.want(0, repair+" --dry-run -o /plan.json")
