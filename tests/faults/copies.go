@@ -3,6 +3,9 @@ package faults
 import (
 	"bytes"
 	"path"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // deployCopy gives a copy of all disks new addresses, when the cluster is ready to start. check
@@ -26,5 +29,16 @@ func (p *person) deployCopy(checked screen) {
 	p.tell("a copy gets new addresses")
 	if s := p.check(); !s.says(warning) || s.says("tart the cluster") {
 		p.find(noEnd, "check lets a copy start without an isolation: %.300s", s.next())
+	}
+}
+
+// setLastAddress lets last_tikv.toml say that the store has run at an address. Without PD, no other
+// file tells a cluster from its copy.
+func (s store) setLastAddress(address string) {
+	config, _, err := engine.LoadConfig(fixtures.Disk(s.mem), s.dir)
+	must(s.t, err)
+	if config != nil && config.Address != "" {
+		name := path.Join(s.dir, engine.LastConfig)
+		s.write(name, bytes.ReplaceAll(s.read(name), []byte(config.Address), []byte(address)))
 	}
 }

@@ -95,6 +95,9 @@ func readOrigin(t testing.TB, key originKey) *origin {
 		}
 	} else {
 		replicate(t, o.mem, o.dirs)
+		for i, dir := range o.dirs {
+			store{t, o.mem, dir}.setLastAddress(hostOf(i) + ":20160") // tiup's default
+		}
 	}
 	if fixture == madeFixture {
 		for _, dir := range o.dirs {
