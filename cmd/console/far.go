@@ -159,3 +159,18 @@ func (a *App) ServerWorkDir() string {
 	}
 	return ""
 }
+
+// FindMalformedAnswer returns the error of a host whose answer could not be used. A survey of
+// several hosts leaves such a host out, and its result may then look harmless. A cut link needs no
+// check here: all later calls fail, too.
+func FindMalformedAnswer(stores []Store) error {
+	for _, s := range stores {
+		if s.Session == nil {
+			continue
+		}
+		if err := s.Session.LinkError(); err != nil && !remote.IsCut(err) {
+			return err
+		}
+	}
+	return nil
+}

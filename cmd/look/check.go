@@ -154,7 +154,7 @@ func (a *App) judge(ctx context.Context, c *checkRun) (*verdict.Verdict, error) 
 		return nil, err
 	}
 	if !c.Checksums && !c.HasRunningStore() {
-		c.Location = a.FindLocation(ctx, c.GivenDirs)
+		c.Location, _ = a.FindLocation(ctx, c.GivenDirs) // reported with the other link errors
 	}
 	c.LastRepair = backup.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs)), c.Location)
 	if err := a.checkReplicas(ctx, c); err != nil {

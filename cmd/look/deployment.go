@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/location"
@@ -109,7 +110,9 @@ func describeGone(ctx context.Context, t *target.Cluster) Gone {
 
 // FindLocation finds out whether some directories are where they last ran. A part of a deployment
 // says nothing about the cluster: one store may have got a new address.
-func (a *App) FindLocation(ctx context.Context, dirs []string) location.Fact {
+//
+// After a malformed answer it returns an error, with the location that the other answers show.
+func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, error) {
 	var deployed []string
 	t := a.Nodes.Cluster
 	if t != nil {
@@ -117,13 +120,14 @@ func (a *App) FindLocation(ctx context.Context, dirs []string) location.Fact {
 			deployed = append(deployed, n.Advertised)
 		}
 	}
-	stores := a.AtAll(a.TryReach(dirs))
+	given := a.TryReach(dirs)
+	stores := a.AtAll(given)
 	defer closeLocal(stores)
 	place := steps.Locate(ctx, stores, deployed)
 	if t != nil && !t.HasAllStores() && place.HasMoved() {
 		place.Kind = location.Unknown
 	}
-	return place
+	return place, console.FindMalformedAnswer(given)
 }
 
 // deployedURL returns the client URL of PD in the deployment; "" without one.

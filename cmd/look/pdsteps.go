@@ -39,7 +39,9 @@ func (a *App) printPDSteps(dirs []string) error {
 		return err
 	}
 	from.Tablets = true // accept stores of partitioned-raft-kv
-	from.Location = a.FindLocation(a.Root.Context(), dirs)
+	if from.Location, err = a.FindLocation(a.Root.Context(), dirs); err != nil {
+		return err
+	}
 	from.URL = a.deployedURL()
 	s, err := from.ForPD(a.Root.Context())
 	if err != nil {

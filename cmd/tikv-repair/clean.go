@@ -32,7 +32,10 @@ func (a *app) cleanCmd() *cobra.Command {
 		o.Confirm = func() (bool, error) {
 			return a.Ask("Move these files to the undo files?", yes)
 		}
-		place := a.FindLocation(cmd.Context(), args) // while last_tikv.toml is still there
+		place, err := a.FindLocation(cmd.Context(), args) // while last_tikv.toml is still there
+		if err != nil {
+			return err
+		}
 		res, err := a.cleanAll(cmd.Context(), args, o)
 		return printOutcome(a, res, err, func(r *clean.Result) *console.Doc {
 			return warnOfMove(place, preview.CleanEnd(r))

@@ -164,7 +164,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			return a.afterRepairDoc(r.Restart, slices.Concat(o.pd, dirs), r.Stores[0].Dir)
 		})
 		if r.State == commit.StateUnchanged && !r.DoneBefore { // any other result has steps
-			d = warnOfMove(a.FindLocation(cmd.Context(), slices.Concat(o.pd, dirs)), d)
+			d = warnOfMove(a.findLocationOrWarn(slices.Concat(o.pd, dirs)), d)
 		}
 		if beforeStart != nil {
 			look.Steps(d.Section("Next"), beforeStart)

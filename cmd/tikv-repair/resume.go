@@ -85,7 +85,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
-	o.Location = a.FindLocation(cmd.Context(), o.Dirs)
+	if o.Location, err = a.FindLocation(cmd.Context(), o.Dirs); err != nil {
+		return err
+	}
 	// Give package resume its access to the clock, the hosts and the terminal.
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach, o.Cache = a.StepsDirs, a.CacheDir

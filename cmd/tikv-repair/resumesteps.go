@@ -15,7 +15,7 @@ import (
 // afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
 // by which resume finds the repair, and dirs the directories that the command has used.
 func (a *app) afterRepairDoc(in restart.Input, dirs []string, repaired ...string) *console.Doc {
-	in.Location = a.FindLocation(a.Root.Context(), dirs)
+	in.Location = a.findLocationOrWarn(dirs)
 	if a.deployed != nil {
 		in.URL = a.deployed.FirstMember().Advertised
 	}
@@ -65,4 +65,14 @@ func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
 	d.Gap()
 	d.Append(result)
 	return d
+}
+
+// findLocationOrWarn is FindLocation for a screen that must be printed in any case. resume asks
+// again, and refuses after such an error.
+func (a *app) findLocationOrWarn(dirs []string) location.Fact {
+	place, err := a.FindLocation(a.Root.Context(), dirs)
+	if err != nil {
+		a.Warn("cannot tell whether this cluster is a copy: %v", err)
+	}
+	return place
 }

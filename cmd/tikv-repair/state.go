@@ -9,7 +9,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
@@ -22,7 +21,7 @@ import (
 func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
 	allowed func(backup.State) bool) (backup.State, error) {
 	s := a.State(ctx, given)
-	if err := findMalformedAnswer(given); err != nil {
+	if err := console.FindMalformedAnswer(given); err != nil {
 		return s, err
 	}
 	if !s.Mixed() || len(s.Busy) > 0 {
@@ -32,21 +31,6 @@ func (a *app) refuseIfMixed(ctx context.Context, command string, given []console
 		return s, nil
 	}
 	return s, s.Refusal(command)
-}
-
-// findMalformedAnswer returns the error of a host whose answer could not be used. The state of a
-// repair leaves such a host out, and may then look settled. A cut link needs no check here: all
-// later calls fail, too.
-func findMalformedAnswer(stores []console.Store) error {
-	for _, s := range stores {
-		if s.Session == nil {
-			continue
-		}
-		if err := s.Session.LinkError(); err != nil && !remote.IsCut(err) {
-			return err
-		}
-	}
-	return nil
 }
 
 // checkBeforeRepair is refuseIfMixed for a command that repairs stores. If a given store has the

@@ -57,7 +57,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 				Advice: advice.Words("correct the path, or mount its volume")}
 		}
 	}
-	place := a.FindLocation(ctx, args)
+	place := a.findLocationOrWarn(args)
 	state := a.withResume(a.AdviseOnStart(ctx, backup.StateAt(dirs, place)), dirs)
 	var startSQL []restart.Step
 	if state.Phase == backup.InService && !state.Resuming {
