@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/hex"
 	"math/rand/v2"
 	"regexp"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // In the fixture tidb-mistakes, only store1 has farRow. All three have the other rows.
@@ -105,6 +107,16 @@ func TestMendResolvesALockOnlyByItsOutcome(t *testing.T) {
 	}
 }
 
+// No other store is left to tell whether the transaction has committed.
+func TestMendOfALastReplicaNamesAnUndecidedLock(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())
+	putInto(t, mem, storeTrio[:1], prewrite(lockedRow, farRow))
+	hurt(t, mem, "/store0/db/000054.sst", flipMiddle)
+	out, _ := runOn(t, mem, 0, "mend", "--other-replicas=lost", "--dry-run", "--json", "/store0")
+	contains(t, out, "lost-versions", "table 119 row 45")
+}
+
 func TestMendRollsBackThePrimaryKeyFirst(t *testing.T) {
 	t.Parallel()
 	mem := fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())
@@ -182,6 +194,26 @@ func TestAnswersNameTables(t *testing.T) {
 	}
 	if out, _ := runOn(t, mem, 0, "inspect", "/pd"); strings.Contains(out, "unknown key") {
 		t.Error(out)
+	}
+}
+
+func TestAnswersWithADamagedSchema(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())
+	const newest mvcc.TS = 471501392000000000
+	rows, _ := runOn(t, mem, 0, append([]string{"dump", "--at", "consistent"}, storeTrio...)...)
+	for row := range strings.Lines(rows) {
+		key, _ := hex.DecodeString(strings.Fields(row)[0])
+		if _, id, _ := tidb.TableKey(key); id == 121 { // its newest definition gets no value
+			putInto(t, mem, storeTrio, writeRecord(key, mvcc.WritePut, newest-1, newest))
+		}
+	}
+	for _, line := range []string{"mvcc --key t_121_r_7", "region --key t_121_r_7",
+		"scan --cf write --from t_121_r_7 --limit 1", "raft-log --region 1261"} {
+		out, _ := runOn(t, mem, 0, append(strings.Fields(line), "/store0")...)
+		if !strings.Contains(out, "table 121") || strings.Contains(out, "shop.items") {
+			t.Errorf("%s must show the id of the table, and no name:\n%s", line, out)
+		}
 	}
 }
 
