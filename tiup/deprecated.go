@@ -1,6 +1,6 @@
 package tiup
 
-import "github.com/tikv-repair/tikv-repair/internal/deploy"
+import "github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 
 // This file keeps the names of release 0.4.0.
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 

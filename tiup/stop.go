@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 )
 
 // This file stops servers. It goes past tiup, whose stop fails at the first dead host, and waits 90

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/remote"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/closing"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 )
 
 // Stamped by -ldflags "-X main.version=… -X main.revision=…".

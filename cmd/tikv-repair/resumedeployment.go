@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/resume"
 )

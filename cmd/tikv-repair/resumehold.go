@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )

@@ -18,8 +18,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/target"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"

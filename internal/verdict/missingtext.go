@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/location"
-	"github.com/tikv-repair/tikv-repair/internal/nodestate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 

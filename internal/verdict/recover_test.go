@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/nodestate"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/nodestate"
 )
 
 // Without PD, the nodes alone are enough only if recover can give each listed id a node.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/internal/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/pdmembers"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/pdmembers"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/release"
 	"github.com/tikv-repair/tikv-repair/plan/restart"

@@ -35,14 +35,14 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "internal/kube", "internal/target", "internal/deploy", "resume", "repair",
-		"examine", "cluster", "internal/receipt", "internal/closing",
+	"cmd": {"tiup", "internal/deployment/kube", "internal/deployment/target", "internal/deployment/deploy", "resume", "repair",
+		"examine", "cluster", "internal/receipt", "internal/deployment/closing",
 		"export", "compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
-		"cluster", "examine", "export", "internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy", "internal/verdict", "internal/receipt", "internal/closing",
+		"cluster", "examine", "export", "internal/choice", "internal/deployment/target", "internal/deployment/nodestate",
+		"internal/deployment/deploy", "internal/verdict", "internal/receipt", "internal/deployment/closing",
 		"internal/forensics",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
@@ -95,29 +95,29 @@ var mayImport = map[string][]string{
 	"pdstate":       {"mvcc", "raftstate"},
 	"raftstate":     {"mvcc"},
 	// A deployment, and its two kinds.
-	"internal/deploy": {"plan/problem", "engine/progress",
+	"internal/deployment/deploy": {"plan/problem", "engine/progress",
 		"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate",
 		"raftstate"},
-	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
+	"internal/deployment/kube": {"internal/deployment/deploy", "resume", "plan/restart", "engine/base",
 		"engine/progress", "engine/pd/api", "plan/problem"},
-	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api",
+	"tiup": {"internal/deployment/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api",
 		"plan/problem"},
-	"internal/target": {"internal/nodestate", "internal/deploy", "resume", "repair", "scan", "plan",
-		"internal/pdmembers", "engine/base", "pdstate", "raftstate"},
+	"internal/deployment/target": {"internal/deployment/nodestate", "internal/deployment/deploy", "resume", "repair", "scan", "plan",
+		"internal/deployment/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.
-	"internal/verdict": {"internal/choice", "internal/target", "internal/nodestate",
-		"internal/deploy", "internal/pdmembers", "repair", "scan", "plan", "engine/base",
+	"internal/verdict": {"internal/choice", "internal/deployment/target", "internal/deployment/nodestate",
+		"internal/deployment/deploy", "internal/deployment/pdmembers", "repair", "scan", "plan", "engine/base",
 		"internal/admission", "pdstate", "raftstate"},
 	"internal/admission": {"plan", "pdstate", "raftstate"},
-	"internal/closing": {"internal/deploy", "plan/restart", "engine/base", "engine/pd/api",
+	"internal/deployment/closing": {"internal/deployment/deploy", "plan/restart", "engine/base", "engine/pd/api",
 		"pdstate"},
-	"internal/nodestate": {"internal/deploy", "resume/steps", "plan/problem", "plan/text",
+	"internal/deployment/nodestate": {"internal/deployment/deploy", "resume/steps", "plan/problem", "plan/text",
 		"engine/base", "pdstate"},
-	"internal/location":  {"pdstate"}, // everybody above the engine may import it
-	"internal/pdmembers": {"internal/deploy", "plan/problem", "pdstate"},
-	"internal/pdschema":  {"internal/catalog", "tidb", "mvcc", "pdstate"},
-	"internal/catalog":   {"tidb", "mvcc"},
-	"internal/choice":    {"repair", "plan", "engine/base", "mvcc"},
+	"internal/location":             {"pdstate"}, // everybody above the engine may import it
+	"internal/deployment/pdmembers": {"internal/deployment/deploy", "plan/problem", "pdstate"},
+	"internal/pdschema":             {"internal/catalog", "tidb", "mvcc", "pdstate"},
+	"internal/catalog":              {"tidb", "mvcc"},
+	"internal/choice":               {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
 	"internal/smallpages": {},
 	// Leaves of the engine.

@@ -1,0 +1,245 @@
+package closing
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// Note is a file in the user's cache with the closing steps of a cluster. It outlives discard and
+// the scale-in. It says only what to look for: PD and the topology tell whether a step is open.
+type Note struct {
+	ClusterID uint64 `json:"cluster_id"`
+	Subject
+	// These lead to PD without a deployment.
+	URL    string `json:"pd_url"`
+	CACert string `json:"cacert,omitempty"`
+	Cert   string `json:"cert,omitempty"`
+	Key    string `json:"key,omitempty"`
+	// Counts has the number of nodes of each role before the loss.
+	Counts map[deploy.Role]int `json:"counts,omitempty"`
+	Steps  []restart.Step      `json:"steps"`
+}
+
+// Subject is what a command knows of its cluster while TiKV runs.
+type Subject struct {
+	Deployment string   `json:"deployment,omitempty"`
+	RepairID   string   `json:"repair_id,omitempty"`
+	Dirs       []string `json:"dirs,omitempty"`
+}
+
+func (s Subject) is(other Subject) bool {
+	if s.Deployment != "" && other.Deployment != "" {
+		return s.Deployment == other.Deployment
+	}
+	isShared := func(dir string) bool { return slices.Contains(other.Dirs, dir) }
+	return s.RepairID != "" && s.RepairID == other.RepairID || slices.ContainsFunc(s.Dirs, isShared)
+}
+
+// Notes is the directory with the notes. Dir is "" if there is none.
+type Notes struct {
+	FS  base.FS
+	Dir string
+}
+
+const noteName = "closing-%d.json"
+
+// Path returns the file for the note of a cluster.
+func (ns Notes) Path(cluster uint64) string {
+	return path.Join(ns.Dir, fmt.Sprintf(noteName, cluster))
+}
+
+// read returns the note of a cluster. It has no steps if there is none that can be read.
+func (ns Notes) read(cluster uint64) (n Note) {
+	const maxSize = 64 << 20
+	b, err := base.ReadText(ns.FS, ns.Path(cluster), maxSize)
+	if ns.Dir == "" || err != nil || json.Unmarshal(b, &n) != nil {
+		return Note{}
+	}
+	return n
+}
+
+// Find returns the notes that may be about a subject. Only PD can confirm their cluster.
+func (ns Notes) Find(s Subject) (found []Note) {
+	names, _ := ns.FS.List(ns.Dir)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		var cluster uint64
+		if _, err := fmt.Sscanf(name, noteName, &cluster); err == nil && path.Ext(name) == ".json" {
+			if n := ns.read(cluster); n.is(s) {
+				found = append(found, n)
+			}
+		}
+	}
+	return found
+}
+
+// Save notes those steps of n whose end a look can show, and keeps those of an earlier repair.
+// nodes are all nodes of the deployment.
+func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
+	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps),
+		func(s restart.Step) bool { return len(s.Nodes)+len(s.Relaxed) == 0 && s.Reread == nil })
+	n.Counts = countRoles(nodes)
+	old := ns.read(n.ClusterID)
+	if old.is(n.Subject) { // a clone has the same id
+		for _, s := range old.Steps {
+			// A later repair has read the old rows, or has steps of its own for them.
+			isOutdated := s.Reread != nil && old.RepairID != n.RepairID
+			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
+				return slices.Equal(newer.Commands, s.Commands)
+			}) {
+				n.Steps = append(n.Steps, s)
+			}
+		}
+		for role, count := range old.Counts {
+			n.Counts[role] = max(n.Counts[role], count)
+		}
+	}
+	if ns.Dir == "" || len(n.Steps) == 0 && !old.is(n.Subject) {
+		return nil
+	}
+	for _, s := range n.Steps {
+		if s.Reread != nil { // so that a check of any of these stores finds the note
+			n.Dirs = slices.Concat(n.Dirs, s.Reread.Dirs)
+		}
+	}
+	n.Dirs = slices.Compact(slices.Sorted(slices.Values(n.Dirs)))
+	for _, file := range []*string{&n.CACert, &n.Cert, &n.Key} {
+		*file, _ = base.Abs(*file) // "" stays ""
+	}
+	return ns.write(n)
+}
+
+// write replaces the note of a cluster. It deletes one without steps.
+func (ns Notes) write(n Note) error {
+	if len(n.Steps) == 0 {
+		return ns.FS.Remove(ns.Path(n.ClusterID))
+	}
+	b, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	if err := ns.FS.MkdirAll(ns.Dir, 0o700); err != nil {
+		return err
+	}
+	return base.ReplacePrivate(ns.FS, ns.Path(n.ClusterID), ".tmp", b)
+}
+
+func countRoles(nodes deploy.Nodes) map[deploy.Role]int {
+	counts := map[deploy.Role]int{}
+	for _, n := range nodes {
+		if !n.Offline {
+			counts[n.Role]++
+		}
+	}
+	return counts
+}
+
+// Deployment is the cluster of --tiup or --kube, as it is now.
+type Deployment interface {
+	// AskPD returns the state of the running PD.
+	AskPD(ctx context.Context) (*pdstate.Summary, error)
+	// FindUnreplaced returns the step that forgets those of some lost nodes that the deployment
+	// still has in their old form. The step is zero if there are none.
+	FindUnreplaced(ids []string, pd *pdstate.Summary) restart.Step
+}
+
+// FindOpen returns the steps of a note that are still open. d and nodes are nil without a
+// deployment. It deletes a note that is done, so that no later change looks like an open step.
+func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy.Nodes) (
+	open []restart.Step, _ error) {
+	pd, err := ns.askPD(ctx, n, d)
+	if err != nil || pd.ClusterID != n.ClusterID {
+		return nil, err
+	}
+	for _, s := range Order(n.Steps, nil) {
+		switch {
+		case s.Kind == restart.KindRestore:
+			s = s.OpenIn(pd)
+		case s.Reread != nil:
+			s = rereadOf(*s.Reread, nodes)
+		case d == nil:
+			continue
+		case s.Kind == restart.KindForget:
+			s = d.FindUnreplaced(s.Nodes, pd)
+			nodes = nodes.Without(nodes.Named(s.Nodes...))
+		default:
+			missing := n.listMissing(nodes)
+			if missing == "" {
+				continue
+			}
+			s.Warnings = []string{"the cluster has " + missing +
+				". If you have added nodes, take them out of the file"}
+		}
+		if len(s.Commands) > 0 {
+			open = append(open, s)
+		}
+	}
+	if sawAll := d != nil || n.Deployment == ""; sawAll && len(open) == 0 {
+		_ = ns.FS.Remove(ns.Path(n.ClusterID)) // the next look tries again
+	}
+	return open, nil
+}
+
+// listMissing names the roles that have fewer nodes than before; "" if there are none.
+func (n Note) listMissing(nodes deploy.Nodes) string {
+	var missing []string
+	now := countRoles(nodes)
+	for role, before := range n.Counts {
+		if now[role] < before {
+			missing = append(missing, fmt.Sprintf("%d of %d %s", now[role], before, role))
+		}
+	}
+	slices.Sort(missing)
+	return strings.Join(missing, ", ")
+}
+
+func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.Summary, error) {
+	if d != nil {
+		return d.AskPD(ctx)
+	}
+	client, err := api.New(ns.FS,
+		api.Options{URL: n.URL, CACert: n.CACert, Cert: n.Cert, Key: n.Key})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	return client.State(ctx)
+}
+
+// DescribeRelaxed says which replicas a PD has not got back since a loss; "" if it has all. Without
+// a note, it finds only the worst case: one replica, although the cluster has had more stores.
+func (ns Notes) DescribeRelaxed(pd *pdstate.Summary) string {
+	var effects []string
+	for _, s := range ns.read(pd.ClusterID).Steps {
+		for _, r := range s.OpenIn(pd).Relaxed {
+			effects = append(effects, r.Effect)
+		}
+	}
+	if len(effects) > 1 {
+		return fmt.Sprintf("%s; status lists %d more", effects[0], len(effects)-1)
+	} else if len(effects) == 1 {
+		return effects[0]
+	}
+	replicas := 0
+	for _, r := range pd.Rules {
+		if r.StartKey+r.EndKey == "" {
+			replicas += r.Count
+		}
+	}
+	hadStores := len(pd.Stores)-len(pdstate.TiFlashIDs(pd.Stores)) > 1
+	if hadStores && (replicas == 1 || len(pd.Rules) == 0 && pd.MaxReplicas == 1) {
+		return "a region by default has only 1 replica"
+	}
+	return ""
+}

@@ -1,0 +1,114 @@
+package target
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// On Kubernetes, a repair stops the servers itself, and they stay stopped until resume. That time
+// is the hold. The deployment records its scope: the stopped nodes, and those that were left out.
+// This file adapts the arguments and the advice of later commands to that record.
+//
+// stop.go begins a hold, and the command resume ends it. Under tiup there is no hold.
+
+// StopsServers tells whether the run has a deployment that stops its servers itself. c may be nil.
+func (c *Cluster) StopsServers() bool { return c != nil && c.State().Stops }
+
+// IsHolding tells whether such a deployment keeps servers stopped now. c may be nil.
+func (c *Cluster) IsHolding() bool { return c.StopsServers() && c.State().Holds }
+
+// LeavesServersHeld tells whether the command writes, and its servers stay stopped after it.
+func (c *Cluster) LeavesServersHeld() bool { return c.IsHolding() && c.changesServerFiles() }
+
+// argsDuringHold returns the arguments of a command. While only some servers are held, resume gets
+// the held nodes as its arguments. So do status, undo and discard, if they have none. While the
+// entire cluster is held, resume ignores its arguments, and works on all nodes.
+func (c *Cluster) argsDuringHold() ([]string, error) {
+	state, args := c.State(), c.request.Args
+	holdsEntireCluster := state.Scope.Whole
+	switch name := c.request.Command; {
+	case !state.Holds:
+		return args, nil
+	case name == "resume" && c.request.HasPlan:
+		return nil, usageError("resume finds the plan on the stores: leave --plan out")
+	case name == "resume" && holdsEntireCluster:
+		return nil, nil
+	case name == "resume":
+		return state.Scope.Nodes.IDs(), nil
+	case len(args) > 0 || holdsEntireCluster:
+		return args, nil
+	case slices.Contains(backupCommands, name):
+		return state.Scope.Nodes.IDs(), nil
+	}
+	return args, nil
+}
+
+// outsideHold returns the nodes that the command which has begun the hold has left out. For a new
+// repair, and for the check that suggests one, the operator must name the nodes again.
+func (c *Cluster) outsideHold() deploy.Nodes {
+	if c.request.isNewRepair() || c.IsCheck() {
+		return nil
+	}
+	return c.State().Scope.Out
+}
+
+// IsResumeDoneWithPD tells whether resume has done its work on PD, and only the end of the hold is
+// left.
+func (c *Cluster) IsResumeDoneWithPD() bool {
+	state := c.State()
+	if state.Finishing { // an interrupted run has begun to end the hold
+		return true
+	}
+	return state.HasStarted(deploy.TiKV) && resume.ResultOf(state.Resume) != nil
+}
+
+// AdviseOnHold returns s, the state of a repair, with a next step that takes the hold into account.
+// The stores do not know that their servers stay stopped until resume. c may be nil.
+func (c *Cluster) AdviseOnHold(s backup.State) backup.State {
+	if !c.StopsServers() {
+		return s
+	}
+	if !c.IsHolding() {
+		// A repair begins with a hold. Without one, no repair has begun on the unreached stores
+		// either.
+		if s.Phase == backup.Untouched && len(s.NotReached) > 0 {
+			s.Next = c.Command("check")
+		}
+		return s
+	}
+	// A mixed repair, or another run at work, keeps its own next step.
+	if s.Mixed() || len(s.Busy) > 0 {
+		return s
+	}
+	return c.adviseEndOfHold(s)
+}
+
+// adviseEndOfHold returns s with a next step that leads to resume.
+func (c *Cluster) adviseEndOfHold(s backup.State) backup.State {
+	state, resume := c.State(), c.Command("resume")
+	resumeHasStartedServers := state.Finishing || len(state.Held) < len(state.Scope.Nodes)
+	switch {
+	case resumeHasStartedServers:
+		s.Resuming = true
+		s.Next = advice.Say("%s; until it has ended, servers may be stopped, and PD may replace no "+
+			"lost replica", resume)
+	case s.Next.Suggests("resume") || s.Next.Suggests("recover"): // that step is right
+	case s.Phase == backup.Done:
+		s.Next = advice.Say("%s; the servers stay stopped until then; to go back: %s", resume, s.Undo)
+	case s.Phase == backup.Undone:
+		s.Next = advice.Say("%s; the servers stay stopped until then, so you can also try another "+
+			"repair", resume)
+	default:
+		check := c.Command("check")
+		if !state.Scope.Whole {
+			check = advice.Say("`check %D`", state.Scope.Nodes.Dirs())
+		}
+		s.Next = advice.Say("%s; a repair has stopped the servers, and has changed no store; to let "+
+			"them go as they are: %s", check, resume)
+	}
+	return s
+}

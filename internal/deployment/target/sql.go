@@ -1,0 +1,30 @@
+package target
+
+import (
+	"context"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// FindSQLOutage returns the step that brings SQL back; none if a TiDB serves, or the deployment has
+// no TiDB. resume, status and check all ask it, once TiKV has started. c may be nil.
+func (c *Cluster) FindSQLOutage(ctx context.Context) []restart.Step {
+	if c == nil || !c.IsEntire() || len(c.Nodes.Of(deploy.TiDB)) == 0 {
+		return nil
+	}
+	tidb := c.ClientsToStart(deploy.TiDB)
+	serves, isCertain := c.ServesSQL(ctx, tidb)
+	switch {
+	case serves, !isCertain && deploy.HasTiDB(ctx, c.env.FS, c.Deployment, c.FirstMember()):
+		return nil
+	case len(tidb) == 0:
+		return []restart.Step{{What: "Add a TiDB with a scale-out, on any host",
+			Why: "all its nodes are left out: " +
+				strings.Join(c.Nodes.Of(deploy.TiDB).IDs(), ", ")}}
+	case len(tidb.Among(c.State().Held)) > 0:
+		return []restart.Step{{What: "Start TiDB", Run: c.Command("resume")}}
+	}
+	return []restart.Step{c.StartSQL(tidb)}
+}
