@@ -9,7 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
-	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"

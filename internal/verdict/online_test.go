@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/internal/choice"
 	"github.com/tikv-repair/tikv-repair/internal/location"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"

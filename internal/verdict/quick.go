@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )

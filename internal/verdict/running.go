@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 

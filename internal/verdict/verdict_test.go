@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/admission"
-	"github.com/tikv-repair/tikv-repair/internal/choice"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"

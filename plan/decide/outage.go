@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file gathers the facts by which internal/choice weighs a rewind against keeping all commits.
+// This file gathers the facts by which internal/verdict/choice weighs a rewind against keeping all commits.
 // They do not move the consistent time.
 
 // describeOutage returns nil if no region can be missing writes, or if the reports cannot tell.

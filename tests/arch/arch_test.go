@@ -41,16 +41,16 @@ var mayImport = map[string][]string{
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
-		"cluster", "examine", "export", "internal/choice", "internal/deployment/target", "internal/deployment/nodestate",
+		"cluster", "examine", "export", "internal/verdict/choice", "internal/deployment/target", "internal/deployment/nodestate",
 		"internal/deployment/deploy", "internal/verdict", "internal/receipt", "internal/deployment/closing",
 		"internal/forensics",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
 	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
-		"internal/receipt", "internal/choice", "pdstate"},
+		"internal/receipt", "internal/verdict/choice", "pdstate"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
-		"internal/choice", "raftstate"},
+		"internal/verdict/choice", "raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
 		"internal/smallpages"},
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
@@ -105,7 +105,7 @@ var mayImport = map[string][]string{
 	"internal/deployment/target": {"internal/deployment/nodestate", "internal/deployment/deploy", "resume", "repair", "scan", "plan",
 		"internal/deployment/pdmembers", "engine/base", "pdstate", "raftstate"},
 	// Decisions.
-	"internal/verdict": {"internal/choice", "internal/deployment/target", "internal/deployment/nodestate",
+	"internal/verdict": {"internal/verdict/choice", "internal/deployment/target", "internal/deployment/nodestate",
 		"internal/deployment/deploy", "internal/deployment/pdmembers", "repair", "scan", "plan", "engine/base",
 		"internal/admission", "pdstate", "raftstate"},
 	"internal/admission": {"plan", "pdstate", "raftstate"},
@@ -117,7 +117,7 @@ var mayImport = map[string][]string{
 	"internal/deployment/pdmembers": {"internal/deployment/deploy", "plan/problem", "pdstate"},
 	"internal/pdschema":             {"internal/catalog", "tidb", "mvcc", "pdstate"},
 	"internal/catalog":              {"tidb", "mvcc"},
-	"internal/choice":               {"repair", "plan", "engine/base", "mvcc"},
+	"internal/verdict/choice":       {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
 	"internal/smallpages": {},
 	// Leaves of the engine.
