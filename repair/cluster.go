@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/examine"
-	"github.com/tikv-repair/tikv-repair/internal/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/price"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/price"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/price"
 	"github.com/tikv-repair/tikv-repair/internal/rowjson"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
