@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/internal/catalog"
+	"github.com/tikv-repair/tikv-repair/internal/schema/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )

@@ -3,7 +3,7 @@ package plan
 import (
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/catalog"
+	"github.com/tikv-repair/tikv-repair/internal/schema/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 

@@ -4,7 +4,7 @@ import (
 	"io"
 
 	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/internal/pdschema"
+	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/repair/report"

@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
-	"github.com/tikv-repair/tikv-repair/internal/rowjson"
+	"github.com/tikv-repair/tikv-repair/internal/schema/rowjson"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/plan/txn"

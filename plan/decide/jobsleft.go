@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/pdschema"
+	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tidb"

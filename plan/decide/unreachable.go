@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/catalog"
+	"github.com/tikv-repair/tikv-repair/internal/schema/catalog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"

@@ -1,7 +1,7 @@
 package problem
 
 import (
-	"github.com/tikv-repair/tikv-repair/internal/pdschema"
+	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"slices"

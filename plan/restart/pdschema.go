@@ -1,6 +1,6 @@
 package restart
 
-import "github.com/tikv-repair/tikv-repair/internal/pdschema"
+import "github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 
 // addFitSchema adds the step that gives PD the placement rules, attributes and resource groups of
 // TiDB's schema. It comes before the start of TiKV, because PD would move replicas by wrong rules.

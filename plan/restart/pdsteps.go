@@ -8,7 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/location"
-	"github.com/tikv-repair/tikv-repair/internal/pdschema"
+	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
