@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/internal/location"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/internal/admission"
-	"github.com/tikv-repair/tikv-repair/internal/location"
+	"github.com/tikv-repair/tikv-repair/internal/startup/admission"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
-	"github.com/tikv-repair/tikv-repair/internal/admission"
+	"github.com/tikv-repair/tikv-repair/internal/startup/admission"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"

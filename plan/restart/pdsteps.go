@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/internal/location"
 	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/internal/location"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 

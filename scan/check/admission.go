@@ -7,7 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/internal/admission"
+	"github.com/tikv-repair/tikv-repair/internal/startup/admission"
 	"github.com/tikv-repair/tikv-repair/plan/release"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )

@@ -72,7 +72,7 @@ var mayImport = map[string][]string{
 	"compare":        {"cluster", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"export": {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate",
 		"internal/schema/rowjson", "internal/schema/catalog"},
-	"scan":           {"internal/admission", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"scan":           {"internal/startup/admission", "plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
 	"plan": {"internal/schema/pdschema", "internal/schema/catalog", "tidb", "mvcc", "pdstate",
 		"raftstate"},
@@ -107,13 +107,13 @@ var mayImport = map[string][]string{
 	// Decisions.
 	"internal/verdict": {"internal/verdict/choice", "internal/deployment/target", "internal/deployment/nodestate",
 		"internal/deployment/deploy", "internal/deployment/pdmembers", "repair", "scan", "plan", "engine/base",
-		"internal/admission", "pdstate", "raftstate"},
-	"internal/admission": {"plan", "pdstate", "raftstate"},
+		"internal/startup/admission", "pdstate", "raftstate"},
+	"internal/startup/admission": {"plan", "pdstate", "raftstate"},
 	"internal/deployment/closing": {"internal/deployment/deploy", "plan/restart", "engine/base", "engine/pd/api",
 		"pdstate"},
 	"internal/deployment/nodestate": {"internal/deployment/deploy", "resume/steps", "plan/problem", "plan/text",
 		"engine/base", "pdstate"},
-	"internal/location":             {"pdstate"}, // everybody above the engine may import it
+	"internal/startup/location":     {"pdstate"}, // everybody above the engine may import it
 	"internal/deployment/pdmembers": {"internal/deployment/deploy", "plan/problem", "pdstate"},
 	"internal/schema/pdschema":      {"internal/schema/catalog", "tidb", "mvcc", "pdstate"},
 	"internal/schema/catalog":       {"tidb", "mvcc"},
@@ -136,8 +136,8 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/schema/pdschema", "internal/schema/catalog", "internal/caps", "internal/admission",
-	"internal/location"}
+	"internal/schema/pdschema", "internal/schema/catalog", "internal/caps", "internal/startup/admission",
+	"internal/startup/location"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
@@ -249,7 +249,7 @@ func TestArrowsGoDown(t *testing.T) {
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
 			if !ours || below(to, from) || to == "advice" || to == "internal/caps" ||
-				to == "internal/location" && !below(from, "engine") ||
+				to == "internal/startup/location" && !below(from, "engine") ||
 				(to == "remote" || to == "ask" && from != "remote") &&
 					!isPure(s.name) && !below(from, "engine") {
 				continue
