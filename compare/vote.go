@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/caps"
+	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 

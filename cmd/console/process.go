@@ -22,7 +22,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	_ "github.com/tikv-repair/tikv-repair/internal/smallpages" // saves memory
+	_ "github.com/tikv-repair/tikv-repair/internal/process/smallpages" // saves memory
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 

@@ -52,7 +52,7 @@ var mayImport = map[string][]string{
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"internal/verdict/choice", "raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
-		"internal/smallpages"},
+		"internal/process/smallpages"},
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
 		"internal/schema/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
@@ -82,18 +82,18 @@ var mayImport = map[string][]string{
 	"plan/txn": {"plan/problem", "plan/text", "mvcc", "raftstate"},
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate",
 		"internal/schema/pdschema", "tidb"},
-	"plan/release":  {"plan/problem", "mvcc", "raftstate"},
-	"plan/problem":  {"plan/text", "internal/schema/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
-	"plan/text":     {"mvcc"},
-	"remote":        {"engine/base", "engine/progress"},
-	"ask":           {"engine/base"},
-	"advice":        {}, // everybody may import it
-	"internal/caps": {}, // that, too
-	"engine":        {"mvcc", "pdstate", "raftstate"},
-	"tidb":          {"mvcc"},
-	"mvcc":          {},
-	"pdstate":       {"mvcc", "raftstate"},
-	"raftstate":     {"mvcc"},
+	"plan/release":          {"plan/problem", "mvcc", "raftstate"},
+	"plan/problem":          {"plan/text", "internal/schema/pdschema", "tidb", "mvcc", "pdstate", "raftstate"},
+	"plan/text":             {"mvcc"},
+	"remote":                {"engine/base", "engine/progress"},
+	"ask":                   {"engine/base"},
+	"advice":                {}, // everybody may import it
+	"internal/process/caps": {}, // that, too
+	"engine":                {"mvcc", "pdstate", "raftstate"},
+	"tidb":                  {"mvcc"},
+	"mvcc":                  {},
+	"pdstate":               {"mvcc", "raftstate"},
+	"raftstate":             {"mvcc"},
 	// A deployment, and its two kinds.
 	"internal/deployment/deploy": {"plan/problem", "engine/progress",
 		"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate",
@@ -119,7 +119,7 @@ var mayImport = map[string][]string{
 	"internal/schema/catalog":       {"tidb", "mvcc"},
 	"internal/verdict/choice":       {"repair", "plan", "engine/base", "mvcc"},
 	// It must be initialised before all others.
-	"internal/smallpages": {},
+	"internal/process/smallpages": {},
 	// Leaves of the engine.
 	"engine/base":       {},
 	"engine/progress":   {"engine/base"},
@@ -136,7 +136,7 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan",
-	"internal/schema/pdschema", "internal/schema/catalog", "internal/caps", "internal/startup/admission",
+	"internal/schema/pdschema", "internal/schema/catalog", "internal/process/caps", "internal/startup/admission",
 	"internal/startup/location"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
@@ -248,7 +248,7 @@ func TestArrowsGoDown(t *testing.T) {
 		}
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || below(to, from) || to == "advice" || to == "internal/caps" ||
+			if !ours || below(to, from) || to == "advice" || to == "internal/process/caps" ||
 				to == "internal/startup/location" && !below(from, "engine") ||
 				(to == "remote" || to == "ask" && from != "remote") &&
 					!isPure(s.name) && !below(from, "engine") {

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/caps"
+	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
