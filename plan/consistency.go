@@ -21,7 +21,7 @@ const (
 )
 
 // Consistency says whether the transactions are whole after a plan, and what it would cost to make
-// them whole. docs/consistency.md explains what is provable.
+// them whole. docs/internals/consistency.md explains what is provable.
 //
 // A kept replica may lack the last writes of its region. Suppose that the replica of region A ends
 // at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is torn, and

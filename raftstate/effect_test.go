@@ -18,7 +18,7 @@ import (
 )
 
 // The first three tests fail with a kvproto that has a new value or field. Read what TiKV does with
-// it before you add it to a table: docs/development.md has the steps.
+// it before you add it to a table: docs/internals/development.md has the steps.
 
 func TestEachEnumValueOfKvprotoIsDecided(t *testing.T) {
 	for value, name := range raft_cmdpb.AdminCmdType_name {

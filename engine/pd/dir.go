@@ -1,7 +1,7 @@
 // Package pd reads the data directory of a stopped PD server: what it knows of the cluster, and how
 // sure that is. It writes nothing.
 //
-// docs/formats/pd-data.md is the reference. Section numbers in comments refer to it.
+// docs/internals/formats/pd-data.md is the reference. Section numbers in comments refer to it.
 package pd
 
 import (

@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// The states of DR Auto-Sync (docs/formats/pd-data.md section 10.1).
+// The states of DR Auto-Sync (docs/internals/formats/pd-data.md section 10.1).
 const (
 	DRSync        = "sync"
 	DRAsyncWait   = "async_wait"
@@ -110,8 +110,8 @@ func (d *DR) add(r DRRecord) {
 // maxDRState bounds DR_STATE: a line of JSON with a list of stores.
 const maxDRState = 1 << 20
 
-// readDRState reads the file DR_STATE (docs/formats/pd-data.md section 10.2). PD writes it without
-// fsync and without rename. So an empty or cut file gives a warning, not an error.
+// readDRState reads the file DR_STATE (docs/internals/formats/pd-data.md section 10.2). PD writes
+// it without fsync and without rename. So an empty or cut file gives a warning, not an error.
 func readDRState(fs base.FS, dir string) (rec *DRRecord, warning string, err error) {
 	path := fs.PathJoin(dir, drStateFile)
 	st, err := fs.Stat(path)

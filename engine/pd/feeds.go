@@ -13,8 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// This file decodes the log backups and changefeeds (docs/formats/pd-data.md section 14). A feed
-// exists if its "info" key does, even if the value is unreadable. Other keys have its checkpoint.
+// This file decodes the log backups and changefeeds (docs/internals/formats/pd-data.md section 14).
+// A feed exists if its "info" key does, even if the value is unreadable. Other keys have its
+// checkpoint.
 
 // errFeedRecord replaces the errors of parsers. These can quote the record, which has passwords.
 var errFeedRecord = errors.New("the record does not decode")

@@ -15,7 +15,8 @@ import (
 )
 
 // The keys of a copied PD lead to the original cluster, and to its backups. This file has the
-// changes that end that. docs/formats/pd-data.md section 15 lists all stored addresses and tasks.
+// changes that end that. docs/internals/formats/pd-data.md section 15 lists all stored addresses
+// and tasks.
 
 var (
 	storeKey      = regexp.MustCompile(`^/pd/\d+/raft/s/0*(\d+)$`)

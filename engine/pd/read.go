@@ -263,7 +263,8 @@ func (k *Knowledge) locksResolved() mvcc.TS {
 	return k.GC.All[len(k.GC.All)-1].TS
 }
 
-// addWarnings warns of unusual states of the directory (docs/formats/pd-data.md section 12.4).
+// addWarnings warns of unusual states of the directory (docs/internals/formats/pd-data.md section
+// 12.4).
 func (k *Knowledge) addWarnings(fs base.FS) {
 	if k.ClusterID.Value == 0 {
 		k.warn("there is no %s: this PD never started up completely", clusterIDKey)

@@ -167,7 +167,7 @@ type Store struct {
 
 // TSO bounds the timestamps that PD has given out. PD reserves a window of time ahead, saves the
 // end of the window in etcd, and gives out timestamps below that end. See section 11 of
-// docs/formats/pd-data.md.
+// docs/internals/formats/pd-data.md.
 type TSO struct {
 	// Window is the end that PD up to 8.5 loads: the largest value of all keys below /pd/<id>/ that
 	// end with "timestamp". Exact is the end that later releases load: the value of

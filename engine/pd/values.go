@@ -189,7 +189,7 @@ func (d *decoder) decodeAllocID(kv etcd.KV, _ []string) error {
 
 // decodeTSOWindow decodes the end of a TSO window: PD saves a time in the near future, and gives
 // out only timestamps below it. Several keys can hold such a time, and the releases of PD load
-// different ones (docs/formats/pd-data.md section 11):
+// different ones (docs/internals/formats/pd-data.md section 11):
 //   - Up to 8.5, PD takes the largest value of the keys below /pd/<id>/ (d.root) that end with
 //     "timestamp". That is TSO.Window.
 //   - Later releases read only /pd/<id>/timestamp. That is TSO.Exact.

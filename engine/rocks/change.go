@@ -90,9 +90,9 @@ func (db *DB) FreeNumber() (uint64, error) {
 // Draft applies a change to a copy of the version. It returns the new state and the records of its
 // MANIFEST, which gets the number manifestNumber.
 //
-// The rules are in docs/formats/rocksdb.md, section 6.5. If the logs are folded, every family gets
-// an edit, all in one atomic group. The deletion of tracked WALs is a record of its own: RocksDB
-// ignores the files of an edit that also changes WALs.
+// The rules are in docs/internals/formats/rocksdb.md, section 6.5. If the logs are folded, every
+// family gets an edit, all in one atomic group. The deletion of tracked WALs is a record of its
+// own: RocksDB ignores the files of an edit that also changes WALs.
 func (db *DB) Draft(c Change, manifestNumber uint64) (*manifest.State, [][]byte, error) {
 	next := max(c.NextNumber, manifestNumber+1, db.State.NextFile)
 	// No log has a number above db.Log.MaxLog. The next log of RocksDB will have one.

@@ -51,9 +51,9 @@ func (f Violation) String() string {
 	return s
 }
 
-// SelfCheck checks the seven rules of docs/formats/rocksdb.md, section 6.4. TiKV's RocksDB does not
-// check them itself, because it runs without force_consistency_checks. Files for which deep is true
-// are read completely: every checksum, order, boundaries, sequences.
+// SelfCheck checks the seven rules of docs/internals/formats/rocksdb.md, section 6.4. TiKV's
+// RocksDB does not check them itself, because it runs without force_consistency_checks. Files for
+// which deep is true are read completely: every checksum, order, boundaries, sequences.
 //
 //	1 every live file exists with its exact size, its footer and properties are good, numbers are unique over all families
 //	2 levels >= 1 are sorted and disjoint

@@ -222,8 +222,8 @@ func (c *checker) checkSameEpochs() {
 }
 
 // checkTiKVStarts tests the new records of each replica as TiKV does at its start
-// (docs/formats/repair-semantics.md 2.2). It also tests that the log entries to apply begin at the
-// applied index.
+// (docs/internals/formats/repair-semantics.md 2.2). It also tests that the log entries to apply
+// begin at the applied index.
 func (c *checker) checkTiKVStarts() {
 	for _, replica := range c.changed {
 		if replica.act.New.State == raftstate.Applying {

@@ -1,6 +1,6 @@
 // Package consistent is the model of where each replica ends. The consistent T, the verdict on
-// transactions and the loss statement all read it. docs/consistency.md has the proofs and the
-// assumptions.
+// transactions and the loss statement all read it. docs/internals/consistency.md has the proofs and
+// the assumptions.
 package consistent
 
 import (

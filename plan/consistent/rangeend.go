@@ -63,8 +63,8 @@ func (m *model) rangeEnd(rng *Range) End {
 		end.cause = Cause{sign, rng.Store, &rng.Span}
 	case store.mayMissWrites:
 		// The cluster may have gone on after the end of the store. The margins are assumptions of
-		// docs/consistency.md: a replica may be maxUnseenLag (1 s) behind its store without a sign.
-		// For commit records, the longer commitDelay is the entire margin.
+		// docs/internals/consistency.md: a replica may be maxUnseenLag (1 s) behind its store
+		// without a sign. For commit records, the longer commitDelay is the entire margin.
 		commits := m.completeUntil(r, Before(store.ts, maxUnseenLag+prewriteDelay))
 		records := m.completeUntil(r, Before(store.ts, commitDelay))
 		end.Believed, end.believedDecided = max(end.Proven, commits), max(end.Decided, records)

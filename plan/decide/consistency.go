@@ -18,7 +18,7 @@ import (
 //
 // The consistent time, verdict.TS, is the newest time at which no kept replica shows a lag. It is 0
 // if a rewind to that time would delete nothing. A replica can also lag without a sign.
-// verdict.Proven is the time up to which even that is ruled out. See docs/consistency.md.
+// verdict.Proven is the time up to which even that is ruled out. See docs/internals/consistency.md.
 
 // judgeConsistency returns the verdict on transactions, and the doubts behind it: the key ranges
 // that may lack their last writes.

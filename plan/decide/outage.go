@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file gathers the facts by which internal/verdict/choice weighs a rewind against keeping all commits.
-// They do not move the consistent time.
+// This file gathers the facts by which internal/verdict/choice weighs a rewind against keeping all
+// commits. They do not move the consistent time.
 
 // describeOutage returns nil if no region can be missing writes, or if the reports cannot tell.
 // missing has the oldest write that each piece is known to be missing.

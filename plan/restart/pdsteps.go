@@ -106,9 +106,9 @@ type AfterRepair struct {
 	InDoubt *[]int64 `json:"-"`
 }
 
-// Steps lists the steps until the cluster serves again, in this order (docs/formats/pd-data.md
-// sections 11 and 12). The input must be of one cluster. If PD runs, the steps before its start are
-// left out.
+// Steps lists the steps until the cluster serves again, in this order
+// (docs/internals/formats/pd-data.md sections 11 and 12). The input must be of one cluster. If PD
+// runs, the steps before its start are left out.
 func Steps(in Input) []Step {
 	s := newStepBuilder(in)
 	s.addAll()

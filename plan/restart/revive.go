@@ -45,8 +45,8 @@ func (in Input) Revival() *Revival {
 }
 
 // Request writes the ids into PD's etcd, in one transaction. A new PD also gets the records of a
-// cluster that is bootstrapped, as from pd-recover (docs/formats/pd-data.md section 12.1). PD reads
-// them at its next start.
+// cluster that is bootstrapped, as from pd-recover (docs/internals/formats/pd-data.md section
+// 12.1). PD reads them at its next start.
 func (r Revival) Request(now time.Time) pdstate.Request {
 	var puts []any
 	put := func(key string, value []byte) {

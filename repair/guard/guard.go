@@ -3,7 +3,7 @@
 // It is an independent check of the planner. It takes the replicas that a repair writes and
 // deletes, and finds the spans in which a store loses its rows. It then looks for these rows on the
 // keepers: the replicas that serve the span afterwards. The planner's reasons for deleting a
-// replica excuse no missing row. row.go has the rules, and docs/planner.md an example.
+// replica excuse no missing row. row.go has the rules, and docs/internals/planner.md an example.
 package guard
 
 import (

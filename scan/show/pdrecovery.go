@@ -10,7 +10,7 @@ import (
 )
 
 // explainRecovery tells from PD's last state of DR Auto-Sync whether one surviving site has all
-// data, or at which timestamp it is consistent (docs/formats/pd-data.md section 10.3).
+// data, or at which timestamp it is consistent (docs/internals/formats/pd-data.md section 10.3).
 func explainRecovery(e *pd.Evidence) PDRecovery {
 	say := func(verdict string, words ...string) PDRecovery {
 		return PDRecovery{Verdict: verdict, Words: words}

@@ -38,17 +38,17 @@ func TestReleasesBeginWithExitStatuses(t *testing.T) {
 
 // If the map needs more rows, the packages are misnamed.
 func TestMapIsShort(t *testing.T) {
-	for _, text := range sections(page(t, "docs/development.md")) {
+	for _, text := range sections(page(t, "docs/internals/development.md")) {
 		if !strings.HasPrefix(text, "Where to change what\n") {
 			continue
 		}
 		rows := len(regexp.MustCompile(`(?m)^\|`).FindAllString(text, -1)) - 2 // without the header
 		if rows < 1 || rows > 15 {
-			t.Errorf("the map of docs/development.md has %d rows, must have 1 to 15", rows)
+			t.Errorf("the map of docs/internals/development.md has %d rows, must have 1 to 15", rows)
 		}
 		return
 	}
-	t.Error("docs/development.md has no map")
+	t.Error("docs/internals/development.md has no map")
 }
 
 func TestLimitsAreShort(t *testing.T) {
@@ -59,7 +59,7 @@ func TestLimitsAreShort(t *testing.T) {
 
 // architecture.md names each room, and each package that has code on both ends of a session.
 func TestArchitectureIsComplete(t *testing.T) {
-	layers, hosts, _ := strings.Cut(page(t, "docs/architecture.md"), "| on both:")
+	layers, hosts, _ := strings.Cut(page(t, "docs/internals/architecture.md"), "| on both:")
 	onBoth, _, _ := strings.Cut(hosts, "\n")
 	for room := range mayImport {
 		if !below(room, "internal") {

@@ -3,7 +3,7 @@
 // today's tool. Every command must end with the same exit status, and repaired stores must have the
 // same rows. Texts may differ. exceptions.go has the lines that are played in another way.
 //
-// docs/development.md, "How to release", says how to add a release.
+// docs/internals/development.md, "How to release", says how to add a release.
 package promise
 
 import (

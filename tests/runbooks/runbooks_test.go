@@ -61,7 +61,7 @@ func pages(t *testing.T) []string {
 		t.Fatalf("%d runbooks, %v", len(books), err)
 	}
 	for _, example := range []string{"planner.md", "consistency.md", "examination.md"} {
-		books = append(books, filepath.Join(root, "docs", example))
+		books = append(books, filepath.Join(root, "docs", "internals", example))
 	}
 	return append(books, filepath.Join(root, "README.md"))
 }

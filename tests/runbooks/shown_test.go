@@ -28,9 +28,13 @@ func readable(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	more, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil || len(more) == 0 {
-		t.Fatalf("%d pages in docs, %v", len(more), err)
+	var more []string
+	for _, dir := range []string{"docs", "docs/internals"} {
+		found, err := filepath.Glob(filepath.Join(root, dir, "*.md"))
+		if err != nil || len(found) == 0 {
+			t.Fatalf("%d pages in %s, %v", len(found), dir, err)
+		}
+		more = append(more, found...)
 	}
 	for _, name := range []string{"README.zh.md", "CONTRIBUTING.md", "SECURITY.md"} {
 		more = append(more, filepath.Join(root, name))
@@ -172,7 +176,7 @@ func TestCitedSections(t *testing.T) {
 		oneLine := strings.Join(strings.Fields(strings.ReplaceAll(string(text), "//", "")), " ")
 		for _, m := range cited.FindAllStringSubmatch(oneLine, -1) {
 			citations++
-			page, err := os.ReadFile(filepath.Join(root, "docs", "formats", m[1]+".md"))
+			page, err := os.ReadFile(filepath.Join(root, "docs/internals/formats", m[1]+".md"))
 			if err != nil {
 				t.Errorf("%s: %v", file, err)
 				continue

@@ -1,7 +1,7 @@
 // Package etcd reads the data directory of a stopped etcd member, as PD embeds it, without etcd.
 // Only CommitApplied and Restore write. The keys come from the database (bbolt) alone. What the
 // last moment before a kill may have added is only in etcd's log, which is verified but not
-// applied: docs/formats/pd-data.md section 6.
+// applied: docs/internals/formats/pd-data.md section 6.
 //
 // Read from the source of etcd v3.5.15 (PD 8.4 and later); the formats of 3.4 (older PD) are the
 // same where it matters.

@@ -1,7 +1,7 @@
-// Package regionmeta reads region-meta/, PD's cache of region descriptors (docs/formats/pd-data.md
-// section 9): a LevelDB that can be rebuilt, and that after a crash can lack regions, have holes
-// and hold descriptors that others have superseded. It tells what ids and epochs PD had seen; it
-// never tells that these are the newest.
+// Package regionmeta reads region-meta/, PD's cache of region descriptors
+// (docs/internals/formats/pd-data.md section 9): a LevelDB that can be rebuilt, and that after a
+// crash can lack regions, have holes and hold descriptors that others have superseded. It tells
+// what ids and epochs PD had seen; it never tells that these are the newest.
 package regionmeta
 
 import (
@@ -28,7 +28,7 @@ import (
 const Dir = "region-meta"
 
 // Family tells the two forms of region keys apart. A PD sees only those of its own:
-// docs/formats/pd-data.md section 9.
+// docs/internals/formats/pd-data.md section 9.
 type Family string
 
 // The families of keys.

@@ -229,7 +229,7 @@ func TestAgainstGoleveldb(t *testing.T) {
 }
 
 // Both families, the history index, and keys that nobody knows, in one directory: section 9 of
-// docs/formats/pd-data.md.
+// docs/internals/formats/pd-data.md.
 func TestFamilies(t *testing.T) {
 	dir := written(t, nil, func(db *leveldb.DB) {
 		put(t, db, key(2), descriptor(2, 7, "", "m"))

@@ -4,8 +4,8 @@
 // to PD. TiDB never sends them again. So the two disagree after a rewind, and with a new or an old
 // PD. Schema has the definitions, and Compare returns the requests that make PD fit them.
 //
-// The package is pure: no files, no clock, no logging. docs/formats/pd-data.md lists what else TiDB
-// keeps in PD.
+// The package is pure: no files, no clock, no logging. docs/internals/formats/pd-data.md lists what
+// else TiDB keeps in PD.
 package pdschema
 
 import (
