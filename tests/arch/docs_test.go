@@ -57,19 +57,10 @@ func TestLimitsAreShort(t *testing.T) {
 	}
 }
 
-// architecture.md names each room, and each package that has code on both ends of a session.
+// architecture.md names each package that has code on both ends of a session.
 func TestArchitectureIsComplete(t *testing.T) {
-	layers, hosts, _ := strings.Cut(page(t, "docs/internals/architecture.md"), "| on both:")
+	_, hosts, _ := strings.Cut(page(t, "docs/internals/architecture.md"), "| on both:")
 	onBoth, _, _ := strings.Cut(hosts, "\n")
-	for room := range mayImport {
-		if !below(room, "internal") {
-			room, _, _ = strings.Cut(room, "/")
-		}
-		if !regexp.MustCompile(`(?m)^  (\S+, )*` + room + "[ ,]|`" + room + "`").MatchString(
-			layers) {
-			t.Errorf("architecture.md lacks %s", room)
-		}
-	}
 	for _, s := range sources(t, ".go") {
 		if s.isTest() || below(s.name, "tests") {
 			continue
@@ -80,5 +71,17 @@ func TestArchitectureIsComplete(t *testing.T) {
 				t.Errorf("architecture.md does not say that code of %s runs on a host", s.name)
 			}
 		})
+	}
+}
+
+// A contributor finds each folder of internal in the table of tests.
+func TestTableOfTestsCoversInternal(t *testing.T) {
+	table := page(t, "CONTRIBUTING.md")
+	for _, g := range readGroups(t) {
+		for _, dir := range g.dirs {
+			if below(dir, "internal") && !strings.Contains(table, "`"+dir) {
+				t.Errorf("CONTRIBUTING.md does not say which tests cover %s", dir)
+			}
+		}
 	}
 }
