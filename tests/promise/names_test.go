@@ -37,6 +37,9 @@ func TestAPINames(t *testing.T) {
 			return name
 		})
 	}
+	normalize := func(declaration string) string {
+		return internalFolders.ReplaceAllString(resolveAliases(declaration), "internal/")
+	}
 	// Release 0.5.0 has changed some types of 0.4.0. Go cannot have both, so the later one counts.
 	released := map[string]string{}
 	for _, release := range namedReleases {
@@ -51,7 +54,7 @@ func TestAPINames(t *testing.T) {
 		t.Errorf("namedReleases lacks one of %q", stored)
 	}
 	for name, was := range released {
-		if now := today[name]; now != was && resolveAliases(now) != resolveAliases(was) {
+		if now := today[name]; normalize(now) != normalize(was) {
 			t.Errorf("%s was released as %q, and is %q", name, was, now)
 		}
 	}
@@ -61,6 +64,9 @@ func TestAPINames(t *testing.T) {
 var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f", "3f4d539"}
 
 var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
+
+// No other module can import a package of internal, so its folder is no part of the promise.
+var internalFolders = regexp.MustCompile(`\binternal/(\w+/)+`)
 
 // exportedNames maps names such as "plan/txn.Sample.Add" to their kinds and types.
 func exportedNames(c *checkout) map[string]string {
