@@ -104,9 +104,14 @@ hosts: build ## repair a fixture through a real sshd in network namespaces (root
 
 # The suites on whole directories. To compile and link one takes three seconds, before its first test.
 SUITES = go list ./tests/... | grep -vE '/tests/(arch|fixtures|promise|runbooks)$$'
+QUICK = -short $$(go list ./... | grep -vxFf <($(SUITES)))
+
+# Whoever names packages gets their long tests, too.
+PACKAGES ?=
+RUN      ?= .
 .PHONY: test
-test: ## run the quick tests of the program, its docs and its promises, and samples of their loops (needs only Go)
-	$(TEST) -short $$(go list ./... | grep -vxFf <($(SUITES)))
+test: ## run the quick tests of the program, its docs and its promises (needs only Go); or all tests of PACKAGES; RUN=regexp selects tests
+	$(TEST) -run '$(value RUN)' $(or $(PACKAGES),$(QUICK))
 
 # A released script is skipped if today's version has all its commands. So today's scripts run, too.
 .PHONY: promises
@@ -115,12 +120,11 @@ promises: ## play the pages and scripts of all releases, and look for their flag
 
 # tests/real/README.md explains the variables.
 SEEDS ?= 1-4
-RUN   ?= .
 JOBS  ?= 2
 ARGS  ?=
 .PHONY: real
 real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiup, or TIKV_BIN=DIR; SEEDS=1-4, RUN=regexp)
-	cd $(REAL) && go test -vet=off -count=1 -timeout 0 -v -parallel $(JOBS) -run '$(RUN)' . -seeds '$(SEEDS)' $(ARGS) \
+	cd $(REAL) && go test -vet=off -count=1 -timeout 0 -v -parallel $(JOBS) -run '$(value RUN)' . -seeds '$(SEEDS)' $(ARGS) \
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash".
@@ -223,10 +227,9 @@ oracle: oracle-deps ## compare with real RocksDB, raft-engine, etcd and MariaDB;
 	$(JUDGED_TEST) $$($(JUDGED))
 	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -run RocksDB ./tests/badinput
 
-PACKAGES ?= ./...
 .PHONY: test-all
 test-all: oracle-deps ## the tests of test, exhaustive, crash and oracle, each once (PACKAGES; TIKV_REPAIR_SAMPLE=N takes samples)
-	$(JUDGED_TEST) $(PACKAGES)
+	$(JUDGED_TEST) $(or $(PACKAGES),./...)
 
 .PHONY: oracle-deps
 oracle-deps: $(ORACLE_JARS) $(RAFTENGINE_JUDGE) $(ETCD_JUDGE) ## fetch real RocksDB (rocksdbjni, Maven Central), build real raft-engine (crates.io) and etcd

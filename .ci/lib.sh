@@ -75,7 +75,7 @@ prepare() {
 }
 
 # The suites that judge the bytes of a repair. Each change must pass a sample of them.
-suites=(./tests/crash ./tests/quorum ./tests/rewind)
+suites=(./tests/crash ./tests/hand ./tests/mend ./tests/quorum ./tests/rewind)
 
 # judged_tests DIR… runs all tests of some packages, with their judges. Only packages that link
 # RocksDB get cgo: for the others, "make test" has compiled the program already.
