@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The README on directories that real TiDB and TiKV left behind: a lost site, a damaged file, and a
-# rewind. It fails if a result is wrong, or if it prints more than 120 lines.
+# The README on directories that real TiDB and TiKV left behind: a lost site, a rewind, and a damaged
+# file. It fails if a result is wrong, or if it prints more than 120 lines.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -8,8 +8,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 bin=$PWD/bin/tikv-repair
 # The flags of "make build": so that nothing is compiled twice.
-CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/" ./tests/demo/unpack
-"$work/unpack" -pd tidb-torn-in-job "$work/lost" tidb-mistakes "$work/mistakes"
+CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/" ./tests/demo/unpack ./tests/demo/books
+"$work/unpack" -pd bank-lost2-catching-up-1 "$work/lost" tidb-mistakes "$work/mistakes"
 # The copies are not where TiKV ran: without this, each command would warn about their paths.
 for cluster in lost mistakes; do
   sed -i.old "s#/srv/#$work/$cluster/#g" "$work/$cluster"/store?/last_tikv.toml
@@ -37,54 +37,39 @@ total() {
     awk -F, "NR > 1 { sum += $2 } END { print sum + 0 }"
 }
 
-# These two print the id, the account and the amount of each transfer: in the store, and in the receipt.
-transfers() {
-  "$bin" --quiet dump --at 18446744073709551615 --format csv --table shop.transfers store0 2> /dev/null |
-    tail -n +2 | tr -d '\r' | sort -n
-}
-saved_transfers() {
-  sed -nE 's/.*"shop.transfers".*"account":"([^"]*)","amount":"([^"]*)","id":"([^"]*)".*/\3,\1,\2/p' deleted-rows-*.jsonl
-}
-
-# A transfer raises the versions of two accounts. One row of transfers has no account, and is none.
-# shellcheck disable=SC2016 # awk expands these
+# books fails unless the accounts of the bank add up, and match their indexes.
 books() {
-  local transfers booked verdict=WRONG
-  transfers=$(total transfers '($2 + 0 > 0)') booked=$(total accounts '$NF / 2')
-  [[ $transfers != "$booked" ]] || verdict=right
-  echo "  $verdict: shop.transfers has $transfers transfers, and shop.accounts has booked $booked"
-  [[ $verdict == right ]]
+  "$bin" --quiet dump --at 18446744073709551615 store0 2> /dev/null > "$work/rows" || true
+  "$work/books" < "$work/rows" | sed 's/^/  /'
 }
 
 # shellcheck disable=SC2016,SC2046 # a pasted command is split into words
 play() {
   cd "$work/lost"
-  say "1. A shop on TiDB has lost two of its three stores, during an ADD INDEX. Its books:"
+  say "1. A bank on TiKV has lost a site with two of its three stores. The books on the last store:"
   if books; then exit 1; fi
-  transfers > "$work/before"
 
-  say "2. check shows the choices, and ends with the next command."
+  say "2. check shows the choices, and prints the recommended command last."
   run 0 '/^Next/,$p' check pd store0
+  [[ $(pasted) != *--force* ]]
 
-  say "3. Paste that command. It shows what is lost, and asks; here, --yes answers."
-  run 0 '/^Recover/,/^Transactions/p; /^When TiDB/,/ADMIN CHECK/p; /^Done/p' $(pasted) --yes
+  say "3. Paste that command. It shows the data loss, and asks for confirmation; here, --yes answers."
+  run 0 '/^Recover /,/deleted rows/p; /^Done/p' $(pasted) --yes
   say "The books now:"
   books
-  saved_transfers | sort -n - <(transfers) | cmp - "$work/before"
-  echo "  right: with the $(saved_transfers | wc -l | xargs) transfers in the saved file, these are exactly the rows from before"
 
-  say "4. Until TiKV starts, undo takes the repair back."
+  say "4. Until TiKV starts, undo reverts the repair."
   run 0 '$p' undo --yes store0
   if books; then exit 1; fi
 
   cd "$work/mistakes"
-  say "5. Another day. Somebody has set all prices to 0, and dropped a table. Go back."
+  say "5. A shop on TiDB. Somebody has set all prices to 0, and dropped a table. Rewind to an earlier time."
   run 0 '/^Reset/,/^Transactions/p; /pd-schema/,/next:/p; /^Done/p' reset \
     --to-ts 2026-12-30T12:48:31.647Z --pd pd --yes store0 store1 store2
   [[ $(total items '$NF') == 125250 && $(total archive 1) == 500 ]]
   echo "  right: the prices add up to 125250, and shop.archive has 500 rows, as TiDB said at that time"
 
-  say "6. A disk changes 64 bytes of an SST."
+  say "6. A disk corrupts 64 bytes of an SST."
   "$bin" --quiet undo --yes store? > /dev/null
   printf '%064d' 0 | dd of=store0/db/000054.sst bs=1 seek=100 conv=notrunc 2> /dev/null
   run 1 '/^error/,/^$/p; /^Next/,$p' check pd store0 store1 store2
