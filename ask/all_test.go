@@ -54,7 +54,7 @@ func TestAllKeepsTheOrder(t *testing.T) {
 func TestTryGoesOn(t *testing.T) {
 	all := speak.Try(t.Context(), speakers(t, ""), "a")
 	if !errors.Is(all[0].Err, io.ErrNoProgress) || all[2].Answer != "c" ||
-		!strings.Contains(fmt.Sprint(all[1].Err), "does not fit the question") {
+		!strings.Contains(fmt.Sprint(all[1].Err), "does not match the question") {
 		t.Errorf("%+v", all)
 	}
 }

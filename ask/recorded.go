@@ -65,7 +65,7 @@ func (r *Recorded) Ask(_ context.Context, c Call) error {
 		return fmt.Errorf("read the answer of %s to %s: %w", r.Name, c.Name, err)
 	}
 	if !c.fits() {
-		return fmt.Errorf("the answer of %s does not fit the question %s", r.Name, c.Name)
+		return fmt.Errorf("the answer of %s does not match the question %s", r.Name, c.Name)
 	}
 	for _, line := range lines {
 		if _, err := c.Out.Write(append(line, '\n')); err != nil {

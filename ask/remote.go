@@ -100,7 +100,7 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 	}
 	// fits runs the question's own validation of the answer, set with Question.Checked.
 	if callErr == nil && !c.fits() {
-		return f.rejectAnswer(c, errors.New("it does not fit the question"))
+		return f.rejectAnswer(c, errors.New("it does not match the question"))
 	}
 	f.locate(c.Answer)
 	return callErr

@@ -131,7 +131,7 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		if known.ClusterID != m.ClusterID {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir(), m.Dir()),
-				Advice: advice.Words("name the directories of one cluster")}
+				Advice: advice.Words("specify the directories of one cluster")}
 		}
 		c.ID = m.ClusterID
 	}

@@ -144,7 +144,7 @@ func (s *Stream) End() error {
 	if err == io.EOF {
 		return nil
 	}
-	return cmp.Or(err, s.Malformed("it goes on after its end"))
+	return cmp.Or(err, s.Malformed("it continues after its end"))
 }
 
 // explainEOF replaces the error of a stream that ends too early.

@@ -44,7 +44,7 @@ func TestMalformedStreams(t *testing.T) {
 		{bytes.Repeat([]byte{0xff}, 99), "a record is incomplete"},
 		{record(kindPut, 1, 1, "kv"), "a record is incomplete"},
 		{record(kindUnreadable, 1, 1, "k{"), "an error is not JSON"},
-		{append(end, end...), "it goes on after its end"},
+		{append(end, end...), "it continues after its end"},
 	} {
 		s := snapshot(t, mvcc.MaxTS, &sending{described{"h1:/data",
 			Info{Replicas: []Replica{{Region: region(7, "", "", 5)}}}}, c.stream})

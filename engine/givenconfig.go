@@ -45,7 +45,7 @@ func readGiven[T any](fs base.FS, path string, parse func(string, []byte) (T, er
 	if err != nil {
 		return none, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
 			Path: path, Reason: base.Reason(err),
-			Advice: advice.Words("give the file with which you start TiKV")}
+			Advice: advice.Words("pass the file with which you start TiKV")}
 	}
 	return v, nil
 }
@@ -160,13 +160,14 @@ func (d *discovery) refuseUnusedNeededDir() error {
 		}
 		how := "set storage.data-dir of that file to " + d.layout.Dir
 		if g.flag != "" {
-			how = "name it with " + g.flag
+			how = "specify it with " + g.flag
 		}
 		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.layout.Dir,
-			Reason: fmt.Sprintf("%s of %s is %s, which has files that the store lacks", g.setting,
+			Reason: fmt.Sprintf("%s of %s is %s, which has files that are missing in the store",
+				g.setting,
 				d.given.Path, g.path),
-			Advice: advice.Words("if that directory belongs to this store, " + how + "; if " +
-				"not, leave --config out")}
+			Advice: advice.Words("if that directory belongs to this store, " + how + "; if not, " +
+				"omit --config")}
 	}
 	return nil
 }
@@ -188,7 +189,7 @@ func (d *discovery) checkUnusedGivenDirs() error {
 		}
 		how := ""
 		if g.flag != "" {
-			how = "; to use it, name it with " + g.flag
+			how = "; to use it, specify it with " + g.flag
 		}
 		d.warnUnusedf("%s of %s is %s, which is not used%s", g.setting, d.given.Path, g.path, how)
 	}

@@ -348,7 +348,7 @@ func (d *discovery) findTitanDir() error {
 		case !d.moved || !isDir(d.fs, local):
 			return missingPartError(d.layout.Dir,
 				fmt.Sprintf("%s is %s, which is not there", setting, path),
-				"name the directory with --titan-dir")
+				"specify the directory with --titan-dir")
 		}
 		d.warnf("%s is %s, which is not there; %s is used", setting, path, local)
 	}

@@ -30,7 +30,7 @@ func checkStore(fs base.FS, dir string, acceptTablets bool) error {
 		return base.IO("open store", dir, err)
 	case !st.IsDir():
 		return notStore(dir, "this is a file, not a directory",
-			"name the TiKV data directory (storage.data-dir). If a pattern such as store* has "+
+			"specify the TiKV data directory (storage.data-dir). If a pattern such as store* has "+
 				"matched the file, write store*/")
 	}
 	names, err := list(fs, dir)
@@ -72,10 +72,10 @@ func suggestDataDir(fs base.FS, dir string, names []string) error {
 			}
 		}
 		return notStore(dir, fmt.Sprintf("this is %s, not a data directory", part),
-			"name the data directory (storage.data-dir) instead")
+			"specify the data directory (storage.data-dir) instead")
 	}
 	if data := cmp.Or(DeployedData(fs, dir, "tikv"), DeployedData(fs, dir, "pd")); data != "" {
-		return notStore(dir, "this is a deploy directory of tiup; the data directory is "+data,
+		return notStore(dir, "this is a TiUP deploy directory; the data directory is "+data,
 			"name "+advice.Quote(data)+" instead")
 	}
 	if found := findDataDirs(fs, dir, names); len(found) > 1 {
@@ -85,15 +85,15 @@ func suggestDataDir(fs base.FS, dir string, names []string) error {
 	for _, n := range names {
 		child := fs.PathJoin(dir, n)
 		if data := DeployedData(fs, child, "tikv"); data != "" {
-			return notStore(dir, "this directory has deploy directories of tiup; the data directory "+
-				"of "+n+" is "+data, "name "+advice.Quote(data)+" instead")
+			return notStore(dir, "this directory has TiUP deploy directories; "+
+				"the data directory of "+n+" is "+data, "name "+advice.Quote(data)+" instead")
 		}
 		if ok, err := base.Exists(fs, fs.PathJoin(child, "db", "CURRENT")); err == nil && ok {
 			return notStore(dir, "there is no db/ in it; "+child+" looks like a data directory",
 				"name "+advice.Quote(child)+" instead")
 		}
 	}
-	return noData(dir, errNoDB, "name the TiKV data directory (storage.data-dir)")
+	return noData(dir, errNoDB, "specify the TiKV data directory (storage.data-dir)")
 }
 
 // findDataDirs returns the data directories of PD and of TiKV below a directory.

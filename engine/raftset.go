@@ -210,7 +210,7 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 		// because it is not mounted. Then the data in a default place is old.
 		return "", missingPartError(d.layout.Dir, fmt.Sprintf(
 			"last_tikv.toml says that %s is in %s, but it is in %s", kind, all[0], withData[0]),
-			"mount the configured directory, or name the right one with --raft-dir")
+			"mount the configured directory, or specify the right one with --raft-dir")
 	case len(withData) == 1:
 		if configuredIsEmpty {
 			d.warnf("last_tikv.toml says that %s is in %s, which has none; %s is used", kind,
@@ -221,7 +221,7 @@ func (d *discovery) locate(kind RaftKind) (string, error) {
 		// outside of it may belong to the original store.
 		return "", unsupportedError(d.layout.Dir,
 			fmt.Sprintf("%s data is in several places: %s", kind,
-				strings.Join(withData, ", ")), "name the right one with --raft-dir")
+				strings.Join(withData, ", ")), "specify the right one with --raft-dir")
 	default:
 		d.warnf("%s data is also in %s; %s is used, as last_tikv.toml says", kind,
 			strings.Join(withData[1:], ", "), withData[0])
@@ -259,12 +259,12 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		return raftSet{}, unsupportedError(d.layout.Dir, fmt.Sprintf(
 			"there are two raft data sets, %s and %s; TiKV does not start on them", rocks, eng),
 			"find out which one TiKV used last (raft-engine.enable of its configuration, file "+
-				"times) and name it with --raft-dir")
+				"times) and specify it with --raft-dir")
 	case d.layout.Migrating == "":
 		return only, d.checkExpected(only)
 	case !complete && both:
 		return raftSet{}, unsupportedError(marker, "the marker is incomplete, so no raft data was copied "+
-			"yet, but there are two raft data sets", "name the right one with --raft-dir")
+			"yet, but there are two raft data sets", "specify the right one with --raft-dir")
 	case !complete:
 		d.warnf("%s is incomplete: TiKV was about to move the raft data and had not started",
 			marker)
@@ -282,7 +282,7 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		return raftSet{},
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
 				"which is not a known raft directory of this store", source),
-				"name the raft data set from which TiKV moved the data, with --raft-dir")
+				"specify the raft data set from which TiKV moved the data, with --raft-dir")
 	case from.dir != "":
 		d.warnf("%s: TiKV was moving the raft data from %s; that side is complete and is used",
 			marker, from.dir)
@@ -291,7 +291,7 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		return raftSet{},
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
 				"which has none now: the move is finished, or the directory is not mounted", path),
-				"mount that directory, or name the complete raft data set with --raft-dir")
+				"mount that directory, or specify the complete raft data set with --raft-dir")
 	}
 	d.warnf("%s is stale: the raft data was moved from %s and the move is finished", marker, path)
 	return only, nil
@@ -319,9 +319,9 @@ func (d *discovery) chooseWithoutData() (raftSet, error) {
 		fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
 			strings.Join(d.raftDirCandidates(RaftEngine), ", "),
 			strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
-		advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
-			"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
-			"`mend --raft-lost %D`", d.layout.Dir))
+		advice.Say("mount the raft directory, or specify it with --raft-dir (raft-engine.dir or "+
+			"raftstore.raftdb-path of TiKV's configuration); if it is permanently lost: `mend "+
+			"--raft-lost %D`", d.layout.Dir))
 }
 
 // findRaftDBWithoutCurrent finds a raft RocksDB that has lost its CURRENT.
@@ -374,7 +374,7 @@ func (d *discovery) checkExpected(set raftSet) error {
 		return missingPartError(d.layout.Dir,
 			fmt.Sprintf("last_tikv.toml says that the raft log is %s in "+
 				"%s, which has none, but %s has %s", other, want, set.dir, set.kind),
-			"mount the configured directory, or name the right one with --raft-dir")
+			"mount the configured directory, or specify the right one with --raft-dir")
 	}
 	d.warnf("raft-engine.enable is %t in last_tikv.toml but the raft data is %s",
 		c.RaftEngine.Enable, set.kind)

@@ -100,7 +100,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	case there && hasOwnWALs:
 		return "",
 			missingPartError(w.db, fmt.Sprintf("this directory has WALs, but %s names %s", source,
-				path), "name the right directory with "+w.flag)
+				path), "specify the right directory with "+w.flag)
 	case there:
 		d.useOutside(path, source) // warns that the directory may be that of the original
 		return path, nil
@@ -112,11 +112,11 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 	case !filepath.IsAbs(recorded) && d.overrides.WorkDir == "":
 		return "", missingPartError(w.db, fmt.Sprintf("%s is %q, below the directory in which "+
 			"TiKV starts. That directory is not known", source, recorded),
-			"use --tiup, or name the directory with the WALs with "+w.flag)
+			"use --tiup, or specify the directory with the WALs with "+w.flag)
 	}
 	return "", missingPartError(w.db, fmt.Sprintf(
 		"%s is %s, which is not there: newest writes would be missing", source, path),
-		"mount it, or name the directory with the WALs with "+w.flag)
+		"mount it, or specify the directory with the WALs with "+w.flag)
 }
 
 // outsideDirs returns the directories of the store that are not in the data directory.

@@ -70,7 +70,7 @@ func TestOneTransaction(t *testing.T) {
 	}
 	one.others = map[string]bool{string(handleKey(7000, 1)): true}
 	now.Only(one)
-	if undo := undoText(t, old, now, tables...); !strings.Contains(undo, "nothing to take back") {
+	if undo := undoText(t, old, now, tables...); !strings.Contains(undo, "nothing to revert") {
 		t.Error(undo)
 	}
 }

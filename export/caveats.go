@@ -45,7 +45,7 @@ func (c *Cluster) Warnings(done []*Done, f Format) (lines []string) {
 		for _, id := range d.Table.Info.AutoIDs() {
 			if c.schemaGiven && id.Use != tidb.RowID {
 				lines = append(lines, fmt.Sprintf("%s: the counter of %s is lost, so the ids of "+
-					"deleted rows can be given out again. Raise it after the load", d.Table.Name(),
+					"deleted rows can be allocated again. Raise it after the load", d.Table.Name(),
 					id.Use))
 			}
 		}
@@ -65,10 +65,10 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 	}
 	switch caveat.Kind {
 	case tidb.ByZone:
-		return "a load computes it anew, in the time zone " + zoneName(c.Zone) + ". If the " +
+		return "a load computes it again, in the time zone " + zoneName(c.Zone) + ". If the " +
 			"application wrote in another zone, dump again with --time-zone ZONE"
 	case tidb.ByMode:
-		return "a load computes it anew. Zero or invalid dates, weeks, divisions, negative " +
+		return "a load computes it again. Zero or invalid dates, weeks, divisions, negative " +
 			"unsigned numbers and AES depend on the session. If it has such values, check them"
 	case tidb.LocalDefault:
 		return "an old TiDB has stored its default without a zone, and a load takes it for UTC. " +
@@ -89,8 +89,8 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 		return "its JSON has values that no SQL can make, such as those of a BLOB column. They " +
 			"come back as strings, as SELECT shows them. Check queries that rely on their type"
 	case tidb.ForeignText:
-		return "some texts have characters that its character set lacks, and TiDB would store ? " +
-			"for them. First change the column to utf8mb4"
+		return "some texts have characters that are not in its character set, and TiDB would " +
+			"store ? for them. First change the column to utf8mb4"
 	case tidb.MovingDate:
 		return "for rows from before its ADD COLUMN, TiDB answers the date of each read. They " +
 			"get " + c.today() + ". UPDATE them if they need another date"

@@ -151,7 +151,7 @@ func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
 			if err != nil {
 				return out, &base.Error{Class: base.ErrUsage, Op: "find the rows of " + t.Name(),
 					Reason: err.Error(),
-					Advice: advice.Say("give bounds that fit; or user keys with " +
+					Advice: advice.Say("specify bounds that match the key; or user keys with " +
 						"`--from KEY --to KEY`")}
 			}
 			for _, r := range ranges {

@@ -108,8 +108,8 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 		slices.Sort(unclear)
 		return out, &base.Error{Class: base.ErrUsage, Op: "match the tables with the rows",
 			Reason: strings.Join(slices.Compact(unclear), "\n"),
-			Advice: advice.Say("name the right ids: `--table-id db.table=ID`, where 0 is a table " +
-				"without rows, and ID,ID are partitions")}
+			Advice: advice.Say("specify the right ids: `--table-id db.table=ID`, where 0 is a " +
+				"table without rows, and ID,ID are partitions")}
 	}
 	// Without the stored schema, the GC safe point is unknown (Blind). That matters only for a read
 	// of the past.

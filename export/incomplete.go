@@ -163,17 +163,18 @@ func absentLines(flaws []Flaw) (lines []string) {
 func (in Incomplete) explain(flaws []Flaw) string {
 	switch f := flaws[0]; f.Kind {
 	case cluster.Gaps:
-		return fmt.Sprintf("the best replica, on store %d, may lack rows: %s", f.Store, f.Reason)
+		return fmt.Sprintf("the best replica, on store %d, may be missing rows: %s",
+			f.Store, f.Reason)
 	case cluster.Stray:
 		return fmt.Sprintf("store %d has lost the region record, so the rows may be old", f.Store)
 	case cluster.Unreadable:
-		return fmt.Sprintf("store %d has damaged blocks there, and no other replica is given",
+		return fmt.Sprintf("store %d has damaged blocks there, and no other replica is specified",
 			f.Store)
 	case cluster.Destroyed:
-		return fmt.Sprintf("rows of that time may be missing: store %d has deleted whole SSTs or "+
-			"rows there, as GC does after DROP or TRUNCATE", f.Store)
+		return fmt.Sprintf("rows of that time may be missing: store %d has deleted entire SSTs "+
+			"or rows there, as GC does after DROP or TRUNCATE", f.Store)
 	case cluster.Lagging:
-		return fmt.Sprintf("the best replica, on store %d, lacks the last writes: %s", f.Store,
+		return fmt.Sprintf("the best replica, on store %d, is missing the last writes: %s", f.Store,
 			f.Reason)
 	case cluster.Spare:
 		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
@@ -187,8 +188,8 @@ func (in Incomplete) explain(flaws []Flaw) string {
 	if t := earliest.Reached; t > 0 {
 		newest = fmt.Sprintf("the newest commit of their stores is %s = %s", t, t.RFC3339())
 	}
-	return fmt.Sprintf("not known to have reached %s. Only a minority of the replicas is given, "+
-		"and %s", in.T.RFC3339(), newest)
+	return fmt.Sprintf("not known to have reached %s. Only a minority of the replicas is "+
+		"specified, and %s", in.T.RFC3339(), newest)
 }
 
 // incompleteComments returns lines of Lines as comments of SQL.

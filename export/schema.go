@@ -155,7 +155,7 @@ func compareNames(a, b *Table) int {
 // ErrNoSchema is the error if none of the stores has the keys of TiDB's schema.
 var ErrNoSchema error = &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
 	Reason: "no directory has the region with the schema of all tables",
-	Advice: advice.Say("give the directories of more stores; if the region is lost, give CREATE " +
+	Advice: advice.Say("pass the directories of more stores; if the region is lost, pass CREATE " +
 		"TABLE statements with `--schema FILE`; or print keys and values: " +
 		"`dump --format jsonl --at T DIR`")}
 

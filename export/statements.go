@@ -71,7 +71,7 @@ func definingFiles(fs base.FS, path string) (files []string, err error) {
 	if len(files) == 0 {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: path,
 			Reason: "the folder has no file DB.TABLE-schema.sql, as Dumpling writes them",
-			Advice: advice.Words("name the files of SQL themselves")}
+			Advice: advice.Words("specify the files of SQL themselves")}
 	}
 	slices.Sort(files)
 	return files, nil
@@ -99,7 +99,7 @@ func readStatements(fs base.FS, file string, s *ddl.Schema) error {
 	}
 	e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file, Err: err}
 	if errors.Is(err, ddl.ErrTooLarge) {
-		e.Advice = advice.Say("give fewer tables, or more memory: `--memory SIZE`")
+		e.Advice = advice.Say("specify fewer tables, or more memory: `--memory SIZE`")
 	}
 	return e
 }

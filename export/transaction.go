@@ -87,7 +87,7 @@ func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
 			"these tables", ts),
 		Advice: advice.Say("`history --since T1 --until T2 DIR…` lists the largest transactions")}
 	if c.hasAbsentKeys(in.spans...) {
-		err.Class, err.Advice = base.ErrCorrupt, advice.Say("give the directories of more stores")
+		err.Class, err.Advice = base.ErrCorrupt, advice.Say("pass the directories of more stores")
 		err.Reason += ", as far as these directories have them"
 	}
 	return err

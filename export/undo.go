@@ -75,7 +75,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	}
 	if lines := u.To.Incomplete(u.Tables).Lines(); len(lines) > 0 {
 		u.out.WriteString(incompleteComments(append(lines,
-			"these statements may take back only a part.")))
+			"these statements may revert only a part.")))
 	}
 	u.writeHeader(slices.Concat(scope, u.About, u.describeCaveats(tables)), tables)
 	if len(tables) == 0 {
@@ -162,8 +162,8 @@ func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 			case tidb.GeneratedYear: // concerns only importers
 			case tidb.ByZone:
 				lines = append(lines, x.describe(caveat, "it depends on the time zone. If "+
-					zoneName(x.zone)+" does not fit the rows, the script changes nothing. Then "+
-					"give the application's zone with --time-zone ZONE"))
+					zoneName(x.zone)+" does not match the rows, the script changes nothing. Then "+
+					"pass the application's zone with --time-zone ZONE"))
 			default:
 				lines = append(lines, x.describe(caveat, u.To.explain(caveat, SQL)))
 			}
@@ -180,19 +180,19 @@ func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 func (u *Undo) describeScope(ctx context.Context) (lines []string, err error) {
 	if o := u.One; o != nil {
 		lines = append(lines,
-			fmt.Sprintf("This takes back 1 transaction: it committed at %s = %s, "+
-				"and began at %s.", o.Commit, o.Commit.RFC3339(), o.Start))
+			fmt.Sprintf("This reverts 1 transaction: it committed at %s = %s, and began at %s.",
+				o.Commit, o.Commit.RFC3339(), o.Start))
 	} else {
 		n, err := u.To.countTransactions(ctx, u.From.T, u.Tables)
 		if err != nil {
 			return nil, err
 		}
-		line := fmt.Sprintf("This takes back %s: all that committed after %s and until %s.",
+		line := fmt.Sprintf("This reverts %s: all that committed after %s and until %s.",
 			text.Plural(int64(n), "transaction", "transactions"), u.From.T.RFC3339(),
 			u.To.T.RFC3339())
 		lines = append(lines, line)
 		if n > 1 {
-			u.Warn(line + " --transaction takes back a single one.")
+			u.Warn(line + " --transaction reverts a single one.")
 		}
 	}
 	for _, name := range u.To.cascadedTables(u.Tables) {
@@ -213,7 +213,7 @@ func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 		say("%s", line)
 	}
 	if len(tables) == 0 {
-		say("There is nothing to take back.")
+		say("There is nothing to revert.")
 		return
 	}
 	// TiDB accepts explicit values for AUTO_RANDOM and _tidb_rowid only with these settings.

@@ -252,8 +252,8 @@ func TestMissingIndexEntryIsNamed(t *testing.T) {
 	_, s := storeWith(t, define(7000, "t", columns, uniquePos, shop.Begin),
 		put{handleKey(7000, 1), row(3, 8), shop.T1}, put{handleKey(7000, 1), nil, shop.T2})
 	probe, _, _ := strings.Cut(undoOf(t, s, shop.T1, shop.T2, "t"), "\nPREPARE ")
-	if !strings.Contains(probe, "index pos of Audit.t lacks the entry") ||
-		strings.Contains(probe, "give diff") || strings.Contains(probe, "`Audit`.`t`") {
+	if !strings.Contains(probe, "index pos of Audit.t is missing the entry") ||
+		strings.Contains(probe, "pass the --time-zone") || strings.Contains(probe, "`Audit`.`t`") {
 		t.Error(probe)
 	}
 }

@@ -52,7 +52,7 @@ func (u *Undo) checkEntriesKnown(x *tableUndo, index *tidb.Index) error {
 	err := &base.Error{Class: base.ErrUnsupported, Op: "make the statements",
 		Reason: fmt.Sprintf("index %s of %s depends on the session's time zone or mode, and ",
 			index.Name, x.Name()),
-		Advice: advice.Say("name the other tables with `--table`; the old rows of this one: "+
+		Advice: advice.Say("specify the other tables with `--table`; the old rows of this one: "+
 			"`dump --format sql --at %s --table DB.TABLE DIR…`", u.From.T)}
 	isAbsent := func(id int64) bool {
 		return u.To.hasAbsentKeys(u.To.span(tidb.IndexRange(id, index.ID)))
@@ -63,8 +63,8 @@ func (u *Undo) checkEntriesKnown(x *tableUndo, index *tidb.Index) error {
 	case x.Info.Sparse(index):
 		err.Reason += "it does not have one entry for each row"
 	case slices.ContainsFunc(x.indexIDs(index), isAbsent):
-		err.Reason += "these directories lack some of its entries"
-		err.Class, err.Advice = base.ErrCorrupt, advice.Say("give the directories of more stores")
+		err.Reason += "these directories are missing some of its entries"
+		err.Class, err.Advice = base.ErrCorrupt, advice.Say("pass the directories of more stores")
 	default:
 		return nil
 	}
@@ -85,10 +85,11 @@ func (u *Undo) writeProbe(ctx context.Context, x *tableUndo) error {
 		}
 	}
 	fmt.Fprintf(u.out, "DROP TEMPORARY TABLE %s;\n", x.probeTable())
-	cause := fmt.Sprintf("give diff the --time-zone in which %s was written. Its generated "+
+	cause := fmt.Sprintf("pass the --time-zone in which %s was written to diff. Its generated "+
 		"columns would differ in %s, or with the SQL_MODE of this file", x.Name(), zoneName(x.zone))
 	if index := x.incompleteIndex; index != nil {
-		cause = fmt.Sprintf("index %s of %s lacks the entry of a row, so no zone can be tested. %s",
+		cause = fmt.Sprintf("index %s of %s is missing the entry of a row, "+
+			"so no zone can be tested. %s",
 			index.Name, x.Name(), u.adviseDump())
 		u.Warn("the script will change nothing: " + cause)
 	}

@@ -161,7 +161,7 @@ func (x *tableUndo) checkTimes(c change) error {
 			return &base.Error{Class: base.ErrUsage, Op: "make the statements",
 				Reason: x.describe(caveat, "a time is in an hour that "+zoneName(x.zone)+
 					" has twice, and would be shifted"),
-				Advice: advice.Say("give the writer's zone as an offset: `--time-zone +00:00`")}
+				Advice: advice.Say("pass the writer's zone as an offset: `--time-zone +00:00`")}
 		}
 	}
 	return nil

@@ -275,7 +275,7 @@ func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) e
 		}
 		orphans.flush()
 		if len(seen) > 0 {
-			u.writeCause("a row of " + fk.child.Name() + " would lack its parent in " +
+			u.writeCause("a row of " + fk.child.Name() + " would be missing its parent in " +
 				fk.parent.Name() + ". Restore a deleted parent first, or delete the newer child")
 		}
 	}

@@ -20,7 +20,7 @@ const endOfMillisecond = true
 func ParseTS(s string) (TS, error) {
 	s = strings.Trim(s, " \t\r\n\"'`[]")
 	if s == "" {
-		return 0, errors.New("empty timestamp: give a TSO such as 470610466230763527, or a time " +
+		return 0, errors.New("empty timestamp: pass a TSO such as 470610466230763527, or a time " +
 			"with a zone such as 2026-02-03T04:05:06+01:00")
 	}
 	if strings.Trim(s, "0123456789") == "" {

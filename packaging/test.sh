@@ -56,7 +56,7 @@ for arch in amd64 arm64; do
 done
 
 share=$tmp/amd64/tar/share
-man --warnings -l "$share/man/man1/tikv-repair-reset.1" | grep 'tikv-repair-reset - Return all stores to a time T' > /dev/null
+man --warnings -l "$share/man/man1/tikv-repair-reset.1" | grep 'tikv-repair-reset - Rewind all stores to a time T' > /dev/null
 # Each page must also be whole where the locale has only ASCII.
 for page in "$share"/man/man1/*.1; do
   warnings=$(LC_ALL=C man --warnings -l "$page" 2>&1 > /dev/null)

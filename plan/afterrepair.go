@@ -235,11 +235,11 @@ func FindStores(names []string, pds []*PDReport) ([]uint64, error) {
 		case len(found) == 1:
 			ids = append(ids, found[0])
 		case len(found) > 1:
-			return nil, fmt.Errorf("%s has the %s: give the ids, or address and port", name,
+			return nil, fmt.Errorf("%s has the %s: pass the ids, or address and port", name,
 				text.Stores(found))
 		case len(pds) == 0:
-			return nil, fmt.Errorf("%q is not a store id; to find a store by its address, give "+
-				"--pd PD-DIR", name)
+			return nil, fmt.Errorf("%q is not a store id; to find a store by its address, "+
+				"pass --pd PD-DIR", name)
 		case tombstones > 0:
 			return nil, fmt.Errorf("PD has removed the store with the address %s before", name)
 		default:

@@ -72,9 +72,10 @@ func TestFindStores(t *testing.T) {
 		"fd00::1,[fd00::1]:20160":         "[6]",
 		"10.0.1.6:20161":                  "[3]",
 		"db-tikv-0.db-tikv-peer.tidb.svc": "[7]",
-		"10.0.1.6":                        "10.0.1.6 has the stores 2, 3: give the ids, or address and port",
-		"10.0.1.7":                        "PD has removed the store with the address 10.0.1.7 before",
-		"10.0.1.8:20160":                  `PD knows no store with the address "10.0.1.8:20160"`,
+		"10.0.1.6": "10.0.1.6 has the stores 2, 3: pass the ids, or " +
+			"address and port",
+		"10.0.1.7":       "PD has removed the store with the address 10.0.1.7 before",
+		"10.0.1.8:20160": `PD knows no store with the address "10.0.1.8:20160"`,
 	} {
 		list := strings.FieldsFunc(names, func(r rune) bool { return r == ',' })
 		ids, err := FindStores(list, []*PDReport{one, one})

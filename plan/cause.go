@@ -31,13 +31,13 @@ const (
 
 var causeTexts = map[CauseKind]string{
 	CauseNoQuorum:   "a majority of the replicas cannot vote",
-	CauseBadReplica: "a replica cannot stay",
+	CauseBadReplica: "a replica is unusable",
 	CauseBadLog:     "a replica starts with an empty raft log",
 	CauseAlike:      "all replicas are damaged, and have the same rows",
-	CauseNoReplica:  "no replica is left",
-	CauseOrphanRows: "no replica is left, but a store still holds rows",
-	CauseOldReplica: "only an old replica is left",
-	CauseLogs:       "a majority lacks committed log entries",
+	CauseNoReplica:  "no replica survives",
+	CauseOrphanRows: "no replica survives, but a store still holds rows",
+	CauseOldReplica: "only an outdated replica survives",
+	CauseLogs:       "a majority is missing committed log entries",
 	CauseRivals:     "the replicas form two raft groups",
 	CauseRecreated:  "recreated empty, and an older replica has the rows",
 	CauseSuperseded: "newer regions hold the keys",

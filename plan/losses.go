@@ -51,25 +51,25 @@ const (
 )
 
 var lossCauses = map[LossCause]string{
-	LossNoReplica:   "no replica is left",
+	LossNoReplica:   "no replica survives",
 	LossSST:         "an SST or blob file is damaged or missing",
 	LossWAL:         "the write-ahead log is damaged",
 	LossGaps:        "no replica is intact",
 	LossEntries:     "committed log entries are lost",
 	LossRaftLog:     "raft logs have lost entries",
 	LossStores:      "a majority of the replicas is lost",
-	LossOldReplica:  "only an old replica is left",
+	LossOldReplica:  "only an outdated replica survives",
 	LossRecreated:   "the region was recreated empty",
 	LossDeleted:     "a deleted replica has writes of its own",
 	LossDisputed:    "replicas differ, and no majority shows which one is right",
 	LossChosen:      "replicas differ, and only your --winner says which one is right",
 	LossEarlier:     "an earlier repair has continued with one replica",
-	LossSkewed:      "the stores end at different times",
-	LossTorn:        "committed transactions lack these keys",
+	LossSkewed:      "the stores stopped at different times",
+	LossTorn:        "committed transactions are missing these keys",
 	LossOutcome:     "the commit records of locked rows may be lost",
 	LossCollected:   "GC has deleted records after T",
 	LossDefinition:  "it has rows, and has lost its definition",
-	LossUnexplained: "the check of the plan has found writes that the result lacks",
+	LossUnexplained: "the check of the plan has found writes that are missing in the result",
 }
 
 func (c LossCause) String() string { return lossCauses[c] }

@@ -106,8 +106,9 @@ func DecodePlan(b []byte) (*Plan, error) {
 	}
 	if !matchesHash(b, head.Hash) {
 		if mayBeRounded(head.ClusterID) {
-			return nil, fmt.Errorf("plan %s was changed after tikv-repair made it: its cluster_id "+
-				"%s looks rounded, as by jq before 1.7; give the file that plan has written",
+			return nil, fmt.Errorf("plan %s was changed after tikv-repair made it: its "+
+				"cluster_id %s looks rounded, as by jq before 1.7; "+
+				"pass the file that plan has written",
 				head.PlanID, head.ClusterID)
 		}
 		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+

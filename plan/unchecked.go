@@ -24,14 +24,15 @@ const (
 )
 
 var checkTexts = map[Check]string{
-	CheckReplicas:     "whether damaged replicas are intact; the plan takes them for lost",
-	CheckOrphans:      "whether a store has rows where the plan makes an empty region",
-	CheckTransactions: "which transactions are torn, or have locks that clients cannot resolve",
-	CheckJobs:         "whether T is inside a DDL job, an import or a restore",
-	CheckDeleted:      "whether the kept replicas have all rows that the plan deletes",
-	CheckRewind:       "which rows the rewind deletes; apply can still refuse a store",
-	CheckCounters:     "whether TiDB's counters are above the ids of all rows",
-	CheckOther:        "which rows and log entries the stores can give each other",
+	CheckReplicas: "whether damaged replicas are intact; the plan treats them as lost",
+	CheckOrphans:  "whether a store has rows where the plan makes an empty region",
+	CheckTransactions: "which transactions are partially committed, or have locks that clients " +
+		"cannot resolve",
+	CheckJobs:     "whether T is inside a DDL job, an import or a restore",
+	CheckDeleted:  "whether the kept replicas have all rows that the plan deletes",
+	CheckRewind:   "which rows the rewind deletes; apply can still refuse a store",
+	CheckCounters: "whether TiDB's counters are above the ids of all rows",
+	CheckOther:    "which rows and log entries the stores can give each other",
 }
 
 func (c Check) String() string { return checkTexts[c] }

@@ -94,7 +94,7 @@ func (d *driver) checkOneCluster(reports *plan.Input) error {
 			return &base.Error{Class: base.ErrUsage, Op: d.options.Command, Path: d.stores[0].Dir(),
 				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
 					"cluster %d", reports.Stores[0].ClusterID, p.ClusterID),
-				Advice: advice.Words("name the PD directory of the store's own cluster")}
+				Advice: advice.Words("specify the PD directory of the store's own cluster")}
 		}
 	}
 	return nil

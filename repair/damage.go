@@ -91,8 +91,8 @@ func (d *driver) damageRefusal() error {
 	s := d.damagedStore()
 	return &base.Error{Class: base.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
 		Err: d.options.damageMet,
-		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
-			"cannot be read",
+		Reason: "a rewind needs a store without damage; the preview omits the rows " +
+			"that cannot be read",
 		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.options.damageMet)}
 }
 

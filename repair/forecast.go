@@ -65,8 +65,8 @@ func (d *driver) warnOfMemory() {
 		!d.warnedOfMemory {
 		d.warnedOfMemory = true
 		d.options.Say("%s without a quorum need about %d MiB of memory, more than --memory: the "+
-			"repair will use that much. If this host lacks it, press Ctrl-C, and repair from a "+
-			"larger one", text.Plural(repairs, "replica", "replicas"), needed>>20)
+			"repair will use that much. If this host has less, press Ctrl-C, "+
+			"and repair from a larger one", text.Plural(repairs, "replica", "replicas"), needed>>20)
 	}
 }
 

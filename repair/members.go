@@ -94,7 +94,7 @@ func (d *driver) prepareEach(ctx context.Context, members []*Member,
 			return err
 		}
 		if d.plan.Store(prepared.Result.StoreID) == nil {
-			return remote.Malformed(m.Dir(), "it answers for a store that the plan lacks", nil)
+			return remote.Malformed(m.Dir(), "it answers for a store that is not in the plan", nil)
 		}
 		m.Prepared = *prepared
 		return nil

@@ -97,7 +97,7 @@ func (d *driver) setMendedStore(in *plan.Input) error {
 				Reason: fmt.Sprintf("this is store %d of cluster %d, and not another store of "+
 					"cluster %d", s.StoreID, s.ClusterID, own.ClusterID),
 				Advice: advice.Words(
-					"give --other-store the directories or reports of the other stores")}
+					"pass the directories or reports of the other stores to --other-store")}
 		}
 	}
 	for _, p := range d.options.PD {

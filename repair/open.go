@@ -137,10 +137,10 @@ func (d *driver) checkAllStoresGiven(cause error) error {
 	for _, p := range d.plan.Stores {
 		if d.store(p.StoreID) == nil {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: d.options.Command,
-				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
-					"not given", d.plan.PlanID, p.StoreID), Err: cause,
-				Advice: advice.Say("give the directories of all stores in one command; or " +
-					"undo the plan on each fenced store: `undo DIR`")}
+				Reason: fmt.Sprintf("plan %s has a part for store %d, "+
+					"whose directory was not specified", d.plan.PlanID, p.StoreID), Err: cause,
+				Advice: advice.Say("pass the directories of all stores in one command; or undo " +
+					"the plan on each fenced store: `undo DIR`")}
 		}
 	}
 	return nil

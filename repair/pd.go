@@ -39,7 +39,7 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 // a warning, unless the run is interrupted or the host is unreachable.
 func (d *driver) setMetaAside(ctx context.Context) error {
 	for _, p := range d.pdsWithMeta {
-		d.options.Say("setting region-meta of PD aside: %s", p.Dir())
+		d.options.Say("setting PD's region cache (region-meta) aside: %s", p.Dir())
 		err := agent.SetMetaAside.Do(ctx, p,
 			agent.Stamp{PlanID: d.plan.PlanID, Version: d.options.Version, Now: d.options.Now})
 		if errors.Is(err, base.ErrInterrupted) || remote.Unreachable(err) || ctx.Err() != nil {

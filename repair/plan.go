@@ -58,7 +58,7 @@ func (d *driver) mustFindT() bool {
 
 // makeTrialPlan makes a plan only to learn T.
 func (d *driver) makeTrialPlan(ctx context.Context) error {
-	d.options.Say("looking for the newest time at which no replica shows a lag")
+	d.options.Say("looking for the last consistent time")
 	trial := d.options.Plan
 	trial.Consistent, trial.FindsT = false, true // find the time, but plan no rewind to it
 	return d.decide(ctx, trial)

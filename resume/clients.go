@@ -60,8 +60,9 @@ func (r *run) awaitClients(ctx context.Context) error {
 			names += fmt.Sprintf(" and %d more", len(live)-maxNamed)
 		}
 		if lost == len(live) {
-			return "PD still lists " + names + " of a lost host. You need do nothing: its lease " +
-				"ends within a minute. If it lasts longer, that host is alive, so stop the client"
+			return "PD still lists " + names + " of a lost host. No action is needed: its lease " +
+				"expires within a minute. If it lasts longer, that host is alive, " +
+				"so stop the client"
 		}
 		if r.Location.Kind != location.Same {
 			return "PD shows " + names + ". Stop them only if they use this PD: a copied PD also " +
@@ -93,7 +94,7 @@ func (r *run) startClients(ctx context.Context, s restart.Step) error {
 	if r.Launcher != nil && r.Launcher.TiDB != nil && len(counters) == 0 {
 		return r.Launcher.TiDB(ctx)
 	}
-	r.Say("All keys have a leader. %s now: resume goes on with the replicas", s.What)
+	r.Say("All keys have a leader. %s now: resume continues with the replicas", s.What)
 	if len(counters) > 0 {
 		r.Preview(counters)
 	}

@@ -35,7 +35,7 @@ func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *backup
 	case 0: // unknown
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.State,
 			Reason: "this file does not name its cluster",
-			Advice: advice.Say("give the plan or the data directories of its first run. Or, if "+
+			Advice: advice.Say("pass the plan or the data directories of its first run. Or, if "+
 				"you are sure that it is for cluster %d, rename it to %s", pdCluster,
 				defaultStateFile(pdCluster))}
 	}
@@ -89,6 +89,6 @@ func (r *run) otherClusterError(pdCluster uint64, what string, cluster uint64) e
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
 		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pdCluster,
 			what, cluster),
-		Advice: advice.Say("give the URL of the other PD with `--pd-url`. Each cluster needs " +
-			"its own `--state`")}
+		Advice: advice.Say("pass the URL of the other PD with `--pd-url`. Each cluster needs its " +
+			"own `--state`")}
 }

@@ -36,7 +36,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		case s.Automatic(), s.Kind == restart.KindIsolate:
 			r.Say("%s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
-			r.Say("for you: %s: %s", s.What,
+			r.Say("manual step: %s: %s", s.What,
 				strings.ReplaceAll(strings.Join(s.Commands, "; "), ";; ", "; "))
 		}
 		err := r.beginStep(ctx, s)
@@ -213,7 +213,7 @@ func (r *run) reelectPDLeader(ctx context.Context) error {
 			return err
 		}
 	}
-	err = r.wait(ctx, waitCondition{what: "waiting for a new leader of PD",
+	err = r.wait(ctx, waitCondition{what: "waiting for a new PD leader",
 		check: func(ctx context.Context) (int, error) {
 			lease, err := r.pd.Lease(ctx)
 			if lease == 0 || lease == old {
@@ -232,7 +232,7 @@ func (r *run) reelectPDLeader(ctx context.Context) error {
 // at all.
 func (r *run) awaitPDLeader(ctx context.Context) error {
 	var silence error // why the last request has got no answer
-	return r.wait(ctx, waitCondition{what: "waiting for a leader of PD",
+	return r.wait(ctx, waitCondition{what: "waiting for a PD leader",
 		check: func(ctx context.Context) (int, error) {
 			ready, err := r.pd.Ready(ctx)
 			if ready {
@@ -251,8 +251,8 @@ func (r *run) awaitPDLeader(ctx context.Context) error {
 			} else if r.Launcher.holds() {
 				return "if that lasts, read the log of PD"
 			}
-			return advice.Say("PD needs most of its members. Do its other members still have " +
-				"their disks? Then start them, too. If they are lost for ever, stop PD, and " +
+			return advice.Say("PD needs a majority of its members. If the other members still " +
+				"have their disks, start them, too. If they are permanently lost, stop PD, and " +
 				"follow the first steps of: `inspect --pd-steps PD-DIR… DIR…`").String()
 		}})
 }

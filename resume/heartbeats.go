@@ -54,6 +54,6 @@ func (r *run) describeSilentStores(stores []api.Store) string {
 	if restart.Has(r.saved.Steps[r.saved.Done:], restart.KindAnyLabels) {
 		how = ", with the labels that it had before"
 	}
-	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, read "+
-		"its log, and run: `check DIR`", text.Stores(ids), how).String()
+	return advice.Say("PD gets no heartbeats from %s: start TiKV there%s. If it does not start, "+
+		"read its log, and run: `check DIR`", text.Stores(ids), how).String()
 }

@@ -165,7 +165,7 @@ func (r *run) refuseIfManualSteps(input restart.Input) error {
 	}
 	r.Preview(append(input.Warning(), manualSteps...))
 	return &base.Error{Class: base.ErrProblems, Op: "resume",
-		Reason: "a start as usual is not enough; nothing was started",
+		Reason: "a normal start is not enough; nothing was started",
 		Advice: advice.Words("do the steps above, and run the same command again")}
 }
 
@@ -196,7 +196,7 @@ func (r *run) refuseLost(input restart.Input) error {
 	for _, s := range input.Stores {
 		if input.Repair != nil && slices.Contains(input.Repair.FailedStores, s.StoreID) {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: s.Dir,
-				Reason: fmt.Sprintf("the repair has given up store %d, so it must not start",
+				Reason: fmt.Sprintf("the repair has declared store %d lost, so it must not start",
 					s.StoreID),
 				Advice: advice.Say("leave it out: `--without %s`", s.Dir)}
 		}

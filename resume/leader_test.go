@@ -41,7 +41,7 @@ func TestAsksForOtherMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Count(said.String(), "\n") != 1 ||
-		!strings.Contains(said.String(), "Do its other members still have their disks?") {
+		!strings.Contains(said.String(), "If the other members still have their disks, start") {
 		t.Errorf("%q", said.String())
 	}
 }

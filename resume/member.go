@@ -235,7 +235,7 @@ func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []st
 		return &base.Error{Class: base.ErrIO, Op: "run", Path: s.Program,
 			Reason: fmt.Sprintf("PD has not elected itself (%v): %.400s", exit,
 				lines[len(lines)-1]),
-			Advice: advice.Words("solve this, and run the same command again")}
+			Advice: advice.Words("fix the cause, and run the same command again")}
 	}
 	return err
 }

@@ -121,7 +121,7 @@ func parseState(file string, b []byte) (*savedState, error) {
 		m.Done < 0 || m.Done > len(m.Steps) || indexOfStart(m.Steps) < 0 {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read", Path: file, Err: err,
 			Reason: "this is not a file of this version of resume",
-			Advice: advice.Say("give another file with `--state`")}
+			Advice: advice.Say("pass another file with `--state`")}
 	}
 	return m, nil
 }

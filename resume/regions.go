@@ -115,8 +115,8 @@ func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 				out += fmt.Sprintf("a replica lags in %s. ", lagging)
 			}
 			return out + cmp.Or(r.describeSilentStores(stores),
-				"All stores run: check their free space, and "+
-					"that the placement rules fit their labels")
+				"All stores run: check their free space, "+
+					"and that the placement rules match their labels")
 		}}
 }
 

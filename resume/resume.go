@@ -367,14 +367,14 @@ func (r *run) explainRunningStores(err error, live *pdstate.Summary) error {
 		return err
 	}
 	return &base.Error{Class: base.ErrInUse, Op: "resume", Err: ErrServing,
-		Reason: "nothing is left to resume: PD and TiKV run, and no repair waits",
+		Reason: "nothing is left to resume: PD and TiKV are running, and no repair is pending",
 		Advice: advice.Say("for the steps that are still open: `status %D`", r.Dirs)}
 }
 
 // refuseNoRepair returns the error for stores on which no repair waits for resume.
 func (r *run) refuseNoRepair() error {
 	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
-	next := advice.Say("start TiKV as usual. To resume after a repair, give the plan with " +
+	next := advice.Say("start TiKV as usual. To resume after a repair, pass the plan with " +
 		"`--plan`, or the data directories of the repaired stores")
 	if r.Launcher != nil {
 		next = advice.Words("start the cluster as usual. If resume was interrupted, start PD, " +
@@ -453,7 +453,7 @@ func (r *run) checkApplied(p *plan.Plan) error {
 			}
 		}
 		r.Say("warning: resume cannot see that the plan was applied on %s: there are no results "+
-			"of apply beside %s. Start none of these stores before release has let it go",
+			"of apply beside %s. Start none of these stores before you have run release on it",
 			text.Stores(ids), r.Plan)
 		return nil
 	}

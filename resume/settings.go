@@ -64,7 +64,8 @@ func (r *run) findOriginalLimits(live *pdstate.Summary,
 		}
 	}
 	r.Say("warning: PD is halted as by an unfinished resume, but %s is missing. It had PD's own "+
-		"limits, so PD gets its default ones. If you have that file, name it with --state", r.State)
+		"limits, so PD gets its default ones. If you have that file, specify it with --state",
+		r.State)
 	defaults := *live
 	defaults.Limits = restart.DefaultLimits()
 	return &defaults
@@ -107,7 +108,7 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 	c := r.findChangedSettings(ctx)
 	r.res.Changed = c
 	if len(c.Settings) == 0 {
-		e.Advice = advice.Say("%s\nPD has its old settings.", base.Next(err))
+		e.Advice = advice.Say("%s\nPD's original settings are restored.", base.Next(err))
 		return err
 	}
 	verb := "has"

@@ -36,8 +36,8 @@ func (r *run) untilTombstones(ids []uint64) waitCondition {
 			return len(left), err
 		},
 		explain: func() string {
-			return "PD still accepts " + text.Stores(left) + ". Start no TiKV on a lost store, " +
-				"and search the log of PD for errors"
+			return "PD still accepts " + text.Stores(left) + ". Do not start TiKV on a lost " +
+				"store, and search the log of PD for errors"
 		}}
 }
 
@@ -59,7 +59,7 @@ func (r *run) awaitAllTombstones(ctx context.Context, ids []uint64) (bool, error
 		r.unmetWaits = append(r.unmetWaits,
 			restart.Step{What: "Keep strictly-match-label on until PD has " +
 				"made tombstones of " + text.Stores(left),
-				Why: "else PD would accept their old disks"})
+				Why: "otherwise PD would accept their old disks"})
 	}
 	return !r.staysStrict, err
 }
@@ -69,7 +69,7 @@ func (r *run) awaitAllTombstones(ctx context.Context, ids []uint64) (bool, error
 // no regions on it, which can be at any moment after a repair.
 func (r *run) admitUntilAccepted(ids []uint64) waitCondition {
 	var left []uint64
-	return waitCondition{what: "waiting until PD accepts all stores that stay", unit: "stores",
+	return waitCondition{what: "waiting until PD accepts all surviving stores", unit: "stores",
 		stall: storeStall,
 		check: func(ctx context.Context) (int, error) {
 			stores, err := r.pd.Stores(ctx)

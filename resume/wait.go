@@ -85,7 +85,7 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 		// Without progress, a wait with a stall time ends with a warning, and any other fails.
 		switch idle := now.Sub(lastProgress); {
 		case err == nil && w.stall > 0 && idle > w.stall:
-			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
+			r.Say("warning: no progress for %s, so resume continues: %s", w.stall, w.explain())
 			r.unmetWaits = append(r.unmetWaits,
 				restart.Step{What: "Look at PD: resume has stopped " + w.what,
 					Why: w.explain()})
@@ -93,7 +93,7 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 		case err == nil && idle > giveUp:
 			return &base.Error{Class: base.ErrPartial, Op: "resume",
 				Reason: fmt.Sprintf("no progress for %s while %s: %s", giveUp, w.what, w.explain()),
-				Advice: advice.Words("solve this, and run the same command again: it continues")}
+				Advice: advice.Words("fix the cause, and run the same command again: it continues")}
 		case idle < explainAt: // too early for the next explanation
 		case err != nil:
 			r.Say("still %s: %v. Check that PD runs", w.what, err)

@@ -72,17 +72,17 @@ func TestWaitsExplain(t *testing.T) {
 		want    string
 		ends    bool
 	}{
-		{leaders, store(1, "Down", "0B"), nil, "from the start to the end. PD hears nothing from " +
-			"stores 1, 2: start TiKV there", false},
+		{leaders, store(1, "Down", "0B"), nil, "from the start to the end. PD gets no heartbeats " +
+			"from stores 1, 2: start TiKV there", false},
 		{leaders, store(1, "Up", "1TiB") + "," + store(2, "Disconnected", "1TiB"),
-			slices.Delete(cover(9), 3, 4), "keys from 7400000003 to 7400000004. PD hears nothing " +
-				"from store 2", false},
+			slices.Delete(cover(9), 3, 4), "keys from 7400000003 to 7400000004. PD gets no " +
+				"heartbeats from store 2", false},
 		{leaders, up, with(func(x *api.Region) { x.Leader = api.Peer{} }),
 			"region 4 has no leader. All stores run: search the logs", false},
 		{replicas, up, with(func(x *api.Region) { x.Peers[0].Role = "Learner" }),
 			"a voter is missing in region 4. All stores run: check their free space", true},
 		{replicas, store(1, "Up", "1TiB"), with(func(x *api.Region) { x.Pending = x.Peers }),
-			"a replica lags in region 4. PD hears nothing from store 2", true},
+			"a replica lags in region 4. PD gets no heartbeats from store 2", true},
 		{func(f *fake) waitCondition {
 			f.saved.MaxReplicas = 3
 			return f.untilReplicated(true)
@@ -95,7 +95,7 @@ func TestWaitsExplain(t *testing.T) {
 			"missing in region 1.", true},
 		{func(f *fake) waitCondition { return f.untilTombstones([]uint64{5}) },
 			store(5, "Offline", "0B"), nil,
-			"PD still accepts store 5. Start no TiKV on a lost store", true},
+			"PD still accepts store 5. Do not start TiKV on a lost store", true},
 		{func(f *fake) waitCondition { return f.admitUntilAccepted([]uint64{5}) },
 			store(5, "Offline", "0B"), nil,
 			"PD has store 5 as physically destroyed", true},

@@ -123,8 +123,8 @@ func (s *Store) raftLogDamage() []problem.Problem {
 		case f.BadHeader != "":
 			add(f.Path, "its header does not decode ("+f.BadHeader+"); TiKV empties the file")
 		case f.Behind > 0:
-			add(f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and sound ones "+
-				"follow from offset %d on: TiKV drops all of them", f.Valid, f.Stop, f.Behind))
+			add(f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and intact "+
+				"ones follow from offset %d on: TiKV drops all of them", f.Valid, f.Stop, f.Behind))
 		case f.Torn:
 			add(f.Path, "the entries of its last batch are damaged; TiKV drops the batch")
 		}

@@ -88,7 +88,7 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 	from, err1 := parseEnd(h.From, 0)
 	to, err2 := parseEnd(h.To, math.MaxUint64)
 	if err := errors.Join(err1, err2); err != nil {
-		return nil, fmt.Errorf("the range does not fit the key of %s: %w", t.Name, err)
+		return nil, fmt.Errorf("the range does not match the key of %s: %w", t.Name, err)
 	}
 	if from > to {
 		return nil, fmt.Errorf("%s is more than %s", h.From, h.To)

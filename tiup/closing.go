@@ -35,10 +35,10 @@ func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 
 func (d deployment) Replace(lost deploy.Nodes) restart.Step {
 	step := restart.Step{Kind: restart.KindForget, Nodes: lost.IDs(),
-		What: "If these nodes are lost for ever, let tiup forget them",
+		What: "If these nodes are permanently lost, remove them from TiUP",
 		Why:  "until then, tiup can start them, and the other servers look for PD there",
 		Warnings: []string{"this deletes their directories, if tiup reaches the hosts. For dead " +
-			"hosts, it prints many errors, and goes on"},
+			"hosts, it prints many errors, and continues"},
 		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
 			strings.Join(lost.IDs(), ",")}.String()}}
 	// The start scripts still name the lost members. Their PD gives a repaired store the addresses

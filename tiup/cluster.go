@@ -153,7 +153,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 			Advice: advice.Words("run the command as the user who runs tiup, or set TIUP_HOME")}
 		if names, _ := fs.List(all); len(names) > 0 {
 			slices.Sort(names)
-			e.Advice = advice.Words("name one of its clusters: " + strings.Join(names, ", "))
+			e.Advice = advice.Words("specify one of its clusters: " + strings.Join(names, ", "))
 		}
 		return nil, e
 	} else if err != nil {
@@ -164,7 +164,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 			Err:    base.WithHidden(b, err),
-			Advice: advice.Say("leave --tiup out, and name each directory as USER@HOST:DIR")}
+			Advice: advice.Say("omit --tiup, and specify each directory as USER@HOST:DIR")}
 	}
 	if ok, _ := base.Exists(fs, path.Join(dir, "ssh/id_rsa")); ok {
 		c.SSHKey = path.Join(dir, "ssh/id_rsa")

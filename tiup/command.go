@@ -56,7 +56,7 @@ func (c Command) Run(ctx context.Context) error {
 	}
 	return &base.Error{Class: base.ErrIO, Op: "run", Path: c.String(), Reason: lastError(out),
 		Err:    err,
-		Advice: advice.Words("make this line of tiup work, and run the same command again")}
+		Advice: advice.Words("fix the cause of this TiUP error, and run the same command again")}
 }
 
 // lastError returns the last line that starts with Error, or else the last line.

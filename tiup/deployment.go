@@ -165,5 +165,5 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 			Command{"install", "pd:" + d.Version}.String(),
 			d.onHost(n, install) + " < " + advice.Quote(downloaded),
 			Command{"cluster", "reload", d.Name, "-y", "--skip-restart", "--force"}.String()},
-		Why: "reload writes the configuration, the script and the unit. It passes over lost hosts"})
+		Why: "reload writes the configuration, the script and the unit. It skips lost hosts"})
 }

@@ -37,7 +37,7 @@ func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
 	if hasFiles {
 		script += " && " + setAside(n.Data.Dir)
 	}
-	return restart.Step{What: "Let " + n.ID() + " join PD anew",
+	return restart.Step{What: "Let " + n.ID() + " join PD again",
 		Commands: append([]string{d.onHost(n, script)},
 			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
 }

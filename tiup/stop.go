@@ -80,7 +80,7 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 	}
 	remaining := d.Nodes.Without(s.Out)
 	if err := d.askUnits(ctx, remaining.Without(s.Nodes)); err != nil {
-		d.console.Warn("a client may go on running until resume: %v", err)
+		d.console.Warn("a client may keep running until resume: %v", err)
 	}
 	toKill := remaining.Where(func(n deploy.Node) bool { return d.isActive(n) || d.isEnabled(n) })
 	for _, n := range toKill {

@@ -99,7 +99,7 @@ topology:
 
 func TestRefused(t *testing.T) {
 	for _, c := range [][3]string{
-		{"test", "", "name one of its clusters: prod"},
+		{"test", "", "specify one of its clusters: prod"},
 		{"prod", "topology: [", "yaml"},
 		{"prod", "user: a\ntopology:\u00a0{}\nb: c", "line 2: an invisible character, U+00A0"},
 		{"prod", "topology: {}", "has no TiKV"},

@@ -105,5 +105,6 @@ func runSystemctl(ctx context.Context, userUnits bool, action string, units ...s
 	}
 	return &base.Error{Class: base.ErrIO, Op: "run", Path: strings.Join(words, " "),
 		Reason: lastError(out), Err: err,
-		Advice: advice.Words("make this line work on that host, and run the same command again")}
+		Advice: advice.Words("fix the failure of this command on that host, " +
+			"and run tikv-repair again")}
 }

@@ -108,7 +108,7 @@ func checkSameCluster(surveys []*Survey, pd *plan.PDReport) error {
 		bad := func(format string, args ...any) error {
 			return &base.Error{Class: base.ErrUsage, Op: "find what limits T", Path: s.Dir,
 				Reason: fmt.Sprintf(format, args...),
-				Advice: advice.Words("name the stores of one cluster, each once, and its PD")}
+				Advice: advice.Words("specify the stores of one cluster, each once, and its PD")}
 		}
 		switch first := surveys[0]; {
 		case s.ClusterID != first.ClusterID:

@@ -158,8 +158,8 @@ func (a *App) buildRootCommand() {
 		Use:   "tikv-repair",
 		Short: "Repair stopped TiKV stores",
 		Long: "Begin with this, which stops no server: tikv-repair check --tiup CLUSTER\n" +
-			"It ends with the command that repairs the cluster. Every repair shows a\n" +
-			"preview, asks, and keeps the old files.",
+			"It prints the command that repairs the cluster. Every repair shows a\n" +
+			"preview, asks for confirmation, and keeps the old files for undo.",
 		SilenceErrors: true, SilenceUsage: true, DisableSuggestions: true,
 		Version:           a.Version,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},

@@ -108,7 +108,7 @@ func checkDistinctDirs(dirs []string) error {
 		if same >= 0 {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: dirs[same] + " and " + dir + " are the same directory",
-				Advice: advice.Words("give each store once")}
+				Advice: advice.Words("pass each store once")}
 		}
 	}
 	return nil

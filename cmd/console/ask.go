@@ -26,7 +26,7 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 		return false, err
 	}
 	a.screen.setAsking(true)
-	fmt.Fprintf(a.Stderr, "%s Type yes to go on: ", question)
+	fmt.Fprintf(a.Stderr, "%s Type yes to continue: ", question)
 	defer a.screen.setAsking(false)
 	type answer struct {
 		line string

@@ -62,14 +62,14 @@ func isOSError(err error) bool {
 
 // ExitHelp is the last section of each verbose help text.
 const ExitHelp = `Exit status:
-  0    done, or nothing to do: go on
+  0    done, or nothing to do: continue
   1    problems were found, and nothing was written
   2    the store is damaged or not supported
   3    stopped half-way: run the same command again
   8    input/output error
   10   not a data directory of TiKV or PD
   11   the directory is in use
-  12   the plan does not fit the store
+  12   the plan does not match the store
   16   wrong usage
   32   you did not answer yes
   70   a bug in this tool

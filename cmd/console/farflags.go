@@ -105,7 +105,7 @@ func (a *App) checkFlagHosts(args []string) error {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+
 					"so it cannot be a pipe of this machine", f.Name, f.value),
-				Advice: advice.Words("name a file on that host")}
+				Advice: advice.Words("specify a file on that host")}
 		}
 		if NamesDeployment(a.cmd) { // the hosts of --tiup or --kube are not known yet
 			continue

@@ -14,7 +14,7 @@ import (
 const helpWidth, helpLines = 80, 40
 
 // QuickHelp is the help of --quick, on every command.
-const QuickHelp = "skip old data: faster, misses damage there"
+const QuickHelp = "faster: skip old data, and miss damage there"
 
 // help has the help of each command without its flags. An entry begins with "== " and the usage
 // line. It says what the command changes on disk, when it refuses, and how to go back.

@@ -165,7 +165,7 @@ func (a *App) refuseAliases(args []string, links []*link) {
 		} else {
 			l.err = &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s are two names of one directory", first, l),
-				Advice: advice.Words("give only one of them")}
+				Advice: advice.Words("pass only one of them")}
 		}
 	}
 }

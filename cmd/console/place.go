@@ -24,7 +24,8 @@ func checkRemoteName(arg string) error {
 	if utf8.ValidString(arg) {
 		return nil
 	}
-	return Usagef("%q is not UTF-8: on that host, make a link with a plain name, and name it", arg)
+	return Usagef("%q is not UTF-8: on that host, make a link with a plain name, and specify it",
+		arg)
 }
 
 // Places is a flag that names one more DIR or HOST:DIR each time.

@@ -26,13 +26,13 @@ func (a *App) checkCmd() *cobra.Command {
 	var safePoint, release, pd string
 	cmd := console.Command("check", func(cmd *cobra.Command, args []string) error {
 		if quick && checksums {
-			return console.Usagef("--quick does not read the data, --checksums reads nothing " +
-				"else: give one of them")
+			return console.Usagef("--quick does not read the data, and --checksums reads nothing " +
+				"else: pass only one of them")
 		}
 		o := checkArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
 		switch {
 		case release != "" && checksums:
-			return console.Usagef("--checksums does not look at formats: leave out --for")
+			return console.Usagef("--checksums does not look at formats: omit --for")
 		case release == "" && pd != "" && !slices.Contains(args, pd):
 			// Without --for, --pd is only one more directory to check.
 			args = append([]string{pd}, args...)

@@ -47,8 +47,8 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 		return nil // check reads no rows of running stores, so its own advice comes as soon
 	}
 	var d console.Doc
-	Steps(d.Section("The cluster needs recover, which does not need this check. To save its time, "+
-		"end it with Ctrl-C:"), v.Next.Text)
+	Steps(d.Section("The cluster needs recover, which does its own checks. To save time, press "+
+		"Ctrl-C, and continue with these steps:"), v.Next.Text)
 	d.Gap()
 	a.SayDoc(&d)
 	return nil

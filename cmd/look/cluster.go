@@ -153,7 +153,8 @@ func (a *App) openWithLog(dir string, mode openMode) (*scan.Store, error) {
 	}
 	next := advice.Say("`check %D`", dir)
 	if s.Layout.NoRaft {
-		next = advice.Say("if the raft directory still exists, mount it; or name it with `--raft-dir`")
+		next = advice.Say("if the raft directory still exists, mount it; " +
+			"or specify it with `--raft-dir`")
 	} else {
 		a.Warn("%s: the raft log cannot be read: the newest writes may be missing", dir)
 	}
@@ -218,7 +219,7 @@ func (a *App) reportIncomplete(incomplete export.Incomplete, exact bool) error {
 	return err
 }
 
-const moreStores = "give the directories of more stores, if there are any"
+const moreStores = "pass the directories of more stores, if there are any"
 
 // warnOfRawKeys says that raw data of API V1 beside transactional data is not printed.
 func (a *App) warnOfRawKeys(c *cluster.Cluster) {

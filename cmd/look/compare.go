@@ -178,7 +178,7 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 		next = advice.Say("%s; %s", next, step)
 	}
 	if !decided {
-		next = advice.Say("%s; where no majority shows the wrong replica, give the directory of "+
+		next = advice.Say("%s; where no majority shows the wrong replica, pass the directory of "+
 			"one more store", next)
 	}
 	return next

@@ -43,7 +43,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	if c.Incomplete.Regions > 0 {
 		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read at the consistent time",
 			Reason: consistent.Lost(c),
-			Advice: advice.Words("give the directories of all stores that are left")})
+			Advice: advice.Words("pass the directories of all surviving stores")})
 	}
 	return t, nil
 }

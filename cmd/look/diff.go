@@ -50,7 +50,7 @@ func (a *App) diffCmd() *cobra.Command {
 		} else {
 			o.transaction, timeErr = ParseT("transaction", transaction)
 			if from+to != "" {
-				return console.Usagef("--transaction stands alone: leave out --from and --to")
+				return console.Usagef("--transaction stands alone: omit --from and --to")
 			}
 		}
 		if o.keepNewer && format != string(export.SQL) {
@@ -272,7 +272,7 @@ func (a *App) reportChanges(later *export.Cluster, tables []*export.Table,
 	}
 	if sum.Unfit > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",
-			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not fit the schema: diff " +
+			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not match the schema: diff " +
 				"cannot compare their columns",
 			Advice: advice.Say("`dump --format sql --at T -o FOLDER DIR…` writes them as they are")}
 	}

@@ -168,8 +168,8 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 		return &base.Error{Class: base.ErrCorrupt, Op: "dump",
 			Reason: text.Plural(done.Bad, "row is", "rows are") +
 				" not in the output, because the value could not be read",
-			Advice: advice.Words("give the directories of more stores: another replica may " +
-				"have the value")}
+			Advice: advice.Words("pass the directories of more stores: " +
+				"another replica may have the value")}
 	case incompleteErr != nil:
 		return incompleteErr
 	case in.Locks == nil: // the outcome of each transaction is known

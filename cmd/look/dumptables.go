@@ -109,7 +109,7 @@ func (a *App) printOnlyTable(ctx context.Context, c *export.Cluster, tables []*e
 		return nil, console.Usagef("%s match: name a folder with -o, or one table with --table",
 			text.Plural(len(tables), "table", "tables"))
 	}
-	unfit := &lineWriter{func(line string) { a.Warn("a row does not fit its table: %s", line) }}
+	unfit := &lineWriter{func(line string) { a.Warn("a row does not match its table: %s", line) }}
 	counts, err := c.Print(ctx, tables[0], options, a.Stdout, unfit)
 	return []*export.Done{counts}, err
 }

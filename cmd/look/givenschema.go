@@ -110,11 +110,11 @@ func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 				"views, sequences or stored programs"))
 	}
 	for _, name := range matched.Empty {
-		a.Warn("%s: no rows on the disks fit this table. If columns were added or dropped, give "+
-			"its first CREATE TABLE and these ALTER TABLE statements", name)
+		a.Warn("%s: no rows on the disks match this table. If columns were added or dropped, "+
+			"pass its first CREATE TABLE and these ALTER TABLE statements", name)
 	}
 	if n := len(matched.Unused); n > 0 { // TiDB's own tables have the lowest ids
-		a.Warn("the rows of %s fit no table of --schema, the highest: %s. Dropped tables and "+
+		a.Warn("the rows of %s match no table of --schema, the highest: %s. Dropped tables and "+
 			"TiDB's own can be among them", text.Plural(n, "table id", "table ids"),
 			text.IDs(matched.Unused[max(0, n-console.LinesShown):]))
 	}

@@ -48,7 +48,7 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 	if len(h.Largest) > 0 {
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
 		addTransactionTable(d.Section("Transactions with the most rows"), sorted, tables)
-		back := " (to take it back, add --format sql)"
+		back := " (to revert it, add --format sql)"
 		if tables == nil {
 			back = ""
 		}

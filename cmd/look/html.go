@@ -79,7 +79,7 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 	for i, s := range a.TryReach(dirs) {
 		if err := askMap.Copy(ctx, a.At(s), a.Now(), &plan.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
-				fmt.Sprintf("The map lacks %s: %v", s.Name, err))
+				fmt.Sprintf("The map is missing %s: %v", s.Name, err))
 			// A part of its report may be in the input, so start again without this store.
 			a.mapStores(ctx, slices.Delete(slices.Clone(dirs), i, i+1))
 			return

@@ -50,7 +50,12 @@ func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 		n := firstPartLen(facts)
 		part := facts[:n]
 		facts = facts[n:]
-		field := func(d *console.Doc, i int) { d.Field(part[i].Name, "%s", part[i].Value) }
+		field := func(d *console.Doc, i int) {
+			d.Field(part[i].Name, "%s", part[i].Value)
+			if part[i].Source != "" {
+				d.Verbose().Field("", "from %s", part[i].Source)
+			}
+		}
 		switch {
 		case room < console.Roomy && part[0].Minor:
 			omitted = append(omitted, part[0].Name)
@@ -153,7 +158,7 @@ func exceptions(s *show.Inspection, verbose bool) (out []show.Fact) {
 				add("WAL problem", "%s", p)
 			}
 		default:
-			add("WAL problem", "%s: the store may lack recent writes; --verbose lists all",
+			add("WAL problem", "%s: the store may be missing recent writes; --verbose lists all",
 				text.Plural(len(db.WAL.Problems), "damaged place", "damaged places"))
 		}
 	}

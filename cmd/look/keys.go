@@ -38,8 +38,8 @@ func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 		a.Say("--%s is encoded: its user key is %X", flag, user)
 		return user, nil
 	default:
-		a.Warn("--%s is read as a user key, but looks encoded: if it is from PD or from a log, "+
-			"give %X", flag, user)
+		a.Warn("--%s is read as a user key, but looks encoded: "+
+			"if it is from PD or from a log, pass %X", flag, user)
 	}
 	return b, nil
 }
@@ -129,7 +129,7 @@ func (k *oneKey) check() error {
 		}
 	}
 	if given != 1 {
-		return console.Usagef("missing flag: give one of --key, --db-key, or --table with --handle")
+		return console.Usagef("missing flag: pass one of --key, --db-key, or --table with --handle")
 	}
 	if k.flags.Changed("table") != k.flags.Changed("handle") {
 		return console.Usagef("--table and --handle go together")

@@ -37,7 +37,7 @@ func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*e
 		}
 	}
 	if unfit > 0 {
-		a.Warn("%s not fit the schema", text.Plural(unfit, "row does", "rows do"))
+		a.Warn("%s not match the schema", text.Plural(unfit, "row does", "rows do"))
 	}
 	switch {
 	case incompleteErr != nil:

@@ -122,7 +122,7 @@ func TestCheckVerdict(t *testing.T) {
 	has(t, screen(t, decidedDoc(t, c)), 1, `^  tikv-repair status '/data/my tikv-1' `)
 
 	c = checked30(func(*check.CheckResult) {})
-	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: everything is sound.\n\z`)
+	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: no errors were found.\n\z`)
 	c.GivenDirs, c.Failed = append(c.GivenDirs, "/x"), []string{"/x"}
 	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: 1 of 31 directories could not be checked.$`)
 }

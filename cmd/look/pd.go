@@ -54,16 +54,16 @@ func (a *App) ParseTWithPD(flag, text string, e *show.PDEvidence) (mvcc.TS, erro
 	}
 	if e == nil {
 		return 0, &base.Error{Class: base.ErrUsage, Op: "usage",
-			Reason: fmt.Sprintf("--%s %s is known to PD only, and no PD directory was given", flag,
-				text),
-			Advice: advice.Say("give the data directory of the stopped PD with `--pd`, or a " +
-				"timestamp")}
+			Reason: fmt.Sprintf("--%s %s is known to PD only, and no PD directory was specified",
+				flag, text),
+			Advice: advice.Say("pass the data directory of the stopped PD with `--pd`, " +
+				"or a timestamp")}
 	}
 	if e.ConsistentTS == nil {
 		return 0, &base.Error{Class: base.ErrUsage, Op: "usage", Path: e.Dirs[0],
 			Reason: "no T is known to be consistent: " + e.ConsistentWhy,
-			Advice: advice.Say("give a timestamp with --%s; some data of that time may be "+
-				"missing", flag)}
+			Advice: advice.Say("pass a timestamp with --%s; some data of that time may be missing",
+				flag)}
 	}
 	a.Say("min-resolved-ts is %s = %s: %s", e.ConsistentTS.TS, e.ConsistentTS.Time, e.ConsistentWhy)
 	return e.ConsistentTS.TS, nil

@@ -72,7 +72,7 @@ func (a *App) printPDSteps(dirs []string) error {
 func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	d := RestartDoc(restart.Short(in, repaired...))
 	d.IfRoom(1).Gap()
-	d.IfRoom(1).Line("To type every step yourself: `inspect --pd-steps PD-DIR… DIR…`")
+	d.IfRoom(1).Line("To do the steps of resume by hand: `inspect --pd-steps PD-DIR… DIR…`")
 	return d
 }
 

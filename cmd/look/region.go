@@ -66,7 +66,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	case o.all && (len(o.ids) > 0 || keys > 0):
 		return console.Usagef("--all goes with neither --region nor a key")
 	case keys > 1:
-		return console.Usagef("give one of --key, --encoded-key and --db-key")
+		return console.Usagef("pass one of --key, --encoded-key and --db-key")
 	}
 	q := show.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone, PeerOn: o.peerOn}
 	var err error
@@ -128,7 +128,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return raftErr
 	case missing:
 		return &base.Error{Class: base.ErrUsage, Op: "region",
-			Reason: "no store given here has such a region" + describeKeyOf(q),
+			Reason: "none of these stores has such a region" + describeKeyOf(q),
 			Advice: advice.Say("`region %D`", dirs)}
 	case blockingStart > 0:
 		return a.Told(&base.Error{Class: base.ErrProblems, Op: "region",

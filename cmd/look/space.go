@@ -75,7 +75,7 @@ func (a *App) printSpace(dirs []string) error {
 				"-c write, and then -c default.")
 		}
 		if r.Compaction != nil && len(pdDirs) == 0 {
-			d.Line("To estimate the space of old versions, give the directory of PD, too.")
+			d.Line("To estimate the space of old versions, pass the directory of PD, too.")
 		}
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {

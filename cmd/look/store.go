@@ -199,8 +199,9 @@ func (a *App) tellStrays(s *scan.Store) {
 	if !s.Strays() {
 		return
 	}
-	a.Warn("%s: region records are lost. Rows without a region are read, too, if no other directory "+
-		"has them: some may be of regions that this store had given away", s.Layout.Dir)
+	a.Warn("%s: region records are lost. Rows without a region are read, too, if no other "+
+		"directory has them: some may belong to regions that had moved to other stores",
+		s.Layout.Dir)
 	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the region records",
 		Path: s.Layout.Dir, Reason: "some rows may be too many, or old",
 		Advice: advice.Words(moreStores)})

@@ -108,7 +108,7 @@ func (a *App) reportPartialRewind(p *problem.PartialRewind) {
 	a.Warn("%s: %s", p.Name(), problem.What(p))
 	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the rows",
 		Reason: "the stores have different rows after " + p.T.RFC3339(),
-		Advice: advice.Say("give only the directories of %s, or read at %s",
+		Advice: advice.Say("pass only the directories of %s, or read at %s",
 			text.Stores(p.Others), p.T)})
 }
 
@@ -161,7 +161,7 @@ func whyDistrustMajority(d plan.Difference) string {
 	}
 	for _, id := range d.Stores {
 		if n := d.Faults[id].Alone; n > 0 {
-			return fmt.Sprintf("store %d has %s of region %d that the majority lacks", id,
+			return fmt.Sprintf("store %d has %s of region %d that the majority does not have", id,
 				text.Plural(n, "committed row", "committed rows"), d.Region)
 		}
 	}

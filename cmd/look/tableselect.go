@@ -123,8 +123,8 @@ func explainNoMatch(ctx context.Context, stores *cluster.Cluster, unread []strin
 	return &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
 		Reason: "what can be read of it has no table that matches" +
 			strings.Join(append([]string{""}, unread...), "; "),
-		Advice: advice.Say("give the directories of more stores; or print keys and values: " +
-			"`dump --format jsonl --at T DIR`")}
+		Advice: advice.Say("pass the directories of more stores; or print keys and values: `dump " +
+			"--format jsonl --at T DIR`")}
 }
 
 // readSchema returns the cluster at t with all its tables: those of its schema, or of --schema.

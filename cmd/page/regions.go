@@ -42,7 +42,7 @@ const (
 
 // stateNames are for people, in the order of the states.
 var stateNames = []string{"", "merged or split", "outdated copy", "healthy", "back to T",
-	"repaired", "no leader", "with a problem", "from an old copy", "lost", "new and empty"}
+	"repaired", "no leader", "with a problem", "from an outdated replica", "lost", "new and empty"}
 
 // regionMap is the data from which page.js draws the regions of all stores.
 //
@@ -93,7 +93,7 @@ const (
 )
 
 // harmTexts describe each harm, in the order of the constants. %s is a number of regions.
-var harmTexts = []string{"", "maybe the last writes of %s", "committed writes of %s",
+var harmTexts = []string{"", "possibly the last writes of %s", "committed writes of %s",
 	"all data of %s"}
 
 type mapStore struct {

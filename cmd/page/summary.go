@@ -36,21 +36,21 @@ func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
 			Unit: "of " + text.Number(all)}
 	}
 	if made.ToTS != 0 {
-		out = append(out, timeTile("Back to T", made.ToTS), p.deletedTile())
+		out = append(out, timeTile("Recovery point T", made.ToTS), p.deletedTile())
 	} else if ts := unusedConsistentTS(made); ts != 0 {
 		out = append(out, timeTile("Consistent time", ts))
 	}
 	out = append(out, lossTiles(made, losses)...)
 	if c := made.Verdict(); c != nil {
-		t := tile{Name: "Transactions", Figure: "Not provable", Mood: "warning"}
+		t := tile{Name: "Transactions", Figure: "Not verified", Mood: "warning"}
 		switch {
 		case c.State == plan.TxnsTorn:
-			t.Figure, t.Mood = "Torn", "error"
+			t.Figure, t.Mood = "Inconsistent", "error"
 		case c.State == plan.TxnsWhole:
-			t.Figure, t.Mood = "Whole", "ok"
+			t.Figure, t.Mood = "Consistent", "ok"
 		// Transactions are whole, provided that the tables without recent writes were really idle.
 		case c.Verified():
-			t.Figure, t.Mood = "Likely whole", ""
+			t.Figure, t.Mood = "Likely consistent", ""
 		}
 		out = append(out, t)
 	}
@@ -182,7 +182,7 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 		add("Deleted", sentence(rewound))
 	}
 	if made.DeletedRows != "" {
-		add("File for these rows", made.DeletedRows)
+		add("Deleted-rows file", made.DeletedRows)
 	}
 	for _, f := range losses {
 		add(lossNames[f.Name], f.Text)
@@ -193,11 +193,11 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 	if c := made.Consistency; c != nil && c.TS != 0 {
 		at := "" // without a rewind, a tile has the time
 		if c.TS == made.ToTS {
-			at = "It is T. "
+			at = "It is the recovery point T. "
 		} else if made.ToTS != 0 {
 			at = "It is " + c.Time + ". "
 		}
-		add("Consistent time", at+"Going back to it deletes "+consistent.Price(c))
+		add("Consistent time", at+"A rewind to it deletes "+consistent.Price(c))
 	}
 	for _, line := range preview.Feeds(made) {
 		add(preview.FeedsTitle, sentence(line))

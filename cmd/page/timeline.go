@@ -72,7 +72,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 		l.addStores(group, len(ends.known) == 1)
 	}
 	l.addUnknownEnds(ends.withoutCommit, "no commit is known")
-	l.addUnknownEnds(p.missingStores(), "not given, end unknown")
+	l.addUnknownEnds(p.missingStores(), "not read, last commit unknown")
 	l.addUnknownEnds(ends.lostStores, "lost, end unknown")
 	l.addBars("deleted", loss.rewound, l.rewindTS.Physical(), loss.lastCommit.Physical())
 	l.addBars("lost log entries", loss.inLostLogs, 0, l.to)

@@ -92,7 +92,7 @@ func timeLines() map[string]timeCase {
 		FailedStores: []uint64{1001, 1002, 1003, 1004}, Consistency: &plan.Consistency{
 			TS: noon(0), Price: &plan.Price{Commits: 12345678, Estimated: true}}},
 		every(1000, -1990*ms, 10*ms)...)
-	const backToT = "; Back to T: 12:00:00.000 2026-02-03 UTC; Deleted after T: "
+	const backToT = "; Recovery point T: 12:00:00.000 2026-02-03 UTC; Deleted after T: "
 	return map[string]timeCase{
 		"one": {ending(nil, noon(0)), "", `
 			Time line 2026-02-03 UTC
@@ -104,7 +104,7 @@ func timeLines() map[string]timeCase {
 			store 1 [kept 0+14] [end 14+0] 11:00:00.000 1h0m before T
 			[14] 11:00:00 [40.7] 11:20:00 [67.3] 11:40:00 [94] 12:00:00`},
 		"rewound": {rewound, "Lost stores: 2 of 5" + backToT +
-			"1,500 versions; Data may be lost in: 1 table; Transactions: Whole", `
+			"1,500 versions; Data may be lost in: 1 table; Transactions: Consistent", `
 			Time line 2026-02-03 UTC
 			[flag t 34] T
 			store 2 [kept 0+24] [end 24+0] 11:59:59.000 1s before T
@@ -115,13 +115,13 @@ func timeLines() map[string]timeCase {
 			may be lost [possible 14+20] 11:59:58.000 and the next 2s
 			[14] 11:59:58 [34] 12:00:00 [54] 12:00:02 [74] 12:00:04 [94] 12:00:06`},
 		"torn": {torn, "Stores: 4; Consistent time: 12:00:00.000 2026-02-03 UTC; " +
-			"Data is lost in: 2 tables; Data may be lost in: 1 key range; Transactions: Torn", `
+			"Data is lost in: 2 tables; Data may be lost in: 1 key range; Transactions: Inconsistent", `
 			Time line 2026-02-03 UTC
 			[flag offered 14] consistent
 			store 1 [kept 0+34] [end 34+0] 12:00:01.000 3s earlier
 			store 2 [kept 0+94] [end 94+0] 12:00:04.000 newest
 			store 3 [unknown 0+100] no commit is known
-			store 9 [unknown 0+100] not given, end unknown
+			store 9 [unknown 0+100] not read, last commit unknown
 			lost log entries [versions 74+0^100] 10 versions
 			lost writes [certain 34+66] 12:00:01.000 and later
 			may be lost [possible 0+100] of any age
@@ -148,7 +148,7 @@ func timeLines() map[string]timeCase {
 			store 3 [kept 0+94] [end 94+0] 2026-02-03 12:00:00.000 newest
 			[19] 2026-01-27 [39] 2026-01-29 [59] 2026-01-31 [79] 2026-02-02`},
 		"thirty": {thirty, "Stores: 30" + backToT +
-			"Not counted; Other data loss: None; Transactions: Likely whole", `
+			"Not counted; Other data loss: None; Transactions: Likely consistent", `
 			Time line UTC
 			[flag offered 14] consistent
 			[flag t late 54] T
@@ -158,7 +158,7 @@ func timeLines() map[string]timeCase {
 			stores 29, 30 [kept 0+54] [deleted 54+40] [end 94+0] 20h0m after T
 			[30] Feb 3 00:00 [54] Feb 3 12:00 [78] Feb 4 00:00`},
 		"thousand": {thousand, "Lost stores: 4 of 1,004" + strings.TrimSuffix(backToT, ": ") +
-			", about: 12,345,678 commits; Other data loss: None; Transactions: Likely whole", `
+			", about: 12,345,678 commits; Other data loss: None; Transactions: Likely consistent", `
 			Time line 2026-02-03 UTC
 			[flag t 29.9] T
 			200 stores [kept 0+29.9] [end 14+0] [end 29.9+0] up to 2s before T
@@ -250,7 +250,8 @@ func TestSentences(t *testing.T) {
 	page, _ := written(t, p)
 	for _, want := range []string{"<dd>The changes of 700 rows, the last 6s</dd>",
 		"<summary>2 more</summary><p>shop.t5: ", " after <time>2026-02-03T11:59:58.000Z</time>",
-		"<dd>Proven whole</dd>", "<dd>It is T. Going back to it deletes all later commits</dd>"} {
+		"<dd>Proven consistent</dd>",
+		"<dd>It is the recovery point T. A rewind to it deletes all later commits</dd>"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -258,7 +258,7 @@ func (v *view) groupProblems(p *Page) {
 
 // successTexts says what a command without an error has done.
 var successTexts = map[string]string{"recover": "repaired and verified",
-	"reset": "all data is back at T",
+	"reset": "all data is rewound to T",
 	"plan":  "the plan is made", "collect": "the report is written", "verify": "everything holds"}
 
 // setVerdict says in one sentence how the run ended, and what to type next.
@@ -294,14 +294,14 @@ func (v *view) setVerdict(p *Page, failed error) {
 	case slices.Contains(harmed, allData):
 		v.Mood, reservation = "error", "data is lost"
 	case txns != nil && txns.State == plan.TxnsTorn:
-		v.Mood, reservation = "error", "transactions are torn"
+		v.Mood, reservation = "error", "transactions are inconsistent"
 	case slices.Contains(harmed, someWrites):
 		reservation = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
 		reservation = "the last writes may be lost"
 	// No torn transaction was found, but there is evidence against the result, such as a lag.
 	case !txns.Holds():
-		reservation = "transactions may be torn"
+		reservation = "transactions may be inconsistent"
 	case len(p.Lost) > 0:
 		reservation = "versions newer than T are deleted"
 	case slices.ContainsFunc(p.problems, func(j problem.JSON) bool {
@@ -325,7 +325,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 		return
 	}
 	if dry {
-		v.Next = advice.Say("To do it: %s", p.command("--dry-run", "-n", "--yes", "-y"))
+		v.Next = advice.Say("To apply it: %s", p.command("--dry-run", "-n", "--yes", "-y"))
 	} else if p.Next != nil {
 		v.Next = p.Next
 	} else if p.Command == "recover" || p.Command == "reset" {

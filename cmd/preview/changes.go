@@ -19,7 +19,7 @@ var decisions = []struct {
 	what     string
 }{
 	{plan.DecisionCreate, console.Added, "recreated"},
-	{plan.DecisionStale, console.Changed, "rebuilt from an old replica"},
+	{plan.DecisionStale, console.Changed, "rebuilt from an outdated replica"},
 	{plan.DecisionRewrite, console.Changed, "rebuilt from the best replica"},
 	{plan.DecisionWait, console.Changed, "rebuilt from a snapshot that TiKV will finish"},
 	{plan.DecisionSplitOff, console.Added, "split off"},

@@ -85,8 +85,7 @@ var dangers = []struct {
 	title  string
 }{
 	{restart.DangerData,
-		"DANGEROUS TO LOSE: TiKV starts and does not find data that is there, or " +
-			"reads it wrongly"},
+		"DANGEROUS TO LOSE: without these settings, TiKV starts, but misses or misreads data"},
 	{restart.DangerStart, "TiKV would not start without these settings"},
 	{restart.DangerChange, "TiKV would behave differently without these settings; no data is lost"},
 	{restart.DangerTuning, "Other values that differ from TiKV's default; TiKV can read the data " +
@@ -209,8 +208,8 @@ func (s *screen) addRegionMeta(to *console.Doc, d *clean.Dir) {
 	differ(m.Elsewhere, "without a replica on "+on)
 	if len(m.Stores) == 0 {
 		to.Item(console.Note,
-			"to compare the %s of %s with the stores, give their data directories, "+
-				"too", regionCount(m.Regions), d.Dir)
+			"to compare the %s of %s with the stores, pass their data directories, too",
+			regionCount(m.Regions), d.Dir)
 	} else if len(m.Newer)+len(m.Elsewhere) == 0 {
 		to.Item(console.OK,
 			"no region in %s is newer than on %s (%d are older): PD would work with "+
@@ -257,8 +256,9 @@ func CleanEnd(res *clean.Result) *console.Doc {
 	}
 	d.Result(console.OK, "Done: cleaned %s.", nameDirs(written))
 	if written = slices.DeleteFunc(written, changesOnlyKeyDict); len(written) > 0 {
-		d.Section("To go back, until you start the servers:").Line("`undo %D`", mapSlice(written,
-			dirOf))
+		d.Section("To revert the change, until you start the servers:").
+			Line("`undo %D`", mapSlice(written,
+				dirOf))
 	}
 	for _, dir := range written {
 		d.Verbose().Line("The undo files are in %s", dir.Backup)

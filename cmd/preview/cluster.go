@@ -81,14 +81,15 @@ func (s *screen) explainT(p *plan.Plan) {
 		return
 	}
 	lag := p.Consistency.SetBy
-	d := s.Section("Why this T: %s", consistent.Sign(lag))
+	d := s.Section("Recovery point: %s", consistent.Sign(lag))
 	if lag.Torn > 0 {
-		d.Line("Without the rewind, at least %s torn.",
+		d.Line("Without the rewind, at least %s partially committed.",
 			text.Count(lag.Torn, "transaction is", "transactions are"))
 	} else if _, differs := choice.RecommendInstead(p); !differs && s.WithT != nil {
-		d.Line("No torn transaction was found. The rewind guards against an unseen one.")
+		d.Line("No partially committed transaction was found, but only the rewind removes " +
+			"undetected ones.")
 		const noRewind = ""
-		d.Verbose().Line("To keep all commits, at that risk:")
+		d.Verbose().Line("To keep all commits, and accept that risk:")
 		d.Verbose().Command("%s", s.WithT(noRewind))
 	}
 }
@@ -103,9 +104,9 @@ func notIn(list, problems []problem.JSON) []problem.JSON {
 }
 
 func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
-	verb, what, to := "Recover", storeCount(len(p.Stores)), ", back to "
+	verb, what, to := "Recover", storeCount(len(p.Stores)), ", back to T = "
 	if s.Run.Command == agent.CommandReset {
-		verb, to = "Reset", " to "
+		verb, to = "Reset", " to T = "
 	}
 	var gone []string
 	if len(p.FailedStores) > 0 {
@@ -123,7 +124,7 @@ func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
 	}
 	s.Title("%s %s", verb, what)
 	if p.ClusterID == 0 {
-		s.Line("The id of the cluster is not known.")
+		s.Line("The cluster id is unknown.")
 	}
 	s.Verbose().Line("Plan %s, cluster %d", p.PlanID, p.ClusterID)
 }
@@ -139,7 +140,8 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 		locks := sum.Loss.Limits
 		tornByT := locks.TornAt != 0 && locks.TornAt <= p.ToTS
 		if tornByT && p.Consistency.Holds() {
-			d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
+			d.Item(console.Warning, "locks show a partially committed transaction at %s; "+
+				"see --verbose",
 				locks.TornTime)
 		}
 	}
@@ -148,7 +150,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	addList(&d, sum.DroppedTails, tailsShown, func(d *console.Doc, tail string) {
 		d.Item(console.Note, "%s", tail)
 	}, func(d *console.Doc, rest []string) {
-		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
+		d.Item(console.Unmarked, "and %s more files that end like this", text.Number(len(rest)))
 	})
 	if r := p.AfterRepair; r != nil && r.Quick && len(p.FailedStores) > 0 {
 		d.Item(console.Warning, "--quick has not read all SSTs. %s", choice.QuickRisk)
@@ -157,7 +159,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	var ok []string
 	// Alone means that the plan rewinds one store without the rest of its cluster.
 	if p.Alone {
-		d.Item(console.Note, "the other stores of the cluster do not go back to T")
+		d.Item(console.Note, "the other stores of the cluster are not rewound to T")
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {
 		ok = append(ok, "all "+storeCount(len(p.Stores))+" are present")
 	}
@@ -187,13 +189,13 @@ func addChoiceOfT(d *console.Doc, p *plan.Plan) {
 	c, rewinds := p.Consistency, p.ToTS != 0
 	switch {
 	case rewinds && c != nil && c.Step != nil: // the planner has moved T before a DDL job
-		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
-			"replica shows a lag", c.Step.Job, text.Between(c.Step.To, c.Step.From))
+		d.Item(console.OK, "T is just before %s. That is %s before the newest time that all "+
+			"replicas appear to have reached", c.Step.Job, text.Between(c.Step.To, c.Step.From))
 	case rewinds && c != nil && c.Silent.Regions > 0:
 		d.Item(console.Warning,
-			"T is before the recent signs of lag, but not before the older ones")
+			"T is before the recent signs of replication lag, but not before the older ones")
 	case rewinds:
-		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
+		d.Item(console.OK, "T is the newest time that all replicas appear to have reached")
 	case p.Final:
 		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
 	}
@@ -212,6 +214,9 @@ func (s *screen) addSection(title string, d *console.Doc) {
 	to.Section("%s", title).Append(d)
 }
 
+// canUndo ends the last line of a preview, directly above the question.
+const canUndo = "You can undo this until TiKV starts."
+
 // addPlanSummary adds the last line of the preview: the stores to change, the bytes and the time.
 func (s *screen) addPlanSummary(sum *repair.Summary) {
 	p := sum.Plan
@@ -225,8 +230,8 @@ func (s *screen) addPlanSummary(sum *repair.Summary) {
 	if p.Summary.CopyBytes >= leastTelling {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
 	}
-	s.ifRoomy(s.Brief()).Line("Each store and region: --verbose, or --html FILE")
-	s.Verdict(console.Unmarked, "Plan: change %s%s%s%s.", storeCount(p.Busy()),
+	s.ifRoomy(s.Brief()).Line("Details of each store and region: --verbose, or --html FILE")
+	s.Verdict(console.Unmarked, "Plan: change %s%s%s%s. "+canUndo, storeCount(p.Busy()),
 		rewriteClause(sum.Stores...), durationClause(sum.Takes), then)
 }
 

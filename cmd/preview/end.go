@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
+	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -90,8 +91,9 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 		d.Verdict(console.OK, "The stores need no repair.")
 		return d
 	case unchanged && res.DoneBefore:
-		addDeleted(d, res)
-		return addNothingToDo(d, "plan %s did the same on these stores, and they are unchanged since",
+		r.repeatLoss(d, res)
+		return addNothingToDo(d, "plan %s has already made this repair, and the stores have not "+
+			"changed since",
 			res.PlanID)
 	case unchanged && p.ToTS != 0:
 		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
@@ -99,51 +101,62 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 		if res.Unread {
 			d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
 		}
-		return addNothingToDo(d, "all regions are in order")
+		return addNothingToDo(d, "all regions are healthy")
 	}
 	// The repair is done.
 	d = new(console.Doc)
-	what := storeCount(len(res.Stores)) + " changed"
+	what := storeCount(len(res.Stores)) + " changed as planned"
 	if p.ToTS != 0 {
-		what = fmt.Sprintf("all stores are at %s (%s)", p.ToTS, p.ToTime)
+		what = fmt.Sprintf("all stores match the plan at %s (%s)", p.ToTS, p.ToTime)
 	}
 	if n := res.Coverage.Unread; n > 0 {
-		what += "; the rows of " + regionCount(n) + " were not compared"
+		what += "; the replicas of " + regionCount(n) + " were not compared"
 	}
 	addDone(d, isVerified(p), res.Seconds, what)
 	addCoverage(d, res)
-	var loss console.Doc
-	addUnseenLoss(&loss, p)
-	// Repeat the losses of the preview in their shortest form, without the unlikely ones.
-	const tablesPerLine = 1
-	addFacts(&loss, slices.DeleteFunc(Losses(p, tablesPerLine), func(f Fact) bool {
-		return f.Name == Unlikely
-	}))
-	title := "Data loss"
-	if addDeleted(d, res) {
-		title = "Other data loss"
-	}
-	if loss.String() != "" {
-		d.Section("%s", title).Append(&loss)
-	}
+	r.repeatLoss(d, res)
 	d.Gap()
 	d.Append(r.Transactions(p))
-	d.Section("To go back, until you start TiKV on any store:").Line("`undo %D`",
+	d.Section("To revert the repair, until you start TiKV on any store:").Line("`undo %D`",
 		res.UndoDirs())
 	d.Title("Now:")
 	d.Append(next())
 	return d
 }
 
-// addDeleted says what a finished rewind has deleted, and where these rows are. It returns false if
-// it has deleted nothing.
-func addDeleted(d *console.Doc, res *repair.ClusterResult) bool {
+// repeatLoss sums up the data loss of a finished repair in a line, and says where the deleted rows
+// are. If this run has shown no preview, it lists the further losses, too.
+func (r Run) repeatLoss(d *console.Doc, res *repair.ClusterResult) {
+	var parts []string
 	rewound := Rewound(res.Plan, res.Loss)
 	if rewound != "" {
-		addReceipt(d.Section("Deleted: %s", rewound), res.Plan, res.DeletedRows,
+		parts = append(parts, rewound)
+	}
+	if choice.DescribeUnseenLoss(res.Plan.Verdict()) != "" {
+		parts = append(parts, "any commits that reached only the lost stores")
+	}
+	const tablesPerLine = 1
+	facts := slices.DeleteFunc(Losses(res.Plan, tablesPerLine),
+		func(f Fact) bool { return f.Name == Unlikely })
+	if len(facts) > 0 { // the worst one is the first
+		worst, _, _ := strings.Cut(facts[0].Text, "; ") // without its cause
+		parts = append(parts, facts[0].Name+": "+worst)
+	}
+	hasPreview := !r.Quiet && !res.DoneBefore
+	if hasPreview && len(facts) > 1 {
+		parts = append(parts, text.Number(len(facts)-1)+" more in the preview")
+	}
+	if len(parts) == 0 {
+		return
+	}
+	section := d.Section("Data loss: %s", strings.Join(parts, "; "))
+	if !hasPreview && len(facts) > 1 {
+		addFacts(section, facts[1:])
+	}
+	if rewound != "" {
+		addReceipt(section, res.Plan, res.DeletedRows,
 			"run undo before TiKV starts, and repeat with --deleted-rows FILE")
 	}
-	return rewound != ""
 }
 
 // addCoverage says what the examination of the result has covered.
@@ -153,11 +166,13 @@ func addCoverage(d *console.Doc, res *repair.ClusterResult) {
 		d.Line("The replicas of %s hold the same data.", regionCount(c.Compared))
 	}
 	if c.InPart > 0 {
-		d.Line("In %s, a replica cannot catch up without TiKV: the others have its rows.",
+		d.Line("In %s, a lagging replica catches up when TiKV starts. The other replicas have "+
+			"all its rows.",
 			regionCount(c.InPart))
 	}
 	if c.Unread > 0 {
-		d.Line("The region records agree. To compare all rows: `check %D`", res.Dirs)
+		d.Line("The stores agree on all region ranges and peers. "+
+			"To also compare the rows: `check %D`", res.Dirs)
 	}
 }
 
@@ -169,7 +184,8 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	switch {
 	// apply --until fence has stopped on purpose.
 	case res.State == commit.StateUnfinished:
-		d.Line("Fenced: TiKV cannot start. When all stores are, leave --until out.")
+		d.Line("Fenced: TiKV cannot start on this store. When all stores are fenced, repeat " +
+			"without --until.")
 		return d
 	case res.State == commit.StateUnchanged && !res.Fenced:
 		return addNothingToDo(d, "the plan changes no region of store %d, and it has no fence",
@@ -182,7 +198,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 		addNothingToDo(d, "this plan was done on store %d before", res.StoreID)
 	default:
 		addDone(d, isVerified(p), res.Seconds,
-			fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
+			fmt.Sprintf("store %d matches the plan, %s written", res.StoreID, size(res.Written)))
 	}
 	d.Append(r.Transactions(p))
 	addUndoStep(d, res, dir)
@@ -200,7 +216,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 }
 
 func addUndoStep(d *console.Doc, res *agent.Result, dir string) {
-	d.Section("To go back, until you start TiKV:").Line("`undo %D`", dir)
+	d.Section("To revert the change, until you start TiKV:").Line("`undo %D`", dir)
 	d.Verbose().Line("The undo files are in %s", res.Backup)
 }
 
@@ -215,7 +231,7 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 		return addDryRunVerdict(d)
 	}
 	addDone(d, res.Counters.Holds() && !givesUpRows(res), res.Seconds,
-		fmt.Sprintf("%s has changed %s, %s written", r.Command, describeChange(res),
+		fmt.Sprintf("%s has changed %s as planned, %s written", r.Command, describeChange(res),
 			size(res.Written)))
 	addCounterSteps(d, res.Counters)
 	addUndoStep(d, res, dir)
@@ -233,21 +249,21 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	} else if len(replaced) > 0 {
 		// By itself, PD only replaces the replicas of a store that is down (tikv/pd release-8.5
 		// pkg/schedule/checker/rule_checker.go fixRulePeer).
-		d.Section("PD makes new replicas only when the deleted peers are removed. If the cluster " +
-			"runs:").Verbatim(fmt.Sprintf(
+		d.Section("PD creates new replicas only when the deleted peers are removed. If the " +
+			"cluster runs:").Verbatim(fmt.Sprintf(
 			"for r in %s; do pd-ctl -u %s operator add remove-peer $r %d; done",
 			strings.ReplaceAll(text.IDs(replaced), ",", ""), location.URLVariable, res.StoreID))
-		d.Line("If it is stopped, start PD and no TiKV. Then:")
+		d.Line("If it is stopped, start PD, but not TiKV. Then:")
 		d.Command("`resume --pd-url "+location.URLVariable+" %D`", dir)
 	}
 	if len(replaced) > 0 && r.Command == agent.CommandMend {
 		d.Verdict(console.Warning,
-			"Until the new replicas are there, do not mend another store "+
-				"with --other-replicas=whole: that could delete the last replicas.")
+			"Until the new replicas exist, do not mend another store with "+
+				"--other-replicas=whole: that could delete the last replicas.")
 	}
 	if res.Kept {
-		d.Section("Replicas of this store may lack rows that others have. Before you start it, " +
-			"stop all stores that are left:").
+		d.Section("Replicas on this store may be missing rows that other stores have. Before you " +
+			"start it, stop all surviving stores, and run:").
 			Line("`recover --pd PD-DIR DIR…`")
 	}
 	return d

@@ -35,7 +35,7 @@ func doubtAboutFeeds(p *plan.Plan) string {
 	case p.PD == nil:
 		return "unknown without PD's directory"
 	case !p.PD.KnowsFeeds() || p.HasOldPD():
-		return "PD lacks records, so some may be unknown"
+		return "PD is missing records, so some may be unknown"
 	}
 	return ""
 }

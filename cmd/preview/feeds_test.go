@@ -36,7 +36,7 @@ func TestFeedMayHoldMissingCommits(t *testing.T) {
 func TestFeedsWarnOnlyWithAReason(t *testing.T) {
 	stores := []pdstate.Store{{ID: 1}}
 	feeds := []pdstate.Feed{{Program: pdstate.BR, Name: "a\n"}}
-	const lacks = "PD lacks records, so some may be unknown"
+	const lacks = "PD is missing records, so some may be unknown"
 	for _, c := range []struct {
 		pd   *pdstate.Summary
 		toTS mvcc.TS

@@ -19,7 +19,7 @@ func Forecast(f repair.Forecast) string {
 	if saved := f.All - f.Quick; saved > f.All/10 {
 		saves = text.RoughDuration(saved)
 	}
-	return fmt.Sprintf("Reading all %s takes %s at %s/s. --quick saves %s: it skips old data, "+
-		"and finds no damage or unequal replicas there.", size(f.Bytes),
+	return fmt.Sprintf("Reading all %s takes %s at %s/s. --quick saves %s: it skips old "+
+		"data, and misses damage and inconsistent replicas there.", size(f.Bytes),
 		text.RoughDuration(f.All), size(int64(float64(f.Bytes)/f.All.Seconds())), saves)
 }

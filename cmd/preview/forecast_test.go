@@ -9,7 +9,7 @@ import (
 )
 
 func TestForecast(t *testing.T) {
-	const givesUp = ": it skips old data, and finds no damage or unequal replicas there."
+	const givesUp = ": it skips old data, and misses damage and inconsistent replicas there."
 	for f, want := range map[repair.Forecast]string{
 		{Bytes: 1 << 30, All: time.Minute}: "",
 		{Bytes: 1500 << 30, All: 50 * time.Minute, Quick: 2 * time.Minute}: "Reading all 1.5TiB " +

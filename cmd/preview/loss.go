@@ -124,7 +124,7 @@ func (s *screen) addLoss(p *plan.Plan, rewindLoss *repair.Loss, saved *receipt.R
 	if hasUnseenLoss {
 		addUnseenLoss(section, p)
 		if rewound != "" {
-			section.Line("The rewind deletes the others: %s", rewound)
+			section.Line("From the surviving stores, the rewind deletes %s", rewound)
 		}
 	}
 	if rewindLoss != nil && rewound != "" {

@@ -113,7 +113,7 @@ func unlikelyFacts(lines [][]plan.TableLoss, maxNames int) (facts []Fact) {
 	lines, _ = limitLines(lines, maxLossLines)
 	for _, line := range lines {
 		facts = append(facts,
-			Fact{Unlikely, labels(line, maxNames) + ": no sign of a recent write"})
+			Fact{Unlikely, labels(line, maxNames) + ": no recent write was found"})
 	}
 	return facts
 }

@@ -72,7 +72,7 @@ func TestDisasterFitsAScreen(t *testing.T) {
 	}
 	has(t, text, "Recover 27 of 30 stores (lost: 1, 5, 9), back to",
 		"Data loss: the changes of 2,000 rows of your tables, the last 18m9s",
-		"shop.t0: about 1,000 rows; no replica is left", " more: about 19",
+		"shop.t0: about 1,000 rows; no replica survives", " more: about 19",
 		"4,800 regions rebuilt from the best replica: 2 of 3 replicas are lost",
 		"Damage in 27 files", "26 more files", "(and 13 more", "error empty-region, all keys",
 		"!shop.t199", "!without log entry")

@@ -154,7 +154,7 @@ func (s *screen) addDamage(ps []problem.JSON) {
 func representative(sameName []problem.JSON) problem.JSON {
 	p := sameName[0]
 	if missing := MissingStores(sameName); len(missing) > 1 {
-		next := advice.Say("add their data directories; if they are lost for ever: "+
+		next := advice.Say("add their data directories; if they are permanently lost: "+
 			"`--failed-stores %s`", idList(missing))
 		// The original advice has this flag if PD was not asked which stores are TiFlash.
 		if p.NextStep().HasFlag("tiflash-stores") {
@@ -162,7 +162,7 @@ func representative(sameName []problem.JSON) problem.JSON {
 				next)
 		}
 		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
-			What: "their data directories were not given", Next: next.String(), Advice: next}
+			What: "their data directories were not specified", Next: next.String(), Advice: next}
 	}
 	others := map[string]bool{}
 	for _, q := range sameName {
@@ -298,7 +298,8 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	if next != nil {
 		return reason, next
 	}
-	return reason, advice.Say("solve the problems, or%s go on with `%s`", condition,
+	return reason, advice.Say("follow the advice of each error, or%s continue with `%s`",
+		condition,
 		slices.Concat(flags, force))
 }
 

@@ -118,8 +118,8 @@ func (s *screen) addJobsTakenBack(d *console.Doc, p *plan.Plan) {
 		}
 	}
 	if all := append(deleting, others...); len(all) > 0 {
-		d.Brief().Line("Taken back: %s", joinFirst(all, s.listLimit+3))
-		d.Verbose().Line("Taken back: %s", joinFirst(all, verboseLimit))
+		d.Brief().Line("The rewind reverts this DDL: %s", joinFirst(all, s.listLimit+3))
+		d.Verbose().Line("The rewind reverts this DDL: %s", joinFirst(all, verboseLimit))
 	}
 }
 
@@ -195,7 +195,8 @@ func (s *screen) addRewoundVersions(d *console.Doc, loss *repair.Loss) {
 	if c.Estimated {
 		today = "about " + text.Number(c.RowsNow)
 	}
-	d.Line("Clients find %s afterwards, and %s today.", countRows(c, c.RowsAtT, c.IndexAtT), today)
+	d.Line("Updates are reverted. The cluster will have %s, and has %s now.",
+		countRows(c, c.RowsAtT, c.IndexAtT), today)
 }
 
 // chart draws the versions over time in one line.

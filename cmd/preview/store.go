@@ -45,7 +45,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	return r.fitToScreen(func(s *screen) {
 		to := ""
 		if p.ToTS != 0 {
-			to = ", back to " + p.ToTime + " (" + p.ToTS.String() + ")"
+			to = ", back to T = " + p.ToTime + " (" + p.ToTS.String() + ")"
 		}
 		s.Title("Apply %s to store %d%s", p.PlanID, res.StoreID, to)
 		s.addLoss(p, loss, nil, scope)
@@ -65,8 +65,8 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 		s.addSection("Checks", &checks)
 		addStoreDetails(s.Verbose(), res)
 		s.addErrors(problems.blocking)
-		s.Verdict(console.Unmarked, "Plan: change %s%s%s.", describeChange(res), rewriteClause(res),
-			durationClause(res.Preview.Takes()))
+		s.Verdict(console.Unmarked, "Plan: change %s%s%s. "+canUndo, describeChange(res),
+			rewriteClause(res), durationClause(res.Preview.Takes()))
 	})
 }
 
@@ -105,15 +105,15 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 		// their replicas are intact.
 		if len(res.Unseen) > 0 {
 			checks.Item(console.Warning,
-				"%s not looked at: if a replica there is damaged, too, its "+
-					"rows are lost. To look: `--other-store DIR`", someStores(res.Unseen))
+				"%s not checked: if a replica there is damaged, too, its rows are lost. To "+
+					"check: `--other-store DIR`", someStores(res.Unseen))
 		}
 		s.addNotes(&checks, problems.notes)
 		s.addSection("Checks", &checks)
 		s.addErrors(problems.blocking)
 		// There is a plan if a region changes, damage is taken out, or SSTs (Tables) are replaced.
 		if len(res.Lines)+len(res.Lost)+res.Tables > 0 {
-			s.Verdict(console.Unmarked, "Plan: change %s.", describeChange(res))
+			s.Verdict(console.Unmarked, "Plan: change %s. "+canUndo, describeChange(res))
 		}
 	})
 }

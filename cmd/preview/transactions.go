@@ -39,25 +39,32 @@ func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	for _, sentence := range verdict[1:] {
 		d.Line("%s", sentence)
 	}
-	addPartial(d, c.Partial)
+	isRepetition := when != "" && !r.Quiet // the preview has had the details
+	if !isRepetition {
+		addPartial(d, c.Partial)
+	}
 	// Offer the rewind if it gives a better result. If nothing speaks against the transactions, but
 	// they are not verified, offer a way to be sure.
 	if consistent.Cures(p) && !c.Outage.IsTooLate(c.TS) && r.Consistent != nil {
 		r.offerConsistent(d, p, when)
 	} else if c.SilentSince != 0 {
-		cause := "a batch, or a killed client"
+		cause := "a batch job, or a killed client"
 		if c.Outage.IsPartial() {
 			cause = "a lost quorum"
 		}
-		d.Line("That is usual after %s. You can go on, and check these tables later.", cause)
+		d.Line("That is normal after %s. You can continue, and check these tables later.", cause)
 		if r.leavesChoicesToCheck() && when == "" && !c.Outage.IsPartial() {
-			d.Brief().Line("If their writes went on, choose the earlier T of check or --verbose.")
+			d.Brief().Line("If applications were still writing to them, use the earlier T that " +
+				"check or --verbose prints.")
 		}
 		d = r.placeOfOffers(d)
-		r.offerT(d, c.SilentSince, fmt.Sprintf("If their writes went on, return to that time%s. "+
-			"That deletes %s:", when, consistent.SilentPrice(c)))
+		r.offerT(d, c.SilentSince, fmt.Sprintf("If applications were still writing to them, "+
+			"rewind to that time%s. That deletes %s:", when, consistent.SilentPrice(c)))
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
+		if !isRepetition {
+			addReassurance(d, p)
+		}
 		r.offerProof(d, p, when)
 	}
 }
@@ -75,12 +82,12 @@ func addPartial(d *console.Doc, all []plan.PartialTxn) {
 
 // offerConsistent offers --to-ts consistent. Unless that is recommended, the offer needs --verbose.
 func (r Run) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
-	c, gain := p.Verdict(), "whole transactions"
+	c, gain := p.Verdict(), "consistent transactions"
 	switch {
 	case c.Silent.Regions > 0: // these signs of lag are older than that recovery point
 		gain = "fewer partial transactions"
 	case c.Incomplete.Regions > 0:
-		gain += " in the rows that are left"
+		gain += " in the surviving rows"
 	}
 	switch {
 	case c.Outage != nil && choice.Recommend(c.Outage).Kind != choice.Consistent:
@@ -92,7 +99,7 @@ func (r Run) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
 		d.Brief().Line("For %s, repeat with --to-ts consistent%s.", gain, when)
 		d = d.Verbose()
 	}
-	d.Line("For %s, return to %s%s. That deletes %s:", gain, c.Time, when, consistent.Price(c))
+	d.Line("For %s, rewind to %s%s. That deletes %s:", gain, c.Time, when, consistent.Price(c))
 	d.Command("%s", r.Consistent)
 	r.announceRefusals(d, c)
 }
@@ -103,7 +110,7 @@ func (r Run) addRecommendation(d *console.Doc, p *plan.Plan) {
 	if !differs || r.WithT == nil {
 		return
 	}
-	c, caption := p.Verdict(), "Rewind, unless that preview warns of another loss"
+	c, caption := p.Verdict(), "Rewind instead, unless its preview warns of another loss"
 	if best.Kind == choice.KeepAll {
 		caption = "Keep all commits"
 	}
@@ -136,25 +143,29 @@ func (r Run) placeOfOffers(d *console.Doc) *console.Doc {
 	return d
 }
 
+// addReassurance says that tables without a proof need not delay the repair.
+func addReassurance(d *console.Doc, p *plan.Plan) {
+	usual := ""
+	if len(p.FailedStores) > 0 {
+		usual = "That is normal after a quorum loss. "
+	}
+	d.Line("%sYou can continue, and check these tables later.", usual)
+}
+
 // offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
 // operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent writes
 // are proven complete. SafeTS is 0 if no such time can be used.
 func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
-	usual := ""
-	if len(p.FailedStores) > 0 {
-		usual = "That is usual after a lost majority. "
-	}
-	d.Line("%sYou can go on, and check these tables when the cluster runs.", usual)
 	c := p.Verdict()
 	if c.SafeTS == 0 {
 		return
 	}
-	gain := "for a proof"
+	gain := "to be certain"
 	if c.Sampled.Regions > 0 { // that doubt stays at any T
-		gain = "for a proof in the busy tables"
+		gain = "to be certain about the busy tables"
 	}
 	d = r.placeOfOffers(d)
-	r.offerT(d, c.SafeTS, fmt.Sprintf("Or, %s, return to %s%s. That deletes %s:",
+	r.offerT(d, c.SafeTS, fmt.Sprintf("Optionally, %s, rewind to %s%s. That deletes %s:",
 		gain, c.SafeTime, when, consistent.SafePrice(c)))
 	r.announceRefusals(d, c)
 }
@@ -164,7 +175,7 @@ func (r Run) announceRefusals(d *console.Doc, c *plan.Consistency) {
 	names := slices.DeleteFunc(slices.Clone(c.Refusals),
 		func(n string) bool { return r.Accepted[n] })
 	if len(names) > 0 {
-		d.Line("It refuses, and explains why, until you add %s.",
+		d.Line("That command explains a further risk, and refuses until you add %s.",
 			"--force="+strings.Join(names, " --force="))
 	}
 }

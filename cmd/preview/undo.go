@@ -73,7 +73,7 @@ func UndoEnd(all []Undone) *console.Doc {
 		// After an earlier undo, a newer rewind may have taken over the file.
 		isUndoneNow := slices.ContainsFunc(g, func(u Undone) bool { return !u.Unchanged })
 		if file := g[0].DeletedRows; file != "" && isUndoneNow {
-			d.Line("%s is void: its transactions are back. Do not re-enter them.", file)
+			d.Line("The rows in %s are restored. Do not re-enter them.", file)
 		}
 	}
 	return d

@@ -42,7 +42,7 @@ func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 			advice.Arg{Text: dir, Kind: advice.Dir})
 	}
 	d := new(console.Doc)
-	d.Section("No store has changed. The plan is in %s. To carry it out:", file).Line("%s", next)
+	d.Section("No store has changed. The plan is in %s. To apply it:", file).Line("%s", next)
 	return d
 }
 
@@ -132,7 +132,8 @@ func (a *app) writeResults(path string, all []*agent.Result) error {
 // into the backup of the plan. PD then no longer knows the regions from before the repair.
 func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) error {
 	if o.dryRun || o.out != "" {
-		return console.Usagef("--dry-run and -o are about stores: leave them out, or name a store")
+		return console.Usagef("--dry-run and -o apply only to stores: omit them, " +
+			"or specify a store")
 	}
 	members, err := a.Reach(o.pd)
 	if err != nil {
@@ -150,7 +151,7 @@ func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) erro
 		if err != nil {
 			return err
 		}
-		d.Verdict(console.OK, "Done: %s has forgotten the old regions.", m.Dir())
+		d.Verdict(console.OK, "Done: the region cache of %s is cleared.", m.Dir())
 	}
 	return a.OutputDoc(struct {
 		PlanID string   `json:"plan_id"`

@@ -141,7 +141,7 @@ func TestPlanShowsTearsThatLocksProve(t *testing.T) {
 	}
 	toTS := "--to-ts " + (newest - 1).String()
 	safePoint := " --safe-point " + (newest - 2).String()
-	warning := regexp.MustCompile(`locks show a torn transaction at \S+`)
+	warning := regexp.MustCompile(`locks show a partially committed transaction at \S+`)
 	_, local := s.attempt("reset -n --pd /pd " + toTS + safePoint + s.all())
 	_, planned := s.plan(toTS, safePoint)
 	if want := warning.FindString(local); want == "" || warning.FindString(planned) != want {

@@ -79,7 +79,7 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 }
 
 func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions) error {
-	options, err := a.resolveBackupFlags(args, flags, "Delete these undo files for good?")
+	options, err := a.resolveBackupFlags(args, flags, "Delete these undo files permanently?")
 	if err != nil {
 		return err
 	}
@@ -126,9 +126,11 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 // undoneUntil has the last line of undo --until. The operator takes all stores through one step
 // before the next.
 var undoneUntil = map[backup.UndoStep]string{
-	backup.UndoCheck:   "Checked; nothing was written. When all stores are, use --until fence.",
-	backup.UndoFence:   "Fenced: TiKV cannot start. When all stores are, use --until restore.",
-	backup.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
+	backup.UndoCheck: "Checked; nothing was written. When all stores are checked, " +
+		"use --until fence.",
+	backup.UndoFence: "Fenced: TiKV cannot start. When all stores are fenced, use --until restore.",
+	backup.UndoRestore: "Restored, and still fenced. When all stores are restored, repeat " +
+		"without --until.",
 }
 
 // resolveBackupFlags turns the flags into options. The operator has to answer
@@ -211,7 +213,7 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 		if len(chosen) > 1 {
 			where = ", in " + text.Plural(dirs, "directory", "directories")
 		}
-		a.Say("%s, %s, begun %s, state %s; undo files of %s, %s%s", b.RepairID,
+		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID,
 			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started,
 			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
 			console.Bytes(uint64(bytes)), where)

@@ -131,13 +131,14 @@ func TestBankIsTornWithoutT(t *testing.T) {
 			}) {
 			s.Errorf("%d acknowledged commits are torn: %+v", len(s.facts.Torn), c)
 		}
-		if page := string(s.file("/page.html")); !strings.Contains(page, "transactions are torn") ||
+		if page := string(s.file("/page.html")); !strings.Contains(page,
+			"transactions are inconsistent") ||
 			!strings.Contains(page, "--to-ts consistent</code>") {
 			s.Error("the page does not show the tear and the way out")
 		}
 		out, _ := s.run(0, "recover --yes --pd /pd"+s.failed(), s.dirs...)
 		_, last, _ := strings.Cut(out, "\nPlan: ") // the result follows the preview
-		if strings.Contains(out, "verified") || !strings.Contains(last, "TORN: since") ||
+		if strings.Contains(out, "and verified") || !strings.Contains(last, "INCONSISTENT: since") ||
 			!strings.Contains(last, fmt.Sprint(c.Price.Commits)) {
 			s.Errorf("the last lines:\n%s", last)
 		}
@@ -153,7 +154,8 @@ func TestBankIsTornWithoutT(t *testing.T) {
 			force = " --force=safe-point-above-t"
 		}
 		out, _ = s.run(0, command+" --yes"+force)
-		if strings.Contains(out, "TORN") || strings.Contains(out, "GC may have") == (force == "") ||
+		if strings.Contains(out, "INCONSISTENT") ||
+			strings.Contains(out, "GC may have") == (force == "") ||
 			!strings.Contains(out, c.TS.String()) {
 			s.Errorf("%s:\n%s", command, out)
 		}
@@ -219,7 +221,7 @@ func TestBankOnAFleet(t *testing.T) {
 		here := s.recover(0, "--pd /pd --dry-run").Consistency
 		p, first := s.fleetPlan("")
 		if got, want := fmt.Sprint(*p.Consistency.Price), fmt.Sprint(*here.Price); got != want ||
-			p.Consistency.Torn != here.Torn || !strings.Contains(first, "TORN") {
+			p.Consistency.Torn != here.Torn || !strings.Contains(first, "INCONSISTENT") {
 			s.Errorf("on a fleet %+v, on one machine %+v; the first plan:\n%s", p.Consistency, here,
 				first)
 		}
@@ -283,7 +285,7 @@ func TestRewindAboveATearIsRefused(t *testing.T) {
 		t.Error(talk)
 	}
 	out, _ := s.run(0, late+" --force=torn-transactions"+s.failed(), s.dirs...)
-	if strings.Contains(out, "verified") || s.books(s.facts.End).Balance() {
+	if strings.Contains(out, "and verified") || s.books(s.facts.End).Balance() {
 		t.Error(out)
 	}
 }
@@ -398,7 +400,7 @@ func TestSafePointAboveTheConsistentT(t *testing.T) {
 		t.Error(talk)
 	}
 	if out, _ := s.run(0, line+" --force=safe-point-above-t", "/data"); strings.Contains(out,
-		"verified") || !strings.Contains(out, "GC may have deleted rows") {
+		"and verified") || !strings.Contains(out, "GC may have deleted rows") {
 		t.Error(out)
 	}
 }
@@ -417,7 +419,7 @@ func TestConsistentChangesNothingIfNothingIsLost(t *testing.T) {
 	} {
 		s := &site{T: t, mem: fixtures.Mem(t, c.name)}
 		out, _ := s.run(0, c.args+" --to-ts consistent --yes")
-		if !strings.Contains(out, "Nothing to do") || !strings.Contains(out, "proven whole") {
+		if !strings.Contains(out, "Nothing to do") || !strings.Contains(out, "proven consistent") {
 			t.Errorf("%s: %s:\n%s", c.name, c.args, out)
 		}
 	}

@@ -20,7 +20,7 @@ func (a *app) cleanCmd() *cobra.Command {
 	cmd := console.Command("clean", func(cmd *cobra.Command, args []string) error {
 		if space {
 			if a.Keys.Config != "" {
-				return console.Usagef("--space and --config do not go together")
+				return console.Usagef("--space and --config cannot be combined")
 			}
 			return a.cleanSpace(cmd.Context(), args, dryRun, yes)
 		}

@@ -61,7 +61,7 @@ func TestCleanPD(t *testing.T) {
 	before := files(t, mem, "/pd/region-meta")
 	out, _ := runOn(t, mem, 0, "clean", "-n", "/pd")
 	contains(t, out, "region-meta moved to the undo files: /pd",
-		"to compare the 40 regions of /pd with the stores, give their data directories")
+		"to compare the 40 regions of /pd with the stores, pass their data directories")
 	out, _ = runOn(t, mem, 0, "clean", "--yes", "/store0", "/pd", "/store1", "/store2")
 	contains(t, out, "are older): PD would work with them, too")
 	contains(t, out, "Done: cleaned /store0, /pd and 2 more.",
@@ -121,7 +121,8 @@ func TestPDSteps(t *testing.T) {
 	fixtures.Long(t)
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
 	out, _ := runOn(t, mem, 0, "inspect", "--pd-steps", "--verbose", "/pd", "/store0", "/store1")
-	contains(t, out, "largest id on store ", "/alloc_id, revision ", "PD's only member is here",
+	contains(t, out, "largest id on store ", "/alloc_id, revision ", "PD has a single member, "+
+		"and its data survives",
 		`"merge-schedule-limit":0`, `"merge-schedule-limit":8`, "Tell PD which stores are lost: ",
 		"?force'", "tikv-repair clean /pd")
 	out, _ = runOn(t, mem, 0, "inspect", "--json", "--pd-steps", "/store0", "/store1")

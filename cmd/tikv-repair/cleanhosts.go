@@ -158,7 +158,7 @@ func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
 	for i, s := range stores {
 		hasSameName := func(t console.Store) bool { return t.Name == s.Name }
 		if s.Session != nil && slices.ContainsFunc(stores[:i], hasSameName) {
-			return stores, console.Usagef("%s is given twice", s.Name)
+			return stores, console.Usagef("%s is specified twice", s.Name)
 		}
 	}
 	return stores, nil

@@ -21,7 +21,7 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 				a.ShowDoc(look.SpaceDoc(s))
 			}
 		},
-		Confirm: func() (bool, error) { return a.Ask("Delete these files for good?", yes) },
+		Confirm: func() (bool, error) { return a.Ask("Delete these files permanently?", yes) },
 	}
 	res, err := a.cleanSpaceAll(ctx, dirs, o)
 	if err != nil {

@@ -49,13 +49,14 @@ func (a *app) collectCmd() *cobra.Command {
 	cmd.Args = dirsOrPD(&o.pd)
 	f := cmd.Flags()
 	f.StringVarP(&o.out, "output", "o", "", "write the report to this `file`")
-	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will return, or: consistent")
+	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will rewind, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.answer, "answer", "", "answer the questions of this `plan`")
 	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
-	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft directory is missing, and lost for good")
+	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft directory is missing, "+
+		"and permanently lost")
 	a.StoreFlags(f)
 	a.LookInFlag(f)
 	return cmd
@@ -100,13 +101,13 @@ func (o *collectOptions) check(dirs []string) error {
 	case o.out == "":
 		return console.Usagef("missing flag: -o FILE, the file for the report")
 	case o.answer != "" && o.toTS+o.safePoint != "":
-		return console.Usagef("--answer takes everything from the plan: leave --to-ts and " +
-			"--safe-point out")
+		return console.Usagef("--answer takes everything from the plan: " +
+			"omit --to-ts and --safe-point")
 	case o.answer != "" && len(o.pd) > 0:
-		return console.Usagef("--answer is about stores: leave --pd out")
+		return console.Usagef("--answer is about stores: omit --pd")
 	case len(dirs) == 0 && o.toTS+o.safePoint != "":
 		return console.Usagef("--to-ts and --safe-point go into reports of stores: leave them " +
-			"out, or name the stores")
+			"out, or specify the stores")
 	}
 	return nil
 }

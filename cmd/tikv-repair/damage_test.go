@@ -315,7 +315,7 @@ func TestDamagedLastConfig(t *testing.T) {
 		}{
 			{1, "check --quick /data", "error damaged-file, " + file},
 			{0, "mend --yes /data", "~ " + file},
-			{0, "check --quick /data", "everything is sound"},
+			{0, "check --quick /data", "no errors were found"},
 			{0, "undo --yes /data", ""},
 			{1, "check --quick /data", "error damaged-file, " + file},
 		} {

@@ -31,9 +31,9 @@ import (
 // command then runs with the HOST:DIR arguments and the flags that the operator would have typed.
 
 func addDeploymentFlags(f *pflag.FlagSet) {
-	f.String("tiup", "", "take all HOST:DIR from this `cluster` of tiup")
-	f.String("kube", "", "take all pods from this `ns/name` of tidb-operator")
-	f.Var(new(console.List), "without", "leave these hosts, `nodes` or pods out")
+	f.String("tiup", "", "find all directories in this TiUP `cluster`")
+	f.String("kube", "", "find all pods of this TidbCluster: `ns/name`")
+	f.Var(new(console.List), "without", "exclude these hosts, `nodes` or pods")
 }
 
 // addDeploymentSupport wraps the Args and RunE of a command, so that it can take its directories
@@ -43,9 +43,9 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch namesDeployment, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
 		case has("kube") && (has("tiup") || has("rsh")):
-			return console.Usagef("--kube reaches the pods with kubectl: leave out --tiup and --rsh")
+			return console.Usagef("--kube reaches the pods with kubectl: omit --tiup and --rsh")
 		case namesDeployment && cmd.Name() == "plan":
-			return console.Usagef("plan reads reports, and no hosts: leave --tiup and --kube out")
+			return console.Usagef("plan reads reports, and no hosts: omit --tiup and --kube")
 		case namesDeployment:
 			return nil // RunE checks the arguments when the nodes are known
 		case has("without"):

@@ -340,7 +340,8 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 	hasMeta := func() bool { return must(base.Exists(base.NewMem(s.far), "/pd/region-meta")) }
 	want("", 0, "recover --failed-stores 1,5,9 --pd h3:/pd"+stores)
 	if out := want("h2", 8, "status"+stores, "h2:/store1: could not be read", "done", "h1:/store0",
-		"Not reached: h2:/store1. Start no TiKV", "error: reach h2:/store1"); strings.Contains(out,
+		"Not reached: h2:/store1. Do not start TiKV",
+		"error: reach h2:/store1"); strings.Contains(out,
 		"resume") {
 		t.Errorf("status advises a start:\n%s", out)
 	}
@@ -351,7 +352,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 		hasMeta() {
 		t.Errorf("undo without h3:\n%s", out)
 	}
-	want("", 0, "undo"+stores, "region-meta of PD is back: h3:/pd")
+	want("", 0, "undo"+stores, "PD's region cache (region-meta) is restored: h3:/pd")
 	want("", 0, "discard"+stores)
 	if !hasMeta() || must(base.Exists(base.NewMem(s.far), "/pd/tikv-repair")) {
 		t.Error("PD lacks its region-meta, or keeps a backup")

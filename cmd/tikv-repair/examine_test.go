@@ -157,7 +157,8 @@ func TestRowOfOneStore(t *testing.T) {
 	without := read(t, fixtures.Mem(t, oddFixture), dumpAll+threeStores).out
 	mem := fixtures.Mem(t, oddFixture, fixtures.WithPD())
 	region := harm(t, mem, "/store1", 0, addRow)
-	says(t, mem, 2, dumpAll+threeStores, "store 4 has 1 committed row", "the majority lacks")
+	says(t, mem, 2, dumpAll+threeStores, "store 4 has 1 committed row", "the majority does not "+
+		"have")
 	says(t, mem, 1, recover+threeStores, "rows-deleted", "--winner", "--force")
 
 	forced := fixtures.Clone(t, mem)

@@ -75,7 +75,7 @@ func TestLostIdentity(t *testing.T) {
 			line := "mend --other-replicas=lost --yes /data"
 			if test.from == "" {
 				_, status, out, said := onDisk(mem, "recover --dry-run /data", sector{})
-				if status != 1 || !strings.Contains(out, "id of the cluster is not known") ||
+				if status != 1 || !strings.Contains(out, "cluster id is unknown") ||
 					!strings.Contains(said, "next: tikv-repair mend --pd PD-DIR /data") {
 					t.Errorf("recover: exit status %d\n%s%s", status, out, said)
 				}

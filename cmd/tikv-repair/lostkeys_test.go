@@ -176,7 +176,7 @@ func TestDamageElsewhere(t *testing.T) {
 	}
 	status, _, errs = runWithKey(t, mem, "recover --failed-stores 2,7,8 --pd /pd --dry-run "+
 		"/store1 /store4")
-	if status != 2 || !strings.Contains(errs, "give the directory of another member of PD") {
+	if status != 2 || !strings.Contains(errs, "pass the directory of another PD member") {
 		t.Errorf("PD: exit status %d\n%s", status, errs)
 	}
 }

@@ -63,7 +63,7 @@ func addCommands(c *console.App) {
 		a.undoCmd(), a.discardCmd(), take("dump")}
 	a.AddGroups(
 		console.Group{Title: "In an outage", Commands: outage},
-		console.Group{Title: "Look (nothing is written)", Commands: append(looks, a.statusCmd())},
+		console.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},
 		console.Group{Title: "Other repairs", Commands: []*cobra.Command{
 			a.WithHTML(a.resetCmd()), a.mendCmd(), a.cleanCmd()}},
 		console.Group{Title: "Repair a fleet step by step", Commands: []*cobra.Command{

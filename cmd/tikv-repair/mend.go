@@ -48,14 +48,14 @@ func (a *app) mendCmd() *cobra.Command {
 	o.addCommon(a, f)
 	a.LookInFlag(f)
 	f.StringVar(&o.others, "other-replicas", "",
-		"`state` of the replicas on other stores: whole or lost")
+		"`state` of the other stores' replicas: whole (intact) or lost")
 	f.Var((*console.Places)(&o.stores), "other-store",
 		"look in this `directory` or report for intact replicas")
 	f.StringArrayVar(&o.keys, "key", nil, "drop the broken records of this `key`; all: everywhere")
 	f.Var((*console.OnePlace)(&o.pd), "pd", "data `directory` of the stopped PD, for lost records")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of this store, if its identity is lost")
 	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of the cluster, if that is lost, too")
-	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft logs are lost for good: make new ones")
+	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft logs are permanently lost: make new ones")
 	return cmd
 }
 
@@ -72,8 +72,8 @@ func (o *mendOptions) parse() error {
 	case "", plan.OthersWhole:
 	case plan.OthersLost:
 		if len(o.stores) > 0 {
-			return console.Usagef("--other-store is for stores that are left: leave " +
-				"--other-replicas=lost out")
+			return console.Usagef("--other-store is for surviving stores: omit " +
+				"--other-replicas=lost")
 		}
 	default:
 		return console.Usagef("--other-replicas is whole or lost, not %q", o.others)

@@ -67,7 +67,7 @@ func TestCheckEndsWithTheRepair(t *testing.T) {
 				return
 			}
 			screen := run(c.status, "check /pd"+dirs, "recover "+c.flags+"--pd /pd"+dirs+"\n")
-			if strings.Contains(screen, "ONLY if they are gone for good") !=
+			if strings.Contains(screen, "ONLY if they are permanently lost") !=
 				strings.Contains(c.flags, "failed") {
 				t.Errorf("the warning does not fit the command:\n%s", screen)
 			}
@@ -84,7 +84,7 @@ func TestTiupCheckNamesWhatItTakesForLost(t *testing.T) {
 	p.empty("/store3")
 	p.ofTiup("meta.yaml", "\n  - {host: h1, port: 6, data_dir: /scaled-in}")
 	screen, _ := p.want(8, "check --quick", "(h2:4, no data)", "(h3:5, no answer), h1:6",
-		"bring them back", "ONLY if they are gone for good")
+		"bring them back", "ONLY if they are permanently lost")
 	repair := lastCommand(t, screen)
 	if want := "recover --tiup prod --failed-stores h2:4,h3 --without h1:6 " +
 		"--to-ts consistent --quick"; repair != want {

@@ -47,7 +47,7 @@ func TestClusterThatKeptServingKeepsItsCommits(t *testing.T) {
 		s.wantTexts(out, "not the recommended choice", "Keep all commits: tikv-repair "+keep)
 	}
 	out, _ := s.run(0, keep+" --yes --verbose")
-	s.wantTexts(out, "!not the recommended", "!whole transactions", "!Commits after",
+	s.wantTexts(out, "!not the recommended", "!consistent transactions", "!Transactions after",
 		"ADMIN CHECK TABLE `shop`.`accounts1`", restart.IfCheckFails, choice.QuickRisk)
 	// The stores failed at 16:34:33.791.
 	diff := regexp.MustCompile(`diff --from \S+T16:34:2\S+ --to \S+T16:35:.*`).FindString(out)

@@ -78,7 +78,7 @@ func TestCheckGivesTheCasesOfOneStore(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "check /store0", "OOMKilled", "to_commit")
 	w.flip("/store0/db/000028.log", 60000)
-	screen := w.run(1, "check /store0", "if the whole cluster is down", "if the other stores run")
+	screen := w.run(1, "check /store0", "if the entire cluster is down", "if the other stores run")
 	if n := strings.Count(string(screen), "error wal-damage"); n != 1 {
 		t.Errorf("%d times the same problem:\n%s", n, screen)
 	}
@@ -135,7 +135,7 @@ func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
 		return stdout.String(), stderr.String()
 	}
 	const command = "tikv-repair recover --failed-stores 4,5 --to-ts consistent --pd /pd /store0\n"
-	if out, said := run("check /pd /store0"); !strings.Contains(said, "does not need this check") ||
+	if out, said := run("check /pd /store0"); !strings.Contains(said, "does its own checks") ||
 		!strings.Contains(said, command) || !strings.Contains(out, command) ||
 		!strings.Contains(said, "consistent --quick --pd") || strings.Contains(out, "--quick") {
 		t.Errorf("after a lost majority:\n%s%s", said, out)
@@ -144,7 +144,8 @@ func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
 		t.Errorf("of a sound cluster:\n%s", said)
 	}
 	w.flip("/store1/db/000024.sst", 5000)
-	if out, _ := run("check /pd" + threeStores); !strings.Contains(out, "It may then refuse") {
+	if out, _ := run("check /pd" + threeStores); !strings.Contains(out, "If it finds a further "+
+		"loss, it refuses") {
 		t.Errorf("check has read the stores twice:\n%s", out)
 	}
 }
@@ -168,12 +169,13 @@ func TestRewindSaysWhy(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
-	w.run(0, "check /pd /store0 /store1 /store2", "A. Keep all commits",
-		"B. Go before a suspected lag", "Deletes 453 commits with 426 rows, the last 11.3s",
-		"C. Recommended. Rewind past the recent signs", "!transactions whole",
+	w.run(0, "check /pd /store0 /store1 /store2", "A. Keep all surviving commits",
+		"B. Rewind to before a suspected replication lag",
+		"Deletes 453 commits with 426 rows, the last 11.3s",
+		"C. Recommended. Rewind to before the recent signs", "!last consistent time",
 		"Deletes 242 commits with 236 rows, the last 8.4s")
-	w.run(0, recover+" --to-ts consistent", "Why this T: a transaction has locks",
-		"not provable: writes end abruptly, or with a leftover lock, in: table 70, table 71",
+	w.run(0, recover+" --to-ts consistent", "Recovery point: a transaction has locks",
+		"not verified: writes stop abruptly, or leave a lock behind, in: table 70, table 71",
 		"!tikv-repair recover")
 	w.run(0, recover+" --to-ts consistent --verbose", "To keep all commits",
 		"tikv-repair "+recover+" --verbose")

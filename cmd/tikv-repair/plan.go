@@ -45,8 +45,8 @@ type planOptions struct {
 
 func (o *planOptions) add(f *pflag.FlagSet) {
 	f.Var((*console.List)(&o.failed), "failed-stores",
-		"`ids` or addresses of the stores lost for ever")
-	f.StringVar(&o.toTS, "to-ts", "", "also return all stores to the time `T`, or: consistent")
+		"`ids` or addresses of permanently lost stores")
+	f.StringVar(&o.toTS, "to-ts", "", "also delete all commits after time `T`, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	f.Var((*console.List)(&o.tiflash), "tiflash-stores",
 		"`ids` of the TiFlash stores; not needed with --pd")
@@ -168,8 +168,8 @@ func (a *app) planCmd() *cobra.Command {
 	})
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return console.Usagef("missing argument: the reports of all stores that are " +
-				"left, written by collect")
+			return console.Usagef("missing argument: the reports of all surviving stores, " +
+				"written by collect")
 		}
 		return nil
 	}
@@ -314,8 +314,8 @@ func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	newest := pds[0]
 	for _, pd := range pds {
 		if pd.ConsistentTS == 0 {
-			return 0, console.Usagef("%s: no T is known to be consistent: %s; give a timestamp "+
-				"with --to-ts", pd.DataDir, pd.ConsistentWhy)
+			return 0, console.Usagef("%s: no T is known to be consistent: %s; "+
+				"pass a timestamp with --to-ts", pd.DataDir, pd.ConsistentWhy)
 		}
 		if pd.ConsistentTS > newest.ConsistentTS {
 			newest = pd

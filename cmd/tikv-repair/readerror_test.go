@@ -184,9 +184,9 @@ func TestPreviewOnFailingDisk(t *testing.T) {
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
 	for file, want := range map[string]string{
-		"000016.sst":      "the preview lacks the rows that cannot be read",
-		"000018.sst":      "the preview lacks the rows that cannot be read",
-		"MANIFEST-000020": "the preview lacks the rows that cannot be read",
+		"000016.sst":      "the preview omits the rows that cannot be read",
+		"000018.sst":      "the preview omits the rows that cannot be read",
+		"MANIFEST-000020": "the preview omits the rows that cannot be read",
 		"000019.sst":      "there is no preview, because region records are lost",
 	} {
 		_, status, out, said := onDisk(mem, line, sector{path: "/data/db/" + file})

@@ -314,7 +314,7 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	fixtures.SameTree(t, "after the failure", fixtures.Tree(t, s.mem, "/", ""), before)
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
-		_, result, _ := strings.Cut(out, "Deleted: ")
+		result := out[strings.LastIndex(out, "Data loss: "):]
 		if !strings.Contains(result, "NOT saved") || len(s.listReceipts()) > 0 {
 			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
 		}
@@ -383,7 +383,8 @@ func TestLaterCommandsNameTheReceipt(t *testing.T) {
 	if steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...); !strings.Contains(steps, file) {
 		t.Errorf("the steps of resume omit the file:\n%s", steps)
 	}
-	if undone, _ := s.run(0, "undo --yes", s.dirs...); !strings.Contains(undone, file+" is void") {
+	if undone, _ := s.run(0, "undo --yes", s.dirs...); !strings.Contains(undone,
+		file+" are restored. Do not re-enter them") {
 		t.Error(undone)
 	}
 }

@@ -40,7 +40,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
 	o.addDeletedRows(f)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
-		"raft directories that are missing are lost for good")
+		"declare missing raft directories permanently lost")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")
 	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of its cluster")
 	cmd.MarkFlagsRequiredTogether("store-id", "cluster-id")
@@ -61,11 +61,11 @@ func (a *app) receiptOptions(o *planOptions) (r receipt.Options, err error) {
 	r = receipt.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
 	switch {
 	case o.out != "" && r.IsDemanded():
-		return r, console.Usagef("apply saves no deleted rows: leave out -o, or --deleted-rows")
+		return r, console.Usagef("apply saves no deleted rows: omit -o, or --deleted-rows")
 	case o.out != "":
 		return receipt.Options{}, nil
 	case r.File == "-":
-		return r, console.Usagef("--deleted-rows cannot write to standard output: name a file")
+		return r, console.Usagef("--deleted-rows cannot write to standard output: specify a file")
 	case r.IsDemanded():
 		r.File, err = base.Abs(r.File)
 	}

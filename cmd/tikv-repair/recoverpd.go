@@ -54,7 +54,7 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	next := look.PDNext(problems, slices.Concat(found.Dirs, dirs))
 	// A missing majority is only a warning: the operator may just not have named all members.
 	if unchanged && next == nil && !found.Majority() {
-		a.Warn("PD has no majority without its members %s. If they are gone for good: %s",
+		a.Warn("PD has no majority without its members %s. If they are permanently lost: %s",
 			strings.Join(found.Lost, ", "),
 			a.Spell(advice.Say("`inspect --pd-steps %D`", slices.Concat(found.Dirs, dirs))))
 	}
@@ -87,7 +87,7 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 		Preview: func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) },
 		Confirm: func() (bool, error) {
 			return a.Ask("Move the damaged LevelDBs of "+strings.Join(dirs, ", ")+
-				" to the undo files? PD makes new ones.", yes)
+				" to the undo files? PD creates new ones.", yes)
 		}})
 	if err != nil {
 		return nil, err

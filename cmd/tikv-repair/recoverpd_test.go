@@ -94,7 +94,7 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w.run(1, "recover --quick --dry-run --pd /young"+threeStores, "pd-start")
 	w.run(0, "recover --quick --yes --pd /young"+threeStores, "hot-region moved to",
 		"!region-meta", "!Nothing was written")
-	w.run(0, "check /young", "everything is sound")
+	w.run(0, "check /young", "no errors were found")
 	w.run(0, "undo --yes /young")
 
 	// A repair of the stores moves both with its own backup.
@@ -102,7 +102,7 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	before := fixtures.Tree(t, w.mem, "/young", "tikv-repair")
 	w.run(0, "recover --quick --yes --failed-stores 4,5 --pd /young /store0", "Start PD as usual",
 		"!clean /young")
-	w.run(0, "check /young", "everything is sound")
+	w.run(0, "check /young", "no errors were found")
 	w.run(0, "undo --yes /store0")
 	fixtures.SameTree(t, "PD", fixtures.Tree(t, w.mem, "/young", "tikv-repair"), before)
 	w.run(0, "clean --yes /young", "region-meta and hot-region moved to")
@@ -134,8 +134,8 @@ func TestPDWithLostMembers(t *testing.T) {
 	const steps = "inspect --pd-steps /three-a /three-b /three-c"
 	w.run(0, "check /three-a /three-b /three-c")
 	w.remove("/three-a/member/wal")
-	w.run(0, steps, "no TiKV yet: /three-b, /three-c\n", "/members/name/a\n")
-	w.run(0, "inspect --pd-steps /three-a", "make no new PD")
+	w.run(0, steps, "not TiKV yet: /three-b, /three-c\n", "/members/name/a\n")
+	w.run(0, "inspect --pd-steps /three-a", "do not create a new PD")
 	w.remove("/three-b/member")
 	w.run(0, steps, "--data-dir=/three-c --force-new-cluster", "!still have their disks")
 }
@@ -149,7 +149,7 @@ func TestPDDoesNotFitTheStores(t *testing.T) {
 
 	w.run(1, "check --quick /low"+threeStores, "error pd-ids")
 	w.run(1, "recover --quick --pd /low"+threeStores, "PD will repeat ids", "!Nothing to do")
-	w.run(0, "inspect --pd-steps /low"+threeStores, "Raise the ids that PD gives out to 100000067")
+	w.run(0, "inspect --pd-steps /low"+threeStores, "Raise the ids that PD allocates to 100000067")
 
 	w.run(1, "check --quick /new /store0", "fatal pd-new")
 	w.run(1, "recover --quick --pd /new"+threeStores, "pd-new", "steps for a lost PD")

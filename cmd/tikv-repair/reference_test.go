@@ -43,7 +43,7 @@ Go back   Not needed.
 func reference(root *cobra.Command) string {
 	var b, sections strings.Builder
 	b.WriteString("# Commands\n\nThis page is generated from the help texts:\n" +
-		"`UPDATE_SCRIPTS=1 go test -run Reference ./cmd/tikv-repair`.\n\n" +
+		"`UPDATE_SCRIPTS=1 make test PACKAGES=./cmd/tikv-repair RUN=Reference`.\n\n" +
 		"If a section does not say what its command changes, the command changes nothing. It " +
 		"then reads the\nstore of a running TiKV as it is now.\n\n")
 	users := map[string]int{}

@@ -54,7 +54,7 @@ func (o *releasedFlags) applyTo(out *plan.Options) error {
 	case "", "all": // "": reset has no such flags
 	case "winner":
 		return instead("--keep=winner", "this version keeps all replicas that can be made equal",
-			"name each replica to delete: --tombstone REGION@STORE")
+			"specify each replica to delete: --tombstone REGION@STORE")
 	default:
 		return console.Usagef("--keep is all, not %q", o.keep)
 	}

@@ -126,12 +126,13 @@ func resumeDoc(r *resume.Result) *console.Doc {
 	switch {
 	case r.State == resume.StateDryRun:
 		d.Verdict(console.Unmarked,
-			"Dry run, nothing was sent. To do it: the same command without --dry-run.")
+			"Dry run, nothing was sent. To apply, repeat without --dry-run.")
 		return d
 	case r.NoSQL:
-		d.Result(console.Warning, "Done with PD and TiKV, but SQL is NOT available: no TiDB runs.")
+		d.Result(console.Warning, "Done with PD and TiKV, but SQL is NOT available: "+
+			"no TiDB is running.")
 	case r.State == resume.StateBefore:
-		d.Result(console.OK, "Nothing to do: resume was done before (%s).", r.File)
+		d.Result(console.OK, "Nothing to do: resume has already finished (%s).", r.File)
 	case r.State == stateReleased:
 		d.Result(console.OK, "Done: the servers can start again.")
 	default:
@@ -147,14 +148,15 @@ func resumeDoc(r *resume.Result) *console.Doc {
 	}
 	settings := strings.Join(r.Changed.Settings, ", ")
 	if rest := slices.DeleteFunc(slices.Clone(r.Changed.Restore), isLeft); len(rest) > 0 {
-		d.Section("PD has other values than before for %s. To restore them later:",
+		d.Section("These PD settings differ from before the repair: %s. To restore them later:",
 			settings).Verbatim(strings.Join(rest, "\n"))
 	} else if settings != "" {
 		d.Gap()
-		d.Line("PD has other values than before for %s: the steps above restore them.", settings)
+		d.Line("These PD settings differ from before the repair: %s. The steps above restore them.",
+			settings)
 	} else if r.State == resume.StateDone {
 		d.Gap()
-		d.Line("PD has its old settings.")
+		d.Line("PD's original settings are restored.")
 	}
 	return d
 }

@@ -206,7 +206,7 @@ func TestResume(t *testing.T) {
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.Contains(out, `/config/replicate -d '{"max-replicas":3}'`+"\n") ||
-				!strings.HasSuffix(out, "for max-replicas: the steps above restore them.\n\n"+
+				!strings.HasSuffix(out, "for max-replicas. The steps above restore them.\n\n"+
 					"Done: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
@@ -216,7 +216,7 @@ func TestResume(t *testing.T) {
 			}
 			pd.writes = nil
 			if status, out = runApp(t, args...); status != 0 || len(pd.writes) > 0 ||
-				!strings.Contains(out, "Nothing to do: resume was done before") {
+				!strings.Contains(out, "Nothing to do: resume has already finished") {
 				t.Errorf("again: status %d, %q, %s", status, pd.writes, out)
 			}
 		})

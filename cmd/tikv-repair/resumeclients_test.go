@@ -130,7 +130,8 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 		"stop"+allClients, "disable"+allClients, tikvStarts, tidbStarts, addReplicas)
 
 	before := p.ran()
-	p.want(3, "resume", "Run this line again", tidbStarts, "Keep these clients off, or restart them: h3:4000, h3:8300",
+	p.want(3, "resume", "Run this line again", tidbStarts, "Keep these clients stopped, or "+
+		"restart them: h3:4000, h3:8300",
 		"tiup cluster start prod -y -N h1:9000,h1:8300,h1:8249,h1:7078")
 	last := strings.TrimPrefix(p.ran(), before)
 	inOrder(t, last, "merge-schedule-limit", tidbStarts, "enable")

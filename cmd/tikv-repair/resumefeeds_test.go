@@ -34,7 +34,7 @@ func TestTiupResumeDoesNotWaitForFeeds(t *testing.T) {
 	stop := "log stop --task-name nightly --pd " + pd.URL
 	inOrder(t, out, "1. Stop the log backup", "$ tiup br:v", stop, "deleterange", "Left for you",
 		stop, `changefeeds: "orders"`, "deleterange", "Take a new full backup",
-		"restore wrong data", "start the other clients", `make the changefeeds anew: "orders"`)
+		"restores wrong data", "start the other clients", `recreate the changefeeds: "orders"`)
 	if strings.Contains(out, "secret") {
 		t.Error(out)
 	}

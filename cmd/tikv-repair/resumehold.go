@@ -47,7 +47,8 @@ func (a *app) prepareHoldEnding() holdEnding {
 	result := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
 	earlier := resume.ResultOf(state.Resume)
 	if earlier == nil || !state.HasStarted(deploy.TiKV) {
-		return holdEnding{"No repair waits for resume. It only makes these changes:", releaseAll, result}
+		return holdEnding{"There is no repair to finish, so resume only makes these changes:",
+			releaseAll, result}
 	}
 
 	// An earlier resume has started TiKV. It has kept clients held, because people had manual steps
@@ -56,7 +57,7 @@ func (a *app) prepareHoldEnding() holdEnding {
 	cluster.AdaptCurlCommands(result)
 	tidb := cluster.ClientsToStart(deploy.EarlyClients...).Among(state.Held)
 	late := cluster.ClientsToStart(deploy.LateClients...).Among(state.Held) // TiFlash, TiCDC, ...
-	const tidbTitle = "Keep applications from connecting to TiDB. resume now makes these changes:"
+	const tidbTitle = "Block application traffic to TiDB. resume now makes these changes:"
 	switch {
 	case len(tidb) > 0 && len(late) > 0:
 		// Start only TiDB. The next resume releases the late clients.

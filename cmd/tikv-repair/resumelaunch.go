@@ -124,8 +124,8 @@ func (l *launch) stopClients(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return advise(err, advice.Say("TiKV must not start while clients run. Make this line "+
-		"work; only if a host is off, add: `--without HOST`"))
+	return advise(err, advice.Say("TiKV must not start while clients run. Fix the cause of this "+
+		"failure; only if a host is powered off, add: `--without HOST`"))
 }
 
 func (l *launch) prepareAndStartPD(ctx context.Context) error {
@@ -172,7 +172,7 @@ func (l *launch) showPreview(steps []restart.Step) {
 		byHand := t.StartByHand("", t.Start(l.tidb))
 		d.Line("you start TiDB yourself: %s", byHand.Commands[0])
 	}
-	const title = "resume makes these changes, each at its moment:"
+	const title = "resume makes these changes, in this order:"
 	switch {
 	case restart.Has(steps, restart.KindStart):
 		addChanges(d.Section(title), t.StopLostServers(), t.StopClients(l.clients), l.startPD(),
@@ -188,7 +188,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	t := l.deployed
 	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
 		res.Left = slices.Insert(res.Left, 0, t.StartByHand(
-			"Keep applications from connecting to TiDB, and start it", t.Start(l.tidb)))
+			"Block application traffic to TiDB, and start it", t.Start(l.tidb)))
 	}
 	// TiKV serves by now, so a failed change does not end resume at once. The operator gets its
 	// commands as a step, and the run fails at its end.
@@ -200,7 +200,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 		step.Why = base.Reason(err)
 		res.Left = append(res.Left, step)
 		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
-			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
+			Advice: advice.Words("TiKV is serving: do the remaining manual steps")})
 	}
 	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
 	joinErr := t.JoinMembers(ctx)
@@ -229,6 +229,6 @@ func (a *app) reportSQLOutage(ctx context.Context, res *resume.Result) {
 		})
 		res.NoSQL, res.Left = true, slices.Insert(others, 0, step)
 		a.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Reason: "no TiDB runs",
-			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
+			Advice: advice.Words("TiKV is serving: do the remaining manual steps")})
 	}
 }

@@ -61,7 +61,7 @@ func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
 	for _, line := range place.Warnings() {
 		d.Line("%s", line)
 	}
-	d.Line("Start no server before resume has isolated this cluster: %s", location.Runbook)
+	d.Line("Do not start any server before resume has isolated this cluster: %s", location.Runbook)
 	d.Gap()
 	d.Append(result)
 	return d

@@ -113,7 +113,7 @@ func TestScreensOfThirtyStores(t *testing.T) {
 	keys := fixtures.ExpectAt(t, "multi3-lost2", at)
 	indexEntries := regexp.MustCompile(`(?m)^74[0-9A-F]{16}5F69`).FindAll(keys, -1) // t<id>_i
 	rows := bytes.Count(keys, []byte("\n")) - len(indexEntries)
-	if !strings.Contains(reset, fmt.Sprintf("Clients find %d rows afterwards", rows)) {
+	if !strings.Contains(reset, fmt.Sprintf("The cluster will have %d rows,", rows)) {
 		t.Errorf("the live cluster had %d rows", rows)
 	}
 

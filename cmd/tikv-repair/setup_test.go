@@ -72,7 +72,8 @@ func TestOnlyTheVerdictAdvisesAStart(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "recover --yes --failed-stores 4,5 --pd /pd /store0")
 	for _, command := range []string{"undo --yes", "status"} {
-		w.run(0, command+" /pd /store0", "start no server yet (store-absent)", "!as usual")
+		w.run(0, command+" /pd /store0", "any server yet, because a quick check reports: store-absent",
+			"!as usual")
 	}
 	w.run(0, "status /pd"+threeStores, "start TiKV as usual")
 }
@@ -84,7 +85,8 @@ func TestRecoverWithNothingToDoNamesAnObstacle(t *testing.T) {
 	w.must(err)
 	w.must(base.ReplaceFile(base.NewMem(w.mem), "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45020")), ""))
-	w.run(0, "recover --yes --pd /pd"+threeStores, "start no server yet (address-taken)")
+	w.run(0, "recover --yes --pd /pd"+threeStores,
+		"do not start any server yet, because a quick check reports: address-taken")
 	w.run(0, "recover --yes --json --pd /pd"+threeStores, `"start_obstacles"`, `"address-taken"`)
 }
 
@@ -143,7 +145,7 @@ func TestTiupRepairsStoresWithARelativeWALDir(t *testing.T) {
 
 	var dumps []string
 	for _, cluster := range []prod{plain, p} {
-		cluster.want(0, recoverProd+" --to-ts consistent", "Deleted: 242 commits")
+		cluster.want(0, recoverProd+" --to-ts consistent", "Data loss: 242 commits")
 		rows, _ := cluster.want(0, "dump --at 470610642711085059", "824 rows")
 		dumps = append(dumps, rows)
 	}

@@ -41,12 +41,12 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 	}
 	screen, _ := s.run(0, "check /pd /store0")
 	for _, shown := range []string{screen, string(s.file("/page.html"))} {
-		inOrder(t, shown, "14 transactions stay TORN, in shop.accounts",
+		inOrder(t, shown, "14 transactions stay partially committed, and data INCONSISTENT, in shop.accounts",
 			"Deletes 21 commits with 25 rows of your tables, the last 22.5s",
 			"It needs --force=job-at-t")
 	}
 	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
-	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "go before the job")
+	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "rewind to before the job")
 
 	screen, _ = s.run(0, strings.TrimPrefix(rewind.Command, "tikv-repair")+" --yes")
 	inOrder(t, screen, "ADMIN CANCEL DDL JOBS 137;", "ADMIN CHECK TABLE `shop`.`accounts`;")
@@ -63,7 +63,7 @@ func TestShopTakesMistakesBack(t *testing.T) {
 	}
 	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
 	inOrder(t, screen, "shop.items 500 500", "mysql.user", plan.HousekeepingName,
-		"Taken back: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
+		"reverts this DDL: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
 		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
 			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")
 	if rows, prices := s.sumUp("items"); rows != 500 || prices != 125250 {

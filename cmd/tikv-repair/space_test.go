@@ -156,7 +156,7 @@ func TestStepsNameDiscardOnHosts(t *testing.T) {
 	if m == nil || !strings.HasSuffix(m[1], " h1:/store0 h2:/store1 h3:/pd") {
 		t.Fatal(out)
 	}
-	if status, out := s.run(t, m[1], "yes"); status != 0 || strings.Contains(out, "not given") {
+	if status, out := s.run(t, m[1], "yes"); status != 0 || strings.Contains(out, "not specified") {
 		t.Errorf("status %d\n%s", status, out)
 	}
 }

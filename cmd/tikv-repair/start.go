@@ -24,7 +24,7 @@ var scenarios = [][2]string{
 	{"Replicas of a running cluster differ", "compare DIR DIR…"},
 	{"A disk is full", "inspect --space DIR"},
 	{"Another release of TiKV is to start", "check --for RELEASE DIR"},
-	{"One region is in the way", "region DIR"},
+	{"One region needs a manual fix", "region DIR"},
 }
 
 // forTiup rewrites a command of scenarios for a cluster that tiup manages. For example, "check
@@ -59,7 +59,7 @@ func startDoc(found machine.Found) *console.Doc {
 		d.Line("%s:", situation)
 		d.Command("%s", fillInDirs(command, soleCluster))
 		if i == 0 {
-			d.Line("It ends with the command that repairs the cluster. In other cases:")
+			d.Line("It prints the command that repairs the cluster. In other cases:")
 			d.Gap()
 		}
 	}
@@ -72,18 +72,18 @@ func startDoc(found machine.Found) *console.Doc {
 		}
 	}
 	if len(found.Stores) == 0 {
-		d.Field("CLUSTER", "its name in tiup. On Kubernetes: --kube NAMESPACE/CLUSTER. Else: "+
-			"HOST:DIR of PD, and of each store")
+		d.Field("CLUSTER", "its name in TiUP. On Kubernetes: --kube NAMESPACE/CLUSTER. "+
+			"Otherwise: HOST:DIR of PD, and of each store")
 	} else {
-		d.Field("DIR…", "all stores that are left. Add those of other machines as HOST:DIR, or "+
+		d.Field("DIR…", "all surviving stores. Add those of other machines as HOST:DIR, or "+
 			"replace all directories by --tiup CLUSTER")
 	}
 	d.Field("DIR", "the data directory of one store; on another machine: HOST:DIR")
-	d.Field("PD-DIR", "the data directory of PD")
-	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
-	d.Field("RELEASE", "a release of TiKV, as 8.5.7")
+	d.Field("PD-DIR", "the PD data directory")
+	d.Field("T", "the recovery point, a time with a zone: 2026-02-03T04:05:06+01:00")
+	d.Field("RELEASE", "a TiKV release, such as 8.5.7")
 	d.Gap()
-	d.Line("Every repair shows a preview, and asks. All commands: `help`")
+	d.Line("Every repair shows a preview, and asks for confirmation. All commands: `help`")
 	d.Line("If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.")
 	return d
 }
@@ -130,7 +130,7 @@ func addFound(d *console.Doc, title string, pds, stores, running []string) {
 	d.Title("%s:", title)
 	t := d.Table()
 	for _, dir := range slices.Concat(pds, stores) {
-		what := "a store of TiKV"
+		what := "a TiKV store"
 		if slices.Contains(pds, dir) {
 			what = "PD"
 		}

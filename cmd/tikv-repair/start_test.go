@@ -50,7 +50,7 @@ func TestStartFillsInDirectories(t *testing.T) {
 				t.Errorf("%+v: no %q in\n%s", c.found, want, text)
 			}
 		}
-		if strings.Contains(text, "/b  a store of TiKV, which runs: stop it first\n") !=
+		if strings.Contains(text, "/b  a TiKV store, which runs: stop it first\n") !=
 			(c.found.Running != nil) {
 			t.Errorf("%+v: running processes\n%s", c.found, text)
 		}
@@ -63,8 +63,8 @@ func TestStartDividesClusters(t *testing.T) {
 		Clusters: []machine.Cluster{{PDs: []string{"/p"}, Stores: []string{"/a"}},
 			{Stores: []string{"/b"}}}}).String()
 	for _, want := range []string{"  tikv-repair check PD-DIR DIR…\n",
-		"Found on this machine, cluster 1:\n/p  PD\n/a  a store of TiKV\n",
-		"Found on this machine, cluster 2:\n/b  a store of TiKV\n"} {
+		"Found on this machine, cluster 1:\n/p  PD\n/a  a TiKV store\n",
+		"Found on this machine, cluster 2:\n/b  a TiKV store\n"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}

@@ -71,7 +71,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 			return s.Err
 		case remote.Parse(s.Dir).Remote() &&
 			slices.ContainsFunc(dirs[:i], func(t *backup.DirStatus) bool { return t.Dir == s.Dir }):
-			return console.Usagef("%s is given twice", s.Dir)
+			return console.Usagef("%s is specified twice", s.Dir)
 		case s.Err != nil:
 			errs = append(errs, s.Err)
 		default:
@@ -112,8 +112,8 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 	}
 	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, stores); command != nil {
 		s.Resuming = true
-		s.Next = advice.Say("%s; until it has ended, PD may replace no lost replica, and the "+
-			"clients may be stopped", command)
+		s.Next = advice.Say("until resume has finished, PD may not replace lost replicas, and "+
+			"clients may be stopped. Finish it: %s", command)
 	}
 	return s
 }
@@ -167,12 +167,7 @@ func addState(d *console.Doc, s backup.State, open ...restart.Step) {
 		d.Append(look.RestartDoc(open))
 		title = "After that"
 	}
-	next, section := s.Next, d.Section("%s", title)
-	if next[0].Command != nil {
-		section.Command("%s", next[:1])
-		next = next[1:]
-	}
-	look.Steps(section, next)
+	look.Steps(d.Section("%s", title), s.Next)
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	if len(open) > 0 && mark == console.OK {
@@ -196,25 +191,26 @@ func verdictOf(s backup.State) (console.Mark, string) {
 		verdict = fmt.Sprintf("%s is undone, and the earlier %s stays", s.UndoneLater, s.RepairID)
 	}
 	if s.NoSQL {
-		mark, verdict = console.Warning, "TiKV has started, but SQL is NOT available: no TiDB runs"
+		mark, verdict = console.Warning, "TiKV has started, but SQL is NOT available: "+
+			"no TiDB is running"
 	}
 	if s.Resuming {
 		mark, verdict = console.Warning, "the stores are ready, but resume is unfinished"
 	}
 	if len(s.Busy) > 0 {
-		return console.Warning, fmt.Sprintf("another run of tikv-repair is at work on %s. "+
-			"Start no TiKV", look.SomeDirs(s.Busy))
+		return console.Warning, fmt.Sprintf("another tikv-repair process is working on %s. Do "+
+			"not start TiKV", look.SomeDirs(s.Busy))
 	}
 	// NotGiven counts stores of the repair that were not asked. NotReached were asked in vain.
 	if s.NotGiven > 0 {
-		mark, verdict = console.Warning, verdict+". Not given: "+s.Missing()
+		mark, verdict = console.Warning, verdict+". Not specified: "+s.Missing()
 	}
 	if len(s.NotReached) > 0 {
 		verdict += ". Not reached: " + look.SomeDirs(s.NotReached)
 	}
 	// Marked are the stores with a panic_mark_file that is no fence of a repair.
 	if len(s.Marked) > 0 {
-		marked := "panic_mark_file keeps TiKV from starting on " +
+		marked := "panic_mark_file prevents TiKV from starting on " +
 			look.Stores(len(s.Marked), s.Stores)
 		mark, verdict = console.Failed, verdict+". "+marked
 		if s.Phase == backup.Untouched {
@@ -224,7 +220,7 @@ func verdictOf(s backup.State) (console.Mark, string) {
 	// A store that was not reached may hide an unfinished repair, unless TiKV has run since.
 	mayHideRepair := len(s.NotReached) > 0 && s.Phase != backup.InService
 	if s.Mixed() || mayHideRepair {
-		return console.Failed, verdict + ". Start no TiKV"
+		return console.Failed, verdict + ". Do not start TiKV"
 	}
 	return mark, verdict
 }
@@ -250,7 +246,7 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 			rows[k].dirs, rows[k].bytes = append(rows[k].dirs, s.Dir), rows[k].bytes+b.SavedBytes
 		}
 	}
-	t := d.Table("repair", "back to", "state", "undo files", "directories").Right(3)
+	t := d.Table("repair", "commits deleted after", "state", "undo files", "directories").Right(3)
 	t.Limit = repairsShown
 	for _, k := range order {
 		r := rows[k]

@@ -26,8 +26,9 @@ func TestStatusOf30Stores(t *testing.T) {
 	}
 	all = append(all, &backup.DirStatus{Dir: "/pd", PD: true})
 	text := statusDoc(all, backup.StateOf(all)).Text(console.Format{Width: 100, Terminal: true})
-	contains(t, text, "\nNext\n    tikv-repair undo ", "'/my data/1' ", " '/my data/30' /pd\n",
-		"\nResult: the repair of 30 stores is unfinished. Start no TiKV.\n")
+	contains(t, text, "\nNext\n  revert the repair:\n    tikv-repair undo ",
+		"'/my data/1' ", " '/my data/30' /pd\n",
+		"\nResult: the repair of 30 stores is unfinished. Do not start TiKV.\n")
 	if strings.Count(text, "\n") > 40 {
 		t.Errorf("more than 40 lines:\n%s", text)
 	}
@@ -41,7 +42,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 		t.Helper()
 		p.want(0, "status", "Next "+next, "Result: the repair of 2 stores is "+state)
 		p.want(0, "status --json", `"state": "`+state+`"`)
-		p.want(1, "check --quick --without h2,h3", "is "+state+": start no TiKV")
+		p.want(1, "check --quick --without h2,h3", "is "+state+": do not start TiKV")
 		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:1",
 			"clean", "clean h1:2379") {
 			p.want(12, line, "is "+state, "next: tikv-repair "+strings.Fields(next)[1])
@@ -96,7 +97,7 @@ func TestStatusSeesAnotherRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	status("Result: another run of tikv-repair is at work on " + dir)
+	status("Result: another tikv-repair process is working on " + dir)
 	held.Close()
 	status("Result: no repair was done here")
 }

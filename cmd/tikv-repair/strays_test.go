@@ -38,7 +38,7 @@ func TestLostRegionRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, status, got, errs := onDisk(lost, line+" /data", sector{})
-		if got != want || status != 2 || !strings.Contains(errs, "had given away") {
+		if got != want || status != 2 || !strings.Contains(errs, "had moved to other stores") {
 			t.Errorf("%s: exit status %d\n%s\n%s\nwant:\n%s", line, status, errs, got, want)
 		}
 		want, _, _ = strings.Cut(want, "\nNext\n") // has the arguments

@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-var withoutStore = advice.Say("start the cluster without this store, so that PD makes new " +
+var withoutStore = advice.Say("start the cluster without this store, so that PD creates new " +
 	"replicas from the others; to save the rows of this store: `dump --at T DIR`")
 
 // insteadOf has the alternative to each command that refuses a store of partitioned-raft-kv.
@@ -30,7 +30,7 @@ var insteadOf = map[string]advice.Text{
 	"undo":    advice.Say("there is nothing to undo: tikv-repair never changes such a store"),
 	"discard": advice.Say("there are no undo files: tikv-repair never changes such a store"),
 	"verify":  advice.Say("to find damage: `check DIR`"),
-	"inspect": advice.Say("leave --space out: `inspect DIR`"),
+	"inspect": advice.Say("omit --space: `inspect DIR`"),
 }
 
 // addTabletsAdvice makes a command say what to do instead if it refuses a store of

@@ -119,8 +119,8 @@ func TestTiupRefuses(t *testing.T) {
 			"tikv-repair check --tiup prod", "--force=living-store")
 	}
 	p.want(16, "recover --without h9", "has no node h9")
-	p.want(16, "mend", "works on one store: name one of h1:1, h1:2")
-	p.want(16, "mend h1", "name one of h1:1, h1:2")
+	p.want(16, "mend", "works on one store: specify one of h1:1, h1:2")
+	p.want(16, "mend h1", "specify one of h1:1, h1:2")
 	p.want(0, "scan --cf raft --limit 1 h1:2")
 
 	p.empty("/store3")
@@ -165,7 +165,7 @@ func TestTiupFromStopToService(t *testing.T) {
 		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000",
 		"tikv-repair check --tiup prod --checksums")
 	p.want(0, "clean h1", "Nothing was written")
-	p.want(0, "check --checksums", "Check 2 directories", "every checksum is right")
+	p.want(0, "check --checksums", "Check 2 directories", "all checksums match")
 	if want := `cluster stop prod -y -N h1:4000
 cluster disable prod -y -N h1:4000
 cluster start prod -y -N h1:2379
@@ -198,7 +198,7 @@ func TestTiupWithAllOfPDLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	const recover = recoverProd
-	p.want(10, recover, "only if they are lost for ever, add: --without h1:2379")
+	p.want(10, recover, "only if they are permanently lost, add: --without h1:2379")
 	p.want(0, recover+" --without pd", "(lost: 5, 9)", "2 stores changed") // no region lists 1
 	p.want(0, recover+" --without pd", "Nothing to do")
 	p.want(0, "status", "left out: h1:2379, h2, h3")
@@ -208,7 +208,7 @@ func TestTiupWithAllOfPDLost(t *testing.T) {
 		"tiup cluster reload prod -y --skip-restart --force", "no host can run PD")
 	p.write("/deploy/bin/pd-server", "")
 	p.write("/deploy/conf/pd.toml", "")
-	p.want(0, "resume -n", "Make a new PD with the id of this cluster, and start it: tidb@h1:/pd",
+	p.want(0, "resume -n", "Create a new PD with the id of this cluster, and start it: tidb@h1:/pd",
 		"tiup cluster start prod -y -N h1:2379 tiup cluster start prod -y -N h1:1,h1:2")
 	p.want(1, "resume -n --without pd", "no host can run PD")
 	if p.ran() != "" {

@@ -57,7 +57,7 @@ func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
 func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
 	p := newProd(t, "")
 	first, _ := p.want(0, recoverProd+" --to-ts consistent")
-	to, _, _ := strings.Cut(strings.SplitN(first, "all stores are at ", 2)[1], " ")
+	to, _, _ := strings.Cut(strings.SplitN(first, "match the plan at ", 2)[1], " ")
 	p.want(0, "clean")
 	p.want(0, fmt.Sprint("reset --quick --to-ts ", must(strconv.Atoi(to))-1000<<18), "Done")
 	p.want(0, "resume -n", "lost at reset-", "Tell PD which stores are lost: 1 (")
@@ -95,7 +95,7 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 	p.want(11, recover+" --yes", "pd-2379 router-3379 resource-manager-3380 tikv-1 tikv-2 tidb")
 	p.want(11, "mend h1:1", unlock+" tiup cluster stop")
 	p.program("systemctl", "")
-	out, _ := p.want(0, recover, "left out: h1:6 (a scale-out has yet to start them)")
+	out, _ := p.want(0, recover, "left out: h1:6 (a scale-out has not started them yet)")
 	if strings.Contains(out, "Start PD as usual") {
 		t.Errorf("resume starts PD:\n%s", out)
 	}

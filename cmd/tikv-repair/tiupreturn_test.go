@@ -38,9 +38,9 @@ func TestTiupAcceptsOnlyTheStoresThatHadAnswered(t *testing.T) {
 	p.want(0, "status")
 	p.down = nil
 	p.runUnits()
-	p.want(1, "resume", "are back: h3:5 (store 9) has its data. The repaired stores lack")
+	p.want(1, "resume", "are back: h3:5 (store 9) has its data. The repaired stores are missing")
 	p.wantKilled()
-	p.want(0, "resume --force=living-store", "lack their commits after",
+	p.want(0, "resume --force=living-store", "are missing their commits after",
 		"all regions have a leader")
 	p.wantKilled("tidb-4000", "tikv-3", "tikv-4", "tikv-5")
 }
@@ -53,7 +53,7 @@ func TestTiupUndoTakesARevivalBack(t *testing.T) {
 	for _, year := range []string{"2000", "2998", "2999"} {
 		p.write("/pd/before-resume-"+year+"/member/file", "")
 	}
-	p.want(0, "undo", "1. First give PD its old members back", "test -d before-resume-2998/member",
+	p.want(0, "undo", "1. First restore PD's old members", "test -d before-resume-2998/member",
 		startAndEnable)
 }
 
@@ -87,7 +87,7 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 	p.commitOn("\xAB\xCD\xEF", lost...)
 	wantSteps := func(line string) {
 		t.Helper()
-		out, _ := p.want(1, line, "1. At once, stop", "tidb@h3 'set -- tidb-4000 tikv-5;",
+		out, _ := p.want(1, line, "1. Immediately stop", "tidb@h3 'set -- tidb-4000 tikv-5;",
 			"mv -T /store4 /store4.lost-at-recover-", "undo is impossible",
 			"boot no other host", "--format sql -o returned-tables-")
 		save := regexp.MustCompile(`diff --tiup prod (.*) >>returned-rows`).FindStringSubmatch(out)

@@ -64,7 +64,8 @@ var unitsOfH1 = []string{"pd-2379", "tidb-4000", "tikv-1", "tikv-2"}
 func TestTiupStopsOnlyForAPersonOrANamedProblem(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.runUnits()
-	p.want(8, "check --quick", "asks, and then stops the whole cluster", "--failed-stores h2,h3")
+	p.want(8, "check --quick", "asks for confirmation, and then stops the entire cluster",
+		"--failed-stores h2,h3")
 	p.want(11, recoverSite+" --yes", "running-servers: ", "--force=running-servers")
 	p.want(11, "clean --without h2,h3")
 	p.want(16, recoverSite+" --yes --force=running-servers,typo")
@@ -132,7 +133,8 @@ func TestTiupSaysHowToEnableUnits(t *testing.T) {
 		}
 	}
 	p.want(0, recoverSite)
-	if out, _ := p.want(0, "undo", startAndEnable); strings.Contains(out, "start no server") {
+	if out, _ := p.want(0, "undo", startAndEnable); strings.Contains(out, "do not start any "+
+		"server") {
 		t.Errorf("undo contradicts itself: %s", out)
 	}
 	p.want(0, "status", startAndEnable)

@@ -57,7 +57,7 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 			t.Context(), strings.Fields(line+" h1:/store0 h2:/store1 h3:/store2"))
 		calls, _ := n.Wait()
 		if status > 1 || strings.HasPrefix(line, "reset") &&
-			!strings.Contains(out.String(), "all stores are at") {
+			!strings.Contains(out.String(), "match the plan at") {
 			t.Fatalf("%s: status %d\n%s", line, status, &out)
 		}
 		var most remote.Traffic

@@ -52,7 +52,7 @@ func TestUnchangedStoreIsVerifiedBeforeItsFenceGoes(t *testing.T) {
 	w.interrupt("")
 	w.remove("/store2/raft-engine")
 	w.run(12, "recover --yes --raft-lost"+threeStores, "the store has changed")
-	w.run(0, "status"+threeStores, "Start no TiKV")
+	w.run(0, "status"+threeStores, "Do not start TiKV")
 }
 
 func TestStatusKnowsAnUnfinishedResume(t *testing.T) {

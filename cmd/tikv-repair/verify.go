@@ -169,7 +169,7 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	case o.quick:
 		d.Verdict(console.Unmarked, "%s is at %s. Older data was not read.", v.Dir, v.ToTime)
 	default:
-		d.Verdict(console.Unmarked, "%s is at %s: everything holds.", v.Dir, v.ToTime)
+		d.Verdict(console.Unmarked, "%s is at %s: all checks passed.", v.Dir, v.ToTime)
 	}
 	if err := a.OutputDoc(v.verifyResult, &d); err != nil {
 		return err

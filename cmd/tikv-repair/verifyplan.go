@@ -147,7 +147,7 @@ func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, 
 func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	holds := ""
 	if v.Consistency.Holds() {
-		holds = ", everything holds"
+		holds = ", all checks passed"
 	}
 	var done, wrong []string
 	for _, s := range v.Stores {
@@ -190,11 +190,11 @@ func (v *verifiedPlan) describeReplicas() string {
 	case v.NotCompared > 0:
 		result = "none were compared"
 	default:
-		result = "nothing to compare, because no region has two of them on the given stores"
+		result = "nothing to compare, because no region has two of them on the specified stores"
 	}
 	if v.NotCompared > 0 {
 		result += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
-			" replicas on stores that were not given, or raw pairs whose expiries leave a doubt"
+			" replicas on stores that were not specified, or raw pairs whose expiries leave a doubt"
 	}
 	return result
 }

@@ -39,7 +39,7 @@ var (
 	// ErrOtherRun is the ErrInUse of a lock that tikv-repair holds: to stop servers does not help.
 	ErrOtherRun = fmt.Errorf("%w by tikv-repair", ErrInUse)
 	// ErrPlanMismatch: the plan does not fit what is on disk. Exit 12.
-	ErrPlanMismatch = errors.New("plan does not fit the store")
+	ErrPlanMismatch = errors.New("plan does not match the store")
 	// ErrUsage: the command line is wrong. Exit 16.
 	ErrUsage = errors.New("usage")
 	// ErrDeclined: the operator said no. Exit 32.

@@ -240,7 +240,7 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	switch {
 	case pid == os.Getpid():
 		e.Reason += ": that is this command itself"
-		e.Advice = advice.Words("give each directory once; a copy made by cp -l or cp -s shares " +
+		e.Advice = advice.Words("pass each directory once; a copy made by cp -l or cp -s shares " +
 			"its lock with the original")
 	case strings.HasPrefix(processName(pid), " (tikv-repair"): // or tikv-repair-linux-arm64
 		e.Class = ErrOtherRun

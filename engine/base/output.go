@@ -124,7 +124,7 @@ func resolveOutput(fs FS, name string) (string, error) {
 	case !st.Mode().IsRegular():
 		return "", &Error{Class: ErrUsage, Op: "write", Path: name,
 			Reason: "this is a directory, a disk or a socket",
-			Advice: advice.Words("name a file or a pipe")}
+			Advice: advice.Words("specify a file or a pipe")}
 	}
 	return RealPath(fs, name)
 }

@@ -274,7 +274,7 @@ func limitUnsized(r io.Reader, name string, limit int64) *limitedReader {
 		return newLimitedReader(r, name, limit)
 	}
 	return &limitedReader{r, maxUnsized, &Error{Class: ErrUsage, Op: "read", Path: name,
-		Reason: fmt.Sprintf("a pipe or a compressed file gives at most %d MiB", maxUnsized>>20),
+		Reason: fmt.Sprintf("a pipe or a compressed file may hold at most %d MiB", maxUnsized>>20),
 		Advice: advice.Words("name a plain file")}}
 }
 

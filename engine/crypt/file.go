@@ -33,7 +33,7 @@ func newFile(f vfs.File, e Entry, key []byte) (vfs.File, error) {
 	}
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: e.Path,
-			Reason: fmt.Sprintf("its data key %d does not fit %s", e.KeyID, e.Method), Err: err,
+			Reason: fmt.Sprintf("its data key %d does not match %s", e.KeyID, e.Method), Err: err,
 			Advice: advice.Words("restore " + KeyDict + " from a copy of this store")}
 	}
 	return &file{File: f, block: block, iv: e.IV}, nil

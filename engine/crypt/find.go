@@ -98,10 +98,10 @@ func (s *store) describeDamage(found int, lost []string) {
 		return
 	}
 	if found == 1 {
-		what += "it lacks the key of 1 encrypted file, which was found again from the file"
+		what += "it is missing the key of 1 encrypted file, which was found again from the file"
 	} else {
-		what += fmt.Sprintf("it lacks the keys of %d encrypted files, which were found again from "+
-			"the files", found)
+		what += fmt.Sprintf("it is missing the keys of %d encrypted files, which were found "+
+			"again from the files", found)
 	}
 	if len(lost) > 0 {
 		what += ", but not those of " + strings.Join(lost[:min(len(lost), 3)], ", ")

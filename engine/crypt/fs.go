@@ -161,7 +161,7 @@ func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, err
 			if found.store != nil && found.store != p.store {
 				return place{}, &base.Error{Class: base.ErrUnsupported, Op: "open", Path: dir,
 					Reason: "it may belong to several encrypted stores",
-					Advice: advice.Words("give these stores one at a time")}
+					Advice: advice.Words("pass these stores one at a time")}
 			}
 			found = place{store: p.store, path: dir, name: name}
 		}

@@ -101,7 +101,7 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 		if plain = unseal(&sealed, candidates); plain == nil {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: name,
 				Reason: "this is not the master key of the store, or the file is damaged",
-				Advice: advice.Words("name the right key with --master-key-file or " +
+				Advice: advice.Words("specify the right key with --master-key-file or " +
 					"--master-key-command")}
 		}
 	default:

@@ -207,7 +207,7 @@ func (s *store) dataKey(id uint64) ([]byte, error) {
 	// This is no damage: mend must not take the files away.
 	return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt",
 		Path:   s.fs.PathJoin(s.dir, KeyDict),
-		Reason: fmt.Sprintf("it lacks data key %d: it is older than the encrypted files", id),
+		Reason: fmt.Sprintf("it is missing data key %d: it is older than the encrypted files", id),
 		Advice: advice.Words(restoreAdvice)}
 }
 

@@ -129,7 +129,7 @@ func (t *Tx) restoreSavedFiles() error {
 			later[l.Path] = true // restoreLogs, after the new files are moved away
 		}
 	}
-	ph := progress.Begin(t.fs, "giving the saved files back").Items(len(t.J.Saved), "files")
+	ph := progress.Begin(t.fs, "restoring the saved files").Items(len(t.J.Saved), "files")
 	defer ph.End()
 	for _, s := range t.J.Saved {
 		if err := ph.Did(1); err != nil {

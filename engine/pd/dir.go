@@ -107,7 +107,7 @@ func Check(fs base.FS, dir string) error {
 		return base.IO("open PD directory", dir, err)
 	}
 	if data := engine.DeployedData(fs, dir, "pd"); data != "" {
-		return notPD("this is a deploy directory of tiup; the data directory is "+data,
+		return notPD("this is a TiUP deploy directory; the data directory is "+data,
 			"name "+advice.Quote(data)+" instead")
 	}
 	return notPD("there is no member/ with etcd's files in it",

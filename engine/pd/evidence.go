@@ -74,7 +74,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 			return Comparison{}, nil, &base.Error{Class: base.ErrUsage, Op: "read PD", Path: k.Dir,
 				Reason: fmt.Sprintf("this is a PD of cluster %d, %s one of cluster %d",
 					k.ClusterID.Value, ks[0].Dir, ks[0].ClusterID.Value),
-				Advice: advice.Words("give directories of one cluster")}
+				Advice: advice.Words("pass directories of one cluster")}
 		}
 	}
 	c, err := Compare(ks)
@@ -146,7 +146,7 @@ func (e *Evidence) Reserve() string {
 			"fsync and as best effort")
 	}
 	if !e.Majority() {
-		parts = append(parts, fmt.Sprintf("%d of %d voting members of PD were given: a later "+
+		parts = append(parts, fmt.Sprintf("%d of %d voting PD members were specified: a later "+
 			"switch may not have reached them", e.Given, e.Voters))
 	}
 	if e.Damaged != "" {

@@ -102,13 +102,12 @@ func (k *Knowledge) ConsistentTS() (*Timestamp, string) {
 		}
 		for i := len(k.resolved) - 1; i >= 0; i-- {
 			if r := k.resolved[i]; r.Source.Revision < s.Source.Revision {
-				return &r, fmt.Sprintf("the last min-resolved-ts that PD wrote (revision %d) "+
-					"before the switch to %s (revision %d)", r.Source.Revision, s.State,
-					s.Source.Revision)
+				return &r, fmt.Sprintf("the last min-resolved-ts that PD wrote before "+
+					"the switch to %s", s.State)
 			}
 		}
-		return nil, fmt.Sprintf("PD wrote every min-resolved-ts that is left after the switch to "+
-			"%s (revision %d): stores that lead no region, as those of a DR site, did not hold it back", s.State, s.Source.Revision)
+		return nil, fmt.Sprintf("PD wrote every remaining min-resolved-ts after the switch to %s: "+
+			"stores that lead no region, as those of a DR site, did not hold it back", s.State)
 	}
 	return nil,
 		"the switch away from sync is in a file only, not in etcd: its place in time is not known"

@@ -101,8 +101,8 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 	}
 	return &base.Error{Class: class, Op: "read PD's database", Path: dir,
 		Err: &unreadableError{cause, found},
-		Advice: advice.Say("`check %D` tells how PD starts again. Until then, give the directory "+
-			"of another member of PD, or leave out --pd", dir)}
+		Advice: advice.Say("`check %D` tells how PD starts again. Until then, pass the directory "+
+			"of another PD member, or omit --pd", dir)}
 }
 
 // findFaults sets k.Faults, the damage that PD would meet at its start. It judges the placement

@@ -41,7 +41,7 @@ func (k *Knowledge) ruleFaults() []pdstate.Fault {
 	// name the first such rule.
 	for _, r := range set.Rules {
 		if !set.Loads(r) {
-			reason += fmt.Sprintf("; PD deletes %s/%s, which is invalid or fits no store",
+			reason += fmt.Sprintf("; PD deletes %s/%s, which is invalid or matches no store",
 				r.GroupID, r.ID)
 			break
 		}

@@ -131,8 +131,8 @@ func skippedBatchesError(f *FileReport) error {
 			"follow: raft states may be older than what the replicas have promised, so nothing "+
 			"is written to this raft store",
 			f.Stop, f.Size-f.Valid, ModeSetting, TolerateAny),
-		Advice: advice.Words("restore the file from a copy; without one, let the other " +
-			"replicas serve and add this store anew")}
+		Advice: advice.Words("restore the file from a copy; without one, let the other replicas " +
+			"serve and add this store again")}
 }
 
 // checkAllowed returns an error if this store does not allow the change.
@@ -151,7 +151,7 @@ func (p *engineEdit) checkAllowed(outcomes []*outcome) error {
 					Region: op.region,
 					Reason: fmt.Sprintf("entry %d lies below the first one of the append files, "+
 						"%d: TiKV 6.1.0 does not start on such a file", op.entries[0].Index, first),
-					Advice: advice.Words("clean the region and write its whole log again")}
+					Advice: advice.Words("clean the region and write its entire log again")}
 			}
 		}
 	}

@@ -95,12 +95,13 @@ func (c *decision) nextForAdmission() Step {
 	} else {
 		steps = nil
 	}
-	why := "PD would keep TiKV from serving. These steps change only PD, and keep all commits:"
+	why := "PD would prevent TiKV from serving. These steps change only PD, and keep all commits:"
 	switch {
 	case len(a.Unmoved) > 0:
-		why = "all these stores are of one cluster, whose restore has stopped. If BR cannot go on:"
+		why = "all these stores are of one cluster, whose restore has stopped. " +
+			"If BR cannot continue:"
 	case a.Older != nil:
-		why = "if newer disks of TiKV exist, check those. ONLY if none do, go on without the " +
+		why = "if newer TiKV disks exist, check those. ONLY if none do, continue without the " +
 			"missing commits:"
 		steps = append(steps, c.stepThatCleansPD())
 	}
@@ -117,7 +118,7 @@ func (c *decision) stepThatChecksAgain() restart.Step {
 	if c.hasDeployment() {
 		again = c.checkOfAll()
 	}
-	return restart.Step{What: "Check again, and do as it says", Run: again}
+	return restart.Step{What: "Check again, and follow its advice", Run: again}
 }
 
 // isCuredByAdmission tells whether nextForAdmission deals with a problem, or its next check will.
@@ -187,8 +188,9 @@ func (c *decision) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
 
 // stepThatCleansPD sets region-meta aside, from which PD would load the newer regions.
 func (c *decision) stepThatCleansPD() restart.Step {
-	step := restart.Step{What: "While PD is stopped, let it forget its regions",
-		Why: "it learns them again from the stores", Run: c.command("clean", nil, c.PDDirs)}
+	step := restart.Step{What: "While PD is stopped, clear its region cache",
+		Why: "PD rebuilds the cache from the heartbeats of the stores",
+		Run: c.command("clean", nil, c.PDDirs)}
 	if c.hasDeployment() {
 		step.Run = c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), c.Nodes.PDs)
 	} else if lost := c.pdSummary.Lost; len(lost) > 0 {

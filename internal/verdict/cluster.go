@@ -44,7 +44,7 @@ type unusableCause string
 const (
 	hasNoData        unusableCause = "has no data"
 	hasNewStore      unusableCause = "has a new store without data"
-	isOfOtherCluster unusableCause = "is of another cluster"
+	isOfOtherCluster unusableCause = "belongs to another cluster"
 	cannotBeRead     unusableCause = "cannot be read"
 )
 

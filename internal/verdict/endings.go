@@ -23,7 +23,7 @@ func (v *Verdict) NeedsPreparation() bool {
 }
 
 // StartNoServer begins the advice against a start.
-const StartNoServer = "start no server yet"
+const StartNoServer = "do not start any server yet"
 
 // Obstacles returns the problems that speak against a start.
 func (v *Verdict) Obstacles() (found []problem.Problem) {
@@ -79,5 +79,6 @@ func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
 		}
 	}
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
-	return advice.Say(StartNoServer+" (%s). See what to do: `check %D`", why, dirs)
+	return advice.Say(StartNoServer+", because a quick check reports: %s. Find out what the "+
+		"cluster needs: `check %D`", why, dirs)
 }

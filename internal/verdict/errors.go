@@ -35,9 +35,9 @@ func (c *decision) nextWithoutRecover(errors []problem.Problem) Step {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {
-		return Step{Text: advice.Say("all stores are of one cluster, and PD is of another: give "+
-			"directories of one cluster; ONLY if the PD of these stores is lost, make a new one by "+
-			"these steps: %s", c.pdStepsWithoutPD()), covers: isError}
+		return Step{Text: advice.Say("the stores belong to one cluster, and PD to another: pass "+
+			"the directories of one cluster; ONLY if the PD of these stores is lost, create a "+
+			"new one with these steps: %s", c.pdStepsWithoutPD()), covers: isError}
 	}
 	if c.isSingleStore() {
 		return c.nextOfSingleStore(errors)
@@ -72,8 +72,8 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 
 // adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
 func (c *decision) adviseStopForMend(dir string) advice.Text {
-	return joinAdvice(c.adviseLookIn(), advice.Say("take one store at a time: stop its "+
-		"TiKV, and check it for the command that repairs it: %s",
+	return joinAdvice(c.adviseLookIn(), advice.Say("handle one store at a time: stop its TiKV, "+
+		"and check it for the command that repairs it: %s",
 		c.command("check", nil, []string{dir})))
 }
 

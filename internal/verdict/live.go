@@ -56,7 +56,7 @@ func (l *Live) adviseStop() advice.Text {
 	if l == nil || len(l.Running) == 0 {
 		return nil
 	}
-	return advice.Words("the command asks, and then stops the whole cluster")
+	return advice.Words("the command asks for confirmation, and then stops the entire cluster")
 }
 
 // adviseOutside returns the advice for a cluster that has parts in l.Outside; nil if it has none.
@@ -66,8 +66,8 @@ func (l *Live) adviseOutside() advice.Text {
 	if l == nil || len(l.Outside) == 0 {
 		return nil
 	}
-	return joinAdvice(advice.Words("check has not seen these parts of the cluster, so their servers may "+
-		"be sound: "+strings.Join(l.Outside, ", ")),
+	return joinAdvice(advice.Words("check has not seen these parts of the cluster, so their "+
+		"servers may be healthy: "+strings.Join(l.Outside, ", ")),
 		advice.Words("for the command that repairs one store, check its pod"),
 		advice.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))
 }

@@ -26,11 +26,11 @@ func (c *decision) adviseBringingServersBack() advice.Text {
 	if missing == nil {
 		return nil
 	}
-	how := "name their directories, too"
+	how := "add their directories"
 	if c.hasDeployment() {
 		how = "bring them back"
 	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
-		how = "mount their volumes or name their directories"
+		how = "mount their volumes or add their directories"
 	}
 	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
 }
@@ -95,8 +95,9 @@ func (c *decision) adviseReplacement() (next advice.Text) {
 	for _, m := range c.missing {
 		// A node that is only silent may still have its data.
 		if m.ID != 0 && (!m.isGoneNode() || isEmptyNode(m)) {
-			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
-				"PD give it up, so that a new store can start there: %s", m.ID, c.deletionOf(m)))
+			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is permanently "+
+				"lost, delete the store in PD, so that a new one can start there: %s",
+				m.ID, c.deletionOf(m)))
 		}
 	}
 	return next
@@ -126,8 +127,9 @@ func (c *decision) spellRequest(method, path string) string {
 func (c *decision) stepsForLostPods() []restart.Step {
 	t := c.Nodes.Cluster
 	giveUp := restart.Step{
-		What: "ONLY if the volumes of the missing stores are gone for good, let PD give them up",
-		Why:  "their regions have a quorum. A network volume outlives its node, and may come back"}
+		What: "ONLY if the volumes of the missing stores are permanently lost, " +
+			"delete the stores in PD",
+		Why: "their regions have a quorum. A network volume outlives its node, and may come back"}
 	var pods []string
 	for _, m := range c.missing {
 		if m.ID != 0 && m.isGoneNode() && m.Why != nodestate.NoData {

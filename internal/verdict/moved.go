@@ -17,7 +17,7 @@ func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMove
 func (c *decision) adviseIsolation() advice.Text {
 	const sound = "the stores need no repair"
 	if c.hasDeployment() {
-		return advice.Say("%s; start no server yourself. This isolates the cluster, and "+
+		return advice.Say("%s; do not start any server yourself. This isolates the cluster, and "+
 			"starts it: %s", sound, c.resumeCommand())
 	}
 	return advice.Say("%s; %s", sound, c.adviseIsolationByHand())
@@ -25,7 +25,7 @@ func (c *decision) adviseIsolation() advice.Text {
 
 func (c *decision) adviseIsolationByHand() advice.Text {
 	if len(c.PDDirs) == 0 {
-		return advice.Say("start no server yet: check again with the directories of PD; "+
+		return advice.Say("do not start any server yet: check again with the PD directories; "+
 			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), c.StoreDirs))
 	}
 	var clean advice.Text
@@ -39,8 +39,8 @@ func (c *decision) adviseIsolationByHand() advice.Text {
 	}
 	resume := c.command("resume", literal("--pd-url", location.URLVariable),
 		slices.Concat(c.PDDirs, c.StoreDirs))
-	return joinAdvice(clean, advice.Say("%s: the NEW address of %s; start no server yet. This "+
-		"isolates the cluster, and tells you when to start each: %s", location.SetURL, member,
+	return joinAdvice(clean, advice.Say("%s: the NEW address of %s; do not start any server yet. "+
+		"This isolates the cluster, and tells you when to start each: %s", location.SetURL, member,
 		resume))
 }
 

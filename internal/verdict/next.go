@@ -126,8 +126,8 @@ func PDNext(problems []problem.Problem, dirs []string) advice.Text {
 		start, _ := p.(*problem.PDStart)
 		switch {
 		case needsPDSteps(p):
-			return advice.Say("`inspect --pd-steps %D`; name all members of PD and all stores "+
-				"that are left", dirs)
+			return advice.Say("print the steps for PD. Pass all PD members and all surviving "+
+				"stores: `inspect --pd-steps %D`", dirs)
 		case start != nil && !seen[start.Command.String()]:
 			seen[start.Command.String()] = true
 			if next != nil {

@@ -33,7 +33,7 @@ func (c *decision) adviseRevival() advice.Text {
 	if c.Nodes.Cluster.StopsServers() { // under tiup, resume prints the lines for that
 		goneServers = joinAdvice(goneServers, c.Nodes.Live.adviseStop())
 	}
-	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
+	return advice.Say("%s; ONLY if they are permanently lost, let resume restore PD's quorum: %s",
 		goneServers, c.resumeCommand())
 }
 
@@ -72,15 +72,15 @@ func (c *decision) advisePDMajority() advice.Text {
 	if !c.lacksMajorityOfPDDirs() {
 		return nil
 	}
-	missing := advice.Say("missing: %s of PD (%s); if they still exist, PD can start. To check "+
-		"them, name their directories, too",
-		text.Plural(c.pdSummary.Voters-c.pdSummary.Given, "member", "members"),
+	missing := advice.Say("missing: %s (%s); if they still exist, PD can start. To check "+
+		"them, add their directories",
+		text.Plural(c.pdSummary.Voters-c.pdSummary.Given, "PD member", "PD members"),
 		strings.Join(c.pdSummary.Lost, ", "))
 	if len(c.Stores) == 0 {
-		return advice.Say("%s; if they are gone for good, add the directories of all stores, and "+
-			"check again", missing)
+		return advice.Say("%s; if they are permanently lost, add the directories of all stores, "+
+			"and check again", missing)
 	}
-	return advice.Say("%s; the stores need no repair; ONLY if those members are gone for good, "+
-		"give PD a majority by these steps: %s", missing,
+	return advice.Say("%s; the stores need no repair; ONLY if those members are permanently "+
+		"lost, restore PD's majority with these steps: %s", missing,
 		c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs())))
 }

@@ -20,6 +20,14 @@ import (
 //   - --without has the nodes of a deployment that recover must not open. They are silent or empty
 //     (Gone.Without), or check has found their directories unusable.
 
+// chooseCaption stands above a list of repairs.
+const chooseCaption = "choose a repair. Each one asks for confirmation, and you can undo it " +
+	"until TiKV starts."
+
+// safeguards stands above a repair that is the only choice.
+const safeguards = "The command shows any data loss, and asks for confirmation. You can undo it " +
+	"until TiKV starts"
+
 // adviseRecover returns the warnings about recover, followed by its command line. If there are
 // several choices, it lists them. The advised command is always the last one.
 func (c *decision) adviseRecover() advice.Text {
@@ -31,21 +39,18 @@ func (c *decision) adviseRecover() advice.Text {
 	var decision advice.Text
 	switch {
 	case len(r.others) > 0:
-		decision = joinAdvice(advice.Words("choose:"), r.warnOfUnseenLoss(),
+		decision = joinAdvice(advice.Words(chooseCaption), r.warnOfUnseenLoss(),
 			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
 	case r.possibleIdentities != nil:
-	case bringBack == nil: // no server and no raft log is missing
-		decision = advice.Say("%s. It shows a preview, and asks: %s", r.purpose(),
-			c.commandOf(r.Choice))
 	default:
-		decision = advice.Say("%s: %s", r.purpose(), c.commandOf(r.Choice))
+		decision = advice.Say("%s. %s: %s", r.purpose(), safeguards, c.commandOf(r.Choice))
 	}
 	if len(r.others) == 0 {
 		warnings = joinAdvice(r.warnOfUnseenLoss(), r.Explain(), warnings, refusals)
 	}
 	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
 	// The condition directly follows the names of the missing servers.
-	const condition = "ONLY if they are gone for good, "
+	const condition = "ONLY if they are permanently lost, "
 	switch {
 	case r.possibleIdentities != nil:
 		return joinAdvice(next, warnings, decision, c.adviseForEachCandidate())
@@ -54,7 +59,7 @@ func (c *decision) adviseRecover() advice.Text {
 	case warnings == nil:
 		return joinAdvice(next, advice.Say(condition+"%s", decision))
 	}
-	return joinAdvice(next, advice.Words(condition+"go on:"), warnings, decision)
+	return joinAdvice(next, advice.Words(condition+"continue:"), warnings, decision)
 }
 
 // warnOfUnseenLoss names the loss that all choices share; nil if there is none.
@@ -70,18 +75,18 @@ func (r *recoverRehearsal) warnOfUnseenLoss() advice.Text {
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
 func (c *decision) adviseBeyondRecover() (next advice.Text) {
 	if c.admission.Older != nil {
-		next = advice.Words("if newer disks of TiKV exist, check those instead")
+		next = advice.Words("if newer TiKV disks exist, check those instead")
 	}
 	if c.hasSetupErrorWithOwnStep() {
 		next = joinAdvice(next, advice.Words("before TiKV starts, follow the next step of each "+
-			"error that has one: recover does not cure these"))
+			"error that has one: recover does not fix these"))
 	}
 	return next
 }
 
 func (r *recoverRehearsal) purpose() string {
 	if r.rewinds() {
-		return "repair the cluster, and return to the newest consistent time"
+		return "repair the cluster, and rewind to the last consistent time"
 	}
 	return "repair the cluster"
 }
@@ -90,7 +95,7 @@ func (r *recoverRehearsal) purpose() string {
 // which of the candidates it is. So each candidate gets a command that gives up the others.
 func (c *decision) adviseForEachCandidate() advice.Text {
 	r := c.recovery
-	next := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
+	next := advice.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
 		r.dirWithoutID, r.purpose())
 	for _, candidate := range r.possibleIdentities {
 		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial, false)
@@ -198,7 +203,8 @@ func (c *decision) commandOf(way choice.Choice) advice.Text {
 // adviseRefusals says why a command will refuse, and what the operator can do then.
 func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
 	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
-		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
+		return advice.Words("the command reads all data itself. If it finds a further loss, it " +
+			"refuses, and prints the flag that accepts it")
 	}
 	for _, p := range r.Announced {
 		next = joinAdvice(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
@@ -228,7 +234,8 @@ func (c *decision) adviseLookIn() advice.Text {
 	if c.HasLookIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
-	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")
+	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER to the " +
+		"repair command")
 }
 
 // adviseRaft names the stores for which the command has --raft-lost; nil if it has not.

@@ -44,9 +44,9 @@ func (c *decision) chooseStart() Step {
 	case c.needsIsolation():
 		return say(Resume, c.describeMissing(), c.adviseLateStart(), c.adviseIsolation())
 	case c.setup.members.Moved:
-		return say(Resume, c.describeMissing(), advice.Say("the stores "+
-			"need no repair, but the disks of PD come from %s; give PD its new address, and start the "+
-			"cluster: %s", strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
+		return say(Resume, c.describeMissing(), advice.Say("the stores need no repair, but the "+
+			"PD disks come from %s; give PD its new address, and start the cluster: %s",
+			strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
 	case c.joined && c.hasLostPDQuorum():
 		return say(Resume, c.adviseRevival())
 	case c.waitsForSilentPD():
@@ -102,8 +102,8 @@ func (c *decision) adviseUncheckedPD() advice.Text {
 	if len(c.PDDirs) > 0 || c.Nodes.Live.hasRunningPD() {
 		return nil
 	}
-	return advice.Say("PD was not checked. If it is lost, do not let a new PD "+
-		"begin a new cluster. Follow these steps: %s",
+	return advice.Say("PD was not checked. If it is lost, do not let a new PD bootstrap a new "+
+		"cluster. Follow these steps: %s",
 		c.command("inspect", literal("--pd-steps"), c.usableDirs()))
 }
 
@@ -122,11 +122,12 @@ func (c *decision) withoutFlag(others []string) []advice.Arg {
 	return listFlagArgs("--without", slices.Concat(slices.Compact(goneStores), others))
 }
 
-// adviseResume returns the way back to service after a repair that is done. c.LastRepair.Next must
-// begin with the resume command. The rest of it, about undo and discard, is not repeated here.
+// adviseResume returns the way back to service after a repair that is done. The first command of
+// c.LastRepair.Next must be resume. The others, undo and discard, are not repeated here.
 func (c *decision) adviseResume() advice.Text {
-	const repaired = "the stores are repaired: start no TiKV yet"
-	resume := c.LastRepair.Next[:1]
+	const repaired = "the stores are repaired: do not start TiKV yet"
+	i := slices.IndexFunc(c.LastRepair.Next, func(p advice.Part) bool { return p.Command != nil })
+	resume := c.LastRepair.Next[i : i+1]
 	lacksURL := slices.Contains(resume[0].Command, location.URLArg(""))
 	switch {
 	case c.hasDeployment():

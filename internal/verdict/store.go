@@ -121,11 +121,11 @@ func (c *decision) adviseMend(m *mendRehearsal) advice.Text {
 	if m.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 		conditions = joinAdvice(advice.Words(
-			"if the raft directory still exists, mount it, or name it "+
-				"with --raft-dir, and check again. Go on ONLY if it is gone for good"), conditions)
+			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
+				"check again. Continue ONLY if it is permanently lost"), conditions)
 	}
 	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.Rehearsal),
-		advice.Say("%s: %s", instruction, c.command("mend", flags, c.StoreDirs)))
+		advice.Say("%s. %s: %s", instruction, safeguards, c.command("mend", flags, c.StoreDirs)))
 }
 
 // adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
@@ -133,9 +133,9 @@ func (c *decision) adviseMend(m *mendRehearsal) advice.Text {
 func (c *decision) adviseIfClusterIsDown() advice.Text {
 	// With --tiup or --kube, the other stores are known.
 	if c.hasDeployment() {
-		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
+		return advice.Say("if the entire cluster is down, check all its stores: %s", c.checkOfAll())
 	}
-	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +
+	down := advice.Words("if the entire cluster is down, add the directories of PD and of all " +
 		"other stores, and check again")
 	if c.lacksClusterID() {
 		return joinAdvice(down, adviseIDs)
@@ -145,13 +145,15 @@ func (c *decision) adviseIfClusterIsDown() advice.Text {
 	if slices.ContainsFunc(c.errors(), isRaftMissing) {
 		flags = append(flags, literal("--raft-lost")...)
 	}
-	return advice.Say("%s; if these are all gone for good, recover asks for their ids: %s", down,
+	return advice.Say("%s; ONLY if all other stores are permanently lost, repair this one alone. "+
+		"recover asks for their ids: %s", down,
 		c.command("recover", flags, c.StoreDirs))
 }
 
 // adviseIDs is the advice if no directory knows the id of the cluster.
-var adviseIDs = advice.Say("no given directory has the ids of the store and its cluster; if no " +
-	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
+var adviseIDs = advice.Say("none of these directories has the store id and the cluster id; if no " +
+	"other directory survives, find the ids in TiKV's log, and pass --store-id and " +
+	"--cluster-id to recover")
 
 // checkOfAll returns the check of all nodes of a deployment.
 func (c *decision) checkOfAll() advice.Text {
@@ -170,8 +172,8 @@ func (c *decision) adviseSoundStore() advice.Text {
 			next)
 	case s.HasOtherReplicas():
 		return joinAdvice(c.adviseIfClusterIsDown(), next,
-			advice.Words("one store cannot show that its "+
-				"raft log has lost its end. If TiKV panics with \"to_commit\", see docs/errors.md"))
+			advice.Words("a single store cannot show whether its raft log was truncated. If TiKV "+
+				"panics with \"to_commit\", see docs/errors.md"))
 	}
 	return next
 }

@@ -111,18 +111,18 @@ func (c *decision) sumUp() (Grade, string) {
 	if len(c.Stores) > 0 {
 		release = c.Stores[0].Release
 	}
-	say(c.LastRepair.Mixed(), "%s: start no TiKV", c.LastRepair)
+	say(c.LastRepair.Mixed(), "%s: do not start TiKV", c.LastRepair)
 	say(withErrors > 0 && release == "", "errors in %s", stores(withErrors))
 	say(withErrors > 0 && release != "",
 		"errors in %s: do not start TiKV %s", stores(withErrors), release)
 	cannotStart := slices.DeleteFunc(slices.Clone(c.PD),
 		func(p *check.PDResult) bool { return p.Starts })
-	say(len(cannotStart) > 0, "%s of PD cannot start",
-		Share(len(cannotStart), len(c.PD), "this member", "members"))
-	say(c.Nodes.Live != nil && len(c.Nodes.Live.Pending) > 0, "pods with data get no node")
-	say(c.lacksSQL(), "SQL is NOT available: no TiDB runs")
+	say(len(cannotStart) > 0, "%s cannot start",
+		Share(len(cannotStart), len(c.PD), "this PD member", "PD members"))
+	say(c.Nodes.Live != nil && len(c.Nodes.Live.Pending) > 0, "pods with data cannot be scheduled")
+	say(c.lacksSQL(), "SQL is NOT available: no TiDB is running")
 	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
-		"each directory alone has no errors, but they do not fit together")
+		"each directory is intact, but they are inconsistent with each other")
 	say(c.waitsForSilentPD() && !c.noQuorum, "PD runs, but does not answer")
 	say(len(bad) == 0 && c.asksForUnknownLine(),
 		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
@@ -149,9 +149,9 @@ func (c *decision) sumUp() (Grade, string) {
 	case release != "":
 		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))
 	case problems == 0 && c.Checksums:
-		return Sound, "every checksum is right"
+		return Sound, "all checksums match"
 	case problems == 0:
-		good = "everything is sound"
+		good = "no errors were found"
 	}
 	switch {
 	case warnings > 0:

@@ -32,12 +32,12 @@ var Invariants = []Invariant{
 	{"starts", "TiKV starts with every record that the plan writes.", (*checker).checkTiKVStarts},
 	{"electsLeader", "Every region that changes has a majority of its voters.",
 		(*checker).checkElectsLeader},
-	{"wholeDecides", "No replica with gaps votes beside a whole one.",
+	{"wholeDecides", "No replica with gaps votes beside an intact one.",
 		(*checker).checkIntactDecides},
 	{"sharesRows", "Replicas get the rows that a copy has taken from others.",
 		(*checker).checkSharesRows},
-	{"forgetsSafely", "A replica that stays without its log elects no leader that lacks " +
-		"entries.", (*checker).checkForgetsSafely},
+	{"forgetsSafely", "A replica that stays without its log elects no leader that is " +
+		"missing entries.", (*checker).checkForgetsSafely},
 	{"servesAllKeys", "Every key belongs to a region.", (*checker).checkServesAllKeys},
 	{"namesLosses",
 		"The result has every write that a survivor has applied, or the plan names it " +
@@ -261,8 +261,8 @@ func (c *checker) checkTiKVStarts() {
 			(replica.before == nil || a.From != replica.before.Applied ||
 				a.To < a.From) {
 			c.report(replica.store, replica.region.ID,
-				"the plan applies its log from %d to %d, which does "+
-					"not fit the replica; the new applied index is %d",
+				"the plan applies its log from %d to %d, which does not match the replica; the "+
+					"new applied index is %d",
 				a.From, a.To, planned.Applied)
 		}
 	}
@@ -375,7 +375,8 @@ func (c *checker) checkIntactDecides() {
 					other.before.Last >= replica.before.Truncated.Index
 			})
 			if i >= 0 {
-				c.report(replica.store, newest.ID, "it may lack records that store %d has: %s",
+				c.report(replica.store, newest.ID, "it may be missing records that "+
+					"store %d has: %s",
 					all[i].store, replica.before.Gaps)
 			}
 		}
@@ -401,7 +402,8 @@ func (c *checker) checkSharesRows() {
 				}
 				if end, _ := other.before.LogEnd(); end >= extended.act.New.Truncated.Index {
 					c.report(other.store, extended.region.ID,
-						"it would lack the rows that store %d takes from others", extended.store)
+						"it would be missing the rows that store %d takes from others",
+						extended.store)
 				}
 			}
 		}
@@ -440,8 +442,8 @@ func (c *checker) checkForgetsSafely() {
 				oneHasEntry := ok && max(emptied.act.New.Last, end) >= needed
 				if otherVoter && !oneHasEntry {
 					c.report(emptied.store, emptied.region.ID,
-						"without its log, it could elect a leader "+
-							"with store %d, and both lack entry %d", peer.StoreID, needed)
+						"without its log, it could elect a leader with store %d, and both are "+
+							"missing entry %d", peer.StoreID, needed)
 				}
 			}
 		}

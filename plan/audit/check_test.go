@@ -267,9 +267,9 @@ var changes = map[string][]change{
 	},
 	"wholeDecides": {
 		{"a voter has gaps", func(s *scene) { s.replica(30, 1).Gaps = "an SST is damaged" },
-			"store 1, region 30: it may lack records that store 2 has: an SST is damaged"},
+			"store 1, region 30: it may be missing records that store 2 has: an SST is damaged"},
 		{"in an unchanged region", func(s *scene) { s.replica(10, 2).Gaps = "damage" },
-			"store 2, region 10: it may lack records that store 1 has"},
+			"store 2, region 10: it may be missing records that store 1 has"},
 		{"a learner has gaps", func(s *scene) { s.replica(30, 2).Gaps = "damage" }, ""},
 		{"all have gaps", func(s *scene) {
 			s.replica(30, 1).Gaps, s.replica(30, 2).Gaps = "damage", "damage"
@@ -277,9 +277,9 @@ var changes = map[string][]change{
 	},
 	"sharesRows": {
 		{"joined rows", func(s *scene) { s.action(30, 1).Join = &plan.JoinRows{} },
-			"store 2, region 30: it would lack the rows that store 1 takes"},
+			"store 2, region 30: it would be missing the rows that store 1 takes"},
 		{"committed locks", func(s *scene) { s.action(30, 1).Commits = make([]plan.LockCommit, 1) },
-			"store 2, region 30: it would lack the rows that store 1 takes"},
+			"store 2, region 30: it would be missing the rows that store 1 takes"},
 		{"the learner gets a snapshot", func(s *scene) {
 			a := s.action(30, 1)
 			a.Join, a.Strategy = &plan.JoinRows{}, plan.DropUnapplied
@@ -297,13 +297,13 @@ var changes = map[string][]change{
 			s.emptyLog(10, 1)
 			logUpTo(s.replica(10, 3), 21)
 		}, "store 1, region 10: without its log, it could elect a leader with store 2, and both " +
-			"lack entry 21"},
+			"are missing entry 21"},
 		{"the one that lags could elect it", func(s *scene) {
 			s.emptyLog(10, 1)
 			logUpTo(s.replica(10, 2), 19)
 			logUpTo(s.replica(10, 3), 21)
 		}, "store 1, region 10: without its log, it could elect a leader with store 2, and both " +
-			"lack entry 21"},
+			"are missing entry 21"},
 	},
 	"servesAllKeys": {
 		{"first", func(s *scene) { s.tombstone(10, 1, 2, 3) },
@@ -391,7 +391,7 @@ func TestLostEntries(t *testing.T) {
 	s := newScene()
 	s.ahead()
 	want := plan.LostEntries{StoreID: 2, First: 21, Last: 25, Applied: true,
-		Why: "the kept copy lacks them"}
+		Why: "the kept copy is missing them"}
 	if all := Check(s.in, s.p); len(all) != 1 || all[0].Lost == nil || *all[0].Lost != want {
 		t.Errorf("%+v", all)
 	}

@@ -214,13 +214,13 @@ func (c *checker) requireAdmitted(kept *peerAfter, other *plan.PeerReport,
 	committed, _ := other.CommittedEnd()
 	if slices.ContainsFunc(admitted, func(e plan.LostEntries) bool { return e.Last >= committed }) {
 		c.requireNotComplete(kept.store, kept.region,
-			fmt.Sprintf("store %d has log entries that it lacks", other.StoreID))
+			fmt.Sprintf("store %d has log entries that it does not have", other.StoreID))
 		return
 	}
 	c.report(other.StoreID, other.RegionID,
-		"it has log entries up to %d, but the result lacks some of them", committed)
+		"it has log entries up to %d, but the result is missing some of them", committed)
 	c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: other.StoreID,
 		First: min(committed, kept.lastKeptIndex()+1),
 		Last:  committed, Applied: committed <= other.Applied,
-		Why: "the kept copy lacks them"}
+		Why: "the kept copy is missing them"}
 }

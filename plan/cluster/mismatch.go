@@ -53,8 +53,8 @@ func storeMismatch(s, first, duplicate *plan.StoreReport, opt plan.Options) prob
 		return mismatch(s.StoreID, "%s", describeDuplicate(duplicate, s))
 	case slices.Contains(opt.FailedStores, s.StoreID):
 		return mismatch(s.StoreID,
-			"--failed-stores names this store as lost, but its data directory or "+
-				"report was given: leave out one of the two")
+			"--failed-stores names this store as lost, but its data directory or report was "+
+				"specified: leave out one of the two")
 	case slices.Contains(opt.TiFlashStores, s.StoreID):
 		return mismatch(s.StoreID, "the store is named as TiFlash, but there is a report of a "+
 			"TiKV store with this id")

@@ -100,15 +100,18 @@ func Sign(l *plan.Lag) string {
 	}
 	switch l.Sign {
 	case plan.SignStoreEnds:
-		return fmt.Sprintf("store %d ends there, and the cluster may have gone on", l.Store)
+		return fmt.Sprintf("store %d stopped receiving writes at about T. Other stores may have "+
+			"accepted later ones", l.Store)
 	case plan.SignFallsQuiet:
-		return replica + " was busy, and then got no more writes. Its work may also have ended"
+		return replica + " was busy until about T, and then received no more writes. It lags, or " +
+			"its workload ended"
 	case plan.SignCommonStop:
-		return fmt.Sprintf("busy regions on store %d stop there together, as if cut off", l.Store)
+		return fmt.Sprintf("the busy regions on store %d all stopped receiving writes at about "+
+			"T, as after a network failure", l.Store)
 	case plan.SignLocked:
-		return replica + " ends among the locks of a transaction"
+		return replica + " stopped receiving writes in the middle of a transaction"
 	case plan.SignUndecided:
 		return "a transaction has locks, and its commit record may be lost in: " + tableNames(l.In)
 	}
-	return replica + " lacks writes"
+	return replica + " is missing writes"
 }

@@ -35,16 +35,18 @@ func describeState(c *plan.Consistency) []string {
 	obstacles := describeObstacles(c)
 	switch {
 	case c.State == plan.TxnsWhole: // the planner sets this state only without obstacles
-		return append([]string{"proven whole"}, obstacles...)
+		return append([]string{"proven consistent"}, obstacles...)
 	case c.Verified() && c.Idle.Regions == 0:
-		return []string{"proven whole, except in " + plan.HousekeepingName}
+		return []string{"proven consistent, except in " + plan.HousekeepingName}
 	case c.Verified() && c.Housekeeping.Regions > 0:
-		return []string{"whole, if these were idle at the end: " + tableNames(c.Idle)}
+		return []string{"consistent, " +
+			"if these were idle when the outage began: " + tableNames(c.Idle)}
 	case c.Verified(): // no obstacle, but Idle tables
-		return []string{"whole, if these were idle at the end: " + tableNames(c.Idle),
+		return []string{"consistent, " +
+			"if these were idle when the outage began: " + tableNames(c.Idle),
 			"all other regions are proven to be complete"}
 	case c.State == plan.TxnsNotProvable:
-		return append([]string{"not provable: " + obstacles[0]}, obstacles[1:]...)
+		return append([]string{"not verified: " + obstacles[0]}, obstacles[1:]...)
 	default: // plan.TxnsTorn: the first obstacle begins with "TORN"
 		return obstacles
 	}
@@ -58,29 +60,31 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
-	sayIf(c.Torn > 0, "TORN: since %s, at least %s keys in: %s", c.TornSinceTime,
-		text.Plural(c.Torn, "transaction lacks", "transactions lack"), tableNames(c.TornIn))
+	sayIf(c.Torn > 0, "INCONSISTENT: since %s, at least %s partially committed in: %s",
+		c.TornSinceTime,
+		text.Plural(c.Torn, "transaction is", "transactions are"), tableNames(c.TornIn))
 	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
-	sayIf(c.GivenUp.Regions > 0, "rows are given up, or chosen without a majority, in: %s",
+	sayIf(c.GivenUp.Regions > 0, "rows are discarded, or chosen without a majority, in: %s",
 		tableNames(c.GivenUp))
 	// Behind tables show a sign of lag.
-	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
-		"may lack keys in: %s", c.Time, tableNames(c.Behind))
+	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas stopped at different times. "+
+		"Transactions after %s may be partially committed in: %s", c.Time, tableNames(c.Behind))
 	sayIf(c.Silent.Regions > 0, "%s", Suspicion(c))
 	sayIf(c.Stuck > 0,
 		"clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
 	sayIf(c.Collected, "GC may have deleted rows of that time")
 	sayIf(c.OldVersion, "an older version made the reports: run collect again")
-	sayIf(c.Unanswered, "the stores have yet to answer the questions of this plan")
+	sayIf(c.Unanswered, "the stores have not yet answered the questions of this plan")
 	// Unproven tables were being written, and show no sign of lag. This weakest doubt is named only
 	// if none of the above applies (Holds), or beside a suspicion: it has the less likely ones.
 	sayIf(c.Holds() && c.Unproven.Regions != 0,
-		"no torn one was found, but a replica may lag unseen in: %s", tableNames(c.Unproven))
+		"no partially committed transaction was found, but the surviving replica may have been "+
+			"behind its leader in: %s", tableNames(c.Unproven))
 	sayIf(c.Silent.Regions != 0 && c.Unproven.Regions != 0, "a replica may also lag in: %s",
 		tableNames(c.Unproven))
 	sayIf(c.Holds() && c.Sampled.Regions != 0, "only a sample of the transactions in the raft "+
-		"logs was checked. Another one may be torn in: %s", tableNames(c.Sampled))
+		"logs was checked. Others may be partially committed in: %s", tableNames(c.Sampled))
 	return out
 }
 
@@ -91,14 +95,15 @@ func Suspicion(c *plan.Consistency) string {
 	if c.SilentSince == 0 {
 		since = "from before the GC safe point"
 	}
-	return fmt.Sprintf("writes end abruptly, or with a leftover lock, in: %s. That may be a lag %s",
+	return fmt.Sprintf("writes stop abruptly, or leave a lock behind, in: %s. Their replicas may "+
+		"have been lagging %s",
 		tableNames(c.Silent), since)
 }
 
 // Lost returns the sentence about tables without an intact replica. They lack rows "at every time":
 // no choice of T helps.
 func Lost(c *plan.Consistency) string {
-	return "rows are missing at every time in: " + tableNames(c.Incomplete)
+	return "rows are missing at every recovery point in: " + tableNames(c.Incomplete)
 }
 
 // Loss says which data may lack their last writes, in sentences without a full stop. Unlike Lost,

@@ -125,7 +125,7 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o 
 		if l.Certainty == plan.LossNone {
 			l.Certainty = plan.LossPossible
 		}
-		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may lack records: %s",
+		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may be missing records: %s",
 			p.StoreID, cp.replicas.whyGaps(p, o)))
 	}
 	return j

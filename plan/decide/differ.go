@@ -71,7 +71,8 @@ func markUnableToCatchUp(peers []*plan.PeerReport, exam plan.Examination) {
 	for _, fork := range exam.Forks {
 		// The rows of this replica would depend on who becomes the leader.
 		if p := editPeer(peers, fork.Receiver); p != nil {
-			makeEntireRangeGap(p, fmt.Sprintf("it lacks log entry %d, which differs between the others",
+			makeEntireRangeGap(p, fmt.Sprintf("it is missing log entry %d, "+
+				"which differs between the others",
 				fork.Conflict.Index))
 		}
 	}

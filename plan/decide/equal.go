@@ -58,7 +58,7 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*pla
 		case end < best.Truncated.Index:
 			why = "it lags behind the start of the kept log"
 		case p.Applied > bestEnd || !logsMayAgree(best, p, p.Applied):
-			why = "it has applied entries that the kept log lacks"
+			why = "it has applied entries that the kept log is missing"
 		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(best):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
@@ -79,8 +79,8 @@ func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*pla
 		ownRegion, _ := reached.region(p, logStart)
 		if reached.index < logStart || !logsMayAgree(best, p, logStart) ||
 			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
-			whyNotKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
-				"something at or below T", logStart)
+			whyNotKept[p.StoreID] = fmt.Sprintf("its log is missing entries up to %d, which "+
+				"change something at or below T", logStart)
 			continue
 		}
 		kept = append(kept, p)

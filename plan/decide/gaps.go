@@ -22,7 +22,7 @@ import (
 //   - Damages returns only the real losses: the parts that the raft log could not restore.
 
 // keptMayLackRecords is why a replica cannot stay beside a kept replica with gaps.
-const keptMayLackRecords = "the kept copy may lack records that this one has"
+const keptMayLackRecords = "the kept copy may be missing records that this one has"
 
 // anyCF stands for all column families, in a plan.Gap and as an argument.
 const anyCF = ""

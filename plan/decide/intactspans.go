@@ -175,7 +175,7 @@ func (cp *changePlanner) fetchBacklog(p *plan.PeerReport,
 		}
 		q := logQuestion(donor.RegionID, donor.StoreID, lastIndex+1, requiredIndex)
 		q.ID = fmt.Sprintf("%s-%d", q.ID, requiredIndex)
-		q.Reason = "log entries that a copy with gaps lacks"
+		q.Reason = "log entries that a copy with gaps is missing"
 		answer := plan.AskLog.Value(cp.Answer(q.ID, donor.StoreID))
 		if answer == nil {
 			cp.notes.questions[q.ID] = q

@@ -27,7 +27,7 @@ func (cp *changePlanner) keepEquallyDamaged(g *group) {
 	}
 	cp.keepAll(g, plan.CauseAlike, "all its replicas have the same rows",
 		plan.Loss{Certainty: plan.LossPossible,
-			Notes: []string{"all copies may lack records: " + g.best.Gaps}})
+			Notes: []string{"all copies may be missing records: " + g.best.Gaps}})
 }
 
 // mayDropLog tells whether the replica p, whose raft log is damaged, can stay with an empty log. It

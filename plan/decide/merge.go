@@ -82,7 +82,7 @@ func (dg *diagnosis) whySourceIsStuck(source *group, latest *raftstate.Region) s
 		for _, peer := range peers {
 			logEnd, known := dg.sourceLogEnd(source, peer.StoreID)
 			if known && logEnd+1 < firstCarried {
-				return fmt.Sprintf("store %d lacks log entries that its merge counts on",
+				return fmt.Sprintf("store %d is missing log entries that its merge counts on",
 					peer.StoreID)
 			}
 		}

@@ -72,7 +72,7 @@ func TestPackedRegionsChangeNoPlan(t *testing.T) {
 			in.Locks = []*plan.LockReport{{StoreID: at.Store, RegionID: id, Key: f.row(idle),
 				Type: "P", Primary: f.row(written), StartTS: before(5000)}}
 		},
-		"torn transaction": func(in *plan.Input, _ *plan.Options) {
+		"partially committed transaction": func(in *plan.Input, _ *plan.Options) {
 			in.Logged = append(in.Logged, &plan.LoggedTxn{StoreID: 1, StartTS: fleetEnd + 1,
 				CommitTS: fleetEnd + 2, Keys: []raftstate.Key{f.row(written)}})
 		},

@@ -297,7 +297,7 @@ func between(log []plan.LogGroup, from, to uint64) []plan.LogGroup {
 
 func logQuestion(region, store, first, last uint64) *plan.Question {
 	return plan.AskLog.Pose(fmt.Sprintf("log-%d-%d-%d", region, store, first), []uint64{store},
-		"log entries that a whole copy of the region lacks",
+		"log entries that an intact copy of the region is missing",
 		plan.LogQuery{RegionID: region, First: first, Last: last})
 }
 

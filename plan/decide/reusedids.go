@@ -31,7 +31,7 @@ func (rv *review) checkReusedIDs() (found []plan.Span) {
 	spans, owners := rv.spansOfUnusedIDs(schema)
 	// The edges of a span are its first and its last row.
 	edgesOfSpans := rv.askEdges(plan.Seek{At: rv.opt.ToTS}, spans,
-		"whether rows are under ids that the schema at T has not given out", mustWait)
+		"whether rows are under ids that the schema at T has not allocated", mustWait)
 	var names []string
 	for i, edges := range edgesOfSpans {
 		if edges.Found() {

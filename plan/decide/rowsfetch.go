@@ -174,7 +174,7 @@ func (f *rowFetch) askRows(source *plan.PeerReport, missingEntries [][]byte) *pl
 	answer := kind.Value(f.planner.Answer(id, source.StoreID))
 	if answer == nil {
 		f.planner.notes.questions[id] = kind.Pose(id, []uint64{source.StoreID},
-			"rows that the kept copy may lack", q)
+			"rows that the kept copy may be missing", q)
 	}
 	return answer
 }

@@ -86,7 +86,7 @@ func (c *simCluster) mayLack(key byte) bool {
 			return simSpanOf(r.Range.Start, r.Range.End).has(key) &&
 				r.Loss.Certainty != plan.LossNone &&
 				slices.ContainsFunc(r.Loss.Notes, func(n string) bool {
-					return strings.Contains(n, "may lack records")
+					return strings.Contains(n, "may be missing records")
 				})
 		})
 	})

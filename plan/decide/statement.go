@@ -127,12 +127,12 @@ func (rv *review) describeWindow(c *plan.Consistency) string {
 	if since == 0 {
 		return ""
 	}
-	s := "the newest commit that is left is of " + since.RFC3339()
+	s := "the newest surviving commit is from " + since.RFC3339()
 	if lag := olderNonZero(c.TS, c.SilentSince); lag != 0 {
 		since, s = lag, "commits may be missing from "+lag.RFC3339()+" on"
 	}
 	if last > since {
-		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",
+		s += fmt.Sprintf("; PD allocated timestamps until %s at the latest, %s later",
 			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*time.Millisecond))
 	}
 	return s

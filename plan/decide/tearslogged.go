@@ -27,7 +27,8 @@ func withLateKeys(reports plan.Input) plan.Input {
 // answer is missing, or is a sample again.
 func (tj *txnJudge) askLateKeys() (complete bool) {
 	query := plan.LateKeysQuery{Ranges: tj.listRangeEnds(), Until: tj.lastTS()}
-	q := plan.AskLateKeys.Pose("", tj.StoreIDs(), "keys that logged transactions may lack", query)
+	q := plan.AskLateKeys.Pose("", tj.StoreIDs(), "keys that logged transactions may be missing",
+		query)
 	q.ID = string(plan.AskLateKeys) + "-" + plan.FingerprintOf(q.Argument).String()
 	if !tj.isAnswered(q) {
 		tj.notes.pose(q, tj.opt.Consistent) // with --to-ts consistent, the answer can move T

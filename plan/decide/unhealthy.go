@@ -23,7 +23,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if slices.ContainsFunc(g.peers,
 		func(p *plan.PeerReport) bool { return dg.borrowed[p] != nil }) {
 		return plan.CauseLogs,
-			"its whole copies lack committed log entries that other stores have"
+			"its intact copies are missing committed log entries that other stores have"
 	}
 	// A recovery has created the region over keys whose old replicas are back: see recreated.go.
 	if dg.keys.shareOf(g).givesKeysBack {

@@ -266,11 +266,12 @@ func (l *Limits) addConclusions(in Input) {
 		l.Words = append(l.Words, fmt.Sprintf(format, args...))
 	}
 	if n := l.ByState[TxnTorn]; n > 0 {
-		say("T at or above %s (%s) is proven not to be whole: %s committed in one region and "+
+		say("T at or above %s (%s) is proven to be inconsistent: %s committed in one region and "+
 			"missing in another", l.TornAt, l.TornTime,
 			text.Plural(n, "transaction is", "transactions are"))
-		say("an earlier T may be torn, too, because not every torn transaction leaves a trace: " +
-			"recover and reset find a whole one with --to-ts consistent")
+		say("an earlier T may be inconsistent, too, because not every partially committed " +
+			"transaction leaves a trace: recover and reset find a recovery point with " +
+			"--to-ts consistent")
 		hasSafePoint := in.PD != nil && in.PD.SafePoint != 0 && !in.PD.SafePointUnsure
 		gcNeverRan := in.PD != nil && in.PD.GCNeverRan
 		if !hasSafePoint && !gcNeverRan {
@@ -280,7 +281,7 @@ func (l *Limits) addConclusions(in Input) {
 	}
 	if n := l.ByState[TxnIncomplete]; n > 0 {
 		say("%s locked in one region and missing in another: they did not commit, or that region "+
-			"lacks the end of its log", text.Plural(n, "transaction is", "transactions are"))
+			"is missing the end of its log", text.Plural(n, "transaction is", "transactions are"))
 	}
 	if n := l.ByState[TxnUnknown]; n > 0 {
 		say("%s not decided by these stores", text.Plural(n, "transaction is", "transactions are"))
@@ -309,7 +310,7 @@ func (l *Limits) addConclusions(in Input) {
 			l.Unreadable[0])
 	}
 	if len(l.Absent) > 0 {
-		say("replicas of these regions are on stores that were not given: %s; data that only "+
+		say("replicas of these regions are on stores that were not specified: %s; data that only "+
 			"they have is not included", text.IDs(l.Absent))
 	}
 	l.addPDConclusions(say)
@@ -336,15 +337,16 @@ func (l *Limits) addPDConclusions(say func(format string, args ...any)) {
 	}
 	switch {
 	case p.ConsistentTS == 0:
-		say("no T is proven to be whole: %s", p.ConsistentWhy)
+		say("no T is proven to be consistent: %s", p.ConsistentWhy)
 	case p.DRState == "sync" && p.DRReserve == "":
 		say("a surviving site is complete; PD knew the cluster to be resolved up to %s (%s)",
 			p.ConsistentTS, p.ConsistentTime)
 	case p.DRState != "":
-		say("data torn by an asynchronous copy cannot be proven to be whole above "+
+		say("asynchronously replicated data cannot be proven consistent above "+
 			"min-resolved-ts = %s (%s): %s", p.ConsistentTS, p.ConsistentTime, p.ConsistentWhy)
 	default:
-		say("PD knew the cluster to be resolved up to min-resolved-ts = %s (%s); if stores are "+
-			"missing, nothing proves that a later T is whole", p.ConsistentTS, p.ConsistentTime)
+		say("PD knew the cluster to be resolved up to min-resolved-ts = %s (%s); "+
+			"if stores are missing, nothing proves that a later T is consistent",
+			p.ConsistentTS, p.ConsistentTime)
 	}
 }

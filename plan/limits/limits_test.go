@@ -354,20 +354,20 @@ func TestLimitsOfPD(t *testing.T) {
 		says []string
 	}{
 		{"async", plan.PDReport{ConsistentTS: 7, ConsistentWhy: "why", DRState: "async"},
-			[]string{"DR Auto-Sync was async", "cannot be proven to be whole above " +
+			[]string{"DR Auto-Sync was async", "cannot be proven consistent above " +
 				"min-resolved-ts = 7 (1970-01-01T00:00:00.000Z): why"}},
 		{"catching up, and not for sure", plan.PDReport{ConsistentTS: 7, DRState: "sync_recover",
 			DRReserve: "one of three"}, []string{"DR Auto-Sync was sync_recover; one of three",
 			"above min-resolved-ts = 7"}},
 		{"nothing is proven", plan.PDReport{ConsistentWhy: "why", DRState: "async"},
-			[]string{"no T is proven to be whole: why"}},
+			[]string{"no T is proven to be consistent: why"}},
 		{"in step", plan.PDReport{ConsistentTS: 7, DRState: "sync"},
 			[]string{"a surviving site is complete"}},
 		{"in step, as far as is known", plan.PDReport{ConsistentTS: 7, DRState: "sync",
 			DRReserve: "one of three"}, []string{"sync; one of three",
-			"cannot be proven to be whole above min-resolved-ts = 7"}},
+			"cannot be proven consistent above min-resolved-ts = 7"}},
 		{"one site", plan.PDReport{ConsistentTS: 7}, []string{"resolved up to min-resolved-ts = 7",
-			"nothing proves that a later T is whole"}},
+			"nothing proves that a later T is consistent"}},
 	} {
 		c.pd.Stores = []pdstate.Store{{ID: 9, Labels: map[string]string{"engine": "tiflash"}}}
 		l, err := Find(Input{Stores: []Store{one}, PD: &c.pd})
@@ -375,7 +375,7 @@ func TestLimitsOfPD(t *testing.T) {
 			t.Fatal(err)
 		}
 		words := strings.Join(l.Words, "\n")
-		for _, w := range append(c.says, "stores that were not given: 2;") {
+		for _, w := range append(c.says, "stores that were not specified: 2;") {
 			if !strings.Contains(words, w) {
 				t.Errorf("%s: no %q in\n%s", c.what, w, words)
 			}

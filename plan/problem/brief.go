@@ -31,12 +31,12 @@ func (j JSON) Brief() string {
 			return "the write-ahead log has records that TiKV never writes: the writes after " +
 				"them cannot be read" + after
 		}
-		return "the write-ahead log is damaged or incomplete: the store may lack recent " +
-			"writes" + after
+		return "the write-ahead log is damaged or incomplete: " +
+			"the store may be missing recent writes" + after
 	case (*UnreadableKeys)(nil).Name():
 		return before + "the file is damaged" + after
 	case (*RaftLogDamage)(nil).Name():
-		return before + "regions of this store may lack log entries" + after
+		return before + "regions of this store may be missing log entries" + after
 	case (*DamagedFile)(nil).Name(), (*UnreadablePart)(nil).Name():
 		return before + "the file is damaged, and not all of it can be read" + after
 	}

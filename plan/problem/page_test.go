@@ -15,13 +15,14 @@ import (
 
 const pageHead = `# Problems
 
-Each problem has a name. The tool prints it with the facts of your case, and the next step.
+Each problem has a name. The tool prints it with the facts of your case, and the next step. T is the
+recovery point of a rewind, which deletes all later commits.
 
 An error stops a repair before it writes. To continue anyway, accept the problem by its name:
 ` + "`--force=NAME`. `--yes`" + ` accepts no problem. Brackets show another severity that a
 problem has in some cases.
 
-<!-- Generated from plan/problem/testdata/meanings.txt: UPDATE_SCRIPTS=1 go test ./plan/problem -->
+<!-- Generated from plan/problem/testdata/meanings.txt: UPDATE_SCRIPTS=1 make test PACKAGES=./plan/problem -->
 `
 
 // The sections of the page.

@@ -302,7 +302,7 @@ func (*PendingFile) Severity() Severity { return Warning }
 func (p *PendingFile) Where() string    { return p.Path }
 
 // OnlineRecovery is the alternative to a repair of a store of partitioned-raft-kv.
-var OnlineRecovery = advice.Say("start the stores that are left, and then: pd-ctl unsafe " +
+var OnlineRecovery = advice.Say("start the surviving stores, and then: pd-ctl unsafe " +
 	"remove-failed-stores IDS; if they do not start, save the rows: `dump --at T DIR`")
 
 // Unsupported: legal data that this tool does not change.

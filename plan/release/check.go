@@ -59,7 +59,7 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	}
 	ps = append(ps, checkSettings(v, s, config)...)
 	if config.Values == nil {
-		unknown = append(unknown, fmt.Sprintf("settings: give the configuration file with which "+
+		unknown = append(unknown, fmt.Sprintf("settings: pass the configuration file with which "+
 			"TiKV %s will start: --config FILE", v))
 	} else {
 		unknown = append(unknown, fmt.Sprintf("all other settings: run tikv-server --config-check "+
@@ -67,7 +67,7 @@ func Check(v Version, s Store, config Settings, c Cluster) (ps []problem.Problem
 	}
 	if c.Version == "" {
 		unknown = append(unknown, fmt.Sprintf("the version of the cluster: PD refuses TiKV %s if "+
-			"it is older. Give --pd PD-DIR, or run: pd-ctl config show cluster-version", v))
+			"it is older. Pass --pd PD-DIR, or run: pd-ctl config show cluster-version", v))
 	} else if !PDAccepts(c.Version, v) {
 		ps = append(ps, &problem.ClusterVersion{Release: v.String(), Cluster: c.Version, PD: c.PD})
 	}

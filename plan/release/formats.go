@@ -57,9 +57,9 @@ var formats = map[Format]rule{
 		"start the newer release once with raft-engine.enable = false: it moves the raft log into a " +
 			"RocksDB; start the older release with the same setting"},
 	// tikv/tikv components/raftstore/src: is_witness, PeerState::Unavailable, is_in_flashback.
-	Witness: {since{"v6.5.0"}, "it takes them for whole replicas, and rows are missing",
+	Witness: {since{"v6.5.0"}, "it treats them as complete replicas, and rows are missing",
 		"turn them into full replicas while the newer release runs"},
-	Unavailable: {since{"v6.6.0"}, "it takes them for whole replicas, and rows are missing",
+	Unavailable: {since{"v6.6.0"}, "it treats them as complete replicas, and rows are missing",
 		"let the newer release run until the replicas have their data"},
 	Flashback: {since{"v6.4.0"}, "it serves regions of which only a part went back",
 		"finish the flashback while the newer release runs"},

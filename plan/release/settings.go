@@ -120,7 +120,8 @@ func (c *settingsCheck) checkDefaults() {
 	}
 	engineByDefault := strconv.FormatBool(since{"v6.1.0"}.includes(c.v))
 	c.require("raft-engine.enable", strconv.FormatBool(c.s.RaftEngine), engineByDefault,
-		"it moves the whole raft log into the other kind of raft store, and undo cannot go back",
+		"it moves the entire raft log into the other kind of raft store, "+
+			"and undo cannot revert that",
 		startsAnyway)
 	if c.config.Values == nil {
 		return
@@ -156,7 +157,7 @@ func (c *settingsCheck) checkOldOption() {
 		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
 			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
 			Change: problem.Step(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
-				"from 6.5 to 8.1, which writes this file anew"))})
+				"from 6.5 to 8.1, which writes this file again"))})
 	}
 }
 

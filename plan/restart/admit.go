@@ -55,7 +55,7 @@ func (a Admission) Steps(in Input) (requests, later []Step) {
 // also those of disks that must never return, and none on which it knows a region.
 func (s *stepBuilder) addForgetStores(ids []uint64) {
 	step := Step{What: "Let PD forget " + text.Stores(ids), Stores: ids,
-		Why: "TiKV then registers anew, with all its data. Labels that only PD had are lost"}
+		Why: "TiKV then registers again, with all its data. Labels that only PD had are lost"}
 	for _, id := range ids {
 		key := fmt.Appendf(nil, "/pd/%d/raft/s/%020d", s.pd.ClusterID, id)
 		s.addRequests(&step, post("/v3/kv/deleterange", map[string][]byte{"key": key}))

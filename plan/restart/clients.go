@@ -41,7 +41,7 @@ func (s *stepBuilder) addStartClients() {
 		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
 	counters := s.input.Repair.Counters.Steps()
 	if Has(counters, KindCounters) {
-		step.What = "Keep applications from connecting to TiDB, and start it"
+		step.What = "Block application traffic to TiDB, and start it"
 	}
 	s.add(step)
 	for _, j := range s.input.Repair.OpenJobs {

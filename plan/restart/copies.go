@@ -31,14 +31,14 @@ func (s *stepBuilder) addReplaceTiFlash() {
 		return
 	}
 	s.add(Step{Kind: KindAfter,
-		What: "Remove the replicas of TiFlash: keep the statements of the first query, and run " +
+		What: "Remove the TiFlash replicas: save the statements of the first query, and run " +
 			"those of the second",
 		Why:      "the repair does not change TiFlash, and its data may differ now",
 		Commands: []string{listReplicaStatements(oldReplicas), listReplicaStatements("0")}})
-	replace := Step{Kind: KindAfter, What: "Delete the stores of TiFlash in PD, and empty its disks",
+	replace := Step{Kind: KindAfter, What: "Delete the TiFlash stores in PD, and empty their disks",
 		Commands: append(deletions, empty...)}
 	if len(empty) == 0 {
-		replace.What = "Delete the stores of TiFlash in PD. Then empty all its data directories"
+		replace.What = "Delete the TiFlash stores in PD. Then empty all their data directories"
 	}
 	s.add(replace)
 	s.add(Step{Kind: KindAfter, NeedsClients: true,

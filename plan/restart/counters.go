@@ -98,7 +98,7 @@ func (c *Counters) Steps() (steps []Step) {
 	}
 	if len(c.Behind) > 0 {
 		p := Step{What: "raise " + text.Plural(len(c.Behind), "counter", "counters"),
-			Why: "TiDB would give out ids that rows already have"}
+			Why: "TiDB would allocate ids that rows already have"}
 		for _, x := range c.Behind {
 			p.Commands = append(p.Commands, x.SQL)
 		}
@@ -115,12 +115,12 @@ func (c *Counters) Steps() (steps []Step) {
 			why = "the stores have not answered the plan's questions about them"
 		}
 		add(KindCounters, Step{What: "compare the counters of all written tables with their ids",
-			Why: "they may have gone back, and " + why + how,
+			Why: "the repair may have lowered them, and " + why + how,
 			Warnings: []string{"create no table until ADMIN SHOW DDL JOBS 1 shows a JOB_ID above " +
 				"the ids of all tables that had rows"}})
 	} else if len(c.Unchecked) > 0 {
 		add(KindAfter, Step{What: "compare with the highest values in use: " + c.uncheckedNames(),
-			Why: "they may have gone back, and the repair cannot check them" + how})
+			Why: "the repair may have lowered them, and the repair cannot check them" + how})
 	}
 	return steps
 }
@@ -128,7 +128,7 @@ func (c *Counters) Steps() (steps []Step) {
 // sequenceStep returns the step that moves the Rewound sequences on.
 func (c *Counters) sequenceStep() Step {
 	p := Step{What: "advance " + text.Plural(len(c.Rewound), "sequence", "sequences"),
-		Why: "TiDB would repeat the numbers that it gave out after T"}
+		Why: "TiDB would repeat the numbers that it allocated after T"}
 	for _, x := range c.Rewound {
 		p.Commands = append(p.Commands, x.SQL)
 		if x.MayBeFurther {

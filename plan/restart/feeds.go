@@ -41,8 +41,9 @@ func (s *stepBuilder) addStopFeeds() {
 func (s *stepBuilder) listStepsThatStopFeeds() (steps []Step) {
 	for _, f := range feedsOf(s.pd.Feeds, pdstate.BR) {
 		steps = append(steps, Step{Kind: KindStopFeeds, Feeds: []pdstate.Feed{f},
-			What:     fmt.Sprintf("Stop the %s, and keep its files", f),
-			Why:      "it would go on without an error, and restore commits that the cluster lacks",
+			What: fmt.Sprintf("Stop the %s, and keep its files", f),
+			Why: "it would continue without an error, and a restore would bring back " +
+				"commits that the cluster no longer has",
 			Commands: []string{s.spellStopOfLogBackup(f.Name)}})
 	}
 	for _, program := range []pdstate.FeedProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
@@ -56,7 +57,7 @@ func (s *stepBuilder) listStepsThatStopFeeds() (steps []Step) {
 		steps = append(steps, Step{Kind: KindStopFeeds, Feeds: feeds,
 			What: fmt.Sprintf("While %s is stopped, save and remove all its changefeeds: %s",
 				program, joinNames(feeds)),
-			Why: "their sinks may have commits that the cluster lacks",
+			Why: "their sinks may have commits that the cluster no longer has",
 			Commands: []string{s.curlKeys("range", program) + " >> changefeeds.json",
 				s.curlKeys("deleterange", program)},
 			Warnings: []string{"changefeeds.json gets the passwords of the sinks"}})
@@ -127,18 +128,19 @@ func (s *stepBuilder) addNewFullBackup() {
 	}
 	if logs := feedsOf(feeds, pdstate.BR); len(logs) > 0 {
 		s.add(Step{Kind: KindAfter,
-			What: "Start the log backup " + joinNames(logs) + " anew, into an empty folder"})
+			What: "Start the log backup " + joinNames(logs) + " again, into an empty folder"})
 	}
 	full := Step{Kind: KindAfter, What: "Take a new full backup",
-		Warnings: []string{"increments on a backup from before the repair restore wrong data"}}
+		Warnings: []string{"an incremental backup on top of one from before the repair " +
+			"restores wrong data"}}
 	if !known && !s.hasNoTiDB() {
 		full.Warnings = append(full.Warnings, "without the old PD's records, it is unknown "+
-			"whether log backups or changefeeds ran. If so, start them anew")
+			"whether log backups or changefeeds ran. If so, start them again")
 	}
 	s.add(full)
 	if changefeeds := feedsOf(feeds, pdstate.TiCDC, pdstate.TiKVCDC); len(changefeeds) > 0 {
 		refill := Step{Kind: KindAfter, NeedsClients: true,
-			What: "Fill the sinks from a new full copy, and make the changefeeds anew: " +
+			What: "Reload the sinks from a new full copy, and recreate the changefeeds: " +
 				joinNames(changefeeds)}
 		if s.input.Location.HasMoved() {
 			refill.Warnings = []string{"skip this in a copy: the sinks belong to the original"}

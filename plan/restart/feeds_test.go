@@ -59,8 +59,8 @@ func TestStepsForBackupsNeedAReason(t *testing.T) {
 		}
 		text := fmt.Sprint(Steps(in))
 		for part, want := range map[string]bool{
-			"Take a new full backup": loses, "restore wrong data": loses,
-			"log stop": loses && hasFeeds, `anew: "a", "b"`: loses && hasFeeds,
+			"Take a new full backup": loses, "restores wrong data": loses,
+			"log stop": loses && hasFeeds, `changefeeds: "a", "b"`: loses && hasFeeds,
 			"it is unknown": loses && newPD, "log backup": loses && (hasFeeds || newPD),
 		} {
 			if strings.Contains(text, part) != want {

@@ -16,8 +16,9 @@ type OpenJob struct {
 // the trials.
 func (j OpenJob) Step() Step {
 	step := Step{Kind: KindJob,
-		What:     fmt.Sprintf("When TiDB runs, cancel %s, and check its table", j),
-		Why:      "it may lack index entries, or keep entries of deleted commits. The rows are right",
+		What: fmt.Sprintf("When TiDB runs, cancel %s, and check its table", j),
+		Why: "it may be missing index entries, or keep entries of deleted commits. " +
+			"The rows are right",
 		Commands: []string{j.CancelSQL(), "ADMIN CHECK TABLE " + j.SQLName + ";"},
 		Warnings: []string{"check when ADMIN SHOW DDL JOBS shows its end. If it was cancelled, " +
 			"run its statement again. If the check fails, drop the index that it names, and " +

@@ -58,7 +58,7 @@ func (s movedSteps) addIsolateByHand() {
 	s.add(step)
 	const atUsualURL = ""
 	s.addCureRules(atUsualURL)
-	s.add(Step{What: "Start PD only on " + s.pd.Newest.Dir + ", and no TiKV yet",
+	s.add(Step{What: "Start PD only on " + s.pd.Newest.Dir + ", but not TiKV yet",
 		Done: s.curlGet("members") + " shows one member, which is the leader"})
 }
 
@@ -70,8 +70,8 @@ func (s movedSteps) isolationCommand(stores []string) Step {
 	} else {
 		run[0].Command = append(run[0].Command, advice.Arg{Text: "PD-DIR…"})
 	}
-	return Step{What: "Start no server yet. Let tikv-repair isolate this cluster. It tells you " +
-		"when to start each server", Commands: []string{run.String()}, Run: run,
+	return Step{What: "Do not start any server yet. Let tikv-repair isolate this cluster. It " +
+		"tells you when to start each server", Commands: []string{run.String()}, Run: run,
 		Warnings: []string{"first " + location.SetURL + ": the NEW address of " +
 			s.nameSoleMember()}}
 }

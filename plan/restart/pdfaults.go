@@ -118,8 +118,8 @@ func (s *stepBuilder) addClearAlarm() {
 		"twice the size of member/snap/db, or more", Why: "PD cannot start: " + faults[0].Reason})
 	s.add(Step{What: "Run this command. While it waits, start all PD members once with " +
 		"--advertise-client-urls=http://127.0.0.1:1 at the end of their command line",
-		Why: "etcd keeps the alarm until a request takes it back. With this flag PD runs just " +
-			"long enough for the request",
+		Why: "etcd keeps the alarm until a request disarms it. With this flag PD runs just long " +
+			"enough for the request",
 		Commands: []string{"until " + strings.Join(requests, " && ") + "; do sleep 0.2; done"},
 		Done:     "the command has ended, and PD has exited with ErrEtcdMemberList"})
 }
@@ -213,7 +213,7 @@ func (s *stepBuilder) addReplaceAbsentMembers() {
 		s.add(Step{What: fmt.Sprintf("Only if the member at %s has no data: remove it. Then start it "+
 			"on an empty directory, with --join=%s in place of --initial-cluster",
 			strings.Join(m.PeerURLs, ","), s.quoteURL("")),
-			Why:      "its directory was not given, and PD refuses a member that it knows already",
+			Why:      "its directory was not specified, and PD refuses a known member",
 			Commands: []string{s.curl(del("members/id/%d", m.ID))}})
 	}
 }

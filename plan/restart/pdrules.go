@@ -203,7 +203,7 @@ func (s *stepBuilder) addRelaxInBatch(step Step, changes []ruleChange) {
 
 func (s *stepBuilder) addRelaxing(step Step, request pdstate.Request) {
 	step.Kind, step.Warnings = KindRules, append(step.Warnings, s.lostStoreWarnings()...)
-	step.Why = s.remainingText() + ", and PD promotes no learner while a replica lacks a store"
+	step.Why = s.remainingText() + ", and PD promotes no learner while a replica has no store"
 	step.LaterCommand = strings.Join(step.laterCommands(), "\n")
 	if step.LaterCommand == "" {
 		step.Later = ""

@@ -19,7 +19,7 @@ func (s *stepBuilder) addFitSchema() (later []Step) {
 	}
 	c := schema.Compare(s.pd, s.input.Repair != nil && len(s.input.Repair.FailedStores) > 0)
 	if len(c.ByAPI) > 0 {
-		step := Step{What: "Make PD fit TiDB's schema: " + pdschema.List(c.ByAPI), Undo: c.Undo,
+		step := Step{What: "Make PD match TiDB's schema: " + pdschema.List(c.ByAPI), Undo: c.Undo,
 			Why: "tables would get the wrong replicas, and the users of a missing group cannot read"}
 		s.addRequests(&step, c.Requests...)
 		s.add(step)
@@ -38,11 +38,11 @@ func (s *stepBuilder) addFitSchema() (later []Step) {
 	isNewPD := s.pd == nil || len(s.pd.Stores) == 0
 	if len(schema.Policies) > 0 && (isRewound || isNewPD || len(c.ClearedRanges) > 0) {
 		step := Step{Kind: KindAfter, Commands: []string{"SHOW PLACEMENT LIKE 'RANGE %';"},
-			What: "If a range lacks its policy here, run your ALTER RANGE again",
+			What: "If a range is missing its policy here, run your ALTER RANGE again",
 			Why:  "only PD records ALTER RANGE, so the stores cannot tell the right policy"}
 		for _, name := range c.ClearedRanges {
 			step.Warnings = append(step.Warnings,
-				name+" has no policy now: the schema lacks its last one")
+				name+" has no policy now: the schema is missing its last one")
 		}
 		later = append(later, step)
 	}

@@ -56,12 +56,13 @@ func (s *stepBuilder) addStartAll() {
 		}
 	}
 	dirs, machines := uniqueDirs(usable)
-	step := Step{What: "Start PD as usual, and no TiKV yet: " + strings.Join(dirs, ", ") + machines,
+	step := Step{What: "Start PD as usual, " +
+		"but not TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),
 		Done: s.curlGet("members") + " shows a leader"}
 	if p.Voters == 1 {
-		step.Why = "PD's only member is here"
+		step.Why = "PD has a single member, and its data survives"
 	}
 	if p.Damaged != "" && len(p.Faults) == 0 { // older reports have no faults
 		step.Warnings = append(step.Warnings, p.Newest.Dir+" is damaged: "+p.Damaged+
@@ -81,10 +82,10 @@ func (s *stepBuilder) addAskForMembers() {
 		return
 	}
 	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
-		"this command on each, start all members as usual, and leave out the next step",
+		"this command on each, start all members as usual, and skip the next step",
 		strings.Join(missing, ", ")),
-		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
-			"it, and the others can never return", p.Given, p.Voters),
+		Why: fmt.Sprintf("only %d of %d members was specified. The next step makes it a "+
+			"single-member cluster, and the others can never return", p.Given, p.Voters),
 		Commands: []string{advice.Say("`clean PD-DIR`").String()}}
 	for _, f := range unstartable {
 		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
@@ -109,7 +110,7 @@ func (s *stepBuilder) addForceNewCluster() {
 		"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
 		advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, peerURL, clientURL, clientURL)
 	restoreOwner := fmt.Sprintf("chown -R --reference=%s %s", d, d)
-	s.add(s.warnIfUnlocated(Step{What: "Only if the other members are lost for ever: let " +
+	s.add(s.warnIfUnlocated(Step{What: "Only if the other members are permanently lost: let " +
 		memberLabel(p.Newest) + " forget them. After that, start it as usual",
 		Why:      s.whyThisMember() + ". Alone, it cannot get a majority",
 		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
@@ -143,24 +144,24 @@ func (s *stepBuilder) emptyPDStep() Step {
 	given := s.pdBeforeRecover
 	isAlreadyNew := given != nil && !given.Dead
 	if isAlreadyNew {
-		return Step{What: "Start the new PD, and no TiKV yet: " + given.Newest.Dir,
+		return Step{What: "Start the new PD, but not TiKV yet: " + given.Newest.Dir,
 			Why: "this PD is empty, and knows nothing of the stores. If a directory of the old " +
-				"PD is left on any machine, give it to this command instead"}
+				"PD is left on any machine, pass it to this command instead"}
 	}
 	step := Step{What: "Start a new PD on an empty directory, with the name and URLs of an old one",
-		Why: "no directory of a PD member was given. If one is left on any machine, give it to " +
-			"this command instead",
+		Why: "no directory of a PD member was specified. If one is left on any machine, pass it " +
+			"to this command instead",
 		Commands: []string{"pd-server --name=NAME --data-dir=NEW-DIR " +
 			"--initial-cluster=NAME=PEER-URL --peer-urls=http://0.0.0.0:2380 " +
 			"--advertise-peer-urls=PEER-URL --client-urls=http://0.0.0.0:2379 " +
 			"--advertise-client-urls=" + s.quoteURL("")},
-		Warnings: []string{"do not use the start script of the old PD: it waits for the lost " +
-			"members for ever"}}
+		Warnings: []string{"do not use the start script of the old PD: it waits indefinitely for " +
+			"the lost members"}}
 	if given != nil {
 		step.Why = "PD cannot start: " + s.lostText()
 		if given.Voters != 1 {
 			step.Warnings = append([]string{"if the directory of another member is left on any " +
-				"machine, make no new PD: give that directory to this command, too"},
+				"machine, do not create a new PD: pass that directory to this command, too"},
 				step.Warnings...)
 		}
 		if given.ClusterID != 0 {
@@ -184,14 +185,15 @@ func (s *stepBuilder) addRecoverPD() {
 	s.add(Step{
 		What: "Give the new PD the id of the cluster, and ids above all old ones. Then restart PD",
 		Why: fmt.Sprintf(
-			"the largest known id is %d (%s), and the old PD may have given out more",
-			s.maxID.Value, s.maxID.Where),
+			"the largest known id is %d, and the old PD may have allocated more",
+			s.maxID.Value),
 		Done: "after the restart " + s.curlGet("members") + " shows a leader",
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
 			s.program("pd-recover"), s.quoteURL(""), cluster, s.newID)},
 		Warnings: []string{
-			"a new PD has no configuration, no keyspaces, and no rules that were set by hand or by " +
-				"ALTER RANGE: set them again. Changefeeds and log backups have ended: start them anew",
+			"a new PD has no configuration, no keyspaces, and no rules that were set by hand or " +
+				"by ALTER RANGE: set them again. Changefeeds and log backups have ended: " +
+				"start them again",
 		}})
 }
 

@@ -277,12 +277,12 @@ func (s *stepBuilder) addAskForDirs() {
 			"that it prints",
 			Why:      "the steps depend on PD's members, stores and rules",
 			Commands: []string{command},
-			Warnings: []string{"if every PD directory is lost, leave out PD-DIR: the steps then " +
-				"make a new PD"}})
+			Warnings: []string{"if every PD directory is lost, omit PD-DIR: the steps then " +
+				"create a new PD"}})
 	case len(s.input.Stores) == 0:
-		s.add(Step{What: "Give the directories of all stores, too",
+		s.add(Step{What: "Pass the directories of all stores, too",
 			Why: "stores may have seen larger ids and later timestamps than PD, and these " +
-				"corrupt data if PD gives them out again",
+				"corrupt data if PD allocates them again",
 			Commands: []string{command}})
 	}
 }
@@ -317,9 +317,10 @@ func (s *stepBuilder) addSetConfigAside() {
 	}
 	if len(stale) > 0 && !s.input.ResumeCleans {
 		dirs, machines := uniqueDirs(stale)
-		s.add(Step{What: "Only if TiKV is to see the stores at these paths, set last_tikv.toml " +
-			"aside" + machines + ". Do not if a container mounts them where TiKV ran, or if " +
-			"you move them back",
+		s.add(Step{What: "If TiKV will run with these new paths, " +
+			"set last_tikv.toml " +
+			"aside" + machines + ". Skip this step if a container mounts the stores at their old " +
+			"paths, or if you move them back",
 			Why:      "TiKV refuses to start when its data directory has changed",
 			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs)})
 	}

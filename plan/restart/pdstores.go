@@ -47,8 +47,8 @@ func (s *stepBuilder) addCancelScaleIn() {
 	for _, id := range s.storesInScaleIn() {
 		step := Step{Kind: KindCancelScaleIn, Stores: []uint64{id},
 			What: fmt.Sprintf("End the scale-in of store %d", id),
-			Why: "PD knows no regions after a repair. So it takes the store for empty, and makes " +
-				"a tombstone of it within seconds",
+			Why: "after a repair, PD knows no regions. It would consider the store empty, and " +
+				"make it a tombstone within seconds",
 			Done: s.curlGet("store/%d", id) + " shows neither Offline nor Tombstone",
 			Warnings: []string{"if PD refuses, wait until the store is a tombstone. Then: " +
 				s.curl(ForgetTombstones())},
@@ -123,7 +123,7 @@ func (s *stepBuilder) addTombstoneLostStores() {
 	warnings := s.lostStoreWarnings()
 	if len(unknown) > 0 {
 		warnings = append(warnings, "PD does not know "+text.Stores(unknown)+
-			": check the ids given with --failed-stores")
+			": check the ids specified with --failed-stores")
 	}
 	if len(ids) == 0 && len(unknown) == 0 {
 		return
@@ -177,7 +177,7 @@ func (s *stepBuilder) lostStoreWarnings() []string {
 	if s.input.Repair != nil {
 		return nil
 	}
-	return []string{"this step takes every store for lost whose directory you did not give"}
+	return []string{"this step declares every store lost whose directory you did not pass"}
 }
 
 // addTombstoneStep adds the step that deletes stores from PD, and notes them in s.tombstones.

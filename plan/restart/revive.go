@@ -69,10 +69,12 @@ func (r Revival) Request(now time.Time) pdstate.Request {
 // risks.
 func (s *stepBuilder) addRevive() {
 	if s.route == PDRouteRecover {
-		s.add(Step{What: "Make a new PD with the id of this cluster, and start it: " + s.input.ReviveAt,
-			Why: "no member of PD is left",
+		s.add(Step{What: "Create a new PD with the id of this cluster, " +
+			"and start it: " + s.input.ReviveAt,
+			Why: "no PD member survives",
 			Warnings: []string{
-				"go on only if the disks of all members are lost for ever. Never start one again",
+				"continue only if the disks of all members are permanently lost. " +
+					"Never start one again",
 				"the new PD has only its configuration file. Placement rules, keyspaces, resource " +
 					"groups, changefeeds and log backups are lost",
 				"it does not know the lost stores, and would accept their old disks: wipe them"}})
@@ -84,18 +86,18 @@ func (s *stepBuilder) addRevive() {
 	}
 	p := s.pd
 	if s.input.PDMoved {
-		s.add(Step{What: "Make " + memberLabel(p.Newest) + " the only member of PD, and start it",
-			Why: "its data come from " + strings.Join(p.Newest.PeerURLs, ", "),
-			Warnings: []string{"if the cluster at that address still runs, first cut the network " +
-				"between the two. They have the same ids, and would damage each other"}})
+		s.add(Step{What: "Make " + memberLabel(p.Newest) + " the only PD member, and start it",
+			Why: "its data comes from " + strings.Join(p.Newest.PeerURLs, ", "),
+			Warnings: []string{"if the cluster at that address still runs, first block the " +
+				"network between the two. They have the same ids, and would damage each other"}})
 		return
 	}
 	s.add(Step{
-		What: "Let " + memberLabel(p.Newest) + " forget the other members of PD, and start it",
+		What: "Let " + memberLabel(p.Newest) + " forget the other PD members, and start it",
 		Why: fmt.Sprintf("only %d of %d members can start, and this is the newest", p.Given,
 			p.Voters),
 		Warnings: []string{
-			"go on only if these members are lost for ever: " + strings.Join(p.Lost, ", "),
+			"continue only if these members are permanently lost: " + strings.Join(p.Lost, ", "),
 			"never start " + strings.Join(p.Others, ", ") + " on the old directories: they would " +
 				"be a second cluster",
 			"PD can lose its last change. The next steps keep ids and timestamps unique"}})

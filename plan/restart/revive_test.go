@@ -20,7 +20,7 @@ func TestRevivalOfAMinority(t *testing.T) {
 	}
 	in.ReviveAt = "h1:/pd"
 	if first := Steps(in)[0]; BeforeStart(in) != nil || len(first.Commands) > 0 ||
-		!strings.HasSuffix(first.Warnings[0], "lost for ever: c, d, e") {
+		!strings.HasSuffix(first.Warnings[0], "permanently lost: c, d, e") {
 		t.Errorf("%+v", first)
 	}
 	pd.Faults = []pdstate.Fault{{Cure: pdstate.CureDisarm}}

@@ -28,8 +28,8 @@ const (
 )
 
 func (s *stepBuilder) addStartTiKV() {
-	step := Step{Kind: KindStart, What: "Start TiKV on all stores that stay",
-		Why: "PD must have done all steps above before the first store registers"}
+	step := Step{Kind: KindStart, What: "Start TiKV on all surviving stores",
+		Why: "all steps above must be finished before the first store registers"}
 	for _, st := range s.input.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
@@ -58,7 +58,7 @@ func (s *stepBuilder) addCompleteReplicas() {
 		step.Why = fmt.Sprintf("the repair left one voter in %s. The other replicas are learners "+
 			"until PD promotes them", text.Plural(r.Learners, "region", "regions"))
 		step.Done += ", and so does " + s.curlGet("regions/check/learner-peer")
-		step.Warnings = []string{"until then, one store alone carries each of these regions: " +
+		step.Warnings = []string{"until then, each of these regions depends on a single store: " +
 			"keep all stores running"}
 		if s.pd != nil && slices.ContainsFunc(s.remainingStores(), pdstate.Store.TiFlash) {
 			step.Warnings = append(step.Warnings,
@@ -97,7 +97,7 @@ func (s *stepBuilder) addRemovePeers() {
 		Peers: peers,
 		What: "Remove " + text.Plural(len(peers), "peer", "peers") +
 			" that the repair destroyed",
-		Why: "PD replaces a peer by itself only when the whole store is down",
+		Why: "PD replaces a peer by itself only when the entire store is down",
 		Done: fmt.Sprintf("%s shows no peer on store %d, or a new one",
 			s.curlGet("region/id/%d", peers[0].Region), peers[0].Store),
 	}

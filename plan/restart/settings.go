@@ -211,7 +211,7 @@ func (c *settingsList) addPaths() {
 		}
 		c.require("rocksdb.titan.dirname", dir, SettingRecorded, danger,
 			"titandb in the directory of the database",
-			"long values lie in blob files there and are not found", evidence)
+			"long values are in blob files there and are not found", evidence)
 	}
 }
 
@@ -233,8 +233,8 @@ func (c *settingsList) addRaftStore() {
 		}
 		// The default became true with TiKV 6.1. The files cannot prove that a release is older.
 		c.require("raft-engine.enable", "false", SettingRecorded, DangerChange,
-			"true, from 6.1 on", "TiKV moves the whole raft log into raft-engine at its next "+
-				"start, and no undo takes that back", evidence)
+			"true, from 6.1 on", "TiKV moves the entire raft log into raft-engine at its next "+
+				"start, and undo cannot revert that", evidence)
 		return
 	}
 	raftdb := c.last("raftstore.raftdb-path")
@@ -255,8 +255,8 @@ func (c *settingsList) addRaftStore() {
 	// With this RocksDB, TiKV may be older than 6.1.
 	if c.in.Line == oldRocksDB {
 		c.require("raft-engine.enable", "true", SettingRecorded, DangerChange, "false before 6.1",
-			"TiKV moves the whole raft log into a raft RocksDB at its next start, and no undo "+
-				"takes that back", evidence)
+			"TiKV moves the entire raft log into a raft RocksDB at its next start, and undo "+
+				"cannot revert that", evidence)
 	}
 }
 

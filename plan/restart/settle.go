@@ -32,12 +32,12 @@ func (s *stepBuilder) addRaiseIDs() {
 	if !needed {
 		return
 	}
-	why += ". Ids that are given out twice corrupt data"
+	why += ". Ids that are allocated twice corrupt data"
 	if s.pd != nil && pdstate.Before(s.pd.ClusterVersion, 6, 3) {
 		s.addRaiseIDsInEtcd(why)
 		return
 	}
-	step := Step{What: fmt.Sprintf("Raise the ids that PD gives out to %d", s.newID), Why: why,
+	step := Step{What: fmt.Sprintf("Raise the ids that PD allocates to %d", s.newID), Why: why,
 		Done: "after all three requests, " + s.curlGet(recoveringMarker) +
 			` shows "marked": false. TiKV must not start before that`}
 	unset := del(recoveringMarker)
@@ -53,15 +53,15 @@ func (s *stepBuilder) whyRaiseIDs() (why string, needed bool) {
 		return "", false // an earlier step makes a new PD with pd-recover, which sets the ids
 	}
 	if s.pd == nil { // nobody knows where PD would continue
-		return fmt.Sprintf("the largest known id is %d (%s)", s.maxID.Value, s.maxID.Where), true
+		return fmt.Sprintf("the largest known id is %d", s.maxID.Value), true
 	}
 	next, used := s.pd.AllocID, s.largestUsedID()
 	if next.Value < used.Value {
-		return fmt.Sprintf("PD would continue at %d (%s), and the largest known id is %d (%s)",
-			next.Value, next.Where, used.Value, used.Where), true
+		return fmt.Sprintf("PD would continue at %d, and the largest known id is %d",
+			next.Value, used.Value), true
 	}
 	if s.isFromMinority() && !s.hasRaisedIDs() {
-		return fmt.Sprintf("PD would continue at %d, and its lost members may have given out more",
+		return fmt.Sprintf("PD would continue at %d, and its lost members may have allocated more",
 			next.Value), true
 	}
 	return "", false
@@ -101,7 +101,7 @@ func (s *stepBuilder) hasRaisedIDs() bool {
 func (s *stepBuilder) addRaiseIDsInEtcd(why string) {
 	key := fmt.Sprintf("/pd/%d/alloc_id", s.pd.ClusterID)
 	step := Step{Kind: KindLeader, Why: why,
-		What: fmt.Sprintf("Raise the ids that PD gives out to %d. Then restart PD", s.newID),
+		What: fmt.Sprintf("Raise the ids that PD allocates to %d. Then restart PD", s.newID),
 		Done: "after the restart " + s.curlGet("members") + " shows a leader"}
 	put := post("/v3/kv/put", map[string][]byte{"key": []byte(key),
 		"value": binary.BigEndian.AppendUint64(nil, s.newID)})
@@ -127,17 +127,17 @@ func (s *stepBuilder) addRaiseTimestamps() {
 		return
 	}
 	floor := timestampFloor(s.maxTS.Value)
-	why := fmt.Sprintf("PD continues from its clock, and timestamps up to %s may have been given "+
-		"out (%s). Timestamps that go back corrupt snapshots", s.maxTS.Value, s.maxTS.Where)
+	why := fmt.Sprintf("PD continues from its clock, and timestamps up to %s may have been "+
+		"allocated. Timestamps that move backwards corrupt snapshots", s.maxTS.Value)
 	if s.isFromMinority() || s.pd == nil {
-		why += ". A lost member may have given out later ones, up to the time at which it stopped"
+		why += ". A lost member may have allocated later ones, up to the time at which it stopped"
 	}
 	step := Step{What: "Raise PD's timestamps to at least " + floor.RFC3339(), Why: why,
 		Done: `the answer is "Reset ts successfully", or "the specified ts is smaller than now": ` +
 			"then PD's timestamps are late enough",
 		Warnings: []string{"PD refuses jumps of 24h or more (max-gap-reset-ts). If its clock is " +
-			"wrong, correct it. If the clock is right, force the jump, which nobody can take " +
-			"back: " + s.curlWithTools(post("admin/reset-ts",
+			"wrong, correct it. If the clock is right, force the jump, " +
+			"which cannot be reverted: " + s.curlWithTools(post("admin/reset-ts",
 			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
 	const toleratedError = "smaller than now" // the timestamps are late enough already

@@ -130,8 +130,8 @@ func Short(in Input, repairArgs ...string) []Step {
 		// PD's directories were not read. resume reads what it needs from the running PD.
 		s.addStopClients()
 		s.addSetConfigAside()
-		s.add(s.warnIfUnlocated(Step{What: "Start PD as usual, and no TiKV yet",
-			Warnings: []string{advice.Say("if all directories of PD are lost, make a new PD " +
+		s.add(s.warnIfUnlocated(Step{What: "Start PD as usual, but not TiKV yet",
+			Warnings: []string{advice.Say("if all PD directories are lost, create a new PD " +
 				"first: `inspect --pd-steps DIR…`").String(),
 				advice.Say("if PD does not start: `check PD-DIR`").String()}}))
 	} else {

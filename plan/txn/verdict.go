@@ -180,7 +180,7 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 	p := []byte(k.Primary)
 	if !j.evidence.Here(p) {
-		return j.unknownVerdict(k, "the primary key is on a store that was not given"), nil
+		return j.unknownVerdict(k, "the primary key is on a store that was not specified"), nil
 	}
 	l, ok, err := j.lockOf(p, k.StartTS)
 	switch {
@@ -256,7 +256,7 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 			"async commit: a min_commit_ts of %s is after T, so it cannot have committed at or before T", maxCommit)}, nil
 	case s.unreadable.found:
 		return j.unknownVerdict(k, fmt.Sprintf(
-			"async commit: key %s cannot be read in the given stores",
+			"async commit: key %s cannot be read in the specified stores",
 			text.Hex(s.unreadable.key))), nil
 	case s.missing.found:
 		return Verdict{Outcome: OutcomeRolledBack, Reason: fmt.Sprintf(

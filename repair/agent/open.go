@@ -305,15 +305,15 @@ func (a *agent) explainUnreadable(err error) error {
 	}
 	// An error that suggests --raft-lost means that the raft directory is missing.
 	if j := a.job; base.Advice(err).HasFlag("raft-lost") && j.Reading != ReadStrict {
-		elsewhere := "name it with --raft-dir"
+		elsewhere := "specify it with --raft-dir"
 		if !j.Alone { // that flag is for one store
 			elsewhere = "link it: ln -s RAFT-DIR " +
 				advice.Quote(a.fs.PathJoin(a.dir, "raft-engine"))
 		}
 		return &base.Error{Class: base.ErrCorrupt, Op: j.Command, Path: a.dir,
 			Reason: "the store has no raft directory", Err: err,
-			Advice: advice.Say("mount it, or %s; if it is lost for good: the same command with "+
-				"`--raft-lost`", elsewhere)}
+			Advice: advice.Say("mount it, or %s; if it is permanently lost: the same command "+
+				"with `--raft-lost`", elsewhere)}
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: a.job.Command, Path: a.dir, Err: err,
 		Reason: "the regions of this store cannot be read",
@@ -334,7 +334,7 @@ func WithoutStore(dir string, id uint64, err error) advice.Text {
 	next, name := advice.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
 	// If err has advice other than mend, such as to mount a directory, prefer that advice.
 	if better := base.Advice(err); better != nil && !better.Suggests("mend") {
-		next = advice.Say("%s; only if the store is lost for good", better)
+		next = advice.Say("%s; only if the store is permanently lost", better)
 	}
 	if id != 0 {
 		name = fmt.Sprint(id)

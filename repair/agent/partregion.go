@@ -129,7 +129,7 @@ func (sc *storeChange) corruptError(op string, region uint64, err error) error {
 // In advice.Say, %D is a data directory.
 func (sc *storeChange) regionAdvice(region uint64) advice.Text {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
-		"replicas are sound", region, sc.dir(), region, sc.Store.Ident.StoreID)
+		"replicas are intact", region, sc.dir(), region, sc.Store.Ident.StoreID)
 }
 
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,

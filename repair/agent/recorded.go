@@ -41,9 +41,9 @@ var releasedForms = []questionForm{
 	{guard.Digests.Name(), plan.AskDigests, []string{"query"}, forGuard},
 	{guard.Rows.Name(), plan.AskVersions, []string{"query"}, forGuard},
 	{rewindlimits.TakeSurvey.Name(), plan.AskHistory, []string{"history", "survey"},
-		"locks can show a torn transaction"},
+		"locks can show a partially committed transaction"},
 	{rewindlimits.LookUp.Name(), plan.AskHistory, []string{"history", "look_up"},
-		"locks can show a torn transaction"},
+		"locks can show a partially committed transaction"},
 	{MakePreview.Name(), plan.AskPreview, nil, "the rewind deletes rows"},
 }
 

@@ -460,7 +460,7 @@ func (g *group) explainStop(err error) error {
 	}
 	e.Advice = advice.Say("remove the cause, then: %s", g.rerunCommand(g.repairID, dirs...))
 	if !g.discard {
-		e.Advice = advice.Say("start no TiKV; %s", e.Advice)
+		e.Advice = advice.Say("do not start TiKV; %s", e.Advice)
 	}
 	return e
 }

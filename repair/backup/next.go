@@ -22,11 +22,12 @@ import (
 // State.NotGiven counts the last two kinds. In advice.Say, backquotes enclose a command, and %D
 // stands for directories.
 
-// nextStep returns the advice for a repair in state s: one command, then remarks. It never says
-// that TiKV can start while a panic_mark_file exists. It may set s.Start.
+// nextStep returns the advice for a repair in state s: commands with their captions. It never
+// says that TiKV can start while a panic_mark_file exists. It may set s.Start.
 func (r *clusterRepair) nextStep(s *State) advice.Text {
 	if len(s.Busy) > 0 {
-		return advice.Say("`status %D`; first wait until the other run of tikv-repair has ended",
+		return advice.Say("wait until the other tikv-repair process has exited, "+
+			"and then: `status %D`",
 			r.allDirNames())
 	}
 	if i := slices.IndexFunc(r.journals, dirJournal.isFencedAndUnreadable); i >= 0 {
@@ -50,34 +51,35 @@ func (j dirJournal) isFencedAndUnreadable() bool {
 // adviseUnfinished suggests finishing the repair if a command can do that, and otherwise the undo.
 func (r *clusterRepair) adviseUnfinished(s State) advice.Text {
 	if s.Rejected != "" { // the result has failed a check, and would fail it again
-		return advice.Say("%s; after that, `check %D` shows what is wrong", s.Undo, r.allDirNames())
+		return advice.Say("revert the repair: %s; after that, find out what is wrong: `check %D`",
+			s.Undo, r.allDirNames())
 	}
 	if finish := r.finishCommand(r.hasUnknownPlaces(s)); finish != nil {
-		return slices.Concat(finish, r.undoOffer(s))
+		return advice.Say("finish the repair: %s%s", finish, r.undoOffer(s))
 	}
 	if r.Plan == nil || r.Plan.Mend {
-		return advice.Say("%s; the interrupted %s can also finish the repair, with its old "+
-			"arguments", s.Undo, r.Command)
+		return advice.Say("revert the repair: %s; or finish it: repeat the interrupted %s with "+
+			"the same arguments", s.Undo, r.Command)
 	}
 	return r.adviseUndo(s)
 }
 
 func (r *clusterRepair) adviseUndo(s State) advice.Text {
 	if r.hasUnknownPlaces(s) {
-		return advice.Say("%s; %s", s.Undo, undoOthersText(s))
+		return advice.Say("revert the repair: %s; %s", s.Undo, undoOthersText(s))
 	}
-	return s.Undo
+	return advice.Say("revert the repair: %s", s.Undo)
 }
 
 // adviseUnmixed returns the advice if no repair or undo is under way.
 func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
 	if len(s.Marked) > 0 { // stores with a panic_mark_file that belongs to no known repair
-		return advice.Say("`check %D`; read TiKV's log, too: TiKV does not start while %s exists",
-			s.Marked, engine.PanicMark)
+		return advice.Say("TiKV does not start while %s exists. Read its log, and run: `check %D`",
+			engine.PanicMark, s.Marked)
 	}
 	givenAndUnreadable := func(d *DirStatus) bool { return d.Err != nil && !d.addedBySurvey }
 	if slices.ContainsFunc(r.dirs, givenAndUnreadable) {
-		return advice.Say("`status %D`; first make all directories readable", r.allDirNames())
+		return advice.Say("make all directories readable, and then: `status %D`", r.allDirNames())
 	}
 	switch s.Phase {
 	case Undone:
@@ -88,8 +90,8 @@ func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
 		return advice.Say("%s; before you start a server: `check %D`", s.Start.Discard,
 			s.Start.Dirs)
 	case InService: // TiKV has run since the repair
-		return advice.Say("%s; this deletes the undo files: wait until all is well. Undo is no "+
-			"longer possible", r.discardCommand())
+		return advice.Say("undo is no longer possible, because TiKV has run. When you have "+
+			"checked your data, delete the undo files: %s", r.discardCommand())
 	case Untouched:
 		return r.adviseUntouched(*s)
 	}
@@ -102,12 +104,13 @@ func (r *clusterRepair) adviseUndoOfOthers(s State) advice.Text {
 	if r.hasUnknownPlaces(s) { // s.Undo cannot name all other stores
 		return advice.Say("%s; after that: %s", undoOthersText(s), r.discardCommand())
 	}
-	return advice.Say("%s; %s", s.Undo, undoOthersText(s))
+	return advice.Say("%s: %s", undoOthersText(s), s.Undo)
 }
 
 func (r *clusterRepair) adviseStart() *StartAdvice {
 	stores, _ := r.dirNames()
-	discard := advice.Say("to delete the undo files: %s", r.discardCommand())
+	discard := advice.Say("optional: to free disk space, delete the undo files: %s",
+		r.discardCommand())
 	return &StartAdvice{Dirs: append(stores, r.listPDDirs()...), Discard: discard,
 		IfSound: advice.Say("%s; with or without them, %s as usual", discard, r.startText())}
 }
@@ -126,11 +129,11 @@ func (r *clusterRepair) listPDDirs() []string {
 func (r *clusterRepair) adviseUntouched(s State) advice.Text {
 	switch {
 	case r.hasJournal(dirJournal.isBegunAndNotUndone):
-		return advice.Say("%s; this closes a repair that has stopped before its first change", s.Undo)
+		return advice.Say("close the repair, which stopped before its first change: %s", s.Undo)
 	case r.RepairID != "":
-		return advice.Say("%s; this deletes the remaining undo files", r.discardCommand())
+		return advice.Say("delete the remaining undo files: %s", r.discardCommand())
 	}
-	return advice.Say("`check %D`", r.allDirNames())
+	return advice.Say("find out whether a repair is needed: `check %D`", r.allDirNames())
 }
 
 func (j dirJournal) isBegunAndNotUndone() bool { return isInPlace(j.State) }
@@ -140,21 +143,25 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 	stores, pds := r.dirNames()
 	// If a mend has kept replicas with gaps, only recover can fill them.
 	if r.hasJournal(func(j dirJournal) bool { return j.Kept }) {
-		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
+		return advice.Say("do not start TiKV yet. Repair all stores together, with the "+
+			"directories of PD and of every surviving store: %s%s",
 			joinCommandLine(advice.Say("`recover`"), pds, stores), r.undoOffer(s))
 	}
-	undoOrDiscard := advice.Say("%s; when all is well, delete the undo files: %s", r.undoOffer(s),
+	undoOrDiscard := advice.Say("%s; when the cluster runs and you have checked your data, "+
+		"delete the undo files: %s", r.undoOffer(s),
 		r.discardCommand())
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:
 		if s.location.HasMoved() {
-			return advice.Say("%s; start no server before%s", r.resumeCommand(stores, s.location),
+			return advice.Say("do not start any server yourself. Bring the cluster back to "+
+				"service: %s%s", r.resumeCommand(stores, s.location),
 				undoOrDiscard)
 		}
-		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
+		return advice.Say("do not start TiKV yet. Bring the cluster back to service; if the "+
+			"command has --pd-url, start PD first: %s%s",
 			r.resumeCommand(stores, s.location), undoOrDiscard)
 	}
-	return advice.Say("`check %D`; it tells whether you can %s%s", r.allDirNames(), r.startText(),
+	return advice.Say("find out whether you can %s: `check %D`%s", r.startText(), r.allDirNames(),
 		undoOrDiscard)
 }
 
@@ -168,7 +175,7 @@ func (r *clusterRepair) undoOffer(s State) advice.Text {
 	if r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
 		return nil
 	}
-	return advice.Say("; to go back: %s", s.Undo)
+	return advice.Say("; to revert the repair instead, until TiKV starts: %s", s.Undo)
 }
 
 func (r *clusterRepair) startText() string {

@@ -36,7 +36,7 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	var toReach []recordedPD
 	for _, pd := range g.recordedPDs() {
 		if g.mustSkip(pd) {
-			g.noteSkippedPD(pd, pd.listed, "it was not given")
+			g.noteSkippedPD(pd, pd.listed, "it was not specified")
 		} else if pd.needsConnection() {
 			toReach = append(toReach, pd)
 		}

@@ -18,7 +18,7 @@ import (
 // In this file, t is the backup of the store, and t.J its journal. notes are lines for the
 // operator.
 
-const metaIsBack = "region-meta of PD is back: "
+const metaIsBack = "PD's region cache (region-meta) is restored: "
 
 // pdDirsOf returns the directories of PD whose region-meta a repair has set aside. For a copy of
 // the repaired store it only adds a note: these directories belong to the original.

@@ -86,8 +86,8 @@ func Missing(p *plan.Plan, results []*agent.Result) []string {
 				r.PlanID))
 		case r.ClusterID != p.ClusterID && float64(r.ClusterID) == float64(p.ClusterID):
 			out = append(out,
-				fmt.Sprintf("store %d: the cluster_id of the result was rounded, as by "+
-					"jq before 1.7; give the file that apply has written", s.StoreID))
+				fmt.Sprintf("store %d: the cluster_id of the result was rounded, as by jq before "+
+					"1.7; pass the file that apply has written", s.StoreID))
 		case r.ClusterID != p.ClusterID:
 			out = append(out, fmt.Sprintf("store %d: the result belongs to another cluster, %d",
 				s.StoreID, r.ClusterID))
@@ -191,7 +191,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	}
 	if tx.J.Rejected != "" {
 		return nil, refuse("the repair has failed a check: "+tx.J.Rejected,
-			advice.Say("take it back on all stores: `status %D` has the command", dir))
+			advice.Say("revert it on all stores: `status %D` prints the command", dir))
 	}
 	own := new(agent.Result)
 	if err := tx.Result(own); err != nil {
@@ -202,7 +202,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if missing := Missing(o.Plan, results); len(missing) > 0 {
 		return nil, refuse(fmt.Sprintf("%s (not done: %d of %d stores)", missing[0],
 			len(missing), len(o.Plan.Stores)),
-			advice.Say("finish apply on all stores, and give the result.json of each, or its "+
+			advice.Say("finish apply on all stores, and pass the result.json of each, or its "+
 				"data directory"))
 	}
 	out := &Released{PlanID: o.Plan.PlanID, StoreID: own.StoreID, State: StateReleased, Dir: dir}

@@ -144,10 +144,7 @@ func TestStateOf(t *testing.T) {
 		if s.NotGiven > 0 {
 			missing = s.Missing()
 		}
-		command := s.Next[0]
-		if s.Start != nil { // a caption comes first
-			command = s.Next[1]
-		}
+		command := s.Next[1] // a caption comes first
 		if got := command.String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
 			missing != c.notGiven {
 			t.Errorf("%s: %s, not given: %q, next: %s", c.name, s.Phase, missing, s.Next)

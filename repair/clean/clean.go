@@ -121,7 +121,7 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 	for i, dir := range dirs {
 		if slices.Contains(dirs[:i], dir) {
 			return nil, &base.Error{Class: base.ErrUsage, Op: Command, Path: dir,
-				Reason: "the directory is given twice"}
+				Reason: "the directory is specified twice"}
 		}
 		c, err := open(fs, dir, &o)
 		if err != nil {

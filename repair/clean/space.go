@@ -50,8 +50,8 @@ func Space(fs base.FS, dirs []string, o SpaceOptions) (*SpaceResult, error) {
 	for i, dir := range dirs {
 		if pd.Is(fs, dir) || slices.Contains(dirs[:i], dir) {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "clean --space", Path: dir,
-				Reason: "the directory is given twice, or belongs to PD",
-				Advice: advice.Words("give each data directory of TiKV once")}
+				Reason: "the directory is specified twice, or belongs to PD",
+				Advice: advice.Words("pass each data directory of TiKV once")}
 		}
 		l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides, base.LockToWrite(o.DryRun))
 		if err != nil {

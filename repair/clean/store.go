@@ -40,8 +40,8 @@ func (c *target) planStore(targets []*target) error {
 	withPD := slices.ContainsFunc(targets, func(x *target) bool { return x.store == nil }) ||
 		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
 	if c.store.MovedFrom == "" && withPD {
-		c.result.Notes = append(c.result.Notes, engine.LastConfig+" stays: the store was given to "+
-			"compare PD with it, and its directory has not changed")
+		c.result.Notes = append(c.result.Notes, engine.LastConfig+" stays: the store was "+
+			"specified to compare PD with it, and its directory has not changed")
 		return nil
 	}
 	// An encrypted store that has moved has old paths in its file dictionary (KeysFrom). clean

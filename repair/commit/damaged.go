@@ -184,7 +184,7 @@ func findObstacle(s *scan.Store, r scan.Region, met func(error)) (string, error)
 		return "", err
 	}
 	if next <= d.Last {
-		return fmt.Sprintf("the raft log lacks entry %d", next), nil
+		return fmt.Sprintf("the raft log is missing entry %d", next), nil
 	}
 	return "", nil
 }

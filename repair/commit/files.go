@@ -25,7 +25,7 @@ func ReadJSON(fs base.FS, path, kind string, v any) error {
 // NotOurs is the error for a file that this tool has not written.
 func NotOurs(path, kind string, err error) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "read " + kind, Path: path, Err: err,
-		Advice: advice.Words("give an unchanged file that tikv-repair has written")}
+		Advice: advice.Words("pass an unchanged file that tikv-repair has written")}
 }
 
 // WriteJSON writes a JSON file for people and for ReadJSON.

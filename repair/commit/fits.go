@@ -48,7 +48,7 @@ func PartOf(s *scan.Store, p *plan.Plan) (*plan.StorePlan, error) {
 				"then plan again", s.Layout.Dir))
 	case p.ClusterID != id.ClusterID:
 		return refuse(fmt.Sprintf("the plan is for cluster %d, this store belongs to cluster %d",
-			p.ClusterID, id.ClusterID), advice.Say("give the plan of this cluster"))
+			p.ClusterID, id.ClusterID), advice.Say("pass the plan of this cluster"))
 	case slices.Contains(p.FailedStores, id.StoreID):
 		return refuse(fmt.Sprintf("the plan removes store %d from the cluster as failed: "+
 			"its data must never come back", id.StoreID),

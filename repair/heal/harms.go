@@ -113,7 +113,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
 	case h.walOf(r) != walIntact:
-		return "it may lack writes of the damaged write-ahead log"
+		return "it may be missing writes of the damaged write-ahead log"
 	}
 	return ""
 }

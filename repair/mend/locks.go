@@ -77,7 +77,7 @@ func readLocks(ctx context.Context, stores []ask.Store, keys []string,
 	defer func() {
 		// The caller ignores damage, but must not go on with entries that are applied in memory.
 		if resetErr := cluster.Reset(ctx, stores); resetErr != nil {
-			err = fmt.Errorf("take back the replayed log entries: %v", resetErr)
+			err = fmt.Errorf("revert the replayed log entries: %v", resetErr)
 		}
 	}()
 	c, err := cluster.Open(ctx, stores, o)

@@ -113,7 +113,7 @@ func (h *regionPlanner) choose() (wanted []cluster.LogRange, err error) {
 	}
 	if h.args.To != 0 && len(h.args.Regions) != 1 {
 		return nil, badSource(h.Store.Layout.Dir, "--to-index needs exactly one region",
-			"name one region with --regions, or leave out --to-index")
+			"name one region with --regions, or omit --to-index")
 	}
 	if len(h.args.From) == 0 {
 		return nil, nil

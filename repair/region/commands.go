@@ -141,7 +141,7 @@ func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	}
 	action := "delete " + text.Plural(d.Last+1-d.First, "log entry", "log entries")
 	if d.Last < d.First {
-		action = "truncate the raft log at the applied index: it lacks entries that were " +
+		action = "truncate the raft log at the applied index: it is missing entries that were " +
 			"applied before they were persisted"
 	}
 	return &agent.Line{Region: rp.Region.ID, Action: action, Lost: rp.Unapplied.Lost,
@@ -306,7 +306,7 @@ func checkPeers(peers []raftstate.Peer, store uint64) error {
 	}
 	switch {
 	case !stores[store]:
-		return fmt.Errorf("the list lacks this store, %d", store)
+		return fmt.Errorf("the list does not include this store, %d", store)
 	case !voter:
 		return fmt.Errorf("the list has no voter with data")
 	}

@@ -56,7 +56,7 @@ type regionLog struct {
 // ImportFile returns the path of a received SST, or in absent the reason why there is none.
 func (l regionLog) ImportFile(m *raftstate.SST) (path, absent string) {
 	if path = l.from.files[fileKey(m)]; path == "" {
-		return "", "the other store lacks the file, too"
+		return "", "the other store is missing the file, too"
 	}
 	return path, ""
 }

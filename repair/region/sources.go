@@ -81,7 +81,7 @@ func forwardLogs(ctx context.Context, store ask.Store, start editStart, sources 
 // cluster, without an unfinished repair.
 func checkSource(ctx context.Context, source, store ask.Store, start editStart) ([]problem.Portable,
 	error) {
-	const another = "give the directory of another store of the cluster to --from"
+	const another = "pass the directory of another store of the cluster to --from"
 	dir := source.Dir()
 	if path.Clean(dir) == path.Clean(store.Dir()) {
 		return nil, badSource(dir, "this is the store that the command changes", another)
@@ -91,7 +91,7 @@ func checkSource(ctx context.Context, source, store ask.Store, start editStart) 
 		return nil, err
 	case s.ClusterID != start.ClusterID:
 		return nil, badSource(dir, fmt.Sprintf("the store belongs to cluster %d, not %d",
-			s.ClusterID, start.ClusterID), "give a store of the same cluster to --from")
+			s.ClusterID, start.ClusterID), "pass a store of the same cluster to --from")
 	case s.StoreID == start.StoreID:
 		return nil, badSource(dir, fmt.Sprintf("it is store %d, too: a copy of the store that "+
 			"the command changes", s.StoreID), another)

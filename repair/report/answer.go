@@ -44,8 +44,8 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 		return err
 	}
 	defer c.evidence.Close()
-	phase := progress.Begin(c.store.FS, "answering the plan").Items(len(c.options.Questions),
-		"questions")
+	phase := progress.Begin(c.store.FS, "reading data for the plan").Items(len(c.options.Questions),
+		"steps")
 	defer phase.End()
 	// here calls the functions of Define in this process.
 	here := ask.NewLocal(c.store.Layout.Dir, c)

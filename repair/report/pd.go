@@ -34,7 +34,6 @@ func FromPD(e *pd.Evidence, tool string) *plan.PDReport {
 	}
 	if t := e.ConsistentTS; t != nil {
 		p.ConsistentTS = t.TS
-		p.ConsistentWhy += "; " + t.Source.String()
 	}
 	if e.DRMode == DRAutoSync {
 		p.DRState = "unknown"

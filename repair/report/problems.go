@@ -26,7 +26,7 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 		ps = append(ps, &problem.Unsupported{Store: s.Ident.StoreID,
 			Feature: "directory outside the data directory",
 			Reason: d + " is named only by a configuration that was written at another path, and " +
-				"may belong to another store; name the right directory with --wal-dir, " +
+				"may belong to another store; specify the right directory with --wal-dir, " +
 				"--raft-dir, --raft-wal-dir or --titan-dir"})
 	}
 	if p := s.NewerRelease(); p != nil {

@@ -75,7 +75,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 			return &base.Error{Class: base.ErrUsage, Op: "compute the steps for PD", Path: dir,
 				Reason: fmt.Sprintf("it belongs to cluster %d, %s to cluster %d", id,
 					from, cluster),
-				Advice: advice.Words("name directories of one cluster" + moreAdvice)}
+				Advice: advice.Words("specify directories of one cluster" + moreAdvice)}
 		}
 		cluster, from = id, dir
 		return nil
@@ -112,7 +112,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		}
 		// A PD that was never bootstrapped (New) belongs to no cluster yet.
 		if !p.New && p.ClusterID != 0 {
-			const lost = "; if the PD of these stores is lost, name no directory of PD"
+			const lost = "; if the PD of these stores is lost, pass no PD directory"
 			if err := checkCluster(p.ClusterID, pds[0].Dir(), lost); err != nil {
 				return in, nil, err
 			}
@@ -162,7 +162,7 @@ func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o 
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "compute the steps for PD",
 		Reason: "no undo file is a readable plan of the repair " + id, Err: err,
-		Advice: advice.Say("start no TiKV. Take the repair back with `undo --plan-id %s %D`, "+
+		Advice: advice.Say("do not start TiKV. Revert the repair with `undo --plan-id %s %D`, "+
 			"and run it again", id, d.names())}
 }
 

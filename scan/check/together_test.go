@@ -138,7 +138,7 @@ func TestTogetherFinds(t *testing.T) {
 		}, 0, "error cluster-gap", "the gap is between regions 6 and 24"},
 		{"a region is lost on all that could be looked at", func(c *cluster) {
 			c.everywhere(lose(8))
-		}, 1, "warning cluster-gap", "a store that was not looked at may hold them"},
+		}, 1, "warning cluster-gap", "a store that was not checked may hold them"},
 		{"one store has merged a region, the target is as it was", func(c *cluster) {
 			c.on(0, changed(8, merged))
 		}, 0, "error cluster-gap", "between regions 6 and 24"},
@@ -178,10 +178,10 @@ func TestTogetherFinds(t *testing.T) {
 		}, 0, "error store-twice", "/store0, /store0"},
 		{"a store is not given", func(c *cluster) {
 			c.dirs = c.dirs[1:]
-		}, 0, "info store-absent", "next: give their data directories as well"},
+		}, 0, "info store-absent", "next: pass their data directories as well"},
 		{"a store cannot be read", func(c *cluster) {
 			c.dirs = c.dirs[1:]
-		}, 1, "info store-absent", "next: find out which store each directory is"},
+		}, 1, "info store-absent", "next: find the store id of each directory"},
 		{"a region state does not decode", func(c *cluster) {
 			c.on(0, func(p *patient) {
 				p.region(8, func(*scan.Region) []byte {

@@ -296,7 +296,7 @@ func TestCheckImports(t *testing.T) {
 		{"the entry's file is there", "", "", func(p *patient, _ string) {
 			p.tail(region, true, nil)
 		}},
-		{"no entry wants the file", "leftover-files", "1 fit their region still",
+		{"no entry wants the file", "leftover-files", "1 still match their region",
 			func(*patient, string) {}},
 		{"no entry wants the file, whose region has changed", "leftover-files",
 			"their regions have changed since", func(p *patient, path string) {

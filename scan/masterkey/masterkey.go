@@ -48,7 +48,7 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 		if k.Far && errors.Is(err, os.ErrNotExist) {
 			err = &base.Error{Class: base.ErrIO, Op: "read master key", Path: name,
 				Reason: "this path is looked for on the host of the store", Err: syscall.ENOENT,
-				Advice: advice.Words("name a file on that host, or use --master-key-command")}
+				Advice: advice.Words("specify a file on that host, or use --master-key-command")}
 		}
 		if err != nil {
 			return nil, err
@@ -78,7 +78,7 @@ func (k *Keys) readConfiguredKeys(fs base.FS, s crypt.Seal) (keys [][]byte, err 
 			"see docs/runbooks/encrypted.md",
 			"its master key is in the key management service of %s", s.Vendor)
 	}
-	const useKeyFile = "name the file with the master key with --master-key-file"
+	const useKeyFile = "specify the file with the master key with --master-key-file"
 	c, err := k.readConfig(fs, s.Dir)
 	if err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func readKey(fs base.FS, name string) ([]byte, error) {
 	if !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read master key", Path: name,
 			Reason: describeBadKey(b),
-			Advice: advice.Words("name the file that security.encryption.master-key of TiKV's " +
+			Advice: advice.Words("specify the file that security.encryption.master-key of TiKV's " +
 				"configuration names")}
 	}
 	return key, nil

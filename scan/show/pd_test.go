@@ -30,7 +30,7 @@ func TestRecovery(t *testing.T) {
 			[]string{"a surviving site is complete"}, false},
 		{"sync, on a member that was cut off", pd.DRSync, pd.Certain, false, false, true, PDUnknown,
 			[]string{"as long as this was the state", "state id 60 may not be the last state",
-				"1 of 3 voting members", "even if the state changed later"}, true},
+				"1 of 3 voting PD members", "even if the state changed later"}, true},
 		{"sync, in the file only", pd.DRSync, pd.Copied, true, false, true, PDUnknown,
 			[]string{"DR_STATE", "without fsync", "even if the state changed later"}, true},
 		{"sync, and etcd is damaged", pd.DRSync, pd.Certain, true, true, true, PDUnknown,

@@ -33,7 +33,7 @@ func (d PDDir) readMember(context.Context, ask.None) (pdAnswer, error) {
 func AskPDMember(ctx context.Context, dir ask.Store) (*PDMember, error) {
 	a, err := pdMember.Of(ctx, dir, ask.None{})
 	if err == nil && a.Knowledge == nil {
-		err = base.IO("talk to", dir.Dir(), errors.New("its answer has no member of PD"))
+		err = base.IO("talk to", dir.Dir(), errors.New("its answer has no PD member"))
 	}
 	// Unpack returns the member, or err with the faults that readMember has packed.
 	return a.Unpack(err)

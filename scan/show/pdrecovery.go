@@ -95,5 +95,5 @@ func ageText(e *pd.Evidence, ts mvcc.TS) string {
 		return ""
 	}
 	d := time.Duration(e.TSOFloor.Physical()-ts.Physical()) * time.Millisecond
-	return fmt.Sprintf(", at most %s before the last timestamp that PD gave out", d)
+	return fmt.Sprintf(", at most %s before the last timestamp that PD allocated", d)
 }

@@ -18,6 +18,8 @@ type Fact struct {
 	Name, Value string
 	// Minor: no repair depends on it. Store: it describes one of PD's stores.
 	Minor, Store bool
+	// Source is the etcd key and revision, or the file, of the value. It may be empty.
+	Source string
 }
 
 // continued is the name of a Fact that continues the one before it.
@@ -60,6 +62,11 @@ func (t *pdText) add(name, format string, args ...any) {
 	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...)})
 }
 
+func (t *pdText) addFrom(source pd.Source, name, format string, args ...any) {
+	t.facts = append(t.facts,
+		Fact{Name: name, Value: fmt.Sprintf(format, args...), Source: source.String()})
+}
+
 func (t *pdText) addMinor(name, format string, args ...any) {
 	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...), Minor: true})
 }
@@ -91,7 +98,7 @@ func (t *pdText) addComparison(p *PD) {
 func (t *pdText) addMember(p *PD) {
 	k, e := t.k, p.Evidence
 	t.add("directory", "%s (PD)", k.Dir)
-	t.add("cluster", "%d (%s)", k.ClusterID.Value, k.ClusterID.Source)
+	t.addFrom(k.ClusterID.Source, "cluster", "%d", k.ClusterID.Value)
 	t.addDamageAndWarnings()
 	t.addEtcd()
 	if k.BootstrapTime != "" {
@@ -100,8 +107,9 @@ func (t *pdText) addMember(p *PD) {
 	t.addStores()
 	t.addRegions()
 	if w := k.TSO.Window; w != nil {
-		t.add("TSO window", "ends at %s = %s; PD gave out nothing later than %s after it (%s)",
-			w.TS, w.Time, pd.TSOMargin, w.Source)
+		t.addFrom(w.Source, "TSO window",
+			"ends at %s = %s; PD allocated nothing later than %s after it",
+			w.TS, w.Time, pd.TSOMargin)
 		if x := k.TSO.Exact; x == nil || x.Nanos != w.Nanos {
 			t.add(continued, "PD 9.0 and later use only the key timestamp: %s", windowText(x))
 		}
@@ -109,18 +117,19 @@ func (t *pdText) addMember(p *PD) {
 		t.add("TSO window", "none was ever saved")
 	}
 	if k.AllocID != nil {
-		t.add("bound of ids", "%d; PD may have reserved more in its last 100 ms (%s)",
-			k.AllocID.Value, k.AllocID.Source)
+		t.addFrom(k.AllocID.Source, "bound of ids",
+			"%d; PD may have reserved more in its last 100 ms",
+			k.AllocID.Value)
 	}
 	t.addSafePoints()
 	if m := k.MinResolvedTS; m != nil {
-		t.add("min-resolved-ts", "%s = %s%s (%s)", m.TS, m.Time, ageText(e, m.TS), m.Source)
+		t.addFrom(m.Source, "min-resolved-ts", "%s = %s%s", m.TS, m.Time, ageText(e, m.TS))
 		t.add(continued, "of the cluster; PD does not save the values of single stores")
 	} else {
 		t.add("min-resolved-ts", "none was persisted")
 	}
 	if x := k.ExternalTimestamp; x != nil {
-		t.add("external ts", "%s = %s (%s)", x.TS, x.Time, x.Source)
+		t.addFrom(x.Source, "external ts", "%s = %s", x.TS, x.Time)
 	}
 	t.addReplication(p)
 	t.addRulesAndSettings()
@@ -218,21 +227,21 @@ func (t *pdText) addSafePoints() {
 	g := t.k.GC
 	text := "0"
 	if g.SafePoint.TS != 0 {
-		text = fmt.Sprintf("%s = %s (%s)", g.SafePoint.TS, g.SafePoint.Time, g.SafePoint.Source)
+		text = fmt.Sprintf("%s = %s", g.SafePoint.TS, g.SafePoint.Time)
 	}
 	caveat := ""
 	if !g.Known {
 		caveat = "not known; at least "
 	}
-	t.add("GC safe point", "%s%s: %s", caveat, text, g.Reason)
+	t.addFrom(g.SafePoint.Source, "GC safe point", "%s%s: %s", caveat, text, g.Reason)
 	for _, x := range g.All {
 		if x.Source.Key != g.SafePoint.Source.Key {
-			t.add(continued, "%s = %s (%s)", x.TS, x.Time, x.Source)
+			t.addFrom(x.Source, continued, "another safe point: %s = %s", x.TS, x.Time)
 		}
 	}
 	for _, s := range g.Services {
-		t.add("service", "%s holds %s = %s, expires %s (%s)", s.ServiceID, s.TS, s.Time, s.Expires,
-			s.Source)
+		t.addFrom(s.Source, "service", "%s holds %s = %s, expires %s", s.ServiceID, s.TS, s.Time,
+			s.Expires)
 	}
 }
 
@@ -246,11 +255,11 @@ func (t *pdText) addReplication(p *PD) {
 	}
 	for _, h := range d.History {
 		if h.Source.Certainty == pd.Superseded {
-			t.add(continued, "earlier: %s (revision %d)", h.DRStatus, h.Source.Revision)
+			t.addFrom(h.Source, continued, "earlier: %s", h.DRStatus)
 		}
 	}
 	for _, r := range d.Records {
-		t.add("state", "%s (%s)", r.DRStatus, r.Source)
+		t.addFrom(r.Source, "state", "%s (%s)", r.DRStatus, r.Source.Certainty)
 	}
 	if d.Last == nil && d.Mode != "dr-auto-sync" {
 		return

@@ -69,7 +69,8 @@ func TestSchemaLags(t *testing.T) {
 	dir := schemaLags(t)
 	const raise = "yes 'CREATE DATABASE tikv_repair_ids; DROP DATABASE tikv_repair_ids;' | head -n 34"
 	out := tool(t, dir, 0, withoutT...)
-	contains(t, out, raise, "it is 179, but id 180 is in use", "replicas end at different times")
+	contains(t, out, raise, "it is 179, but id 180 is in use", "replicas stopped "+
+		"at different times")
 	if verified(out) {
 		t.Error("verified, with rows in a table whose id TiDB will give out again")
 	}

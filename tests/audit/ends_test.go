@@ -154,7 +154,7 @@ func TestLongRewindNeedsAProof(t *testing.T) {
 		out := want(t, dir, 0, "check --safe-point "+end.String()+" s1 s4", "the last 5m")
 		_, recommended, _ := strings.Cut(out, "Recommended. ")
 		contains(t, recommended, wantPeriod)
-		if strings.Contains(recommended, "transactions whole") != isProven {
+		if strings.Contains(recommended, "last consistent time") != isProven {
 			t.Errorf("proven %t: the promise is wrong", isProven)
 		}
 		command := regexp.MustCompile(`recover .*`).FindString(recommended)

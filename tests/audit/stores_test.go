@@ -48,7 +48,7 @@ func want(t *testing.T, dir string, status int, line string, texts ...string) st
 // wantNoClaim checks that a repair does not call its result complete or proven.
 func wantNoClaim(t *testing.T, out string) {
 	t.Helper()
-	for _, claim := range []string{"Data loss: none", "proven whole", "verified"} {
+	for _, claim := range []string{"Data loss: none", "proven consistent", "and verified"} {
 		if strings.Contains(out, claim) {
 			t.Errorf("the repair says %q", claim)
 		}

@@ -180,7 +180,8 @@ func (m *machine) withoutOne(t *testing.T, label string, fs *vfs.MemFS) {
 			class error
 			says  string
 		}{
-			"forgets a directory": {rest, base.ErrPlanMismatch, "whose directory was not given"},
+			"forgets a directory": {rest, base.ErrPlanMismatch, "whose directory " +
+				"was not specified"},
 			"lost a directory": {append(slices.Clone(rest), "/gone"), base.ErrPlanMismatch,
 				"/gone: there is no such directory"},
 		} {

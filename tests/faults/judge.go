@@ -260,8 +260,8 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	// whole. "Verified" also allows for tables that showed no recent write, unless the raft logs of
 	// a survivor prove the tear.
 	wrong := held || got.commit >= want.commit || v.isTorn(row, want)
-	if wrong && v.allSay("Transactions: proven whole") {
-		tell(falseClaim, `: "proven whole"`)
+	if wrong && v.allSay("Transactions: proven consistent") {
+		tell(falseClaim, `: "proven consistent"`)
 	}
 	if wrong && (held || fate != plan.FateIdle || v.life.logsProve == prewrite{row, want.start}) &&
 		v.allSay("Done and verified") {

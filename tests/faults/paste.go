@@ -40,7 +40,7 @@ func (p *person) paste() bool {
 	}
 	for len(p.given) > 0 {
 		checked := p.check()
-		if checked.says("give recover --store-id and --cluster-id") && !p.hasClusterID() {
+		if checked.says("pass --store-id and --cluster-id") && !p.hasClusterID() {
 			return false
 		}
 		command := p.chooseRepair(checked)
@@ -137,7 +137,7 @@ func valuesOf(words []string, flag string) (values []string) {
 }
 
 var unusableDir = regexp.MustCompile(
-	`(?m)^  \S*(/store\d) (has no data|cannot be read|is of another)`)
+	`(?m)^  \S*(/store\d) (has no data|cannot be read|belongs to another)`)
 
 // startCluster ends an outage after a check without a repair. It returns false if the stores must
 // not start.
@@ -146,7 +146,7 @@ func (p *person) startCluster(checked screen) bool {
 	allowed := checked.status == 0 || strings.Contains(next, "nothing to repair") ||
 		strings.Contains(next, "the stores need no repair") ||
 		strings.Contains(next, "the stores are repaired") ||
-		strings.Contains(next, "let resume give PD a quorum")
+		strings.Contains(next, "let resume restore PD's quorum")
 	if strings.Contains(next, "next step of each error") {
 		allowed = p.hasAcceptedErrors(checked)
 	}
@@ -201,7 +201,7 @@ func (p *person) tryStart(checked screen) {
 // the right one. It returns false if that is not what check says.
 func (p *person) leaveOutOtherCluster(checked screen) bool {
 	i := slices.IndexFunc(p.given, func(i int) bool { return p.has(i, "identity/wrong-cluster") })
-	if i < 0 || !checked.says("give directories of one cluster") {
+	if i < 0 || !checked.says("pass directories of one cluster") {
 		return false
 	}
 	p.leftOut = append(p.leftOut, nodeOf(p.given[i]))
@@ -269,7 +269,8 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 			p.find(badStatus, "the command of check ends with %d: %.300s", s.status, message)
 			return false
 		}
-		if attempt == 0 && !checked.says("the command will refuse") && !checked.says("asks for") {
+		if attempt == 0 && !checked.says("the command will refuse") &&
+			!checked.says("recover asks for") {
 			p.find(unannounced, "%.300s", message)
 		}
 		switch lost := failedFlag.FindStringSubmatch(message); {

@@ -32,7 +32,7 @@ func oneNodeIsLost(s *site) {
 	const pod = "basic-tikv-4"
 	s.sim.KillNodes(s.T, s.Namespace, pod)
 	checked := s.Want(8, "check"+s.kube, "ONLY if the volumes", "/store/9?force", "delete pvc",
-		"tikv-"+pod, "the data stay on the volumes", "delete pod --force "+pod)
+		"tikv-"+pod, "the data stays on the volumes", "delete pod --force "+pod)
 	if checked.Says("--failed-stores") {
 		s.Error("check advises to stop a cluster that serves")
 	}
@@ -73,7 +73,7 @@ func upgradeIsHalted(s *site) {
 		s.Error("Karpenter may remove the node of a survivor")
 	}
 	s.Answers = "yes\n"
-	s.Want(0, "resume --yes"+s.kube, "the data stay on the volumes")
+	s.Want(0, "resume --yes"+s.kube, "the data stays on the volumes")
 	s.hasResumed()
 	images := s.kubectl("get", "pods", "-o=jsonpath={..image}")
 	if strings.Contains(images, "NEXT") {

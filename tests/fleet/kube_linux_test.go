@@ -187,7 +187,8 @@ func storesAreLost(s *site) {
 	}
 	s.staysDown()
 	resumed := s.Want(0, resume+" --yes --force=living-store", "context "+kubesim.User,
-		"the claims stay", "delete pvc", "STILL THERE on basic-tikv-2 (store 1)", "MAY DESTROY")
+		"the claims stay", "delete pvc", "STILL HAS ITS DATA on basic-tikv-2 (store 1)",
+		"MAY DESTROY")
 	s.hasResumed()
 	s.isAsBefore()
 	if s.claimIDs() != claims {
@@ -229,9 +230,9 @@ func suspendedAndUndone(s *site) {
 	files := fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair")
 	checked := s.Want(10, "check"+s.kube, "(no data)")
 	s.isUntouched()
-	s.Want(0, checked.Command("recover")+" --yes --force=most-rows-lost", "make placeholders")
+	s.Want(0, checked.Command("recover")+" --yes --force=most-rows-lost", "create placeholders")
 	undone := s.Want(0, "undo --yes"+s.kube)
-	s.Want(0, undone.Command("resume")+" --yes", "No repair waits")
+	s.Want(0, undone.Command("resume")+" --yes", "There is no repair to finish")
 	s.staysDown()
 	s.isAsBefore()
 	fixtures.SameTree(s.T, "store 0", fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair"),
@@ -242,7 +243,7 @@ func suspendedAndUndone(s *site) {
 func restoredAtOtherPaths(s *site) {
 	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9 --force=living-store"+s.kube)
 	s.staysDown()
-	s.Want(0, recovered.Command("resume")+" --yes", "last_tikv.toml", "was paused before")
+	s.Want(0, recovered.Command("resume")+" --yes", "last_tikv.toml", "was already paused")
 	s.hasResumed()
 	s.before += "basic-pd: 1\nbasic-tidb: 1\nbasic-tikv: 5\n"
 	s.isAsBefore()

@@ -278,7 +278,7 @@ func TestSetPeersValidates(t *testing.T) {
 		})},
 		"the role must be voter or learner ": {own,
 			{ID: 9001, StoreID: 9000, Role: raftstate.DemotingVoter}},
-		"the list lacks this store": {},
+		"the list does not include this store": {},
 	} {
 		_, err := try(mem, dir, region.SetPeers,
 			region.Args{Regions: []uint64{r.ID}, Peers: list}, "multi-store")

@@ -188,7 +188,7 @@ begin 'a silent host in status; PD that is not named; log entries of another hos
 run 8 status h1:/srv/kv h4:/srv/kv
 says 'Not reached: h4:/srv/kv'
 run 0 undo --yes h1:/srv/kv h2:/srv/kv
-says 'region-meta of PD is back: h3:/srv/pd'
+says 'region-meta) is restored: h3:/srv/pd'
 put store4 h3/srv/kv
 run 0 apply-tail --regions 61 --from h3:/srv/kv --yes h2:/srv/kv
 says 'region 61: apply 1 log entry'

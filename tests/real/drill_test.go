@@ -81,7 +81,8 @@ func TestDrillEarlyReturn(t *testing.T) {
 		c.awaitThreeReplicas()
 	})
 	c.play("LossIsAccepted", func() {
-		resumed := c.want(0, returnAfterRecover()+" --force=living-store", "lack their commits")
+		resumed := c.want(0, returnAfterRecover()+" --force=living-store", "are missing their "+
+			"commits")
 		c.unitsAreOff(2, 3)
 		c.rescueRows(c.offer(resumed, "cluster scale-in"))
 	})

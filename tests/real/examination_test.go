@@ -56,7 +56,7 @@ func TestSnapshotSpreadsALossAndLogsAreCompacted(t *testing.T) {
 	repair := append(advised, "--winner", winner)
 	c.believe(c.parse(c.run(0, append(repair, "--dry-run", "--json")...)))
 	result := unwrap(c.run(0, append(repair, "--yes")...))
-	for _, claim := range []string{"verified", "proven whole"} {
+	for _, claim := range []string{"and verified", "proven consistent"} {
 		if strings.Contains(result, claim) {
 			t.Errorf("the repair says %q, although only --winner has decided", claim)
 		}

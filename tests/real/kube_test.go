@@ -120,7 +120,7 @@ func TestKubePDRefusesStores(t *testing.T) {
 }
 
 func (p *pods) reviveOnlyPD(statusOfCheck int) {
-	checked := p.person.Want(statusOfCheck, "check --kube "+p.name(), "give PD a quorum")
+	checked := p.person.Want(statusOfCheck, "check --kube "+p.name(), "restore PD's quorum")
 	p.person.Answers = "yes\n"
 	p.person.Want(0, checked.Command("resume")+" --yes")
 	if p.judge() > 0 {
@@ -175,7 +175,7 @@ func (p *pods) loseMajority() string {
 	p.sim.KillNodes(p.T, p.Namespace, p.kvs[1:]...)
 	p.bank.close() // it would wait for a PD
 	p.sim.KillNodes(p.T, p.Namespace, p.members[1:]...)
-	checked := p.person.Want(8, "check --kube "+p.name(), "ONLY if they are gone for good")
+	checked := p.person.Want(8, "check --kube "+p.name(), "ONLY if they are permanently lost")
 	if now := p.Describe(p.T); now != p.before || len(p.takeStarts()) > 0 {
 		p.Fatal("check has changed the cluster:", now)
 	}
@@ -274,7 +274,7 @@ func volumesAreRestored(p *pods) {
 	done := p.person.Want(0, recover, "COPY", "basic-tikv-peer.tidb.svc")
 	p.believeBackup(p.kvs[0])
 	p.staysDown()
-	p.person.Want(0, done.Command("resume")+" --yes", "Isolate PD", "was paused before")
+	p.person.Want(0, done.Command("resume")+" --yes", "Isolate PD", "was already paused")
 	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p", `{"spec":{"paused":null}}`)
 	p.judge()
 }

@@ -181,7 +181,7 @@ type screen struct {
 
 // answers has the questions of tikv-repair, ssh and tiup. The operator agrees to all.
 var answers = map[*regexp.Regexp]string{
-	regexp.MustCompile(`Type yes to go on: `):          "yes",
+	regexp.MustCompile(`Type yes to continue: `):       "yes",
 	regexp.MustCompile(`\(yes/no/\[fingerprint]\)\? `): "yes",
 	regexp.MustCompile(`\(default=N\)`):                "y",
 	regexp.MustCompile(`\(Type "(.+)" to continue\)`):  "$1",

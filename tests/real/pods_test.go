@@ -249,7 +249,7 @@ func (p *pods) judge() int {
 
 // membersAgree demands that all members of PD have the same revision at the same log index.
 func (p *pods) membersAgree() {
-	p.await("the members of PD have the same revision", func() bool {
+	p.await("the PD members have the same revision", func() bool {
 		type status struct {
 			Header           struct{ Revision string }
 			RaftAppliedIndex string

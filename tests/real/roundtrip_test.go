@@ -116,7 +116,7 @@ func TestSQLTakeBack(t *testing.T) {
 			}
 			// If a wrong zone does not stop the script, a second run must change nothing.
 			zone := "-11:00"
-			if strings.Contains(takeBack(append(flags, zone)...), "give diff the --time-zone") {
+			if strings.Contains(takeBack(append(flags, zone)...), "pass the --time-zone") {
 				zone = d.zone
 				stopped++
 			}

@@ -325,7 +325,7 @@ func (s *script) readKeyword() error {
 	case first && word == "DELIMITER":
 		rest := strings.Fields(string(line[n:]))
 		if len(rest) == 0 {
-			return errors.New("DELIMITER lacks its argument")
+			return errors.New("DELIMITER is missing its argument")
 		}
 		s.delimiter = rest[0]
 		return s.skipComment("\n")

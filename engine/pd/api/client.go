@@ -145,7 +145,7 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 			return nil, nil
 		}
 		return nil, &base.Error{Class: base.ErrPartial, Op: "change PD", Err: refusal,
-			Advice: advice.Words("solve this, and run the same command again")}
+			Advice: advice.Words("fix the cause, and run the same command again")}
 	}
 	return b, err
 }

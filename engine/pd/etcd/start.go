@@ -160,7 +160,7 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 			return position{}, err
 		}
 		if p, tree, ok := decodeSnapshot(b); !ok {
-			s.Passed = append(s.Passed, base.Corruptf(path, 0, "the checksum does not fit"))
+			s.Passed = append(s.Passed, base.Corruptf(path, 0, "the checksum does not match"))
 		} else if slices.Contains(listed, p) {
 			s.urls.readSnapshot(tree)
 			return p, nil

@@ -167,7 +167,7 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 			if r.last && hasEmptySector(r.buf, at+8) {
 				return torn()
 			}
-			return base.Corruptf(path, at, "the checksum of a record does not fit")
+			return base.Corruptf(path, at, "the checksum of a record does not match")
 		}
 		if err := r.fn(record{kind, data, path, at, at + 8 + size + padding, r.sum}); err != nil {
 			return err

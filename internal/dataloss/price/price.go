@@ -115,7 +115,7 @@ func changesMeta(t *rewrite.Tally) bool {
 
 // ErrViewChanged means that a store still shows log entries that Read has applied in memory. The
 // repair must end, or it would write them.
-var ErrViewChanged = errors.New("cannot take back the log entries that were applied in memory")
+var ErrViewChanged = errors.New("cannot revert the log entries that were applied in memory")
 
 // Read lets fn read the versions after o.T, and leaves the stores as they were.
 func Read(ctx context.Context, stores []ask.Store, o Options,

@@ -76,7 +76,7 @@ func isDataDir(fs base.FS, dir string) bool {
 
 func refusePlace(path, reason string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "save the deleted rows in", Path: path,
-		Reason: reason, Advice: advice.Words("name another file with --deleted-rows")}
+		Reason: reason, Advice: advice.Words("specify another file with --deleted-rows")}
 }
 
 // File is the receipt of one rewind, before it is written.

@@ -105,7 +105,7 @@ func (o Options) Recall(saved string) (*Receipt, error) {
 	if o.IsDemanded() && o.File != saved {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "save the deleted rows in", Path: o.File,
 			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
-			Advice: advice.Words("leave out --deleted-rows, or run undo first")}
+			Advice: advice.Words("omit --deleted-rows, or run undo first")}
 	}
 	if saved == "" {
 		return &Receipt{NotSaved: Continued}, nil

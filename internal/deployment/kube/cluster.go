@@ -115,7 +115,7 @@ func (c *cluster) read(ctx context.Context) error {
 	if len(c.allNodes().Of(deploy.TiKV)) == 0 {
 		return &base.Error{Class: base.ErrUsage, Op: "read", Path: c.namespace + "/" + c.name,
 			Reason: "the cluster has no TiKV",
-			Advice: advice.Words("name the cluster that has the stores")}
+			Advice: advice.Words("specify the cluster that has the stores")}
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (c *cluster) readServers(ctx context.Context) error {
 		e.Advice = advice.Words("to list the clusters: " + c.spell("get", "-A", clustersV2))
 	default:
 		e.Reason = "tidb-operator is not installed in this context"
-		e.Advice = advice.Words("name another one: --kube NAMESPACE/CLUSTER@CONTEXT")
+		e.Advice = advice.Words("specify another context: --kube NAMESPACE/CLUSTER@CONTEXT")
 	}
 	return e
 }

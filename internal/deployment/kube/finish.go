@@ -20,9 +20,9 @@ func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 	}
 	var change deploy.Change
 	if r.Whole && !r.WasPaused {
-		change.Effects = []string{"end the pause of the operator"}
+		change.Effects = []string{"unpause the operator"}
 	}
-	change.Effects = append(change.Effects, "let go all pods that are still held, with the old "+
+	change.Effects = append(change.Effects, "let all stopped pods start again, with the original "+
 		"number of replicas", "delete the helper pods, and the ConfigMap "+c.recordName())
 	change.Do = func(ctx context.Context) error { return c.endHold(ctx, held) }
 	return change
@@ -47,7 +47,7 @@ func (c *cluster) endHold(ctx context.Context, held deploy.Nodes) error {
 		if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 			return err
 		}
-		c.console.Say("%s was paused before, and stays so. To end that: %s", c.name,
+		c.console.Say("%s was already paused, and stays paused. To unpause it: %s", c.name,
 			c.spell("patch", c.resource, c.name, "--type=merge", "-p", `{"spec":{"paused":false}}`))
 	}
 	if err := c.setPaused(ctx, r.WasPaused); err != nil {

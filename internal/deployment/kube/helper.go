@@ -62,7 +62,7 @@ func (c *cluster) Route(ctx context.Context, at remote.Address, probablyDown boo
 		pod, container = helperPrefix+s.Host, helperContainer
 	}
 	return remote.Route{Rsh: c.spell("exec", "-i", pod, "-c", container, "--"),
-		IfRefused: advice.Words("make this work, and run the same command again: " +
+		IfRefused: advice.Words("fix the failure of this command, and run tikv-repair again: " +
 			c.spell("exec", pod, "-c", container, "--", "true"))}, nil
 }
 
@@ -115,7 +115,7 @@ func (c *cluster) checkReachable(s *server) error {
 		// write these logs into the helper's own file system, and they would vanish with it.
 		if !c.claims[name].hasVolume() {
 			return s.cannotReach("its claim "+name+" is missing, or is being deleted",
-				"make a claim of that name: for its old volume, or an empty one if that is lost",
+				"create a claim of that name: for its old volume, or an empty one if that is lost",
 				remote.ErrRefused)
 		}
 	}
@@ -156,7 +156,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 			made = true
 			return "the pod " + name, c.makeHelper(ctx, s)
 		case p == nil || !c.isHelper(p):
-			return "", s.cannotReach("someone else has made or deleted the pod "+name,
+			return "", s.cannotReach("someone else has created or deleted the pod "+name,
 				"run the same command again when no such pod exists", remote.ErrRefused)
 		case !made && (p.Deleted != "" || p.hasEnded() || c.needsLargerHelper(ctx, p)):
 			return "the end of the old pod " + name, c.deletePods(ctx, []string{name})
@@ -180,7 +180,7 @@ func (c *cluster) makeHelper(ctx context.Context, s *server) error {
 	h, name := &c.helpers, helperPrefix+s.Host
 	h.mu.Lock()
 	if len(h.made) == 0 && !slices.Contains(c.record.Pods, s.Host) {
-		c.console.Say("making pods named %sPOD to read the volumes. They are removed afterwards",
+		c.console.Say("creating pods named %sPOD to read the volumes. They are removed afterwards",
 			helperPrefix)
 	}
 	h.made = append(h.made, name)
@@ -218,7 +218,7 @@ var hopeless = []string{"ImagePullBackOff", "InvalidImageName", "ErrImageNeverPu
 // helper runs, and an error if waiting is useless. Otherwise it returns the words that follow
 // "waiting for". limit is how long the helper may wait for a node.
 func (c *cluster) judgeHelper(s *server, p *pod, waited, limit time.Duration) (string, error) {
-	const again = "solve this, and run the same command again"
+	const again = "fix the cause, and run the same command again"
 	state := p.statusOf(helperContainer).State
 	scheduled := p.Status.Conditions.find("PodScheduled")
 	if p.Spec.NodeName != "" || volumeHasNoNode.MatchString(scheduled.Message) {

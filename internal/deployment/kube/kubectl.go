@@ -60,7 +60,7 @@ func (k kubectl) call(ctx context.Context, input []byte, args ...string) ([]byte
 	}
 	e := &base.Error{Class: base.ErrIO, Op: "kubectl " + args[0],
 		Reason: lastLine(said.String()),
-		Advice: advice.Words("solve this, and run the same command again")}
+		Advice: advice.Words("fix the cause, and run the same command again")}
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)

@@ -66,7 +66,7 @@ func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error
 	why := "if their nodes return, the old data would start, and PD could not refuse them"
 	if stores := lost.Of(deploy.TiKV); c.resource == clustersV2 && len(c.claimsOf(stores)) > 0 {
 		mustDelete = append(mustDelete.Without(stores), stores...)
-		why = "tidb-operator 2 would delete the claims of the lost stores without a question"
+		why = "tidb-operator 2 would delete the claims of the lost stores without asking"
 	}
 	if len(c.claimsOf(mustDelete)) == 0 {
 		c.lostWithClaims = servers
@@ -119,7 +119,7 @@ func describeContents(servers []deploy.LostServer) (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf(format, listOf(pods)))
 		}
 	}
-	add("the data of a store are STILL THERE on %s. They may have rows that the repair has lost",
+	add("a store STILL HAS ITS DATA on %s. That data may have rows that the repair has lost",
 		stores)
 	add("the files of PD are still there on %s", members)
 	add("the volumes of %s cannot be read now, and may still have their data", unseen)
@@ -135,7 +135,7 @@ func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	}
 	left := c.allNodes().Of(deploy.PD).Without(out)
 	if len(c.staleMembers) > 0 {
-		step := restart.Step{What: "If these members are lost for ever, let PD forget them",
+		step := restart.Step{What: "If these members are permanently lost, remove them from PD",
 			Why: "until then, their pods cannot join PD with new volumes"}
 		for _, n := range c.staleMembers {
 			step.Commands = append(step.Commands,
@@ -175,7 +175,8 @@ func (c *cluster) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 // Replace returns the step that deletes the claims and the pods of some servers.
 func (c *cluster) Replace(nodes deploy.Nodes) restart.Step {
 	step := restart.Step{
-		What: "If these pods are lost for ever, power dead nodes off, and give the pods new volumes"}
+		What: "If these pods are permanently lost, power dead nodes off, " +
+			"and give the pods new volumes"}
 	if claims := c.claimsOf(nodes); len(claims) > 0 {
 		step.Warnings = []string{c.describeDeletion(claims)}
 		step.Commands = []string{c.spell(deletionOf(claims)...)}
@@ -214,6 +215,7 @@ func (c *cluster) ProvidePD(member deploy.Node, _ bool) (steps []restart.Step) {
 				c.spell("patch", "pod", member.Host, "-p", `{"metadata":{"finalizers":null}}`),
 				c.spell("delete", "pod", member.Host, "--force", "--ignore-not-found")}})
 	}
-	return append(steps, restart.Step{Why: "no member of PD has a volume",
-		What: "Make empty claims with these names: " + listOf(c.serverOf(member.Host).ownClaims())})
+	return append(steps, restart.Step{Why: "no PD member has a volume",
+		What: "Create empty claims " +
+			"with these names: " + listOf(c.serverOf(member.Host).ownClaims())})
 }

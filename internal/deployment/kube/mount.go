@@ -92,7 +92,7 @@ func (c *cluster) judgeMount(s *server, p *pod, events []event) (string, error) 
 	}
 	if len(warnings) > 0 { // such as a missing Secret, or a dead disk with only the raft logs
 		return "", s.cannotReach("the pod "+p.Name+" does not start: "+warnings[0].Message,
-			"solve this, and run the same command again. If that volume is lost, replace its "+
+			"fix the cause, and run the same command again. If that volume is lost, replace its "+
 				"claim with an empty one. To see more: "+describe, remote.ErrRefused)
 	}
 	// Without an event, a network volume may just be slow to attach. But it would not be so twice.

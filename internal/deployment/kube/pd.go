@@ -47,7 +47,7 @@ func (c *cluster) readClientSecret(ctx context.Context) (*tls.Config, error) {
 		return nil, err
 	}
 	e := &base.Error{Class: base.ErrIO, Op: "read", Path: "Secret " + name,
-		Advice: advice.Words("give it ca.crt, tls.crt and tls.key of a client of PD")}
+		Advice: advice.Words("add ca.crt, tls.crt and tls.key of a PD client to it")}
 	if len(secrets) == 0 {
 		e.Reason = "it does not exist"
 		return nil, e
@@ -56,7 +56,7 @@ func (c *cluster) readClientSecret(ctx context.Context) (*tls.Config, error) {
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
 	hasCA := authorities.AppendCertsFromPEM(files["ca.crt"])
 	if err != nil || !hasCA {
-		e.Reason, e.Err = "it lacks a certificate or its key", err
+		e.Reason, e.Err = "it is missing a certificate or its key", err
 		return nil, e
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities,

@@ -26,7 +26,7 @@ func (c *cluster) describeDeletion(claims []string) string {
 		}
 	}
 	if len(names) == 0 {
-		return "no volume is bound to these claims, so no data are destroyed"
+		return "no volume is bound to these claims, so no data is destroyed"
 	}
 	keep := c.spell(slices.Concat([]string{"patch", "pv"}, names,
 		[]string{"-p", `{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}`})...)
@@ -49,5 +49,5 @@ func (c *cluster) describeDeletion(claims []string) string {
 				"first type:\n    " + keep
 		}
 	}
-	return "the data stay on the volumes, whose reclaim policy is Retain: " + listOf(names)
+	return "the data stays on the volumes, whose reclaim policy is Retain: " + listOf(names)
 }

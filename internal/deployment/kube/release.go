@@ -93,7 +93,7 @@ func (c *cluster) describeRelease(released, wanted deploy.Nodes) []string {
 		how = append(how, fmt.Sprintf("scale %s to %d", set, replicas[set]))
 	}
 	if c.paused && len(c.withoutSet(wanted)) > 0 {
-		how = append(how, "interrupt the pause until the operator has made these pods")
+		how = append(how, "unpause the operator until it has created these pods")
 	}
 	return []string{strings.Join(how, "; ")}
 }
@@ -153,5 +153,5 @@ func (c *cluster) letOperatorMakePods(ctx context.Context, nodes deploy.Nodes) e
 	if err := c.setPaused(ctx, false); err != nil {
 		return err
 	}
-	return c.awaitEach(ctx, lacking.IDs(), "tidb-operator to make %s", isMade)
+	return c.awaitEach(ctx, lacking.IDs(), "tidb-operator to create %s", isMade)
 }

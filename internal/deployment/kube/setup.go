@@ -31,7 +31,7 @@ func (c *cluster) Installed(n deploy.Node) (i deploy.Installation) {
 // Upgrade also changes the pods, because tidb-operator upgrades none while a store is down.
 func (c *cluster) Upgrade(stores deploy.Nodes, release string) restart.Step {
 	step := restart.Step{
-		What:     "Give TiKV the version " + release + ", in its spec and in these pods",
+		What:     "Change TiKV to version " + release + ", in its spec and in these pods",
 		Commands: []string{c.spell("edit", c.resource, c.name)}}
 	if c.resource == clustersV2 {
 		step.Commands[0] = c.spell("edit", "tikvgroups."+group2)
@@ -51,7 +51,7 @@ func (c *cluster) Rejoin(n, _ deploy.Node, hasFiles bool) restart.Step {
 	if hasFiles {
 		step = c.Replace(deploy.Nodes{n})
 	}
-	step.What = "Let " + n.Host + " join PD anew"
+	step.What = "Let " + n.Host + " join PD again"
 	return step
 }
 

@@ -67,9 +67,9 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 func (c *cluster) warnOfUpgrades(r record) {
 	for _, name := range slices.Sorted(maps.Keys(r.Replicas)) {
 		if status := c.sets[name].Status; status.CurrentRevision != status.UpdateRevision {
-			c.console.Warn("an upgrade of %s is unfinished. resume starts the pods as they are now, "+
-				"but tidb-operator then goes on with it. If it has caused the outage, first take it "+
-				"back: %s", name, c.spell("edit", c.resource, c.name))
+			c.console.Warn("an upgrade of %s is unfinished. resume starts the pods as they are "+
+				"now, but tidb-operator then continues the upgrade. If it has caused the outage, "+
+				"first revert it: %s", name, c.spell("edit", c.resource, c.name))
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (c *cluster) extendToCluster(r record, scope deploy.Scope) (record, error) 
 	resumeHasBegun := len(c.record.Started) > 0 || c.record.Finishing
 	if resumeHasBegun && !asksForCluster {
 		return r, c.refuse("resume has begun to start the cluster",
-			"let resume finish first; or name no pod, to stop the whole cluster again")
+			"let resume finish first; or specify no pod, to stop the entire cluster again")
 	}
 
 	nodes := c.allNodes()
@@ -123,7 +123,7 @@ func (c *cluster) extendToNamedPods(r record, scope deploy.Scope) (record, error
 	needed := scope.Nodes
 	if unnamed := needed.Without(scope.Named); len(unnamed) > 0 {
 		return r, c.refuse("it would stop "+listOf(unnamed.IDs())+", while other stores may serve",
-			"to repair the whole cluster, name no pod. For one store, check its pod")
+			"to repair the entire cluster, specify no pod. For one store, check its pod")
 	}
 	r.Pods = c.allNodes().Named(append(needed.IDs(), r.Pods...)...).IDs()
 	return r, nil
@@ -195,7 +195,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 		}
 	}
 	add("stop these pods, which then stay Terminating: %s", running)
-	add("make placeholders, so that these pods cannot start: %s", absent)
+	add("create placeholders, so that these pods cannot start: %s", absent)
 	if r.Whole {
 		add("scale these StatefulSets to 0: %s",
 			slices.Sorted(maps.Keys(c.countReplicas(c.heldBy(r)))))
@@ -204,7 +204,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 		return nil
 	}
 	return append(effects, "mount the volumes in pods named "+helperPrefix+"POD",
-		"note all this in the ConfigMap "+c.recordName()+", so that resume can take it back")
+		"record these changes in the ConfigMap "+c.recordName()+", so that resume can revert it")
 }
 
 // checkHold returns an error if the hold r would destroy data, or if the repair could not be
@@ -391,6 +391,6 @@ func (c *cluster) AdviseStop(deploy.Scope) advice.Text {
 	if c.console.Command == "resume" {
 		return advice.Words("if a lost node still runs, power it off, and run the same command again")
 	}
-	return advice.Words("a command that only looks stops no pod. A repair without --dry-run asks " +
+	return advice.Words("a read-only command stops no pod. A repair without --dry-run asks " +
 		"before it stops the servers, and again after its preview")
 }

@@ -74,7 +74,7 @@ func (c *cluster) await(ctx context.Context,
 		case waited > patience:
 			return &base.Error{Class: base.ErrIO, Op: "wait for " + lacking,
 				Reason: "it has not happened within " + patience.String(),
-				Advice: advice.Words("solve this, and run the same command again. To see why: " +
+				Advice: advice.Words("fix the cause, and run the same command again. To see why: " +
 					c.spell("get", "events"))}
 		case waited > due && due == explainAfter:
 			c.console.Say("waiting for %s", lacking)

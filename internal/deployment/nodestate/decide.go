@@ -58,7 +58,7 @@ func (d *decision) setOutsideHold() {
 	if len(named.Without(outside)) == 0 {
 		outside = outside.Without(named)
 	}
-	d.set(outside, OutsideRepair, "no part of the repair")
+	d.set(outside, OutsideRepair, "not part of the repair")
 }
 
 // setLostAtLastRepair leaves out the nodes that the last repair has given up, unless the arguments
@@ -112,7 +112,7 @@ func (d *decision) setUnused() {
 		return
 	}
 	d.set(d.Nodes.Where(func(n deploy.Node) bool { return n.New && d.Seen[n].State() == Empty }),
-		Unused, "a scale-out has yet to start them")
+		Unused, "a scale-out has not started them yet")
 	d.set(d.Nodes.Of(deploy.TiKV).Where(d.isScaledIn), Unused,
 		"scaled in: PD has them as tombstones")
 }

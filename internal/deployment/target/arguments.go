@@ -54,8 +54,9 @@ func (c *Cluster) chooseMembers(ctx context.Context) (deploy.Nodes, error) {
 	}
 	if empty := c.findMembers(ctx, c.pdFlagNodes, resume.MemberEmpty); len(empty) > 0 {
 		return nil, &base.Error{Class: base.ErrNotStore, Op: "read PD",
-			Path: strings.Join(empty.Dirs(), ", "), Reason: "there are no data of a cluster",
-			Advice: advice.Say("mount the disks; only if they are lost for ever, add: `--without %s`",
+			Path: strings.Join(empty.Dirs(), ", "), Reason: "there is no cluster data",
+			Advice: advice.Say("mount the disks; only if they are permanently lost, add: "+
+				"`--without %s`",
 				strings.Join(empty.IDs(), ","))}
 	}
 	return c.pdFlagNodes, nil

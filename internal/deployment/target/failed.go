@@ -161,7 +161,7 @@ func (c *Cluster) addFailedIDs(ctx context.Context, a *Arguments) error {
 	}
 	slices.Sort(voters)
 	if len(voters) > 0 && len(voters) <= len(lost) {
-		c.env.Say("the regions list %s besides those that are left: these are the lost ones",
+		c.env.Say("the regions list %s besides the surviving stores: these are the lost ones",
 			text.Stores(voters))
 		a.FailedStores = formatIDs(voters)
 	}

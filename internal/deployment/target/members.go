@@ -57,7 +57,7 @@ func (c *Cluster) MemberSteps(r pdmembers.Result) (steps []restart.Step) {
 		return nil
 	}
 	if start := c.Start(r.Sound); start.Do != nil {
-		steps = append(steps, c.StartByHand("Start the sound members of PD", start))
+		steps = append(steps, c.StartByHand("Start the healthy PD members", start))
 	}
 	via := r.Sound[0]
 	remove := restart.Step{What: "Remove the members that cannot start"}

@@ -102,7 +102,7 @@ func (p *PDStart) readmitMembers() bool {
 func (p *PDStart) readmit(back deploy.Nodes) {
 	p.cluster.LeftOut = p.cluster.LeftOut.Without(back)
 	if len(back) > 0 {
-		p.cluster.env.Say("these members of PD are not lost: %s", strings.Join(back.IDs(), ", "))
+		p.cluster.env.Say("these PD members are not lost: %s", strings.Join(back.IDs(), ", "))
 	}
 }
 
@@ -246,7 +246,7 @@ func (p *PDStart) Revive(ctx context.Context) error {
 		r := revival{Revival: *p.revival, Now: p.cluster.env.Now()}
 		if n == p.soleMember {
 			r.Server = new(p.cluster.Server(n))
-			p.cluster.env.Say("making %s the only member of PD", n.ID())
+			p.cluster.env.Say("making %s the only PD member", n.ID())
 		}
 		kept, err := askRevive.Of(ctx, dirs[i], r)
 		if err != nil {

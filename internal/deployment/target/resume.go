@@ -30,7 +30,7 @@ func (c *Cluster) WithClientSteps(left []restart.Step) []restart.Step {
 	steps, afterStart := SplitAtClients(left)
 	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 && !c.StopsServers() {
 		steps = append(steps, restart.Step{
-			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
+			What: "Keep these clients stopped, or restart them: " + strings.Join(out.IDs(), ", "),
 			Why:  "resume has left them out, so they may have their state from before the repair"})
 	}
 	if rest := c.ClientsToStart(deploy.LateClients...); len(rest) > 0 {

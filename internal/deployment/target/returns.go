@@ -115,7 +115,8 @@ func (c *Cluster) refuseReturns() error {
 	r := c.returns
 	// A host that the deployment has forgotten may be a new machine, which knows no key yet.
 	for _, n := range r.Hidden.Among(c.facts.Forgotten) {
-		c.env.Warn("%s. If that host has its old disks, keep its servers off", c.describeReturn(n))
+		c.env.Warn("%s. If that host has its old disks, keep its servers stopped",
+			c.describeReturn(n))
 	}
 	hidden := r.Hidden.Without(c.facts.Forgotten)
 	var found []string
@@ -127,9 +128,9 @@ func (c *Cluster) refuseReturns() error {
 	}
 	refusal := &base.Error{Class: base.ErrProblems, Op: c.request.Command,
 		Reason: new(problem.LivingStore).Name() + ": " + c.facts.Last.ID +
-			" has given up servers that are back: " + strings.Join(found, "; ")}
+			" has declared servers lost that are back: " + strings.Join(found, "; ")}
 	if len(r.Stores) > 0 {
-		refusal.Reason += ". The repaired stores lack their commits after " +
+		refusal.Reason += ". The repaired stores are missing their commits after " +
 			c.facts.Last.KeptUntil.RFC3339()
 	}
 	refusal.Advice = c.adviseOnReturns(hidden)
@@ -161,12 +162,12 @@ func (c *Cluster) describeReturn(n deploy.Node) string {
 func (c *Cluster) adviseOnReturns(hidden deploy.Nodes) advice.Text {
 	switch {
 	case !c.facts.Last.Started:
-		return advice.Say("only to lose their commits, give resume --force=living-store; to keep " +
-			"them, take the repair back: `undo DIR…`")
+		return advice.Say("only to discard their commits, run resume with --force=living-store; " +
+			"to keep them, revert the repair: `undo DIR…`")
 	case len(hidden) > 0:
-		return advice.Say("keep the servers of these hosts off, and delete no disk there. When the "+
-			"hosts can be read, run the same command again; only if they have new disks, add: "+
-			"`--without %s`", strings.Join(hidden.IDs(), ","))
+		return advice.Say("keep the servers of these hosts stopped, and delete no disk there. "+
+			"When the hosts can be read, run the same command again; only if they have new "+
+			"disks, add: `--without %s`", strings.Join(hidden.IDs(), ","))
 	}
 	return advice.Say("TiKV has run, so undo is impossible. Do the steps above, and then: " +
 		"`status DIR…`")
@@ -188,7 +189,7 @@ func (c *Cluster) stepsAfterReturn() (steps []restart.Step) {
 		replace.What = "ONLY when you have saved the rows, give the pods new volumes"
 		return append(steps, replace)
 	}
-	stop := restart.Step{What: "At once, stop and disable the servers that are back",
+	stop := restart.Step{What: "Immediately stop and disable the servers that are back",
 		Why:      "they can form a second cluster, which acknowledges commits that yours never gets",
 		Commands: c.systemd.Kill(c.listUnwanted()).Commands,
 		Warnings: []string{"until then, boot no other host, and restart no TiKV. A repaired store " +
@@ -212,9 +213,10 @@ func (c *Cluster) stepsToSaveRows() []restart.Step {
 	redirect := advice.Arg{Text: ">>returned-rows-" + stamp + ".json"}
 	save[0].Command = append(save[0].Command, redirect)
 	return []restart.Step{
-		{What: "Save the rows that have changed on these stores, to book them again", Run: save,
-			Warnings: []string{"diff names the keys that these stores lack. If it finds no " +
-				"regions, TiKV may have deleted them. Their newer rows are then lost"}},
+		{What: "Save the rows that have changed on these stores, so that you can re-enter them",
+			Run: save,
+			Warnings: []string{"diff lists the key ranges that these stores do not have. If it " +
+				"finds no regions, TiKV may have deleted them. Their newer rows are then lost"}},
 		{What: "ONLY if diff refuses because of GC, or leaves a table out, save entire tables",
 			Run: advice.Say("`dump --at %s --format sql -o %s %D`", afterAll,
 				"returned-tables-"+stamp, c.returns.Stores.Dirs()),

@@ -53,7 +53,7 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	}
 	nodes, pdNodes := c.nodesOfCommand()
 	if len(nodes) > 1 && c.request.TakesOneStore {
-		return usageError(fmt.Sprintf("%s works on one store: name one of %s", c.request.Command,
+		return usageError(fmt.Sprintf("%s works on one store: specify one of %s", c.request.Command,
 			strings.Join(nodes.IDs(), ", ")))
 	}
 	c.wanted = slices.Concat(nodes, pdNodes)
@@ -205,7 +205,7 @@ func (c *Cluster) resolveArgs(args []string) (others []string, err error) {
 func (c *Cluster) unknownNodeError(name string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage",
 		Reason: fmt.Sprintf("cluster %s has no node %s", c.Name, name),
-		Advice: advice.Words("name a host, or one of " + strings.Join(c.Nodes.Of(deploy.TiKV,
+		Advice: advice.Words("specify a host, or one of " + strings.Join(c.Nodes.Of(deploy.TiKV,
 			deploy.PD).IDs(), ", "))}
 }
 

@@ -61,10 +61,10 @@ func (c *Cluster) describeService(ctx context.Context) string {
 	case running == 0:
 		return "None of these stores serves. "
 	case len(c.State().Running.Of(deploy.PD)) == 0 && len(c.LeftOut.Of(deploy.PD)) > 0:
-		return "No member of PD can be asked. If those that are left out run, the cluster " +
-			"MAY STILL SERVE. "
+		return "No PD member is reachable. If the excluded members are running, the cluster MAY " +
+			"STILL SERVE. "
 	case !c.hasPDLeader(ctx):
-		return "The cluster does not serve: no leader of PD answers. "
+		return "The cluster does not serve: no PD leader answers. "
 	case running < all:
 		return fmt.Sprintf("The cluster MAY STILL SERVE: PD and %d of %d stores run. ", running, all)
 	}

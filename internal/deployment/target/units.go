@@ -62,12 +62,12 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() boo
 	if len(disabled) == 0 {
 		return nil
 	}
-	enable := c.StartByHand("These servers are disabled, and stay off after a reboot. resume "+
+	enable := c.StartByHand("These servers are disabled, and do not start after a reboot. resume "+
 		"enables them. If they run again without resume, enable them yourself", c.Finish(disabled))
 	stopped := disabled.Without(c.State().Running)
 	if len(stopped.Of(deploy.Servers...)) == 0 {
-		enable.What = "These servers are disabled, and stay off after a reboot. Once they may " +
-			"run, enable them"
+		enable.What = "These servers are disabled, and do not start after a reboot. Once they " +
+			"may run, enable them"
 		return []restart.Step{enable}
 	}
 	if !c.HasAllStores() || c.needsResume(ctx) {
@@ -75,8 +75,8 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() boo
 	}
 	steps := c.stepsAgainstRevival()
 	if steps == nil && c.refusesUndoneStores(ctx) {
-		return []restart.Step{{What: "Start no server yet: resume has already told PD that stores " +
-			"are lost. Check for the way on", Run: c.Command("check")}, enable}
+		return []restart.Step{{What: "Do not start any server yet, because resume has already " +
+			"told PD that stores are lost. Find the next step", Run: c.Command("check")}, enable}
 	}
 	if !mayStart() {
 		return []restart.Step{enable}
@@ -116,8 +116,9 @@ func (c *Cluster) stepsAgainstRevival() []restart.Step {
 	if err != nil || c.request.Command != "undo" {
 		return nil
 	}
-	step := restart.Step{What: "First give PD its old members back",
-		Why: "resume has made one member the entire PD. The others would form a second one"}
+	step := restart.Step{What: "First restore PD's old members",
+		Why: "resume has reduced PD to one member. The other members would form a " +
+			"second PD cluster"}
 	for _, n := range c.Remaining(deploy.PD) {
 		kept := slices.Sorted(slices.Values(c.Sight(n).BeforeRevivals))
 		if i, _ := slices.BinarySearch(kept, resume.KeptName(made)); i < len(kept) {

@@ -90,14 +90,14 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 		// The directory is in use, but not by another run of this tool: its server must stop.
 		return c.AdviseStop(c.scope())
 	case len(gone) == len(needed) && len(gone) > 0 && !c.IsEntire() && c.IsCheck():
-		return advice.Say("%s; if the data are lost, check all servers for the next steps: %s",
+		return advice.Say("%s; if the data is lost, check all servers for the next steps: %s",
 			base.Advice(err), c.Command("check"))
 	case len(gone) == len(needed): // no node would remain for the command
 	case len(needed.Where(c.isUnreached)) == len(needed): // ssh is more likely at fault
 	case len(missing) > 0 && remote.Unreachable(err) && c.request.Command != "status",
 		len(gone.Of(deploy.TiKV)) > 0 && errors.Is(class, base.ErrNotStore):
 		// First advise how to bring the nodes back, and only then how to give them up.
-		return advice.Say("%s; only if their disks are lost for ever, add: %s",
+		return advice.Say("%s; only if their disks are permanently lost, add: %s",
 			c.adviseBringingBack(base.Advice(err), gone, missing), c.suggestLossFlags(ctx, gone))
 	}
 	return nil

@@ -2,7 +2,8 @@
 //
 // A cap bounds a list, a cache or a number of questions. Most are far above anything that a test
 // cluster reaches, so the code beyond them would never run. Each cap that a repair or a reader can
-// meet is therefore read through Of. docs/faults.md lists them, and what happens beyond each.
+// meet is therefore read through Of. docs/internals/how-it-works.md lists them, and what happens
+// beyond each.
 //
 // Limits that refuse an input, and those that only shorten a message, are plain constants.
 package caps

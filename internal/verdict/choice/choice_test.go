@@ -60,8 +60,10 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		ifUnsure, ifTorn string
 		saysIfUnsure     string
 	}{
-		"nothing":  {rewindMeets(nil), rewind, rewind, "may be torn unseen"},
-		"few rows": {rewindMeets(nil, &problem.MostRowsLost{}), rewind, rewind, "may be torn"},
+		"nothing": {rewindMeets(nil), rewind, rewind,
+			"undetected partial"},
+		"few rows": {rewindMeets(nil, &problem.MostRowsLost{}), rewind, rewind,
+			"undetected partial"},
 		"a DDL job": {rewindMeets(nil, index), rewind + " --force=job-at-t",
 			rewind + " --force=job-at-t", "ADMIN CANCEL DDL JOBS 7"},
 		"PD was copied first": {
@@ -74,7 +76,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		"a raw key": {rewindMeets(nil, &problem.RawData{Beside: true}), keep, rewind,
 			"without --force=raw-data"},
 		"no PD": {rewindMeets(nil, &problem.UnknownSafePoint{}), rewind, rewind,
-			"may be torn"},
+			"undetected partial"},
 		"a fatal problem": {rewindMeets(nil, &problem.PlanFault{}), keep, keep, "because of"},
 		"an error":        {rewindMeets(errors.New("no way")), keep, keep, "would fail: no way"},
 	} {
@@ -85,7 +87,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 			if len(all) != 2 || described[1].Command != want || described[0].Advised {
 				t.Fatalf("%s, %d torn: %+v, want %q last", name, torn, described, want)
 			}
-			says := []string{c.saysIfUnsure, "1 transaction stays TORN"}[torn]
+			says := []string{c.saysIfUnsure, "1 transaction stays partially committed"}[torn]
 			for _, words := range []string{says, "5 commits, the last 2s"} {
 				if got := screen(all); !strings.Contains(got, words) {
 					t.Errorf("%s, %d torn: want %q in %s", name, torn, words, got)

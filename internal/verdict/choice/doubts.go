@@ -20,8 +20,8 @@ func DescribeUnseenLoss(c *plan.Consistency) string {
 	if c == nil || c.Outage == nil || c.Outage.WorkedUntil == 0 {
 		return ""
 	}
-	return "Commits that only the lost stores had are gone, and are in no file. " +
-		"The cluster worked until " + c.Outage.WorkedUntilTime + " or later"
+	return "Commits that reached only the lost stores cannot be recovered or counted. The " +
+		"cluster was running until " + c.Outage.WorkedUntilTime + " or later"
 }
 
 // DescribePartial names a partially committed transaction, and the first key that it is missing.
@@ -43,7 +43,7 @@ func DescribePartial(t plan.PartialTxn) string {
 }
 
 // DiffCaption stands above the command that DiffFlags completes.
-const DiffCaption = "List the surviving changes of the period in doubt"
+const DiffCaption = "List the surviving changes that may be inconsistent"
 
 // DiffFlags returns the flags of diff for the period in which kept commits may be partial. It
 // returns nil if the plan keeps no commit after a sign of lag.

@@ -95,21 +95,21 @@ func List(choices []Choice, command func(Choice) advice.Text,
 // and the problems that it accepts.
 func (c Choice) describe() []string {
 	if c.Kind == KeepAll {
-		sentences := []string{"Keep all commits, although " + c.describeRisk()}
+		sentences := []string{"Keep all surviving commits, although " + c.describeRisk()}
 		if c.Reason != "" {
 			sentences = append(sentences, c.Reason.Explain(c.basis.Outage))
 		}
 		return sentences
 	}
-	purpose := "Rewind past the recent signs of lag, but not past the older ones"
+	purpose := "Rewind to before the recent signs of replication lag, but not the older ones"
 	if c.Kind == Earlier {
-		purpose = "Go before a suspected lag: " + consistent.Suspicion(c.basis)
+		purpose = "Rewind to before a suspected replication lag: " + consistent.Suspicion(c.basis)
 	} else if c.Kind == Consistent && c.precedesAllSigns() {
-		purpose = "Make transactions whole"
+		purpose = "Rewind to the last consistent time"
 	}
 	price := "Deletes " + c.Price.String()
 	if c.Plan != nil && c.Plan.DeletedRows != "" {
-		price += ", and saves these rows"
+		price += ", and saves these rows to a file"
 	}
 	sentences := []string{purpose, price}
 	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
@@ -124,10 +124,12 @@ func (c Choice) describe() []string {
 		job := jobOf(p)
 		then := "TiDB then finishes it"
 		if sql := job.CancelSQL(); sql != "" {
-			then = "Afterwards, run " + sql + ", and check the table"
+			then = "When TiDB runs again, " +
+				"you must run " + sql + ", and check the table. For now, run"
 		}
 		sentences = append(sentences,
-			fmt.Sprintf("It needs --force=%s, because T is inside %s", p.Name, job.JobNames()),
+			fmt.Sprintf("It needs --force=%s, because that time is inside %s",
+				p.Name, job.JobNames()),
 			then)
 	}
 	return sentences
@@ -137,10 +139,10 @@ func (c Choice) describe() []string {
 func (c Choice) describeRisk() string {
 	v := c.StaysWrong()
 	if v == nil || v.Torn == 0 {
-		return "a transaction may be torn unseen"
+		return "undetected partial transactions may leave data inconsistent"
 	}
 	return "at least " + text.Count(v.Torn, "transaction stays", "transactions stay") +
-		" TORN, in " + v.TornIn.Names
+		" partially committed, and data INCONSISTENT, in " + v.TornIn.Names
 }
 
 // describeRefusals names the flags that accept the refusals, or one that no flag accepts.
@@ -158,8 +160,8 @@ func (r Rehearsal) describeRefusals() string {
 // Explain returns the warning before a command that is the only choice; nil if it needs none.
 func (c Choice) Explain() advice.Text {
 	if c.Kind != KeepAll {
-		return advice.Words("the command rewinds only if the stopped stores show a lag. Its " +
-			"preview states the data loss")
+		return advice.Words("the command rewinds only if the stopped stores show a replication " +
+			"lag. Its preview states the data loss")
 	}
 	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
 		return advice.Words("after the command, " + c.describeRisk())

@@ -96,7 +96,7 @@ func (r Reason) Explain(o *plan.Outage) string {
 	case r == ProvenLag:
 		return "A replica is proven to be missing writes"
 	case r == SuspectedLag:
-		return "A lag is only suspected, which justifies a rewind of at most one minute"
+		return "Replication lag is only suspected, which justifies a rewind of at most one minute"
 	}
 	return ""
 }

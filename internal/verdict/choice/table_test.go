@@ -78,7 +78,7 @@ func TestNoPromiseAfterASignOfLag(t *testing.T) {
 		r := planned(plan.Consistency{TS: ago(time.Second), Silent: plan.Tables{Regions: silent}})
 		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
 			Decide(Facts{Plain: r}, func(Trial) Rehearsal { return r })} {
-			if got := screen(all); strings.Contains(got, "transactions whole") != (silent == 0) {
+			if got := screen(all); strings.Contains(got, "last consistent time") != (silent == 0) {
 				t.Errorf("with %d older signs: %s", silent, got)
 			}
 		}

@@ -180,7 +180,7 @@ func (b *File) readMeta(at int64) (meta, error) {
 			le.Uint32(p), uint32(magic))
 	case le.Uint64(p[sumAt:]) != h.Sum64():
 		return meta{}, base.Corruptf(b.path, at+headerSize+sumAt,
-			"meta page: checksum does not fit")
+			"meta page: checksum does not match")
 	case le.Uint32(p[4:]) != version:
 		return meta{}, base.Unsupportedf(b.path, "bbolt file version %d, only %d is known",
 			le.Uint32(p[4:]), version)
