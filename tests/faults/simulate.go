@@ -44,6 +44,7 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 	if len(p.landed) == 0 {
 		p.judgeCheck()
 	}
+	p.judgeLockMends()
 	work := p.work
 	if o.pastes {
 		work = p.paste
