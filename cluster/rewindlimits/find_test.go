@@ -411,7 +411,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 		}
 	}
 	if l.TornAt != lowest || (lowest != 0) != strings.Contains(strings.Join(l.Words, "\n"),
-		"is proven to be consistent") {
+		"is proven to be inconsistent") {
 		t.Errorf("region %d: torn at %s, want %s: %v", region, l.TornAt, lowest, l.Words)
 	}
 	for start := range named {

@@ -145,8 +145,8 @@ func (c *decision) adviseIfClusterIsDown() advice.Text {
 	if slices.ContainsFunc(c.errors(), isRaftMissing) {
 		flags = append(flags, literal("--raft-lost")...)
 	}
-	return advice.Say("%s; ONLY if all other stores are permanently lost, repair this one alone. "+
-		"recover asks for their ids: %s", down,
+	return advice.Say("%s; ONLY if all other stores are permanently lost, "+
+		"rebuild the cluster from this store. recover asks for their ids: %s", down,
 		c.command("recover", flags, c.StoreDirs))
 }
 

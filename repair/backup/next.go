@@ -157,8 +157,8 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 				"service: %s%s", r.resumeCommand(stores, s.location),
 				undoOrDiscard)
 		}
-		return advice.Say("do not start TiKV yet. Bring the cluster back to service; if the "+
-			"command has --pd-url, start PD first: %s%s",
+		return advice.Say("do not start TiKV yet: resume tells you when; "+
+			"if the command has --pd-url, start PD first: %s%s",
 			r.resumeCommand(stores, s.location), undoOrDiscard)
 	}
 	return advice.Say("find out whether you can %s: `check %D`%s", r.startText(), r.allDirNames(),

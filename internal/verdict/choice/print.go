@@ -125,7 +125,7 @@ func (c Choice) describe() []string {
 		then := "TiDB then finishes it"
 		if sql := job.CancelSQL(); sql != "" {
 			then = "When TiDB runs again, " +
-				"you must run " + sql + ", and check the table. For now, run"
+				"you must run " + sql + ", and check the table. To repair"
 		}
 		sentences = append(sentences,
 			fmt.Sprintf("It needs --force=%s, because that time is inside %s",
