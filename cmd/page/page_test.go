@@ -157,7 +157,8 @@ func TestPageOfLostStores(t *testing.T) {
 		t.Errorf("the page loads something: %s", m)
 	}
 	for _, want := range []string{"Dry run, nothing was written; the last writes may be lost",
-		"not the recommended choice", " --to-ts consistent</code>", "cannot be recovered or counted"} {
+		"not the recommended choice", " --to-ts consistent</code>",
+		"cannot be recovered or counted"} {
 		if !strings.Contains(html, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -138,7 +138,8 @@ func TestBankIsTornWithoutT(t *testing.T) {
 		}
 		out, _ := s.run(0, "recover --yes --pd /pd"+s.failed(), s.dirs...)
 		_, last, _ := strings.Cut(out, "\nPlan: ") // the result follows the preview
-		if strings.Contains(out, "and verified") || !strings.Contains(last, "INCONSISTENT: since") ||
+		if strings.Contains(out, "and verified") ||
+			!strings.Contains(last, "INCONSISTENT: since") ||
 			!strings.Contains(last, fmt.Sprint(c.Price.Commits)) {
 			s.Errorf("the last lines:\n%s", last)
 		}

@@ -73,7 +73,7 @@ func TestCleanPD(t *testing.T) {
 	out, _ = runOn(t, mem, 0, "clean", "--yes", "/pd")
 	contains(t, out, "Nothing to do in /pd: there is no region-meta")
 	out, _ = runOn(t, mem, 0, "status", "/pd")
-	contains(t, out, "done", "whether you can start PD\n", "tikv-repair undo /pd")
+	contains(t, out, "done", "whether you can start PD:\n", "tikv-repair undo /pd")
 	runOn(t, mem, 0, "undo", "--yes", "/pd")
 	after := files(t, mem, "/pd/region-meta")
 	if len(after) != len(before) {

@@ -75,7 +75,7 @@ func TestPDWithLostLog(t *testing.T) {
 		t.Errorf("%+v, %v", out, err)
 	}
 	w.run(1, "recover --quick --pd /young"+threeStores, "!Nothing to do",
-		"next: tikv-repair inspect --pd-steps /young"+threeStores)
+		"surviving stores: tikv-repair inspect --pd-steps /young"+threeStores)
 	newPD := []string{"!as usual", "Start a new PD", "-cluster-id 7710483250536024088"}
 	w.run(0, "inspect --pd-steps /young"+threeStores, append(newPD, "reset-ts")...)
 	w.run(0, "collect --quick --pd /young -o /r /store0")

@@ -206,7 +206,7 @@ func TestResume(t *testing.T) {
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.Contains(out, `/config/replicate -d '{"max-replicas":3}'`+"\n") ||
-				!strings.HasSuffix(out, "for max-replicas. The steps above restore them.\n\n"+
+				!strings.HasSuffix(out, "repair: max-replicas. The steps above restore them.\n\n"+
 					"Done: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -40,8 +41,8 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 			pd.answers[regions] = beforeTiKV
 		}
 		pd.mu.Unlock()
-		if status != 0 && status != 130 ||
-			changed != strings.Contains(out.String(), "than before for max-replicas") {
+		namesChange := regexp.MustCompile("(than before for|before the repair:) max-replicas")
+		if status != 0 && status != 130 || changed != namesChange.MatchString(out.String()) {
 			t.Fatalf("request %d: status %d, %s", at, status, &out)
 		}
 		if requests < at {

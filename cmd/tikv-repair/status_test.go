@@ -40,12 +40,12 @@ func TestMixedClusterRefuses(t *testing.T) {
 	p := newProd(t, "http://127.0.0.1:1")
 	refused := func(state, next string, more ...string) {
 		t.Helper()
-		p.want(0, "status", "Next "+next, "Result: the repair of 2 stores is "+state)
+		p.want(0, "status", next, "Result: the repair of 2 stores is "+state)
 		p.want(0, "status --json", `"state": "`+state+`"`)
 		p.want(1, "check --quick --without h2,h3", "is "+state+": do not start TiKV")
 		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:1",
 			"clean", "clean h1:2379") {
-			p.want(12, line, "is "+state, "next: tikv-repair "+strings.Fields(next)[1])
+			p.want(12, line, "is "+state, "the repair: tikv-repair "+strings.Fields(next)[1])
 		}
 		if p.ran() != "" {
 			t.Fatalf("tiup has run: %s", p.ran())
@@ -53,10 +53,11 @@ func TestMixedClusterRefuses(t *testing.T) {
 	}
 	const repair = recoverProd
 	p.want(0, repair)
-	p.want(0, "status", "Next tikv-repair resume --tiup prod ",
-		"to go back: tikv-repair undo --tiup prod when", "Result: the repair of 2 stores is done.")
+	p.want(0, "status", "start PD first: tikv-repair resume --tiup prod ",
+		"until TiKV starts: tikv-repair undo --tiup prod when",
+		"Result: the repair of 2 stores is done.")
 
-	p.want(0, "undo h1:1", "Next tikv-repair undo --tiup prod ")
+	p.want(0, "undo h1:1", "Next revert the repair: tikv-repair undo --tiup prod ")
 	refused("partly undone", "tikv-repair undo --tiup prod Result", repair,
 		"discard h1:2", "tombstone --regions 6 h1:2", "mend h1:1")
 	p.want(0, "undo", "Result: the repair of 2 stores is undone.")
@@ -66,10 +67,11 @@ func TestMixedClusterRefuses(t *testing.T) {
 	p.want(0, repair+" --dry-run -o /plan.json")
 	p.want(0, "apply --plan /plan.json --without h2,h3 h1:1")
 	const finish = "recover --tiup prod --quick --failed-stores 1,5,9"
-	refused("unfinished", "tikv-repair "+finish+" --force=living-store to go back: "+
-		"tikv-repair undo --tiup prod Result")
-	p.want(12, repair+" --to-ts consistent", "next: tikv-repair recover --tiup prod",
-		"--failed-stores 1,5,9 --force=living-store; to go back: tikv-repair undo --tiup prod")
+	refused("unfinished", "tikv-repair "+finish+" --force=living-store to revert the "+
+		"repair instead, until TiKV starts: tikv-repair undo --tiup prod Result")
+	p.want(12, repair+" --to-ts consistent", "the repair: tikv-repair recover --tiup prod",
+		"--failed-stores 1,5,9 --force=living-store; to revert the repair instead, until TiKV "+
+			"starts: tikv-repair undo --tiup prod")
 	p.want(12, "tombstone --regions 6 h1:1", "tikv-repair undo --tiup prod")
 	p.want(0, finish)
 	p.want(0, "status", "Result: the repair of 2 stores is done.")

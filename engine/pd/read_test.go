@@ -202,8 +202,7 @@ func sameReplication(t *testing.T, name string, k *pd.Knowledge) {
 	}
 	// West was lost at revision 61, PD went to async at 67; what it knew before counts.
 	if ts, why := k.ConsistentTS(); ts == nil || ts.TS != k.MinResolvedTS.TS ||
-		ts.Source.Revision != 64 || !strings.Contains(why,
-		"(revision 64) before the switch to async (revision 67)") {
+		ts.Source.Revision != 64 || !strings.Contains(why, "before the switch to async") {
 		t.Errorf("consistent at %+v: %s", ts, why)
 	}
 	// The file next to it is the same as the key.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -144,7 +145,8 @@ func TestStateOf(t *testing.T) {
 		if s.NotGiven > 0 {
 			missing = s.Missing()
 		}
-		command := s.Next[1] // a caption comes first
+		isCommand := func(p advice.Part) bool { return p.Command != nil }
+		command := s.Next[slices.IndexFunc(s.Next, isCommand)]
 		if got := command.String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
 			missing != c.notGiven {
 			t.Errorf("%s: %s, not given: %q, next: %s", c.name, s.Phase, missing, s.Next)

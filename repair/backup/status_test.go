@@ -48,7 +48,7 @@ func TestStatusNext(t *testing.T) {
 		{"killed before the fence went", reset, edit.Done, ours, again, true},
 		{"done", reset, edit.Done, none, "tikv-repair resume ", true},
 		{"by hand, done", byHand, edit.Done, none, "you can start TiKV: " + check, true},
-		{"done; TiKV has marked it", reset, edit.Done, foreign, "its log, and run: " + check, false},
+		{"done; TiKV has marked it", reset, edit.Done, foreign, "log, and run: " + check, false},
 		{"done; another one in progress", reset, edit.Done, others, check, false},
 		{"done; TiKV has been started", started, edit.Done, none, drop, false},
 		{"undo killed", reset, edit.Undoing, ours, undo, true},

@@ -78,7 +78,8 @@ func TestMajorityLacksRows(t *testing.T) {
 	want(t, dir, 2, "dump --at "+ts.String()+" s1 s2 s3", "store 3 has 50 committed rows")
 
 	recover := "recover --yes --safe-point " + end.String() + " s1 s2 s3"
-	out := want(t, dir, 1, recover, "rows-deleted", "lacks 50 rows", "table 114 row 4294967296",
+	out := want(t, dir, 1, recover, "rows-deleted", "is missing 50 rows",
+		"table 114 row 4294967296",
 		"--force=rows-deleted")
 	wantNoClaim(t, out)
 	winner := regexp.MustCompile(`--winner\s+\d+=3`).FindString(out)
@@ -177,7 +178,7 @@ func TestLossyWriter(t *testing.T) {
 	plans, err := filepath.Glob(dir + "/store0/tikv-repair/*/plan.json")
 	must(t, err)
 	want(t, dir, 12, "release --yes --plan "+plans[0]+stores, "has failed a check")
-	want(t, dir, 0, "status"+stores, "must not be used", "Next tikv-repair undo")
+	want(t, dir, 0, "status"+stores, "must not be used", "revert the repair: tikv-repair undo")
 	want(t, dir, 0, "undo --yes"+stores)
 	want(t, dir, 0, "recover --yes --pd pd"+stores, "Done and verified")
 }
