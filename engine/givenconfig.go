@@ -164,8 +164,7 @@ func (d *discovery) refuseUnusedNeededDir() error {
 		}
 		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.layout.Dir,
 			Reason: fmt.Sprintf("%s of %s is %s, which has files that are missing in the store",
-				g.setting,
-				d.given.Path, g.path),
+				g.setting, d.given.Path, g.path),
 			Advice: advice.Words("if that directory belongs to this store, " + how + "; if not, " +
 				"omit --config")}
 	}

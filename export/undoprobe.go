@@ -89,8 +89,7 @@ func (u *Undo) writeProbe(ctx context.Context, x *tableUndo) error {
 		"columns would differ in %s, or with the SQL_MODE of this file", x.Name(), zoneName(x.zone))
 	if index := x.incompleteIndex; index != nil {
 		cause = fmt.Sprintf("index %s of %s is missing the entry of a row, "+
-			"so no zone can be tested. %s",
-			index.Name, x.Name(), u.adviseDump())
+			"so no zone can be tested. %s", index.Name, x.Name(), u.adviseDump())
 		u.Warn("the script will change nothing: " + cause)
 	}
 	u.writeCause(cause)

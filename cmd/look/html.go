@@ -26,7 +26,7 @@ import (
 // written even if the command fails, except after a usage error or an interruption.
 func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 	var file string
-	cmd.Flags().StringVar(&file, "html", "", "also write a page with a map to this `file`")
+	cmd.Flags().StringVar(&file, "html", "", "also write an HTML report to this `file`")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if file == "" {

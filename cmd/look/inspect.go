@@ -33,7 +33,7 @@ func (a *App) inspectCmd() *cobra.Command {
 		return a.inspect(cmd.Context(), args)
 	})
 	f := cmd.Flags()
-	f.BoolVar(&limits, "limits", false, "show what speaks against a time T to return to")
+	f.BoolVar(&limits, "limits", false, "show the facts that limit a recovery point")
 	f.BoolVar(&pdSteps, "pd-steps", false, "print the steps to a running cluster")
 	f.BoolVar(&space, "space", false, "show what can be deleted when a disk is full")
 	f.Var((*console.Places)(&pd), "pd", "data `directory` of the stopped PD")

@@ -39,7 +39,7 @@ func (a *App) regionCmd() *cobra.Command {
 	f.StringVar(&o.db, "db-key", "", "the same, with a database `key`, in hex or escaped")
 	f.Var(&o.peerOn, "peer-on", "only regions with a peer on this `store`")
 	f.BoolVar(&o.all, "all", false, "list all regions, not only the first ones")
-	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "leave out tombstones")
+	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "omit tombstones")
 	a.addReadFlags(f)
 	return cmd
 }

@@ -257,8 +257,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 	d.Result(console.OK, "Done: cleaned %s.", nameDirs(written))
 	if written = slices.DeleteFunc(written, changesOnlyKeyDict); len(written) > 0 {
 		d.Section("To revert the change, until you start the servers:").
-			Line("`undo %D`", mapSlice(written,
-				dirOf))
+			Line("`undo %D`", mapSlice(written, dirOf))
 	}
 	for _, dir := range written {
 		d.Verbose().Line("The undo files are in %s", dir.Backup)

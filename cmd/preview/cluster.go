@@ -141,8 +141,7 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 		tornByT := locks.TornAt != 0 && locks.TornAt <= p.ToTS
 		if tornByT && p.Consistency.Holds() {
 			d.Item(console.Warning, "locks show a partially committed transaction at %s; "+
-				"see --verbose",
-				locks.TornTime)
+				"see --verbose", locks.TornTime)
 		}
 	}
 	// DroppedTails has a note for each file whose incomplete end is ignored.

@@ -93,8 +93,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	case unchanged && res.DoneBefore:
 		r.repeatLoss(d, res)
 		return addNothingToDo(d, "plan %s has already made this repair, and the stores have not "+
-			"changed since",
-			res.PlanID)
+			"changed since", res.PlanID)
 	case unchanged && p.ToTS != 0:
 		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
 	case unchanged:

@@ -299,8 +299,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 		return reason, next
 	}
 	return reason, advice.Say("follow the advice of each error, or%s continue with `%s`",
-		condition,
-		slices.Concat(flags, force))
+		condition, slices.Concat(flags, force))
 }
 
 // offers tells whether a next step of a problem adds a flag to the running command.

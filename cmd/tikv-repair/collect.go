@@ -55,8 +55,8 @@ func (a *app) collectCmd() *cobra.Command {
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.answer, "answer", "", "answer the questions of this `plan`")
 	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
-	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft directory is missing, "+
-		"and permanently lost")
+	f.BoolVar(&o.raftLost, "raft-lost", false,
+		"the raft directory is missing, and permanently lost")
 	a.StoreFlags(f)
 	a.LookInFlag(f)
 	return cmd

@@ -53,7 +53,8 @@ func TestMixedClusterRefuses(t *testing.T) {
 	}
 	const repair = recoverProd
 	p.want(0, repair)
-	p.want(0, "status", "start PD first: tikv-repair resume --tiup prod ",
+	p.want(0, "status",
+		"unless you use --tiup or --kube, start PD first: tikv-repair resume --tiup prod ",
 		"until TiKV starts: tikv-repair undo --tiup prod when",
 		"Result: the repair of 2 stores is done.")
 

@@ -375,8 +375,8 @@ func (c *checker) checkIntactDecides() {
 					other.before.Last >= replica.before.Truncated.Index
 			})
 			if i >= 0 {
-				c.report(replica.store, newest.ID, "it may be missing records that "+
-					"store %d has: %s",
+				c.report(replica.store, newest.ID,
+					"it may be missing records that store %d has: %s",
 					all[i].store, replica.before.Gaps)
 			}
 		}

@@ -32,6 +32,7 @@ func Verdict(c *plan.Consistency) []string {
 }
 
 func describeState(c *plan.Consistency) []string {
+	const ifIdle = "consistent, if these were idle when the outage began: "
 	obstacles := describeObstacles(c)
 	switch {
 	case c.State == plan.TxnsWhole: // the planner sets this state only without obstacles
@@ -39,15 +40,12 @@ func describeState(c *plan.Consistency) []string {
 	case c.Verified() && c.Idle.Regions == 0:
 		return []string{"proven consistent, except in " + plan.HousekeepingName}
 	case c.Verified() && c.Housekeeping.Regions > 0:
-		return []string{"consistent, " +
-			"if these were idle when the outage began: " + tableNames(c.Idle)}
+		return []string{ifIdle + tableNames(c.Idle)}
 	case c.Verified(): // no obstacle, but Idle tables
-		return []string{"consistent, " +
-			"if these were idle when the outage began: " + tableNames(c.Idle),
-			"all other regions are proven to be complete"}
+		return []string{ifIdle + tableNames(c.Idle), "all other regions are proven to be complete"}
 	case c.State == plan.TxnsNotProvable:
 		return append([]string{"not verified: " + obstacles[0]}, obstacles[1:]...)
-	default: // plan.TxnsTorn: the first obstacle begins with "TORN"
+	default: // plan.TxnsTorn: the first obstacle begins with "INCONSISTENT"
 		return obstacles
 	}
 }
@@ -61,8 +59,8 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 		}
 	}
 	sayIf(c.Torn > 0, "INCONSISTENT: since %s, at least %s partially committed in: %s",
-		c.TornSinceTime,
-		text.Plural(c.Torn, "transaction is", "transactions are"), tableNames(c.TornIn))
+		c.TornSinceTime, text.Plural(c.Torn, "transaction is", "transactions are"),
+		tableNames(c.TornIn))
 	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
 	sayIf(c.GivenUp.Regions > 0, "rows are discarded, or chosen without a majority, in: %s",
 		tableNames(c.GivenUp))

@@ -72,8 +72,7 @@ func markUnableToCatchUp(peers []*plan.PeerReport, exam plan.Examination) {
 		// The rows of this replica would depend on who becomes the leader.
 		if p := editPeer(peers, fork.Receiver); p != nil {
 			makeEntireRangeGap(p, fmt.Sprintf("it is missing log entry %d, "+
-				"which differs between the others",
-				fork.Conflict.Index))
+				"which differs between the others", fork.Conflict.Index))
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (c *Counters) Steps() (steps []Step) {
 				"the ids of all tables that had rows"}})
 	} else if len(c.Unchecked) > 0 {
 		add(KindAfter, Step{What: "compare with the highest values in use: " + c.uncheckedNames(),
-			Why: "the repair may have lowered them, and the repair cannot check them" + how})
+			Why: "the repair may have lowered them, and cannot check them" + how})
 	}
 	return steps
 }

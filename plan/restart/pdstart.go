@@ -56,8 +56,8 @@ func (s *stepBuilder) addStartAll() {
 		}
 	}
 	dirs, machines := uniqueDirs(usable)
-	step := Step{What: "Start PD as usual, " +
-		"but not TiKV yet: " + strings.Join(dirs, ", ") + machines,
+	step := Step{
+		What: "Start PD as usual, but not TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),
 		Done: s.curlGet("members") + " shows a leader"}

@@ -317,10 +317,9 @@ func (s *stepBuilder) addSetConfigAside() {
 	}
 	if len(stale) > 0 && !s.input.ResumeCleans {
 		dirs, machines := uniqueDirs(stale)
-		s.add(Step{What: "If TiKV will run with these new paths, " +
-			"set last_tikv.toml " +
-			"aside" + machines + ". Skip this step if a container mounts the stores at their old " +
-			"paths, or if you move them back",
+		s.add(Step{What: "If TiKV will run with these new paths, set last_tikv.toml aside" +
+			machines + ". Skip this step if a container mounts the stores at their old paths, " +
+			"or if you move them back",
 			Why:      "TiKV refuses to start when its data directory has changed",
 			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs)})
 	}

@@ -27,8 +27,7 @@ import (
 func (r *clusterRepair) nextStep(s *State) advice.Text {
 	if len(s.Busy) > 0 {
 		return advice.Say("wait until the other tikv-repair process has exited, "+
-			"and then: `status %D`",
-			r.allDirNames())
+			"and then: `status %D`", r.allDirNames())
 	}
 	if i := slices.IndexFunc(r.journals, dirJournal.isFencedAndUnreadable); i >= 0 {
 		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
@@ -148,17 +147,15 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 			joinCommandLine(advice.Say("`recover`"), pds, stores), r.undoOffer(s))
 	}
 	undoOrDiscard := advice.Say("%s; when the cluster runs and you have checked your data, "+
-		"delete the undo files: %s", r.undoOffer(s),
-		r.discardCommand())
+		"delete the undo files: %s", r.undoOffer(s), r.discardCommand())
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:
 		if s.location.HasMoved() {
 			return advice.Say("do not start any server yourself. Bring the cluster back to "+
-				"service: %s%s", r.resumeCommand(stores, s.location),
-				undoOrDiscard)
+				"service: %s%s", r.resumeCommand(stores, s.location), undoOrDiscard)
 		}
 		return advice.Say("do not start TiKV yet: resume tells you when; "+
-			"if the command has --pd-url, start PD first: %s%s",
+			"unless you use --tiup or --kube, start PD first: %s%s",
 			r.resumeCommand(stores, s.location), undoOrDiscard)
 	}
 	return advice.Say("find out whether you can %s: `check %D`%s", r.startText(), r.allDirNames(),

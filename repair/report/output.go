@@ -43,6 +43,6 @@ func MayReplace(fs base.FS, path string, with FileKind) error {
 		return nil
 	}
 	return &base.Error{Class: base.ErrUsage, Op: "write the " + string(with), Path: path,
-		Reason: "this file is a " + string(old), Advice: advice.Say("specify another file with " +
-			"`-o`")}
+		Reason: "this file is a " + string(old),
+		Advice: advice.Say("specify another file with `-o`")}
 }

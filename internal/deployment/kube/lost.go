@@ -216,6 +216,6 @@ func (c *cluster) ProvidePD(member deploy.Node, _ bool) (steps []restart.Step) {
 				c.spell("delete", "pod", member.Host, "--force", "--ignore-not-found")}})
 	}
 	return append(steps, restart.Step{Why: "no PD member has a volume",
-		What: "Create empty claims " +
-			"with these names: " + listOf(c.serverOf(member.Host).ownClaims())})
+		What: "Create empty claims with these names: " +
+			listOf(c.serverOf(member.Host).ownClaims())})
 }

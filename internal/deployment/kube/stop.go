@@ -204,7 +204,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 		return nil
 	}
 	return append(effects, "mount the volumes in pods named "+helperPrefix+"POD",
-		"record these changes in the ConfigMap "+c.recordName()+", so that resume can revert it")
+		"record these changes in the ConfigMap "+c.recordName()+", so that resume can revert them")
 }
 
 // checkHold returns an error if the hold r would destroy data, or if the repair could not be

@@ -56,8 +56,7 @@ func (c *Cluster) chooseMembers(ctx context.Context) (deploy.Nodes, error) {
 		return nil, &base.Error{Class: base.ErrNotStore, Op: "read PD",
 			Path: strings.Join(empty.Dirs(), ", "), Reason: "there is no cluster data",
 			Advice: advice.Say("mount the disks; only if they are permanently lost, add: "+
-				"`--without %s`",
-				strings.Join(empty.IDs(), ","))}
+				"`--without %s`", strings.Join(empty.IDs(), ","))}
 	}
 	return c.pdFlagNodes, nil
 }

@@ -124,8 +124,7 @@ func (c Choice) describe() []string {
 		job := jobOf(p)
 		then := "TiDB then finishes it"
 		if sql := job.CancelSQL(); sql != "" {
-			then = "When TiDB runs again, " +
-				"you must run " + sql + ", and check the table. To repair"
+			then = "When TiDB runs again, you must run " + sql + ", and check the table. To repair"
 		}
 		sentences = append(sentences,
 			fmt.Sprintf("It needs --force=%s, because that time is inside %s",
