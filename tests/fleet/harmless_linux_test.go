@@ -13,7 +13,7 @@ import (
 func podsComeBack(s *site) {
 	for _, pod := range lostPods {
 		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), "broken:NoSchedule")
-		s.kubectl("delete", "pod", pod)
+		kubesim.DeletePods(s.T, s.Namespace, pod)
 	}
 	s.labelLostPods()
 	checked := s.Want(8, "check"+s.kube, "a network volume outlives its node")
@@ -42,7 +42,7 @@ func oneNodeIsLost(s *site) {
 func disksAreDead(s *site) {
 	for _, pod := range lostPods {
 		s.sim.KillDisk(s.T, s.Namespace, "tikv-"+pod)
-		s.kubectl("delete", "pod", pod)
+		kubesim.DeletePods(s.T, s.Namespace, pod)
 	}
 	s.labelLostPods()
 	s.grantRole(kubesim.EntireRole)
@@ -97,7 +97,7 @@ func quotaIsFull(s *site) {
 	s.kubectl("set", "resources", "sts/basic-tikv", "-c", "tikv", "--limits=memory=32Gi")
 	s.must(os.WriteFile(s.store(1)+"/"+crashMark, nil, 0o644))
 	s.must(os.Truncate(s.store(1)+"/db/CURRENT", 0))
-	s.kubectl("delete", "pod", pod)
+	kubesim.DeletePods(s.T, s.Namespace, pod)
 	kubesim.Await(s.T, "a crash", func() bool {
 		return strings.Contains(s.kubectl("get", "pods"), "CrashLoopBackOff")
 	})

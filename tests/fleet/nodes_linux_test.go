@@ -50,7 +50,7 @@ func rivalWaitsDuringMend(s *site) {
 func nodeIsCordoned(s *site) {
 	const pod = "basic-tikv-1"
 	s.kubectl("cordon", kubesim.NodeOf(s.Namespace, pod))
-	s.kubectl("delete", "pod", pod)
+	kubesim.DeletePods(s.T, s.Namespace, pod)
 	kubesim.Await(s.T, "the scheduler", func() bool {
 		return strings.Contains(s.kubectl("get", "pods", "-o=json"), "were unschedulable")
 	})

@@ -219,6 +219,23 @@ func Kubectl(t testing.TB, input string, args ...string) string {
 	return string(out)
 }
 
+// DeletePods deletes pods, and waits until they are gone or replaced. It does not let kubectl wait:
+// if a StatefulSet replaces a pod just before kubectl begins to watch it, kubectl never returns.
+func DeletePods(t testing.TB, namespace string, pods ...string) {
+	t.Helper()
+	listUIDs := func(names ...string) []string {
+		get := []string{"-n", namespace, "get", "pods", "-o=custom-columns=:.metadata.uid"}
+		return strings.Fields(Kubectl(t, "", append(get, names...)...))
+	}
+	old := listUIDs(pods...)
+	Kubectl(t, "", append([]string{"-n", namespace, "delete", "pods", "--wait=false"}, pods...)...)
+	Await(t, "the end of the deleted pods", func() bool {
+		return !slices.ContainsFunc(listUIDs(), func(uid string) bool {
+			return slices.Contains(old, uid)
+		})
+	})
+}
+
 // Await waits for something that takes seconds, also on a busy machine.
 func Await(t testing.TB, what string, done func() bool) {
 	t.Helper()

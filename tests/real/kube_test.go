@@ -104,7 +104,7 @@ func TestKubePDRefusesStores(t *testing.T) {
 		p.bank.close()
 		check(p.T, p.post(restoreMarker, nil))
 		check(p.T, p.setStoreStates(metapb.StoreState_Tombstone, 1, 2))
-		p.kubectl(slices.Concat([]string{"delete", "pod"}, p.members, p.kvs)...)
+		kubesim.DeletePods(p.T, p.Namespace, slices.Concat(p.members, p.kvs)...)
 		p.await("PD leads, and two stores crash", func() bool {
 			time.Sleep(time.Second)
 			return p.get("stores", new(object)) == nil &&

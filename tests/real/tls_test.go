@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/tests/kubesim"
 )
 
 // In these scenarios, the members of PD know each other by another scheme than the deployment has,
@@ -46,7 +48,7 @@ func TestKubeTLSIsSwitchedOff(t *testing.T) {
 	onKubernetes(t, operator1, 3, func(p *pods) {
 		p.bank.close()
 		p.switchPeerURLs("https", p.callEtcd)
-		p.kubectl(slices.Concat([]string{"delete", "pod"}, p.members, p.kvs)...)
+		kubesim.DeletePods(p.T, p.Namespace, slices.Concat(p.members, p.kvs)...)
 		p.await("all pods run again", func() bool {
 			time.Sleep(3 * time.Second)
 			return strings.Count(p.kubectl("get", "pods"), "Running") >= 6
