@@ -111,12 +111,12 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 		e.Advice = advice.Say("%s\nPD's original settings are restored.", base.Next(err))
 		return err
 	}
-	verb := "has"
+	verb := "differ"
 	if c.Unread { // PD's current settings are unknown
-		verb = "may have"
+		verb = "may differ"
 	}
-	e.Advice = advice.Say("%s\nPD %s other values than before for %s. If you do not continue, "+
-		"restore them:\n  %s", base.Next(err), verb, strings.Join(c.Settings, ", "),
+	e.Advice = advice.Say("%s\nThese PD settings %s from before the repair: %s. If you do not "+
+		"continue, restore them:\n  %s", base.Next(err), verb, strings.Join(c.Settings, ", "),
 		strings.Join(c.Restore, "\n  "))
 	return err
 }

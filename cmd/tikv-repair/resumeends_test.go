@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,8 +40,8 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 			pd.answers[regions] = beforeTiKV
 		}
 		pd.mu.Unlock()
-		namesChange := regexp.MustCompile("(than before for|before the repair:) max-replicas")
-		if status != 0 && status != 130 || changed != namesChange.MatchString(out.String()) {
+		namesChange := strings.Contains(out.String(), "from before the repair: max-replicas")
+		if status != 0 && status != 130 || changed != namesChange {
 			t.Fatalf("request %d: status %d, %s", at, status, &out)
 		}
 		if requests < at {
@@ -74,7 +73,7 @@ func TestResumeLosesPD(t *testing.T) {
 	}
 	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",
 		filepath.Join(t.TempDir(), "state")}, lost3(t)...)...)
-	_, last, _ := strings.Cut(out, "PD may have other values than before for replica-schedule")
+	_, last, _ := strings.Cut(out, "may differ from before the repair: replica-schedule")
 	if status != 3 || !strings.Contains(last, `"replica-schedule-limit":64`) ||
 		!strings.HasSuffix(last, `'{"max-replicas":3}'`+"\n") {
 		t.Errorf("status %d, %s", status, out)
