@@ -71,7 +71,7 @@ func (a *App) State(ctx context.Context, given []console.Store) backup.State {
 // AdviseOnStart returns a state whose next step says whether undone stores can start.
 func (a *App) AdviseOnStart(ctx context.Context, s backup.State) backup.State {
 	if s.Start != nil && !a.Nodes.Cluster.StopsServers() { // there, resume starts the servers
-		s.Next = a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(s.Start)
+		s.SetSteps(a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(s.Start))
 	}
 	return s
 }

@@ -27,7 +27,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	// delete the helper pods in which that run works.
 	if state.Holds && len(o.Cluster.Busy) > 0 {
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
-			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
+			Err: base.ErrOtherRun, Advice: o.Cluster.Steps}
 	}
 	if cluster.IsResumeDoneWithPD() || a.isUnrepairedPart(state, o.Cluster.Phase) {
 		return a.endHold(ctx, o.DryRun, yes)

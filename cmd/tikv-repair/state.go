@@ -50,7 +50,7 @@ func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []co
 }
 
 // adviseForCluster widens the advice of a store that has refused because of a mixed repair. Such a
-// store returns ErrPlanMismatch, and its advice covers only its own directory. s.Next is the next
+// store returns ErrPlanMismatch, and its advice covers only its own directory. s.Steps is the next
 // step for the entire cluster, and s.Undo the undo of all its stores. Other errors stay unchanged.
 func adviseForCluster(s backup.State, err error) error {
 	next := slices.Clone(base.Advice(err))
@@ -59,7 +59,7 @@ func adviseForCluster(s backup.State, err error) error {
 		return err
 	// Another command has begun the unfinished repair. Say how to go on with that one.
 	case next.Suggests("status"):
-		return advise(err, s.Next)
+		return advise(err, s.Steps)
 	// The repair cannot be finished. It must be undone before the store's advice can help.
 	case !next.Suggests("undo"):
 		return advise(err, advice.Say("%s; then: %s", s.Undo, next))

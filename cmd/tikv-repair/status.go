@@ -112,8 +112,8 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 	}
 	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, stores); command != nil {
 		s.Resuming = true
-		s.Next = advice.Say("until resume has finished, PD may not replace lost replicas, and "+
-			"clients may be stopped. Finish it: %s", command)
+		s.SetSteps(advice.Say("until resume has finished, PD may not replace lost replicas, and "+
+			"clients may be stopped. Finish it: %s", command))
 	}
 	return s
 }
@@ -167,7 +167,7 @@ func addState(d *console.Doc, s backup.State, open ...restart.Step) {
 		d.Append(look.RestartDoc(open))
 		title = "After that"
 	}
-	look.Steps(d.Section("%s", title), s.Next)
+	look.Steps(d.Section("%s", title), s.Steps)
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	if len(open) > 0 && mark == console.OK {

@@ -41,7 +41,8 @@ func TestMixedClusterRefuses(t *testing.T) {
 	refused := func(state, next string, more ...string) {
 		t.Helper()
 		p.want(0, "status", next, "Result: the repair of 2 stores is "+state)
-		p.want(0, "status --json", `"state": "`+state+`"`)
+		p.want(0, "status --json", `"state": "`+state+`"`,
+			`"next": "tikv-repair `+strings.Fields(next)[1], `"advice": [ { "command": [`)
 		p.want(1, "check --quick --without h2,h3", "is "+state+": do not start TiKV")
 		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:1",
 			"clean", "clean h1:2379") {
@@ -54,7 +55,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 	const repair = recoverProd
 	p.want(0, repair)
 	p.want(0, "status",
-		"unless you use --tiup or --kube, start PD first: tikv-repair resume --tiup prod ",
+		"Unless you use --tiup or --kube, start PD first: tikv-repair resume --tiup prod ",
 		"until TiKV starts: tikv-repair undo --tiup prod when",
 		"Result: the repair of 2 stores is done.")
 

@@ -21,7 +21,7 @@ func (c *decision) next() Step {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
-		return Step{Kind: FinishRepair, Text: c.LastRepair.Next, covers: coversAll}
+		return Step{Kind: FinishRepair, Text: c.LastRepair.Steps, covers: coversAll}
 	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
 		return Step{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
 	case c.hasUncheckedData():

@@ -126,8 +126,7 @@ func (c *decision) withoutFlag(others []string) []advice.Arg {
 // c.LastRepair.Next must be resume. The others, undo and discard, are not repeated here.
 func (c *decision) adviseResume() advice.Text {
 	const repaired = "the stores are repaired: do not start TiKV yet"
-	i := slices.IndexFunc(c.LastRepair.Next, func(p advice.Part) bool { return p.Command != nil })
-	resume := c.LastRepair.Next[i : i+1]
+	resume := c.LastRepair.Next[:1]
 	lacksURL := slices.Contains(resume[0].Command, location.URLArg(""))
 	switch {
 	case c.hasDeployment():

@@ -132,7 +132,8 @@ var events = map[string]func(*world){
 			Next: advice.Say("`resume --pd-url http://pd %D`", "/s1")}
 	},
 	"unfinished": func(w *world) {
-		w.LastRepair = backup.State{Phase: backup.Unfinished, Next: advice.Say("`undo %D`", "/s1")}
+		w.LastRepair = backup.State{Phase: backup.Unfinished}
+		w.LastRepair.SetSteps(advice.Say("`undo %D`", "/s1"))
 	},
 	"running": func(w *world) {
 		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true

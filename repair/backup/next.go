@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -22,12 +23,27 @@ import (
 // State.NotGiven counts the last two kinds. In advice.Say, backquotes enclose a command, and %D
 // stands for directories.
 
+// SetSteps replaces the advice. Programs take the next command from the beginning of s.Next, so
+// there the first command precedes its caption:
+//
+//	Steps   revert the repair: `undo DIR`; …
+//	Next    `undo DIR`; revert the repair; …
+//
+// If the first step has no command, the order stays, because later commands must wait for it.
+func (s *State) SetSteps(steps advice.Text) {
+	s.Steps, s.Next = steps, steps
+	if len(steps) > 1 && steps[1].Command != nil {
+		caption, command, rest := strings.TrimSuffix(steps[0].Words, ": "), steps[1:2], steps[2:]
+		s.Next = advice.Say("%s; %s%s", command, caption, rest)
+	}
+}
+
 // nextStep returns the advice for a repair in state s: commands with their captions. It never
 // says that TiKV can start while a panic_mark_file exists. It may set s.Start.
 func (r *clusterRepair) nextStep(s *State) advice.Text {
 	if len(s.Busy) > 0 {
 		return advice.Say("wait until the other tikv-repair process has exited, "+
-			"and then: `status %D`", r.allDirNames())
+			"and then read the state again: `status %D`", r.allDirNames())
 	}
 	if i := slices.IndexFunc(r.journals, dirJournal.isFencedAndUnreadable); i >= 0 {
 		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
@@ -73,12 +89,13 @@ func (r *clusterRepair) adviseUndo(s State) advice.Text {
 // adviseUnmixed returns the advice if no repair or undo is under way.
 func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
 	if len(s.Marked) > 0 { // stores with a panic_mark_file that belongs to no known repair
-		return advice.Say("TiKV does not start while %s exists. Read its log, and run: `check %D`",
-			engine.PanicMark, s.Marked)
+		return advice.Say("TiKV does not start while %s exists. Read its log, and look for "+
+			"damage: `check %D`", engine.PanicMark, s.Marked)
 	}
 	givenAndUnreadable := func(d *DirStatus) bool { return d.Err != nil && !d.addedBySurvey }
 	if slices.ContainsFunc(r.dirs, givenAndUnreadable) {
-		return advice.Say("make all directories readable, and then: `status %D`", r.allDirNames())
+		return advice.Say("make all directories readable, and then read the state again: "+
+			"`status %D`", r.allDirNames())
 	}
 	switch s.Phase {
 	case Undone:
@@ -154,8 +171,8 @@ func (r *clusterRepair) adviseDone(s State) advice.Text {
 			return advice.Say("do not start any server yourself. Bring the cluster back to "+
 				"service: %s%s", r.resumeCommand(stores, s.location), undoOrDiscard)
 		}
-		return advice.Say("do not start TiKV yet: resume tells you when; "+
-			"unless you use --tiup or --kube, start PD first: %s%s",
+		return advice.Say("do not start TiKV yet: resume tells you when. "+
+			"Unless you use --tiup or --kube, start PD first: %s%s",
 			r.resumeCommand(stores, s.location), undoOrDiscard)
 	}
 	return advice.Say("find out whether you can %s: `check %D`%s", r.startText(), r.allDirNames(),

@@ -62,6 +62,9 @@ type State struct {
 	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
+	// Steps is the same advice for a screen, where each command follows its caption. SetSteps sets
+	// both.
+	Steps advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.
 	Undo advice.Text `json:"-"`
 	// Start is set if the repair is undone on all stores. Next then asks for a check.
@@ -70,7 +73,7 @@ type State struct {
 	location location.Fact
 }
 
-// StartAdvice lets a caller that makes the check itself replace State.Next.
+// StartAdvice lets a caller that makes the check itself replace State.Steps.
 type StartAdvice struct {
 	Dirs []string // to check
 	// IfSound is the advice if the servers can start. Discard is its part that holds anyway.
@@ -103,7 +106,7 @@ func (s State) Missing() string {
 // Refusal returns the error of a command that does not fit the state.
 func (s State) Refusal(command string) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: command,
-		Reason: s.String() + "; nothing was changed", Advice: s.Next}
+		Reason: s.String() + "; nothing was changed", Advice: s.Steps}
 }
 
 // StateOf returns the state of the cluster that has these directories of stores and of PD. It is
@@ -153,7 +156,7 @@ func StateAt(dirs []*DirStatus, place location.Fact) State {
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.Undo = r.undoCommand()
-	s.Next = r.nextStep(&s)
+	s.SetSteps(r.nextStep(&s))
 	return s
 }
 

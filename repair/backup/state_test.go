@@ -145,9 +145,7 @@ func TestStateOf(t *testing.T) {
 		if s.NotGiven > 0 {
 			missing = s.Missing()
 		}
-		isCommand := func(p advice.Part) bool { return p.Command != nil }
-		command := s.Next[slices.IndexFunc(s.Next, isCommand)]
-		if got := command.String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
+		if got := s.Next[0].String(); s.Phase != c.phase || got != "tikv-repair "+c.next ||
 			missing != c.notGiven {
 			t.Errorf("%s: %s, not given: %q, next: %s", c.name, s.Phase, missing, s.Next)
 		}
@@ -160,6 +158,27 @@ func TestStateOf(t *testing.T) {
 		slices.Reverse(dirs)
 		if StateOf(dirs).Phase != s.Phase {
 			t.Errorf("%s: the order of the directories changes the state", c.name)
+		}
+	}
+}
+
+// A program finds the command first, unless the operator has to do something before it.
+func TestSetSteps(t *testing.T) {
+	for _, c := range []struct {
+		steps advice.Text
+		next  string
+	}{
+		{advice.Say("revert: `undo /1`"), "tikv-repair undo /1; revert"},
+		{advice.Say("revert %s: `undo /1`; then: `check /1`", "a; `b`"),
+			"tikv-repair undo /1; revert a; `b`; then: tikv-repair check /1"},
+		{advice.Say("undo the others; then: `discard /1`"),
+			"undo the others; then: tikv-repair discard /1"},
+		{advice.Say("restore the journal"), "restore the journal"},
+	} {
+		var s State
+		s.SetSteps(c.steps)
+		if s.Next.String() != c.next || s.Steps.String() != c.steps.String() {
+			t.Errorf("%s: Next is %q, and Steps %q", c.steps, s.Next, s.Steps)
 		}
 	}
 }

@@ -27,9 +27,9 @@ func TestStatusNext(t *testing.T) {
 	started := edit.Journal{Command: "reset", Switches: []edit.Switch{
 		{Path: "CURRENT", Old: "1", New: "2"}}}
 	const (
-		again = "tikv-repair reset --to-ts 7 /data"
-		check = "tikv-repair check /data"
-		drop  = "tikv-repair discard --plan-id p /data"
+		again = "tikv-repair reset --to-ts 7 /data; "
+		check = "tikv-repair check /data; "
+		drop  = "tikv-repair discard --plan-id p /data; "
 		undo  = "tikv-repair undo /data"
 	)
 	for _, c := range []struct {
@@ -37,7 +37,7 @@ func TestStatusNext(t *testing.T) {
 		j     edit.Journal
 		state edit.State
 		mark  string
-		next  string // its first command, with the end of the caption
+		next  string // how it begins
 		undo  bool   // it names undo
 	}{
 		{"no journal", reset, "", none, drop, false},
@@ -47,19 +47,20 @@ func TestStatusNext(t *testing.T) {
 		{"killed before it verified", reset, edit.Published, ours, again, true},
 		{"killed before the fence went", reset, edit.Done, ours, again, true},
 		{"done", reset, edit.Done, none, "tikv-repair resume ", true},
-		{"by hand, done", byHand, edit.Done, none, "you can start TiKV: " + check, true},
-		{"done; TiKV has marked it", reset, edit.Done, foreign, "log, and run: " + check, false},
+		{"by hand, done", byHand, edit.Done, none, check + "find out whether you can start TiKV",
+			true},
+		{"done; TiKV has marked it", reset, edit.Done, foreign, check + "TiKV does not", false},
 		{"done; another one in progress", reset, edit.Done, others, check, false},
 		{"done; TiKV has been started", started, edit.Done, none, drop, false},
 		{"undo killed", reset, edit.Undoing, ours, undo, true},
 		{"undo killed before it verified", reset, edit.Undone, ours, undo, true},
-		{"undone", reset, edit.Undone, none, "delete the undo files: " + drop, false},
+		{"undone", reset, edit.Undone, none, drop + "optional", false},
 		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, check, false},
 		{"discard killed", reset, edit.Discarding, none, drop, false},
-		{"by hand, killed", byHand, edit.Begun, ours, undo + "; or finish it: repeat the " +
-			"interrupted cut-tail", true},
-		{"PD, done", pd, edit.Done, none, "whether you can start PD: " + check, true},
-		{"PD, undone", pd, edit.Undone, none, "delete the undo files: " + drop, false},
+		{"by hand, killed", byHand, edit.Begun, ours,
+			undo + "; revert the repair; or finish it: repeat the interrupted cut-tail", true},
+		{"PD, done", pd, edit.Done, none, check + "find out whether you can start PD", true},
+		{"PD, undone", pd, edit.Undone, none, drop + "optional", false},
 	} {
 		fs := base.NewMem(vfs.NewMem())
 		write := func(path, text string) {
@@ -90,9 +91,7 @@ func TestStatusNext(t *testing.T) {
 			continue
 		}
 		next := all[0].Next
-		before, _, found := strings.Cut(next, c.next)
-		if !found || strings.Contains(before, "tikv-repair ") ||
-			strings.Contains(next, undo) != c.undo {
+		if !strings.HasPrefix(next, c.next) || strings.Contains(next, undo) != c.undo {
 			t.Errorf("%s: next: %s", c.name, next)
 		}
 		if c.mark != none && strings.Contains(next, "start TiKV") {

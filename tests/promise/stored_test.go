@@ -50,7 +50,7 @@ var failed = []uint64{1, 5, 9}
 // scenes has new ones first: dictionary says why.
 var scenes = []scene{
 	{"apply-tail", "ingest-tail", []string{"store1"}, applyTailAgain, false,
-		"repeat the interrupted apply-tail|^finish the repair: tikv-repair apply-tail /store1"},
+		"repeat the interrupted apply-tail|^tikv-repair apply-tail /store1"},
 	{"fleet", "multi5-lost3", []string{"store0", "store1"}, releaseAll, false,
 		"/plan.json /store0 RESULT"},
 	{"recover", "multi5-lost3", []string{"store0", "store1"}, recoverAgain, false,
