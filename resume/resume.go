@@ -382,9 +382,9 @@ func (r *run) refuseNoRepair() error {
 	}
 	switch c.Phase {
 	case backup.Undone:
-		reason, next = c.String(), c.Next
+		reason, next = c.String(), c.Steps
 	case backup.InService:
-		reason, next = c.String()+": "+reason, advice.Say("%s; after that: %s", next, c.Next)
+		reason, next = c.String()+": "+reason, advice.Say("%s; after that: %s", next, c.Steps)
 	}
 	return noRepairError{&base.Error{Class: base.ErrUsage, Op: "resume", Reason: reason,
 		Advice: next}}
