@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/nodestate"
@@ -111,7 +110,8 @@ func describeGone(ctx context.Context, t *target.Cluster) Gone {
 // FindLocation finds out whether some directories are where they last ran. A part of a deployment
 // says nothing about the cluster: one store may have got a new address.
 //
-// After a malformed answer it returns an error, with the location that the other answers show.
+// After a cut link or a malformed answer it returns an error, with the location that the other
+// answers show. This can be the last question of a command, so no later call would report it.
 func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, error) {
 	var deployed []string
 	t := a.Nodes.Cluster
@@ -127,7 +127,12 @@ func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, e
 	if t != nil && !t.HasAllStores() && place.HasMoved() {
 		place.Kind = location.Unknown
 	}
-	return place, console.FindMalformedAnswer(given)
+	for _, s := range given {
+		if s.Session != nil && s.Session.LinkError() != nil {
+			return place, s.Session.LinkError()
+		}
+	}
+	return place, nil
 }
 
 // deployedURL returns the client URL of PD in the deployment; "" without one.

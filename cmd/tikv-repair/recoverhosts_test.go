@@ -151,6 +151,10 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		if line == c.undo && old == len(c.dirs) {
 			late = late || strings.Contains(out.String(), "before you start a server")
 		}
+		// A finished repair asks whether the cluster is a copy. Without an answer, it must warn.
+		if line == c.repair && repaired == len(c.dirs) && cut.Name == locationCall {
+			late = strings.Contains(out.String(), unknownLocation)
+		}
 		if old > 0 && repaired > 0 || old+repaired+fenced != len(c.dirs) ||
 			fenced > 0 && status != 3 || status != 3 && status != 8 && !(late && status == 0) {
 			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",
@@ -166,6 +170,48 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		want := next(far, old < len(c.dirs))
 		if got, _ := c.state(far); !maps.Equal(got, want) {
 			t.Fatalf("after the cut at %s (%d): %s", cut.Name, i, cmp.Diff(want, got))
+		}
+	}
+}
+
+const (
+	locationCall    = "steps/location"
+	unknownLocation = "cannot tell whether this cluster is a copy"
+)
+
+// The start of a copy can destroy its original. So if a host does not say where its directory is,
+// each command fails or warns, even if that was its last question.
+func TestLinkIsCutAtLocation(t *testing.T) {
+	fixtures.Long(t)
+	c, before, after := newCutCluster(t)
+	const dirs = " h3:/pd h1:/store3 h2:/store4"
+	for line, from := range map[string]*vfs.MemFS{c.repair: before, "status" + dirs: after,
+		"inspect --pd-steps" + dirs: after, "check" + dirs: after, "clean -y" + dirs: after} {
+		run := func(n *hosts.Net, out io.Writer) int {
+			s := twoSides{vfs.NewMem(), fixtures.Clone(t, from)}
+			return newApp(s.env(n, out, "")).Run(t.Context(), strings.Fields(line))
+		}
+		uncut := new(hosts.Net)
+		run(uncut, io.Discard)
+		calls, _ := uncut.Wait()
+		cuts := 0
+		for i, call := range calls {
+			if call.Name != locationCall {
+				continue
+			}
+			var out strings.Builder
+			n := &hosts.Net{CutAt: i + 1}
+			status := run(n, &out)
+			if _, cut := n.Wait(); cut == nil || cut.Name != locationCall {
+				continue // the number of calls can differ between runs
+			}
+			cuts++
+			if status != 8 && !strings.Contains(out.String(), unknownLocation) {
+				t.Errorf("%s: status %d, and no warning:\n%s", line, status, &out)
+			}
+		}
+		if cuts == 0 {
+			t.Errorf("%s: no link was cut", line)
 		}
 	}
 }

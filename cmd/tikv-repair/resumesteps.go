@@ -72,7 +72,8 @@ func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
 func (a *app) findLocationOrWarn(dirs []string) location.Fact {
 	place, err := a.FindLocation(a.Root.Context(), dirs)
 	if err != nil {
-		a.Warn("cannot tell whether this cluster is a copy: %v", err)
+		a.Warn("cannot tell whether this cluster is a copy: %v. Run check before you start "+
+			"any server", err)
 	}
 	return place
 }
