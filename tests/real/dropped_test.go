@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
@@ -46,8 +47,7 @@ func TestGCHasDestroyedTables(t *testing.T) {
 	fill(stays)
 	at := c.now().String()
 	fill(later)
-	_, err := client.GC(t.Context(), uint64(c.now()))
-	check(t, err)
+	c.saveSafePoint()
 	for _, table := range []int64{inSST, inMemtable} {
 		check(t, client.UnsafeDestroyRange(t.Context(), bank.TableStart(table),
 			bank.TableStart(table+1)))
@@ -75,4 +75,16 @@ func TestGCHasDestroyedTables(t *testing.T) {
 			t.Errorf("table %d has %d rows, want %d", table, n, want)
 		}
 	}
+}
+
+// saveSafePoint sets the GC safe point to the present, and waits until PD's database has it.
+// Unlike raiseSafePoint, it does not wait for the stores.
+//
+// TiDB saves a safe point 100 seconds before it destroys a range. Without such a pause, the safe
+// point may be only in etcd's log at a crash: see section 6 of docs/internals/formats/pd-data.md.
+func (c *cluster) saveSafePoint() {
+	c.Helper()
+	_, err := c.bank.GC(c.Context(), uint64(c.now()))
+	check(c.T, err)
+	time.Sleep(time.Second) // etcd commits its database every 100 ms
 }

@@ -59,7 +59,7 @@ func (c *cluster) fork(t *testing.T) *cluster {
 	t.Cleanup(own.end)
 	check(t, os.RemoveAll(c.path("cache"))) // has the state of the last resume
 	outputs, _ := filepath.Glob(c.path("line*.out"))
-	for _, path := range append(outputs, c.path("resume.out")) {
+	for _, path := range append(outputs, c.path("resume.out"), c.path(archive)) {
 		check(t, os.RemoveAll(path))
 	}
 	return own
