@@ -26,9 +26,20 @@ func growMemoryLimit() {
 		if live < memoryLimit()/20*19 {
 			lastWithRoom = collection
 		} else if collection >= lastWithRoom+inARow {
-			debug.SetMemoryLimit(live + live/2)
+			debug.SetMemoryLimit(live + headroom(live))
 		}
 	}
+}
+
+// headroom returns the room for garbage beside the live data. A small heap is cheap to collect, so
+// it gets less. With --memory 64MiB, the program's code takes 32 MiB, and the buffers of a rewind
+// about 21: half as much again would exceed the bound.
+func headroom(live int64) int64 {
+	const smallHeap = 32 << 20
+	if live < smallHeap {
+		return live / 4
+	}
+	return live / 2
 }
 
 func memoryLimit() int64 { return debug.SetMemoryLimit(-1) } // a negative value only reads it
