@@ -61,7 +61,7 @@ func TestAPINames(t *testing.T) {
 }
 
 // namedReleases are the releases with a names.txt, the oldest first.
-var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f", "3f4d539"}
+var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f", "3f4d539", "94962ab"}
 
 var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
 
