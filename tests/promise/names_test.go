@@ -5,7 +5,6 @@ import (
 	"go/types"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,20 +13,41 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
+// namesFile has the exported names of all releases, with their types. Release 0.5.0 has changed
+// some types of 0.4.0. Go cannot have both, so the file has the later ones.
+const namesFile = "names.txt"
+
+// newNames are the exported names that no release has yet, each with the reason why it cannot be in
+// a package of internal. The next release will promise them permanently, so keep this list short.
+var newNames = map[string]string{}
+
 // Each exported name of each importable package of a release still exists, and has the same type.
-// That includes fields and methods. STORE_RELEASE=COMMIT writes COMMIT/names.txt.
+// That includes fields and methods. Any other exported name must be in newNames.
+// STORE_RELEASE=COMMIT adds the names of that release to namesFile.
 func TestAPINames(t *testing.T) {
+	released := readReleasedNames(t)
 	if release := os.Getenv("STORE_RELEASE"); release != "" {
-		names := exportedNames(loadAPI(t, source(t, release)))
+		maps.Copy(released, exportedNames(loadAPI(t, source(t, release))))
 		var list []byte
-		for _, name := range slices.Sorted(maps.Keys(names)) {
-			list = fmt.Appendf(list, "%s\t%s\n", name, names[name])
+		for _, name := range slices.Sorted(maps.Keys(released)) {
+			list = fmt.Appendf(list, "%s\t%s\n", name, released[name])
 		}
-		must(t, os.WriteFile(filepath.Join(release, "names.txt"), list, 0o644))
+		must(t, os.WriteFile(namesFile, list, 0o644))
 	}
 	root, err := fixtures.ModuleRoot()
 	must(t, err)
 	today := exportedNames(loadAPI(t, root))
+	for name := range today {
+		if released[name] == "" && newNames[name] == "" {
+			t.Errorf("%s is a new exported name: unexport it, move it below internal, or add it "+
+				"to newNames with a reason", name)
+		}
+	}
+	for name := range newNames {
+		if today[name] == "" || released[name] != "" {
+			t.Errorf("%s is released, or does not exist: delete it from newNames", name)
+		}
+	}
 	// A type may have moved, if an alias has taken its place.
 	resolveAliases := func(declaration string) string {
 		return qualifiedName.ReplaceAllStringFunc(declaration, func(name string) string {
@@ -40,19 +60,6 @@ func TestAPINames(t *testing.T) {
 	normalize := func(declaration string) string {
 		return internalFolders.ReplaceAllString(resolveAliases(declaration), "internal/")
 	}
-	// Release 0.5.0 has changed some types of 0.4.0. Go cannot have both, so the later one counts.
-	released := map[string]string{}
-	for _, release := range namedReleases {
-		list, err := os.ReadFile(filepath.Join(release, "names.txt"))
-		must(t, err)
-		for line := range strings.Lines(string(list)) {
-			name, was, _ := strings.Cut(strings.TrimSpace(line), "\t")
-			released[name] = was
-		}
-	}
-	if stored := Files(t, "names.txt"); len(stored) != len(namedReleases) {
-		t.Errorf("namedReleases lacks one of %q", stored)
-	}
 	for name, was := range released {
 		if now := today[name]; normalize(now) != normalize(was) {
 			t.Errorf("%s was released as %q, and is %q", name, was, now)
@@ -60,8 +67,17 @@ func TestAPINames(t *testing.T) {
 	}
 }
 
-// namedReleases are the releases with a names.txt, the oldest first.
-var namedReleases = []string{"f79e18b", "f488a93", "fcf0c3f", "3f4d539", "94962ab"}
+// readReleasedNames returns the content of namesFile, in the form of exportedNames.
+func readReleasedNames(t *testing.T) map[string]string {
+	list, err := os.ReadFile(namesFile)
+	must(t, err)
+	released := map[string]string{}
+	for line := range strings.Lines(string(list)) {
+		name, declaration, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		released[name] = declaration
+	}
+	return released
+}
 
 var qualifiedName = regexp.MustCompile(`[\w/]+\.\w+`)
 
