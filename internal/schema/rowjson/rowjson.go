@@ -3,9 +3,10 @@ package rowjson
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
-	"fmt"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -20,21 +21,39 @@ func New(columns []*tidb.Column, values []tidb.Value) Row {
 	if values == nil {
 		return nil
 	}
-	order, size := make([]int, len(columns)), len("{}")
+	return NewEncoder(columns).Append(nil, values)
+}
+
+// Encoder encodes many rows with the same columns.
+type Encoder []field
+
+// field is one column of an Encoder. name is its name in JSON, with the colon.
+type field struct {
+	name   []byte
+	column int
+}
+
+// NewEncoder returns the encoder for some columns.
+func NewEncoder(columns []*tidb.Column) Encoder {
+	e := make(Encoder, len(columns))
 	for i, c := range columns {
-		order[i], size = i, size+len(c.Name)+len(values[i].Data)+len(`"":null,`)
+		e[i] = field{append(AppendString(nil, []byte(c.Name)), ':'), i}
 	}
-	slices.SortFunc(order,
-		func(i, j int) int { return cmp.Compare(columns[i].Name, columns[j].Name) })
-	row := append(make(Row, 0, size), '{')
-	for n, i := range order {
+	slices.SortFunc(e,
+		func(a, b field) int { return cmp.Compare(columns[a.column].Name, columns[b.column].Name) })
+	return e
+}
+
+// Append appends the Row with these values, which are in the order of the columns.
+func (e Encoder) Append(b []byte, values []tidb.Value) []byte {
+	b = append(b, '{')
+	for n, f := range e {
 		if n > 0 {
-			row = append(row, ',')
+			b = append(b, ',')
 		}
-		row = append(appendString(row, []byte(columns[i].Name)), ':')
-		row = appendValue(row, values[i])
+		b = appendValue(append(b, f.name...), values[f.column])
 	}
-	return append(row, '}')
+	return append(b, '}')
 }
 
 // appendValue appends null, a string, or {"hex": …}. A number is a string, because readers of JSON
@@ -43,21 +62,69 @@ func appendValue(b []byte, v tidb.Value) []byte {
 	switch {
 	case v.Form == tidb.Null:
 		return append(b, "null"...)
+	case v.Form != tidb.Binary && isPlain(v.Data):
+		return appendQuoted(b, v.Data)
 	case v.Form == tidb.Binary || !utf8.Valid(v.Data):
-		return fmt.Appendf(b, `{"hex":"%X"}`, v.Data)
+		return append(AppendHex(append(b, `{"hex":`...), v.Data), '}')
 	}
-	return appendString(b, v.Data)
+	return AppendString(b, v.Data)
 }
 
-// appendString appends s as json.Marshal would.
-func appendString(b, s []byte) []byte {
-	if slices.ContainsFunc(s, mayNeedEscape) {
-		quoted, _ := json.Marshal(string(s)) // no string fails
-		return append(b, quoted...)
+// AppendString appends s as json.Marshal would encode that string.
+func AppendString(b, s []byte) []byte {
+	if isPlain(s) {
+		return appendQuoted(b, s)
 	}
-	return append(append(append(b, '"'), s...), '"')
+	quoted, _ := json.Marshal(string(s)) // no string fails
+	return append(b, quoted...)
 }
 
-func mayNeedEscape(c byte) bool {
-	return c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&'
+func appendQuoted(b, s []byte) []byte { return append(append(append(b, '"'), s...), '"') }
+
+// isPlain tells whether s is ASCII, and json.Marshal would escape none of it.
+func isPlain(s []byte) bool {
+	var special byte
+	for ; len(s) >= 4; s = s[4:] {
+		special |= isSpecial[s[0]] | isSpecial[s[1]] | isSpecial[s[2]] | isSpecial[s[3]]
+	}
+	for _, c := range s {
+		special |= isSpecial[c]
+	}
+	return special == 0
 }
+
+// isSpecial is 0 for the bytes that isPlain accepts, and 1 for the others.
+var isSpecial = func() (table [256]byte) {
+	for c := range table {
+		if c < ' ' || c > '~' || strings.ContainsRune(`"\<>&`, rune(c)) {
+			table[c] = 1
+		}
+	}
+	return table
+}()
+
+// AppendHex appends a JSON string with s in upper-case hex. Half of a deleted-rows file is hex, so
+// this converts four bytes at a time.
+func AppendHex(b, s []byte) []byte {
+	from := len(b)
+	b = slices.Grow(b, 2*len(s)+len(`""`))[:from+2*len(s)+len(`""`)]
+	b[from], b[len(b)-1] = '"', '"'
+	out := b[from+1:]
+	for ; len(s) >= 4 && len(out) >= 8; s, out = s[4:], out[8:] {
+		binary.LittleEndian.PutUint64(out, uint64(hexDigits[s[0]])|uint64(hexDigits[s[1]])<<16|
+			uint64(hexDigits[s[2]])<<32|uint64(hexDigits[s[3]])<<48)
+	}
+	for i, c := range s {
+		binary.LittleEndian.PutUint16(out[2*i:], hexDigits[c])
+	}
+	return b
+}
+
+// hexDigits has the two digits of each byte, the first one in the lower half.
+var hexDigits = func() (table [256]uint16) {
+	const digits = "0123456789ABCDEF"
+	for c := range table {
+		table[c] = uint16(digits[c>>4]) | uint16(digits[c&15])<<8
+	}
+	return table
+}()
