@@ -315,6 +315,9 @@ func TestDeletedTableIsReadOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if est, err := w.Estimate(t.Context(), e); err != nil || !stays && est.Rewritten > 0 {
+			t.Errorf("the estimate has work for deleted tables: %+v, %v", est, err)
+		}
 		fs.bytes = map[string]int{}
 		got, err := w.Write(t.Context(), CountingSink{}, e, nil)
 		if err != nil {

@@ -19,7 +19,8 @@ type Estimate struct {
 	// Space is an upper estimate of the size of the new files. Ahead is the part of Space that is
 	// on the disk already, because Read has made some of the copies in advance.
 	Space, Ahead int64
-	// Rewritten is the size of the SSTs that FilesToRewrite counts.
+	// Rewritten is the size of the SSTs that FilesToRewrite counts. It leaves out those that Write
+	// deletes without reading them, because they have only versions newer than T.
 	Rewritten int64
 }
 
@@ -28,6 +29,14 @@ type Estimate struct {
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
 	writer := &draftWriter{rewriter: w}
+	bounds, _ := w.store.TimeBounds(scan.CFWrite) // without them, each SST counts as rewritten
+	isDeleted := func(cf string, number uint64) bool {
+		if bounds == nil || cf != scan.CFWrite {
+			return false
+		}
+		b := bounds.Of(number)
+		return b.Trust && b.Min > w.options.T
+	}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()
@@ -45,12 +54,16 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			if err != nil {
 				return nil, err
 			}
-			if changes {
-				out.FilesToRewrite++
-				out.Rewritten += int64(f.Size)
-				if w.ahead.has(f.Number) {
-					out.Ahead += int64(f.Size)
-				}
+			if !changes {
+				continue
+			}
+			size := int64(f.Size)
+			out.FilesToRewrite++
+			out.Space += size
+			if w.ahead.has(f.Number) {
+				out.Ahead, out.Rewritten = out.Ahead+size, out.Rewritten+size
+			} else if !isDeleted(name, f.Number) {
+				out.Rewritten += size
 			}
 		}
 	}
@@ -58,7 +71,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	// one. The backup needs no space: it consists of hard links.
 	const manifestBytes = 1 << 20
 	indexAndFilter := out.LogBytes / 8
-	out.Space += out.Rewritten + out.LogBytes + indexAndFilter + manifestBytes
+	out.Space += out.LogBytes + indexAndFilter + manifestBytes
 	var err error
 	out.LogChanges, err = w.logChanges(e)
 	return out, err
