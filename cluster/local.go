@@ -34,6 +34,9 @@ type Local struct {
 	Gaps func(scan.Region) (string, []plan.Span)
 	// WholeFrom is optional beside Gaps, and returns Replica.WholeFrom.
 	WholeFrom func(scan.Region) mvcc.TS
+	// ExistedAt is optional, and saves the lookups for NewerVersion.Existed. It is asked only about
+	// rows with an applied write record after t. row is a database key without a timestamp.
+	ExistedAt func(t mvcc.TS, row []byte) (existed, isKnown bool)
 
 	store   *scan.Store
 	threads int

@@ -25,11 +25,11 @@ func TestJoinReplicas(t *testing.T) {
 		{Replica{Term: 7, Gaps: "an SST is damaged"}, "--u", "a"},
 		{Replica{Term: 7, Stopped: "the entry is missing"}, "--u", "a"},
 	} {
-		all := rankedRange{Span: spanOf(nil, nil)}
+		var replicas []storeReplica
 		var streams []*newerStream
 		for i, r := range []*Replica{&c.best, {}, {}} {
 			s := &newerStream{on: new(Member)}
-			all.replicas = append(all.replicas, storeReplica{r, s.on})
+			replicas = append(replicas, storeReplica{r, s.on})
 			switch s.head.Value = []byte{c.have[i]}; c.have[i] {
 			case '-':
 				continue
@@ -40,8 +40,8 @@ func TestJoinReplicas(t *testing.T) {
 			}
 			streams = append(streams, s)
 		}
-		n, got := Newer{&Snapshot{Cluster: &Cluster{ranges: []rankedRange{all}}}}, "-"
-		if v := n.joinReplicas(streams); v != nil {
+		got := "-"
+		if v := joinReplicas(replicas, streams); v != nil {
 			got = string(v.Value)
 		}
 		if got != c.want {

@@ -53,6 +53,8 @@ var (
 		func(q HistoryQuery, a Counts) bool {
 			return len(a.Buckets) == len(emptyBuckets(q.Window, q.Buckets))
 		})
+	askNewerSums = ask.New("read/newer-sums", (*Local).sumNewer).Checked(
+		func(q newerQuery, a []uint64) bool { return len(a) == len(q.Spans) })
 	askTransactions = ask.New("read/transactions", (*Local).countedTransactions)
 	askKeys         = ask.New("read/keys", (*Local).readKeys).Checked(ask.OneEach)
 	// AskReadableKeys returns all records of user keys that damage does not hide.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -94,18 +95,24 @@ type Stream struct {
 // NewStream starts a call to a store. A read returns the error of the call in place of io.EOF.
 func NewStream(ctx context.Context, from ask.Store,
 	call func(context.Context, io.Writer) error) *Stream {
+	return newStream(ctx, from, 0, call)
+}
+
+// newStream is NewStream for a call that may be some buffers ahead of the reader.
+func newStream(ctx context.Context, from ask.Store, ahead int,
+	call func(context.Context, io.Writer) error) *Stream {
 	ctx, cancel := context.WithCancel(ctx)
-	r, w := io.Pipe()
-	done := make(chan struct{})
+	closed, done := make(chan struct{}), make(chan struct{})
+	q := newQueue(ahead, closed)
 	go func() {
 		defer close(done)
-		w.CloseWithError(base.Catch(func() error { return call(ctx, w) }))
+		q.end(base.Catch(func() error { return call(ctx, q) }))
 	}()
-	return &Stream{bufio.NewReaderSize(r, streamBuffer), from.Dir(), func() {
+	return &Stream{bufio.NewReaderSize(q, streamBuffer), from.Dir(), sync.OnceFunc(func() {
 		cancel()
-		r.Close()
+		close(closed)
 		<-done
-	}}
+	})}
 }
 
 // Close ends the call, and waits for it.
@@ -120,6 +127,24 @@ func (s *Stream) Number() (uint64, error) {
 	}
 	_, _ = s.Discard(size)
 	return n, nil
+}
+
+// readNumbers fills a list with uvarints. It decodes those in the buffer in one step.
+func (s *Stream) readNumbers(list []uint64) (err error) {
+	buffered, _ := s.Peek(s.Buffered())
+	used := 0
+	for ; len(list) > 0; list = list[1:] {
+		n, size := binary.Uvarint(buffered[used:])
+		if size <= 0 {
+			break
+		}
+		list[0], used = n, used+size
+	}
+	_, _ = s.Discard(used)
+	for ; len(list) > 0 && err == nil; list = list[1:] {
+		list[0], err = s.Number()
+	}
+	return err
 }
 
 // Bytes reads n bytes into buf. It takes memory only for bytes that have arrived.
@@ -182,10 +207,8 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 		return 0, d.explainEOF(err)
 	}
 	var head [5]uint64
-	for i := range head {
-		if head[i], err = d.Number(); err != nil {
-			return 0, d.explainEOF(err)
-		}
+	if err := d.readNumbers(head[:]); err != nil {
+		return 0, err
 	}
 	commit, start, expiry, keyLen, valueLen := head[0], head[1], head[2], head[3], head[4]
 	// If the sum overflows, one of the lengths is huge, and Bytes refuses it.

@@ -15,6 +15,8 @@ type RowProbe struct {
 	store  *Store
 	at     mvcc.TS
 	writes *rocks.Stream // opened at the first use
+	// first and last are buffers for the keys between which Find has searched.
+	first, last []byte
 }
 
 // NewRowProbe returns a probe for the rows at a time. The caller must close it.
@@ -31,14 +33,21 @@ func (p *RowProbe) Exists(row []byte) (bool, error) {
 // nil unless it is a Put, and is valid until the next call. If damage may hide another version,
 // base.Unreadable is true for the error.
 func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
-	first, writes := mvcc.AppendTS(bytes.Clone(row), p.at), p.store.DB.CF(CFWrite)
+	// After a lookup without an error, the stream has passed only records up to that row.
+	isAhead := p.writes != nil && p.writes.Err() == nil && bytes.Compare(row, p.first) > 0
+	p.first = mvcc.AppendTS(append(p.first[:0], row...), p.at)
+	writes := p.store.DB.CF(CFWrite)
 	if p.writes == nil {
 		if p.writes, err = writes.NewStream(nil, nil, nil); err != nil {
 			return 0, nil, err
 		}
 	}
 	reading := mvcc.Reading{T: p.at}
-	for ok := p.writes.Jump(first); ok && bytes.HasPrefix(p.writes.User(), row); {
+	seek := p.writes.Jump
+	if isAhead {
+		seek = p.writes.SeekGE
+	}
+	for ok := seek(p.first); ok && bytes.HasPrefix(p.writes.User(), row); {
 		var write mvcc.Peeked
 		if readErr := write.Read(p.writes.Value()); readErr == nil {
 			reading.See(write)
@@ -53,8 +62,8 @@ func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
 	if reading.Found {
 		record = p.writes.Value()
 	}
-	last := mvcc.AppendTS(bytes.Clone(row), commit)
-	return commit, record, cmp.Or(p.writes.Err(), err, writes.GapIn(first, last))
+	p.last = mvcc.AppendTS(append(p.last[:0], row...), commit)
+	return commit, record, cmp.Or(p.writes.Err(), err, writes.GapIn(p.first, p.last))
 }
 
 // Close closes the SSTs.

@@ -156,7 +156,9 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
 	rewindlimits.Attach(local, change.Store)
-	tellGaps(cluster.Attach(local, change.Store, change.threads), change.heal)
+	rows := cluster.Attach(local, change.Store, change.threads)
+	tellGaps(rows, change.heal)
+	rows.ExistedAt = change.existedAt
 	local.Attach(reader{w, change, local})
 }
 

@@ -140,3 +140,11 @@ func (sc *storeChange) decideLocks() ([]problem.Problem, error) {
 	}
 	return rewriter.DecideLocksBy(effect, sc.plan.Txns)
 }
+
+// existedAt is rewrite.Effect.ExistedAt. It knows nothing until the preview has read the store.
+func (sc *storeChange) existedAt(t mvcc.TS, row []byte) (existed, isKnown bool) {
+	if sc.Change == nil || sc.Change.Effect == nil {
+		return false, false
+	}
+	return sc.Change.Effect.ExistedAt(t, row)
+}

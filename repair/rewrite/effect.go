@@ -33,11 +33,14 @@ type Effect struct {
 	logChanged bool
 	// bytesRead counts the bytes of SSTs that Read has read.
 	bytesRead int64
+	// absent answers ExistedAt.
+	absent *absentRows
 }
 
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
-	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{}}
+	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
+		absent: &absentRows{}}
 }
 
 func (e *Effect) merge(o *Effect) {
@@ -53,6 +56,7 @@ func (e *Effect) merge(o *Effect) {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
+	e.absent.hashes = append(e.absent.hashes, o.absent.hashes...)
 	e.logChanged = e.logChanged || o.logChanged
 }
 

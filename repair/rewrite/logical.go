@@ -28,6 +28,7 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 // such versions, and leave the gc_fence.
 func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	shards := w.shards()
+	w.absentCount.Store(0)
 	w.expectLogicalPassBytes()
 	// With Options.Ahead, SSTs that are sure to change are already written again during this pass.
 	w.ahead = w.newAhead(ctx)
@@ -94,6 +95,11 @@ func (w *Rewriter) sumEffects(effects []*Effect) *Effect {
 	total := NewEffect()
 	for _, effect := range effects {
 		total.merge(effect)
+	}
+	if w.absentCount.Load() <= w.mostAbsentRows() {
+		total.absent.at = w.options.T
+	} else {
+		total.absent.hashes = nil
 	}
 	if len(w.settled) > 0 {
 		total.addSettled(w.settledRows)

@@ -463,6 +463,9 @@ func TestLogicalPassShortcuts(t *testing.T) {
 					t.Errorf("%s: %s %v, the history says %v", what, name, is[name], n)
 				}
 			}
+			for _, e := range []*Effect{got, less} {
+				compareExistedAt(t, what, s, e, count)
+			}
 			count["versions"] += int(got.VersionsRemoved)
 			count["fences"] += int(got.GCFencesCleared)
 			for _, s := range got.defaultRecords {
@@ -474,12 +477,53 @@ func TestLogicalPassShortcuts(t *testing.T) {
 		s.Close()
 	}
 	for _, name := range []string{"refused", "versions", "fences", "spilled", "settled",
+		"existed: true", "existed: false",
 		"tables by keys alone", "tables by records", "tables that stay"} {
 		if count[name] == 0 {
 			t.Errorf("%s: none, the test shows less than it should", name)
 		}
 	}
 	t.Log(count)
+}
+
+// compareExistedAt compares Effect.ExistedAt with a lookup, for each row with a record after T.
+func compareExistedAt(t *testing.T, what string, s *scan.Store, e *Effect, count map[string]int) {
+	records, err := s.DB.CF(scan.CFWrite).NewStream(nil, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer records.Close()
+	probe := s.NewRowProbe(oddT)
+	defer probe.Close()
+	for more := records.First(); more; more = records.Next() {
+		if row, ts, ok := mvcc.SplitKey(records.User()); ok && ts > oddT {
+			want, err := probe.Exists(row)
+			if got, isKnown := e.ExistedAt(oddT, row); err != nil || !isKnown || got != want {
+				t.Fatalf("%s: %q existed: %v, want %v, %v", what, row, got, want, err)
+			}
+			count[fmt.Sprint("existed: ", want)]++
+		}
+	}
+}
+
+// A row that did not fit into the memory must not pass for one that existed.
+func TestTooManyNewRowsAreUnknown(t *testing.T) {
+	s := openStore(t, fixtures.Disk(fixtures.Mem(t, "single-clean-stop")), "/data")
+	defer s.Close()
+	for memory, want := range map[int64]bool{4 << 10: false, 64 << 20: true} {
+		w, err := New(t.Context(), s, Options{T: 1, Threads: 2, Memory: memory})
+		if err != nil {
+			t.Fatal(err)
+		}
+		e, err := w.Read(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, isKnown := e.ExistedAt(1, nil)
+		if _, atOtherTime := e.ExistedAt(2, nil); isKnown != want || atOtherTime {
+			t.Errorf("%d bytes of memory: %v, and at another time %v", memory, isKnown, atOtherTime)
+		}
+	}
 }
 
 // sameFates compares what the batches of each table of the set come to with what the rule says of

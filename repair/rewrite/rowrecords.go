@@ -217,6 +217,9 @@ func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool)
 	}
 	t.Below = t.Below || atT.Ended // some row has a version at or below T
 	if !atT.Found {
+		if changed {
+			r.noteAbsent(row)
+		}
 		return nil
 	}
 	t.RowsAtT++

@@ -19,7 +19,19 @@ const namesFile = "names.txt"
 
 // newNames are the exported names that no release has yet, each with the reason why it cannot be in
 // a package of internal. The next release will promise them permanently, so keep this list short.
-var newNames = map[string]string{}
+var newNames = map[string]string{
+	"cluster.Agreement":               agreementReason,
+	"cluster.Newer.FindAgreement":     agreementReason,
+	"cluster.NewerOptions.Agreement":  agreementReason,
+	"cluster.Local.ExistedAt":         existedReason,
+	"repair/rewrite.Effect.ExistedAt": existedReason,
+}
+
+const (
+	agreementReason = "only package cluster knows the replicas of a range, and the result must " +
+		"last from the preview of a rewind until its rows are saved"
+	existedReason = "it hands the lookups of package rewrite to package cluster, which is below it"
+)
 
 // Each exported name of each importable package of a release still exists, and has the same type.
 // That includes fields and methods. Any other exported name must be in newNames.

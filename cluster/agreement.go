@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file saves Newer.Each from reading the same versions on all replicas. Each store first makes
+// a checksum of its versions in each range. If the checksums of a range are equal, a vote on its
+// versions would be unanimous, so only the best replica sends them.
+
+// Agreement has the ranges in which all replicas have the same versions after a time. It stays
+// valid if the same stores are opened again, as long as nobody changes them.
+type Agreement struct {
+	spans []Span // sorted and disjoint
+}
+
+// FindAgreement compares the versions of the replicas, on the hosts of the stores. It includes the
+// index entries. It compares values only with o.Rows, and previous versions only with o.Previous.
+// The result lets Each skip replicas for any options, but that verifies nothing more.
+func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, error) {
+	var compared []rankedRange
+	var chunks []Chunk // one for each replica of these ranges
+	for _, r := range n.ranges {
+		if r.mayAgree() {
+			compared = append(compared, r)
+			for _, p := range r.replicas {
+				chunks = append(chunks, Chunk{Span: r.Span, on: p.on})
+			}
+		}
+	}
+	sums, err := scatter(ctx, n.Cluster, chunks,
+		func(ctx context.Context, m *Member, spans []Span) ([]uint64, error) {
+			return askNewerSums.Of(ctx, m, newerQuery{After: n.commitsAfter, Spans: spans,
+				OnlyPending: o.OnlyPending, Indexes: true, Values: o.Rows, Previous: o.Previous})
+		})
+	if err != nil {
+		return nil, err
+	}
+	a := new(Agreement)
+	for _, r := range compared {
+		own := sums[:len(r.replicas)]
+		if slices.Min(own) == slices.Max(own) {
+			a.spans = scan.AppendSpan(a.spans, r.Span)
+		}
+		sums = sums[len(own):]
+	}
+	return a, nil
+}
+
+// mayAgree tells whether one replica of a range can stand for others. A replica with gaps cannot,
+// because it may be missing a previous version that the checksums do not cover.
+func (r rankedRange) mayAgree() bool {
+	return len(r.replicas) > 1 &&
+		!slices.ContainsFunc(r.replicas, func(p storeReplica) bool { return p.Gaps != "" })
+}
+
+// covers tells whether the best replica of a range stands for all. a may be nil.
+func (a *Agreement) covers(r rankedRange) bool {
+	return a != nil && r.mayAgree() && Overlap(a.spans, r.Span)
+}
+
+// sumNewer answers askNewerSums. It returns a checksum of the versions in each span of the query,
+// or 0 for a span without any.
+func (l *Local) sumNewer(ctx context.Context, q newerQuery) ([]uint64, error) {
+	sums := make([]uint64, len(q.Spans))
+	// The checksum ignores whether a version is in an SST, an unapplied entry or a lock. Each hash
+	// is the seed of the next one.
+	err := l.eachNewer(ctx, q, func(span int, v *NewerVersion) error {
+		sum := xxh3.HashSeed(v.Key, sums[span]^uint64(v.CommitTS))
+		sum = xxh3.HashSeed(v.Value, sum^uint64(v.StartTS))
+		sums[span] = sum + uint64(plan.Btoi(v.Deleted)+2*plan.Btoi(v.Err != nil))
+		return nil
+	})
+	return sums, err
+}
