@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/price"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -49,6 +50,10 @@ func (d *driver) priceOptions() price.Options {
 	if wish.File != receipt.None {
 		o.SizeLimit = receipt.SampleBytes
 	}
+	o.ComparesValues = wish.MaySave(d.describeRewind()) && d.options.Rehearsal == nil
+	// Replicas with the same newer versions can have different previous ones: each store runs GC by
+	// itself, and an examination may have found replicas that are missing rows.
+	o.ComparesPrevious = d.plan.MayBeCollected() || len(d.options.Plan.Examination.Differences) > 0
 	return o
 }
 
@@ -85,26 +90,41 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 	if count.Damage != nil {
 		return d.noteReceipt("", count.Damage)
 	}
-	content := receipt.Content{T: d.plan.ToTS, Schema: count.Schema, Reported: d.reports.Tables}
-	if o := d.plan.Consistency.Outage; o != nil {
-		content.Partial = o.Partial
-	}
-	write := func(w io.Writer) error {
-		return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
-			n, err := content.WriteLines(ctx, newer, w)
-			if err == nil && n != lines {
-				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
-					lines, n)
-			}
-			return err
-		})
-	}
-	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS, Write: write,
-		Size: receipt.EstimateSize(lines, count.RowBytes), Reserved: d.listSpaceNeeded()}
+	estimate := receipt.EstimateFile(count, lines)
+	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS,
+		Write: func(w io.Writer) error { return d.writeDeletedRows(ctx, count, lines, w) },
+		Size:  estimate.LeastBytes, Reserved: d.listSpaceNeeded()}
 	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
 		d.receipt.Write = func(io.Writer) error { return nil }
 	}
-	return d.noteReceipt(d.receipt.Choose())
+	path, isWritten, chooseErr := d.receipt.Choose()
+	err := d.noteReceipt(path, chooseErr)
+	if chooseErr == nil && !isWritten {
+		d.result.DeletedRows.Estimate = estimate
+	}
+	return err
+}
+
+// writeDeletedRows writes the content of the file, and shows its progress. It fails unless the
+// stores send as many lines as the preview has counted.
+func (d *driver) writeDeletedRows(ctx context.Context, count *price.Count, lines int64,
+	w io.Writer) error {
+	content := receipt.Content{T: d.plan.ToTS, Schema: count.Schema, Agreement: count.Agreement,
+		Reported: d.reports.Tables, Threads: d.options.Threads, Memory: d.options.Memory}
+	if o := d.plan.Consistency.Outage; o != nil {
+		content.Partial = o.Partial
+	}
+	return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
+		phase := progress.Begin(d.options.DeletedRows.FS, "saving the deleted rows").
+			Needs(progress.Items, lines, "versions")
+		defer phase.End()
+		err := content.WriteLines(ctx, newer, w, func(n int64) { phase.Done.Add(n) })
+		if sent := phase.Done.Load(); err == nil && sent != lines {
+			err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
+				lines, sent)
+		}
+		return err
+	})
 }
 
 // noteReceipt puts the path of the file into the plan and the result, or the error that has

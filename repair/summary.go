@@ -44,6 +44,9 @@ func (d *driver) show() {
 	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
 		DeletedRows:  d.result.DeletedRows,
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
+	if saved := d.result.DeletedRows; saved != nil {
+		d.summary.Takes += saved.Estimate.Takes
+	}
 	for _, m := range d.members {
 		if m.Changes || d.mode.isMend || len(m.Result.Problems) > 0 {
 			d.summary.Stores = append(d.summary.Stores, m.Result)

@@ -136,6 +136,10 @@ func (a *App) takeReading(command string) (r reading, ok bool) {
 	// Prefer the estimate of the main phase of this process to that from the work on the hosts.
 	if r.left, r.known = a.pulse.MainLeft(); !r.known {
 		r.left, r.known = progress.Left(hosts)
+		// The stores know nothing of a step of this process, such as saving the deleted rows.
+		if left, ok := own.Left(); ok && len(w.stores) > 0 {
+			r.left += left
+		}
 	}
 	if r.known && w.elapsed > 0 {
 		w.advanceShare(sinceLast, r.left)

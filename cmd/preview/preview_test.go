@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -147,5 +149,18 @@ func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 	tables := RewoundTables(&l.Logical)
 	if tables[0].Name != "bank.notes" || tables[1].Name != plan.SchemaName {
 		t.Errorf("%s, and then %s", tables[0].Name, tables[1].Name)
+	}
+}
+
+func TestLongSavingNamesTheFlag(t *testing.T) {
+	for takes, want := range map[time.Duration][]string{
+		time.Minute:      {"will be saved in /rows", "!--deleted-rows none"},
+		13 * time.Minute: {"will be saved in /rows", "13 min", "18GiB", "--deleted-rows none"},
+	} {
+		sum := disaster()
+		sum.Plan.Problems = nil
+		sum.DeletedRows = &receipt.Receipt{File: "/rows",
+			Estimate: receipt.Estimate{Bytes: 18 << 30, Takes: takes}}
+		has(t, Run{}.Cluster(sum).String(), want...)
 	}
 }

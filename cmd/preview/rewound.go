@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
@@ -49,6 +50,10 @@ func addReceipt(d *console.Doc, p *plan.Plan, r *receipt.Receipt, howToSave stri
 		d.Line("%s are saved in %s", rows, r.File)
 	case r.File != "":
 		d.Line("%s will be saved in %s", rows, r.File)
+		if e := r.Estimate; e.Takes > time.Minute {
+			d.Line("Saving them takes %s, for a file of about %s. To skip that, pass "+
+				"--deleted-rows none.", text.RoughDuration(e.Takes), size(e.Bytes))
+		}
 	case r.NeedsFlag():
 		d.Line("The deleted rows are NOT saved: %s. To save them, %s.", r.Why(), howToSave)
 	default:

@@ -21,24 +21,32 @@ import (
 // restoredT is the consistent time of v857-restored3.
 const restoredT = mvcc.TS(471206527097896961)
 
-// trafficOf runs commands on three snapshots that have more rows. Each row has two versions, one
-// of them after T, and each version is a transaction. It returns the cost of the busiest host for
-// each command, and the size of the smallest store.
-func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, size int64) {
-	s := newTwoSides(t, "v857-restored3")
-	fs, random := base.NewMem(s.far), rand.NewChaCha8([32]byte{})
-	var records []plan.Record
+// randomValueSize is that of the values of twoVersionsEach.
+const randomValueSize = 100
+
+// twoVersionsEach returns rows with one version before a time, and one after it. Each version is a
+// transaction, and its value cannot be compressed.
+func twoVersionsEach(rows int, at mvcc.TS) (records []plan.Record) {
+	random := rand.NewChaCha8([32]byte{})
 	for i := range rows {
 		const table = "t\x80\x00\x00\x00\x00\x00\x77\x77_r"
 		key := binary.BigEndian.AppendUint64([]byte(table), uint64(i))
-		for _, start := range []mvcc.TS{restoredT - mvcc.TS(2*i+2), restoredT + mvcc.TS(2*i+1)} {
+		for _, start := range []mvcc.TS{at - mvcc.TS(2*i+2), at + mvcc.TS(2*i+1)} {
 			w := mvcc.Write{Type: mvcc.WritePut, StartTS: start, HasShortValue: true,
-				ShortValue: make([]byte, 100)}
+				ShortValue: make([]byte, randomValueSize)}
 			must(random.Read(w.ShortValue))
 			records = append(records, plan.Record{CF: scan.CFWrite,
 				Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)})
 		}
 	}
+	return records
+}
+
+// trafficOf runs commands on three snapshots that have more rows, from twoVersionsEach. It returns
+// the cost of the busiest host for each command, and the size of the smallest store.
+func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, size int64) {
+	s := newTwoSides(t, "v857-restored3")
+	fs, records := base.NewMem(s.far), twoVersionsEach(rows, restoredT)
 	size = math.MaxInt64
 	for _, dir := range []string{"/store0", "/store1", "/store2"} {
 		if err := many.Put(fs, dir, records...); err != nil {
@@ -88,6 +96,44 @@ func TestTrafficOfClusters(t *testing.T) {
 		}
 		if bytes*100 >= size || more[i].Calls > few[i].Calls {
 			t.Errorf("%s costs too much", line)
+		}
+	}
+}
+
+// Three equal replicas together send about one copy of the deleted rows and their previous values.
+// They do so, too, if GC may have passed T, and each replica must look up the previous values.
+func TestTrafficOfDeletedRows(t *testing.T) {
+	const rows, at = 5000, mvcc.TS(1 << 59) // after all commits of the fixture
+	const oneCopy = rows * 2 * randomValueSize
+	received := func(rows int, flags string) (bytes int64) {
+		s := newTwoSides(t, "tidb-mistakes")
+		for _, dir := range []string{"/store0", "/store1", "/store2"} {
+			if err := many.Put(base.NewMem(s.far), dir, twoVersionsEach(rows, at)...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var out strings.Builder
+		n := new(hosts.Net)
+		status := newApp(s.env(n, &out, "yes")).Run(t.Context(), strings.Fields(
+			fmt.Sprint("reset h1:/store0 h2:/store1 h3:/store2 --force=reused-ids --to-ts ", at,
+				flags)))
+		if status != 0 || !strings.Contains(out.String(), "The deleted rows are saved") {
+			t.Fatalf("status %d\n%s", status, &out)
+		}
+		calls, _ := n.Wait()
+		counted := map[*remote.Session]bool{}
+		for _, call := range calls {
+			if !counted[call.Session] {
+				counted[call.Session], bytes = true, bytes+call.Session.Traffic().Received
+			}
+		}
+		return bytes
+	}
+	for _, flags := range []string{" --safe-point 1", " --force=unknown-safe-point"} {
+		copies := float64(received(rows, flags)-received(1, flags)) / oneCopy
+		t.Logf("%s: %.2f copies", flags, copies)
+		if copies < 1 || copies > 1.25 { // the keys and the timestamps cross, too
+			t.Errorf("%s: %.2f copies of the values have crossed the network", flags, copies)
 		}
 	}
 }

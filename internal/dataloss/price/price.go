@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/schema/keyprefix"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -41,6 +42,10 @@ type Count struct {
 	Exact bool
 	// RowBytes estimates the size of the keys and values of the listed rows.
 	RowBytes int64
+	// PreviousBytes does the same for the values that these versions have replaced.
+	PreviousBytes int64 `json:"-"`
+	// Agreement has the ranges whose versions only one replica needs to send; may be nil.
+	Agreement *cluster.Agreement `json:"-"`
 	// Schema defines the tables of the versions, as far as it is known.
 	Schema Schema `json:"-"`
 	// SchemaChanges are those that the rewind reverts.
@@ -56,6 +61,9 @@ type Options struct {
 	ListAll bool
 	// SizeLimit bounds the values that are read for Count.RowBytes.
 	SizeLimit int64
+	// ComparesValues makes Count.Agreement hold for the values, which a deleted-rows file needs.
+	// ComparesPrevious extends it to the previous versions, which costs a lookup on each replica.
+	ComparesValues, ComparesPrevious bool
 	// IsServed selects the user keys for Count.Once; nil: all.
 	IsServed func(key []byte) bool
 	// InTurn asks the stores of a host one after the other.
@@ -81,8 +89,14 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 		c.Once.Add(&records.Once)
 		query = cluster.NewerOptions{OnlyPending: true}
 	}
+	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: o.ComparesValues,
+		Previous: o.ComparesValues && o.ComparesPrevious}
 	err := Read(ctx, stores, o, func(newer cluster.Newer) (err error) {
 		c.Exact = c.Txns != nil && !newer.MayLackVersions()
+		if c.Agreement, err = newer.FindAgreement(ctx, compared); err != nil {
+			return err
+		}
+		query.Agreement = c.Agreement
 		if err := newer.Each(ctx, query, c.add); err != nil {
 			return err
 		}
@@ -158,15 +172,18 @@ type counter struct {
 	// key is that of the last version. inAll and inOnce say how often each tally has its row.
 	key           []byte
 	inAll, inOnce int64
+	// prefix describes that key, and space is its Space. isNoted tells that tables has its table.
+	prefix  keyprefix.Cache
+	space   string
+	isNoted bool
 }
 
 // add counts the next version. They must come by key, the newest first.
 func (c *counter) add(v *cluster.NewerVersion) error {
-	if !bytes.Equal(v.Key, c.key) {
-		c.key, c.inAll, c.inOnce = append(c.key[:0], v.Key...), 0, 0
+	if c.space == "" || !bytes.Equal(v.Key, c.key) {
+		c.beginRow(v.Key)
 	}
-	key := mvcc.DescribeUserKey(v.Key)
-	addVersion(&c.All, key, v, v.Replicas, max(0, v.Replicas-c.inAll))
+	c.addVersion(&c.All, v, v.Replicas, max(0, v.Replicas-c.inAll))
 	c.inAll = max(c.inAll, v.Replicas)
 
 	// In an estimate, the records have the versions that the best replica has applied.
@@ -174,32 +191,43 @@ func (c *counter) add(v *cluster.NewerVersion) error {
 	if isInRecords || c.IsServed != nil && !c.IsServed(v.Key) {
 		return nil
 	}
-	addVersion(&c.Once, key, v, 1, 1-c.inOnce)
+	isNewest := c.inOnce == 0
+	c.addVersion(&c.Once, v, 1, 1-c.inOnce)
 	c.inOnce = 1
 	if c.Txns != nil {
 		c.Txns.Add(v.StartTS)
 	}
-	if key.TableID != 0 {
-		c.tables[tableOf(v.Key, key)] = true
+	if !c.isNoted && c.prefix.Info.TableID != 0 {
+		c.tables[tableOf(v.Key, c.prefix.Info)], c.isNoted = true, true
 	}
-	if key.Kind != mvcc.KeyIndex {
-		c.RowBytes += int64(len(v.Key)) + v.ValueSize
+	if c.prefix.Info.Kind != mvcc.KeyIndex {
+		c.RowBytes += int64(len(v.Key)) + v.ValueSize*int64(plan.Btoi(!v.Deleted))
+		// Of n versions of a row, n-1 have replaced another one, or all n if the row existed at T.
+		// Assume that the versions of a row have similar sizes.
+		c.PreviousBytes += v.ValueSize * int64(plan.Btoi(v.Existed || !isNewest))
 	}
 	return nil
 }
 
-// addVersion counts a version on some replicas. On newest of them, it is the newest version of its
-// row, and so decides whether clients find the row today.
-func addVersion(t *rewrite.Tally, key mvcc.KeyInfo, v *cluster.NewerVersion,
-	replicas, newest int64) {
-	loss := rewrite.TableLoss{Name: key.Space(), Versions: replicas, Rows: newest,
+// beginRow prepares for the versions of another user key.
+func (c *counter) beginRow(user []byte) {
+	if c.prefix.Advance(user) {
+		c.space, c.isNoted = c.prefix.Info.Space(), false
+	}
+	c.key, c.inAll, c.inOnce = append(c.key[:0], user...), 0, 0
+}
+
+// addVersion counts a version of the current row on some replicas. On newest of them, it is the
+// newest version of its row, and so decides whether clients find the row today.
+func (c *counter) addVersion(t *rewrite.Tally, v *cluster.NewerVersion, replicas, newest int64) {
+	loss := rewrite.TableLoss{Name: c.space, Versions: replicas, Rows: newest,
 		Bytes: replicas * v.RecordSize}
-	if key.KeyspaceID == nil {
-		loss.ID = key.TableID
+	if c.prefix.Info.KeyspaceID == nil {
+		loss.ID = c.prefix.Info.TableID
 	}
 	added := newest * int64(plan.Btoi(!v.Deleted)-plan.Btoi(v.Existed))
 	t.RowsNow += added
-	if key.Kind == mvcc.KeyIndex {
+	if c.prefix.Info.Kind == mvcc.KeyIndex {
 		loss.IndexVersions, loss.IndexEntries = replicas, newest
 		t.IndexNow += added
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Schema has the definitions that some tables have had since T, the newest first. A rewind can take
-// back a CREATE, an ALTER or a DROP, so no single time knows all its rows.
-type Schema map[tableID][]*Definition
+// Schema has the definitions that some tables have had since T. A rewind can revert a CREATE, an
+// ALTER or a DROP, so no single time knows all its rows.
+type Schema map[tableID]Definitions
 
 // tableID is the id under which the rows of a table or a partition are stored.
 type tableID struct {
@@ -33,10 +33,15 @@ type Definition struct {
 	Info *tidb.TableInfo
 }
 
-// At returns the definition under which a version of a user key was committed; nil if no
-// definition has its table.
-func (s Schema) At(user []byte, commit mvcc.TS) (found *Definition) {
-	for _, found = range s[tableOf(user, mvcc.DescribeUserKey(user))] {
+// Of returns the definitions of the table of a user key. key is the description of that key.
+func (s Schema) Of(user []byte, key mvcc.KeyInfo) Definitions { return s[tableOf(user, key)] }
+
+// Definitions are those of one table, the newest first.
+type Definitions []*Definition
+
+// At returns the definition under which a version was committed; nil if there are no definitions.
+func (d Definitions) At(commit mvcc.TS) (found *Definition) {
+	for _, found = range d {
 		if found.CommitTS <= commit {
 			break
 		}

@@ -1,15 +1,16 @@
 package receipt
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -88,17 +89,22 @@ type File struct {
 	T mvcc.TS
 	// Write writes the content. It can be called several times.
 	Write func(io.Writer) error
-	// Size is the result of EstimateSize. Reserved has the bytes that the repair will write, by the
+	// Size is Estimate.LeastBytes. Reserved has the bytes that the repair will write, by the
 	// path of each store.
 	Size     int64
 	Reserved map[string]int64
 
-	sum []byte // of the content; nil until it has been written once
+	sum *xxh3.Uint128 // of the content; nil until it has been written once
 }
 
-// Choose returns the path that Save tries first. It writes nothing.
-func (f *File) Choose() (path string, err error) {
-	return f.tryPaths(func(string, bool) error { return nil })
+// Choose returns the path that Save tries first, and whether an earlier run has written that file.
+// It writes nothing.
+func (f *File) Choose() (path string, isWritten bool, err error) {
+	path, err = f.tryPaths(func(_ string, hasContent bool) error {
+		isWritten = hasContent
+		return nil
+	})
+	return path, isWritten, err
 }
 
 // Save writes the file durably, reads it back, and returns its path.
@@ -111,7 +117,8 @@ func (f *File) Save() (path string, err error) {
 		write := func(w io.Writer) error {
 			return f.writeTo(&spaceGuard{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
 		}
-		if err := base.WriteNewOutput(f.FS, progress.Unrefused(f.FS), path, write); err != nil {
+		err := base.WriteNewOutput(earlySyncFS{f.FS}, progress.Unrefused(f.FS), path, write)
+		if err != nil {
 			return err
 		}
 		if same, err := f.isIn(path); err != nil || same {
@@ -174,11 +181,11 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 
 // writeTo writes the content, and sets f.sum.
 func (f *File) writeTo(w io.Writer) error {
-	hash := sha256.New()
+	hash := xxh3.New()
 	if err := f.Write(io.MultiWriter(w, hash)); err != nil {
 		return err
 	}
-	f.sum = hash.Sum(nil)
+	f.sum = new(hash.Sum128())
 	return nil
 }
 
@@ -194,7 +201,12 @@ func (f *File) isIn(path string) (bool, error) {
 		return false, base.IO("open", path, err)
 	}
 	defer in.Close()
-	hash := sha256.New()
-	_, err = io.Copy(hash, in)
-	return bytes.Equal(hash.Sum(nil), f.sum), base.IO("read", path, err)
+	st, err := in.Stat()
+	if err != nil {
+		return false, base.IO("stat", path, err)
+	}
+	defer progress.Begin(f.FS, "verifying the deleted-rows file").Reads(st.Size()).End()
+	hash := xxh3.New()
+	_, err = io.Copy(hash, bufio.NewReaderSize(in, 256<<10))
+	return hash.Sum128() == *f.sum, base.IO("read", path, err)
 }

@@ -1,10 +1,13 @@
 // Package receipt saves the versions that a rewind deletes in a file on the control host, so that
 // people can book them again. Package price counts the same versions.
 //
-//	receipt.go  whether there is a file, and what the screens say of it
-//	file.go     where the file may be, and how it is written
-//	space.go    how much of the disk it may take
-//	lines.go    its content
+//	receipt.go    whether there is a file, and what the screens say of it
+//	estimate.go   how large it will be, and how long it will take
+//	file.go       where the file may be, and how it is written
+//	earlysync.go  how the disk is kept busy meanwhile
+//	space.go      how much of the disk it may take
+//	content.go    its lines, in order and on several threads
+//	line.go       the format of one line
 package receipt
 
 import (
@@ -46,6 +49,8 @@ type Receipt struct {
 	NotSaved Reason `json:"not_saved,omitempty"`
 	// Error explains Failed, Missing and Damaged.
 	Error string `json:"error,omitempty"`
+	// Estimate is that of a file that is yet to be written, and else zero.
+	Estimate Estimate `json:"-"`
 }
 
 // Reason says why there is no file.
@@ -75,9 +80,14 @@ type Rewind struct {
 	Encrypted bool          // any of the stores
 }
 
+// MaySave tells whether the rewind gets a file, at least if it deletes few rows.
+func (o Options) MaySave(r Rewind) bool {
+	return o.IsDemanded() || o.FS != nil && o.File == "" && !r.Encrypted
+}
+
 // SavesAnyNumber tells whether the rewind gets a file, however many rows it deletes.
 func (o Options) SavesAnyNumber(r Rewind) bool {
-	return o.IsDemanded() || o.FS != nil && o.File == "" && !r.Encrypted && r.Period <= MaxPeriod
+	return o.IsDemanded() || o.MaySave(r) && r.Period <= MaxPeriod
 }
 
 // FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one.

@@ -10,18 +10,8 @@ import (
 
 // Only free disk space limits the file. It must never take the space that the repair needs.
 
-// SampleBytes is how much of its long values a store reads to estimate the size of the file.
-const SampleBytes = 32 << 20
-
 // checkEvery is how many bytes are written between two looks at the free space.
 const checkEvery = 16 << 20
-
-// EstimateSize returns a low estimate of the size of a file. It counts each row in hex and as
-// columns, and no previous rows.
-func EstimateSize(lines, rowBytes int64) int64 {
-	const otherFields, copies = 250, 3
-	return lines*otherFields + copies*rowBytes
-}
 
 // checkSpace fails if dir has no room for more bytes. If its free space is unknown, only the write
 // can tell.

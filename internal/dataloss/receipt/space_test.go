@@ -39,7 +39,7 @@ func TestFileLeavesRoomForTheRepair(t *testing.T) {
 			}
 			return nil
 		}
-		_, chooseErr := f.Choose()
+		_, _, chooseErr := f.Choose()
 		_, saveErr := f.Save()
 		files, _ := disk.List("/")
 		if (chooseErr == nil) != c.chosen || (saveErr == nil) != c.saved ||
