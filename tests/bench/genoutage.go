@@ -98,10 +98,7 @@ func (s storeAfterOutage) write(load, dir string) error {
 		return err
 	}
 	if s.compacted != nil {
-		err := feed(load, dir, ago(30*24*time.Hour), func(db *bufio.Writer) {
-			sendAll(db, s.compacted)
-			send(db, 'c', nil)
-		})
+		err := writeCompacted(load, dir, func(db *bufio.Writer) { sendAll(db, s.compacted) })
 		if err != nil {
 			return err
 		}
@@ -117,6 +114,18 @@ func (s storeAfterOutage) write(load, dir string) error {
 	})
 	raft.end()
 	return errors.Join(err, raft.err)
+}
+
+// writeCompacted puts the records that write sends into the lowest level of a store, in SSTs that
+// are a month old.
+func writeCompacted(load, dir string, write func(db *bufio.Writer)) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return feed(load, dir, ago(30*24*time.Hour), func(db *bufio.Writer) {
+		write(db)
+		send(db, 'c', nil)
+	})
 }
 
 // records yields the identity of the store, and the records of its regions and tombstones.

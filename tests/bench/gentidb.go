@@ -59,20 +59,26 @@ func randomValues(seed uint64, size int) func() []byte {
 
 // oldSchema yields the database shop, with some tables of ten columns.
 func oldSchema(tables int) iter.Seq[writes] {
+	return schemaOf(tables, "", slices.Repeat([]string{`{"Tp":8}`}, 10))
+}
+
+// schemaOf yields the database shop, with some equal tables. types has those of their columns, and
+// fields has further fields of their definitions, each with a comma. Both are JSON.
+func schemaOf(tables int, fields string, types []string) iter.Seq[writes] {
 	field := func(hash, field, value string) writes {
 		key := binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte(hash)), 'h')
 		return commitRow(mvcc.EncodeBytes(key, []byte(field)), longAgo, []byte(value))
 	}
 	var columns []string
-	for i := range 10 {
+	for i, columnType := range types {
 		columns = append(columns, fmt.Sprintf(`{"id":%d,"name":{"O":"c%d","L":"c%[2]d"},`+
-			`"offset":%[2]d,"state":5,"type":{"Tp":8}}`, i+1, i))
+			`"offset":%[2]d,"state":5,"type":%s}`, i+1, i, columnType))
 	}
 	return func(yield func(writes) bool) {
 		more := yield(field("DBs", "DB:1", `{"id":1,"db_name":{"O":"shop","L":"shop"},"state":5}`))
 		for id := firstTable; more && id < firstTable+tables; id++ {
 			definition := fmt.Sprintf(`{"id":%d,"name":{"O":"t%[1]d","L":"t%[1]d"},"state":5,`+
-				`"cols":[%s]}`, id, strings.Join(columns, ","))
+				`%s"cols":[%s]}`, id, fields, strings.Join(columns, ","))
 			more = yield(slices.Concat(field("DB:1", fmt.Sprint("Table:", id), definition),
 				field("DB:1", fmt.Sprint("TID:", id), fmt.Sprint(1<<50))))
 		}

@@ -14,7 +14,8 @@
 //
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 // For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
-// a lost site at a real size, see runner.site.
+// a lost site at a real size, see runner.site. For reset with its default flags, see
+// runner.release.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -32,6 +33,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -58,7 +60,7 @@ func main() {
 		verify, trace, generate  string
 		open, checks             bool
 		grow, size               int
-		read, write              int64
+		read, write, file        int64
 	}
 	flag.StringVar(&f.ours, "ours", "", "rewind this `directory` within this process; without "+
 		"-ts recover it from the loss of stores 2 and 3")
@@ -73,17 +75,20 @@ func main() {
 	flag.IntVar(&f.grow, "grow", 0, "add this many regions to the store of -ours, each with a "+
 		"table that is older than -ts")
 	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` "+
-		"of costs, to the directory that follows")
+		"of costs or release, to the directory that follows")
 	flag.IntVar(&f.size, "size", 0, "for -generate")
 	flag.StringVar(&f.ts, "ts", "", "T")
 	flag.Int64Var(&f.read, "read", 0, "bytes")
 	flag.Int64Var(&f.write, "write", 0, "bytes")
+	flag.Int64Var(&f.file, "file", 0, "write, sync and read back a file of so many `bytes`")
 	flag.Parse()
 	var err error
 	t, parsed := strconv.ParseUint(f.ts, 10, 64)
 	switch {
 	case f.generate != "":
 		err = writeOutage(f.generate, f.size, flag.Arg(0))
+	case f.file > 0:
+		err = writeAndReadBack(f.file)
 	case f.verify != "":
 		err = verifyFloor(f.verify, f.open, runtime.GOMAXPROCS(0))
 	case f.floor+f.ours == "":
@@ -135,8 +140,8 @@ func bench() error {
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name, site.name}
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
-	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, tenfold, grown,
-		largeCluster, linked, large, costs, busy, site, quick) {
+	for _, s := range append(slices.Clone(shapes), release, threeStores, tables, cluster, tenfold,
+		grown, largeCluster, linked, large, costs, busy, site, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -151,6 +156,8 @@ func bench() error {
 			run = b.parallel
 		case tables.name:
 			run = b.dump
+		case release.name:
+			run = b.release
 		case threeStores.name:
 			run = b.stores
 		case cluster.name, largeCluster.name:
@@ -230,11 +237,32 @@ func (b *runner) build() error {
 
 // usage is what one process cost.
 type usage struct {
-	wall, cpu     float64 // seconds
-	stolen        float64 // seconds in which the host of a virtual machine kept a core from it
-	rss           int64   // bytes, peak
-	read, written int64   // bytes, through system calls
-	out, errOut   string
+	wall, cpu float64 // seconds
+	stolen    float64 // seconds in which the host of a virtual machine kept a core from it
+	rss       int64   // bytes, peak
+	traffic
+	saved       int64   // bytes, in the files that it has left in its current directory
+	afterPlan   float64 // seconds from the last line of a preview to the end
+	out, errOut string
+}
+
+// traffic counts system calls on files.
+type traffic struct {
+	read, written int64 // bytes
+	reads         int64 // calls
+}
+
+// previewWatch keeps the output of a program, and notes when its preview has ended.
+type previewWatch struct {
+	strings.Builder
+	ended time.Time
+}
+
+func (w *previewWatch) Write(p []byte) (int, error) {
+	if w.ended.IsZero() && bytes.Contains(p, []byte("Plan: ")) {
+		w.ended = time.Now()
+	}
+	return w.Builder.Write(p)
 }
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -243,16 +271,31 @@ func (b *runner) median(dir, work, name string, args ...string) (usage, error) {
 }
 
 func (b *runner) medianOf(side func() (usage, error)) (usage, error) {
-	var all []usage
-	for range b.runs {
-		u, err := side()
-		if err != nil {
-			return u, err
-		}
-		all = append(all, u)
+	medians, err := b.mediansOf(side)
+	if err != nil {
+		return usage{}, err
 	}
-	slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.wall, b.wall) })
-	return all[len(all)/2], nil
+	return medians[0], nil
+}
+
+// mediansOf returns the median run of each side. The sides take turns, so that a slow minute of the
+// machine hits all of them.
+func (b *runner) mediansOf(sides ...func() (usage, error)) (medians []usage, _ error) {
+	runs := make([][]usage, len(sides))
+	for range b.runs {
+		for i, side := range sides {
+			u, err := side()
+			if err != nil {
+				return nil, err
+			}
+			runs[i] = append(runs[i], u)
+		}
+	}
+	for _, all := range runs {
+		slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.wall, b.wall) })
+		medians = append(medians, all[len(all)/2])
+	}
+	return medians, nil
 }
 
 // once runs a program on a fresh copy of a store, whose files are all in the page cache.
@@ -273,16 +316,17 @@ func run(name string, args ...string) (usage, error) {
 	}
 	defer os.RemoveAll(dir)
 	cmd.Dir = dir
-	var out, errs strings.Builder
+	var out previewWatch
+	var errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	read, written, err := transferred()
+	earlier, err := transferred()
 	if err != nil {
 		return usage{}, err
 	}
 	began, before := time.Now(), stolen()
 	err = cmd.Run()
 	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String(),
-		errOut: errs.String()}
+		errOut: errs.String(), afterPlan: time.Since(out.ended).Seconds()}
 	if err != nil {
 		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
 			errs.String())
@@ -291,8 +335,13 @@ func run(name string, args ...string) (usage, error) {
 	if ru, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {
 		u.rss = ru.Maxrss << 10
 	}
-	u.read, u.written, err = transferred()
-	u.read, u.written = u.read-read, u.written-written
+	now, err := transferred()
+	if err != nil {
+		return u, err
+	}
+	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written,
+		now.reads - earlier.reads}
+	u.saved, err = treeBytes(dir)
 	return u, err
 }
 
@@ -307,13 +356,14 @@ func stolen() float64 {
 	return 0
 }
 
-// transferred returns the bytes that this process and its ended children have read and written.
-func transferred() (read, written int64, err error) {
+// transferred returns the traffic of this process and its ended children.
+func transferred() (t traffic, err error) {
 	text, err := os.ReadFile("/proc/self/io")
 	if err == nil {
-		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &read, &written)
+		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d", &t.read, &t.written,
+			&t.reads)
 	}
-	return read, written, err
+	return t, err
 }
 
 var roundLine = regexp.MustCompile(`round \d+ max_commit_ts (\d+)`)
@@ -344,9 +394,9 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 	return dir, rounds, nil
 }
 
-// generateInChild returns the directory with the stores of site, busy or a case of costs. Another
-// process writes them if they are not there: the peak of memory of this one would count for all
-// later children.
+// generateInChild returns the directory with the stores of site, busy, or a case of costs or
+// release. Another process writes them if they are not there: the peak of memory of this one would
+// count for all later children.
 func (b *runner) generateInChild(name string, size int) (string, error) {
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", name, size))
 	if _, err := os.Stat(dir); err == nil {
@@ -372,6 +422,9 @@ func writeOutage(name string, size int, dir string) error {
 	}
 	if name == busy.name {
 		return busyStore(size).write(load, dir)
+	}
+	if c := releaseCases[name]; c != nil {
+		return c(size).write(load, dir)
 	}
 	return writeCostCase(load, name, size, dir)
 }

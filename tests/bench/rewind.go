@@ -103,8 +103,9 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 			return err
 		}
 	}
-	ours, err := b.median(dir, work, b.ours, "reset", "--to-ts", t, "--safe-point", "1", "--yes",
-		"--json", "--progress=none", savesNoRows, work)
+	reset := []string{"reset", "--to-ts", t, "--safe-point", "1", "--yes", "--json",
+		"--progress=none", work}
+	ours, err := b.median(dir, work, b.ours, append(reset, savesNoRows)...)
 	if err != nil {
 		return err
 	}
@@ -138,14 +139,31 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 			sums[2])
 	}
 	fmt.Printf("  data equal (%s)\n", sums[2])
+	// Some shapes rewind more than ten minutes, so only the flag saves their rows.
+	saving, err := b.median(dir, work, b.ours, append(reset, "--deleted-rows=rows.jsonl")...)
+	if err != nil {
+		return err
+	}
+	line("saving", saving, fmt.Sprintf("a file of %d MB", saving.saved/1e6))
+	ofFileFloor := "no file"
+	if saving.saved > 0 {
+		fileFloor, err := b.measureFileFloor(saving.saved)
+		if err != nil {
+			return err
+		}
+		line("file", fileFloor, "written, synced and read back")
+		ofFileFloor = fmt.Sprintf("%.1f", (saving.wall-ours.wall)/fileFloor.wall)
+	}
 	c := ours.wall
-	b.table("rewind", rewindHead).add(
-		"| %s | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %d |", s.runs[above],
+	b.table("rewind", rewindHead).add("| %s | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f "+
+		"| %.1f | %.1f | %d | %.2f | %.1f | %s |", s.runs[above],
 		c, ours.cpu/c, alone[0]/c, alone[0]/checked.wall, alone[1]/c, compacted[0]/c,
-		compacted[1]/c, c/bare.wall, c/checked.wall, ours.rss>>20)
+		compacted[1]/c, c/bare.wall, c/checked.wall, ours.rss>>20,
+		saving.wall, alone[0]/saving.wall, ofFileFloor)
 	return nil
 }
 
 const rewindHead = "| versions newer than T | c, s | cores | a/c | a/e | b/c " +
-	"| a/c, compacted | b/c, compacted | c/d | c/e | memory, MiB |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|---|\n"
+	"| a/c, compacted | b/c, compacted | c/d | c/e | memory, MiB " +
+	"| s, with the file | a/s | (s-c)/f |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"

@@ -97,8 +97,11 @@ var cluster, largeCluster = shape{name: "cluster"}, shape{name: "cluster-x10"}
 // quick has such clusters whose rows are days old, except for the updates.
 var quick = shape{name: "quick"}
 
-// costs, busy and site are described in the files of these names.
-var costs, busy, site = shape{name: "costs"}, shape{name: "busy"}, shape{name: "site"}
+// These are described in the files of their names.
+var (
+	costs, busy   = shape{name: "costs"}, shape{name: "busy"}
+	release, site = shape{name: "release"}, shape{name: "site"}
+)
 
 // scaled is the shape for a part of the rows. The change of the grown store is that of its model.
 func (s shape) scaled(by float64) shape {
