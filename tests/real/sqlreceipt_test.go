@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -149,4 +151,72 @@ func (c *sqlBank) reenter(want int, args ...string) {
 	if status != want {
 		c.Fatalf("exit status %d, want %d", status, want)
 	}
+}
+
+// A bad release runs for 300 transfers, and reset with its default flags reverts them on three
+// replicas. The deleted-rows file must have each acknowledged transfer, and lead from the rows that
+// SQL has read at T to those that it has read at the end.
+func TestSQLResetSavesTheLedger(t *testing.T) {
+	c := newTiDB(t, threeStores, 1000)
+	c.work(50)
+	// readBooks returns "id,balance,version" of the accounts and "id,account,version" of the
+	// transfers, by the table and the id.
+	readBooks := func() map[string]string {
+		books := map[string]string{}
+		for table, other := range map[string]string{"accounts": "balance", "transfers": "account"} {
+			for _, row := range column[string](c,
+				fmt.Sprintf("SELECT CONCAT_WS(',', id, %s, version) FROM %s", other, table)) {
+				id, _, _ := strings.Cut(row, ",")
+				books["bank."+table+" "+id] = row
+			}
+		}
+		return books
+	}
+	var to mvcc.TS
+	var atT map[string]string
+	var earlier int
+	c.quietly(func() { to, atT, earlier = c.now(), readBooks(), len(c.bank.ledger()) })
+	c.work(300)
+	c.closeBank()
+	atEnd, acknowledged := readBooks(), len(c.bank.ledger())-earlier
+	c.stop()
+	c.skipsLeases = true
+	p := c.backInService(slices.Concat([]string{"reset", "--pd", "pd", "--to-ts", to.String()},
+		c.dirs()))
+
+	file, err := os.ReadFile(p.DeletedRows)
+	check(t, err)
+	books, transactions := maps.Clone(atT), map[mvcc.TS]bool{}
+	for _, text := range slices.Backward(slices.Collect(bytes.Lines(file))) { // the oldest first
+		var line struct {
+			Table       string
+			Transaction mvcc.TS
+			Row, Before *bookEntry
+		}
+		check(t, json.Unmarshal(text, &line))
+		if line.Table != "bank.accounts" && line.Table != "bank.transfers" {
+			continue
+		}
+		key := line.Table + " " + line.Row.ID
+		if books[key] != line.Before.String() {
+			c.Errorf("the row was %q before %s", books[key], text)
+		}
+		books[key], transactions[line.Transaction] = line.Row.String(), true
+	}
+	c.Logf("%d transfers were acknowledged after T, and the file has %d", acknowledged,
+		len(transactions))
+	if len(transactions) != acknowledged || !maps.Equal(books, atEnd) {
+		c.Error("the file differs from the ledger")
+	}
+}
+
+// bookEntry is an account or a transfer in the deleted-rows file.
+type bookEntry struct{ ID, Balance, Account, Version string }
+
+// String returns the columns with commas; "" if e is nil.
+func (e *bookEntry) String() string {
+	if e == nil {
+		return ""
+	}
+	return strings.Join([]string{e.ID, e.Balance + e.Account, e.Version}, ",")
 }
