@@ -125,9 +125,8 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		q := newerQuery{After: n.commitsAfter, Spans: spans[m], OnlyPending: o.OnlyPending,
 			Previous: o.Previous, SizeLimit: o.SizeLimit, Indexes: !o.Rows, Values: o.Rows,
 			Sizes: !o.Rows}
-		s := newStream(ctx, m, buffersAhead/len(spans), func(ctx context.Context, w io.Writer) error {
-			return askNewer.Copy(ctx, m, q, w)
-		})
+		s := newStream(ctx, m, buffersAhead/len(spans),
+			func(ctx context.Context, w io.Writer) error { return askNewer.Copy(ctx, m, q, w) })
 		defer s.Close()
 		advancing = append(advancing, &newerStream{decoder: decoder{Stream: s}, on: m})
 	}

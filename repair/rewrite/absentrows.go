@@ -7,6 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -25,7 +26,7 @@ type absentRows struct {
 // mostAbsentRows returns how many rows absentRows may have. They take a 128th of the memory.
 func (w *Rewriter) mostAbsentRows() int64 {
 	const memoryWithoutLimit, bytesEach = 512 << 20, 8
-	return cmp.Or(w.options.Memory, memoryWithoutLimit) / 128 / bytesEach
+	return int64(caps.Of(int(cmp.Or(w.options.Memory, memoryWithoutLimit) / 128 / bytesEach)))
 }
 
 // noteAbsent remembers that a changed row has no value at T.
