@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -22,7 +23,7 @@ type Agreement struct {
 
 // FindAgreement compares the versions of the replicas, on the hosts of the stores. It includes the
 // index entries. It compares values only with o.Rows, and previous versions only with o.Previous.
-// The result lets Each skip replicas for any options, but that verifies nothing more.
+// Each takes any field that was not compared from the best replica alone.
 func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, error) {
 	var compared []rankedRange
 	var chunks []Chunk // one for each replica of these ranges
@@ -62,7 +63,12 @@ func (r rankedRange) mayAgree() bool {
 
 // covers tells whether the best replica of a range stands for all. a may be nil.
 func (a *Agreement) covers(r rankedRange) bool {
-	return a != nil && r.mayAgree() && Overlap(a.spans, r.Span)
+	if a == nil || !r.mayAgree() {
+		return false
+	}
+	agreed := overlapping(a.spans, r.Span)
+	return len(agreed) == 1 && agreed[0].Has(r.Lower) &&
+		bytes.Compare(r.Upper, agreed[0].Upper) <= 0
 }
 
 // sumNewer answers askNewerSums. It returns a checksum of the versions in each span of the query,
