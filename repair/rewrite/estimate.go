@@ -29,14 +29,6 @@ type Estimate struct {
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
 	writer := &draftWriter{rewriter: w}
-	bounds, _ := w.store.TimeBounds(scan.CFWrite) // without them, each SST counts as rewritten
-	isDeleted := func(cf string, number uint64) bool {
-		if bounds == nil || cf != scan.CFWrite {
-			return false
-		}
-		b := bounds.Of(number)
-		return b.Trust && b.Min > w.options.T
-	}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()
@@ -62,7 +54,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			out.Space += size
 			if w.ahead.has(f.Number) {
 				out.Ahead, out.Rewritten = out.Ahead+size, out.Rewritten+size
-			} else if !isDeleted(name, f.Number) {
+			} else if !w.hasOnlyNewerVersions(name, f.Number) {
 				out.Rewritten += size
 			}
 		}
@@ -75,6 +67,15 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	var err error
 	out.LogChanges, err = w.logChanges(e)
 	return out, err
+}
+
+// hasOnlyNewerVersions tells whether the properties of an SST show no version up to T.
+func (w *Rewriter) hasOnlyNewerVersions(cf string, number uint64) bool {
+	if cf != scan.CFWrite {
+		return false
+	}
+	bounds, err := w.store.TimeBounds(cf)
+	return err == nil && bounds.Of(number).Trust && bounds.Of(number).Min > w.options.T
 }
 
 // logChanges tells whether the rewind deletes or changes a record of the WAL.
