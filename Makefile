@@ -155,7 +155,7 @@ lint: ## gofmt, go vet, staticcheck, the rules of tests/arch, and the tests of t
 .PHONY: race
 race: export GORACE ?= clear_shadow_mmap_threshold=67108864
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
-	@pkgs=$$(grep -rlE --include='*.go' --exclude='*_test.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
+	@pkgs=$$(grep -rlE --include='*.go' --exclude='*_test.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster internal/dataloss export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
 	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/check ./cmd/tikv-repair ./tests/rewind
 	CGO_ENABLED=1 $(TEST) -race -short -run 'Parallel|Concurrent' ./engine/rocks/sst ./engine/titan
