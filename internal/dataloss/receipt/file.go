@@ -182,7 +182,8 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 // writeTo writes the content, and sets f.sum.
 func (f *File) writeTo(w io.Writer) error {
 	hash := xxh3.New()
-	if err := f.Write(io.MultiWriter(w, hash)); err != nil {
+	// The hash comes first, because a vfs.File may change the bytes that it has written.
+	if err := f.Write(io.MultiWriter(hash, w)); err != nil {
 		return err
 	}
 	f.sum = new(hash.Sum128())
