@@ -3,6 +3,7 @@ package tiup
 import (
 	"context"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -88,6 +89,7 @@ func (d deployment) change(nodes deploy.Nodes, verbs ...string) (c deploy.Change
 	for _, verb := range verbs {
 		c.Commands = append(c.Commands, d.Command(verb, nodes).String())
 	}
+	c.EnablesUnits = slices.Contains(verbs, deploy.Enable)
 	c.Do = func(ctx context.Context) error {
 		for _, verb := range verbs {
 			command := d.Command(verb, nodes)
@@ -125,7 +127,9 @@ func (d deployment) Start(nodes deploy.Nodes) deploy.Change { return d.change(no
 
 func (d deployment) Restart(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "restart") }
 
-func (d deployment) Finish(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "enable") }
+func (d deployment) Finish(nodes deploy.Nodes) deploy.Change {
+	return d.change(nodes, deploy.Enable)
+}
 
 // Server returns where tiup has put the program, the configuration and the certificates of a PD
 // member.

@@ -37,9 +37,9 @@ func (d deployment) Rejoin(n, via deploy.Node, hasFiles bool) restart.Step {
 	if hasFiles {
 		script += " && " + setAside(n.Data.Dir)
 	}
-	return restart.Step{What: "Let " + n.ID() + " join PD again",
+	return restart.Step{What: "Let " + n.ID() + " join PD again", EnablesUnits: true,
 		Commands: append([]string{d.onHost(n, script)},
-			d.change(deploy.Nodes{n}, "restart", "enable").Commands...)}
+			d.change(deploy.Nodes{n}, "restart", deploy.Enable).Commands...)}
 }
 
 func (d deployment) Halt(nodes deploy.Nodes) []string { return d.change(nodes, "stop").Commands }
@@ -114,5 +114,6 @@ func (d deployment) ServesSQL(ctx context.Context, tidb deploy.Nodes) (serves, i
 }
 
 func (d deployment) StartSQL(tidb deploy.Nodes) restart.Step {
-	return restart.Step{What: "Start TiDB", Commands: d.change(tidb, "start", "enable").Commands}
+	return restart.Step{What: "Start TiDB", EnablesUnits: true,
+		Commands: d.change(tidb, "start", deploy.Enable).Commands}
 }

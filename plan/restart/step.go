@@ -39,6 +39,8 @@ type Step struct {
 	Reread *Reread `json:"reread,omitempty"`
 	// NeedsClients: people can do the step only when TiFlash and TiCDC run again.
 	NeedsClients bool `json:"needs_clients,omitempty"`
+	// EnablesUnits: a command of the step enables units of systemd.
+	EnablesUnits bool `json:"enables_units,omitempty"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Nodes are the ids of the lost nodes that a step of KindForget or KindScaleOut is about.

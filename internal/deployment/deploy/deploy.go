@@ -180,7 +180,12 @@ type Change struct {
 	// one phrase for each thing that it does.
 	Commands, Effects []string
 	Do                func(context.Context) error
+	// EnablesUnits: one of the Commands enables units of systemd.
+	EnablesUnits bool
 }
+
+// Enable is the command of tiup that enables units of systemd.
+const Enable = "enable"
 
 // Run makes the change.
 func (c Change) Run(ctx context.Context) error {

@@ -50,9 +50,11 @@ func (c *Cluster) StartByHand(what string, changes ...deploy.Change) restart.Ste
 	step := restart.Step{What: what}
 	for _, c := range changes {
 		step.Commands = append(step.Commands, c.Commands...)
+		step.EnablesUnits = step.EnablesUnits || c.EnablesUnits
 	}
 	if step.Commands == nil {
-		step.Commands = []string{c.Command("resume").String()}
+		step.Run = c.Command("resume")
+		step.Commands = []string{step.Run.String()}
 	}
 	return step
 }
