@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -57,7 +58,9 @@ type (
 	// remark is another message of the run.
 	remark   string
 	nextStep advice.Text
-	problems struct {
+	// notedCommand prints nothing; see Doc.NoteCommand.
+	notedCommand string
+	problems     struct {
 		list     []problem.JSON
 		accepted map[string]bool
 	}
@@ -131,6 +134,18 @@ func (d *Doc) next() (text advice.Text) {
 
 // Verbatim adds lines that are never wrapped, such as a chart or a command of another program.
 func (d *Doc) Verbatim(text string) { d.add(verbatim(text)) }
+
+// NoteCommand records that the document suggests a command of another program, for
+// App.ResultSuggests. It prints nothing. Commands of tikv-repair need no note, because an
+// advice.Text has them as values.
+func (d *Doc) NoteCommand(name string) { d.add(notedCommand(name)) }
+
+// suggests tells whether the operator finds a command in the document without --verbose.
+func (d *Doc) suggests(name string) bool {
+	r := renderer{room: Roomy}
+	r.writeDoc(d)
+	return slices.Contains(r.commands, name)
+}
 
 // Field adds a named value. The values of adjacent fields begin in the same column.
 func (d *Doc) Field(name, format string, args ...any) {

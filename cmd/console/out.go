@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"io"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -150,9 +149,10 @@ func (a *App) queueResult(d *Doc) error {
 	return a.copyDoc(a.Stdout, d, a.Format())
 }
 
-// ResultSays tells whether the document that waits for the end of the command has some words.
-func (a *App) ResultSays(words string) bool {
-	return a.pendingDoc != nil && strings.Contains(a.pendingDoc.String(), words)
+// ResultSuggests tells whether the document that waits for the end of the command suggests a
+// command, such as "resume".
+func (a *App) ResultSuggests(command string) bool {
+	return a.pendingDoc != nil && a.pendingDoc.suggests(command)
 }
 
 // flush prints how many messages about damage were left out, and then the queued result. free is

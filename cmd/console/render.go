@@ -74,6 +74,21 @@ type renderer struct {
 	data bool
 	// results collects the lines of Doc.Result. Doc.Text writes them after all other blocks.
 	results []line
+	// commands are the names of the commands in the blocks written so far.
+	commands []string
+}
+
+// spell adapts the commands of a text to the hosts of the run, and notes their names.
+func (r *renderer) spell(t advice.Text) advice.Text {
+	for _, p := range t {
+		if len(p.Command) > 0 {
+			r.commands = append(r.commands, p.Command[0].Text)
+		}
+	}
+	if r.Spell == nil {
+		return t
+	}
+	return r.Spell(t)
 }
 
 // visibleBlocks returns the blocks of d, with the two conditional types replaced by their content.
@@ -229,6 +244,8 @@ func (p fittedPart) render(r *renderer) { r.writeDoc(&Doc{blocks: []block{p}}) }
 func (l result) render(r *renderer)     { r.results = append(r.results, line(l)) }
 func (m remark) render(r *renderer)     { r.writeLines("", 0, messageHang, string(m)) }
 func (l line) render(r *renderer)       { r.writeWrapped("", 0, 0, l.text, l.style) }
+
+func (n notedCommand) render(r *renderer) { r.commands = append(r.commands, string(n)) }
 
 func (v verbatim) render(r *renderer) {
 	for l := range strings.Lines(string(v)) {

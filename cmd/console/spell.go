@@ -140,10 +140,3 @@ func mayBeRemote(a advice.Arg) bool {
 	}
 	return a.Kind == advice.Literal && strings.Contains(a.Text, "DIR")
 }
-
-func (f Format) spell(t advice.Text) advice.Text {
-	if f.Spell == nil {
-		return t
-	}
-	return f.Spell(t)
-}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
@@ -125,6 +126,9 @@ func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 			for _, c := range p.Commands {
 				how.Verbatim("$ " + c)
 			}
+		}
+		if p.EnablesUnits {
+			how.NoteCommand(deploy.Enable)
 		}
 		if p.Done != "" {
 			how.Line("done when: %s", p.Done)

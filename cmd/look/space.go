@@ -2,7 +2,6 @@ package look
 
 import (
 	"context"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -107,12 +106,8 @@ func SpaceDoc(r *space.Report) *console.Doc {
 		d.Line("Some files are kept, because of these problems:")
 		d.Problems(r.Kept, nil)
 	}
-	// Skipped is the reason why most kinds of files were not searched. Without --verbose, cut off
-	// its details.
 	if r.Skipped != "" {
-		reason, _, _ := strings.Cut(r.Skipped, " at offset ")
-		d.Brief().Line("Only files without data are listed: %s", reason)
-		d.Verbose().Line("Only files without data are listed: %s", r.Skipped)
+		d.Line("Only files without data are listed: %s", r.Skipped)
 	}
 	return d
 }

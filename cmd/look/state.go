@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
-	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -68,10 +68,17 @@ func (a *App) State(ctx context.Context, given []console.Store) backup.State {
 	return backup.StateOf(a.Survey(ctx, given))
 }
 
-// AdviseOnStart returns a state whose next step says whether undone stores can start.
+// AdviseOnStart returns a state whose next step says how its stores start, and whether undone
+// stores can. If they cannot, it forbids the deployment to advise a start.
 func (a *App) AdviseOnStart(ctx context.Context, s backup.State) backup.State {
-	if s.Start != nil && !a.Nodes.Cluster.StopsServers() { // there, resume starts the servers
-		s.SetSteps(a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(s.Start))
+	t := a.Nodes.Cluster
+	if t != nil {
+		s.AdviseForDeployment()
+	}
+	if s.Start != nil && !t.StopsServers() { // there, resume starts the servers
+		if isForbidden := a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(&s); isForbidden {
+			t.ForbidStart(target.NoServerYet)
+		}
 	}
 	return s
 }
@@ -85,6 +92,3 @@ func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
 
 // ClosingNotes returns the notes of the steps that resume has left.
 func (a *App) ClosingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }
-
-// ResultForbidsStart tells whether the result has the advice of AdviseOnStart against a start.
-func (a *App) ResultForbidsStart() bool { return a.ResultSays(verdict.StartNoServer) }

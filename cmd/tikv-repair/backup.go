@@ -209,12 +209,14 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 			}
 		}
 		slices.Sort(states)
-		where := ""
+		command, where := b.Command, ""
+		if b.ToTime != "" {
+			command += " to " + b.ToTime
+		}
 		if len(chosen) > 1 {
 			where = ", in " + text.Plural(dirs, "directory", "directories")
 		}
-		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID,
-			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started,
+		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID, command, b.Started,
 			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
 			console.Bytes(uint64(bytes)), where)
 	}

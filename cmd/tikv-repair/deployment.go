@@ -153,7 +153,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	var start advice.Text
 	steps := a.findStepsForDisabledUnits(ctx, err)
 	switch {
-	case t.LeavesServersHeld() && !a.ResultSays(advice.Program+" resume"):
+	case t.LeavesServersHeld() && !a.ResultSuggests("resume"):
 		start = advice.Say("the servers stay stopped until you type: %s", t.Command("resume"))
 	case err != nil && !t.IsCheck() && len(steps) == 1 && steps[0].Kind == restart.KindStart:
 		start = advice.Words("the servers are stopped and disabled. To start the cluster as it " +
@@ -178,16 +178,15 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 // findStepsForDisabledUnits returns the way to enable units, unless the output has one already.
 func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restart.Step {
 	t := a.deployed
-	leadsOn := func(command string) bool { return a.ResultSays(advice.Program + " " + command) }
-	if leadsOn("resume") || t.IsCheck() && leadsOn("recover") ||
-		a.ResultSays("tiup cluster enable") {
+	if a.ResultSuggests("resume") || t.IsCheck() && a.ResultSuggests("recover") ||
+		a.ResultSuggests(deploy.Enable) {
 		return nil
 	}
 	return t.StepsForDisabledUnits(ctx, func() bool {
 		isRefused := t.HasBegunRepair() || errors.Is(err, base.ErrDeclined) ||
 			resume.FoundNoRepair(err)
 		switch {
-		case err != nil && !isRefused, a.ResultForbidsStart():
+		case err != nil && !isRefused:
 			return false
 		case t.IsCheck():
 			return true

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -186,6 +187,7 @@ func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResul
 	if !v.NeedsPreparation() {
 		return nil
 	}
+	a.deployed.ForbidStart(target.NoServerYet)
 	res.StartObstacles = problem.Describe(v.Obstacles())
 	return v.AdviseCheck(dirs)
 }

@@ -79,6 +79,6 @@ func TestTiupRefusesBeforeItStops(t *testing.T) {
 func TestUndoKeepsPDInItsAdvice(t *testing.T) {
 	stores := lost3(t)
 	_, out := runApp(t, append([]string{"undo", "--yes"}, stores...)...)
-	inOrder(t, out, "delete the undo files:", "tikv-repair discard", "tikv-repair check",
-		filepath.Dir(stores[0])+"/pd", "Result")
+	inOrder(t, out, "tikv-repair check", filepath.Dir(stores[0])+"/pd", "delete the undo files:",
+		"tikv-repair discard", "Result")
 }

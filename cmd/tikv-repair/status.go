@@ -112,8 +112,8 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 	}
 	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, stores); command != nil {
 		s.Resuming = true
-		s.SetSteps(advice.Say("until resume has finished, PD may not replace lost replicas, and "+
-			"clients may be stopped. Finish it: %s", command))
+		s.Advise("until resume has finished, PD may not replace lost replicas, and "+
+			"clients may be stopped. Finish it", command)
 	}
 	return s
 }

@@ -55,7 +55,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 	const repair = recoverProd
 	p.want(0, repair)
 	p.want(0, "status",
-		"Unless you use --tiup or --kube, start PD first: tikv-repair resume --tiup prod ",
+		"yourself. Bring the cluster back to service: tikv-repair resume --tiup prod ",
 		"until TiKV starts: tikv-repair undo --tiup prod when",
 		"Result: the repair of 2 stores is done.")
 

@@ -140,6 +140,30 @@ func TestTiupSaysHowToEnableUnits(t *testing.T) {
 	p.want(0, "status", startAndEnable)
 }
 
+// The advice on the units must not contradict the result, in whichever form that is printed.
+func TestTiupAdvisesNoStartOfDamagedStores(t *testing.T) {
+	p := newLostSite(t, playPD(t).URL)
+	p.runUnits()
+	p.want(0, recoverSite+" --yes --force=running-servers")
+	p.want(0, "undo", startAndEnable)
+	logs, err := p.far.List("/store0/db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range logs {
+		if strings.HasSuffix(name, ".log") {
+			withPDs{t, p.far}.must(base.ReplaceFile(base.NewMem(p.far), "/store0/db/"+name, ".tmp",
+				[]byte(strings.Repeat("damage", 20000)), ""))
+		}
+	}
+	for _, line := range []string{"status", "status --json"} {
+		out, _ := p.want(0, line, "do not start any server yet", "tiup cluster enable")
+		if strings.Contains(out, "tiup cluster start") {
+			t.Errorf("%s advises a start: %s", line, out)
+		}
+	}
+}
+
 func TestTiupPrintsLinesThatKill(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.runUnits()

@@ -48,20 +48,25 @@ func (v *Verdict) FindRefusedSetting() problem.Problem {
 	return nil
 }
 
-// AdviseAfterUndo returns the next step of an undone repair. The stores have their old problems
-// back, and resume may have changed PD meanwhile.
-func (v *Verdict) AdviseAfterUndo(s *backup.StartAdvice) advice.Text {
-	if v.AllowsStart() {
-		return s.IfSound
-	}
-	// undo has not looked at the stores that the repair had declared lost. They may be back.
+// AdviseAfterUndo sets the next step of an undone repair, and tells whether it forbids a start. The
+// stores have their old problems back, and resume may have changed PD meanwhile.
+func (v *Verdict) AdviseAfterUndo(s *backup.State) (isForbidden bool) {
+	check := advice.Say("`check %D`", s.Start.Dirs)
 	isOtherObstacle := func(p problem.Problem) bool { return !isAboutMissing(p) }
-	if v != nil && v.omitsNodes && !v.NeedsPreparation() &&
-		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle) {
-		return advice.Say("%s; if the lost stores are back, start the cluster; if they are still "+
-			"lost: `check %D`", s.Discard, s.Dirs)
+	switch {
+	case v == nil: // the state asks for a check already
+	case v.AllowsStart():
+		s.Steps, s.Next = s.Start.IfSound, s.Start.IfSound
+	// undo has not looked at the stores that the repair had declared lost. They may be back.
+	case v.omitsNodes && !v.NeedsPreparation() &&
+		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle):
+		s.Advise("if the lost stores are back, start the cluster", nil,
+			advice.Say("if they are still lost: %s", check), s.Start.Discard)
+	case v.Next.Kind != Other:
+		s.Advise(v.warnAgainstStart(), check, s.Start.Discard)
+		return true
 	}
-	return joinAdvice(s.Discard, v.AdviseCheck(s.Dirs))
+	return false
 }
 
 // AdviseCheck sends the operator to check, and names what speaks against a start.
@@ -69,6 +74,11 @@ func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
 	if v == nil || v.Next.Kind == Other {
 		return advice.Say("before you start a server: `check %D`", dirs)
 	}
+	return advice.Say("%s: `check %D`", v.warnAgainstStart(), dirs)
+}
+
+// warnAgainstStart returns the caption of a check that must precede a start.
+func (v *Verdict) warnAgainstStart() string {
 	var names []string
 	if v.needsIsolation {
 		names = []string{"the cluster has moved"}
@@ -79,6 +89,6 @@ func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
 		}
 	}
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
-	return advice.Say(StartNoServer+", because a quick check reports: %s. Find out what the "+
-		"cluster needs: `check %D`", why, dirs)
+	return StartNoServer + ", because a quick check reports: " + why +
+		". Find out what the cluster needs"
 }

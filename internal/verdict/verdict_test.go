@@ -133,7 +133,7 @@ var events = map[string]func(*world){
 	},
 	"unfinished": func(w *world) {
 		w.LastRepair = backup.State{Phase: backup.Unfinished}
-		w.LastRepair.SetSteps(advice.Say("`undo %D`", "/s1"))
+		w.LastRepair.Advise("revert", advice.Say("`undo %D`", "/s1"))
 	},
 	"running": func(w *world) {
 		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true

@@ -3,7 +3,6 @@ package backup
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -23,31 +22,58 @@ import (
 // State.NotGiven counts the last two kinds. In advice.Say, backquotes enclose a command, and %D
 // stands for directories.
 
-// SetSteps replaces the advice. Programs take the next command from the beginning of s.Next, so
-// there the first command precedes its caption:
+// step is advice in its parts: a caption, its command, and further sentences. command is nil if the
+// operator must first do something else.
+type step struct {
+	caption string
+	command advice.Text
+	later   []advice.Text
+}
+
+func newStep(caption string, command advice.Text, later ...advice.Text) step {
+	return step{caption, command, later}
+}
+
+// Advise replaces the advice. later are further sentences; nil ones are left out. Programs take the
+// next command from the beginning of s.Next, so there the command precedes its caption:
 //
 //	Steps   revert the repair: `undo DIR`; …
 //	Next    `undo DIR`; revert the repair; …
 //
-// If the first step has no command, the order stays, because later commands must wait for it.
-func (s *State) SetSteps(steps advice.Text) {
-	s.Steps, s.Next = steps, steps
-	if len(steps) > 1 && steps[1].Command != nil {
-		caption, command, rest := strings.TrimSuffix(steps[0].Words, ": "), steps[1:2], steps[2:]
-		s.Next = advice.Say("%s; %s%s", command, caption, rest)
+// If command is nil, both begin with the caption, because later commands must wait for it.
+func (s *State) Advise(caption string, command advice.Text, later ...advice.Text) {
+	s.Steps, s.Next, s.later = advice.Words(caption), advice.Words(caption), later
+	if command != nil {
+		s.Steps = advice.Say("%s: %s", caption, command)
+		s.Next = advice.Say("%s; %s", command, caption)
+	}
+	for _, sentence := range later {
+		if sentence != nil {
+			s.Steps = advice.Say("%s; %s", s.Steps, sentence)
+			s.Next = advice.Say("%s; %s", s.Next, sentence)
+		}
 	}
 }
 
-// nextStep returns the advice for a repair in state s: commands with their captions. It never
-// says that TiKV can start while a panic_mark_file exists. It may set s.Start.
-func (r *clusterRepair) nextStep(s *State) advice.Text {
+// AdviseForDeployment adapts the advice to --tiup and --kube, where resume starts PD, too.
+func (s *State) AdviseForDeployment() {
+	if s.resume != nil {
+		s.Advise(resumeStartsAll, s.resume, s.later...)
+	}
+}
+
+const resumeStartsAll = "do not start any server yourself. Bring the cluster back to service"
+
+// nextStep returns the advice for a repair in state s. It never says that TiKV can start while a
+// panic_mark_file exists. It may set s.Start and s.resume.
+func (r *clusterRepair) nextStep(s *State) step {
 	if len(s.Busy) > 0 {
-		return advice.Say("wait until the other tikv-repair process has exited, "+
-			"and then read the state again: `status %D`", r.allDirNames())
+		return newStep("wait until the other tikv-repair process has exited, "+
+			"and then read the state again", r.statusCommand())
 	}
 	if i := slices.IndexFunc(r.journals, dirJournal.isFencedAndUnreadable); i >= 0 {
-		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
-			"by hand", r.journals[i].dir.Dir, edit.BackupRoot, r.RepairID)
+		return step{caption: fmt.Sprintf("restore %s/%s/%s/journal.json from a copy, or move the "+
+			"saved files back by hand", r.journals[i].dir.Dir, edit.BackupRoot, r.RepairID)}
 	}
 	switch s.Phase {
 	case Unfinished:
@@ -64,38 +90,38 @@ func (j dirJournal) isFencedAndUnreadable() bool {
 }
 
 // adviseUnfinished suggests finishing the repair if a command can do that, and otherwise the undo.
-func (r *clusterRepair) adviseUnfinished(s State) advice.Text {
+func (r *clusterRepair) adviseUnfinished(s State) step {
 	if s.Rejected != "" { // the result has failed a check, and would fail it again
-		return advice.Say("revert the repair: %s; after that, find out what is wrong: `check %D`",
-			s.Undo, r.allDirNames())
+		return newStep("revert the repair", s.Undo,
+			advice.Say("after that, find out what is wrong: %s", r.checkCommand()))
 	}
 	if finish := r.finishCommand(r.hasUnknownPlaces(s)); finish != nil {
-		return advice.Say("finish the repair: %s%s", finish, r.undoOffer(s))
+		return newStep("finish the repair", finish, r.undoOffer(s))
 	}
 	if r.Plan == nil || r.Plan.Mend {
-		return advice.Say("revert the repair: %s; or finish it: repeat the interrupted %s with "+
-			"the same arguments", s.Undo, r.Command)
+		return newStep("revert the repair", s.Undo, advice.Say("or finish it: repeat the "+
+			"interrupted %s with the same arguments", r.Command))
 	}
 	return r.adviseUndo(s)
 }
 
-func (r *clusterRepair) adviseUndo(s State) advice.Text {
+func (r *clusterRepair) adviseUndo(s State) step {
 	if r.hasUnknownPlaces(s) {
-		return advice.Say("revert the repair: %s; %s", s.Undo, undoOthersText(s))
+		return newStep("revert the repair", s.Undo, advice.Words(undoOthersText(s)))
 	}
-	return advice.Say("revert the repair: %s", s.Undo)
+	return newStep("revert the repair", s.Undo)
 }
 
 // adviseUnmixed returns the advice if no repair or undo is under way.
-func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
+func (r *clusterRepair) adviseUnmixed(s *State) step {
 	if len(s.Marked) > 0 { // stores with a panic_mark_file that belongs to no known repair
-		return advice.Say("TiKV does not start while %s exists. Read its log, and look for "+
-			"damage: `check %D`", engine.PanicMark, s.Marked)
+		return newStep("TiKV does not start while "+engine.PanicMark+" exists. Read its log, and "+
+			"look for damage", advice.Say("`check %D`", s.Marked))
 	}
 	givenAndUnreadable := func(d *DirStatus) bool { return d.Err != nil && !d.addedBySurvey }
 	if slices.ContainsFunc(r.dirs, givenAndUnreadable) {
-		return advice.Say("make all directories readable, and then read the state again: "+
-			"`status %D`", r.allDirNames())
+		return newStep("make all directories readable, and then read the state again",
+			r.statusCommand())
 	}
 	switch s.Phase {
 	case Undone:
@@ -103,24 +129,24 @@ func (r *clusterRepair) adviseUnmixed(s *State) advice.Text {
 			return r.adviseUndoOfOthers(*s)
 		}
 		s.Start = r.adviseStart()
-		return advice.Say("%s; before you start a server: `check %D`", s.Start.Discard,
-			s.Start.Dirs)
+		return newStep("before you start a server", advice.Say("`check %D`", s.Start.Dirs),
+			s.Start.Discard)
 	case InService: // TiKV has run since the repair
-		return advice.Say("undo is no longer possible, because TiKV has run. When you have "+
-			"checked your data, delete the undo files: %s", r.discardCommand())
+		return newStep("undo is no longer possible, because TiKV has run. When you have "+
+			"checked your data, delete the undo files", r.discardCommand())
 	case Untouched:
 		return r.adviseUntouched(*s)
 	}
-	return r.adviseDone(*s)
+	return r.adviseDone(s)
 }
 
 // adviseUndoOfOthers returns the advice if the stores that have answered are undone, and others may
 // still be repaired.
-func (r *clusterRepair) adviseUndoOfOthers(s State) advice.Text {
+func (r *clusterRepair) adviseUndoOfOthers(s State) step {
 	if r.hasUnknownPlaces(s) { // s.Undo cannot name all other stores
-		return advice.Say("%s; after that: %s", undoOthersText(s), r.discardCommand())
+		return newStep(undoOthersText(s), nil, advice.Say("after that: %s", r.discardCommand()))
 	}
-	return advice.Say("%s: %s", undoOthersText(s), s.Undo)
+	return newStep(undoOthersText(s), s.Undo)
 }
 
 func (r *clusterRepair) adviseStart() *StartAdvice {
@@ -128,7 +154,7 @@ func (r *clusterRepair) adviseStart() *StartAdvice {
 	discard := advice.Say("optional: to free disk space, delete the undo files: %s",
 		r.discardCommand())
 	return &StartAdvice{Dirs: append(stores, r.listPDDirs()...), Discard: discard,
-		IfSound: advice.Say("%s; with or without them, %s as usual", discard, r.startText())}
+		IfSound: advice.Say("%s as usual; %s", r.startText(), discard)}
 }
 
 // listPDDirs returns the given directories of PD, or else the recorded ones. If the stores have
@@ -142,41 +168,40 @@ func (r *clusterRepair) listPDDirs() []string {
 
 // adviseUntouched returns the advice if no data has changed. A repair may still have left a journal
 // or a backup.
-func (r *clusterRepair) adviseUntouched(s State) advice.Text {
+func (r *clusterRepair) adviseUntouched(s State) step {
 	switch {
 	case r.hasJournal(dirJournal.isBegunAndNotUndone):
-		return advice.Say("close the repair, which stopped before its first change: %s", s.Undo)
+		return newStep("close the repair, which stopped before its first change", s.Undo)
 	case r.RepairID != "":
-		return advice.Say("delete the remaining undo files: %s", r.discardCommand())
+		return newStep("delete the remaining undo files", r.discardCommand())
 	}
-	return advice.Say("find out whether a repair is needed: `check %D`", r.allDirNames())
+	return newStep("find out whether a repair is needed", r.checkCommand())
 }
 
 func (j dirJournal) isBegunAndNotUndone() bool { return isInPlace(j.State) }
 
 // adviseDone says how to get from a finished repair back to service.
-func (r *clusterRepair) adviseDone(s State) advice.Text {
+func (r *clusterRepair) adviseDone(s *State) step {
 	stores, pds := r.dirNames()
+	undo := r.undoOffer(*s)
 	// If a mend has kept replicas with gaps, only recover can fill them.
 	if r.hasJournal(func(j dirJournal) bool { return j.Kept }) {
-		return advice.Say("do not start TiKV yet. Repair all stores together, with the "+
-			"directories of PD and of every surviving store: %s%s",
-			joinCommandLine(advice.Say("`recover`"), pds, stores), r.undoOffer(s))
+		return newStep("do not start TiKV yet. Repair all stores together, with the "+
+			"directories of PD and of every surviving store",
+			joinCommandLine(advice.Say("`recover`"), pds, stores), undo)
 	}
-	undoOrDiscard := advice.Say("%s; when the cluster runs and you have checked your data, "+
-		"delete the undo files: %s", r.undoOffer(s), r.discardCommand())
+	discard := advice.Say("when the cluster runs and you have checked your data, "+
+		"delete the undo files: %s", r.discardCommand())
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:
+		s.resume = r.resumeCommand(stores, s.location)
 		if s.location.HasMoved() {
-			return advice.Say("do not start any server yourself. Bring the cluster back to "+
-				"service: %s%s", r.resumeCommand(stores, s.location), undoOrDiscard)
+			return newStep(resumeStartsAll, s.resume, undo, discard)
 		}
-		return advice.Say("do not start TiKV yet: resume tells you when. "+
-			"Unless you use --tiup or --kube, start PD first: %s%s",
-			r.resumeCommand(stores, s.location), undoOrDiscard)
+		return newStep("do not start TiKV yet: resume tells you when. Start PD first",
+			s.resume, undo, discard)
 	}
-	return advice.Say("find out whether you can %s: `check %D`%s", r.startText(), r.allDirNames(),
-		undoOrDiscard)
+	return newStep("find out whether you can "+r.startText(), r.checkCommand(), undo, discard)
 }
 
 // hasUnknownPlaces tells whether the repair has stores that no command can name.
@@ -189,7 +214,7 @@ func (r *clusterRepair) undoOffer(s State) advice.Text {
 	if r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
 		return nil
 	}
-	return advice.Say("; to revert the repair instead, until TiKV starts: %s", s.Undo)
+	return advice.Say("to revert the repair instead, until TiKV starts: %s", s.Undo)
 }
 
 func (r *clusterRepair) startText() string {
@@ -232,6 +257,14 @@ func (r *clusterRepair) undoCommand() advice.Text {
 		return advice.Say("`undo --plan-id %s %D`", r.RepairID, r.allDirNames())
 	}
 	return advice.Say("`undo %D`", r.allDirNames())
+}
+
+func (r *clusterRepair) checkCommand() advice.Text {
+	return advice.Say("`check %D`", r.allDirNames())
+}
+
+func (r *clusterRepair) statusCommand() advice.Text {
+	return advice.Say("`status %D`", r.allDirNames())
 }
 
 func (r *clusterRepair) discardCommand() advice.Text {

@@ -62,7 +62,7 @@ type State struct {
 	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
-	// Steps is the same advice for a screen, where each command follows its caption. SetSteps sets
+	// Steps is the same advice for a screen, where each command follows its caption. Advise sets
 	// both.
 	Steps advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.
@@ -71,6 +71,9 @@ type State struct {
 	Start *StartAdvice `json:"-"`
 
 	location location.Fact
+	// resume is the next command, if the repair waits for it. later are the sentences after it.
+	resume advice.Text
+	later  []advice.Text
 }
 
 // StartAdvice lets a caller that makes the check itself replace State.Steps.
@@ -156,7 +159,8 @@ func StateAt(dirs []*DirStatus, place location.Fact) State {
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.Undo = r.undoCommand()
-	s.SetSteps(r.nextStep(&s))
+	next := r.nextStep(&s)
+	s.Advise(next.caption, next.command, next.later...)
 	return s
 }
 

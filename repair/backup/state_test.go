@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -60,6 +61,7 @@ func journals(dirs string, change func(*Journal)) (all []*DirStatus) {
 func TestStateOf(t *testing.T) {
 	const (
 		all     = " /1 /2 /3 /pd"
+		check   = "check" + all
 		finish  = "recover --failed-stores 7,8 --pd /pd /1 /2 /3"
 		undo    = "undo" + all
 		undoID  = "undo --plan-id recover-1" + all
@@ -128,13 +130,13 @@ func TestStateOf(t *testing.T) {
 		{"undo names the others", "- undone! - -", nil, PartlyUndone, "undo /2 /1 /3",
 			"stores 1, 3"},
 
-		{"undone", "undone undone undone undone", nil, Undone, discard, ""},
+		{"undone", "undone undone undone undone", nil, Undone, check, ""},
 		{"undone; the others are not asked", "undone - - -", nil, Undone, "undo /1 /2 /3",
 			"stores 2, 3"},
-		{"undone without PD", "undone undone . done", nil, Undone, discard, ""},
-		{"undone without the idle store", "undone undone done .", nil, Undone, discard, ""},
-		{"undone, and cleaned", "undone+clean-1:done undone . .", nil, Undone, discard, ""},
-		{"undone over an old one", "reset-0:done~+undone undone . .", nil, Undone, discard, ""},
+		{"undone without PD", "undone undone . done", nil, Undone, check, ""},
+		{"undone without the idle store", "undone undone done .", nil, Undone, check, ""},
+		{"undone, and cleaned", "undone+clean-1:done undone . .", nil, Undone, check, ""},
+		{"undone over an old one", "reset-0:done~+undone undone . .", nil, Undone, check, ""},
 
 		{"in service", "done~ done~ done~ done~", nil, InService, discard, ""},
 		{"started half undone", "undone done~ . .", nil, InService, discard, ""},
@@ -163,6 +165,22 @@ func TestStateOf(t *testing.T) {
 }
 
 // A program finds the command first, unless the operator has to do something before it.
+func TestAdvise(t *testing.T) {
+	undo, later := advice.Say("`undo /1`"), advice.Say("then: `check /1`")
+	var s State
+	want := func(steps, next advice.Text) {
+		t.Helper()
+		if !reflect.DeepEqual(s.Steps, steps) || !reflect.DeepEqual(s.Next, next) {
+			t.Errorf("Steps is %q, and Next %q", s.Steps, s.Next)
+		}
+	}
+	s.Advise("revert", undo, nil, later)
+	want(advice.Say("revert: `undo /1`; then: `check /1`"),
+		advice.Say("`undo /1`; revert; then: `check /1`"))
+	s.Advise("wait", nil, later)
+	want(advice.Say("wait; then: `check /1`"), advice.Say("wait; then: `check /1`"))
+}
+
 func TestSetSteps(t *testing.T) {
 	for _, c := range []struct {
 		steps advice.Text

@@ -54,13 +54,13 @@ func TestStatusNext(t *testing.T) {
 		{"done; TiKV has been started", started, edit.Done, none, drop, false},
 		{"undo killed", reset, edit.Undoing, ours, undo, true},
 		{"undo killed before it verified", reset, edit.Undone, ours, undo, true},
-		{"undone", reset, edit.Undone, none, drop + "optional", false},
+		{"undone", reset, edit.Undone, none, check, false},
 		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, check, false},
 		{"discard killed", reset, edit.Discarding, none, drop, false},
 		{"by hand, killed", byHand, edit.Begun, ours,
 			undo + "; revert the repair; or finish it: repeat the interrupted cut-tail", true},
 		{"PD, done", pd, edit.Done, none, check + "find out whether you can start PD", true},
-		{"PD, undone", pd, edit.Undone, none, drop + "optional", false},
+		{"PD, undone", pd, edit.Undone, none, check, false},
 	} {
 		fs := base.NewMem(vfs.NewMem())
 		write := func(path, text string) {

@@ -76,7 +76,7 @@ func (c *Cluster) AdviseOnHold(s backup.State) backup.State {
 		// A repair begins with a hold. Without one, no repair has begun on the unreached stores
 		// either.
 		if s.Phase == backup.Untouched && len(s.NotReached) > 0 {
-			s.SetSteps(advice.Say("find out whether a repair is needed: %s", c.Command("check")))
+			s.Advise("find out whether a repair is needed", c.Command("check"))
 		}
 		return s
 	}
@@ -94,22 +94,22 @@ func (c *Cluster) adviseEndOfHold(s backup.State) backup.State {
 	switch {
 	case resumeHasStartedServers:
 		s.Resuming = true
-		s.SetSteps(advice.Say("until resume has finished, servers may be stopped, and PD may not "+
-			"replace lost replicas. Finish it: %s", resume))
+		s.Advise("until resume has finished, servers may be stopped, and PD may not "+
+			"replace lost replicas. Finish it", resume)
 	case s.Next.Suggests("resume") || s.Next.Suggests("recover"): // that step is right
 	case s.Phase == backup.Done:
-		s.SetSteps(advice.Say("the servers are stopped. Start them: %s; "+
-			"to revert the repair instead: %s", resume, s.Undo))
+		s.Advise("the servers are stopped. Start them", resume,
+			advice.Say("to revert the repair instead: %s", s.Undo))
 	case s.Phase == backup.Undone:
-		s.SetSteps(advice.Say("the servers are stopped, so you can try another repair. Or start "+
-			"them as they are: %s", resume))
+		s.Advise("the servers are stopped, so you can try another repair. Or start "+
+			"them as they are", resume)
 	default:
 		check := c.Command("check")
 		if !state.Scope.Whole {
 			check = advice.Say("`check %D`", state.Scope.Nodes.Dirs())
 		}
-		s.SetSteps(advice.Say("a repair has stopped the servers, and has changed no store. "+
-			"Find out what is wrong: %s; to start them as they are: %s", check, resume))
+		s.Advise("a repair has stopped the servers, and has changed no store. "+
+			"Find out what is wrong", check, advice.Say("to start them as they are: %s", resume))
 	}
 	return s
 }

@@ -105,6 +105,7 @@ type Cluster struct {
 	hasReconnected bool
 	// hasStopped is set when the servers of the command are known to be stopped.
 	hasStopped bool
+	bans       Ban
 }
 
 // selection is the result of Select.

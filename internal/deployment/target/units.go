@@ -78,7 +78,7 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() boo
 		return []restart.Step{{What: "Do not start any server yet, because resume has already " +
 			"told PD that stores are lost. Find the next step", Run: c.Command("check")}, enable}
 	}
-	if !mayStart() {
+	if c.HasBan(NoServerYet) || !mayStart() {
 		return []restart.Step{enable}
 	}
 	start := c.StartByHand("These servers are disabled. To start the cluster as it is, and after "+
@@ -91,7 +91,7 @@ func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() boo
 // hosts of clients only if a repair or resume may have disabled these.
 func (c *Cluster) findDisabled(ctx context.Context) deploy.Nodes {
 	isDisabled := func(n deploy.Node) bool { return c.systemd.Unit(n).Disabled }
-	nodes := append(c.Remaining(deploy.Servers...), c.ClientsToStart(deploy.Clients...)...)
+	nodes := c.listStartable()
 	reached := nodes.Where(
 		func(n deploy.Node) bool { return slices.ContainsFunc(c.Nodes.Named(n.Host), c.wasTried) })
 	c.systemd.AskUnits(ctx, reached)
@@ -153,6 +153,6 @@ func (c *Cluster) StepsWithout(removed deploy.Nodes) []restart.Step {
 		forget = restart.Step{What: "Finish the scale-in", Commands: []string{c.systemd.Prune()},
 			Warnings: []string{"this deletes the directories of the removed stores"}}
 	}
-	others := append(c.Remaining(deploy.Servers...), c.ClientsToStart(deploy.Clients...)...)
-	return []restart.Step{c.StartByHand("Start them", c.Start(others.Without(removed))), forget}
+	others := c.listStartable().Without(removed)
+	return []restart.Step{c.StartByHand("Start them", c.Start(others)), forget}
 }
