@@ -19,7 +19,8 @@ import (
 // comparing directories.
 //
 // The output should fit on one screen. So long lists are written twice: shortened into Doc.Brief,
-// and in full into Doc.Verbose. --verbose selects which of the two is printed.
+// and in full into Doc.Verbose. --verbose selects which of the two is printed. Only --verbose shows
+// harmless problems, and the amounts read.
 
 // Without --verbose, check prints this much. The rest is counted.
 const (
@@ -41,7 +42,7 @@ func (c *checkRun) doc(v *verdict.Verdict) *console.Doc {
 	if len(dirs) > 1 {
 		d.Gap()
 		const onlyTroubled, all = false, true
-		addDirTable(d.Brief(), dirs, onlyTroubled)
+		addDirTable(d.Brief(), omitHarmless(dirs), onlyTroubled)
 		addDirTable(d.Verbose(), dirs, all)
 	}
 	d.Gap()
@@ -93,23 +94,24 @@ func (c *checkRun) addTitle(d *console.Doc, dirs []verdict.Dir) {
 	}
 }
 
+func omitHarmless(dirs []verdict.Dir) (out []verdict.Dir) {
+	for _, dir := range dirs {
+		out = append(out, dir.WithoutHarmless())
+	}
+	return out
+}
+
 // addCheckProblems prints the problems of all directories as one list, the worst first.
 func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
-	// all is the list for --verbose. short lacks repetitions, and the advice that v.Next replaces.
-	// more counts the problems that are not listed, by name.
+	// all is the list for --verbose. short lacks harmless problems, repetitions, and the advice
+	// that v.Next replaces. more counts the problems that are not listed, by name.
 	var all, short []problem.JSON
 	more := map[string]uint64{}
 	between := verdict.Dir{Problems: v.Between.Problems, More: v.Between.More}
 	for _, dir := range append(v.Dirs, between) {
-		for i, entry := range problem.Describe(dir.Problems) {
-			if len(v.Dirs) > 1 && !strings.Contains(entry.Where, dir.Path) {
-				entry.Where = strings.TrimSuffix(dir.Path+", "+entry.Where, ", ")
-			}
-			if entry.Advice != nil {
-				entry.Advice = v.FillInDirs(entry.Advice, dir.Path)
-				entry.Next = entry.Advice.String()
-			}
-			all = append(all, entry)
+		all = append(all, describeProblems(v, dir)...)
+		dir = dir.WithoutHarmless()
+		for i, entry := range describeProblems(v, dir) {
 			// If the next step at the end of the output solves the problem, omit its own advice.
 			if v.Next.Covers(dir.Problems[i]) {
 				entry.Next, entry.Advice = "", nil
@@ -142,6 +144,22 @@ func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 	if len(more) > 0 {
 		d.Brief().Line("Not shown: %s. --verbose lists more.", formatCounts(more))
 	}
+}
+
+// describeProblems returns the problems of a directory, with its path in their places and commands.
+func describeProblems(v *verdict.Verdict, dir verdict.Dir) []problem.JSON {
+	all := problem.Describe(dir.Problems)
+	for i := range all {
+		entry := &all[i]
+		if len(v.Dirs) > 1 && !strings.Contains(entry.Where, dir.Path) {
+			entry.Where = strings.TrimSuffix(dir.Path+", "+entry.Where, ", ")
+		}
+		if entry.Advice != nil {
+			entry.Advice = v.FillInDirs(entry.Advice, dir.Path)
+			entry.Next = entry.Advice.String()
+		}
+	}
+	return all
 }
 
 // pickProblems chooses the problems that fit into some lines. Errors come before warnings, and
@@ -269,13 +287,13 @@ func (c *checkRun) addReadCounts(d *console.Doc) {
 		parts = append(parts, "PD's etcd, region-meta and hot-region")
 	}
 	if len(parts) > 0 {
-		d.Line("Read %s.", strings.Join(parts, ", "))
+		d.Verbose().Line("Read %s.", strings.Join(parts, ", "))
 	}
 	if n := c.coverage.Compared; n > 0 {
 		d.Line("The replicas of %s hold the same data.", text.Plural(n, "region", "regions"))
 	}
 	if v := verified; v.Bytes > 0 {
-		d.Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.", console.Bytes(uint64(v.Bytes)),
-			v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
+		d.Verbose().Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.",
+			console.Bytes(uint64(v.Bytes)), v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
 	}
 }

@@ -88,7 +88,7 @@ func (c *decision) sumUp() (Grade, string) {
 	var warnings uint64
 	var withErrors, fenced, problems int
 	for _, dir := range append(c.checkedDirs(), Dir{Problems: c.crossCheck.Problems}) {
-		_, w := dir.Count()
+		_, w := dir.WithoutHarmless().Count()
 		warnings, problems = warnings+w, problems+len(dir.Problems)
 	}
 	for _, s := range c.Stores {
