@@ -205,9 +205,10 @@ func (p *Page) buildMap() *regionMap {
 
 func (m *mapper) addStores() {
 	if in := m.page.reports; in != nil {
+		newest := findNewestCommits(in, m.page.loss)
 		for _, s := range in.Stores {
 			m.Stores = append(m.Stores, mapStore{ID: s.StoreID, Name: s.DataDir,
-				Host: s.Host, TiKV: s.TiKV, Newest: s.NewestCommit})
+				Host: s.Host, TiKV: s.TiKV, Newest: newest[s.StoreID]})
 		}
 	}
 	if made := m.page.plan; made != nil {

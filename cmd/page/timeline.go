@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
 
@@ -80,6 +81,36 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	l.addWindow("may be lost", "possible", loss.possible)
 	l.addTicks()
 	return l
+}
+
+// findNewestCommits returns the end of each store, by its id. A rewind deletes more commits than
+// the data shows: those in unapplied log entries, and those that are still locks. loss may be nil.
+func findNewestCommits(in *plan.Input, loss *repair.Loss) map[uint64]mvcc.TS {
+	newest := map[uint64]mvcc.TS{}
+	var ofAll mvcc.TS
+	add := func(store uint64, ts mvcc.TS) {
+		newest[store], ofAll = max(newest[store], ts), max(ofAll, ts)
+	}
+	for _, s := range in.Stores {
+		add(s.StoreID, s.NewestCommit)
+	}
+	for _, p := range in.Peers {
+		for _, g := range p.EntriesAbove(p.Applied) {
+			if g.Write != nil {
+				add(p.StoreID, g.Write.MaxCommitTS)
+			}
+		}
+	}
+	// An async commit may have left only locks. The loss knows that they are committed, but not
+	// their store. They can only be on the stores whose timestamps reach that far.
+	if loss != nil && loss.Newest > ofAll {
+		for _, s := range in.Stores {
+			if s.MaxTS >= loss.Newest {
+				add(s.StoreID, loss.Newest)
+			}
+		}
+	}
+	return newest
 }
 
 // storeEnds divides the stores by whether their newest commit is known.

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
@@ -219,6 +220,36 @@ func TestTimeLine(t *testing.T) {
 	}
 	if page, _ := written(t, ending(nil, 0, 0)); strings.Contains(page, "h-time") {
 		t.Error("stores without a commit have a time line")
+	}
+}
+
+// The data of both stores ends 29 s after T.
+func TestBarsReachTheDeletedCommits(t *testing.T) {
+	write := func(index uint64, at time.Duration) plan.LogGroup {
+		return plan.LogGroup{First: index, Last: index, Kind: plan.GroupWrite,
+			Write: &raftstate.WriteSum{MaxCommitTS: noon(at)}}
+	}
+	for name, change := range map[string]func(*plan.Input){
+		"locks": func(in *plan.Input) { in.Stores[0].MaxTS = noon(70 * second) },
+		"unapplied entries": func(in *plan.Input) {
+			peer := &plan.PeerReport{PeerRecords: &plan.PeerRecords{Region: new(raftstate.Region)}}
+			// An earlier rewind has deleted the commit of the applied entry.
+			peer.StoreID, peer.Applied = 1, 6
+			peer.Log = []plan.LogGroup{write(6, 90*second), write(7, 68*second)}
+			in.Peers = append(in.Peers, peer)
+		},
+	} {
+		p := ending(&plan.Plan{ToTS: noon(0)}, noon(29*second), noon(29*second))
+		change(p.reports)
+		p.Loss(&repair.Loss{Newest: noon(68 * second)})
+		page, _ := written(t, p)
+		lanes := between(page, `<div class="lane"`, "<p ")
+		want := []string{
+			"store 2 [kept 0+14] [deleted 14+34.1] [end 48.1+0] 12:00:29.000 29s after T",
+			"store 1 [kept 0+14] [deleted 14+80] [end 94+0] 12:01:08.000 1m8s after T"}
+		if diff := cmp.Diff(want, []string{words(lanes[1]), words(lanes[2])}); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
 	}
 }
 
