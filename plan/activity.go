@@ -56,7 +56,7 @@ type TableActivity struct {
 	Table int64   `json:"table_id"` // 0: the keys outside of all tables
 	Last  mvcc.TS `json:"last_ts"`
 	// LastCommit is that of the newest Put or Delete. Unlike Last, it ignores the locks and the
-	// rollbacks of clients that fail. Reports of older versions lack it.
+	// rollbacks of clients that fail. Only the planners of older releases read it.
 	LastCommit mvcc.TS `json:"last_commit_ts,omitempty"`
 	// PauseMS is the longest time between two of the last writes, in milliseconds.
 	PauseMS int64 `json:"pause_ms,omitempty"`

@@ -22,12 +22,17 @@ type Outage struct {
 	// Stopped is the last known write to a region without a quorum, or the last partially committed
 	// transaction if that is later. It is 0 if these regions show no recent write.
 	Stopped mvcc.TS `json:"stopped_ts,omitempty"`
-	// LastServed is the last commit of user data in a region with a quorum; 0: none is recent.
+	// LastServed is the last commit of user data in a region with a quorum, among the commits that
+	// the offered rewinds would delete; 0: there is none.
 	LastServed mvcc.TS `json:"last_served_ts,omitempty"`
+	// Uncounted is true if a proven lag calls for a rewind, some regions have a quorum, and the
+	// stores have yet to count the commits that it would delete. LastServed then proves nothing.
+	Uncounted bool `json:"uncounted,omitempty"`
 	// Newest is the newest commit in any region.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-	// WorkedUntil is the last time at which the cluster is known to have worked. It is set only if
-	// lost stores may have had commits that no survivor has.
+	// WorkedUntil is the last time at which the cluster is known to have worked. It is set if and
+	// only if lost stores may have had commits that no survivor has. If no such time is known, as
+	// with RawKV, it is 1, and WorkedUntilTime is empty.
 	WorkedUntil     mvcc.TS `json:"worked_until_ts,omitempty"`
 	WorkedUntilTime string  `json:"worked_until_time,omitempty"`
 

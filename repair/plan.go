@@ -3,8 +3,10 @@ package repair
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -68,7 +70,7 @@ func (d *driver) makeTrialPlan(ctx context.Context) error {
 // preview the same recommendation as check, and finds the partial transactions after T.
 func (d *driver) examineOutage(ctx context.Context) error {
 	asked := d.options.Plan
-	if asked.ToTS == 0 || asked.Consistent || len(asked.FailedStores) == 0 || asked.Outage != nil ||
+	if asked.ToTS == 0 || asked.Consistent || !d.mayHaveLostStores() || asked.Outage != nil ||
 		d.mode.fromFiles || d.options.Rehearsal != nil {
 		return nil
 	}
@@ -79,6 +81,18 @@ func (d *driver) examineOutage(ctx context.Context) error {
 	}
 	d.options.Plan = asked
 	return err
+}
+
+// mayHaveLostStores tells whether the operator has declared a store lost, or need not do so because
+// PD has made it a tombstone.
+func (d *driver) mayHaveLostStores() bool {
+	isTombstone := func(s pdstate.Store) bool {
+		return s.State == pdstate.StoreTombstone && !s.TiFlash()
+	}
+	hasTombstone := func(pd *plan.PDReport) bool {
+		return slices.ContainsFunc(pd.Stores, isTombstone)
+	}
+	return len(d.options.Plan.FailedStores) > 0 || slices.ContainsFunc(d.options.PD, hasTombstone)
 }
 
 // hasFoundTLate tells whether the plan rewinds although the trial plan needed no T. The trial skips

@@ -53,11 +53,10 @@ func (rv *review) inheritOutage(o *plan.Outage) {
 			continue
 		}
 		previous := cmp.Or(s.Earlier.Outage, &plan.Outage{Stopped: s.Earlier.TornSince})
-		o.WorkedUntil = max(o.WorkedUntil, previous.WorkedUntil)
+		o.Stopped = max(o.Stopped, previous.Stopped)
 		if !s.Earlier.HoldsWithoutGC() {
 			o.Unsynced = o.Unsynced || previous.Unsynced
 			o.LagIsProven = o.LagIsProven || previous.LagIsProven || s.Earlier.Torn > 0
-			o.Stopped = max(o.Stopped, previous.Stopped)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -14,22 +15,32 @@ import (
 // This file gathers the facts by which internal/verdict/choice weighs a rewind against keeping all
 // commits. They do not move the consistent time.
 
-// describeOutage returns nil if no region can be missing writes, or if the reports cannot tell.
-// missing has the oldest write that each piece is known to be missing.
+// describeOutage returns nil if no region can be missing writes. It also does so for the reports of
+// old releases, which show no lag, unless commits may be lost. missing has the oldest write that
+// each piece is known to be missing.
 func (rv *review) describeOutage(e *consistent.Evidence, times *consistent.Time,
 	missing lags) *plan.Outage {
-	if rv.opt.Outage != nil {
+	if rv.Alone() {
 		return rv.opt.Outage
 	}
-	hasLostMajority := rv.hasLostMajority()
-	if len(e.Ranges) == 0 && !hasLostMajority || rv.Alone() || !rv.HasActivity() {
+	workedUntil := rv.findWorkedUntil(e.Newest)
+	if first := rv.opt.Outage; first != nil {
+		o := *first // the audit of this plan may have refused a replica that the first plan kept
+		raiseWorkedUntil(&o, workedUntil)
+		return &o
+	}
+	if workedUntil == 0 && (len(e.Ranges) == 0 || !rv.HasActivity()) {
 		return nil
 	}
 	site := rv.ends.site
 	o := &plan.Outage{Newest: e.Newest, Partial: map[mvcc.TS]bool{},
 		Unsynced:    rv.ends.skewed || site != nil && site.DRState != "sync",
 		LagIsProven: len(rv.txns.tears) > 0 || provesLag(e, times)}
-	o.Stopped, o.LastServed = rv.findLastWrites()
+	raiseWorkedUntil(o, workedUntil)
+	o.Stopped, o.LastServed = service{rv}.findLastWrites()
+	if !rv.HasActivity() {
+		o.Stopped = e.Newest // nothing shows that some regions stopped before the others
+	}
 	for i := range e.Ranges {
 		o.Stopped = max(o.Stopped, e.Ranges[i].Mark, e.Ranges[i].LastLocked)
 	}
@@ -39,35 +50,71 @@ func (rv *review) describeOutage(e *consistent.Evidence, times *consistent.Time,
 	for _, t := range rv.txns.tears {
 		o.Stopped, o.Partial[t.startTS] = max(o.Stopped, t.commitTS), true
 	}
-	if hasLostMajority {
-		o.WorkedUntil = max(e.Newest, rv.lastResolvedTS())
-	}
 	rv.inheritOutage(o)
-	o.WorkedUntilTime = o.WorkedUntil.RFC3339()
 	if times.TS != 0 && !o.IsRecent(times.TS) && !o.LagIsProven {
 		o.ShortTS = findShortRewind(*e, o)
 	}
 	return o
 }
 
+// unknownTime is the WorkedUntil of a cluster that shows no time at which it has worked.
+const unknownTime mvcc.TS = 1
+
+func raiseWorkedUntil(o *plan.Outage, ts mvcc.TS) {
+	if o.WorkedUntil = max(o.WorkedUntil, ts); o.WorkedUntil != unknownTime {
+		o.WorkedUntilTime = o.WorkedUntil.RFC3339()
+	}
+}
+
+// findWorkedUntil returns plan.Outage.WorkedUntil. newest is the newest surviving commit.
+func (rv *review) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
+	for _, s := range rv.reports.Stores {
+		if s.Earlier != nil && s.Earlier.Outage != nil { // that repair has removed the lost peers
+			ts = max(ts, s.Earlier.Outage.WorkedUntil)
+		}
+	}
+	if !rv.hasLostMajority() {
+		return ts
+	}
+	// The min-resolved-ts and the checkpoints advance only while the regions have leaders, whereas
+	// PD's own timestamps also advance after all stores have failed.
+	for _, pd := range rv.reports.PD {
+		ts = max(ts, min(max(pd.MinResolvedTS, pd.Left.LastCheckpoint()), pd.TSO))
+	}
+	return max(ts, newest, unknownTime)
+}
+
 // hasLostMajority tells whether lost stores can have committed entries that no survivor has.
+//
+// The operator need not declare a store lost if PD has made it a tombstone, or if an earlier repair
+// has given it up. But PD also keeps the tombstones of stores that it has emptied. So such a store
+// counts only for the regions that list it, and for keys without any replica.
 func (rv *review) hasLostMajority() bool {
+	gone := map[uint64]bool{}
+	for _, pd := range rv.reports.PD {
+		for _, s := range pd.Stores {
+			if s.State == pdstate.StoreTombstone && !s.TiFlash() {
+				gone[s.ID] = true
+			}
+		}
+	}
+	for _, s := range rv.reports.Stores {
+		for _, id := range s.FailedBefore {
+			gone[id] = true
+		}
+	}
+	isGone := func(q raftstate.Peer) bool { return gone[q.StoreID] }
+	mayHaveLostPeer := func(x *piece) bool {
+		return len(rv.opt.FailedStores) > 0 || len(gone) > 0 &&
+			(!x.hasReplica() || slices.ContainsFunc(x.replica.Region.Peers, isGone))
+	}
 	for i := range rv.keys.pieces {
 		x := &rv.keys.pieces[i]
-		if len(rv.opt.FailedStores) > 0 && !x.packed && rv.provenCompleteUntil(x) != mvcc.MaxTS {
+		if !x.packed && mayHaveLostPeer(x) && rv.provenCompleteUntil(x) != mvcc.MaxTS {
 			return true
 		}
 	}
 	return false
-}
-
-// lastResolvedTS returns PD's last min-resolved-ts; 0 if it is unknown. It advances only while the
-// regions have leaders, whereas PD's own timestamps also advance after all stores have failed.
-func (rv *review) lastResolvedTS() (ts mvcc.TS) {
-	for _, pd := range rv.reports.PD {
-		ts = max(ts, min(pd.MinResolvedTS, pd.TSO))
-	}
-	return ts
 }
 
 // provesLag tells whether a kept replica is known to be missing a write. Another replica counts
@@ -81,43 +128,6 @@ func provesLag(e *consistent.Evidence, times *consistent.Time) bool {
 	}
 	return slices.ContainsFunc(e.Ranges, isMissingWrite) ||
 		slices.ContainsFunc(e.Behind, explainsTime)
-}
-
-// findLastWrites returns the last write to a region without a quorum, and the last commit of user
-// data in a region with one.
-func (rv *review) findLastWrites() (stopped, served mvcc.TS) {
-	peersOf := rv.reports.PeersOf()
-	var live []*plan.PeerReport // reused, to save an allocation for each region
-	for _, a := range rv.reports.Activity {
-		if a.Bound <= min(stopped, served) {
-			continue // this saves unpacking most regions
-		}
-		live = slices.DeleteFunc(append(live[:0], peersOf(a.RegionID)...),
-			func(p *plan.PeerReport) bool { return !p.Live() })
-		if len(live) == 0 {
-			continue
-		}
-		region := rv.Latest(live)
-		if !rv.ends.hasQuorum(region) {
-			stopped = max(stopped, a.Mark)
-			continue
-		}
-		for _, t := range a.Tables {
-			if t.LastCommit > served && rv.isUserData(t.Table, region) {
-				served = t.LastCommit
-			}
-		}
-	}
-	return stopped, served
-}
-
-// isUserData tells whether applications write the keys of a table in a region. Table 0 has the keys
-// outside of all tables.
-func (rv *review) isUserData(table int64, r *raftstate.Region) bool {
-	if table == 0 {
-		return !rv.SchemaIn(r.StartKey, r.EndKey)
-	}
-	return plan.OwnerOf(rv.reports.TableName(table)) < plan.OwnerSystem
 }
 
 // findShortRewind returns the consistent time if all replicas without a recent write were idle. It
@@ -155,6 +165,7 @@ func backdateEnds(e *consistent.Evidence, times *consistent.Time, o *plan.Outage
 func (rv *review) noteRecoveryPoint(verdict *plan.Consistency) {
 	if verdict.Outage != nil && rv.opt.Outage == nil {
 		verdict.Outage.ConsistentTS = rv.opt.At(verdict).ToTS
+		verdict.Outage.Uncounted = service{rv}.awaitsCount(verdict)
 	}
 }
 

@@ -1,11 +1,14 @@
 package report
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -101,24 +104,75 @@ func (c *collector) findCommits(_ context.Context, q plan.CommitsQuery) (a plan.
 }
 
 // sampleNewerTxns returns a sample of the transactions that committed after q.At, in the data or in
-// unapplied entries.
+// unapplied entries, and the last of these commits in each table of each region.
 func (c *collector) sampleNewerTxns(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, error) {
 	u, err := c.unapplied()
 	if err != nil {
 		return plan.NewerTxns{}, err
 	}
-	all := new(txn.Sample)
+	all, last := new(txn.Sample), maps.Clone(u.lastCommits)
 	for _, x := range u.commits {
 		if x.CommitTS > q.At {
 			all.Add(x.StartTS)
 		}
 	}
+	regions := regionCursor{finder: c.finder}
 	err = c.store.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
 		if v.Commits() {
 			all.Add(v.StartTS)
+			last.add(regions.find(v.Key), v.Key[1:], v.TS, v.Peeked)
 		}
 	})
-	return plan.NewerTxns{Sample: all}, err
+	return plan.NewerTxns{Sample: all, Last: last.listAfter(q.At)}, err
+}
+
+// regionCursor finds the regions of keys that mostly come in order, without a search for each.
+type regionCursor struct {
+	finder     scan.RegionFinder
+	id         uint64
+	start, end []byte
+}
+
+// find returns the region that holds a data key, or 0.
+func (r *regionCursor) find(key []byte) uint64 {
+	if r.id == 0 || bytes.Compare(key[1:], r.start) < 0 || !plan.StartBeforeEnd(key[1:], r.end) {
+		r.id = 0
+		r.finder.EachTouching(ikey.Key{User: key}, ikey.Key{User: key},
+			func(id uint64, start, end []byte) { r.id, r.start, r.end = id, start, end })
+	}
+	return r.id
+}
+
+// lastCommits has the commit_ts of the newest Put or Delete of each table in each region.
+type lastCommits map[regionTable]mvcc.TS
+
+type regionTable struct {
+	region uint64
+	table  int64
+}
+
+// add adds the write record of an encoded key. region is 0 if no replica has that key.
+func (l lastCommits) add(region uint64, key []byte, commit mvcc.TS, w mvcc.Peeked) {
+	if region == 0 || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+		return
+	}
+	if at := (regionTable{region, plan.TableOf(key)}); commit > l[at] {
+		l[at] = commit
+	}
+}
+
+// listAfter returns the commits after a time, sorted. The result is never nil.
+func (l lastCommits) listAfter(after mvcc.TS) []plan.LastCommit {
+	list := []plan.LastCommit{}
+	for at, ts := range l {
+		if ts > after {
+			list = append(list, plan.LastCommit{RegionID: at.region, Table: at.table, TS: ts})
+		}
+	}
+	slices.SortFunc(list, func(a, b plan.LastCommit) int {
+		return cmp.Or(cmp.Compare(a.RegionID, b.RegionID), cmp.Compare(a.Table, b.Table))
+	})
+	return list
 }
 
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.

@@ -59,14 +59,16 @@ func (c *collector) addEarlierRepairs(repairs []*edit.Tx) error {
 	return nil
 }
 
-// doubt returns why transactions may be torn after the plan; nil if they are verified to be whole.
-// Plans of older releases have no Consistency. Such a plan counts as verified only if it is a
-// rewind.
+// doubt returns why transactions may be torn or missing after the plan. It returns nil if they are
+// verified to be whole, and lost stores cannot have had others. Plans of older releases have no
+// Consistency. Such a plan counts as verified only if it is a rewind.
 func (p *earlierPlan) doubt() *plan.Consistency {
+	mayMissCommits := p.Consistency != nil && p.Consistency.Outage != nil &&
+		p.Consistency.Outage.WorkedUntil != 0
 	switch {
 	case p.Consistency == nil && p.ToTS == 0:
 		return &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true}
-	case !p.Consistency.Verified():
+	case !p.Consistency.Verified() || mayMissCommits:
 		p.Consistency.Partial = nil // the list is too long for the head of a report
 		return p.Consistency
 	}

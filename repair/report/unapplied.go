@@ -22,6 +22,8 @@ type unappliedFacts struct {
 	// facts has the changes that concern each of these questions, in the order of the log.
 	facts   map[regionKey][]plan.KeyFact
 	commits []plan.FoundCommit // one for each transaction and entry
+	// lastCommits has the newest of them by region and table.
+	lastCommits lastCommits
 }
 
 // regionKey is a plan.KeyQuery in the raft log of one region.
@@ -33,7 +35,8 @@ type regionKey struct {
 
 // readUnapplied reads the unapplied entries of all regions, once for all questions.
 func (c *collector) readUnapplied() (*unappliedFacts, error) {
-	u := &unappliedFacts{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{}}
+	u := &unappliedFacts{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{},
+		lastCommits: lastCommits{}}
 	for _, q := range c.options.Questions {
 		if plan.AskKey.Is(q) {
 			at, _ := plan.AskKey.Argument(q) // writeAnswers refuses a bad one
@@ -85,6 +88,9 @@ func (c *collector) addUnapplied(u *unappliedFacts, region, index uint64,
 			repeated := len(u.commits) > 0 && u.commits[len(u.commits)-1] == x
 			if isCommit && !repeated {
 				u.commits = append(u.commits, x)
+			}
+			if isCommit {
+				u.lastCommits.add(region, key, commit, w)
 			}
 		}
 		for _, q := range u.asked[string(key)] {

@@ -16,6 +16,7 @@ type Reason string
 const (
 	Unsynced     Reason = "unsynced"
 	KeptServing  Reason = "kept-serving"
+	Uncounted    Reason = "uncounted"
 	ProvenLag    Reason = "proven-lag"
 	SuspectedLag Reason = "suspected-lag"
 )
@@ -30,6 +31,7 @@ type Recommendation struct {
 //
 //	snapshots of different moments, or a DR site that was not in sync   rewind
 //	the regions with a quorum kept serving for over a minute            keep all commits
+//	they may have, but their commits are not counted yet                keep all commits
 //	a partial transaction or a missing write is proven                  rewind as far as needed
 //	a lag is only suspected                                             rewind at most a minute
 //
@@ -43,6 +45,8 @@ func Recommend(o *plan.Outage) Recommendation {
 		return Recommendation{rewind, Unsynced}
 	case o.KeptServing():
 		return Recommendation{keep, KeptServing}
+	case o.Uncounted:
+		return Recommendation{keep, Uncounted}
 	case o.LagIsProven && o.ConsistentTS != 0:
 		return Recommendation{rewind, ProvenLag}
 	case o.LagIsProven: // no recovery point repairs it
@@ -93,6 +97,9 @@ func (r Reason) Explain(o *plan.Outage) string {
 		return "Only regions with a quorum show recent commits"
 	case r == KeptServing:
 		return "The regions with a quorum kept serving for " + text.Between(o.Stopped, o.LastServed)
+	case r == Uncounted:
+		return "The regions with a quorum may have kept serving, and their commits are not " +
+			"counted yet"
 	case r == ProvenLag:
 		return "A replica is proven to be missing writes"
 	case r == SuspectedLag:

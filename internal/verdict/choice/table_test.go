@@ -99,6 +99,19 @@ func TestRunningStoresWithoutASignOfLag(t *testing.T) {
 	}
 }
 
+func TestNoLongRewindBeforeTheCount(t *testing.T) {
+	o := &plan.Outage{Newest: end, Stopped: ago(time.Hour), ConsistentTS: ago(time.Hour),
+		LagIsProven: true, Uncounted: true}
+	if got := Recommend(o); got.Kind != KeepAll || got.Reason != Uncounted {
+		t.Errorf("before the count: %+v", got)
+	}
+	comparePreviews(t, "before the count", o)
+	o.Unsynced = true
+	if got := Recommend(o); got.Kind != Consistent {
+		t.Errorf("unsynced: %+v", got)
+	}
+}
+
 func TestProvenLagIsNeverCalledSuspected(t *testing.T) {
 	o := &plan.Outage{Newest: end, Stopped: ago(time.Hour), LagIsProven: true}
 	if got := Recommend(o); got.Kind != KeepAll || got.Reason != "" {
