@@ -121,8 +121,9 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 
 func TestSeedsOfPartialOutages(t *testing.T) {
 	for name, seed := range map[string]string{
-		"one partial transaction costs an hour":             "noddl:serving:5",
-		"a lost write outside of tables is no loss":         "young:serving:10",
+		"one partial transaction costs an hour":             "noddl:nolull:serving:5",
+		"compacted logs hide the service after 11 minutes":  "young:serving:4",
+		"a lost write outside of tables is no loss":         "young:nolull:serving:10",
 		"GC has destroyed the value of an unapplied commit": "young:nolull:serving:9100924",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })

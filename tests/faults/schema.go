@@ -55,11 +55,16 @@ func (l *life) createSchema() bool {
 			table, partitioning, strings.Join(indexes[id], ","))})
 	}
 	if l.age.old || l.age.hasLastID {
-		lastID, _ := tidb.GlobalIDRange()
-		writes = append(writes, rowWrite{string(mvcc.EncodeBytes(nil, lastID)), "1000"})
+		writes = append(writes, lastIDWrite())
 	}
 	l.transact(writes)
 	return true
+}
+
+// lastIDWrite sets TiDB's counter of ids above the ids of all tables.
+func lastIDWrite() rowWrite {
+	key, _ := tidb.GlobalIDRange()
+	return rowWrite{string(mvcc.EncodeBytes(nil, key)), "1000"}
 }
 
 // dropTable deletes the table of the first hot row from the schema.

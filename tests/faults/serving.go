@@ -12,7 +12,8 @@ import (
 )
 
 // If two of five stores die, only some regions lose their quorum. The others accept commits until
-// an operator arrives. This file adds that wait to a life, and demands that its commits stay.
+// an operator arrives. This file adds that wait to a life, and demands that its commits stay,
+// however long ago the applications have stopped.
 
 const healthyCommitLost findingKind = "the recommended repair deletes healthy commits"
 
@@ -23,20 +24,55 @@ type partialOutage struct {
 	missed int
 	// isProven: that region has their primary keys, so the raft logs of the others name them.
 	isProven bool
+	quiet    quietEnd
+}
+
+// quietEnd is the time after the applications have stopped, in which only TiDB itself commits.
+type quietEnd struct {
+	length       time.Duration // 0: the applications run until the end
+	compactsLogs bool          // of the regions with a quorum
+}
+
+// drawQuietEnd lets the applications stop early in three of four outages.
+func drawQuietEnd(r *rand.Rand) quietEnd {
+	if oneIn(r, 4) {
+		return quietEnd{}
+	}
+	return quietEnd{compactsLogs: !oneIn(r, 3), length: choose(r,
+		[]time.Duration{9 * time.Minute, 11 * time.Minute, time.Hour, 24 * time.Hour})}
 }
 
 // addPartialOutage ends a life with a partialOutage. One in four keeps its other faults.
-func (o *outage) addPartialOutage(r *rand.Rand) {
+func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd) {
 	l := o.life
 	rows := l.writableRows()
-	cut := choose(r, rows)
-	members := l.membersOf(l.logOf(cut), r)
-	survivor, lost := members[0], members[1:]
+	var cut string
+	var survivor int
+	var lost []int
+	drawLoss := func() {
+		cut = choose(r, rows)
+		members := l.membersOf(l.logOf(cut), r)
+		survivor, lost = members[0], members[1:]
+	}
 	survives := func(p raftstate.Peer) bool {
 		return !slices.Contains(lost, slices.Index(l.ids, p.StoreID))
 	}
-	healthy := slices.DeleteFunc(rows,
-		func(row string) bool { return !plan.Quorum(&l.logOf(row).Region, survives) })
+	hasQuorum := func(log *regionLog) bool { return plan.Quorum(&log.Region, survives) }
+	drawLoss()
+	// Most losses would stop TiDB, too, and then no file shows that time has passed.
+	if quiet.length != 0 && l.startTiDB() {
+		for tries := 0; tries < 10 && !hasQuorum(l.logOf(lastIDWrite().row)); tries++ {
+			drawLoss()
+		}
+	}
+	var healthy, stalled []string // stalled has the other rows without a quorum
+	for _, row := range rows {
+		if hasQuorum(l.logOf(row)) {
+			healthy = append(healthy, row)
+		} else if row != cut {
+			stalled = append(stalled, row)
+		}
+	}
 	if len(healthy) == 0 {
 		return
 	}
@@ -45,11 +81,14 @@ func (o *outage) addPartialOutage(r *rand.Rand) {
 	}
 	l.partial = &partialOutage{missed: choose(r, []int{0, 1, 1, 15}), isProven: oneIn(r, 2),
 		wait: choose(r, []time.Duration{20 * time.Second, 90 * time.Second, 8 * time.Minute,
-			12 * time.Minute, time.Hour})}
+			12 * time.Minute, time.Hour}), quiet: quiet}
 	writeBoth := func(times int) {
 		for i := range times {
 			value := fmt.Sprint("value ", i, " of ", times)
 			writes := []rowWrite{{choose(r, healthy), value}, {cut, value}}
+			if quiet.compactsLogs && len(stalled) > 0 {
+				writes[0].row = stalled[0] // nobody compacts this log, so it keeps the proof
+			}
 			if l.partial.isProven {
 				slices.Reverse(writes)
 			}
@@ -66,11 +105,51 @@ func (o *outage) addPartialOutage(r *rand.Rand) {
 	for i := range commits {
 		l.transact([]rowWrite{{choose(r, healthy), fmt.Sprint("healthy ", i)}})
 	}
+	if quiet.length != 0 {
+		l.fallQuiet(quiet, hasQuorum)
+	}
 	if !oneIn(r, 4) {
 		o.blows = nil
 	}
 	for _, store := range lost {
 		o.loseStore(store)
+	}
+}
+
+// startTiDB gives a life a schema if it has none, and tells whether TiDB can write its counter of
+// ids.
+func (l *life) startTiDB() bool {
+	if log := l.logOf(lastIDWrite().row); log == nil || log.hasSplit {
+		return false
+	}
+	if !l.hasSchema {
+		l.hasSchema = l.createSchema()
+		l.raiseCounters()
+	}
+	return l.hasSchema
+}
+
+// fallQuiet logs a quietEnd. If the cluster has a TiDB whose counter of ids has a quorum, writes of
+// that counter stand for the renewals of TiDB's leases.
+func (l *life) fallQuiet(quiet quietEnd, hasQuorum func(*regionLog) bool) {
+	takesEntries := func(log *regionLog) bool {
+		return log != nil && !log.hasSplit && hasQuorum(log)
+	}
+	l.pace = time.Second
+	for _, log := range l.logs {
+		if quiet.compactsLogs && takesEntries(log) {
+			log.compact(l.tick())
+		}
+	}
+	const renewals = 10
+	l.pace = quiet.length / (2 * renewals)
+	lease := lastIDWrite()
+	if l.hasSchema && takesEntries(l.logOf(lease.row)) {
+		for range renewals {
+			l.transact([]rowWrite{lease})
+		}
+	} else {
+		l.now = mvcc.FromTime(l.now.Time().Add(quiet.length), false)
 	}
 }
 
@@ -86,6 +165,16 @@ func (v *verdict) judgeHealthyCommits() {
 }
 
 func (p *partialOutage) String() string {
-	return fmt.Sprintf("%s of service after the outage (%d missed transactions; proven: %t)",
+	s := fmt.Sprintf("%s of service after the outage (%d missed transactions; proven: %t)",
 		p.wait, p.missed, p.isProven)
+	if p.quiet.length != 0 {
+		s += fmt.Sprintf(", then quiet for %s (logs are compacted: %t)", p.quiet.length,
+			p.quiet.compactsLogs)
+	}
+	return s
+}
+
+// endsWithLull tells whether a life has an end that Seeds.NoLull leaves out.
+func (l *life) endsWithLull() bool {
+	return l.lull != nil || l.partial != nil && l.partial.quiet.length != 0
 }

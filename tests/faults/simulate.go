@@ -98,7 +98,7 @@ type Seeds struct {
 	Serving bool
 	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
 	Flaky bool
-	// NoLull: no life ends with a lull. The rest of each life stays the same.
+	// NoLull: no life ends with a lull, or with a quietEnd.
 	NoLull bool
 	// Young: no cluster is old.
 	Young bool
@@ -138,7 +138,11 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 		a.hasLastID = true
 		o := drawOutage(t, seed, a, []string{wideFixture})
 		o.keepsServing = true
-		o.addPartialOutage(stream(seed, ofPartialOutage))
+		var quiet quietEnd
+		if !s.NoLull {
+			quiet = drawQuietEnd(stream(seed, ofLull))
+		}
+		o.addPartialOutage(stream(seed, ofPartialOutage), quiet)
 		return o.without(s.Without).pasting(s.pdURL)
 	}
 	o := drawOutage(t, seed, s.ageOf(seed), origins)
@@ -302,8 +306,8 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		told[f.kind] = true
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: o.life.lull == nil, Young: !o.life.age.old,
-		NoDDL: o.life.age.ddl == noDDL, Serving: o.keepsServing}
+		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: !o.life.endsWithLull(),
+		Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL, Serving: o.keepsServing}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
