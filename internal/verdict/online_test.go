@@ -45,6 +45,21 @@ func TestOnlineRecovery(t *testing.T) {
 	}
 }
 
+func TestCheckpointInRunningPDExtendsTheLoss(t *testing.T) {
+	for _, mayMissCommits := range []bool{true, false} {
+		w := newServingWorld()
+		checkpoint, want := w.outage.Newest+1<<30, mvcc.TS(0)
+		if mayMissCommits {
+			w.outage.WorkedUntil, want = w.outage.Newest, checkpoint
+		}
+		w.Nodes.Live.PD.Feeds = []pdstate.Feed{{Program: pdstate.TiCDC, Checkpoint: checkpoint}}
+		choices := w.decide(t).Next.Choices
+		if got := choices[len(choices)-1].StaysWrong.Outage.WorkedUntil; got != want {
+			t.Errorf("the cluster worked until %d, want %d", got, want)
+		}
+	}
+}
+
 // Each obstacle leads to recover, and only one to a rewind.
 func TestObstaclesToOnlineRecovery(t *testing.T) {
 	const rewinds = "nothing was served"

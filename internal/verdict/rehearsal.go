@@ -60,6 +60,7 @@ func (c *decision) weighUnrehearsed() {
 		return
 	}
 	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.Trial{Kind: choice.KeepAll}))
+	c.countCheckpoints(r.survey)
 	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
 	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey, mayBeUnsynced))
 }
@@ -78,7 +79,21 @@ func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // rehearseRecover rehearses one command line.
 func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.Trial) choice.Rehearsal {
-	return c.rehearser.Recover(c.recoverArgs(r, t))
+	rehearsal := c.rehearser.Recover(c.recoverArgs(r, t))
+	c.countCheckpoints(rehearsal.Plan)
+	return rehearsal
+}
+
+// countCheckpoints extends the period in which commits may be missing to the last checkpoint in a
+// running PD. The planner gets only the files of a stopped one. p may be nil.
+func (c *decision) countCheckpoints(p *plan.Plan) {
+	if p == nil || p.Verdict() == nil || !c.Nodes.Live.hasRunningPD() {
+		return
+	}
+	o, checkpoint := p.Verdict().Outage, c.pdSummary.LastCheckpoint()
+	if o != nil && o.WorkedUntil != 0 && o.WorkedUntil < checkpoint {
+		o.WorkedUntil, o.WorkedUntilTime = checkpoint, checkpoint.RFC3339()
+	}
 }
 
 func (c *decision) recoverArgs(r *recoverRehearsal, t choice.Trial) RecoverArgs {

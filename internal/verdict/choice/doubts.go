@@ -20,8 +20,11 @@ func DescribeUnseenLoss(c *plan.Consistency) string {
 	if c == nil || c.Outage == nil || c.Outage.WorkedUntil == 0 {
 		return ""
 	}
-	return "Commits that reached only the lost stores cannot be recovered or counted. The " +
-		"cluster was running until " + c.Outage.WorkedUntilTime + " or later"
+	const warning = "Commits that reached only the lost stores cannot be recovered or counted"
+	if c.Outage.WorkedUntilTime == "" {
+		return warning
+	}
+	return warning + ". The cluster was running until " + c.Outage.WorkedUntilTime + " or later"
 }
 
 // DescribePartial names a partially committed transaction, and the first key that it is missing.
