@@ -33,6 +33,10 @@ type Cluster struct {
 	avoided []plan.RegionStore
 	// readTS is the argument of ForReaderAt; 0: all gaps count.
 	readTS mvcc.TS
+	// lags are the ranges of Options.Lags, as flaws of the kind Unreached. hasLags is false if
+	// that option is nil.
+	lags    []Flaw
+	hasLags bool
 	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
 	regions map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
@@ -79,6 +83,10 @@ type Options struct {
 	// Suspects are replicas whose rows differ from those of other replicas. They count as replicas
 	// with gaps.
 	Suspects map[plan.RegionStore]Suspect `json:"-"`
+	// Lags has the ranges that the planner suspects of missing the writes after their Since. A read
+	// at a later time has the flaw Unreached there, and nowhere else. If Lags is nil, because there
+	// is no plan, only a read after the newest commit of a minority has that flaw.
+	Lags *plan.Losses `json:"-"`
 }
 
 // Suspect says why the rows of a replica may be wrong.
@@ -91,7 +99,7 @@ type Suspect struct {
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
 // applies its entire log in memory, as a repair does with the replica that it keeps.
 func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
-	c := &Cluster{perHost: len(stores)}
+	c := &Cluster{perHost: len(stores), lags: flawsOfLags(o.Lags), hasLags: o.Lags != nil}
 	if o.InTurn {
 		c.perHost = ask.InTurn
 	}
@@ -150,7 +158,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 		return c
 	}
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: replicas}
+		avoided: replicas, lags: c.lags, hasLags: c.hasLags}
 	view.rankReplicas()
 	return view
 }
@@ -159,7 +167,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 // Otherwise an outdated replica would rank above a current one in which GC is half done.
 func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: c.avoided, readTS: t}
+		avoided: c.avoided, readTS: t, lags: c.lags, hasLags: c.hasLags}
 	for _, m := range c.Members {
 		if slices.ContainsFunc(m.Replicas, view.ignoresGapsOf) {
 			view.rankReplicas()

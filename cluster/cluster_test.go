@@ -9,7 +9,9 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 func must(t testing.TB, err error) {
@@ -144,5 +146,45 @@ func TestStoresOfTwoClusters(t *testing.T) {
 		&described{dir: "/unknown"}, &described{"/b", Info{ClusterID: 2}}}, Options{})
 	if err == nil || !strings.Contains(err.Error(), "/a and /b belong to different clusters") {
 		t.Error(err)
+	}
+}
+
+// The store has its newest commit at 100, and is a minority.
+func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
+	lags := &plan.Losses{Ranges: []plan.LossRange{{Missing: plan.Missing{Since: 50},
+		Span: plan.Span{Start: []byte("c"), End: []byte("f")}}}}
+	all := spanOf(nil, nil)
+	for name, c := range map[string]struct {
+		lags        *plan.Losses
+		at, rewound mvcc.TS
+		read        Span
+		want        string
+	}{
+		"before the lag":       {lags, 50, 0, all, ""},
+		"after the lag":        {lags, 51, 0, all, "c-f since 50"},
+		"after the store":      {lags, 101, 0, all, "c-f since 50"},
+		"a part of the range":  {lags, 51, 0, spanOf([]byte("e"), nil), "e-f since 50"},
+		"other keys":           {lags, 51, 0, spanOf([]byte("f"), nil), ""},
+		"the newest rows":      {lags, mvcc.MaxTS, 0, all, ""},
+		"the time of a rewind": {lags, 60, 60, all, ""},
+		"nothing is suspected": {new(plan.Losses), 101, 0, all, ""},
+	} {
+		store := &described{info: Info{StoreID: 1, Newest: 100,
+			Rewinds:  []scan.Rewind{{T: c.rewound}},
+			Replicas: []Replica{{Region: region(7, "", "", 5)}}}}
+		opened, err := Open(t.Context(), []ask.Store{store}, Options{Lags: c.lags})
+		must(t, err)
+		s, err := opened.Avoiding([]plan.RegionStore{{Region: 8}}).At(t.Context(), c.at)
+		must(t, err)
+		got := ""
+		for _, f := range s.Flaws(c.read) {
+			got += fmt.Sprintf("%s-%s since %d", f.Lower[1:], f.Upper[1:], f.Reached)
+			if f.Kind != Unreached {
+				t.Errorf("%s: %+v", name, f)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
 	}
 }

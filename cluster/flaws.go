@@ -20,8 +20,8 @@ type Flaw struct {
 	Store uint64
 	// Reason belongs to Gaps and Lagging.
 	Reason string
-	// Reached belongs to Unreached: the newest commit, or T of a rewind, on the stores that have
-	// the range.
+	// Reached belongs to Unreached: writes after this time may be missing. If it is 0, they may
+	// have any age.
 	Reached mvcc.TS
 }
 
@@ -42,8 +42,8 @@ const (
 	Destroyed
 	// Lagging: log entries exist that the best replica cannot apply.
 	Lagging
-	// Unreached: a majority of the voters is missing, and no store with the range has a commit as
-	// new as the time of the read. So the missing voters may have committed more.
+	// Unreached: the replicas may have stopped receiving writes before the time of the read. See
+	// Options.Lags.
 	Unreached
 	// Spare: the best replica is damaged, and the rows are from another one, which may be older.
 	Spare
@@ -61,6 +61,8 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 			if f, ok := s.knownFlaw(r); ok {
 				f.Span = r.Within(span)
 				all = append(all, f)
+			} else {
+				all = append(all, s.unreachedFlaws(r, r.Within(span))...)
 			}
 		}
 		for _, f := range met {
@@ -113,7 +115,7 @@ func (f Flaw) isContinuedBy(next Flaw) bool {
 }
 
 // knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a
-// read of rows. It returns false if there is none. The caller sets the Span.
+// read of rows. It returns false if there is none, or only Unreached. The caller sets the Span.
 func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
@@ -141,39 +143,71 @@ func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 		f.Kind, f.Reason = Lagging, fmt.Sprintf("it has region %d up to log entry %d, and store %d "+
 			"knows of entry %d", best.Region.ID, best.Index, other.on.StoreID, index)
 	default:
-		return s.unreachedFlaw(r)
+		return Flaw{}, false
 	}
 	return f, true
 }
 
-// unreachedFlaw returns the flaw Unreached, and whether the range has it.
-//
-// For example, a region has three voters, and only one of their stores is given. The other two
-// could commit without it. If its newest commit is from 10:00, a read at 10:05 may miss rows.
+// flawsOfLags converts Options.Lags, which may be nil.
+func flawsOfLags(lags *plan.Losses) (flaws []Flaw) {
+	if lags == nil {
+		return nil
+	}
+	for _, r := range lags.Ranges {
+		flaws = append(flaws, Flaw{Span: spanOf(r.Start, r.End), Kind: Unreached, Reached: r.Since})
+	}
+	return flaws
+}
+
+// unreachedFlaws returns the flaws of the kind Unreached in a part of the range r.
+func (s *Snapshot) unreachedFlaws(r rankedRange, part Span) (flaws []Flaw) {
+	// A read at MaxTS wants the newest data, and raw data of API V1 have no timestamps.
+	if s.T == mvcc.MaxTS || !s.Raw.Versioned() {
+		return nil
+	}
+	lags := s.lags
+	if !s.hasLags {
+		lags = r.guessLag()
+	}
+	for _, f := range overlapping(lags, part) {
+		if f.Reached = max(f.Reached, r.lastRewind()); f.Reached < s.T {
+			f.Span = f.Within(part)
+			flaws = append(flaws, f)
+		}
+	}
+	return flaws
+}
+
+// lastRewind returns the latest T to which a store of the range was rewound; 0 if none was. The
+// cluster has continued with the rows that the store had then, so nothing is missing up to T.
+func (r rankedRange) lastRewind() (t mvcc.TS) {
+	for _, p := range r.replicas {
+		for _, rewind := range p.on.Rewinds {
+			t = max(t, rewind.T)
+		}
+	}
+	return t
+}
+
+// guessLag stands in for Options.Lags. If a majority of the voters is missing, they may have
+// committed more than the newest commit on the stores that have the range.
 //
 // The newest commit of the entire store counts, and not that of the region. A region without recent
-// writes would otherwise always seem to lag.
-func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
-	f := Flaw{Kind: Unreached}
+// writes would otherwise always seem to lag. So a single region that lags goes unnoticed.
+func (r rankedRange) guessLag() []Flaw {
+	f := Flaw{Span: r.Span, Kind: Unreached}
 	for _, p := range r.replicas {
 		f.Reached = max(f.Reached, p.on.Newest)
-		// After a rewind, the cluster has continued with the rows that the store had at r.T. So the
-		// store lacks nothing up to then, even if its newest commit is older.
-		for _, r := range p.on.Rewinds {
-			f.Reached = max(f.Reached, r.T)
-		}
 	}
 	missing := func(peer raftstate.Peer) bool {
 		return !slices.ContainsFunc(r.replicas, func(p storeReplica) bool {
 			return p.on.StoreID == peer.StoreID
 		})
 	}
-	// A read at MaxTS wants the newest data, and raw data of API V1 have no timestamps.
-	if s.T == mvcc.MaxTS || !s.Raw.Versioned() || f.Reached >= s.T {
-		return f, false
+	if majorityIsMissing := plan.Quorum(&r.replicas[0].Region, missing); !majorityIsMissing {
+		return nil
 	}
-	majorityIsMissing := plan.Quorum(&r.replicas[0].Region, missing)
-	return f, majorityIsMissing
+	return []Flaw{f}
 }
 
 // findDestroyed notes the flaw Destroyed for keys that a store may have deleted with all their
@@ -181,7 +215,7 @@ func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 // keys; only the deletions of that store count.
 //
 // A store without a commit after s.T is not asked, because it has seen no later DROP. If that is
-// because the store lags, unreachedFlaw deals with its ranges.
+// because the store lags, unreachedFlaws deals with its ranges.
 func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 	return s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		if s.T >= m.Newest || !s.Raw.Versioned() {

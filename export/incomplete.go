@@ -180,16 +180,16 @@ func (in Incomplete) explain(flaws []Flaw) string {
 		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
 			"be older", f.Store)
 	}
-	// One kind remains: only a minority of the replicas is given, and they may end before T.
-	newest := "their stores have no commit"
+	// One kind remains: the replicas may end before T.
+	writes := "writes of any age"
 	earliest := slices.MinFunc(flaws, func(a, b Flaw) int {
 		return cmp.Compare(a.Reached, b.Reached)
 	})
 	if t := earliest.Reached; t > 0 {
-		newest = fmt.Sprintf("the newest commit of their stores is %s = %s", t, t.RFC3339())
+		writes = fmt.Sprintf("the writes after %s = %s", t, t.RFC3339())
 	}
-	return fmt.Sprintf("not known to have reached %s. Only a minority of the replicas is "+
-		"specified, and %s", in.T.RFC3339(), newest)
+	return fmt.Sprintf("not known to have reached %s. The replicas may be missing %s",
+		in.T.RFC3339(), writes)
 }
 
 // incompleteComments returns lines of Lines as comments of SQL.
