@@ -120,12 +120,12 @@ func (r Run) addRecommendation(d *console.Doc, p *plan.Plan) {
 	d.Command("%s", r.WithT(best.ToTS()))
 }
 
-// addDiff prints the command that shows the commits which may be partial.
-func (r Run) addDiff(d *console.Doc, p *plan.Plan) {
-	if flags := choice.DiffFlags(p); flags != nil && r.Diff != nil {
+// addHistory prints the command that lists the transactions which may be partial.
+func (r Run) addHistory(d *console.Doc, p *plan.Plan) {
+	if flags := choice.HistoryFlags(p); flags != nil && r.History != nil {
 		d = d.Indent()
-		d.Line("%s, before TiKV starts:", choice.DiffCaption)
-		d.Command("%s", r.Diff(flags))
+		d.Line("%s, before TiKV starts:", choice.HistoryCaption)
+		d.Command("%s", r.History(flags))
 	}
 }
 

@@ -3,6 +3,9 @@ package choice
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -45,30 +48,113 @@ func DescribePartial(t plan.PartialTxn) string {
 	return fmt.Sprintf("%s is missing %s", t.StartTS, key)
 }
 
-// DiffCaption stands above the command that DiffFlags completes.
-const DiffCaption = "List the surviving changes that may be inconsistent"
+// lagBegins returns the time after which a verdict suspects a lag: that of its earliest sign, or
+// else the newest commit. No replica shows a lag up to that time, so check offers it for a rewind.
+func lagBegins(c *plan.Consistency) mvcc.TS {
+	begins := cmp.Or(c.SilentSince, c.At())
+	if o := c.Outage; o.IsTooLate(begins) {
+		// That time only marks the stop of the healthy regions. No file says when the stores
+		// failed, so allow for a lag of a minute.
+		return consistent.Before(o.Stopped, plan.ShortRewind)
+	}
+	return begins
+}
 
-// DiffFlags returns the flags of diff for the period in which kept commits may be partial. It
-// returns nil if the plan keeps no commit after a sign of lag.
-func DiffFlags(p *plan.Plan) []advice.Arg {
+// lagCauses are the causes of a loss that leave a replica without its last writes. The others are
+// about damaged or absent replicas, which a reader notices itself.
+var lagCauses = []plan.LossCause{plan.LossStores, plan.LossEntries, plan.LossRaftLog,
+	plan.LossOldReplica, plan.LossEarlier, plan.LossSkewed, plan.LossTorn, plan.LossOutcome}
+
+// SuspectedLags returns the ranges that check suspects of missing the writes after their Since. p
+// must keep all commits. The result is nil if p has no loss statement, or no verdict.
+func SuspectedLags(p *plan.Plan) *plan.Losses {
+	lags := findLags(p)
+	isOfEarlierRepair := func(r plan.LossRange) bool { return r.Cause == plan.LossEarlier }
+	if lags != nil && slices.ContainsFunc(p.Loss().Ranges, isOfEarlierRepair) {
+		// The operator has accepted these lags, with the locks and partial transactions that they
+		// leave. The cluster continues with these rows, so check names no lag either.
+		lags.Ranges = slices.DeleteFunc(lags.Ranges, func(r plan.LossRange) bool {
+			return isOfEarlierRepair(r) || r.Cause == plan.LossOutcome || r.Cause == plan.LossTorn
+		})
+	}
+	return lags
+}
+
+// findLags returns the ranges of a plan's loss statement that may be missing their last writes. No
+// Since is before the earliest sign of lag. A range without a recent write is left out, unless the
+// verdict names it as lagging. The result is nil without a loss statement or a verdict.
+func findLags(p *plan.Plan) *plan.Losses {
+	losses, c := p.Loss(), p.Verdict()
+	if losses == nil || c == nil {
+		return nil
+	}
+	begins := lagBegins(c)
+	if c.Silent.Regions > 0 && c.SilentSince == 0 {
+		begins = 0 // the signs are older than the GC safe point
+	}
+	// If no recently written range shows the lag, Behind names idle ones. It has no ids for keys
+	// outside of tables.
+	idleKeysLag := c.Behind.Regions > 0 && c.Written.Regions == 0 && len(c.Behind.IDs) == 0
+	named := map[int64]bool{0: idleKeysLag}
+	for _, id := range slices.Concat(c.Behind.IDs, c.Silent.IDs) {
+		named[id] = true
+	}
+	lags := &plan.Losses{Layout: losses.Layout}
+	for _, r := range losses.Ranges {
+		if slices.Contains(lagCauses, r.Cause) && (r.Fate != plan.FateIdle || named[r.Table]) {
+			r.Since = max(r.Since, begins)
+			r.SinceTime = r.Since.RFC3339()
+			lags.Ranges = append(lags.Ranges, r)
+		}
+	}
+	return lags
+}
+
+// HistoryCaption stands above the command that HistoryFlags completes.
+const HistoryCaption = "List the transactions that may be partially committed"
+
+// HistoryFlags returns the flags with which history lists the transactions that a plan keeps after
+// a sign of lag. It returns nil if there are none.
+func HistoryFlags(p *plan.Plan) []advice.Arg {
 	c := p.Verdict()
 	if c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions == 0 {
 		return nil
 	}
-	from, to := cmp.Or(c.SilentSince, c.TS), cmp.Or(p.ToTS, c.Newest)
+	since, until := lagBegins(c), cmp.Or(p.ToTS, c.Newest)
 	if o := c.Outage; o.IsPartial() && o.Stopped != 0 {
-		// No file says when the stores failed, so allow for a lag of a minute. The rest of the wait
-		// would bury the few commits that matter.
-		to = min(to, mvcc.FromTime(o.Stopped.Time().Add(plan.ShortRewind), false))
-		if from == 0 || o.IsTooLate(from) { // GC has passed the signs, so no rewind is offered
-			from = consistent.Before(o.Stopped, plan.ShortRewind)
-		}
+		// The stores may have failed a while after the last known write. The rest of the wait would
+		// bury the few commits that matter.
+		until = min(until, mvcc.FromTime(o.Stopped.Time().Add(plan.ShortRewind), false))
 	}
-	if from == 0 || from >= to {
+	if since == 0 || since.Physical() >= until.Physical() { // the flags have only milliseconds
 		return nil
 	}
-	return []advice.Arg{{Text: "--from"}, {Text: from.RFC3339()}, {Text: "--to"},
-		{Text: to.RFC3339()}}
+	flags := []advice.Arg{{Text: "--verbose"}, {Text: "--since"}, {Text: since.RFC3339()},
+		{Text: "--until"}, {Text: until.RFC3339()}}
+	if ids := suspectedTables(p, until); len(ids) > 0 {
+		flags = append(flags, advice.Arg{Text: "--table"}, advice.Arg{Text: strings.Join(ids, ",")})
+	}
+	return flags
+}
+
+// suspectedTables returns the ids of the users' tables that may be missing writes up to a time. An
+// id also holds if the table had another name then. history finds only the tables of the schema, so
+// the others are left out.
+func suspectedTables(p *plan.Plan, until mvcc.TS) (ids []string) {
+	lags := findLags(p)
+	if lags == nil {
+		return nil
+	}
+	for _, r := range lags.Ranges {
+		switch {
+		case r.Since >= until:
+		case len(r.Tables) > 0:
+			return nil // the range does not say which of its tables the schema has
+		case r.Table != 0 && plan.OwnerOf(r.Name) == plan.OwnerUser:
+			ids = append(ids, strconv.FormatInt(r.Table, 10))
+		}
+	}
+	return slices.Compact(ids) // the ranges of a table are neighbours
 }
 
 // QuickRisk is the loss that --quick can add if a region has only one replica left.
