@@ -35,10 +35,13 @@ type openMode struct {
 	// Compared: all replicas are read before the best one is chosen. So a damaged block of data
 	// does not fail the run by itself; reportIncomplete decides that.
 	Compared bool
+	// FindsLags is for a command that reads at a time. The planner first looks for lags.
+	FindsLags bool `json:"-"`
 }
 
-// allRows reads as much as the stores have.
-var allRows = openMode{Strays: true}
+// allRowsAt reads as much as the stores have at t. A read at mvcc.MaxTS promises no particular
+// time, so it cannot lag.
+func allRowsAt(t mvcc.TS) openMode { return openMode{Strays: true, FindsLags: t != mvcc.MaxTS} }
 
 // askOpen makes a store answer the questions of the packages cluster, compare and forensics.
 var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
@@ -76,8 +79,10 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
 func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	do func(*cluster.Cluster) error) error {
+	lags := a.surveyLags(ctx, dirs, how)
+	defer lags.close()
 	return a.withStores(ctx, dirs, how, func(stores []ask.Store) error {
-		c, err := cluster.Open(ctx, stores, how.Options)
+		c, err := a.openWithLags(ctx, stores, how.Options, lags)
 		if err != nil {
 			return err
 		}
@@ -141,7 +146,7 @@ func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err 
 // rows can still be read then.
 func (a *App) openWithLog(dir string, mode openMode) (*scan.Store, error) {
 	o := a.tolerantOptions()
-	o.Strays = mode.Strays
+	o.Strays, o.Shared = mode.Strays, &a.cacheOf(dir).shared // see askBeginSurvey
 	s, err := a.OpenStore(dir, o)
 	damagedOrMissing := errors.Is(err, base.ErrCorrupt) || errors.Is(err, os.ErrNotExist)
 	if mode.NeedsLog || !damagedOrMissing {
@@ -196,9 +201,9 @@ func checkNoHiddenRows(ctx context.Context, c *cluster.Cluster) error {
 // reportIncomplete warns of each flaw of the output. It returns an error if a range has no replica,
 // or if its replica is known to be incomplete or unreliable.
 //
-// Unreached is a weaker flaw: nothing proves that the replica has all writes up to the time of the
-// output. That is an error only if exact is true, which says that the output claims to have all
-// rows of that time.
+// Unreached is a weaker flaw: the replica is suspected of lagging at the time of the output. That
+// is an error only if exact is true, which says that the output claims to have all rows of that
+// time.
 func (a *App) reportIncomplete(incomplete export.Incomplete, exact bool) error {
 	for _, line := range incomplete.Lines() {
 		a.Warn("%s", line)

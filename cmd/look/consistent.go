@@ -52,8 +52,9 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 // opens the store itself. It cannot share the store with package cluster, which applies log entries
 // in memory: the planner must see them as unapplied.
 type reporter struct {
-	Job             // the flags of the run, and the data directory
-	s   *scan.Store // nil: not open
+	Job                   // the flags of the run, and the data directory
+	s    *scan.Store      // nil: not open
+	logs *report.LogCache // may be nil
 }
 
 // init gives each data directory a reporter, in the process that runs beside the data. That
@@ -76,13 +77,19 @@ var askCloseReporter = ask.New("read/close-report",
 	})
 
 // report writes the report of the store to w. The store stays open for further calls.
-func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
-	if r.s == nil {
-		if r.s, err = scan.Open(r.FS, r.Dir, r.tolerantOptions()); err != nil {
-			return err
-		}
+func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) error {
+	if err := r.open(r.tolerantOptions()); err != nil {
+		return err
 	}
+	o.Logs = r.logs
 	return report.Collect(ctx, r.s, w, o)
+}
+
+func (r *reporter) open(o scan.Options) (err error) {
+	if r.s == nil {
+		r.s, err = scan.Open(r.FS, r.Dir, o)
+	}
+	return err
 }
 
 func (r *reporter) close() error {

@@ -72,7 +72,7 @@ func (a *App) diffCmd() *cobra.Command {
 		}
 		// The text output also shows rows whose region records are lost (Strays). SQL statements
 		// will change a running cluster, so they must not rely on such rows, and need the raft log.
-		how := openMode{Strays: !o.sql, NeedsLog: o.sql}
+		how := openMode{Strays: !o.sql, NeedsLog: o.sql, FindsLags: true}
 		err := a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
 		})

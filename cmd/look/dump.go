@@ -118,8 +118,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 		c.Lower, c.Upper = lower, upper
-		exact := o.at != console.Consistent // the output claims to have all rows of t
-		return a.dumpPairs(cmd.Context(), c, format, exact)
+		return a.dumpPairs(cmd.Context(), c, format)
 	})
 }
 
@@ -145,10 +144,9 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	return nil
 }
 
-// dumpPairs prints all readable pairs. It then returns an error if rows are missing, or if the
-// outcome of a transaction is unknown. With exact, it also fails if nothing proves that the
-// replicas have all writes up to T.
-func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format, exact bool) error {
+// dumpPairs prints all readable pairs. It then returns an error if rows may be missing, or if the
+// outcome of a transaction is unknown.
+func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format) error {
 	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
 	stop := console.Watch(a.FS, "dump", o.Meter)
@@ -162,6 +160,7 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 	}
 	a.Say("%s, %s", text.Plural(done.Rows, "row", "rows"), console.Bytes(uint64(done.Bytes)))
 	in := c.IncompleteKeys(c.PairSpans()...)
+	const exact = true // the output claims to have all rows of its time
 	incompleteErr := a.reportIncomplete(in, exact)
 	switch {
 	case done.Bad > 0:

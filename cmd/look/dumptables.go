@@ -50,9 +50,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		for _, line := range c.Warnings(counts, export.Format(o.format)) {
 			a.Warn("%s", line)
 		}
-		// If the operator has chosen the time, a replica that may lag behind it is an error. For
-		// --at consistent, readT has looked for such replicas already.
-		exact := o.at != console.Consistent
+		const exact = true // the output claims to have all rows of t
 		return a.reportMissing(c, tables, counts, unread, exact)
 	})
 }

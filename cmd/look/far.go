@@ -93,7 +93,7 @@ func (a *App) HostOf(dir string) agent.Host {
 }
 
 // storeCache has what check has read of a local store, so that its comparison and its rehearsals
-// need not read that again. Only check fills it.
+// need not read that again. The survey of lags also fills it, for the reader of rows.
 type storeCache struct {
 	pass   scan.Pass
 	shared scan.Shared

@@ -2,16 +2,19 @@ package look
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 )
 
 // historyCmd returns the command history. It shows the writes between --since and --until as a
-// histogram over time, and lists the largest transactions.
+// histogram over time, and lists the largest transactions. With --verbose, it also lists all
+// transactions by time.
 func (a *App) historyCmd() *cobra.Command {
 	var since, until string
 	var patterns []string
@@ -22,7 +25,8 @@ func (a *App) historyCmd() *cobra.Command {
 		if err := errors.Join(timeErr, keysErr); err != nil {
 			return err
 		}
-		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
+		how := allRowsAt(t2)
+		return a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			// tables is nil if the command works on plain keys. unread names the parts of the
 			// schema that do not decode.
 			query := tableQuery{readTS: t2, patterns: patterns, withNameless: true}
@@ -37,7 +41,15 @@ func (a *App) historyCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			printErr := a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
+			out := historyOutput{History: h}
+			if a.Verbose {
+				out.Period, err = forensics.ListPeriod(cmd.Context(), c, t1, t2, tables)
+				if err != nil {
+					return err
+				}
+				tables = slices.Concat(tables, out.Related)
+			}
+			printErr := a.OutputDoc(out, historyDoc(out, tables, cmd.Flags(), args))
 			// After the output, report the data that the given stores lack.
 			const exact = false // a replica that may lag is only a warning
 			missingErr := a.reportMissing(c, tables, nil, unread, exact)
@@ -52,6 +64,12 @@ func (a *App) historyCmd() *cobra.Command {
 	keys = addKeyRangeFlags(cmd)
 	a.addReadFlags(f)
 	return cmd
+}
+
+// historyOutput is the result of history, and its form in JSON.
+type historyOutput struct {
+	*cluster.History
+	*forensics.Period // nil without --verbose
 }
 
 const (

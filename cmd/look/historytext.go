@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -25,7 +26,7 @@ const (
 
 // historyDoc prints when rows were written, and the largest transactions. tables is nil if the
 // stores have no schema. flags and dirs are those of the command.
-func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet,
+func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 	dirs []string) *console.Doc {
 	d := new(console.Doc)
 	if w := h.Wave(); w != nil {
@@ -37,8 +38,15 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 	for _, b := range h.Buckets {
 		total.Puts, total.Deletes = total.Puts+b.Puts, total.Deletes+b.Deletes
 	}
+	if h.Period != nil && len(h.Transactions) > 0 {
+		addPeriod(d.Section("Transactions by time"), h.Period, tables)
+	}
 	if total.Puts+total.Deletes == 0 {
-		d.Verdict(console.Note, "Result: the stores have no commit of this time.")
+		result := "the stores have no commit of this time"
+		if h.Period != nil && len(h.Transactions) > 0 {
+			result = "only the related tables have commits of this time"
+		}
+		d.Verdict(console.Note, "Result: %s.", result)
 		return d
 	}
 	d.Section("Rows by time").Fit(func(d *console.Doc, room int) {
@@ -60,6 +68,23 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 	d.Verdict(console.Note, "Result: %s written, %d deleted.",
 		text.Plural(total.Puts, "row", "rows"), total.Deletes)
 	return d
+}
+
+// addPeriod lists all transactions. tables includes the related ones.
+func addPeriod(d *console.Doc, p *forensics.Period, tables []*export.Table) {
+	if len(p.Related) > 0 {
+		var names []string
+		for _, t := range p.Related {
+			names = append(names, t.Name())
+		}
+		d.Line("The list includes the tables that share transactions with those of --table: %s",
+			strings.Join(names, ", "))
+	}
+	addTransactionTable(d, p.Transactions, tables)
+	if p.UnlistedRows > 0 {
+		d.Verdict(console.Warning, "The list omits the smallest transactions, with %s. To list "+
+			"them, choose a shorter period.", text.Count(p.UnlistedRows, "row", "rows"))
+	}
 }
 
 func largerFirst(a, b cluster.Transaction) int {

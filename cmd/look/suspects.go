@@ -29,15 +29,17 @@ type spanFinder func(*cluster.Cluster) []cluster.Span
 // withCompared opens the stores as a cluster that knows its suspects at t, and calls do.
 func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS, findSpans spanFinder,
 	do func(*cluster.Cluster) error) error {
-	mode := allRows
+	mode := allRowsAt(t)
 	mode.Compared = len(dirs) > 1
+	lags := a.surveyLags(ctx, dirs, mode)
+	defer lags.close()
 	return a.withStores(ctx, dirs, mode, func(stores []ask.Store) (err error) {
 		if mode.Compared {
 			if mode.Suspects, err = a.findSuspects(ctx, stores, t, findSpans); err != nil {
 				return err
 			}
 		}
-		c, err := cluster.Open(ctx, stores, mode.Options)
+		c, err := a.openWithLags(ctx, stores, mode.Options, lags)
 		if err != nil {
 			return err
 		}
@@ -93,7 +95,7 @@ func findSpansToCompare(ctx context.Context, stores []ask.Store,
 	if findSpans == nil {
 		return nil, nil
 	}
-	c, err := cluster.Open(ctx, stores, allRows.Options)
+	c, err := cluster.Open(ctx, stores, cluster.Options{})
 	if err != nil {
 		return nil, err
 	}

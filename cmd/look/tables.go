@@ -29,7 +29,8 @@ func (a *App) tablesCmd() *cobra.Command {
 			}
 		}
 		query := tableQuery{readTS: t, patterns: patterns, withDropped: dropped, withNameless: true}
-		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
+		how := allRowsAt(t)
+		return a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.listTables(cmd, stores, query)
 		})
 	})

@@ -1,5 +1,6 @@
 // Package forensics explains one key or one region in the terms of SQL: its table, its columns, the
-// transaction that has locked it, its size. It only reads.
+// transaction that has locked it, its size. It also lists the transactions of a period. It only
+// reads.
 package forensics
 
 import (
