@@ -55,7 +55,7 @@ func givesUpRows(res *agent.Result) bool {
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.addTxnVerdict(d, p, " before TiKV starts")
-	r.addDiff(d, p)
+	r.addHistory(d, p)
 	addCheckSQL(d, p)
 	addJobSteps(d, p)
 	addCounterSteps(d, p.Counters)

@@ -24,8 +24,10 @@ type Run struct {
 	// WithT returns the same command with another value of --to-ts; "": without the flag. It is
 	// nil if that is not enough for another T.
 	WithT func(value string) advice.Text
-	// Diff returns the command diff for the same stores, with some flags. It is nil if the command
-	// does not reach all stores.
+	// History returns the command history for the same stores, with some flags. It is nil if the
+	// command does not reach all stores.
+	History func(flags []advice.Arg) advice.Text
+	// Deprecated: no screen prints diff. Set History.
 	Diff func(flags []advice.Arg) advice.Text
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool

@@ -300,7 +300,8 @@ func TestCommitRecordOfASecondaryDecides(t *testing.T) {
 	if why := s.limitsOf(471378644235714567); !strings.Contains(why, "another key committed") {
 		t.Errorf("--limits: %q", why)
 	}
-	if b := s.books(at); b.Total() != bank.Total {
+	rows, _ := s.run(2, fmt.Sprint("dump --at ", at), s.dirs...) // the replicas lag by then
+	if b := must(bank.Read(rows)); b.Total() != bank.Total {
 		t.Errorf("dump: %s", b)
 	}
 	s.recover(0, fmt.Sprint("--pd /pd --to-ts ", at))

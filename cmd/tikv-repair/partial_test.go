@@ -50,8 +50,8 @@ func TestClusterThatKeptServingKeepsItsCommits(t *testing.T) {
 	s.wantTexts(out, "!not the recommended", "!consistent transactions", "!Transactions after",
 		"ADMIN CHECK TABLE `shop`.`accounts1`", restart.IfCheckFails, choice.QuickRisk)
 	// The stores failed at 16:34:33.791.
-	diff := regexp.MustCompile(`diff --from \S+T16:34:2\S+ --to \S+T16:35:.*`).FindString(out)
-	changes, _ := s.run(0, diff)
+	history := regexp.MustCompile(`history .*--since \S+T16:34:2\S+ --until \S+T16:35:.*`)
+	changes, _ := s.run(0, history.FindString(out))
 	s.wantTexts(changes, "shop.accounts0")
 }
 

@@ -269,16 +269,19 @@ func TestWitnessHasNoRows(t *testing.T) {
 func TestOneFollower(t *testing.T) {
 	t.Parallel()
 	mem := fixtures.Mem(t, "multi3-lost2")
-	const dump = "dump --at 470610563481731077"
+	const dump = "dump --at 2026-11-21T04:53:38Z"
 	want := read(t, mem, dump, "/store0")
-	// store2 has heard nothing from its leaders in the 10 seconds before T.
+	// store2 shows signs of lag before T, and store0 only after it.
 	if got := read(t, mem, dump, "/store2"); got.status != 2 || want.status != 0 ||
-		!strings.Contains(got.talk, "all keys: not known to have reached 2026-11-21T04:53:") {
+		!strings.Contains(got.talk, "not known to have reached 2026-11-21T04:53:") {
 		t.Errorf("exit status %d and %d\n%s%s", got.status, want.status, got.talk, want.talk)
 	}
 	// The last committed entries are only in the raft log.
+	const dumpLast = "dump --at 470610563481731077"
+	want = read(t, mem, dumpLast, "/store0")
 	hurt(t, mem, "/store0/db/000004.log", func(b []byte) []byte { return b[:len(b)-3000] })
-	if got := read(t, mem, dump, "/store0"); got.out != want.out || got.status != 0 {
+	if got := read(t, mem, dumpLast, "/store0"); got.out != want.out || got.status != 2 ||
+		want.status != 2 {
 		t.Errorf("%d rows, want %d\n%s", strings.Count(got.out, "\n"),
 			strings.Count(want.out, "\n"),
 			got.talk)

@@ -122,10 +122,10 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	// gets the operator's command line with --to-ts replaced (WithT).
 	screen := a.screen(command, planner.Forced)
 	screen.Consistent = console.WithT(a.Args, console.Consistent)
-	screen.Diff = func(flags []advice.Arg) advice.Text {
-		diff := advice.Say("`diff %D`", dirs)
-		diff[0].Command = slices.Insert(diff[0].Command, 1, flags...)
-		return diff
+	screen.History = func(flags []advice.Arg) advice.Text {
+		history := advice.Say("`history %D`", dirs)
+		history[0].Command = slices.Insert(history[0].Command, 1, flags...)
+		return history
 	}
 	if command == "recover" {
 		// Only recover gets this, because reset cannot run without a T or with lost stores.

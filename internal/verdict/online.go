@@ -95,9 +95,10 @@ func (c *decision) listChecksAfterOnline() []restart.Step {
 	for _, job := range p.OpenJobs {
 		steps = append(steps, job.Step())
 	}
-	if flags := choice.DiffFlags(p); flags != nil {
-		diff := c.command("diff", append(flags, c.omitMissingNodes()...), c.StoreDirs)
-		step := restart.Step{What: choice.DiffCaption, Run: diff, Commands: []string{diff.String()}}
+	if flags := choice.HistoryFlags(p); flags != nil {
+		history := c.command("history", append(flags, c.omitMissingNodes()...), c.StoreDirs)
+		step := restart.Step{What: choice.HistoryCaption, Run: history,
+			Commands: []string{history.String()}}
 		partial := p.Verdict().Partial
 		for _, t := range partial[:min(len(partial), partialShown)] {
 			step.Warnings = append(step.Warnings, "transaction "+choice.DescribePartial(t))

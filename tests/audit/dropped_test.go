@@ -58,7 +58,9 @@ func TestGCDeletesFiles(t *testing.T) {
 	const at = mvcc.TS(471378644235714561)
 	dir := fixtures.Dir(t, "bank-dr-sync-recover-5", fixtures.WithPD())
 	path := addSST(t, dir+"/store0", 6, after(at, -time.Hour), rows(130, 0, 500))
-	dump := []string{"dump", "--at", at.String(), "store0"}
+	// The tables of the bank, which have lower ids, may lag at that time.
+	dump := []string{"dump", "--at", at.String(), "--from", fmt.Sprintf("%X", row(130, 0)),
+		"store0"}
 	if n := count(tool(t, dir, 0, dump...), 130); n != 500 {
 		t.Fatalf("the table has %d rows", n)
 	}

@@ -30,7 +30,7 @@ func TestSQLServedOnWithOnlineRecovery(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		return strings.Contains(c.site.typeLine(requests[1][1]), "Unsafe recovery Finished")
 	})
-	c.pasteDiff(screen)
+	c.pasteHistory(screen)
 	c.stopTenants()
 	for n := firstHealthy; n < len(c.tenants); n++ {
 		if failed := c.tenants[n].failed.Load(); failed > 0 {
@@ -55,7 +55,7 @@ func TestSQLServedOnWithRecover(t *testing.T) {
 	if strings.Contains(result, "not the recommended") {
 		t.Error("the preview contradicts check")
 	}
-	c.pasteDiff(result)
+	c.pasteHistory(result)
 	c.site.pasteResume(result)
 	c.startTiDB()
 	c.judgeTenants(result)
@@ -144,12 +144,12 @@ func (c *partialOutage) checkLive() string {
 	return screen
 }
 
-// pasteDiff demands that the printed diff shows the surviving half of tenant 0's transfers.
-func (c *partialOutage) pasteDiff(screen string) {
-	changes, talk, status := c.execute(*tool, c.printed(screen, "diff")...)
-	c.tell("diff: exit status %d\n%.300s\n%s", status, changes, talk)
+// pasteHistory demands that the printed history shows the surviving half of tenant 0's transfers.
+func (c *partialOutage) pasteHistory(screen string) {
+	changes, talk, status := c.execute(*tool, c.printed(screen, "history")...)
+	c.tell("history: exit status %d\n%.300s\n%s", status, changes, talk)
 	if !bytes.Contains(changes, []byte("bank.accounts0")) {
-		c.Error("diff does not show the partial transactions")
+		c.Error("history does not show the partial transactions")
 	}
 }
 
