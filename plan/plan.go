@@ -11,6 +11,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -69,6 +70,9 @@ type Plan struct {
 	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
 	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
 	Losses *Losses `json:"losses,omitempty"`
+	// LossSummary sums up Losses, Price, Consistency and the accepted Problems for the operator. It
+	// is nil in plans of older releases.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// Recoverable are the ids of dropped tables and partitions that GC has not reached. FLASHBACK
 	// TABLE needs their rows.
 	Recoverable []int64 `json:"recoverable_table_ids,omitempty"`

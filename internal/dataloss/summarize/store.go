@@ -1,0 +1,65 @@
+package summarize
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// Store returns the summary for the result of one store. p is the plan of the repair. It is nil for
+// a command that edits single regions. forced has the names in --force. The result is nil if such a
+// command, or mend, knows of no loss.
+func Store(res *agent.Result, p *plan.Plan, forced []string) *summary.Summary {
+	accepted := ListAccepted(res, forced)
+	if p != nil && p.Mend == nil {
+		return Plan(p).Accept(accepted...)
+	}
+	s := &summary.Summary{Tables: listLossesOfEdit(res)}
+	if since, until := findPeriodOfTables(res.Losses); since != 0 {
+		s.Missing = summary.NewPeriod(since, until, false)
+	}
+	if t := res.Totals; t != nil { // the first release has reset one store without a plan
+		price := plan.Price{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
+		s.Deleted = Rewind(t.ToTS, &price, t.NewestCommitTS)
+	}
+	if s.IsEmpty() && len(accepted) == 0 {
+		return nil // one store cannot prove that the cluster loses nothing
+	}
+	return s.Accept(accepted...)
+}
+
+// ListAccepted returns the accepted problems of one store. A store can have problems that the plan
+// lacks: apply may find damage that collect has not. forced has the names in --force.
+func ListAccepted(res *agent.Result, forced []string) []string {
+	return slices.DeleteFunc(listErrors(res.Problems),
+		func(name string) bool { return !slices.Contains(forced, name) })
+}
+
+// listLossesOfEdit returns the data that mend, or a command for single regions, loses.
+func listLossesOfEdit(res *agent.Result) (tables []summary.Table) {
+	addKeys := func(keys string, c summary.Certainty, cause plan.LossCause, rows int64) {
+		tables = append(tables, summary.Table{Keys: keys, Owner: summary.KeyRange, Certainty: c,
+			Cause: string(cause), Rows: rows, AnyAge: cause != plan.LossEntries})
+	}
+	if res.Losses != nil {
+		tables = listTables(res.Losses, nil)
+	} else if res.MayLack != "" { // the result of an older release
+		addKeys(res.MayLack, summary.Possible, "", 0)
+	}
+	for _, l := range res.Lines {
+		if l.Lost > 0 { // cut-tail deletes unapplied entries with that many versions
+			addKeys(text.Regions([]uint64{l.Region}), summary.Certain, plan.LossEntries, l.Lost)
+		}
+	}
+	for _, p := range res.Lost {
+		// Damaged files have their loss in res.Losses. The others are single records.
+		if _, damage := problem.DamageOf(p.At(res.StoreID)); damage == nil {
+			addKeys(describePlace(p), summary.Certain, "", 0)
+		}
+	}
+	return orLossesOfProblems(summary.Join(tables), res.Problems)
+}

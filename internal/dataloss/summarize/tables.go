@@ -1,0 +1,147 @@
+package summarize
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+)
+
+// This file lists the tables of a summary.
+
+var certaintyOfFate = map[plan.Fate]summary.Certainty{plan.FateLost: summary.Certain,
+	plan.FatePossible: summary.Possible, plan.FateIdle: summary.Unlikely}
+
+var summaryOwners = map[plan.Owner]summary.Owner{plan.OwnerUser: summary.User,
+	plan.OwnerUnknown: summary.Unnamed, plan.OwnerSystem: summary.System,
+	plan.OwnerHousekeeping: summary.Housekeeping}
+
+// newTable returns an entry with a name, an id and an owner. id may be 0.
+func newTable(name string, id int64, c summary.Certainty) summary.Table {
+	t := summary.Table{Name: name, Owner: summaryOwners[plan.OwnerOf(name)], Certainty: c}
+	switch name {
+	case "":
+		t.Owner = summary.KeyRange
+	case plan.SchemaName:
+		t.Owner = summary.Schema
+	}
+	if id != 0 {
+		t.IDs = []int64{id}
+	}
+	return t
+}
+
+// listTables returns the tables of a loss statement. names may be nil.
+func listTables(l *plan.Losses, names map[int64]plan.TableName) []summary.Table {
+	// A damaged file can lose rows for certain, although nothing tells which of its tables had
+	// them. Such a loss has one name for all these tables, which may be shortened.
+	shared := map[string][]int64{}
+	for _, r := range l.Ranges {
+		if len(r.Tables) > 0 {
+			shared[r.Name] = append(shared[r.Name], r.Tables...)
+		}
+	}
+	var tables []summary.Table
+	for _, loss := range l.Tables {
+		name, keys := loss.Name, loss.Keys
+		// plan.Input.TableName has made the name. Its two parts are not stored apart.
+		if table, partition, isPartition := strings.Cut(name, " partition "); isPartition {
+			name, keys = table, strings.TrimSuffix("partition "+partition+", "+keys, ", ")
+		}
+		if ids := shared[loss.Name]; ids != nil {
+			name, keys = "", "keys among "+loss.Name
+			tables = append(tables, listCandidates(ids, loss.Cause, names)...)
+		}
+		t := newTable(name, loss.Table, certaintyOfFate[loss.Fate])
+		t.Keys, t.Cause = keys, string(loss.Cause)
+		t.AnyAge = loss.Since == 0 && loss.Fate != plan.FateIdle // an idle range has no time
+		t.Rows, t.IndexEntries, t.Mixed = loss.Rows, loss.IndexEntries, loss.Mixed
+		tables = append(tables, t)
+	}
+	return summary.Join(tables)
+}
+
+// listCandidates returns a possible loss of rows of any age for each table.
+func listCandidates(ids []int64, cause plan.LossCause,
+	names map[int64]plan.TableName) (tables []summary.Table) {
+	for _, id := range ids {
+		name := plan.Input{}.TableName(id)
+		if table, isNamed := names[id]; isNamed {
+			name = table.DB + "." + table.Name
+		}
+		t := newTable(name, id, summary.Possible)
+		t.Cause, t.AnyAge = string(cause), true
+		tables = append(tables, t)
+	}
+	return tables
+}
+
+// listTablesOfOldPlan is listTables for a plan without a loss statement. That is the plan of an old
+// release, or one that rewinds a store without its cluster. It names its data only in words.
+func listTablesOfOldPlan(p *plan.Plan) (tables []summary.Table) {
+	add := func(keys string, c summary.Certainty, cause plan.LossCause, anyAge bool) {
+		tables = append(tables, summary.Table{Keys: cmp.Or(keys, "keys of no known table"),
+			Owner: summary.KeyRange, Certainty: c, Cause: string(cause), AnyAge: anyAge})
+	}
+	s := p.Summary
+	if len(s.EmptyRegions) > 0 {
+		add(s.DataGone, summary.Certain, plan.LossNoReplica, true)
+	}
+	for _, d := range p.Deleted {
+		add(d.Rows.String(), summary.Certain, plan.LossDeleted, true)
+	}
+	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
+		add(s.Data, summary.Possible, "", false)
+	}
+	return tables
+}
+
+// listRewound returns the tables in which a rewind changes rows.
+func listRewound(rewound []*rewrite.TableLoss) []summary.Table {
+	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
+	hasTiDB := slices.ContainsFunc(rewound,
+		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
+	var tables []summary.Table
+	for _, loss := range rewound {
+		t := newTable(cmp.Or(loss.PartitionOf, loss.Name), loss.ID, summary.Certain)
+		switch {
+		case hasTiDB && loss.Name == mvcc.KeyMeta:
+			t.Name, t.Owner = plan.SchemaName, summary.Schema
+		case loss.ID == 0:
+			t.Name, t.Keys, t.Owner = "", loss.Name, summary.KeyRange
+		}
+		t.Rows, t.IndexEntries = loss.Rows, loss.IndexEntries
+		tables = append(tables, t)
+	}
+	return summary.Join(tables)
+}
+
+// orLossesOfProblems returns tables. If these show no loss although a problem loses rows, it adds
+// the place of each such problem. An example is rewound-before, which no loss statement covers.
+func orLossesOfProblems(tables []summary.Table, problems []problem.JSON) []summary.Table {
+	showsLoss := func(t summary.Table) bool { return t.Certainty != summary.Unlikely }
+	if slices.ContainsFunc(tables, showsLoss) {
+		return tables
+	}
+	for _, p := range problems {
+		followUp, _ := summary.FollowUpOf(p.Name)
+		if p.Severity != problem.Error || followUp != summary.RestoreRows {
+			continue
+		}
+		t := summary.Table{Keys: describePlace(p), Owner: summary.KeyRange,
+			Certainty: summary.Possible, AnyAge: true}
+		if p.Name == new(problem.RowsDeleted).Name() || p.Name == new(problem.LastReplica).Name() {
+			t.Certainty = summary.Certain
+		}
+		tables = append(tables, t)
+	}
+	return summary.Join(tables)
+}
+
+// describePlace names the data that a problem is about.
+func describePlace(p problem.JSON) string { return cmp.Or(p.Where, "the data of "+p.Name) }
