@@ -32,9 +32,10 @@ func (s *stepBuilder) addStopClients() {
 }
 
 // addStartClients adds the steps that start the clients, cancel TiDB's open jobs and raise its
-// counters, if there was a repair.
+// counters, if there was a repair. The follow-ups of that moment come in any case.
 func (s *stepBuilder) addStartClients() {
-	if s.input.Repair == nil {
+	if s.input.Repair == nil || s.input.Loss.ForbidsTiDB() {
+		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		return
 	}
 	step := Step{Kind: KindStartClients, What: "Start " + s.clientsName(),
@@ -44,6 +45,7 @@ func (s *stepBuilder) addStartClients() {
 		step.What = "Block application traffic to TiDB, and start it"
 	}
 	s.add(step)
+	lossSteps{s}.addFollowUpsAtStartOfTiDB()
 	for _, j := range s.input.Repair.OpenJobs {
 		s.add(j.Step())
 	}

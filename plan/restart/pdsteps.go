@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -56,6 +57,8 @@ type Input struct {
 	Edited bool `json:"-"`
 	// MayLose: a repair since TiKV last ran has rewound the data, or may have lost writes.
 	MayLose bool `json:"-"`
+	// Loss sums up the repairs since TiKV last ran, with the permanent effects of earlier ones.
+	Loss *summary.Summary `json:"-"`
 	// Tools spell the commands that stop log backups and changefeeds.
 	Tools Tools `json:"-"`
 	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
@@ -124,11 +127,13 @@ func (s *stepBuilder) addAll() {
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
 		s.addStopFeeds()
+		lossSteps{s}.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
+		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
+		lossSteps{s}.addFollowUpsInService()
 		movedSteps{s}.addDecideOnFeeds()
-		s.addNewFullBackup()
-		s.addDiscardBackups()
+		s.addClosingSteps()
 		return
 	}
 	s.addStopClients()
@@ -157,19 +162,31 @@ func (s *stepBuilder) addAll() {
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
 	s.addStopFeeds()
+	lossSteps{s}.addFollowUpsBeforeTiKV()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()
 	s.addCompleteReplicas()
 	s.addRemovePeers()
 	s.addResumeSchedulers()
-	s.steps = append(s.steps, laterForSchema...)
-	s.addDataChecks()
+	lossSteps{s}.addFollowUpsInService()
+	if !in.Loss.ForbidsTiDB() { // these steps need SQL
+		s.steps = append(s.steps, laterForSchema...)
+		s.addDataChecks()
+	}
 	s.addSkippedChecks()
 	movedSteps{s}.addDecideOnFeeds()
 	movedSteps{s}.addSetPeerURL()
-	s.addNewFullBackup()
-	s.addDiscardBackups()
+	s.addClosingSteps()
+}
+
+// addClosingSteps adds the new backup, and the deletion of the undo files. A cluster without its
+// schema gets neither: it is only kept for the export, and its undo files record why.
+func (s *stepBuilder) addClosingSteps() {
+	if !s.input.Loss.ForbidsTiDB() {
+		s.addNewFullBackup()
+		s.addDiscardBackups()
+	}
 }
 
 // stepBuilder makes the list of steps for one Input. A method such as addRaiseIDs or addStartTiKV

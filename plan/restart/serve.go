@@ -122,7 +122,8 @@ func (s *stepBuilder) addDataChecks() {
 		return
 	}
 	s.addReplaceTiFlash()
-	s.steps = append(s.steps, r.CheckSteps(*cmp.Or(r.InDoubt, &r.Tables))...)
+	inDoubt := lossSteps{s}.withoutTablesToRestore(*cmp.Or(r.InDoubt, &r.Tables))
+	s.steps = append(s.steps, r.CheckSteps(inDoubt)...)
 	if r.DeletedRows != "" {
 		s.add(Step{Kind: KindAfter,
 			What: "Re-enter the deleted transactions that you need from " + r.DeletedRows,

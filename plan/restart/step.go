@@ -49,6 +49,10 @@ type Step struct {
 	Peers []DestroyedPeer `json:"peers,omitempty"`
 	// Feeds are those that the step stops. resume takes out the ones that PD no longer has.
 	Feeds []pdstate.Feed `json:"feeds,omitempty"`
+	// Problems are the names of the accepted problems that make the step necessary.
+	Problems []string `json:"accepted_problems,omitempty"`
+	// Tables are the tables and key ranges that What refers to.
+	Tables []string `json:"tables,omitempty"`
 }
 
 // Kind marks a step for which resume does more than send requests: it waits for an effect, or tells
@@ -167,7 +171,7 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 	if s.url() == "" {
 		step.What = "Set PD_URL to PD's client URL, and run this. It tells you when to start TiKV"
 	}
-	if s.input.Repair != nil {
+	if s.input.Repair != nil && !s.input.Loss.ForbidsTiDB() {
 		step.What += " and " + s.clientsName()
 	}
 	if ids := s.storesInScaleIn(); len(ids) > 0 {

@@ -1,0 +1,218 @@
+package restart
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+)
+
+// This file has the steps that follow from the loss summary of a repair: one for the follow-up of
+// each accepted problem, and those that bring back lost tables. They come at three moments: before
+// TiKV starts, as soon as TiDB runs, and when the cluster serves.
+
+// lossSteps adds the steps of this file to a list.
+type lossSteps struct{ *stepBuilder }
+
+// FollowUps returns those of the Steps that follow from in.Loss.
+func FollowUps(in Input) []Step {
+	s := lossSteps{newStepBuilder(in)}
+	s.addFollowUpsBeforeTiKV()
+	s.addFollowUpsAtStartOfTiDB()
+	s.addFollowUpsInService()
+	return s.steps
+}
+
+// addFollowUp adds a step if an accepted problem has that follow-up.
+func (s lossSteps) addFollowUp(f summary.FollowUp, step Step) {
+	if step.Problems = s.input.Loss.Demanding(f); step.Problems == nil {
+		return
+	}
+	if step.Run != nil {
+		step.Commands = []string{step.Run.String()}
+	}
+	s.add(step)
+}
+
+func (s lossSteps) addFollowUpsBeforeTiKV() {
+	s.addFollowUp(summary.RemovePanicMark, Step{
+		What: "Before TiKV starts, find the cause of panic_mark_file in its log, and delete that file",
+		Why:  "TiKV does not start while the file exists"})
+	s.addFollowUp(summary.CheckStores, Step{Run: s.commandOnStores("check"),
+		What: "Before TiKV starts, check the stores again",
+		Why:  "the repair may have left the fault that you have accepted"})
+}
+
+func (s lossSteps) addFollowUpsAtStartOfTiDB() {
+	if s.input.Loss.ForbidsTiDB() {
+		s.addExport()
+		return
+	}
+	s.addLogIn()
+	s.addFollowUp(summary.CreateNoTable, Step{Kind: KindAfter,
+		What: "Create no table and no index until you have raised NextGlobalID",
+		Why:  "it would begin with the rows that the rewind has kept"})
+	s.addFollowUp(summary.FinishJobs, Step{Kind: KindAfter,
+		What:     "Make sure that the jobs which the repair has cut have ended, and check their tables",
+		Why:      "their work may be half done",
+		Commands: []string{"ADMIN SHOW DDL JOBS;"}})
+}
+
+// addExport adds the steps that take the place of the start of TiDB, if its schema is lost.
+func (s lossSteps) addExport() {
+	s.addFollowUp(summary.KeepTiDBStopped, Step{Kind: KindAfter,
+		What: "Never start TiDB on this cluster. To export your rows, put the CREATE TABLE " +
+			"statements of your tables into schema.sql",
+		Why: "a TiDB would allocate the table ids again, and new tables would get the old rows",
+		Run: s.commandOnStores("dump --schema schema.sql --at consistent --format sql -o tables")})
+	s.add(Step{Kind: KindAfter, What: "Load the exported rows into a new cluster",
+		Commands: []string{"sh tables/load.sh mysql -h NEW-TIDB-HOST -P 4000 -u root -p"}})
+}
+
+func (s lossSteps) addFollowUpsInService() {
+	loss := s.input.Loss
+	s.addFollowUp(summary.SaveExcludedRows, Step{Kind: KindAfter,
+		What: "Keep a copy of each store that the repair has left out, but never start it",
+		Why:  "it may have rows that the cluster is missing. The command dump reads them"})
+	s.addRestoreRows()
+	var rewound []summary.Table
+	if loss != nil && loss.Deleted != nil {
+		rewound = slices.DeleteFunc(slices.Clone(loss.Deleted.Tables), isOfTiDB)
+	}
+	s.addFollowUp(summary.CheckCollectedRows, Step{Kind: KindAfter, Tables: listLabels(rewound),
+		What: "Compare the rows that were changed after the recovery point with a backup",
+		Why:  "if GC had passed that time, they are now missing or too old"})
+	s.addFollowUp(summary.RemoveImportedRows, Step{Kind: KindAfter,
+		What: "Empty the tables that were imported or restored after the recovery point, and " +
+			"load them again",
+		Why: "the rewind has kept their ingested rows"})
+	s.addFollowUp(summary.CheckRawKeys, Step{Kind: KindAfter,
+		What: "Let your RawKV applications check their keys",
+		Why:  "the rewind can keep raw writes from after the recovery point"})
+	s.addFollowUp(summary.CorrectTransactions, Step{Kind: KindAfter,
+		What: "Find the partially committed transactions, and correct their rows: " +
+			"docs/runbooks/keep-commits.md",
+		Why: "the repair has kept only some of their changes"})
+	s.addFollowUp(summary.CompareReplicas, Step{Kind: KindAfter,
+		What: "Compare the replicas on all stores of the cluster",
+		Why:  "they may differ now. TiKV may run", Run: advice.Say("`compare DIR…`")})
+	s.addFollowUp(summary.KeepCopy, Step{Kind: KindAfter,
+		What: "Keep your copy of the stores until you have checked your data",
+		Why:  "this tool does not know their release of TiKV"})
+}
+
+// commandOnStores returns a command of tikv-repair, with its flags, for the stores that stay.
+func (s lossSteps) commandOnStores(command string) advice.Text {
+	var dirs []string
+	for _, store := range s.input.Stores {
+		dirs = append(dirs, store.Dir)
+	}
+	if len(dirs) == 0 || slices.Contains(dirs, "") { // a plan names no directories
+		return advice.Say("`" + command + " DIR…`")
+	}
+	return advice.Say("`"+command+" %D`", dirs)
+}
+
+func isOfTiDB(t summary.Table) bool { return t.Owner.IsTiDB() || t.Owner == summary.Schema }
+
+// needsRestore tells whether old rows are known to be lost, so that only a backup has them.
+func needsRestore(t summary.Table) bool { return t.AnyAge && t.Certainty == summary.Certain }
+
+func listLabels(tables []summary.Table) (labels []string) {
+	for _, t := range tables {
+		labels = append(labels, t.Label())
+	}
+	return labels
+}
+
+// addRestoreRows adds the steps that list the data to restore. The first one answers the accepted
+// problems that lose rows.
+func (s lossSteps) addRestoreRows() {
+	loss := s.input.Loss
+	unanswered := loss.Demanding(summary.RestoreRows)
+	add := func(what, why string, tables []summary.Table) {
+		s.add(Step{Kind: KindAfter, What: what, Why: why, Tables: listLabels(tables),
+			Problems: unanswered})
+		unanswered = nil
+	}
+	ofUsers := func(keep func(summary.Table) bool) []summary.Table {
+		return loss.Select(func(t summary.Table) bool { return !isOfTiDB(t) && keep(t) })
+	}
+	if lost := ofUsers(needsRestore); len(lost) > 0 {
+		add("Restore this data from a backup", "it has lost rows of any age. Its remaining rows "+
+			"may be newer, so restore it elsewhere, and copy the missing rows", lost)
+	}
+	mayBeLost := ofUsers(
+		func(t summary.Table) bool { return t.AnyAge && t.Certainty == summary.Possible })
+	if len(mayBeLost) > 0 {
+		add("Compare this data with a backup", "it may have lost rows of any age", mayBeLost)
+	}
+	system := loss.Select(
+		func(t summary.Table) bool { return t.Owner == summary.System && t.AnyAge })
+	if len(system) > 0 && !loss.ForbidsTiDB() {
+		add("Recreate the accounts, grants and global variables that these tables have lost",
+			"TiDB does not fill them again", system)
+	}
+	if unanswered != nil {
+		add("Re-enter the lost writes from a backup, or from the records of your applications",
+			"no store has them",
+			ofUsers(func(t summary.Table) bool { return t.Certainty != summary.Unlikely }))
+	}
+}
+
+// withoutTablesToRestore returns those of some table ids that are worth a check of their indexes.
+// A table that has lost old rows has a step that restores it.
+func (s lossSteps) withoutTablesToRestore(ids []int64) []int64 {
+	restored := map[int64]bool{}
+	for _, t := range s.input.Loss.Select(needsRestore) {
+		for _, id := range t.IDs {
+			restored[id] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return restored[id] })
+}
+
+// accountsTable has the accounts of TiDB. Without its rows, nobody can log in.
+const accountsTable = "mysql.user"
+
+// addLogIn adds the step that creates the account root again, if the accounts may be lost.
+//
+// TiDB checks no password with skip-grant-table, and then runs only as the user root. The step
+// starts a second TiDB for that, which listens only on a socket in a private directory and on
+// loopback. So the deployment's own configuration stays as it is.
+func (s lossSteps) addLogIn() {
+	lost := s.input.Loss.Select(
+		func(t summary.Table) bool { return t.Name == accountsTable && t.AnyAge })
+	if len(lost) == 0 {
+		return
+	}
+	what := `If root gets "Access denied", create that account again`
+	isEntirelyLost := func(t summary.Table) bool { return needsRestore(t) && t.Keys == "" }
+	if slices.ContainsFunc(lost, isEntirelyLost) {
+		what = "All accounts are lost, so create root again"
+	}
+	pdAddress := `"${PD_URL#*://}"`
+	if _, address, isKnown := strings.Cut(s.url(), "://"); isKnown {
+		pdAddress = advice.Quote(address)
+	}
+	const client = `mysql -S "$d/sock" -u root`
+	step := Step{Kind: KindAfter, What: what,
+		Why: "skip-grant-table lets a temporary TiDB accept any login. The last line stops it",
+		Commands: []string{
+			`d=$(mktemp -d); password=$(head -c 15 /dev/urandom | base64)`,
+			`printf '[security]\nskip-grant-table = true\n' > "$d/toml"`,
+			`tidb-server --config "$d/toml" --store tikv --path ` + pdAddress +
+				` --host 127.0.0.1 -P 4099 --report-status=false --socket "$d/sock" ` +
+				`--temp-dir "$d" --log-slow-query "$d/slow" > "$d/log" 2>&1 &`,
+			`while kill -0 $! && ! ` + client + ` -e 'DO 1' 2> /dev/null; do sleep 1; done`,
+			`echo "DROP USER IF EXISTS root; CREATE USER root IDENTIFIED BY '$password'; ` +
+				`GRANT ALL ON *.* TO root WITH GRANT OPTION" | ` + client +
+				` && echo "root has the password $password"; kill $!`},
+		Warnings: []string{"run this as the user root, with tidb-server and mysql in PATH"}}
+	if s.tlsFlags() != "" {
+		step.Warnings = append(step.Warnings, "add cluster-ssl-ca, cluster-ssl-cert and "+
+			`cluster-ssl-key of your TiDB to "$d/toml"`)
+	}
+	s.add(step)
+}
