@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -87,6 +88,8 @@ type ClusterResult struct {
 	// Loss counts the rows and versions that a rewind deletes. It is nil unless this run has
 	// made the plan.
 	Loss *Loss `json:"loss,omitempty"`
+	// LossSummary is that of the plan, with the problems that the stores have accepted since.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// DeletedRows says where these versions are saved; nil if the repair deletes none.
 	DeletedRows *receipt.Receipt `json:"deleted_rows,omitempty"`
 	// Losses is the loss statement of the plan, with the rows that the guard has found since.

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
@@ -44,6 +45,7 @@ func planWithOutdatedReports(ctx context.Context, reports *plan.Input, o plan.Op
 	for _, r := range outdated {
 		p.Optional = append(p.Optional, r.newReportQuestion(r.newRecall()))
 	}
+	p.LossSummary = summarize.New(p, summarize.Evidence{Names: reports.Tables})
 	p.Seal()
 	return summary
 }
@@ -85,6 +87,7 @@ func (d *driver) finishPlanFile(reports *plan.Input) *Summary {
 		addProblems(p, sum.Loss.Listed)
 	}
 	sum.checkSpace()
+	d.summarizeLoss()
 	p.Seal()
 	return sum
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
@@ -141,6 +142,9 @@ func (d *driver) decide(ctx context.Context, o plan.Options) error {
 		return err
 	}
 	if !o.FindsT { // nobody keeps that plan
+		// summarizeLoss adds the findings of the stores. Mostly there are none, and the stores then
+		// need not get the plan a second time.
+		p.LossSummary = summarize.New(p, summarize.Evidence{Names: reports.Tables})
 		p.Seal()
 	}
 	d.plan, d.reports = p, reports

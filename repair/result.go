@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -32,7 +33,11 @@ func (d *driver) finish(state string) {
 	if r.Plan == nil {
 		return
 	}
-	r.Losses = r.Plan.Loss()
+	r.Losses, r.LossSummary = r.Plan.Loss(), summarize.Plan(r.Plan)
+	for _, store := range r.Stores {
+		accepted := summarize.ListAccepted(store, d.options.Plan.Forced)
+		r.LossSummary = r.LossSummary.Accept(accepted...)
+	}
 	if r.Plan.ToTS != 0 && len(d.stores) == 1 {
 		r.Totals = d.totals()
 	}

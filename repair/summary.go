@@ -1,10 +1,12 @@
 package repair
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/space"
@@ -35,8 +37,8 @@ type Summary struct {
 // show builds the summary, and passes it to the callback Show, at most once. A run that fails after
 // planning calls it too.
 //
-// show also completes the plan: it adds warnings about disk space, and seals the plan, which renews
-// its hash.
+// show also completes the plan: it adds warnings about disk space and the loss summary, and seals
+// the plan, which renews its hash.
 func (d *driver) show() {
 	if d.summary != nil || d.result.Plan == nil || d.result.DoneBefore {
 		return
@@ -53,10 +55,26 @@ func (d *driver) show() {
 		}
 	}
 	d.summary.checkSpace()
+	d.summarizeLoss()
 	d.sealPlan()
 	if d.options.Show != nil {
 		d.options.Show(d.summary)
 	}
+}
+
+// summarizeLoss stores the loss summary in a plan that this run has made. The caller must seal it.
+func (d *driver) summarizeLoss() {
+	if d.reports == nil {
+		return
+	}
+	e := summarize.Evidence{Names: d.reports.Tables}
+	if l := d.result.Loss; l != nil {
+		e.Rewound, e.Problems = l.Logical.Tables, slices.Clone(l.Listed)
+	}
+	for _, m := range d.members {
+		e.Problems = append(e.Problems, m.Result.Problems...)
+	}
+	d.plan.LossSummary = summarize.New(d.plan, e)
 }
 
 // sealPlan renews the hash of the plan, and arranges that all stores get this form of it.

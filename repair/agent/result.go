@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -55,7 +56,7 @@ type Result struct {
 	// command release compares them.
 	Hashes map[uint64]scan.RegionHash `json:"region_hashes,omitempty"`
 
-	// The next four fields say what damage has cost.
+	// The next five fields say what damage has cost.
 
 	// Lost names the unreadable parts of files, and the unusable records, that the repair removes.
 	Lost []problem.JSON `json:"lost,omitempty"`
@@ -63,6 +64,8 @@ type Result struct {
 	MayLack string `json:"may_lack_rows,omitempty"`
 	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
 	Losses *plan.Losses `json:"losses,omitempty"`
+	// LossSummary is set only in the output of a command for one store.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// Counters names TiDB's id counters that may lag after mend, and so give out ids again.
 	Counters *restart.Counters `json:"counters,omitempty"`
 

@@ -132,6 +132,10 @@ func (r *clusterRepair) adviseUnmixed(s *State) step {
 		return newStep("before you start a server", advice.Say("`check %D`", s.Start.Dirs),
 			s.Start.Discard)
 	case InService: // TiKV has run since the repair
+		if s.LossSummary.ForbidsTiDB() {
+			return newStep("export the rows, and keep the undo files: only they record that TiDB "+
+				"must not start", nil)
+		}
 		return newStep("undo is no longer possible, because TiKV has run. When you have "+
 			"checked your data, delete the undo files", r.discardCommand())
 	case Untouched:
@@ -192,6 +196,9 @@ func (r *clusterRepair) adviseDone(s *State) step {
 	}
 	discard := advice.Say("when the cluster runs and you have checked your data, "+
 		"delete the undo files: %s", r.discardCommand())
+	if s.LossSummary.ForbidsTiDB() {
+		discard = nil
+	}
 	switch r.Command {
 	case agent.CommandApply, agent.CommandReset, agent.CommandRecover:
 		s.resume = r.resumeCommand(stores, s.location)

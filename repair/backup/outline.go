@@ -15,7 +15,8 @@ import (
 
 // Outline is a plan without the lists that grow with the cluster: the plan for a million regions
 // has gigabytes. Each store has only its first action, which shows that it is not idle. Regions has
-// the new descriptors of the regions in AfterRepair.RemovePeers.
+// the new descriptors of the regions in AfterRepair.RemovePeers. Problems has one error of each
+// name.
 type Outline struct {
 	*plan.Plan
 	fs base.FS

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"hash"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // This file reads a plan that may not fit into memory. It leaves out the long lists, but hashes the
@@ -57,6 +59,7 @@ type planSkimmer struct {
 	hasher      hash.Hash
 	yieldRegion func(json.RawMessage) bool
 	result      skimmedPlan
+	errorNames  []string // of the problems that are kept
 }
 
 // walk takes the file for a plan file, until it meets planInBackup.
@@ -98,7 +101,9 @@ func (p *planSkimmer) readValue(path string, index int) error {
 		return p.skip()
 	case ".regions[]":
 		return p.skipAndYieldRegion()
-	case ".transactions[]", ".problems[]", ".questions[]", ".optional_questions[]":
+	case ".problems[]":
+		return p.keepFirstErrorOfName()
+	case ".transactions[]", ".questions[]", ".optional_questions[]":
 		return p.skip()
 	case ".hash":
 		return p.keepHashField()
@@ -112,6 +117,26 @@ func (p *planSkimmer) skipAndYieldRegion() error {
 	}
 	if !p.yieldRegion(p.lastValue) {
 		return errCallerStopped
+	}
+	return nil
+}
+
+// keepFirstErrorOfName keeps one problem for each name that --force has accepted. The loss summary
+// of an older plan needs these. A plan has its worst problems first, so the first one is kept if
+// any is.
+func (p *planSkimmer) keepFirstErrorOfName() error {
+	if err := p.skip(); err != nil {
+		return err
+	}
+	var found struct {
+		Name     string
+		Severity problem.Severity
+	}
+	// A problem that does not decode changes the hash, so the caller notices it.
+	_ = json.Unmarshal(p.lastValue, &found)
+	if found.Severity >= problem.Error && !slices.Contains(p.errorNames, found.Name) {
+		p.errorNames = append(p.errorNames, found.Name)
+		p.kept.Write(p.lastValue)
 	}
 	return nil
 }

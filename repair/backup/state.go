@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
@@ -54,6 +55,8 @@ type State struct {
 	Marked []string `json:"marked,omitempty"`
 	// Rejected says why an unfinished repair has failed its examination, or the check of its files.
 	Rejected string `json:"failed_examination,omitempty"`
+	// LossSummary sums up this repair, and the others after which TiKV has not run.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// OldPD: the repair is done, and has found the directory of PD older than a store.
 	OldPD bool `json:"-"`
 	// Resuming: resume has begun, and has not ended. Only the command status sets it.
@@ -158,6 +161,7 @@ func StateAt(dirs []*DirStatus, place location.Fact) State {
 	})
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
+	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.Undo = r.undoCommand()
 	next := r.nextStep(&s)
 	s.Advise(next.caption, next.command, next.later...)

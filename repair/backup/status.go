@@ -72,6 +72,8 @@ type Backup struct {
 
 	// journal has the facts for StateOf. describeBackup sets it.
 	journal Journal
+	// before is the fingerprint with which the record of the repair has begun, in hex.
+	before string
 }
 
 // Spell completes the suggested commands in b with their hosts and flags.
@@ -132,6 +134,7 @@ func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 	var record anyRecord
 	if err := t.Plan(&record); err == nil {
 		b.StoreID, b.ToTS, b.ToTime = record.StoreID, record.T, record.ToTime
+		b.before = record.Fingerprint
 	}
 	if t.J.State != "" {
 		b.Result = resultOf(t)
@@ -162,7 +165,11 @@ func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 	if record.Preview != nil {
 		j.Places, j.PDs = record.Preview.Dirs, record.Preview.PDDirs
 	}
-	if clusterPlan := planOf(t); clusterPlan != nil {
+	clusterPlan := planOf(t)
+	if t.InPlace() {
+		j.LossSummary = summarizeBackup(clusterPlan, b.Result, record.Force)
+	}
+	if clusterPlan != nil {
 		b.DeletedRows = clusterPlan.DeletedRows
 		j.Plan = decisionsOf(clusterPlan)
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
@@ -301,6 +308,7 @@ func Status(fs base.FS, dir string) ([]*Backup, error) {
 			newer = t.J.PlanID
 		}
 	}
+	forgetOldLosses(out)
 	return out, nil
 }
 

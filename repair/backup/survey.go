@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -102,6 +103,9 @@ type Journal struct {
 	Places, PDs []string
 	// Plan is nil for a command that needs none.
 	Plan *Decisions
+	// LossSummary is nil unless the repair is in place. If TiKV has run between this repair and a
+	// later one, it has only the permanent part.
+	LossSummary *summary.Summary
 }
 
 // Decisions are the parts of a plan from which its command can be built again.

@@ -1,0 +1,85 @@
+package backup
+
+import (
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+)
+
+// A cluster can have several repairs in place. Those since the last run of TiKV belong to one
+// outage, and the operator needs their losses together. Of older repairs, only the permanent
+// effects still matter, such as a lost schema.
+
+// changesData tells whether a repair is in place, and can have lost data.
+func (j Journal) changesData() bool { return isInPlace(j.State) && j.Command != clean.Command }
+
+// summarizeBackup returns the loss of one repair. p is nil for a command without a plan, and res is
+// nil while the repair is unfinished. forced has the names in --force.
+func summarizeBackup(p *plan.Plan, res *agent.Result, forced []string) *summary.Summary {
+	switch {
+	case res != nil:
+		return summarize.Store(res, p, forced)
+	case p != nil && p.Mend == nil:
+		return summarize.Plan(p)
+	}
+	return nil
+}
+
+// forgetOldLosses reduces the summaries of a store's repairs to their permanent part, if TiKV has
+// run before a later repair. The repairs are sorted from the oldest to the newest.
+func forgetOldLosses(repairs []*Backup) {
+	var later *Backup
+	tikvHasRun := false
+	for _, b := range slices.Backward(repairs) {
+		if !b.journal.changesData() {
+			continue
+		}
+		tikvHasRun = tikvHasRun || later != nil && !later.directlyFollows(b)
+		later = b
+		if tikvHasRun {
+			b.journal.LossSummary = b.journal.LossSummary.Permanent()
+		}
+	}
+}
+
+// directlyFollows tells whether a repair has found the store as an earlier one had left it.
+func (b *Backup) directlyFollows(earlier *Backup) bool {
+	if earlier.Result == nil {
+		return false
+	}
+	after := earlier.Result.After
+	return b.Result != nil && b.Result.Before == after ||
+		strings.HasPrefix(b.before, hex.EncodeToString(after[:]))
+}
+
+// mergeLosses returns the loss of the repair with an id, together with that of the other repairs of
+// its outage.
+func mergeLosses(dirs []*DirStatus, repairID string) (all *summary.Summary) {
+	var ids []string
+	byRepair := map[string]*summary.Summary{}
+	for _, d := range dirs {
+		journals := slices.DeleteFunc(slices.Clone(d.Journals),
+			func(j Journal) bool { return !j.changesData() })
+		for _, j := range journals {
+			loss, newest := j.LossSummary, journals[len(journals)-1]
+			if newest.Changed && newest.RepairID != repairID { // this store has served since
+				loss = loss.Permanent()
+			}
+			if !slices.Contains(ids, j.RepairID) {
+				ids = append(ids, j.RepairID)
+			}
+			// The stores of a repair have the same summary, but each can accept more problems.
+			byRepair[j.RepairID] = summary.Merge(byRepair[j.RepairID], loss)
+		}
+	}
+	for _, id := range ids {
+		all = summary.Merge(all, byRepair[id])
+	}
+	return all
+}

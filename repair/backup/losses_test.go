@@ -1,0 +1,47 @@
+package backup
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// doneRepair has changed its store from one fingerprint to another, and has accepted problems.
+func doneRepair(id string, before, after byte, accepted ...string) *Backup {
+	return &Backup{
+		Result: &agent.Result{Before: plan.Fingerprint{before}, After: plan.Fingerprint{after}},
+		journal: Journal{RepairID: id, State: edit.Done,
+			LossSummary: (*summary.Summary)(nil).Accept(accepted...)}}
+}
+
+func TestLossesOfOneOutageAreMerged(t *testing.T) {
+	first := func() *Backup { return doneRepair("a", 1, 2, "empty-region", "lost-schema") }
+	for name, c := range map[string]struct {
+		repairs []*Backup
+		want    []string
+	}{
+		"in a row": {[]*Backup{first(), doneRepair("z", 2, 3, "raw-data")},
+			[]string{"empty-region", "lost-schema", "raw-data"}},
+		"with an edit that loses nothing": {[]*Backup{first(), doneRepair("b", 2, 3),
+			doneRepair("z", 3, 4, "raw-data")},
+			[]string{"empty-region", "lost-schema", "raw-data"}},
+		"TiKV has run": {[]*Backup{first(), doneRepair("z", 7, 8, "raw-data")},
+			[]string{"lost-schema", "raw-data"}},
+		"on another store, before TiKV ran": {[]*Backup{first()}, []string{"lost-schema"}},
+	} {
+		forgetOldLosses(c.repairs)
+		store := new(DirStatus)
+		for _, b := range c.repairs {
+			b.journal.Changed = b.journal.RepairID != "z"
+			store.Journals = append(store.Journals, b.journal)
+		}
+		got := mergeLosses([]*DirStatus{store, store}, "z")
+		if !slices.Equal(got.Accepted, c.want) {
+			t.Errorf("%s: %q, want %q", name, got.Accepted, c.want)
+		}
+	}
+}
