@@ -49,7 +49,7 @@ func (r *run) findLiveClients(ctx context.Context) (names []string, lost int, er
 // awaitClients waits until PD shows no client that would work with its state from before the
 // repair.
 func (r *run) awaitClients(ctx context.Context) error {
-	if !restart.Has(r.saved.Steps, restart.KindStartClients) {
+	if !restart.Has(r.saved.Steps, restart.KindStartClients) && !r.saved.Loss.ForbidsTiDB() {
 		return nil
 	}
 	var live []string

@@ -124,7 +124,7 @@ func ResultOf(state []byte) *Result {
 		return nil
 	}
 	return &Result{State: StateDone, ClusterID: m.ClusterID, Steps: m.Steps,
-		Left: m.stepsForPeople()}
+		Left: m.stepsForPeople(), LossSummary: m.Loss}
 }
 
 // takeIfFurther chooses the state from which the run continues. r.saved is the state so far, and m

@@ -81,7 +81,7 @@ func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Resu
 	}
 	if r.DryRun {
 		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: input.Stores[0].ClusterID,
-			Steps: steps, Left: []restart.Step{}}, nil
+			Steps: steps, Left: []restart.Step{}, LossSummary: input.Loss}, nil
 	}
 	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -36,6 +37,9 @@ type savedState struct {
 	// Regions is the expected number of regions, for the display of progress.
 	Regions int `json:"regions"`
 
+	// Loss is the summary from which the steps were made. It is nil in files of older releases.
+	Loss *summary.Summary `json:"loss_summary,omitempty"`
+
 	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
 	// steps that people must revert later.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
@@ -51,6 +55,18 @@ type savedState struct {
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
+}
+
+// noteRuns keeps the suggested commands of some steps in m.Runs.
+func (m *savedState) noteRuns(steps []restart.Step) {
+	if m.Runs == nil {
+		m.Runs = map[string]advice.Text{}
+	}
+	for _, s := range steps {
+		if s.Run != nil {
+			m.Runs[s.What] = s.Run
+		}
+	}
 }
 
 // oldSettings returns the settings that the last step restores.

@@ -17,6 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -82,6 +84,8 @@ type Result struct {
 	File  string         `json:"state_file"`
 	Steps []restart.Step `json:"steps"`
 	Left  []restart.Step `json:"left"`
+	// LossSummary is that of the repair.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// NoSQL: the deployment has a TiDB, and none runs.
 	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Changed are the settings of PD that differ from the old ones when a run ends.
@@ -195,15 +199,10 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
-	if r.saved.Finished == "" {
-		// The steps are unfinished: Finished would have the time of their end. Decide whether
-		// resume starts TiDB. On Kubernetes (Holds), it does so only if the Launcher has a TiDB to
-		// start. After a hold of one store, TiDB has never stopped.
-		startsTiDB := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
-		r.saved.Steps = restart.WithStartOfTiDB(r.saved.Steps, r.saved.Done, startsTiDB)
-	}
+	r.updateStateOfOlderRelease()
 	r.saved.forgetStoppedFeeds(live)
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
+	r.res.LossSummary = r.saved.Loss
 	if r.saved.Finished != "" {
 		r.res.State = StateBefore
 		return r.res, nil
@@ -333,16 +332,11 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		Flags: r.flagsForPD(), Dirs: r.Dirs,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
-		Runs: map[string]advice.Text{}}
+		Loss: cmp.Or(in.Loss, new(summary.Summary))}
 	if in.Location.HasMoved() {
 		r.saved.OldStores = in.Location.OldStores()
 	}
-	for _, s := range list {
-		// Keep suggested commands apart from the steps, so that a later run can add its own flags.
-		if s.Run != nil {
-			r.saved.Runs[s.What] = s.Run
-		}
-	}
+	r.saved.noteRuns(list)
 	for _, s := range live.Stores {
 		if s.TiFlash() {
 			r.saved.TiFlash = append(r.saved.TiFlash, s.ID)
@@ -380,6 +374,9 @@ func (r *run) refuseNoRepair() error {
 		next = advice.Words("start the cluster as usual. If resume was interrupted, start PD, " +
 			"and run the same command again")
 	}
+	if c.LossSummary.ForbidsTiDB() {
+		next = advice.Words("start only PD and TiKV. TiDB must never start on this cluster")
+	}
 	switch c.Phase {
 	case backup.Undone:
 		reason, next = c.String(), c.Steps
@@ -409,12 +406,16 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, e
 			return in, p, err
 		}
 		in = plan.RestartOf(p.Plan)
+		in.Loss = summary.Merge(summarize.Plan(p.Plan), r.Cluster.LossSummary.Permanent())
+		if r.Cluster.RepairID == p.PlanID { // the stores also know what apply has accepted
+			in.Loss = cmp.Or(r.Cluster.LossSummary, in.Loss)
+		}
 		err = r.checkApplied(p.Plan)
 	case len(r.Dirs) > 0:
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
 			return in, nil, err
 		}
-		r.dirs.Location = r.Location
+		r.dirs.Location, r.dirs.Loss = r.Location, r.Cluster.LossSummary
 		in, p, err = r.dirs.Read(ctx)
 		in.ResumeCleans = r.Launcher != nil && r.Launcher.Clean != nil
 		if r.onlyPD != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -35,6 +36,8 @@ type LastRepair struct {
 	// InPlace: TiKV has not run since the repair began.
 	InPlace bool
 	Undone  bool
+	// ForbidsTiDB: this repair or an earlier one has accepted the loss of TiDB's schema.
+	ForbidsTiDB bool
 }
 
 // Last returns the newest repair of the cluster in the backups of a store. It returns a repair that
@@ -58,15 +61,27 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		}
 		if isInEffect(tx, fence) {
 			repair.InPlace = !runs.tikvHasRun
+			repair.ForbidsTiDB = repair.ForbidsTiDB || anyForbidsTiDB(fs, edits[:i])
 			return repair, nil
 		}
 		if newestUndone.ID == "" {
 			newestUndone = repair
-			newestUndone.Undone = true
+			newestUndone.Undone, newestUndone.ForbidsTiDB = true, false
 		}
 	}
 	// An unreadable fence matters only here: it might have kept an undone repair in effect.
 	return newestUndone, fenceErr
+}
+
+// anyForbidsTiDB tells whether one of some repairs is in place, and has lost TiDB's schema.
+func anyForbidsTiDB(fs base.FS, edits []*edit.Tx) bool {
+	return slices.ContainsFunc(edits, func(tx *edit.Tx) bool {
+		if !tx.InPlace() || tx.J.Command == "clean" {
+			return false
+		}
+		repair, _ := readClusterRepair(fs, tx, nil)
+		return repair.ForbidsTiDB
+	})
 }
 
 // isInEffect tells whether the store has the changes of a repair, or still has its fence after an
@@ -96,7 +111,8 @@ func readClusterRepair(fs base.FS, tx *edit.Tx, olderEdits []*edit.Tx) (LastRepa
 func lastRepairOf(p *backup.Outline) LastRepair {
 	r := LastRepair{Made: p.Made, LostNodes: p.LostNodes, FailedStores: p.FailedStores,
 		Highest:     slices.Max(append([]uint64{0}, p.FailedStores...)),
-		LivingNodes: p.LivingNodes, ClusterID: p.ClusterID, KeptUntil: p.ToTS}
+		LivingNodes: p.LivingNodes, ClusterID: p.ClusterID, KeptUntil: p.ToTS,
+		ForbidsTiDB: summarize.Plan(p.Plan).ForbidsTiDB()}
 	if p.LivingNodes == nil && slices.Contains(p.Forced, new(problem.LivingStore).Name()) {
 		r.LivingNodes = p.LostNodes // an older release has not noted which ones
 	}

@@ -3,6 +3,7 @@
 package steps
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -29,6 +32,8 @@ type Dirs struct {
 	Tablets bool
 	// Location is the result of Locate.
 	Location location.Fact
+	// Loss is the LossSummary of the cluster's backup.State; it may be nil.
+	Loss *summary.Summary
 	// URL is the address that a deployment gives PD; "" without one.
 	URL string
 	// FS is that of this machine, and Temp a directory that the caller deletes.
@@ -126,11 +131,15 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		in.PD = p
 	}
 	in.Backups = backupDirs(last.RepairDirs, in.Stores, dirs)
-	if repaired != nil {
+	switch {
+	case repaired != nil:
 		in = plan.Repaired(in, repaired.Plan)
-	} else if editID != "" {
-		in.Edited = true
+		in.Loss = cmp.Or(d.Loss, summarize.Plan(repaired.Plan))
+	case editID != "":
+		in.Edited, in.Loss = true, d.Loss
 		repaired = &backup.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
+	default: // TiKV has run since the last repair
+		in.Loss = d.Loss.Permanent()
 	}
 	if in.Schema == nil {
 		in.Schema, err = d.readSchema(ctx, all)

@@ -1,6 +1,9 @@
 package target
 
-import "github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+import (
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
 
 // Ban says which servers must not start. A command that finds a reason against a start records it
 // with ForbidStart, so that the advice at the end of the run does not contradict its result.
@@ -24,11 +27,25 @@ func (c *Cluster) ForbidStart(b Ban) {
 // HasBan tells whether ForbidStart has added a ban. c may be nil.
 func (c *Cluster) HasBan(b Ban) bool { return c != nil && c.bans&b != 0 }
 
-// listStartable returns the remaining servers and clients, except for a banned TiDB.
-func (c *Cluster) listStartable() deploy.Nodes {
-	nodes := append(c.Remaining(deploy.Servers...), c.ClientsToStart(deploy.Clients...)...)
-	if c.HasBan(NoTiDB) {
-		return nodes.Without(nodes.Of(deploy.TiDB))
+// banTiDBWithoutSchema adds NoTiDB if a repair has accepted the loss of the schema. The stores know
+// that, and so does a hold that resume has left in place.
+func (c *Cluster) banTiDBWithoutSchema() {
+	resumed := resume.ResultOf(c.State().Resume)
+	if c.facts.Last.ForbidsTiDB || resumed != nil && resumed.LossSummary.ForbidsTiDB() {
+		c.ForbidStart(NoTiDB)
 	}
-	return nodes
+}
+
+// ListBannedClients returns the clients that the ban NoTiDB keeps stopped. These are all clients,
+// because TiFlash and TiCDC need the schema, too.
+func (c *Cluster) ListBannedClients() deploy.Nodes {
+	if !c.HasBan(NoTiDB) {
+		return nil
+	}
+	return c.Nodes.Of(deploy.Clients...)
+}
+
+// listStartable returns the remaining servers, and the clients that may start.
+func (c *Cluster) listStartable() deploy.Nodes {
+	return append(c.Remaining(deploy.Servers...), c.ClientsToStart(deploy.Clients...)...)
 }

@@ -92,6 +92,7 @@ func (c *Cluster) adviseEndOfHold(s backup.State) backup.State {
 	state, resume := c.State(), c.Command("resume")
 	resumeHasStartedServers := state.Finishing || len(state.Held) < len(state.Scope.Nodes)
 	switch {
+	case c.HasBan(NoTiDB) && c.IsResumeDoneWithPD(): // the rest of the hold is permanent
 	case resumeHasStartedServers:
 		s.Resuming = true
 		s.Advise("until resume has finished, servers may be stopped, and PD may not "+

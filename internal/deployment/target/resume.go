@@ -29,9 +29,12 @@ func SplitAtClients(steps []restart.Step) (before, after []restart.Step) {
 func (c *Cluster) WithClientSteps(left []restart.Step) []restart.Step {
 	steps, afterStart := SplitAtClients(left)
 	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 && !c.StopsServers() {
-		steps = append(steps, restart.Step{
-			What: "Keep these clients stopped, or restart them: " + strings.Join(out.IDs(), ", "),
-			Why:  "resume has left them out, so they may have their state from before the repair"})
+		what := "Keep these clients stopped, or restart them: "
+		if c.HasBan(NoTiDB) {
+			what = "Keep these clients stopped, and disable them: "
+		}
+		steps = append(steps, restart.Step{What: what + strings.Join(out.IDs(), ", "),
+			Why: "resume has left them out, so they may have their state from before the repair"})
 	}
 	if rest := c.ClientsToStart(deploy.LateClients...); len(rest) > 0 {
 		step := c.StartByHand("After the steps above, start the other clients", c.Start(rest),
@@ -81,16 +84,16 @@ func (c *Cluster) adaptCurl(lines []string) {
 	}
 }
 
-// ClientsToStart returns the remaining clients of these roles that may start. It skips a client
-// that a scale-out has not started yet (New). It also skips a client that a scale-in is removing
-// (Offline): a start would bring such a Pump or Drainer back. TiFlash is the exception, because it
-// has to run until PD has moved its replicas away.
+// ClientsToStart returns the remaining clients of these roles that may start. It skips a banned
+// client, and one that a scale-out has not started yet (New). It also skips a client that a
+// scale-in is removing (Offline): a start would bring such a Pump or Drainer back. TiFlash is the
+// exception, because it has to run until PD has moved its replicas away.
 func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
 	clients := c.Remaining(roles...)
 	if c.StopsServers() { // a pod of a lost node starts on another one
 		clients = c.Nodes.Of(roles...)
 	}
-	return clients.Where(func(n deploy.Node) bool {
+	return clients.Without(c.ListBannedClients()).Where(func(n deploy.Node) bool {
 		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
 	})
 }

@@ -49,6 +49,7 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	// If an earlier resume has done the work on PD, this one only ends the hold. It reads no
 	// directory.
 	if c.request.Command == "resume" && c.IsResumeDoneWithPD() {
+		c.banTiDBWithoutSchema()
 		return nil
 	}
 	nodes, pdNodes := c.nodesOfCommand()
@@ -106,6 +107,7 @@ func (c *Cluster) decide() {
 // then, because a dead host costs a wait.
 func (c *Cluster) collectFacts(ctx context.Context) {
 	c.lookForLastRepair(ctx, c.wanted.Without(c.LeftOut))
+	c.banTiDBWithoutSchema()
 	c.decide()
 	c.lookForReplacements(ctx)
 	c.lookForReturns(ctx)

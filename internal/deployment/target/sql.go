@@ -9,9 +9,9 @@ import (
 )
 
 // FindSQLOutage returns the step that brings SQL back; none if a TiDB serves, or the deployment has
-// no TiDB. resume, status and check all ask it, once TiKV has started. c may be nil.
+// no TiDB that may start. resume, status and check all ask it, once TiKV has started. c may be nil.
 func (c *Cluster) FindSQLOutage(ctx context.Context) []restart.Step {
-	if c == nil || !c.IsEntire() || len(c.Nodes.Of(deploy.TiDB)) == 0 {
+	if c == nil || !c.IsEntire() || len(c.Nodes.Of(deploy.TiDB)) == 0 || c.HasBan(NoTiDB) {
 		return nil
 	}
 	tidb := c.ClientsToStart(deploy.TiDB)
