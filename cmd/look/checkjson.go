@@ -4,6 +4,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -43,6 +44,8 @@ type checkOutput struct {
 	Together *checkedTogether `json:"together,omitempty"`
 	// State is nil unless the last repair is mixed.
 	State *backup.State `json:"cluster_state,omitempty"`
+	// LossSummary is that of the recommended repair, or of the last one.
+	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// Choices are the ways to run recover, if the cluster needs it. The advised one is the last.
 	Choices []choice.JSON `json:"choices,omitempty"`
 	// OnlineRecovery: PD's online recovery is recommended, and Choices are only the fallback.
@@ -56,7 +59,8 @@ type checkOutput struct {
 // describe returns a verdict in the form of --json.
 func (c *checkRun) describe(v *verdict.Verdict) *checkOutput {
 	out := &checkOutput{Stores: []checkedStore{}, failures: c.failures, Choices: v.Next.Choices,
-		Steps: v.Next.Steps, OnlineRecovery: v.Next.Kind == verdict.RecoverOnline}
+		Steps: v.Next.Steps, OnlineRecovery: v.Next.Kind == verdict.RecoverOnline,
+		LossSummary: v.Loss.Summary}
 	worst := func(sorted []problem.Problem) string {
 		if len(sorted) == 0 {
 			return ""
@@ -98,8 +102,9 @@ func (c *checkOutput) Spell(spell advice.Speller) {
 	}
 }
 
-// addToPage gives all problems to the page of --html.
+// addToPage gives the loss summary and all problems to the page of --html.
 func (c *checkOutput) addToPage(p *page.Page) {
+	p.SetLossSummary(c.LossSummary)
 	for _, member := range c.PD {
 		p.Problems(member.Findings)
 	}

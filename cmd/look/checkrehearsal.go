@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -69,7 +70,10 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
 	}
 	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
-		_, err := repair.Mend(r.ctx, stores[0], nil, how, o)
+		res, err := repair.Mend(r.ctx, stores[0], nil, how, o)
+		if res != nil {
+			out.StoreLoss = summarize.Store(res, nil, nil)
+		}
 		return err
 	})
 	return out
@@ -78,7 +82,10 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
 	o := region.Options{Command: region.Tombstone, Args: region.Args{Regions: regions},
 		DryRun: true, Now: r.Now(), Version: r.Version,
-		Preview: func(res *agent.Result) { setRefusals(&out, res.Problems, nil) }}
+		Preview: func(res *agent.Result) {
+			out.StoreLoss = summarize.Store(res, nil, nil)
+			setRefusals(&out, res.Problems, nil)
+		}}
 	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
 		_, err := region.Edit(r.ctx, stores[0], o)
 		return err

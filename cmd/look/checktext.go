@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -50,6 +51,13 @@ func (c *checkRun) doc(v *verdict.Verdict) *console.Doc {
 		func(d *console.Doc, i int) { d.Line("Not checked: %s", v.NotChecked[i]) })
 	c.addReadCounts(d)
 	d.Gap()
+	if v.Loss.Summary != nil {
+		heading := losstext.Heading + " of the recommended repair"
+		if v.Loss.IsPast {
+			heading = losstext.Heading + " of the last repair"
+		}
+		losstext.Add(d, heading, v.Loss.Summary)
+	}
 	if v.Next.Text != nil {
 		section := d.Section("Next")
 		Steps(section, v.Next.Text)
@@ -108,7 +116,8 @@ func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 	var all, short []problem.JSON
 	more := map[string]uint64{}
 	between := verdict.Dir{Problems: v.Between.Problems, More: v.Between.More}
-	for _, dir := range append(v.Dirs, between) {
+	// The problems of the entire cluster come first, in case that only a few fit on the screen.
+	for _, dir := range append([]verdict.Dir{between}, v.Dirs...) {
 		all = append(all, describeProblems(v, dir)...)
 		dir = dir.WithoutHarmless()
 		for i, entry := range describeProblems(v, dir) {

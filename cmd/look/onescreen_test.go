@@ -171,7 +171,9 @@ func TestHistoryText(t *testing.T) {
 		"--master-key-command=echo secret"}); err != nil {
 		t.Fatal(err)
 	}
-	doc := func() *console.Doc { return historyDoc(h, []*export.Table{}, flags, []string{"/d"}) }
+	doc := func() *console.Doc {
+		return historyDoc(historyOutput{History: h}, []*export.Table{}, flags, []string{"/d"})
+	}
 	has(t, screen(t, doc()), 1, `\AResult: the stores have no commit of this time.\n\z`)
 
 	h.Buckets[3].Puts, h.Buckets[12].Puts = 1000, 1

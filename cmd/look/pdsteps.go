@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -44,6 +45,11 @@ func (a *App) printPDSteps(dirs []string) error {
 		return err
 	}
 	from.URL = a.deployedURL()
+	given := a.TryReach(dirs)
+	from.Loss = a.State(a.Root.Context(), given).LossSummary
+	if err := console.FindMalformedAnswer(given); err != nil {
+		return err
+	}
 	s, err := from.ForPD(a.Root.Context())
 	if err != nil {
 		return err
@@ -110,6 +116,8 @@ func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 			d.IfRoom(console.Roomy).Gap()
 		}
 		step := d.Step(i+1, "%s", p.What)
+		const tablesShown = 20
+		losstext.AddTables(step, p.Tables, tablesShown)
 		if p.Why != "" {
 			step.IfRoom(console.Roomy-2).Line("why: %s", p.Why)
 		}

@@ -15,6 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -48,6 +50,8 @@ type Page struct {
 	// Lost are the versions that a rewind deletes, by table.
 	Lost []*rewrite.TableLoss
 	loss *repair.Loss
+	// summary is that of SetLossSummary. It counts only without a plan.
+	summary *summary.Summary
 }
 
 // Reports adds the reports of the stores. The map shows their regions.
@@ -66,6 +70,25 @@ func (p *Page) Plan(made *plan.Plan) {
 		p.plan, p.problems = made, nil
 		p.Problems(made.Problems)
 	}
+}
+
+// SetLossSummary adds the loss summary of a command without a plan of its own. s may be nil.
+func (p *Page) SetLossSummary(s *summary.Summary) {
+	if p != nil {
+		p.summary = s
+	}
+}
+
+// summarizeLoss returns the loss summary that the page shows; nil if it has none.
+func (p *Page) summarizeLoss() *summary.Summary {
+	if p.plan == nil {
+		return p.summary
+	}
+	s := *summarize.Plan(p.plan)
+	if p.plan.Price == nil && p.loss != nil {
+		s.Deleted = summarize.Rewind(p.plan.ToTS, p.loss.Price(), p.loss.Newest)
+	}
+	return &s
 }
 
 // Offer adds a next step with several commands. The page gives each alternative a line.

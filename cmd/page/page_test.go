@@ -158,7 +158,7 @@ func TestPageOfLostStores(t *testing.T) {
 	}
 	for _, want := range []string{"Dry run, nothing was written; the last writes may be lost",
 		"not the recommended choice", " --to-ts consistent</code>",
-		"cannot be recovered or counted"} {
+		"only the lost stores are not counted"} {
 		if !strings.Contains(html, want) {
 			t.Errorf("the page lacks %q", want)
 		}

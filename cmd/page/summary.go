@@ -5,8 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -26,8 +27,11 @@ type fact struct {
 
 const openSentences = 5
 
-// tiles returns the figures of the plan. losses is its loss statement.
-func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
+// maxDetails limits the folded list of the losses by table.
+const maxDetails = 1000
+
+// tiles returns the figures of the plan.
+func (p *Page) tiles(m *regionMap, loss *summary.Summary) []tile {
 	made := p.plan
 	all := int64(len(m.Stores) + len(p.missingStores()))
 	out := []tile{{Name: "Stores", Figure: text.Number(all)}}
@@ -36,11 +40,11 @@ func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
 			Unit: "of " + text.Number(all)}
 	}
 	if made.ToTS != 0 {
-		out = append(out, timeTile("Recovery point T", made.ToTS), p.deletedTile())
+		out = append(out, timeTile("Recovery point T", made.ToTS), deletedTile(loss.Deleted))
 	} else if ts := unusedConsistentTS(made); ts != 0 {
 		out = append(out, timeTile("Consistent time", ts))
 	}
-	out = append(out, lossTiles(made, losses)...)
+	out = append(out, lossTiles(loss, made.ToTS != 0)...)
 	if c := made.Verdict(); c != nil {
 		t := tile{Name: "Transactions", Figure: "Not verified", Mood: "warning"}
 		switch {
@@ -66,104 +70,82 @@ func countTile(name, mood string, n int64, one, many string) tile {
 	return tile{name, text.Number(n), noun(n, one, many), mood}
 }
 
-// deletedTile says how much the rewind deletes: its commits, or its versions if only these were
-// counted.
-func (p *Page) deletedTile() tile {
+// deletedTile says how much the rewind deletes: its commits, or its rows if only these were
+// counted. r is nil if it deletes nothing.
+func deletedTile(r *summary.Rewind) tile {
 	const name = "Deleted after T"
-	price := p.plan.Price
-	if c := p.plan.Verdict(); price == nil && p.loss == nil && p.plan.Consistent && c != nil {
-		price = c.Price
-	}
 	var t tile
 	switch {
-	case price != nil && price.Commits > 0:
-		t = countTile(name, "error", price.Commits, "commit", "commits")
-	case p.loss == nil:
-		return tile{name, "Not counted", "", "warning"}
-	case p.loss.Logical.Versions+p.loss.Logical.RawEntries == 0:
+	case r == nil:
 		return tile{name, "Nothing", "", "ok"}
-	default: // a raw entry of API V2 is a version, too
-		t = countTile(name, "error", p.loss.Logical.Versions+p.loss.Logical.RawEntries,
-			"version", "versions")
+	case !r.IsCounted():
+		return tile{name, "Not counted", "", "warning"}
+	case r.Commits > 0:
+		t = countTile(name, "error", r.Commits, "commit", "commits")
+	default:
+		t = countTile(name, "error", r.Rows+r.IndexEntries+r.RawEntries, "key", "keys")
 	}
-	if price != nil && price.Estimated {
+	if r.Estimated {
 		t.Name += ", about"
 	}
 	return t
 }
 
-// lossTiles returns the tiles for the loss statement: one for a certain loss, and one for a
-// possible loss. If there is neither, or the plan has open checks, a single tile says so. The
-// versions that a rewind deletes are not included; deletedTile has them.
-func lossTiles(made *plan.Plan, losses []preview.Fact) (out []tile) {
-	has := func(name string) bool {
-		return slices.ContainsFunc(losses, func(f preview.Fact) bool { return f.Name == name })
+// lossTiles returns one tile for a certain loss, and one for a possible loss. If there is neither,
+// or the plan has open checks, a single tile says so. deletedTile has the commits of a rewind.
+func lossTiles(s *summary.Summary, rewinds bool) (out []tile) {
+	has := func(label losstext.Label) bool {
+		return slices.ContainsFunc(losstext.Short(s),
+			func(l losstext.Line) bool { return l.Label == label })
 	}
-	name := "Data loss"
-	if made.ToTS != 0 {
+	name := losstext.Heading
+	if rewinds {
 		name = "Other data loss"
 	}
-	if has(preview.Unchecked) {
+	if has(losstext.Unchecked) {
 		return []tile{{name, "Not checked", "", "warning"}}
 	}
-	if has(preview.Certain) {
-		out = append(out, extentTile("Data is lost in", "error", rangesOf(made, plan.FateLost)))
+	if has(losstext.Certain) {
+		out = append(out, extentTile("Data is lost in", "error", s.Of(summary.Certain)))
 	}
-	if has(preview.Possible) {
-		ranges := rangesOf(made, plan.FatePossible)
-		if c := made.Consistency; c != nil && c.Collected {
-			ranges = nil // GC may have deleted rows of any table
+	if has(losstext.Possible) {
+		tables := s.Of(summary.Possible)
+		if s.MayBeCollected {
+			tables = nil // GC may have deleted rows of any table
 		}
-		out = append(out, extentTile("Data may be lost in", "warning", ranges))
+		out = append(out, extentTile("Data may be lost in", "warning", tables))
 	}
 	switch {
 	case out != nil:
 		return out
-	case has(preview.Unlikely):
+	case has(losstext.Unlikely), has(losstext.Period):
 		return []tile{{name, "Unlikely", "", ""}}
 	}
 	return []tile{{name, "None", "", "ok"}}
 }
 
-// rangesOf returns the key ranges with one fate.
-func rangesOf(made *plan.Plan, fate plan.Fate) (out []plan.LossRange) {
-	if made.Loss() == nil {
-		return nil
+// extentTile counts the tables among some losses. If there are none, it counts the key ranges.
+func extentTile(name, mood string, losses []summary.Table) tile {
+	var tables int64
+	for _, t := range losses {
+		tables += int64(plan.Btoi(t.Owner != summary.KeyRange && t.Owner != summary.Schema))
 	}
-	for _, r := range made.Loss().Ranges {
-		if r.Fate == fate {
-			out = append(out, r)
-		}
+	switch {
+	case tables > 0:
+		return countTile(name, mood, tables, "table", "tables")
+	case len(losses) > 0:
+		return countTile(name, mood, int64(len(losses)), "key range", "key ranges")
 	}
-	return out
+	return tile{name, "Some keys", "", mood}
 }
 
-// extentTile counts the tables of some key ranges. If a range has no table, it counts the ranges.
-func extentTile(name, mood string, ranges []plan.LossRange) tile {
-	if len(ranges) == 0 {
-		return tile{name, "Some keys", "", mood}
-	}
-	tables := map[int64]bool{}
-	for _, r := range ranges {
-		for _, id := range r.Tables {
-			tables[id] = true
-		}
-		if len(r.Tables) == 0 {
-			tables[r.Table] = true
-		}
-	}
-	const noTable = 0
-	if tables[noTable] {
-		return countTile(name, mood, int64(len(ranges)), "key range", "key ranges")
-	}
-	return countTile(name, mood, int64(len(tables)), "table", "tables")
-}
+var lossNames = map[losstext.Label]string{losstext.Unchecked: "Not checked yet",
+	losstext.Certain: "Lost", losstext.Possible: "May be lost",
+	losstext.Unlikely: "Probably complete", losstext.Deleted: "Deleted",
+	losstext.Period: "Period", losstext.Accepted: "Accepted"}
 
-var lossNames = map[string]string{preview.Unchecked: "Not checked yet", preview.Certain: "Lost",
-	preview.Possible: "May be lost", preview.Unlikely: "Probably complete"}
-
-// facts returns the sentences that explain the tiles.
-func (p *Page) facts(losses []preview.Fact) (out []fact) {
+// facts returns the sentences that explain the tiles. check has no plan, and only the loss summary.
+func (p *Page) facts(loss *summary.Summary) (out []fact) {
 	add := func(name, s string) {
 		if len(out) == 0 || out[len(out)-1].Name != name {
 			out = append(out, fact{Name: name})
@@ -174,18 +156,23 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 			f.Rest = append(f.Rest, s)
 		}
 	}
-	made := p.plan
-	if loss := choice.DescribeUnseenLoss(made.Verdict()); loss != "" {
-		add("Not counted", loss)
+	for _, l := range losstext.Short(loss) {
+		add(lossNames[l.Label], l.Text)
 	}
-	if rewound := preview.Rewound(made, p.loss); rewound != "" {
-		add("Deleted", sentence(rewound))
+	made := p.plan
+	if made == nil {
+		return out
+	}
+	details := losstext.Details(made.Loss())
+	if len(details) > 0 {
+		folded := fact{Name: "By table"}
+		for _, l := range details[:min(len(details), maxDetails)] {
+			folded.Rest = append(folded.Rest, lossNames[l.Label]+": "+l.Text)
+		}
+		out = append(out, folded)
 	}
 	if made.DeletedRows != "" {
 		add("Deleted-rows file", made.DeletedRows)
-	}
-	for _, f := range losses {
-		add(lossNames[f.Name], f.Text)
 	}
 	for _, s := range consistent.Verdict(made.Verdict()) {
 		add("Transactions", sentence(s))
@@ -241,4 +228,17 @@ func phrases(s string) (out []phrase) {
 		done = end
 	}
 	return append(out, phrase{Text: s[done:]})
+}
+
+// rangesOf returns the key ranges with one fate.
+func rangesOf(made *plan.Plan, fate plan.Fate) (out []plan.LossRange) {
+	if made.Loss() == nil {
+		return nil
+	}
+	for _, r := range made.Loss().Ranges {
+		if r.Fate == fate {
+			out = append(out, r)
+		}
+	}
+	return out
 }

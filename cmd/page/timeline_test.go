@@ -49,14 +49,18 @@ func every(n int, from, step time.Duration) (ends []mvcc.TS) {
 func losing(ranges ...plan.LossRange) *plan.Losses {
 	l := &plan.Losses{Ranges: ranges}
 	for _, r := range ranges {
-		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Missing: r.Missing})
+		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Keys: r.Keys, Missing: r.Missing})
 	}
 	return l
 }
 
 func lacks(table int64, fate plan.Fate, since, until mvcc.TS) plan.LossRange {
-	return plan.LossRange{Table: table, Name: evil,
+	r := plan.LossRange{Table: table, Name: fmt.Sprint(evil, table),
 		Missing: plan.Missing{Fate: fate, Since: since, Until: until}}
+	if table == 0 {
+		r.Name, r.Keys = "", evil
+	}
+	return r
 }
 
 type timeCase struct {
@@ -105,7 +109,7 @@ func timeLines() map[string]timeCase {
 			store 1 [kept 0+14] [end 14+0] 11:00:00.000 1h0m before T
 			[14] 11:00:00 [40.7] 11:20:00 [67.3] 11:40:00 [94] 12:00:00`},
 		"rewound": {rewound, "Lost stores: 2 of 5" + backToT +
-			"1,500 versions; Data may be lost in: 1 table; Transactions: Consistent", `
+			"700 keys; Data may be lost in: 1 table; Transactions: Consistent", `
 			Time line 2026-02-03 UTC
 			[flag t 34] T
 			store 2 [kept 0+24] [end 24+0] 11:59:59.000 1s before T
@@ -127,7 +131,7 @@ func timeLines() map[string]timeCase {
 			lost writes [certain 34+66] 12:00:01.000 and later
 			may be lost [possible 0+100] of any age
 			[14] 12:00:00 [34] 12:00:01 [54] 12:00:02 [74] 12:00:03 [94] 12:00:04`},
-		"idle": {idle, "Stores: 4" + backToT + "1 version; Other data loss: None", `
+		"idle": {idle, "Stores: 4" + backToT + "1 key; Other data loss: None", `
 			Time line UTC
 			[flag t 14] T
 			store 1 [early 0+2] 2026-01-31 12:00:00.000 3 days before T
@@ -279,8 +283,10 @@ func TestSentences(t *testing.T) {
 			Name: fmt.Sprint("shop.t", i), Missing: plan.Missing{Fate: plan.FateLost}})
 	}
 	page, _ := written(t, p)
-	for _, want := range []string{"<dd>The changes of 700 rows, the last 6s</dd>",
-		"<summary>2 more</summary><p>shop.t5: ", " after <time>2026-02-03T11:59:58.000Z</time>",
+	for _, want := range []string{"<dd>the changes of 700 rows, the last 6s</dd>",
+		"<dd>7 tables (shop.t0, shop.t1, shop.t2 and 4 more): ",
+		"<summary>8 more</summary><p>Lost: shop.t0: ",
+		" from <time>2026-02-03T11:59:58.000Z</time>",
 		"<dd>Proven consistent</dd>",
 		"<dd>It is the recovery point T. A rewind to it deletes all later commits</dd>"} {
 		if !strings.Contains(page, want) {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -97,10 +96,11 @@ func (p *Page) buildView(failed error) (*view, error) {
 	v.groupProblems(p)
 	v.Open = p.plan == nil && len(p.problems) == 0
 	v.setVerdict(p, failed)
+	loss := p.summarizeLoss()
 	if p.plan != nil {
-		losses := preview.Losses(p.plan, maxAlike)
-		v.Tiles, v.Facts = p.tiles(v.Map, losses), p.facts(losses)
+		v.Tiles = p.tiles(v.Map, loss)
 	}
+	v.Facts = p.facts(loss)
 	v.Time = p.timeLine(v.Map.Stores)
 	v.Tables = v.Map.tables()
 	v.Lines = text.Plural(strings.Count(v.Output, "\n"), "line", "lines")

@@ -35,7 +35,7 @@ func Problems(sum *repair.Summary) []problem.JSON {
 
 // Cluster is the preview of recover, reset and plan.
 func (r Run) Cluster(sum *repair.Summary) *console.Doc {
-	p, all := sum.Plan, Problems(sum)
+	p, all, loss := sum.Plan, Problems(sum), r.summarizeCluster(sum)
 	problems := r.classify(all)
 	for _, store := range sum.Stores {
 		problems.damage = append(problems.damage, notIn(all, repairedDamage(store))...)
@@ -44,10 +44,13 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	return r.fitToScreen(func(s *screen) {
 		s.isRefused = len(problems.blocking) > 0
 		s.addTitle(p, MissingStores(all))
-		const entireCluster = "" // the heading names no store
-		s.addLoss(p, sum.Loss, sum.DeletedRows, entireCluster)
+		section := s.addLoss(p, loss, sum.Loss)
 		if !s.showsOnlyRefusal() {
-			s.explainT(p)
+			addReceipt(section, p, sum.DeletedRows, "add --deleted-rows FILE")
+			s.explainT(section, p)
+		}
+		s.addTransactions(p)
+		if !s.showsOnlyRefusal() {
 			s.addFeeds(p)
 		}
 		s.addDamage(problems.damage)
@@ -73,15 +76,22 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	})
 }
 
+// addTransactions adds the verdict on transactions, for a preview.
+func (s *screen) addTransactions(p *plan.Plan) {
+	s.Gap()
+	const inPreview = ""
+	s.addTxnVerdict(&s.Doc, p, inPreview)
+}
+
 // explainT says why --to-ts consistent has chosen its T. SetBy is the sign of a lagging replica
 // that has decided it. If that lag has torn no known transaction, --verbose also offers the command
 // without a rewind. It adds nothing for a T that the operator has typed.
-func (s *screen) explainT(p *plan.Plan) {
+func (s *screen) explainT(d *console.Doc, p *plan.Plan) {
 	if !p.Consistent || p.ToTS == 0 || p.Consistency == nil || p.Consistency.SetBy == nil {
 		return
 	}
 	lag := p.Consistency.SetBy
-	d := s.Section("Recovery point: %s", consistent.Sign(lag))
+	d.Line("Recovery point: %s.", consistent.Sign(lag))
 	if lag.Torn > 0 {
 		d.Line("Without the rewind, at least %s partially committed.",
 			text.Count(lag.Torn, "transaction is", "transactions are"))

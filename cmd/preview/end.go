@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
-	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -56,10 +58,18 @@ func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.addTxnVerdict(d, p, " before TiKV starts")
 	r.addHistory(d, p)
-	addCheckSQL(d, p)
-	addJobSteps(d, p)
-	addCounterSteps(d, p.Counters)
+	if r.mayUseSQL(p) {
+		addCheckSQL(d, p)
+		addJobSteps(d, p)
+		addCounterSteps(d, p.Counters)
+	}
 	return d
+}
+
+// mayUseSQL tells whether a TiDB may run after a plan. It must not if the plan, or an earlier
+// repair, needs --force=lost-schema.
+func (r Run) mayUseSQL(p *plan.Plan) bool {
+	return !r.ForbidsTiDB && !summarize.Plan(p).ForbidsTiDB()
 }
 
 // beginUnwrittenEnd returns the first closing lines of a command that has written nothing. They
@@ -72,7 +82,9 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	if r.Quiet && shown {
 		r.addRecommendation(d, p)
 	}
-	addCounterSteps(d, p.Counters)
+	if r.mayUseSQL(p) {
+		addCounterSteps(d, p.Counters)
+	}
 	return d
 }
 
@@ -114,7 +126,6 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	addDone(d, isVerified(p), res.Seconds, what)
 	addCoverage(d, res)
 	r.repeatLoss(d, res)
-	d.Gap()
 	d.Append(r.Transactions(p))
 	d.Section("To revert the repair, until you start TiKV on any store:").Line("`undo %D`",
 		res.UndoDirs())
@@ -123,38 +134,25 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	return d
 }
 
-// repeatLoss sums up the data loss of a finished repair in a line, and says where the deleted rows
-// are. If this run has shown no preview, it lists the further losses, too.
+// repeatLoss adds the loss summary of a finished repair, the place of its deleted rows, and the
+// steps that follow from the loss.
 func (r Run) repeatLoss(d *console.Doc, res *repair.ClusterResult) {
-	var parts []string
-	rewound := Rewound(res.Plan, res.Loss)
-	if rewound != "" {
-		parts = append(parts, rewound)
-	}
-	if choice.DescribeUnseenLoss(res.Plan.Verdict()) != "" {
-		parts = append(parts, "any commits that reached only the lost stores")
-	}
-	const tablesPerLine = 1
-	facts := slices.DeleteFunc(Losses(res.Plan, tablesPerLine),
-		func(f Fact) bool { return f.Name == Unlikely })
-	if len(facts) > 0 { // the worst one is the first
-		worst, _, _ := strings.Cut(facts[0].Text, "; ") // without its cause
-		parts = append(parts, facts[0].Name+": "+worst)
-	}
-	hasPreview := !r.Quiet && !res.DoneBefore
-	if hasPreview && len(facts) > 1 {
-		parts = append(parts, text.Number(len(facts)-1)+" more in the preview")
-	}
-	if len(parts) == 0 {
-		return
-	}
-	section := d.Section("Data loss: %s", strings.Join(parts, "; "))
-	if !hasPreview && len(facts) > 1 {
-		addFacts(section, facts[1:])
-	}
-	if rewound != "" {
+	loss := cmp.Or(res.LossSummary, summarize.Plan(res.Plan))
+	section := losstext.Add(d, losstext.Heading, loss)
+	if loss.Deleted != nil {
 		addReceipt(section, res.Plan, res.DeletedRows,
 			"run undo before TiKV starts, and repeat with --deleted-rows FILE")
+	}
+	losstext.AddFollowUps(d, loss, res.Dirs)
+	d.Gap()
+}
+
+// repeatLossOfStore is repeatLoss for a command that has changed one store. loss may be nil.
+func repeatLossOfStore(d *console.Doc, loss *summary.Summary, dirs ...string) {
+	if loss != nil {
+		losstext.Add(d, losstext.Heading, loss)
+		losstext.AddFollowUps(d, loss, dirs)
+		d.Gap()
 	}
 }
 
@@ -199,6 +197,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 		addDone(d, isVerified(p), res.Seconds,
 			fmt.Sprintf("store %d matches the plan, %s written", res.StoreID, size(res.Written)))
 	}
+	repeatLossOfStore(d, r.summarizeStore(res, p)) // its steps need the other stores, too
 	d.Append(r.Transactions(p))
 	addUndoStep(d, res, dir)
 	if res.Fenced {
@@ -232,6 +231,7 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	addDone(d, res.Counters.Holds() && !givesUpRows(res), res.Seconds,
 		fmt.Sprintf("%s has changed %s as planned, %s written", r.Command, describeChange(res),
 			size(res.Written)))
+	repeatLossOfStore(d, r.summarizeStore(res, nil), dir)
 	addCounterSteps(d, res.Counters)
 	addUndoStep(d, res, dir)
 	// replaced are the regions whose replicas the command has deleted. PD has to make new ones.

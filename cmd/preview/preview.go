@@ -35,6 +35,8 @@ type Run struct {
 	OneOutput bool
 	// Held: the deployment keeps the servers stopped until resume.
 	Held bool
+	// ForbidsTiDB: an earlier repair has accepted the loss of TiDB's schema.
+	ForbidsTiDB bool
 }
 
 // screen is a preview that is being built. Its add methods append one part each.

@@ -61,7 +61,7 @@ func disaster() *repair.Summary {
 		}
 		p.Regions = append(p.Regions, r)
 	}
-	p.Problems = problem.Describe(ps)
+	p.Problems, p.Price = problem.Describe(ps), loss.Price()
 	return &repair.Summary{Plan: p, Loss: loss}
 }
 
@@ -73,8 +73,8 @@ func TestDisasterFitsAScreen(t *testing.T) {
 		t.Errorf("%d lines:\n%s", n, text)
 	}
 	has(t, text, "Recover 27 of 30 stores (lost: 1, 5, 9), back to",
-		"Data loss: the changes of 2,000 rows of your tables, the last 18m9s",
-		"shop.t0: about 1,000 rows; no replica survives", " more: about 19",
+		"deleted  the changes of 2,000 rows of your tables, the last 18m9s",
+		"200 tables (shop.t0, shop.t1, shop.t2 and 197 more): about 200,000 rows",
 		"4,800 regions rebuilt from the best replica: 2 of 3 replicas are lost",
 		"Damage in 27 files", "26 more files", "(and 13 more", "error empty-region, all keys",
 		"!shop.t199", "!without log entry")
@@ -93,10 +93,9 @@ func TestNoneOnlyIfWhole(t *testing.T) {
 	} {
 		for _, losses := range []*plan.Losses{nil, {}} {
 			for _, to := range []mvcc.TS{0, at} {
-				sum := &repair.Summary{Plan: &plan.Plan{Consistency: &c, Losses: losses, ToTS: to},
-					Loss: &repair.Loss{}}
-				text := Run{}.Cluster(sum).String()
-				has(t, strings.ReplaceAll(text, "; no version is newer than T", ""), want)
+				p := &plan.Plan{Consistency: &c, Losses: losses, ToTS: to, Price: &plan.Price{}}
+				text := Run{}.Cluster(&repair.Summary{Plan: p, Loss: &repair.Loss{}}).String()
+				has(t, text, want)
 				if !c.Holds() {
 					has(t, text, "!none")
 				}

@@ -164,18 +164,30 @@ func representative(sameName []problem.JSON) problem.JSON {
 		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
 			What: "their data directories were not specified", Next: next.String(), Advice: next}
 	}
-	others := map[string]bool{}
+	if len(sameName) == 1 {
+		return p
+	}
+	others, differs := map[string]bool{}, false
 	for _, q := range sameName {
-		others[q.Where] = true
+		others[q.Where], differs = true, differs || q.What != p.What
 	}
 	delete(others, p.Where)
 	if len(others) > 0 {
 		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
-	} else if len(sameName) > 1 {
-		p.What += " (and " + text.Number(len(sameName)-1) + " more of this kind)"
+	}
+	// The text of one problem names only its own tables, and must not pass for the entire loss.
+	count := text.Number(len(sameName))
+	switch {
+	case p.Name == emptyRegion:
+		p.What = "no surviving store has a replica of " + count + " key ranges, and new regions " +
+			`replace them. "Data loss" has their tables`
+	case differs || len(others) == 0:
+		p.What = "1 of " + count + ": " + p.What
 	}
 	return p
 }
+
+var emptyRegion = (*problem.Hole)(nil).Name()
 
 var missingReport = (*problem.MissingReport)(nil).Name()
 
@@ -238,8 +250,9 @@ func (s *screen) addErrors(ps []problem.JSON) {
 	var shown []problem.JSON
 	for _, g := range groupBy(ps, problemName) {
 		// If there is room, a first problem that reads differently gets an entry of its own.
-		// Missing stores always share one.
-		if s.isRoomy() && len(g) > 1 && g[0].Name != missingReport && g[0].Brief() != g[1].Brief() {
+		// Missing stores always share one, and so do lost key ranges.
+		isShared := g[0].Name == missingReport || g[0].Name == emptyRegion
+		if s.isRoomy() && len(g) > 1 && !isShared && g[0].Brief() != g[1].Brief() {
 			shown, g = append(shown, g[0]), g[1:]
 		}
 		shown = append(shown, representative(g))
@@ -286,7 +299,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	// enough. Otherwise, or with --quiet, the error may be read alone. It then describes the first
 	// problem, and a single problem also keeps its own next step.
 	reason = "refused because of " + strings.Join(names, ", ")
-	if p := blocking[0]; r.Quiet || !r.Format.Terminal && !r.OneOutput {
+	if p := FirstOfEachName(blocking)[0]; r.Quiet || !r.Format.Terminal && !r.OneOutput {
 		reason = p.Name + ": " + p.Brief()
 		if len(names) > 1 {
 			reason += "; also: " + strings.Join(names[1:], ", ")

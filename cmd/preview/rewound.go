@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -22,19 +23,14 @@ import (
 // Rewound says in one line what the rewind of a plan deletes; "" if nothing. l may be nil. It
 // counts only if the plan has no price.
 func Rewound(p *plan.Plan, l *repair.Loss) string {
-	price := p.Price
-	if price == nil && l != nil {
-		price = l.Price()
+	deleted := summarize.Plan(p).Deleted
+	if p.Price == nil && l != nil {
+		deleted = summarize.Rewind(p.ToTS, l.Price(), l.Newest)
 	}
-	switch {
-	case p.ToTS == 0, price != nil && price.IsFree():
+	if deleted == nil {
 		return ""
-	case price != nil:
-		return consistent.DescribePrice(price, p.ToTS, price.Newest)
-	case p.Consistent: // the planner has chosen T, and has estimated its price
-		return consistent.Price(p.Consistency)
 	}
-	return "all commits after T"
+	return losstext.DescribeRewind(deleted)
 }
 
 // addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
@@ -106,7 +102,7 @@ func countRows(c *repair.Counts, keys, indexEntries int64) string {
 	case !c.Estimated:
 		return text.Count(keys-indexEntries, "row", "rows")
 	case c.IndexNow > 0:
-		return "about " + countMixed(keys)
+		return "about " + text.Count(keys, "row or index entry", "rows and index entries")
 	}
 	return "about " + text.Count(keys, "row", "rows")
 }

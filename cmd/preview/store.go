@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -25,10 +26,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	problems := r.classify(res.Problems)
 	problems.damage = append(problems.damage, repairedDamage(res)...)
 	problems.notes = append(problems.notes, lostRecords(res)...)
-	loss, scope := repair.LossOf(res.Preview), ""
-	if loss != nil {
-		scope = " on this store"
-	}
+	loss, rewound := r.summarizeStore(res, p), repair.LossOf(res.Preview)
 	// The section on data loss prints this advice if a rewind would make torn transactions whole.
 	r.Consistent = advice.Words("collect and plan again, with --to-ts consistent")
 	causes := map[uint64]string{}
@@ -48,11 +46,17 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 			to = ", back to T = " + p.ToTime + " (" + p.ToTS.String() + ")"
 		}
 		s.Title("Apply %s to store %d%s", p.PlanID, res.StoreID, to)
-		s.addLoss(p, loss, nil, scope)
+		section := s.addLoss(p, loss, nil)
+		// The plan has the price of the cluster.
+		if own := Rewound(&plan.Plan{ToTS: p.ToTS}, rewound); own != "" && rewound != nil {
+			section.Line("On this store, the rewind deletes %s:", own)
+			s.addRewoundVersions(section, rewound)
+		}
+		s.addTransactions(p)
 		s.addDamage(problems.damage)
 		var changes, checks console.Doc
 		s.addEdits(&changes, res.Lines, describeEdit)
-		addLocks(&changes, logicalCounts(loss))
+		addLocks(&changes, logicalCounts(rewound))
 		addRestoredRecords(&changes, res)
 		s.addSection("Changes", &changes)
 		s.addNotes(&checks, problems.notes)
@@ -85,13 +89,17 @@ func describeChange(res *agent.Result) string {
 
 // Store is the preview of mend, and of the commands that edit single regions.
 func (r Run) Store(res *agent.Result, dir string) *console.Doc {
-	problems := r.classify(res.Problems)
+	problems, loss := r.classify(res.Problems), r.summarizeStore(res, nil)
 	return r.fitToScreen(func(s *screen) {
 		s.Title("%s on store %d, %s", r.Command, res.StoreID, dir)
-		var loss, changes, checks console.Doc
-		addFacts(loss.Brief(), storeLosses(res, s.listLimit))
-		addFacts(loss.Verbose(), storeLosses(res, verboseLimit))
-		s.addSection("Data loss", &loss)
+		if loss != nil {
+			section := losstext.Add(&s.Doc, losstext.Heading, loss)
+			s.addLostKeys(section, res.Losses)
+			addList(section, lostRecords(res), s.listLimit, func(d *console.Doc, p problem.JSON) {
+				d.Line("%s", strings.TrimPrefix(p.Where+": "+p.What, ": "))
+			}, addRestCount)
+		}
+		var changes, checks console.Doc
 		s.addDamage(slices.Concat(problems.damage, repairedDamage(res)))
 		s.addEdits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
 		addRestoredRecords(&changes, res)
@@ -121,38 +129,6 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 // lostRecords returns the entries of Result.Lost that name records, and not a file.
 func lostRecords(res *agent.Result) []problem.JSON {
 	return slices.DeleteFunc(slices.Clone(res.Lost), isDamage)
-}
-
-// storeLosses returns the loss statement for the repair of one store. It has three sources:
-//   - Line.Lost counts the versions in the unapplied entries that cut-tail deletes.
-//   - lostRecords are single records that the repair drops. most limits the lines of each kind.
-//   - res.Losses has the tables that lack rows, or may lack them, because of damage.
-func storeLosses(res *agent.Result, most int) (out []Fact) {
-	var versions int64
-	var ids []uint64
-	for _, l := range res.Lines {
-		if l.Lost > 0 {
-			versions, ids = versions+l.Lost, append(ids, l.Region)
-		}
-	}
-	if versions > 0 {
-		out = append(out, Fact{Certain, text.Count(versions, "version", "versions") +
-			" in the unapplied entries of " + nameRegions(ids)})
-	}
-	for _, g := range groupBy(lostRecords(res), problemName) {
-		for _, p := range g[:min(len(g), max(most, 1))] {
-			out = append(out, Fact{Certain, strings.TrimPrefix(p.Where+": "+p.What, ": ")})
-		}
-		if n := len(g) - max(most, 1); n > 0 {
-			out = append(out, Fact{Certain, text.Number(n) + " more of " + g[0].Name})
-		}
-	}
-	if res.Losses != nil {
-		out = append(out, lossFacts(res.Losses, most)...)
-	} else if res.MayLack != "" { // the result of an older version
-		out = append(out, Fact{Possible, "rows in: " + res.MayLack})
-	}
-	return out
 }
 
 func addMendedLocks(changes *console.Doc, res *agent.Result) {

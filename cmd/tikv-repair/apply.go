@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -102,6 +103,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 		err = commit.WriteJSON(a.FS, o.out, res)
 	}
 	err = a.explainRefusal(screen, shown, err)
+	addLossSummary(res, p, slices.Concat(p.Forced, forced))
 	return printOutcome(a, res, err, func(r *agent.Result) *console.Doc {
 		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
 	})
@@ -217,6 +219,6 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Append(a.afterRepairDoc(plan.RestartOf(p), names, "--plan", planFile))
+	d.Append(a.afterRepairDoc(plan.RestartOf(p), summarize.Plan(p), names, "--plan", planFile))
 	return a.PrintDoc(d)
 }

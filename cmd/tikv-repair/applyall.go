@@ -101,8 +101,8 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 			// If the plan changes at most one store, no fence is left, and no release is
 			// needed.
 			if p.Busy() <= 1 {
-				return a.afterRepairDoc(plan.RestartOf(p), slices.Concat(o.pd, dirs), "--plan",
-					o.plan)
+				return a.afterRepairDoc(plan.RestartOf(p), r.LossSummary, slices.Concat(o.pd, dirs),
+					"--plan", o.plan)
 			}
 			d := new(console.Doc)
 			d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)

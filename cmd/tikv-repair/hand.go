@@ -99,6 +99,7 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	a.Track(stores) // for the progress display
 	res, err := region.Edit(cmd.Context(), a.At(stores[0]), options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
+	addLossSummary(res, nil, o.force)
 	return printOutcome(a, res, err,
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }

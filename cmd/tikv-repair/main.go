@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 )
 
@@ -45,6 +46,9 @@ type app struct {
 	deployed *target.Cluster // nil without --tiup and --kube
 	// checkBeforeStop is set by the PreRunE of some commands: see precheck.go.
 	checkBeforeStop func() error
+	// permanentLoss is the part of earlier repairs that a new one must respect. refuseIfMixed
+	// sets it.
+	permanentLoss *summary.Summary
 }
 
 // addCommands lists the commands in the order in which an operator needs them.

@@ -154,6 +154,7 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	a.Track(stores)
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
+	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }

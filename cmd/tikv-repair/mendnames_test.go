@@ -21,7 +21,7 @@ func TestMendNamesTables(t *testing.T) {
 		want string
 	}{
 		{"/data/db/000018.sst", 100000, "records restored from the raft logs"},
-		{"/data/raft-engine/0000000000000001.raftlog", 0, "possible  Shop.orders, Shop.items"},
+		{"/data/raft-engine/0000000000000001.raftlog", 0, "tables (Shop.orders, Shop.items, "},
 	} {
 		bad := clone(mem)
 		// After a repair, the raft logs are no proof: they lack the records that it has written.
@@ -39,7 +39,7 @@ func TestMendNamesTables(t *testing.T) {
 		}
 		_, status, out, errs := onDisk(bad, "mend --dry-run /data", sector{})
 		if status != 0 || !strings.Contains(out, c.want) ||
-			strings.Contains(out, "possible  ") != strings.Contains(c.want, "possible") {
+			strings.Contains(out, "possible  ") != strings.Contains(c.want, "Shop.") {
 			t.Errorf("%s: exit status %d\n%s%s", c.file, status, out, errs)
 		}
 	}

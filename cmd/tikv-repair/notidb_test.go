@@ -33,9 +33,8 @@ func TestScreensWithoutTiDB(t *testing.T) {
 	}{
 		{"juicefs-catching-up", "/store0", "--pd /pd --failed-stores 1,7", true,
 			v1 + `|766F6C`,
-			[]string{"or later.\n" +
-				`  certain   key "vol\xFDA\x02…Df152" and 181 more: about 182 rows`,
-				`possible  keys from "r\x00\x00\x01" to "x\x00\x00\x00": writes`,
+			[]string{`  certain   182 key ranges (key "vol\xFDA\x02…Df152" and 181 more): ` +
+				"about 182 rows", "  possible  ",
 				"Stop all clients of TiKV"}},
 		{"bank-lost2-catching-up-1", "/store0", "--pd /pd --failed-stores 1,2", true, v1,
 			[]string{"table 100", "Start the clients"}},

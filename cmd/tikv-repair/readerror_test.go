@@ -191,7 +191,7 @@ func TestPreviewOnFailingDisk(t *testing.T) {
 	} {
 		_, status, out, said := onDisk(mem, line, sector{path: "/data/db/" + file})
 		if status != 8 || !strings.Contains(said, want) ||
-			strings.Contains(out, "\nData loss: ") != strings.HasPrefix(want, "the preview") {
+			strings.Contains(out, "\nData loss\n") != strings.HasPrefix(want, "the preview") {
 			t.Errorf("%s: exit status %d\n%s%s", file, status, out, said)
 		}
 	}

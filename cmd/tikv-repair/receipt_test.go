@@ -314,7 +314,7 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	fixtures.SameTree(t, "after the failure", fixtures.Tree(t, s.mem, "/", ""), before)
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
-		result := out[strings.LastIndex(out, "Data loss: "):]
+		result := out[strings.LastIndex(out, "Data loss\n"):]
 		if !strings.Contains(result, "NOT saved") || len(s.listReceipts()) > 0 {
 			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
 		}

@@ -152,6 +152,9 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err == nil {
 		err = a.finishRepair(command, res, pdReports, dirs, o)
 	}
+	if res != nil { // a repair that was done before has shown no preview
+		a.Page.SetLossSummary(res.LossSummary)
+	}
 	var beforeStart advice.Text
 	if err == nil && res != nil {
 		beforeStart = a.findObstaclesToStart(cmd.Context(), res, o.pd, dirs)
@@ -162,7 +165,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			return keptPlanDoc(o.out, dirs, o.pd)
 		}
 		d := screen.ClusterEnd(r, func() *console.Doc {
-			return a.afterRepairDoc(r.Restart, slices.Concat(o.pd, dirs), r.Stores[0].Dir)
+			return a.afterRepairDoc(r.Restart, r.LossSummary, slices.Concat(o.pd, dirs),
+				r.Stores[0].Dir)
 		})
 		if r.State == commit.StateUnchanged && !r.DoneBefore { // any other result has steps
 			d = warnOfMove(a.findLocationOrWarn(slices.Concat(o.pd, dirs)), d)

@@ -7,8 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -85,6 +87,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
+	if name := new(problem.LivingStore).Name(); slices.Contains(*listFlag(cmd, "force"), name) {
+		o.Cluster.LossSummary = o.Cluster.LossSummary.Accept(name)
+	}
 	if o.Location, err = a.FindLocation(cmd.Context(), o.Dirs); err != nil {
 		return err
 	}
@@ -123,6 +128,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 
 func resumeDoc(r *resume.Result) *console.Doc {
 	d := new(console.Doc)
+	if r.LossSummary != nil {
+		losstext.Add(d, losstext.Heading, r.LossSummary)
+		d.Gap()
+	}
 	switch {
 	case r.State == resume.StateDryRun:
 		d.Verdict(console.Unmarked,
@@ -131,6 +140,8 @@ func resumeDoc(r *resume.Result) *console.Doc {
 	case r.NoSQL:
 		d.Result(console.Warning, "Done with PD and TiKV, but SQL is NOT available: "+
 			"no TiDB is running.")
+	case r.LossSummary.ForbidsTiDB():
+		d.Result(console.Warning, "Done with PD and TiKV. TiDB must never start on this cluster.")
 	case r.State == resume.StateBefore:
 		d.Result(console.OK, "Nothing to do: resume has already finished (%s).", r.File)
 	case r.State == stateReleased:

@@ -6,6 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
@@ -26,6 +27,9 @@ type holdEnding struct {
 // endHold lets held servers start, after a confirmation. It sends no request to PD.
 func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, error) {
 	ending := a.prepareHoldEnding()
+	if a.deployed.HasBan(target.NoTiDB) && ending.change.Do == nil { // only clients are held
+		return ending.result, nil
+	}
 	a.showChanges(ending.title, ending.change)
 	if dryRun {
 		ending.result.State = resume.StateDryRun
@@ -46,6 +50,18 @@ func (a *app) prepareHoldEnding() holdEnding {
 	releaseAll := cluster.Finish(nil) // Kubernetes needs no list of nodes
 	result := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
 	earlier := resume.ResultOf(state.Resume)
+	if earlier != nil {
+		result.LossSummary = earlier.LossSummary
+	}
+	if len(cluster.ListBannedClients().Among(state.Held)) > 0 {
+		result.LossSummary = result.LossSummary.Accept(new(problem.LostSchema).Name())
+		if earlier != nil {
+			result.ClusterID, result.Left = earlier.ClusterID, earlier.Left
+		}
+		servers := cluster.Remaining(deploy.Servers...).Among(state.Held)
+		return holdEnding{"The clients stay stopped. resume only makes these changes:",
+			cluster.Start(servers), result}
+	}
 	if earlier == nil || !state.HasStarted(deploy.TiKV) {
 		return holdEnding{"There is no repair to finish, so resume only makes these changes:",
 			releaseAll, result}

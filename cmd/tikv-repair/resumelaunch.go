@@ -149,10 +149,10 @@ func (l *launch) startPD() deploy.Change {
 // finalChange returns the change that hands the servers back to the deployment. It is empty while a
 // held client has to wait for people. The late clients, such as TiFlash and TiCDC, always wait:
 // they have state from before the repair. TiDB waits if steps has one of KindCounters, in which
-// people raise TiDB's counters before applications connect.
+// people raise TiDB's counters before applications connect. Banned clients wait permanently.
 func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 	t := l.deployed
-	waiting := t.ClientsToStart(deploy.LateClients...)
+	waiting := append(t.ClientsToStart(deploy.LateClients...), t.ListBannedClients()...)
 	if restart.Has(steps, restart.KindCounters) {
 		waiting = append(waiting, l.tidb...)
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -14,8 +15,9 @@ import (
 
 // afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
 // by which resume finds the repair, and dirs the directories that the command has used.
-func (a *app) afterRepairDoc(in restart.Input, dirs []string, repaired ...string) *console.Doc {
-	in.Location = a.findLocationOrWarn(dirs)
+func (a *app) afterRepairDoc(in restart.Input, loss *summary.Summary, dirs []string,
+	repaired ...string) *console.Doc {
+	in.Location, in.Loss = a.findLocationOrWarn(dirs), summary.Merge(loss, a.permanentLoss)
 	if a.deployed != nil {
 		in.URL = a.deployed.FirstMember().Advertised
 	}
@@ -39,8 +41,8 @@ func (a *app) afterRepairDoc(in restart.Input, dirs []string, repaired ...string
 	what := "stops the clients, and starts PD, TiKV and TiDB"
 	if len(a.deployed.Remaining(deploy.TiDB)) == 0 {
 		what = "starts PD and TiKV"
-	} else if in.Repair != nil && !in.Repair.Counters.Holds() {
-		// TiDB's counters may be behind the data. People then start TiDB, and raise them.
+	} else if in.Loss.ForbidsTiDB() || in.Repair != nil && !in.Repair.Counters.Holds() {
+		// If TiDB's counters may be behind the data, people start TiDB, and raise them.
 		what = "stops the clients, and starts PD and TiKV"
 	}
 	if in.Location.HasMoved() {

@@ -10,9 +10,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // This file has the output helpers that the repair commands share: for the preview before a repair,
@@ -22,7 +25,8 @@ import (
 // has the names of the problems that the operator has accepted with --force.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
 	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet, OneOutput: a.OneOutput,
-		Held: a.deployed.IsHolding(), Accepted: map[string]bool{}}
+		Held: a.deployed.IsHolding(), ForbidsTiDB: a.permanentLoss.ForbidsTiDB(),
+		Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
 	}
@@ -45,6 +49,13 @@ func (a *app) addToPage(s *repair.Summary) {
 	a.Page.Plan(s.Plan)
 	a.Page.Problems(preview.Problems(s))
 	a.Page.Loss(s.Loss)
+}
+
+// addLossSummary completes the result of one store for --json. res and p may be nil.
+func addLossSummary(res *agent.Result, p *plan.Plan, forced []string) {
+	if res != nil {
+		res.LossSummary = summarize.Store(res, p, forced)
+	}
 }
 
 // sayStep announces that a step begins on a store. Without --verbose, it writes only to the log.

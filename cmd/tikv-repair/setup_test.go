@@ -145,7 +145,7 @@ func TestTiupRepairsStoresWithARelativeWALDir(t *testing.T) {
 
 	var dumps []string
 	for _, cluster := range []prod{plain, p} {
-		cluster.want(0, recoverProd+" --to-ts consistent", "Data loss: 242 commits")
+		cluster.want(0, recoverProd+" --to-ts consistent", "deleted 242 commits")
 		rows, _ := cluster.want(0, "dump --at 470610642711085059", "824 rows")
 		dumps = append(dumps, rows)
 	}

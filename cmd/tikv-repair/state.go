@@ -21,6 +21,7 @@ import (
 func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
 	allowed func(backup.State) bool) (backup.State, error) {
 	s := a.State(ctx, given)
+	a.permanentLoss = s.LossSummary.Permanent()
 	if err := console.FindMalformedAnswer(given); err != nil {
 		return s, err
 	}

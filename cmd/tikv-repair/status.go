@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -104,13 +105,7 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 	if s.Mixed() || a.deployed.StopsServers() {
 		return a.deployed.AdviseOnHold(s)
 	}
-	var stores []string
-	for _, d := range dirs {
-		if !d.PD && d.Err == nil {
-			stores = append(stores, d.Dir)
-		}
-	}
-	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, stores); command != nil {
+	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, listStores(dirs)); command != nil {
 		s.Resuming = true
 		s.Advise("until resume has finished, PD may not replace lost replicas, and "+
 			"clients may be stopped. Finish it", command)
@@ -154,8 +149,30 @@ func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step
 			}
 		}
 	}
+	addLoss(d, all, state)
 	addState(d, state, open...)
 	return d
+}
+
+// addLoss adds the loss summary of the repairs that are in place, and their follow-ups.
+func addLoss(d *console.Doc, all []*backup.DirStatus, state backup.State) {
+	if state.LossSummary == nil {
+		return
+	}
+	losstext.Add(d, losstext.Heading, state.LossSummary)
+	if !state.Mixed() { // otherwise the repair must first be finished, or undone
+		losstext.AddFollowUps(d, state.LossSummary, listStores(all))
+	}
+}
+
+// listStores returns the directories of the stores that have answered.
+func listStores(dirs []*backup.DirStatus) (stores []string) {
+	for _, d := range dirs {
+		if !d.PD && d.Err == nil {
+			stores = append(stores, d.Dir)
+		}
+	}
+	return stores
 }
 
 // addState ends a result with the open closing steps, the next command, and the state.

@@ -52,7 +52,7 @@ func (c *decision) nextOnlineRecovery() Step {
 	return Step{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
 		Steps: append(c.listOnlineRequests(), c.listChecksAfterOnline()...),
 		Text: joinAdvice(c.adviseBringingServersBack(),
-			advice.Words("ONLY if they are permanently lost, choose:"), r.warnOfUnseenLoss(),
+			advice.Words("ONLY if they are permanently lost, choose:"),
 			advice.Say("A. The fallback, if B fails. It stops the entire cluster, and can be "+
 				"undone: %s", c.commandOf(r.Choice)),
 			advice.Words("B. Recommended. Keep all surviving commits with PD's online recovery, "+

@@ -25,8 +25,7 @@ const chooseCaption = "choose a repair. Each one asks for confirmation, and you 
 	"until TiKV starts."
 
 // safeguards stands above a repair that is the only choice.
-const safeguards = "The command shows any data loss, and asks for confirmation. You can undo it " +
-	"until TiKV starts"
+const safeguards = "The command asks for confirmation, and you can undo it until TiKV starts"
 
 // adviseRecover returns the warnings about recover, followed by its command line. If there are
 // several choices, it lists them. The advised command is always the last one.
@@ -39,14 +38,14 @@ func (c *decision) adviseRecover() advice.Text {
 	var decision advice.Text
 	switch {
 	case len(r.others) > 0:
-		decision = joinAdvice(advice.Words(chooseCaption), r.warnOfUnseenLoss(),
+		decision = joinAdvice(advice.Words(chooseCaption),
 			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
 	case r.possibleIdentities != nil:
 	default:
 		decision = advice.Say("%s. %s: %s", r.purpose(), safeguards, c.commandOf(r.Choice))
 	}
 	if len(r.others) == 0 {
-		warnings = joinAdvice(r.warnOfUnseenLoss(), r.Explain(), warnings, refusals)
+		warnings = joinAdvice(r.Explain(), warnings, refusals)
 	}
 	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
 	// The condition directly follows the names of the missing servers.
@@ -60,16 +59,6 @@ func (c *decision) adviseRecover() advice.Text {
 		return joinAdvice(next, advice.Say(condition+"%s", decision))
 	}
 	return joinAdvice(next, advice.Words(condition+"continue:"), warnings, decision)
-}
-
-// warnOfUnseenLoss names the loss that all choices share; nil if there is none.
-func (r *recoverRehearsal) warnOfUnseenLoss() advice.Text {
-	if p := cmp.Or(r.planWithoutRewind, r.survey); p != nil {
-		if loss := choice.DescribeUnseenLoss(p.Verdict()); loss != "" {
-			return advice.Words(loss + ".")
-		}
-	}
-	return nil
 }
 
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.

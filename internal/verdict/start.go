@@ -72,6 +72,10 @@ func (c *decision) chooseStart() Step {
 
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
 func (c *decision) advisePlainStart() advice.Text {
+	if c.LastRepair.LossSummary.ForbidsTiDB() {
+		return joinAdvice(c.describeMissing(), c.describeUnusable(), advice.Words("nothing to "+
+			"repair. PD and TiKV can start, but TiDB must not. status says how to export the rows"))
+	}
 	if missing := c.describeMissing(); missing != nil {
 		return joinAdvice(missing, advice.Words("nothing to repair: all regions have a quorum "+
 			"without them. Start the cluster"), c.adviseReplacement())

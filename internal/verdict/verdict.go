@@ -9,6 +9,7 @@
 //	moved.go      the step for a cluster that has moved, or is a copy
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
+//	loss.go       the loss summary above that step
 //	summary.go    the last line
 //
 // A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
@@ -43,6 +44,7 @@ type Verdict struct {
 	// Fails: the command must not end with the exit status 0.
 	Fails bool
 	Next  Step
+	Loss  Loss
 	// Rereads are the steps after a repair with --quick that this check has done.
 	Rereads []restart.RereadCommand
 
@@ -145,6 +147,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
 		v.Next = c.next()
 	}
+	v.Loss = c.findLoss(v.Next)
 	if v.Next.Text != nil {
 		v.Next.Text = c.Location.Warn(v.Next.Text)
 	}

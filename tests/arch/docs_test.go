@@ -79,7 +79,9 @@ func TestTableOfTestsCoversInternal(t *testing.T) {
 	table := page(t, "CONTRIBUTING.md")
 	for _, g := range readGroups(t) {
 		for _, dir := range g.dirs {
-			if below(dir, "internal") && !strings.Contains(table, "`"+dir) {
+			isListed := strings.Contains(table, "`"+dir) ||
+				strings.Contains(table, "`"+path.Dir(dir)+"/...`")
+			if below(dir, "internal") && !isListed {
 				t.Errorf("CONTRIBUTING.md does not say which tests cover %s", dir)
 			}
 		}

@@ -71,13 +71,15 @@ var mayImport = map[string][]string{
 		"cluster", "examine", "export", "internal/verdict/choice", "internal/deployment/target",
 		"internal/deployment/nodestate", "internal/deployment/deploy", "internal/verdict",
 		"internal/dataloss/receipt", "internal/deployment/closing", "internal/forensics",
+		"cmd/internal/losstext",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
-	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
+	"cmd/internal/losstext": {"cmd/console", "plan"},
+	"cmd/evidence":          {"cmd/console", "plan", "mvcc"},
 	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
-		"internal/dataloss/receipt", "internal/verdict/choice", "pdstate"},
+		"internal/dataloss/receipt", "internal/verdict/choice", "cmd/internal/losstext", "pdstate"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
-		"internal/verdict/choice", "raftstate"},
+		"internal/verdict/choice", "cmd/internal/losstext", "raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
 		"internal/process/smallpages"},
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
@@ -87,8 +89,11 @@ var mayImport = map[string][]string{
 		"internal/dataloss/receipt", "internal/schema/catalog"},
 	"internal/dataloss/receipt": {"internal/dataloss/price", "cluster", "plan", "engine/base",
 		"engine/progress", "internal/schema/rowjson", "internal/schema/keyprefix", "tidb", "mvcc"},
-	"internal/schema/rowjson":   {"tidb"},
-	"internal/schema/keyprefix": {"mvcc"},
+	// The loss summary. Everybody may import these two, as far as the groups allow.
+	"internal/dataloss/summary":   {"plan/problem", "mvcc"},
+	"internal/dataloss/summarize": {"repair/agent", "repair/rewrite", "plan", "mvcc"},
+	"internal/schema/rowjson":     {"tidb"},
+	"internal/schema/keyprefix":   {"mvcc"},
 	"internal/forensics": {"export", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
 		"internal/schema/rowjson", "internal/schema/catalog"},
 	"internal/dataloss/price": {"repair/rewrite", "cluster", "plan", "engine/base", "tidb",
@@ -189,6 +194,7 @@ func TestImportsAreAllowed(t *testing.T) {
 			to, ours := strings.CutPrefix(imp, module)
 			if !ours || below(to, from) || to == "advice" || to == "internal/process/caps" ||
 				to == "internal/startup/location" && !below(from, "engine") ||
+				to == "internal/dataloss/summary" || to == "internal/dataloss/summarize" ||
 				(to == "remote" || to == "ask" && from != "remote") &&
 					!isPure(s.name) && !below(from, "engine") {
 				continue

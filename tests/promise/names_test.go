@@ -25,9 +25,50 @@ var newNames = map[string]string{
 	"cluster.NewerOptions.Agreement":  agreementReason,
 	"cluster.Local.ExistedAt":         existedReason,
 	"repair/rewrite.Effect.ExistedAt": existedReason,
+
+	"plan.Plan.LossSummary":               summaryReason,
+	"plan/restart.Input.Loss":             summaryReason,
+	"plan/restart.FollowUps":              summaryReason,
+	"repair.ClusterResult.LossSummary":    summaryReason,
+	"repair/agent.PlanFile.LossSummary":   summaryReason,
+	"repair/backup.Outline.LossSummary":   summaryReason,
+	"repair/agent.Result.LossSummary":     summaryReason,
+	"repair/backup.Journal.LossSummary":   summaryReason,
+	"repair/backup.State.LossSummary":     summaryReason,
+	"resume.Result.LossSummary":           summaryReason,
+	"resume/steps.Dirs.Loss":              summaryReason,
+	"resume/steps.LastRepair.ForbidsTiDB": summaryReason,
+	"cmd/page.Page.SetLossSummary":        summaryReason,
+	"cmd/preview.Run.ForbidsTiDB":         summaryReason,
+
+	"plan/restart.Step.EnablesUnits":          fieldsReason,
+	"plan/restart.Step.Problems":              fieldsReason,
+	"plan/restart.Step.Tables":                fieldsReason,
+	"cmd/console.App.ResultSuggests":          fieldsReason,
+	"cmd/console.Doc.NoteCommand":             fieldsReason,
+	"cmd/look.App.ResultSuggests":             fieldsReason,
+	"cmd/look.Job.ResultSuggests":             fieldsReason,
+	"repair/backup.State.Advise":              fieldsReason,
+	"repair/backup.State.AdviseForDeployment": fieldsReason,
+
+	"cluster.Options.Lags":    "it hands the planner's lagging ranges to the reader of rows",
+	"cmd/preview.Run.History": "it replaces the released field Diff",
+
+	"plan.Outage.Uncounted":               outageReason,
+	"plan.NewerTxns.Last":                 outageReason,
+	"plan.LastCommit":                     outageReason,
+	"plan.LastCommit.RegionID":            outageReason,
+	"plan.LastCommit.Table":               outageReason,
+	"plan.LastCommit.TS":                  outageReason,
+	"pdstate.Summary.LastCheckpoint":      outageReason,
+	"engine/pd.Evidence.LastCheckpoint":   outageReason,
+	"scan/show.PDEvidence.LastCheckpoint": outageReason,
 }
 
 const (
+	summaryReason   = "it carries the loss summary, whose type is internal, through a released type"
+	fieldsReason    = "it adds a value to a released type, so that no decision reads a sentence"
+	outageReason    = "it is a fact about an outage in the released formats of answers, plans and PD"
 	agreementReason = "only package cluster knows the replicas of a range, and the result must " +
 		"last from the preview of a rewind until its rows are saved"
 	existedReason = "it hands the lookups of package rewrite to package cluster, which is below it"

@@ -17,19 +17,6 @@ import (
 // This file describes what no choice repairs, and what stays open without a rewind. check, the
 // previews and the page share these sentences. They have no full stop.
 
-// DescribeUnseenLoss warns of the commits that no count includes. It returns "" if the survivors
-// are proven to have all commits. c may be nil.
-func DescribeUnseenLoss(c *plan.Consistency) string {
-	if c == nil || c.Outage == nil || c.Outage.WorkedUntil == 0 {
-		return ""
-	}
-	const warning = "Commits that reached only the lost stores cannot be recovered or counted"
-	if c.Outage.WorkedUntilTime == "" {
-		return warning
-	}
-	return warning + ". The cluster was running until " + c.Outage.WorkedUntilTime + " or later"
-}
-
 // DescribePartial names a partially committed transaction, and the first key that it is missing.
 func DescribePartial(t plan.PartialTxn) string {
 	first := t.Missing[0]

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -19,6 +20,8 @@ import (
 // Rehearsal is how a command would end.
 type Rehearsal struct {
 	Plan *plan.Plan // nil if it ends before it has one
+	// StoreLoss is the loss summary of mend or tombstone; nil if they know of no loss.
+	StoreLoss *summary.Summary
 	// Refusals are the problems that the operator would have to settle.
 	Refusals []problem.JSON
 	// Announced has one of the Refusals for each name, as the command's preview groups them.

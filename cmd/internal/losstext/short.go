@@ -1,0 +1,243 @@
+// Package losstext puts the loss summary of a repair into words. All screens print the same short
+// form, such as:
+//
+//	Data loss
+//	  certain   shop.orders, 52 of TiDB's own tables: rows of any age; no replica survives
+//	  possible  5 tables (shop.a, shop.b, shop.c and 2 more): the last writes
+//	  deleted   486 commits with 566 rows of your tables, the last 18.2s, in shop.a, shop.b
+//	  period    commits may be missing from 2026-12-17T12:07:54.567Z on, for at most 21s
+//	  accepted  empty-region
+package losstext
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// Line is one line of the short form, or of the details.
+type Line struct {
+	Label Label
+	Text  string
+}
+
+// Label says what a Line is about.
+type Label string
+
+// The labels, in the order of their lines.
+const (
+	Unchecked Label = "unchecked"
+	Certain         = Label(summary.Certain)
+	Possible        = Label(summary.Possible)
+	Unlikely        = Label(summary.Unlikely)
+	Deleted   Label = "deleted"
+	Period    Label = "period"
+	Accepted  Label = "accepted"
+)
+
+// Heading stands above the short form.
+const Heading = "Data loss"
+
+// Add adds the short form under a heading. It returns that section, for details.
+func Add(d *console.Doc, heading string, s *summary.Summary) *console.Doc {
+	if s.IsEmpty() {
+		heading += ": none"
+	}
+	section := d.Section("%s", heading)
+	AddLines(section, Short(s))
+	return section
+}
+
+// AddLines adds lines with their labels in one column.
+func AddLines(d *console.Doc, lines []Line) {
+	for _, l := range lines {
+		d.Field(string(l.Label), "%s", l.Text)
+	}
+}
+
+// Short returns the lines of the short form.
+func Short(s *summary.Summary) (lines []Line) {
+	if s == nil {
+		return nil
+	}
+	add := func(label Label, texts ...string) {
+		for _, text := range texts {
+			if text != "" {
+				lines = append(lines, Line{label, text})
+			}
+		}
+	}
+	for _, check := range s.Unchecked {
+		add(Unchecked, plan.Check(check).String())
+	}
+	certain, possible := describeLoss(s.Of(summary.Certain)), describeLoss(s.Of(summary.Possible))
+	// Partial transactions get a line only if no table has a loss of that certainty. The verdict on
+	// transactions has their details.
+	if s.PartialTxns > 0 && certain == nil {
+		certain = []string{"parts of committed transactions"}
+	} else if s.MayBePartial && certain == nil && possible == nil {
+		possible = []string{"parts of transactions"}
+	}
+	add(Certain, certain...)
+	add(Possible, possible...)
+	if s.MayBeCollected {
+		add(Possible, "any row that was changed or dropped between T and the GC safe point")
+	}
+	if idle := s.Of(summary.Unlikely); len(idle) > 0 {
+		add(Unlikely, ListTables(idle)+": no recent write was found")
+	}
+	if r := s.Deleted; r != nil && len(r.Tables) > 0 {
+		add(Deleted, DescribeRewind(r)+", in "+ListTables(r.Tables))
+	} else if r != nil {
+		add(Deleted, DescribeRewind(r))
+	}
+	add(Period, describePeriod(s.Missing))
+	add(Accepted, describeAccepted(s))
+	return lines
+}
+
+// describeLoss returns a line for the tables that lose rows of any age, and one for the others.
+func describeLoss(tables []summary.Table) (lines []string) {
+	for _, anyAge := range []bool{true, false} {
+		group := slices.DeleteFunc(slices.Clone(tables),
+			func(t summary.Table) bool { return t.AnyAge != anyAge })
+		if len(group) > 0 {
+			lines = append(lines, describeGroup(group, anyAge))
+		}
+	}
+	return lines
+}
+
+// describeGroup names some tables, the rows that they lose, and the cause.
+func describeGroup(tables []summary.Table, anyAge bool) string {
+	var sum summary.Table
+	areCounted, cause := true, tables[0].Cause
+	for _, t := range tables {
+		sum.Rows, sum.IndexEntries = sum.Rows+t.Rows, sum.IndexEntries+t.IndexEntries
+		sum.Mixed = sum.Mixed || t.Mixed
+		areCounted = areCounted && t.Rows > 0
+		if t.Cause != cause {
+			cause = ""
+		}
+	}
+	rows := "the last writes"
+	if areCounted {
+		rows = countRows(sum.Rows, sum.IndexEntries, sum.Mixed)
+	} else if anyAge {
+		rows = "rows of any age"
+	}
+	return ListTables(tables) + ": " + withCause(rows, plan.LossCause(cause))
+}
+
+// withCause joins the description of some missing rows and their cause, which may be "".
+func withCause(rows string, cause plan.LossCause) string {
+	switch cause {
+	case "":
+		return rows
+	case plan.LossDefinition: // the rows are still there
+		return cause.String()
+	}
+	return rows + "; " + cause.String()
+}
+
+// countRows words an estimate of keys, of which some are known to be index entries. mixed: the
+// others may include index entries, too.
+func countRows(keys, indexEntries int64, mixed bool) string {
+	rows := text.Count(keys-indexEntries, "row", "rows")
+	entries := text.Count(indexEntries, "index entry", "index entries")
+	switch {
+	case mixed:
+		return "about " + text.Count(keys, "row or index entry", "rows and index entries")
+	case indexEntries == 0:
+		return "about " + rows
+	case indexEntries == keys:
+		return "about " + entries
+	}
+	return "about " + rows + " and " + entries
+}
+
+// namesShown is how many tables of users a line names.
+const namesShown = 3
+
+// ListTables names the first tables of users, and counts all others by their kind. The numbers add
+// up to all tables.
+func ListTables(tables []summary.Table) string {
+	if len(tables) == 1 {
+		return tables[0].Label()
+	}
+	var ofUsers, ranges, ofTiDB []string
+	hasSchema := false
+	for _, t := range tables {
+		switch {
+		case t.Owner == summary.KeyRange:
+			ranges = append(ranges, t.Keys)
+		case t.Owner == summary.Schema:
+			hasSchema = true
+		case t.Owner.IsTiDB():
+			ofTiDB = append(ofTiDB, t.Name)
+		default:
+			ofUsers = append(ofUsers, t.Name)
+		}
+	}
+	parts := slices.Concat(shorten(ofUsers, namesShown, "tables"), shorten(ranges, 1, "key ranges"))
+	if hasSchema {
+		parts = append(parts, plan.SchemaName)
+	}
+	if len(ofTiDB) > 1 {
+		ofTiDB = []string{text.Number(len(ofTiDB)) + " of TiDB's own tables"}
+	}
+	return strings.Join(append(parts, ofTiDB...), ", ")
+}
+
+// shorten returns names, or one text with their number and the first ones: "7 tables (a, b, c and 4
+// more)". It never hides just one name.
+func shorten(names []string, most int, plural string) []string {
+	if len(names) <= most+1 {
+		return names
+	}
+	return []string{fmt.Sprintf("%s %s (%s and %s more)", text.Number(len(names)), plural,
+		strings.Join(names[:most], ", "), text.Number(len(names)-most))}
+}
+
+// DescribeRewind counts the commits that a rewind deletes.
+func DescribeRewind(r *summary.Rewind) string {
+	if !r.IsCounted() {
+		return "all commits after " + r.ToTime
+	}
+	return consistent.DescribePrice(&plan.Price{Commits: r.Commits, Estimated: r.Estimated,
+		Rows: r.Rows, UserRows: r.UserRows, IndexEntries: r.IndexEntries,
+		RowsEstimated: r.RowsEstimated, RawEntries: r.RawEntries}, r.T, r.Newest)
+}
+
+func describePeriod(p *summary.Period) string {
+	if p == nil {
+		return ""
+	}
+	if p.Since == 0 {
+		return "commits that reached only the lost stores may be missing. Their time is unknown"
+	}
+	words := "commits may be missing from " + p.SinceTime + " on"
+	if length := text.Between(p.Since, p.Until); p.Until > p.Since && p.OnLostStores {
+		words += ", for " + length + " or longer"
+	} else if p.Until > p.Since {
+		words += ", for at most " + length
+	}
+	if p.OnLostStores {
+		words += ". Those that reached only the lost stores are not counted"
+	}
+	return words
+}
+
+func describeAccepted(s *summary.Summary) string {
+	names := strings.Join(s.Accepted, ", ")
+	if s.ForbidsTiDB() {
+		return names + ". Never start TiDB on this cluster"
+	}
+	return names
+}
