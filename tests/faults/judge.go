@@ -124,9 +124,10 @@ type verdict struct {
 	at     mvcc.TS // T, or the end of time
 	served rows
 	locks  map[prewrite]bool
-	// These two are read when a row needs them.
+	// These three are read when a row needs them.
 	disks      []*disk // of the given stores
 	statements []statement
+	summary    *lossSummary
 }
 
 // statement is the part of a repair's --json that names losses.
@@ -140,8 +141,9 @@ type statement struct {
 			SetBy plan.Lag `json:"set_by"` // zero without a lag
 		}
 	}
-	Stores []struct{ Problems []problem.JSON }
-	Losses *plan.Losses
+	Stores  []struct{ Problems []problem.JSON }
+	Losses  *plan.Losses
+	Summary lossSummary `json:"loss_summary"`
 }
 
 // losses returns the loss statement; nil if there is none.
@@ -158,6 +160,7 @@ func (p *person) judgeResult() {
 			v.at = min(v.at, cmp.Or(s.Plan.ToTS, mvcc.MaxTS))
 		}
 	}
+	v.judgeSummaries()
 	v.judgeReceipts()
 	v.judgePrice()
 	v.judgeHealthyCommits()
@@ -252,6 +255,9 @@ func (v *verdict) judgeRow(row string, want, got version) {
 		tell(lossNotNamed, ": a deleted row is back")
 	case fate == plan.FatePossible && v.isTorn(row, want) && !v.warnsOfTear(row):
 		tell(lossNotNamed, ": its transaction is torn")
+	}
+	if fate != plan.FateComplete && !v.warnsOfGC(row, want, held) {
+		v.judgeSummarized(row, want, fate)
 	}
 	if v.allSay("Data loss: none") {
 		tell(falseClaim, `: "Data loss: none"`)

@@ -224,9 +224,7 @@ func (p *person) repairAtOnce() screen {
 	}
 	if s.status == 0 && !s.killed {
 		p.repairs = append(p.repairs, doneRepair{end: s, readAll: p.readsAll(),
-			statement: func() string {
-				return p.runOn(clone(p.t, before), 0, append(args, "--dry-run", "--json")).stdout
-			}})
+			statement: p.repeatAsDryRun(before, args, s)})
 	}
 	return s
 }

@@ -193,6 +193,8 @@ func (p *person) tryStart(checked screen) {
 		}
 		if s := p.run(command...); s.status > 1 {
 			p.find(badStatus, "%s ends with %d: %.300s", command[0], s.status, s.lastError())
+		} else if s.status == 0 && command[0] == "resume" {
+			p.judgeSummaryOfResume(s)
 		}
 	}
 }
@@ -259,9 +261,10 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 		}
 		s := p.run(append(args, "--yes")...)
 		if s.status == 0 || s.says("the stores need no repair, but PD does") {
-			p.notePasted(args, s, func() string {
-				return p.runOn(clone(p.t, before), 0, append(args, "--dry-run", "--json")).stdout
-			})
+			if printed := checked.commands(); slices.Equal(pasted, printed[len(printed)-1]) {
+				p.judgeSummaryOfCheck(checked, s, slices.Equal(args, pasted))
+			}
+			p.notePasted(args, s, p.repeatAsDryRun(before, args, s))
 			return true
 		}
 		message := s.lastError()

@@ -27,7 +27,7 @@ const (
 
 var (
 	printedPrice = regexp.MustCompile(
-		`(?m)^(?:Data loss:|  From the surviving stores, the rewind deletes) ` +
+		`(?m)^  deleted +` +
 			`(about )?([\d,]+) commits? with (about )?([\d,]+) (rows? of your tables|row|index)`)
 	printedReceipt = regexp.MustCompile(`The deleted rows are saved in (\S+)`)
 )
