@@ -78,6 +78,7 @@ func TestKubernetes(t *testing.T) {
 		{"lost TiDB", spread, onlyTiDBIsLost},
 		{"silent kubelet", one, kubeletIsSilent},
 		{"listener", one, lostStoreListens},
+		{"lost schema", one, schemaIsLost},
 		{"killed", one, killedAtEachCall},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -219,6 +220,27 @@ func underOperator2(s *site) {
 	s.Want(0, resumed.Command("resume"), "Do the steps above")
 	s.awaitRunning("basic-ticdc-0")
 	s.isAsBefore()
+}
+
+// The first and the third store have no replica of the schema. No run of resume starts TiDB, or
+// advises that.
+func schemaIsLost(s *site) {
+	lost := []string{"basic-tikv-1", "basic-tikv-3", "basic-tikv-4"}
+	s.sim.KillNodes(s.T, s.Namespace, lost...)
+	s.must(os.WriteFile(s.sim.Volume(s.Namespace, "pd-basic-pd-0")+"/"+swapMark, nil, 0o644))
+	resume := s.Want(0, "recover --yes --force=empty-region,lost-schema --failed-stores "+
+		strings.Join(lost, ",")+s.kube).Command("resume") + " --yes"
+	s.Answers = "yes\n"
+	s.takeStarts()
+	for _, line := range []string{resume, resume, "status" + s.kube} {
+		if s.Want(0, line, "Never start TiDB", "dump").Says("Start TiDB") {
+			s.Error(line, "advises the start of TiDB")
+		}
+		s.awaitRunning("basic-tikv-0", "basic-tikv-2")
+		if s.runs("basic-tidb-0") || slices.Contains(s.takeStarts(), "basic-tidb-0") {
+			s.Fatal("TiDB has started after", line)
+		}
+	}
 }
 
 func suspendedAndUndone(s *site) {

@@ -63,6 +63,9 @@ const heartbeatPort = ":2380"
 // recording has what a real PD has answered after the repair of multi5-lost3.
 const recording = "/pd.jsonl"
 
+// swapMark is a file in PD's directory. It lets PD keep store 1, and lose store 8 instead.
+const swapMark = "swaps-stores"
+
 var lastHeartbeat = regexp.MustCompile(`("last_heartbeat_ts": ?")[^"]*`)
 
 // playPD holds the lock of a member, and gives the recorded answers. Its stores and regions depend
@@ -76,6 +79,11 @@ func playPD(dir string) error {
 	heartbeats, deaf := net.Listen("tcp", heartbeatPort)
 	if err := errors.Join(err, unread, deaf); err != nil {
 		return err
+	}
+	if _, err := os.Stat(filepath.Join(dir, swapMark)); err == nil {
+		const first = `\"id\":1,\"address\":\"127.0.0.1:24030`
+		const eighth = `\"id\":8,\"address\":\"127.0.0.1:24020`
+		text = []byte(strings.NewReplacer(first, eighth, eighth, first).Replace(string(text)))
 	}
 	answers := map[string][]string{"/pd/api/v1/regions/replicated?startKey=&endKey=": {`"REPLICATED"`}}
 	for line := range strings.Lines(string(text)) {
