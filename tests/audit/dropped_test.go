@@ -69,7 +69,7 @@ func TestGCDeletesFiles(t *testing.T) {
 
 	repair := []string{"recover", "--failed-stores", "4,8", "--to-ts", "consistent", "--yes",
 		"store0"}
-	const loss = "table 130 (rows 4294967296..4294967795): rows written up to 2026-12-25T02:47:0"
+	const loss = "table 130 (rows 4294967296..4294967795): rows of any age; GC has deleted"
 	if out := tool(t, dir, 1, repair...); !strings.Contains(out, loss) {
 		t.Error("without a safe point, the loss is not named")
 	}
@@ -298,8 +298,7 @@ func TestDroppedWithoutSafePoint(t *testing.T) {
 	d.goOn()
 	out := tool(t, d.dir, 0, "reset", "--yes", "--to-ts", goneAt.String(),
 		"--force=unknown-safe-point", ".")
-	if verified(out) || !strings.Contains(out, "test.gone (index 1): rows written up to "+
-		goneAt.RFC3339()) {
+	if verified(out) || !strings.Contains(out, "test.gone (index 1): rows of any age; GC has") {
 		t.Error("verified, or the index is not named")
 	}
 }
