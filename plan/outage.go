@@ -43,6 +43,8 @@ type Outage struct {
 
 	// Partial has the start_ts of the transactions that are known to be partially committed.
 	Partial map[mvcc.TS]bool `json:"-"`
+	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
+	OnlyIndexesMissing map[mvcc.TS]bool `json:"-"`
 }
 
 // ShortRewind is the most that a recommendation deletes without a proof of lag.

@@ -50,11 +50,24 @@ func (rv *review) describeOutage(e *consistent.Evidence, times *consistent.Time,
 	for _, t := range rv.txns.tears {
 		o.Stopped, o.Partial[t.startTS] = max(o.Stopped, t.commitTS), true
 	}
+	o.OnlyIndexesMissing = rv.findIndexOnlyTears()
 	rv.inheritOutage(o)
 	if times.TS != 0 && !o.IsRecent(times.TS) && !o.LagIsProven {
 		o.ShortTS = findShortRewind(*e, o)
 	}
 	return o
+}
+
+// findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
+func (rv *review) findIndexOnlyTears() map[mvcc.TS]bool {
+	onlyIndexes := map[mvcc.TS]bool{}
+	for _, t := range rv.txns.tears {
+		if soFar, isKnown := onlyIndexes[t.startTS]; soFar || !isKnown {
+			kind := mvcc.DescribeKey(t.key, rv.Layout.Keyspaces).Kind
+			onlyIndexes[t.startTS] = kind == mvcc.KeyIndex
+		}
+	}
+	return onlyIndexes
 }
 
 // unknownTime is the WorkedUntil of a cluster that shows no time at which it has worked.
