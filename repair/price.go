@@ -91,8 +91,9 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 		return d.noteReceipt("", count.Damage)
 	}
 	estimate := receipt.EstimateFile(count, lines)
+	content := d.describeContent(count)
 	d.receipt = &receipt.File{Options: d.options.DeletedRows, T: d.plan.ToTS,
-		Write: func(w io.Writer) error { return d.writeDeletedRows(ctx, count, lines, w) },
+		Write: func(w io.Writer) error { return d.writeDeletedRows(ctx, content, lines, w) },
 		Size:  estimate.LeastBytes, Reserved: d.listSpaceNeeded()}
 	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
 		d.receipt.Write = func(io.Writer) error { return nil }
@@ -105,15 +106,23 @@ func (d *driver) chooseReceipt(ctx context.Context, count *price.Count) error {
 	return err
 }
 
+// describeContent returns all that the file needs besides the versions.
+func (d *driver) describeContent(count *price.Count) *receipt.Content {
+	d.summarizeLoss() // for the doubts
+	replicasDiffer := len(d.options.Plan.Examination.Differences) > 0
+	content := &receipt.Content{T: d.plan.ToTS, Schema: count.Schema, Agreement: count.Agreement,
+		Reported: d.reports.Tables, Threads: d.options.Threads, Memory: d.options.Memory,
+		Doubts: receipt.FindDoubts(d.plan, count, replicasDiffer)}
+	if o := d.plan.Consistency.Outage; o != nil {
+		content.Partial, content.OnlyIndexesMissing = o.Partial, o.OnlyIndexesMissing
+	}
+	return content
+}
+
 // writeDeletedRows writes the content of the file, and shows its progress. It fails unless the
 // stores send as many lines as the preview has counted.
-func (d *driver) writeDeletedRows(ctx context.Context, count *price.Count, lines int64,
+func (d *driver) writeDeletedRows(ctx context.Context, content *receipt.Content, lines int64,
 	w io.Writer) error {
-	content := receipt.Content{T: d.plan.ToTS, Schema: count.Schema, Agreement: count.Agreement,
-		Reported: d.reports.Tables, Threads: d.options.Threads, Memory: d.options.Memory}
-	if o := d.plan.Consistency.Outage; o != nil {
-		content.Partial = o.Partial
-	}
 	return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
 		phase := progress.Begin(d.options.DeletedRows.FS, "saving the deleted rows").
 			Needs(progress.Items, lines, "versions")

@@ -29,6 +29,10 @@ type Content struct {
 	Reported map[int64]plan.TableName
 	// Partial has the start_ts of the transactions that are known to be partially committed.
 	Partial map[mvcc.TS]bool
+	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
+	OnlyIndexesMissing map[mvcc.TS]bool
+	// Doubts are for the last line.
+	Doubts []Doubt
 	// Threads and Memory limit the encoding. A Memory of 0 is no limit.
 	Threads int
 	Memory  int64
@@ -75,7 +79,19 @@ func (c *Content) encode(ctx context.Context, w io.Writer, wrote func(lines int6
 		return p.start(ctx, p.filling)
 	})
 	p.workers.Go(func() error { return p.writeInOrder(ctx, w, wrote) })
-	return p.workers.Wait()
+	if err := p.workers.Wait(); err != nil || p.lines == 0 {
+		return err
+	}
+	return writeAll(w, c.encodeEnd(p.lines))
+}
+
+func writeAll(w io.Writer, parts ...[]byte) error {
+	for _, part := range parts {
+		if _, err := w.Write(part); err != nil {
+			return base.IO("write", "the deleted rows", err)
+		}
+	}
+	return nil
 }
 
 // pipeline is one call of Content.encode.
@@ -91,6 +107,8 @@ type pipeline struct {
 	capacity int64
 	// written has batches for reuse.
 	written sync.Pool
+	// lines counts the lines that writeInOrder has written.
+	lines int64
 }
 
 // batch has consecutive versions, and their lines. The line of a version needs the next one, so the
@@ -161,16 +179,21 @@ func (p *pipeline) start(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// writeInOrder writes the lines of each batch, as soon as they are encoded.
+// writeInOrder writes the lines of each batch, as soon as they are encoded. It holds back the
+// lineEnd of the latest line, because the last line of the file gets one more field.
 func (p *pipeline) writeInOrder(ctx context.Context, w io.Writer, wrote func(lines int64)) error {
+	var heldBack []byte
 	for b := range p.ordered {
 		select {
 		case <-b.encoded:
 		case <-ctx.Done():
 			return base.Interrupted(ctx)
 		}
-		if _, err := w.Write(b.text); err != nil {
-			return base.IO("write", "the deleted rows", err)
+		if b.lines > 0 {
+			if err := writeAll(w, heldBack, b.text[:len(b.text)-len(lineEnd)]); err != nil {
+				return err
+			}
+			heldBack, p.lines = []byte(lineEnd), p.lines+b.lines
 		}
 		wrote(b.lines)
 		p.room.Release(min(b.weight(), p.capacity))

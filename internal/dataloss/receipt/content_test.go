@@ -39,11 +39,13 @@ type plainLine struct {
 	BeforeUnreadable bool            `json:"before_unreadable,omitempty"`
 	Handle           *int64          `json:"handle,omitempty,string"`
 	Partial          bool            `json:"partial,omitempty"`
+	OnlyIndexes      bool            `json:"only_indexes_missing,omitempty"`
+	End              json.RawMessage `json:"end,omitempty"`
 }
 
 // encodePlainly returns the file of some versions, from one thread and encoding/json.
 func encodePlainly(t *testing.T, c *Content, versions []cluster.Row) []byte {
-	var out bytes.Buffer
+	var lines []plainLine
 	for i, v := range versions {
 		if v.CommitTS <= c.T {
 			continue
@@ -52,7 +54,7 @@ func encodePlainly(t *testing.T, c *Content, versions []cluster.Row) []byte {
 		l := plainLine{CommitTS: v.CommitTS, CommitTime: v.CommitTS.RFC3339(),
 			Transaction: v.StartTS, Table: key.Space(), Change: "put",
 			Key: fmt.Sprintf("%X", v.Key), KeyDecoded: key, Handle: key.Handle,
-			Partial: c.Partial[v.StartTS]}
+			Partial: c.Partial[v.StartTS], OnlyIndexes: c.OnlyIndexesMissing[v.StartTS]}
 		if name, ok := c.Reported[key.TableID]; ok && key.KeyspaceID == nil {
 			l.Table, l.Partition = name.DB+"."+name.Name, name.Partition
 		}
@@ -66,6 +68,12 @@ func encodePlainly(t *testing.T, c *Content, versions []cluster.Row) []byte {
 		} else if l.BeforeUnreadable = versions[i+1].Err != nil; !l.BeforeUnreadable {
 			l.BeforeValue = new(fmt.Sprintf("%X", versions[i+1].Value))
 		}
+		lines = append(lines, l)
+	}
+	lines[len(lines)-1].End = fmt.Appendf(nil, `{"to_ts":"%d","lines":%d,"doubts":["other-loss"]}`,
+		uint64(c.T), len(lines))
+	var out bytes.Buffer
+	for _, l := range lines {
 		if err := json.NewEncoder(&out).Encode(l); err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +126,8 @@ func randomVersions(random *rand.Rand, at mvcc.TS) (versions []cluster.Row) {
 func TestLinesEqualThoseOfEncodingJSON(t *testing.T) {
 	for seed := range uint64(6) {
 		c := &Content{T: 1 << 58, Threads: 1 << seed, Memory: int64(seed%2) * 64 * mib,
-			Partial: map[mvcc.TS]bool{3: true}, Reported: map[int64]plan.TableName{
+			OnlyIndexesMissing: map[mvcc.TS]bool{4: true}, Doubts: []Doubt{OtherLoss},
+			Partial: map[mvcc.TS]bool{3: true, 4: true}, Reported: map[int64]plan.TableName{
 				1: {DB: "shop", Name: "a<b\n\xff"}, 2: {DB: "店", Name: `"`, Partition: "p&0"}}}
 		versions := randomVersions(rand.New(rand.NewPCG(seed, 0)), c.T)
 		var got bytes.Buffer

@@ -28,9 +28,26 @@ import (
 //	                      the same for the previous version; before is null if there was no row
 //	[handle]              that of key_decoded as a string, because readers of JSON round numbers
 //	[partial]             the transaction is known to have more keys than the surviving stores
+//	[only_indexes_missing]
+//	                      all the keys that it is known to be missing are index entries
+//	[end]                 only in the last line: T, the number of lines, and the doubts
 //
 // The lines are encoded by hand, because encoding/json takes several times as long as the rewind.
 // A test compares the two.
+
+// lineEnd follows the last field of a line.
+const lineEnd = "}\n"
+
+// encodeEnd returns the rest of the last line. Its field shows a reader that no line is missing. A
+// line of its own would break the readers that expect a version in each line.
+func (c *Content) encodeEnd(lines int64) []byte {
+	end, _ := json.Marshal(struct { // it has only strings and numbers
+		T      mvcc.TS `json:"to_ts"`
+		Lines  int64   `json:"lines"`
+		Doubts []Doubt `json:"doubts,omitempty"`
+	}{c.T, lines, c.Doubts})
+	return []byte(`,"end":` + string(end) + lineEnd)
+}
 
 // lineEncoder encodes lines. It is for one goroutine, and is fastest if the keys ascend.
 type lineEncoder struct {
@@ -97,8 +114,11 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 	}
 	if e.Partial[v.StartTS] {
 		b = append(b, `,"partial":true`...)
+		if e.OnlyIndexesMissing[v.StartTS] {
+			b = append(b, `,"only_indexes_missing":true`...)
+		}
 	}
-	return append(b, "}\n"...)
+	return append(b, lineEnd...)
 }
 
 // findTable sets the fields of e that describe the key and the table of a version.

@@ -8,6 +8,7 @@
 //	space.go      how much of the disk it may take
 //	content.go    its lines, in order and on several threads
 //	line.go       the format of one line
+//	doubts.go     whether it has the entire loss
 package receipt
 
 import (

@@ -1,0 +1,43 @@
+package receipt
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/price"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+func TestDoubts(t *testing.T) {
+	plain := func() *plan.Plan {
+		return &plan.Plan{ToTS: 9, SafePoint: 5, Consistency: new(plan.Consistency),
+			LossSummary: &summary.Summary{Deleted: &summary.Rewind{T: 9},
+				Accepted: []string{"most-rows-lost"}}}
+	}
+	exact := &price.Count{Exact: true}
+	if got := FindDoubts(plain(), exact, false); got != nil {
+		t.Errorf("a plain rewind has the doubts %v", got)
+	}
+	if got := FindDoubts(plain(), new(price.Count), true); !slices.Equal(got,
+		[]Doubt{Unlisted, ReplicasDiffer}) {
+		t.Errorf("an inexact count of different replicas has the doubts %v", got)
+	}
+	for i, c := range []struct {
+		want   Doubt
+		change func(*plan.Plan)
+	}{
+		{OtherLoss, func(p *plan.Plan) { p.Consistency.Outage = new(plan.Outage) }},
+		{OtherLoss, func(p *plan.Plan) { p.LossSummary.Tables = make([]summary.Table, 1) }},
+		{OtherStores, func(p *plan.Plan) { p.Alone = true }},
+		{MaybeCollected, func(p *plan.Plan) { p.SafePoint = 0 }},
+		{MaybeCollected, func(p *plan.Plan) { p.SafePoint = 10 }},
+		{MaybeCollected, func(p *plan.Plan) { p.LossSummary.MayBeCollected = true }},
+	} {
+		p := plain()
+		c.change(p)
+		if got := FindDoubts(p, exact, false); !slices.Equal(got, []Doubt{c.want}) {
+			t.Errorf("case %d: %v, want %s", i, got, c.want)
+		}
+	}
+}
