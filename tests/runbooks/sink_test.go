@@ -31,7 +31,8 @@ func startSink(t *testing.T) *sink {
 	s := &sink{Server: mariadb.Start(t), home: t.TempDir()}
 	// Debian's package is for its own Python, which need not be the first in PATH.
 	for _, python := range []string{"/usr/bin/python3", "python3"} {
-		out, err := exec.Command(python, "-c", "import pymysql, sys; print(sys.executable)").Output()
+		probe := exec.Command(python, "-c", "import pymysql, sys; print(sys.executable)")
+		out, err := probe.Output()
 		if err == nil {
 			s.python = strings.TrimSpace(string(out))
 		}
