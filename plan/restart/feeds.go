@@ -167,3 +167,14 @@ func joinNames(feeds []pdstate.Feed) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+// AfterOnlineRecovery returns the steps for backups and sinks that follow PD's online recovery. The
+// feeds are those of in.Live. It also reads in.URL, in.Tools and in.Loss.
+func AfterOnlineRecovery(in Input) []Step {
+	in.MayLose = true
+	s := newStepBuilder(in)
+	s.addStopFeeds()
+	s.addNewFullBackup()
+	s.explainURL()
+	return s.steps
+}
