@@ -16,6 +16,11 @@ type Feed struct {
 	// is 0 if PD has no readable record of it.
 	Start      mvcc.TS `json:"start_ts,omitempty"`
 	Checkpoint mvcc.TS `json:"checkpoint_ts,omitempty"`
+	// State is "" for a feed that runs, and in the reports of older releases. Otherwise it is
+	// TiCDC's word: "stopped" (paused; a log backup, too), "failed", "finished" or "removed".
+	State string `json:"state,omitempty"`
+	// ToMySQL: the sink of the changefeed is MySQL, or compatible with it.
+	ToMySQL bool `json:"to_mysql,omitempty"`
 }
 
 // FeedProgram is the program that manages a feed.

@@ -122,6 +122,10 @@ type Summary struct {
 	LabelRules     []LabelRule     `json:"label_rules,omitempty"`
 	ResourceGroups []ResourceGroup `json:"resource_groups,omitempty"`
 	Feeds          []Feed          `json:"feeds,omitempty"`
+	// CDCSafePoints are the ids of TiCDC's service safe points. Each ends with the EtcdClusterID at
+	// the time when TiCDC wrote it. Reports and plans lack both, and the second may be 0: unknown.
+	CDCSafePoints []string `json:"-"`
+	EtcdClusterID uint64   `json:"-"`
 	// LocationLabels and StrictLabels (strictly-match-label) are absent in reports and plans.
 	LocationLabels []string `json:"-"`
 	StrictLabels   bool     `json:"-"`

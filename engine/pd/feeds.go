@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"path"
+	"regexp"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -31,20 +33,35 @@ func newFeedID(program pdstate.FeedProgram, name string) feedID {
 	return feedID{program, strings.ToValidUTF8(name, "\uFFFD")}
 }
 
-func (d *decoder) addFeed(id feedID, start uint64) {
-	d.k.Feeds = append(d.k.Feeds,
-		pdstate.Feed{Program: id.program, Name: id.name, Start: mvcc.TS(start)})
+// stopped is the state of a paused feed.
+const stopped = "stopped"
+
+// idleStates are those in which TiCDC does not run a changefeed.
+var idleStates = []string{stopped, "failed", "finished", "removed"}
+
+func (id feedID) newFeed(start uint64) pdstate.Feed {
+	return pdstate.Feed{Program: id.program, Name: id.name, Start: mvcc.TS(start)}
 }
 
-func (d *decoder) addCheckpoints() {
+// completeFeeds adds the facts that have keys of their own.
+func (d *decoder) completeFeeds() {
 	for i, f := range d.k.Feeds {
-		d.k.Feeds[i].Checkpoint = d.checkpoints[feedID{f.Program, f.Name}]
+		id := feedID{f.Program, f.Name}
+		d.k.Feeds[i].Checkpoint = d.checkpoints[id]
+		if slices.Contains(d.paused, id) {
+			d.k.Feeds[i].State = stopped
+		}
 	}
+}
+
+func (d *decoder) decodeLogPause(_ etcd.KV, args []string) error {
+	d.paused = append(d.paused, newFeedID(pdstate.BR, args[0]))
+	return nil
 }
 
 func (d *decoder) decodeLogBackup(kv etcd.KV, args []string) error {
 	start, err := parseStartOfLogBackup(kv.Value)
-	d.addFeed(newFeedID(pdstate.BR, args[0]), start)
+	d.k.Feeds = append(d.k.Feeds, newFeedID(pdstate.BR, args[0]).newFeed(start))
 	return err
 }
 
@@ -92,12 +109,21 @@ func changefeedID(kv etcd.KV, args []string) feedID {
 	return newFeedID(program, strings.TrimPrefix(strings.Join(args, "/"), "default/default/"))
 }
 
+var mysqlURI = regexp.MustCompile(`(?i)^(mysql|tidb)(\+ssl)?:`)
+
 func (d *decoder) decodeChangefeed(kv etcd.KV, args []string) error {
 	var info struct {
 		Start uint64 `json:"start-ts"`
+		State string `json:"state"`
+		Sink  string `json:"sink-uri"`
 	}
 	err := json.Unmarshal(kv.Value, &info)
-	d.addFeed(changefeedID(kv, args), info.Start)
+	f := changefeedID(kv, args).newFeed(info.Start)
+	f.ToMySQL = mysqlURI.MatchString(info.Sink)
+	if slices.Contains(idleStates, info.State) {
+		f.State = info.State
+	}
+	d.k.Feeds = append(d.k.Feeds, f)
 	if err != nil {
 		return errFeedRecord
 	}
@@ -113,4 +139,32 @@ func (d *decoder) decodeChangefeedStatus(kv etcd.KV, args []string) error {
 	}
 	d.checkpoints[changefeedID(kv, args)] = mvcc.TS(status.Checkpoint)
 	return nil
+}
+
+// TiCDC names its service safe point "ticdc-CLUSTER-ETCDID". While a changefeed starts, it has
+// another one with a suffix, which expires within an hour.
+var (
+	cdcSafePoint       = regexp.MustCompile(`^ticdc-[\w-]+-\d+$`)
+	temporarySafePoint = regexp.MustCompile(`-\d+-(creating|resuming|initializing)-`)
+)
+
+func (k *Knowledge) listCDCSafePoints() (ids []string) {
+	for _, s := range k.GC.Services {
+		if cdcSafePoint.MatchString(s.ServiceID) && !temporarySafePoint.MatchString(s.ServiceID) {
+			ids = append(ids, s.ServiceID)
+		}
+	}
+	return ids
+}
+
+// PauseFeeds returns the changes that pause some feeds. keys must have all keys of their programs.
+// A feed that does not run needs no change.
+func PauseFeeds(keys []etcd.KV, feeds []pdstate.Feed) ([]etcd.Change, error) {
+	return Isolate(slices.DeleteFunc(slices.Clone(keys), func(kv etcd.KV) bool {
+		if strings.HasPrefix(string(kv.Key), pausePrefix) {
+			return false
+		}
+		k, err := decode("", &etcd.State{Keys: []etcd.KV{kv}})
+		return err != nil || len(k.Feeds) == 0 || !slices.ContainsFunc(feeds, k.Feeds[0].Same)
+	}))
 }

@@ -69,6 +69,30 @@ func TestFeeds(t *testing.T) {
 	}
 }
 
+func TestPauseFeedsChangesOnlyTheNamedOnes(t *testing.T) {
+	const info = "/tidb/cdc/default/default/changefeed/info/"
+	keys := map[string]string{"/tidb/br-stream/info/log": "\x10\x01",
+		info + "a": `{"sink-uri":"tidb://db","state":"warning"}`, info + "b": `{"state":"failed"}`,
+		info + "new": `{"start-ts":2}`, "/topology/tidb/db:4000/info": "{}"}
+	changes, err := PauseFeeds(view(keys).Keys, []pdstate.Feed{
+		{Program: pdstate.BR, Name: "log", Start: 1}, {Program: pdstate.TiCDC, Name: "a"},
+		{Program: pdstate.TiCDC, Name: "b"}, {Program: pdstate.TiCDC, Name: "new", Start: 1}})
+	if err != nil || len(changes) != 2 {
+		t.Fatal(changes, err)
+	}
+	for _, c := range changes {
+		keys[string(c.Key)] = string(c.Value)
+	}
+	k, err := decode("pd", view(keys))
+	want := []pdstate.Feed{{Program: pdstate.BR, Name: "log", Start: 1, State: "stopped"},
+		{Program: pdstate.TiCDC, Name: "a", State: "stopped", ToMySQL: true},
+		{Program: pdstate.TiCDC, Name: "b", State: "failed"},
+		{Program: pdstate.TiCDC, Name: "new", Start: 2}}
+	if err != nil || !slices.Equal(k.Feeds, want) {
+		t.Errorf("%#v, %v", k.Feeds, err)
+	}
+}
+
 // The feeds must survive JSON, because the hash of a plan covers them.
 func FuzzFeeds(f *testing.F) {
 	for _, keys := range []map[string]string{keysOfBR, keysOfCDC} {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -100,8 +101,7 @@ func pauseChangefeed(info []byte) []byte {
 	if err := json.Unmarshal(info, &fields); err != nil || fields == nil {
 		return info
 	}
-	switch string(fields["state"]) {
-	case `"stopped"`, `"finished"`, `"removed"`, `"failed"`:
+	if slices.Contains(idleStates, strings.Trim(string(fields["state"]), `"`)) {
 		return info
 	}
 	const adminStop = "1"

@@ -97,6 +97,7 @@ var keyRules = []keyRule{
 	{"/tidb/br-stream/info/**", "", (*decoder).decodeLogBackup},
 	{"/tidb/br-stream/checkpoint/**", "", (*decoder).decodeGlobalCheckpoint},
 	{"/tidb/br-stream/storage-checkpoint/**", "", (*decoder).decodeLogCheckpoint},
+	{pausePrefix + "**", "", (*decoder).decodeLogPause},
 	{"/tidb/br-stream/**", "state of log backups", nil},
 	{"/tidb/cdc/__backup__/**", "record of TiCDC from before an upgrade", nil},
 	{"/tidb/cdc/*/*/changefeed/info/**", "", (*decoder).decodeChangefeed},
@@ -149,8 +150,9 @@ type decoder struct {
 	members map[uint64]*Member
 	stores  map[uint64]*Store
 	weights map[uint64]storeWeights
-	// checkpoints are those of the feeds, until addCheckpoints moves them into k.
+	// These are facts about the feeds, until completeFeeds moves them into k.
 	checkpoints map[feedID]mvcc.TS
+	paused      []feedID
 }
 
 // storeWeights are the scheduling weights of a store; nil if PD has not saved one.
@@ -191,7 +193,7 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	}
 	d.decodeHistory(st.History)
 	d.finish()
-	d.addCheckpoints()
+	d.completeFeeds()
 	if id.Version > 1 {
 		k.Recovered = fmt.Sprintf("%s was written %d times", clusterIDKey, id.Version)
 	} else if len(k.OtherTrees) > 0 {

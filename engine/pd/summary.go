@@ -61,6 +61,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	}
 	fillConfig(k, &p)
 	p.LabelRules, p.ResourceGroups, p.Feeds = k.keyRangeLabels(), k.ResourceGroups, k.Feeds
+	p.CDCSafePoints, p.EtcdClusterID = k.listCDCSafePoints(), k.Etcd.ClusterID
 	// The bounds of ids and timestamps are the highest of all members, including the lost ones.
 	for _, x := range ks {
 		p.Faults = append(p.Faults, x.Faults...)

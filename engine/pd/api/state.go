@@ -139,10 +139,7 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 	ranges = append(ranges, keyRange{root + "/raft", singleKey},
 		keyRange{"/pd/cluster_id", singleKey},
 		keyRange{"resource_group/settings/", "resource_group/settings0"})
-	for _, program := range []pdstate.FeedProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC} {
-		start, end := program.KeyRange()
-		ranges = append(ranges, keyRange{start, end})
-	}
+	ranges = append(ranges, listFeedRanges()...)
 	var keys []etcd.KV
 	for _, r := range ranges {
 		more, err := c.readKeys(ctx, r.start, r.end)
@@ -174,6 +171,11 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 		e.MemberIDs = append(e.MemberIDs, x.ID)
 		e.EtcdMembers = append(e.EtcdMembers,
 			pdstate.EtcdMember{ID: x.ID, Name: x.Name, PeerURLs: x.PeerURLs})
+	}
+	if len(e.CDCSafePoints) > 0 {
+		if e.EtcdClusterID, err = c.readEtcdClusterID(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return &e.Summary, nil
 }
