@@ -2,7 +2,6 @@ package preview
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -20,7 +19,7 @@ func Feeds(p *plan.Plan) (lines []string) {
 	}
 	if p.PD != nil {
 		for _, f := range p.PD.Feeds {
-			lines = append(lines, describeFeed(p, f))
+			lines = append(lines, describeFeed(f))
 		}
 	}
 	return lines
@@ -40,34 +39,15 @@ func doubtAboutFeeds(p *plan.Plan) string {
 	return ""
 }
 
-func describeFeed(p *plan.Plan, f pdstate.Feed) string {
+func describeFeed(f pdstate.Feed) string {
+	line := f.String()
+	if f.State != "" {
+		line += " (" + f.State + ")"
+	}
 	if f.Checkpoint == 0 {
-		return f.String() + ": PD has no checkpoint"
+		return line + ": PD has no checkpoint"
 	}
-	line := fmt.Sprintf("%s: checkpoint %s (%s)", f, f.Checkpoint.RFC3339(), f.Checkpoint)
-	switch {
-	case f.Checkpoint <= f.Start: // it has copied nothing yet
-	case reachesLoss(p.Loss(), f):
-		line += ". It may hold missing commits: keep its data"
-	case p.ToTS != 0 && f.Checkpoint > p.ToTS:
-		line += ". It may hold the missing commits after T: keep its data"
-	}
-	return line
-}
-
-// reachesLoss tells whether a feed has copied a period in which writes may be missing. Idle tables
-// count only if there is no other loss: their period begins so early that any feed reaches it.
-func reachesLoss(l *plan.Losses, f pdstate.Feed) bool {
-	if l == nil {
-		return false
-	}
-	tables := slices.Concat(l.Of(plan.FateLost), l.Of(plan.FatePossible))
-	if len(tables) == 0 {
-		tables = l.Of(plan.FateIdle)
-	}
-	return slices.ContainsFunc(tables, func(t plan.TableLoss) bool {
-		return t.Since < f.Checkpoint && (t.Until == 0 || f.Start < t.Until)
-	})
+	return fmt.Sprintf("%s: checkpoint %s (%s)", line, f.Checkpoint.RFC3339(), f.Checkpoint)
 }
 
 func (s *screen) addFeeds(p *plan.Plan) {

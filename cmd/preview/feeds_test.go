@@ -10,29 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// A feed may hold missing commits exactly if one moment is both copied and missing.
-func TestFeedMayHoldMissingCommits(t *testing.T) {
-	const n = 5
-	for i := range mvcc.TS(n * n * n * n * n) {
-		f := pdstate.Feed{Start: i % n, Checkpoint: i / n % n}
-		m := plan.Missing{Fate: plan.FatePossible, Since: i / n / n % n, Until: i / n / n / n % n}
-		if m.Until != 0 && m.Until <= m.Since {
-			continue
-		}
-		idle := plan.TableLoss{Missing: plan.Missing{Fate: plan.FateIdle}}
-		p := &plan.Plan{ToTS: i / n / n / n / n,
-			Losses: &plan.Losses{Tables: []plan.TableLoss{{Missing: m}, idle}}}
-		want := false
-		for ts := f.Start + 1; ts <= f.Checkpoint; ts++ {
-			lost := ts > m.Since && (m.Until == 0 || ts <= m.Until)
-			want = want || lost || p.ToTS != 0 && ts > p.ToTS
-		}
-		if line := describeFeed(p, f); strings.Contains(line, "may hold") != want {
-			t.Fatalf("%#v, %+v, T %d: %s", f, m, p.ToTS, line)
-		}
-	}
-}
-
 func TestFeedsWarnOnlyWithAReason(t *testing.T) {
 	stores := []pdstate.Store{{ID: 1}}
 	feeds := []pdstate.Feed{{Program: pdstate.BR, Name: "a\n"}}

@@ -22,15 +22,20 @@ type Loss struct {
 // that of the last repair, as long as that matters.
 func (c *decision) findLoss(next Step) Loss {
 	past := c.LastRepair.LossSummary
+	announce := func(planned *summary.Summary) Loss {
+		// A plan lacks the feeds if PD runs, or if the repair is of one store.
+		planned = summarize.AddFeeds(planned, c.pdSummary)
+		return Loss{Summary: summary.Merge(planned, past.Permanent())}
+	}
 	switch {
 	case next.Kind == Recover || next.Kind == RecoverOnline:
 		if planned := c.recovery.summarizeLoss(); planned != nil {
-			return Loss{Summary: summary.Merge(planned, past.Permanent())}
+			return announce(planned)
 		}
 	case next.Kind == RepairStore && c.rehearsedMend != nil:
-		return Loss{Summary: summary.Merge(c.rehearsedMend.StoreLoss, past.Permanent())}
+		return announce(c.rehearsedMend.StoreLoss)
 	case next.Kind == RepairStore:
-		return Loss{Summary: summary.Merge(c.rehearsedTombstone.StoreLoss, past.Permanent())}
+		return announce(c.rehearsedTombstone.StoreLoss)
 	case c.awaitsResume():
 		return Loss{Summary: past, IsPast: true}
 	}

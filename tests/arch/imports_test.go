@@ -74,7 +74,7 @@ var mayImport = map[string][]string{
 		"cmd/internal/losstext",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
-	"cmd/internal/losstext": {"cmd/console", "plan"},
+	"cmd/internal/losstext": {"cmd/console", "plan", "pdstate"},
 	"cmd/evidence":          {"cmd/console", "plan", "mvcc"},
 	"cmd/preview": {"cmd/console", "cmd/evidence", "repair", "plan", "tidb", "mvcc",
 		"internal/dataloss/receipt", "internal/verdict/choice", "cmd/internal/losstext", "pdstate"},
@@ -91,7 +91,7 @@ var mayImport = map[string][]string{
 		"engine/progress", "internal/schema/rowjson", "internal/schema/keyprefix", "tidb", "mvcc"},
 	// The loss summary. Everybody may import these two, as far as the groups allow.
 	"internal/dataloss/summary":   {"plan/problem", "mvcc"},
-	"internal/dataloss/summarize": {"repair/agent", "repair/rewrite", "plan", "mvcc"},
+	"internal/dataloss/summarize": {"repair/agent", "repair/rewrite", "plan", "mvcc", "pdstate"},
 	"internal/schema/rowjson":     {"tidb"},
 	"internal/schema/keyprefix":   {"mvcc"},
 	"internal/forensics": {"export", "cluster", "scan", "plan", "engine", "tidb", "mvcc",

@@ -43,7 +43,7 @@ var (
 	htmlTag      = regexp.MustCompile(`<[^>]*>`)
 )
 
-const summaryLabels = `(?:unchecked|certain|possible|unlikely|deleted|period|accepted)`
+const summaryLabels = `(?:unchecked|certain|possible|unlikely|deleted|period|copies|accepted)`
 
 func unwrap(text string) string { return strings.Join(strings.Fields(text), " ") }
 

@@ -6,6 +6,7 @@
 //	  possible  5 tables (shop.a, shop.b, shop.c and 2 more): the last writes
 //	  deleted   486 commits with 566 rows of your tables, the last 18.2s, in shop.a, shop.b
 //	  period    commits may be missing from 2026-12-17T12:07:54.567Z on, for at most 21s
+//	  copies    lost commits may be in changefeed "orders" (checkpoint 41s after the loss begins)
 //	  accepted  empty-region
 package losstext
 
@@ -16,6 +17,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -38,6 +40,7 @@ const (
 	Unlikely        = Label(summary.Unlikely)
 	Deleted   Label = "deleted"
 	Period    Label = "period"
+	Copies    Label = "copies"
 	Accepted  Label = "accepted"
 )
 
@@ -98,6 +101,7 @@ func Short(s *summary.Summary) (lines []Line) {
 		add(Deleted, DescribeRewind(r))
 	}
 	add(Period, describePeriod(s.Missing))
+	add(Copies, describeFeeds(s))
 	add(Accepted, describeAccepted(s))
 	return lines
 }
@@ -232,6 +236,29 @@ func describePeriod(p *summary.Period) string {
 		words += ". Those that reached only the lost stores are not counted"
 	}
 	return words
+}
+
+// describeFeeds names all feeds that may have lost commits; "" if there are none. Neighbors with the
+// same lead share its words.
+func describeFeeds(s *summary.Summary) string {
+	describeLead := func(f summary.Feed) string {
+		if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
+			return text.Between(begin, f.Checkpoint) + " after the loss begins"
+		}
+		return f.CheckpointTime // it can only have older rows
+	}
+	var parts []string
+	for i, f := range s.Feeds {
+		part := pdstate.Feed{Program: pdstate.FeedProgram(f.Program), Name: f.Name}.String()
+		if lead := describeLead(f); i == len(s.Feeds)-1 || lead != describeLead(s.Feeds[i+1]) {
+			part += " (checkpoint " + lead + ")"
+		}
+		parts = append(parts, part)
+	}
+	if parts == nil {
+		return ""
+	}
+	return "lost commits may be in " + strings.Join(parts, ", ") + ". Keep their data"
 }
 
 func describeAccepted(s *summary.Summary) string {

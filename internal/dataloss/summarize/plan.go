@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -37,6 +38,8 @@ func New(p *plan.Plan, e Evidence) *summary.Summary {
 	s := &summary.Summary{Deleted: Rewind(p.ToTS, findPrice(p), findNewest(p))}
 	if s.Deleted != nil {
 		s.Deleted.Tables = listRewound(e.Rewound)
+		// Without the evidence, p may be an outline.
+		s.Deleted.OnlyRows = e.Rewound != nil && len(p.JobsTakenBack)+len(p.SchemaChanges) == 0
 	}
 	if l := p.Loss(); l != nil {
 		s.Tables = listTables(l, e.Names)
@@ -51,7 +54,22 @@ func New(p *plan.Plan, e Evidence) *summary.Summary {
 	for _, check := range p.OpenChecks() {
 		s.Unchecked = append(s.Unchecked, string(check))
 	}
-	return s.Accept(listAccepted(p, problems)...)
+	return AddFeeds(s, p.PD).Accept(listAccepted(p, problems)...)
+}
+
+// AddFeeds returns s with those feeds of a PD that may have copied lost commits. Both may be nil.
+func AddFeeds(s *summary.Summary, pd *pdstate.Summary) *summary.Summary {
+	if pd == nil {
+		return s
+	}
+	var feeds []summary.Feed
+	for _, f := range pd.Feeds {
+		if s.Overlaps(f.Start, f.Checkpoint) {
+			feeds = append(feeds, summary.Feed{Program: string(f.Program), Name: f.Name,
+				Checkpoint: f.Checkpoint, CheckpointTime: f.Checkpoint.RFC3339()})
+		}
+	}
+	return s.WithFeeds(feeds)
 }
 
 // listAccepted returns the names in --force whose problems have occurred.

@@ -22,6 +22,8 @@ type Summary struct {
 	Deleted *Rewind `json:"deleted_commits,omitempty"`
 	// Missing is the period in which commits may be missing; nil if none is known.
 	Missing *Period `json:"missing_commits,omitempty"`
+	// Feeds may have copied commits that the cluster loses. The newest checkpoint comes first.
+	Feeds []Feed `json:"feeds,omitempty"`
 	// Accepted are the sorted names of the problems that have occurred, and that --force accepts.
 	Accepted []string `json:"accepted_problems,omitempty"`
 
@@ -115,6 +117,8 @@ type Rewind struct {
 	RawEntries    int64 `json:"raw_entries,omitempty"`
 	// Tables have the changed rows. They are unknown in the plans of older releases.
 	Tables []Table `json:"tables,omitempty"`
+	// OnlyRows: these are the commits of a single rewind, and are known to include no DDL.
+	OnlyRows bool `json:"only_rows,omitempty"`
 }
 
 // Period is the time in which the cluster may have accepted commits that it no longer has.
