@@ -33,7 +33,7 @@ func (r *run) doSteps(ctx context.Context) error {
 	for r.saved.Done < len(r.saved.Steps) {
 		s := r.saved.Steps[r.saved.Done]
 		switch {
-		case s.Automatic(), s.Kind == restart.KindIsolate:
+		case s.Automatic(), s.Kind == restart.KindIsolate, s.Kind == restart.KindStopFeeds:
 			r.Say("%s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
 			r.Say("manual step: %s: %s", s.What,
@@ -65,7 +65,6 @@ func (r *run) doSteps(ctx context.Context) error {
 			return adviseRerun(err)
 		}
 	}
-	r.refreshFeeds(ctx)
 	progress.Unwind(r.fs)
 	r.saved.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()
@@ -84,6 +83,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 		return nil
 	case restart.KindIsolate:
 		return r.pd.Isolate(ctx, r.saved.ClusterID)
+	case restart.KindStopFeeds:
+		return r.pauseFeeds(ctx, s)
 	case restart.KindAnyLabels:
 		if ok, err := r.awaitAllTombstones(ctx, s.Stores); !ok || err != nil {
 			return err
@@ -173,7 +174,6 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		if err := r.awaitClients(ctx); err != nil {
 			return err
 		}
-		r.showFeedsToStop(ctx)
 		if r.Launcher == nil { // the operator starts the servers
 			r.Say("PD is ready. Start TiKV now on %s", r.withAddresses(s.Stores))
 		} else if err := r.Launcher.TiKV(ctx); err != nil {

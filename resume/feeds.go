@@ -9,8 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// The operator stops the log backups and changefeeds. They do not harm the cluster, so resume never
-// waits for that.
+// After a loss, resume pauses the log backups and changefeeds. The steps in its state file keep
+// their earlier states, so that the operator resumes only those that were running.
 
 // findTools returns how the operator's shell reaches PD, from any directory.
 func (r *run) findTools() (tools restart.Tools) {
@@ -27,39 +27,58 @@ func (r *run) findTools() (tools restart.Tools) {
 	return tools
 }
 
-// showFeedsToStop prints the commands that stop the feeds that PD still has.
-func (r *run) showFeedsToStop(ctx context.Context) {
-	r.refreshFeeds(ctx)
-	var open []restart.Step
-	for _, s := range r.saved.Steps {
-		if len(s.Feeds) > 0 {
-			s.Kind = "" // even a full screen shows the commands of such a step
-			open = append(open, s)
+// pauseFeeds carries out a step of KindStopFeeds. It pauses at once, because the operator may
+// interrupt the wait for the clients. It repeats that after the wait, because a running TiCDC can
+// overwrite the state of a changefeed.
+func (r *run) pauseFeeds(ctx context.Context, s restart.Step) error {
+	if err := r.pd.PauseFeeds(ctx, s.Feeds); err != nil || !r.isBeforeStartOfTiKV() {
+		return err
+	}
+	if err := r.awaitClients(ctx); err != nil {
+		return err
+	}
+	return r.pd.PauseFeeds(ctx, s.Feeds)
+}
+
+// restoreEarlierStates corrects the states of the feeds in live that resume itself has paused: by
+// the isolation of a stopped PD, or in an unfinished run for an earlier repair. stopped is PD as
+// the repair has found it, and may be nil.
+func (r *run) restoreEarlierStates(live, stopped *pdstate.Summary) {
+	earlier := slices.Clone(r.feedsBeforeStart)
+	if stopped != nil && live.IsIsolated() && earlier == nil { // an interrupted run has isolated PD
+		earlier = slices.Clone(stopped.Feeds)
+	}
+	if m := r.saved; m != nil && m.Finished == "" && r.isBeforeStartOfTiKV() {
+		for _, s := range m.Steps {
+			earlier = append(earlier, s.Feeds...)
 		}
 	}
-	if len(open) > 0 {
-		r.Say("Do this now, in another terminal. resume does not wait for it:")
-		r.Preview(open)
+	for i, f := range live.Feeds {
+		if f.State == "stopped" && slices.ContainsFunc(earlier,
+			func(old pdstate.Feed) bool { return old.Same(f) && old.State == "" }) {
+			live.Feeds[i].State = ""
+		}
 	}
 }
 
-// refreshFeeds asks PD which feeds are left. If PD does not answer, their steps stay open.
-func (r *run) refreshFeeds(ctx context.Context) {
-	if !restart.Has(r.saved.Steps, restart.KindStopFeeds) {
-		return
+// dropClosedSteps removes the steps that the operator has done since resume has finished, as far as
+// the feeds and the safe points in PD show that.
+func dropClosedSteps(steps []restart.Step, live *pdstate.Summary) []restart.Step {
+	open := []restart.Step{}
+	for _, s := range steps {
+		left, isOpen := s.WithPausedFeeds(live)
+		if s.Kind == restart.KindStopFeeds { // of an older release, which has paused nothing
+			left, isOpen = s, len(listRemaining(s.Feeds, live)) > 0
+		}
+		if isOpen {
+			open = append(open, left)
+		}
 	}
-	if live, err := r.pd.Settings(ctx); err == nil {
-		r.saved.forgetStoppedFeeds(live)
-	}
+	return open
 }
 
-// forgetStoppedFeeds takes the feeds that PD no longer has out of the steps.
-func (m *savedState) forgetStoppedFeeds(live *pdstate.Summary) {
-	if live.ClusterID != m.ClusterID {
-		return
-	}
-	for i, s := range m.Steps {
-		m.Steps[i].Feeds = slices.DeleteFunc(s.Feeds,
-			func(f pdstate.Feed) bool { return !slices.ContainsFunc(live.Feeds, f.Same) })
-	}
+// listRemaining returns the present records of those feeds that PD still has.
+func listRemaining(feeds []pdstate.Feed, live *pdstate.Summary) []pdstate.Feed {
+	return slices.DeleteFunc(slices.Clone(live.Feeds),
+		func(f pdstate.Feed) bool { return !slices.ContainsFunc(feeds, f.Same) })
 }

@@ -75,6 +75,9 @@ func (r *run) isBeforeStartOfTiKV() bool {
 // previewAndConfirm shows the steps for a stopped PD, and calls confirmAndStartPD. It returns a
 // result only for a dry run.
 func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Result, error) {
+	if input.PD != nil && input.Location.HasMoved() {
+		r.feedsBeforeStart = input.PD.Feeds
+	}
 	steps := r.stepsWhilePDIsStopped(input)
 	if err := r.preview(ctx, steps); err != nil {
 		return nil, err

@@ -40,6 +40,9 @@ type savedState struct {
 	// Loss is the summary from which the steps were made. It is nil in files of older releases.
 	Loss *summary.Summary `json:"loss_summary,omitempty"`
 
+	// PausesFeeds is false in files of older releases. Their steps of KindStopFeeds are for people.
+	PausesFeeds bool `json:"pauses_feeds,omitempty"`
+
 	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
 	// steps that people must revert later.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
@@ -101,9 +104,13 @@ func (m *savedState) stepsForPeople() []restart.Step {
 			s.Run = m.Discard
 		}
 		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
-			s.Kind == restart.KindJob || s.Kind == restart.KindRestore || len(s.Feeds) > 0 {
+			s.Kind == restart.KindJob || s.Kind == restart.KindRestore ||
+			!m.PausesFeeds && len(s.Feeds) > 0 {
 			left = append(left, s)
 		}
+	}
+	if !m.PausesFeeds {
+		protectCopies(left)
 	}
 	for _, s := range slices.Concat(m.Steps, m.Earlier) {
 		left = append(left, s.Reversal()...)

@@ -131,6 +131,8 @@ type run struct {
 	onlyPD *plan.Plan
 	// awaitsIsolatedPD is set when isolateGivenPD has asked the operator to start PD.
 	awaitsIsolatedPD bool
+	// feedsBeforeStart are those of the stopped PD, if this run has read it. An isolation pauses them.
+	feedsBeforeStart []pdstate.Feed
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.
 	unmetWaits []restart.Step
@@ -200,11 +202,14 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 		return nil, err
 	}
 	r.updateStateOfOlderRelease()
-	r.saved.forgetStoppedFeeds(live)
+	r.updateFeedsOfOlderRelease(live)
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
 	r.res.LossSummary = r.saved.Loss
 	if r.saved.Finished != "" {
 		r.res.State = StateBefore
+		if live.ClusterID == r.saved.ClusterID {
+			r.res.Left = dropClosedSteps(r.res.Left, live)
+		}
 		return r.res, nil
 	}
 	if !r.confirmed {
@@ -317,6 +322,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		return err
 	}
 	in.NoRegions = pdRegions == 0
+	r.restoreEarlierStates(live, p.PD)
 	list := r.steps(in)
 	if err := r.checkTiKVStopped(ctx, list); err != nil {
 		return err
@@ -329,7 +335,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 				"and run the same command again")}
 	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
-		Flags: r.flagsForPD(), Dirs: r.Dirs,
+		Flags: r.flagsForPD(), Dirs: r.Dirs, PausesFeeds: true,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
 		Loss: cmp.Or(in.Loss, new(summary.Summary))}

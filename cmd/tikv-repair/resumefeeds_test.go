@@ -1,58 +1,254 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 const (
 	logBackupKey  = "/tidb/br-stream/info/nightly"
+	logPauseKey   = "/tidb/br-stream/pause/nightly"
 	changefeedKey = "/tidb/cdc/default/default/changefeed/info/orders"
+	auditKey      = "/tidb/cdc/default/eu/changefeed/info/audit"
+	onHoldKey     = "/tidb/cdc/default/default/changefeed/info/on-hold"
 )
 
-// setFeed makes this the only key of a program in PD.
-func (p *replay) setFeed(program pdstate.FeedProgram, key, value string) {
-	start, end := program.KeyRange()
-	ask := must(json.Marshal(map[string][]byte{"key": []byte(start), "range_end": []byte(end)}))
-	kv := must(json.Marshal(map[string][]byte{"key": []byte(key), "value": []byte(value)}))
-	p.answers["POST /v3/kv/range "+string(ask)] = []exchange{{Status: 200,
-		Answer: fmt.Sprintf(`{"kvs":[%s]}`, kv)}}
+func changefeedIn(state string) string {
+	return `{"sink-uri":"mysql://root:secret@db","start-ts":471604830914740225,"state":"` +
+		state + `"}`
 }
 
-func TestTiupResumeDoesNotWaitForFeeds(t *testing.T) {
+// feedKeys is the part of PD's etcd that has the feeds. Unlike a replay, it keeps what is written.
+type feedKeys struct {
+	mu   sync.Mutex
+	keys map[string]string
+}
+
+func (f *feedKeys) set(key, value string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.keys[key] = value
+}
+
+func (f *feedKeys) all() map[string]string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return maps.Clone(f.keys)
+}
+
+// withFeeds gives PD a log backup, two running changefeeds, and a paused one.
+func (p *replay) withFeeds() *feedKeys {
+	f := &feedKeys{keys: map[string]string{logBackupKey: "\x10\x01",
+		changefeedKey: changefeedIn("normal"), auditKey: changefeedIn("warning"),
+		onHoldKey: changefeedIn("stopped")}}
+	p.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body := must(io.ReadAll(r.Body))
+		var q struct {
+			Key, Value []byte
+			End        []byte `json:"range_end"`
+		}
+		_ = json.Unmarshal(body, &q)
+		key := string(q.Key)
+		if !strings.HasPrefix(key, "/tidb/cdc") && !strings.HasPrefix(key, "/tidb/br-stream") {
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			p.ServeHTTP(w, r)
+			return
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		var kvs []map[string][]byte
+		for _, k := range slices.Sorted(maps.Keys(f.keys)) {
+			if k != key && (k < key || k >= string(q.End)) {
+				continue
+			}
+			if r.URL.Path == "/v3/kv/deleterange" {
+				delete(f.keys, k)
+			} else if r.URL.Path == "/v3/kv/range" {
+				kvs = append(kvs, map[string][]byte{"key": []byte(k), "value": []byte(f.keys[k])})
+			}
+		}
+		if r.URL.Path == "/v3/kv/put" {
+			f.keys[key] = string(q.Value)
+		}
+		_ = json.NewEncoder(w).Encode(map[string]any{"kvs": kvs})
+	})
+	return f
+}
+
+// wantPaused fails unless all feeds of withFeeds are still there, and paused.
+func (f *feedKeys) wantPaused(t *testing.T) {
+	t.Helper()
+	keys := f.all()
+	if _, isPaused := keys[logPauseKey]; !isPaused || keys[logBackupKey] == "" {
+		t.Errorf("the log backup is not paused: %q", keys)
+	}
+	for _, key := range []string{changefeedKey, auditKey, onHoldKey} {
+		if v := keys[key]; !strings.Contains(v, `"state":"stopped"`) ||
+			!strings.Contains(v, "471604830914740225") || !strings.Contains(v, "secret") {
+			t.Errorf("%s is %s", key, v)
+		}
+	}
+}
+
+func TestTiupResumePausesFeedsBeforeTiKV(t *testing.T) {
 	p, pd := withClients(t)
-	pd.setFeed(pdstate.BR, logBackupKey, "\x10\x01")
-	pd.setFeed(pdstate.TiCDC, changefeedKey, `{"sink-uri":"mysql://root:secret@db"}`)
+	feeds := pd.withFeeds()
 	pd.tikvStopped()
-	out, _ := p.want(0, "resume", "resume does not wait")
-	stop := "log stop --task-name nightly --pd " + pd.URL
-	inOrder(t, out, "1. Stop the log backup", "$ tiup br:v", stop, "deleterange", "Left for you",
-		stop, `changefeeds: "orders"`, "deleterange", "Take a new full backup",
-		"restores wrong data", "start the other clients", `recreate the changefeeds: "orders"`)
-	if strings.Contains(out, "secret") {
+	out, _ := p.want(0, "resume")
+	feeds.wantPaused(t)
+	inOrder(t, out, `Pause the log backup "nightly", and the changefeeds`)
+	inOrder(t, out, "Left for you", "sinks.md", "$ tiup br:v", "log stop --task-name nightly",
+		"Take a new full backup", "start the other clients", "Reload the sinks", "$ tiup cdc:v",
+		"-c orders --pd "+pd.URL, "-c audit --namespace eu", "already paused", "-c on-hold")
+	if strings.Contains(out, "secret") || strings.Contains(out, "deleterange") {
 		t.Error(out)
 	}
 }
 
-// A later run must not advise to stop the task that has replaced the old one.
-func TestResumeLeavesOnlyTheOldFeeds(t *testing.T) {
+func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
+	t.Parallel()
+	pd, dirs, cache := playPD(t), lost3(t), t.TempDir()
+	feeds, state := pd.withFeeds(), filepath.Join(t.TempDir(), "state")
+	run := func(args ...string) string {
+		var out strings.Builder
+		a := quietApp(t, &out, &out)
+		a.CacheDir = cache
+		if status := a.Run(t.Context(), append(args, dirs...)); status != 0 {
+			t.Fatal(status, out.String())
+		}
+		return out.String()
+	}
+	resume := []string{"resume", "--yes", "--pd-url", pd.URL, "--state", state}
+	before := feeds.all()
+	inOrder(t, run(append(resume, "--dry-run")...), `changefeeds "default/eu/audit", "orders"`)
+	if !maps.Equal(before, feeds.all()) {
+		t.Error("the dry run has changed PD")
+	}
+	inOrder(t, run(resume...), "the old settings of PD", "Pause the log backup", "Start TiKV now",
+		"Left for you", "sinks.md", "Start TiCDC", "Reload the sinks")
+	feeds.wantPaused(t)
+	if bytes.Contains(must(os.ReadFile(state)), []byte("secret")) {
+		t.Error("the state file has a password")
+	}
+	inOrder(t, run("status"), "Still open", "sinks.md", "log stop", "-c orders", "-c audit",
+		"-c on-hold")
+
+	feeds.set(changefeedKey, changefeedIn("normal"))
+	feeds.set(logBackupKey, "\x10\x02") // a new task with the old name
+	for _, out := range []string{run("status"), run(resume...)} {
+		if strings.Contains(out, "log stop") || strings.Contains(out, "-c orders") ||
+			!strings.Contains(out, "-c audit") {
+			t.Error(out)
+		}
+	}
+	feeds.set(auditKey, changefeedIn("normal"))
+	feeds.set(onHoldKey, changefeedIn("removed"))
+	if out := run("status"); strings.Contains(out, "changefeed") {
+		t.Error(out)
+	}
+}
+
+// An earlier release has left the pause to people, who may have overlooked it.
+func TestResumeOfAReleasePausesFeeds(t *testing.T) {
+	t.Parallel()
+	dirs := lost3(t)
+	for _, file := range []string{beforeTiKV, strings.Replace(beforeTiKV, "before", "after", 1)} {
+		pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
+		feeds := pd.withFeeds()
+		releasedState(t, file, dirs[0], state)
+		status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
+			"--state", state}, dirs...)...)
+		if status != 0 {
+			t.Fatal(status, out)
+		}
+		feeds.wantPaused(t)
+		inOrder(t, out, "Left for you", "sinks.md", "Reload the sinks")
+	}
+}
+
+func TestResumeLeavesFeedsAloneWithoutALoss(t *testing.T) {
 	t.Parallel()
 	pd := playPD(t)
-	pd.setFeed(pdstate.BR, logBackupKey, "\x10\x01")
-	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",
-		filepath.Join(t.TempDir(), "state")}, lost3(t)...)
-	_, out := runApp(t, args...)
-	inOrder(t, out, "does not wait", "br log stop", "Start TiKV now", "Left for you", "br log stop")
-	pd.setFeed(pdstate.BR, logBackupKey, "\x10\x02")
-	if status, out := runApp(t, args...); status != 0 || strings.Contains(out, "log stop") {
+	feeds := pd.withFeeds()
+	before := feeds.all()
+	dir := filepath.Join(fixtures.Dir(t, "multi5-lost3"), "store1")
+	if status, out := runApp(t, "tombstone", "--regions=61", "--yes", dir); status != 0 {
+		t.Fatal(status, out)
+	}
+	pd.answer("region/id/61", `{"id":61,"peers":[{"id":999,"store_id":8}]}`)
+	status, out := runApp(t, "resume", "--yes", "--pd-url", pd.URL, "--state",
+		filepath.Join(t.TempDir(), "state"), dir)
+	if status != 0 || !maps.Equal(before, feeds.all()) || strings.Contains(out, "changefeed") {
 		t.Error(status, out)
 	}
+}
+
+// Only after a plain rewind do the steps offer to revert the sinks of the feeds.
+func TestResetIsPlainWithoutDDL(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "tidb-mistakes")
+	for to, want := range map[string]bool{beforeMistakes: false, "471501390463107074": true} {
+		out, _ := s.run(0, "reset -n --json --pd /pd --to-ts "+to, s.dirs...)
+		var result struct{ Plan plan.Plan }
+		if err := json.Unmarshal([]byte(out), &result); err != nil ||
+			result.Plan.LossSummary.IsPlainRewind() != want {
+			t.Errorf("to %s: %v, %+v", to, err, result.Plan.LossSummary)
+		}
+	}
+}
+
+// The real PD of tidb-changefeed has three running changefeeds, a paused one and a finished one.
+func TestLostSiteNamesTheSinksThatAreAhead(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "tidb-changefeed")
+	const recover = "recover --yes --failed-stores 1,4 --to-ts consistent --pd /pd /store0"
+	for _, line := range []string{"check /pd /store0", recover, "status /store0"} {
+		out, talk := s.run(0, line)
+		inOrder(t, talk+out, `lost commits may be in changefeed "default/eu/audit", changefeed `+
+			`"to-maria", changefeed "to-tidb" (checkpoint 1m39s after the loss begins).`)
+	}
+	out, _ := s.run(0, "inspect --pd-steps /pd /store0")
+	inOrder(t, out, `Pause the changefeeds "default/eu/audit", "to-maria", "to-tidb"`,
+		"Start TiKV", "sinks.md", "Reload the sinks", "already paused", "-c on-hold")
+	if strings.Contains(out, "--revert") || strings.Contains(out, `"done"`) {
+		t.Error(out)
+	}
+}
+
+// Operators without resume paste one line, while TiCDC is stopped.
+func TestPrintedLinePausesChangefeeds(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip(err)
+	}
+	pd := playPD(t)
+	feeds := pd.withFeeds()
+	feeds.set(logPauseKey, "")
+	in := restart.Input{URL: pd.URL, Edited: true, MayLose: true, Live: &pdstate.Summary{
+		Feeds: []pdstate.Feed{{Program: pdstate.TiCDC, Name: "orders"}}}}
+	shell := exec.Command("sh", "-c", restart.Steps(in)[0].Commands[0])
+	shell.Env = append(os.Environ(), "no_proxy=*")
+	out, err := shell.CombinedOutput()
+	if want := fmt.Sprintf("paused %s\npaused %s\n", changefeedKey, auditKey); string(out) != want {
+		t.Errorf("%v: %s", err, out)
+	}
+	feeds.wantPaused(t)
 }
 
 func TestResumeDemandsAFullBackupIfAnEditLosesRows(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/startup/admission"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // This file has the next step of check for stores that need no repair. Mostly that is to start the
@@ -55,7 +56,7 @@ func (c *decision) chooseStart() Step {
 		return forSetup
 	case !c.joined: // one store alone
 		return say(Start, c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(),
-			c.adviseEndOfHold())
+			c.adviseOnFeeds(), c.adviseEndOfHold())
 	case c.lacksMajorityOfPDDirs():
 		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.adviseLateStart(),
 			c.advisePDMajority())
@@ -65,7 +66,7 @@ func (c *decision) chooseStart() Step {
 		next = say(Start, c.advisePlainStart())
 	}
 	next.Text = joinAdvice(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
-		c.adviseFor(), c.adviseLateStart(), next.Text, c.adviseEndOfHold())
+		c.adviseFor(), c.adviseLateStart(), c.adviseOnFeeds(), next.Text, c.adviseEndOfHold())
 	next.Steps = append(next.Steps, c.stepsForLostPods()...)
 	return next
 }
@@ -85,6 +86,30 @@ func (c *decision) advisePlainStart() advice.Text {
 			"peer there. Start the cluster without that directory"))
 	}
 	return advice.Words("nothing to repair: start the cluster")
+}
+
+// adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup that
+// was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
+func (c *decision) adviseOnFeeds() advice.Text {
+	if c.pdSummary == nil {
+		return nil
+	}
+	var names []string
+	for _, f := range c.pdSummary.Feeds {
+		if f.State == "" {
+			names = append(names, f.String())
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	tasks := "these tasks continue when the cluster starts: " + strings.Join(names, ", ")
+	if c.LastRepair.Phase == backup.Done && c.LastRepair.LossSummary.LosesCommits() {
+		return advice.Words(tasks + ". The repair has lost commits, so first let resume pause " +
+			"them: docs/runbooks/backups.md")
+	}
+	return advice.Words(tasks + ". If you have restored an older backup here, first pause " +
+		"them: docs/runbooks/restore.md#restore-in-place")
 }
 
 // adviseLateStart names the stores whose votes could cost a commit; nil if there are none.

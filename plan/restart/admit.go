@@ -33,18 +33,19 @@ func (a Admission) Steps(in Input) (requests, later []Step) {
 		s.addRequests(&step, strictLabels(false))
 		s.add(step)
 	}
-	s.addStopFeeds()
+	s.addPauseFeeds()
 	s.explainURL()
 	requests, s.steps = s.steps, nil
 	if in.MayLose {
 		s.addReplaceTiFlash()
-		s.addNewFullBackup()
+		s.addBackupsAndSinks()
 	}
 	for _, step := range slices.Concat(requests, s.steps) {
 		for i, line := range step.Commands {
 			if rest, isCurl := strings.CutPrefix(line, s.program("curl")+" "); isCurl {
 				// PD fails a request until it has elected a leader.
-				step.Commands[i] = cmp.Or(a.Curl, s.program("curl")) + " -fsS --retry 8 " + rest
+				step.Commands[i] = cmp.Or(a.Curl, s.program("curl")) + " -fsS --retry 8 " +
+					strings.TrimPrefix(rest, "-fsS ")
 			}
 		}
 	}

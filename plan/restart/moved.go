@@ -91,19 +91,54 @@ func (s movedSteps) addIsolateRunningPD() {
 	}
 }
 
-// addDecideOnFeeds leaves the paused feeds to the operator. After a loss, no feed may continue,
-// and addStopFeeds has the steps.
-func (s movedSteps) addDecideOnFeeds() {
-	if !s.input.Location.HasMoved() || s.mayLose() || s.pd == nil {
+// addDeleteInheritedFeeds adds the steps with which a copy drops the feeds of its original.
+//
+// "cdc cli changefeed remove" would also delete the redo log of the original's changefeed. So the
+// step deletes the keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow release-8.5
+// cdc/owner/changefeed.go cleanupRedoManager, pkg/etcd/etcd.go ClearAllCDCInfo).
+func (s movedSteps) addDeleteInheritedFeeds() {
+	if !s.input.Location.HasMoved() {
 		return
 	}
-	for _, step := range s.listStepsThatStopFeeds() {
-		step.What = "If this cluster is a copy: " + step.What
-		step.Kind, step.Feeds = KindAfter, nil
-		step.Why = "an inherited task is paused, and holds back GC until you decide"
-		step.Warnings = append(step.Warnings, "if the cluster has only moved, and the original "+
-			"is gone, resume the task instead: "+location.Runbook)
-		s.add(step)
+	for _, program := range []pdstate.FeedProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
+		if feeds := s.listFeeds(isOf(program)); len(feeds) > 0 {
+			s.add(Step{Kind: KindAfter, Feeds: feeds,
+				What: fmt.Sprintf("Only if this cluster is a copy: before %s starts, save and "+
+					"delete its changefeeds, and skip the other steps for them", program),
+				Why:      "their sinks belong to the original, and a paused changefeed blocks GC",
+				Commands: []string{s.spellSaveAndDelete(program)},
+				Warnings: []string{"the saved file has the passwords of the sinks"}})
+		}
+	}
+}
+
+// addContinueLogBackups is for a cluster that has moved without a loss.
+func (s movedSteps) addContinueLogBackups() {
+	s.addForFeeds(Step{What: "Only if this cluster is a copy: remove the paused log backup",
+		Why: "its files belong to the original, and it blocks GC"},
+		s.listFeeds(isOf(pdstate.BR)), s.spellLogBackup("stop"))
+	s.addForFeeds(Step{What: "Only if the original is gone: resume the log backup"},
+		s.listFeeds(isOf(pdstate.BR), wasRunning), s.spellLogBackup("resume"))
+}
+
+// addDeleteOldSafePoints adds a step for each service safe point that TiCDC will no longer advance.
+// Its id ends with etcd's cluster id, which the isolation of a stopped PD replaces.
+//
+// The step must follow the start of TiCDC. Until then, only the old safe point keeps GC from
+// passing the checkpoints of the paused changefeeds.
+func (s movedSteps) addDeleteOldSafePoints() {
+	if !s.input.Location.HasMoved() || s.pd == nil {
+		return
+	}
+	current := fmt.Sprint("-", s.pd.EtcdClusterID)
+	for _, id := range s.pd.CDCSafePoints {
+		if s.input.isolatesStoppedPD() || !strings.HasSuffix(id, current) {
+			s.add(Step{Kind: KindAfter, NeedsClients: true, SafePoint: id,
+				What: "When TiCDC has run for a minute, or if it will not run in this cluster, " +
+					"delete its old service safe point",
+				Why:      "TiCDC now uses another name, and the old one blocks GC for a day",
+				Commands: []string{s.curl(del("gc/safepoint/%s", id))}})
+		}
 	}
 }
 

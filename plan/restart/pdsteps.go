@@ -59,7 +59,7 @@ type Input struct {
 	MayLose bool `json:"-"`
 	// Loss sums up the repairs since TiKV last ran, with the permanent effects of earlier ones.
 	Loss *summary.Summary `json:"-"`
-	// Tools spell the commands that stop log backups and changefeeds.
+	// Tools spell the commands for log backups and changefeeds.
 	Tools Tools `json:"-"`
 	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
 	PlanID  string   `json:"plan_id,omitempty"`
@@ -126,13 +126,12 @@ func (s *stepBuilder) addAll() {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
-		s.addStopFeeds()
+		s.addPauseFeeds()
 		lossSteps{s}.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
 		lossSteps{s}.addFollowUpsInService()
-		movedSteps{s}.addDecideOnFeeds()
 		s.addClosingSteps()
 		return
 	}
@@ -161,7 +160,7 @@ func (s *stepBuilder) addAll() {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
-	s.addStopFeeds()
+	s.addPauseFeeds()
 	lossSteps{s}.addFollowUpsBeforeTiKV()
 	s.addStartTiKV()
 	s.addStartClients()
@@ -175,23 +174,24 @@ func (s *stepBuilder) addAll() {
 		s.addDataChecks()
 	}
 	s.addSkippedChecks()
-	movedSteps{s}.addDecideOnFeeds()
 	movedSteps{s}.addSetPeerURL()
 	s.addClosingSteps()
 }
 
-// addClosingSteps adds the new backup, and the deletion of the undo files. A cluster without its
-// schema gets neither: it is only kept for the export, and its undo files record why.
+// addClosingSteps adds the steps for backups and sinks, and the deletion of the undo files. A cluster
+// without its schema is only kept for the export, and its undo files record why.
 func (s *stepBuilder) addClosingSteps() {
-	if !s.input.Loss.ForbidsTiDB() {
-		s.addNewFullBackup()
-		s.addDiscardBackups()
+	if s.input.Loss.ForbidsTiDB() {
+		s.addCopySinks()
+		return
 	}
+	s.addBackupsAndSinks()
+	s.addDiscardBackups()
 }
 
 // stepBuilder makes the list of steps for one Input. A method such as addRaiseIDs or addStartTiKV
 // does not touch the cluster: it only appends its steps, if the cluster needs them. newStepBuilder
-// sets all fields but the last two.
+// sets all fields but the last three.
 type stepBuilder struct {
 	input Input
 	// pd is the state of PD that the steps start from: input.Live if PD runs, or else input.PD. It
@@ -214,6 +214,8 @@ type stepBuilder struct {
 	stays map[uint64]bool
 	// tombstones are the lost stores that a step removes from PD. addTombstoneStep sets them.
 	tombstones []uint64
+	// clientsRun: the cluster has not stopped, so no step starts TiCDC.
+	clientsRun bool
 	// steps is the result so far, in order.
 	steps []Step
 }

@@ -47,8 +47,10 @@ type Step struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
-	// Feeds are those that the step stops. resume takes out the ones that PD no longer has.
+	// Feeds are those that the step is about, with their states from before resume.
 	Feeds []pdstate.Feed `json:"feeds,omitempty"`
+	// SafePoint is the id of the service safe point that the step deletes.
+	SafePoint string `json:"service_safe_point,omitempty"`
 	// Problems are the names of the accepted problems that make the step necessary.
 	Problems []string `json:"accepted_problems,omitempty"`
 	// Tables are the tables and key ranges that What refers to.
@@ -84,8 +86,8 @@ const (
 	KindAnyLabels Kind = "unbar"
 	// KindRules changes placement rules. PD may refuse that until a store has registered.
 	KindRules Kind = "rules"
-	// KindStopFeeds has the operator stop a log backup, or changefeeds. resume prints the step just
-	// before TiKV starts, and does not wait. If PD still has the feeds, it repeats it at the end.
+	// KindStopFeeds pauses log backups and changefeeds, before TiKV starts. Like KindIsolate, it
+	// lists no requests. Its commands are for operators who do not use resume.
 	KindStopFeeds Kind = "stop-feeds"
 	// KindStart lets the operator start TiKV, once PD shows no clients.
 	// It waits until every region has a leader.

@@ -87,15 +87,20 @@ func (ns Notes) Find(s Subject) (found []Note) {
 // nodes are all nodes of the deployment.
 func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps),
-		func(s restart.Step) bool { return len(s.Nodes)+len(s.Relaxed) == 0 && s.Reread == nil })
+		func(s restart.Step) bool {
+			return len(s.Nodes)+len(s.Relaxed)+len(s.Feeds) == 0 && s.Reread == nil &&
+				s.SafePoint == ""
+		})
+	hasFeeds := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Feeds) > 0 })
 	n.Counts = countRoles(nodes)
 	old := ns.read(n.ClusterID)
 	if old.is(n.Subject) { // a clone has the same id
 		for _, s := range old.Steps {
 			// A later repair has read the old rows, or has steps of its own for them.
-			isOutdated := s.Reread != nil && old.RepairID != n.RepairID
+			isOutdated := s.Reread != nil && old.RepairID != n.RepairID ||
+				len(s.Feeds) > 0 && hasFeeds
 			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
-				return slices.Equal(newer.Commands, s.Commands)
+				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands)
 			}) {
 				n.Steps = append(n.Steps, s)
 			}
@@ -165,6 +170,11 @@ func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy
 		switch {
 		case s.Kind == restart.KindRestore:
 			s = s.OpenIn(pd)
+		case len(s.Feeds) > 0 || s.SafePoint != "":
+			if left, isOpen := s.WithPausedFeeds(pd); isOpen {
+				open = append(open, left)
+			}
+			continue
 		case s.Reread != nil:
 			s = rereadOf(*s.Reread, nodes)
 		case d == nil:
