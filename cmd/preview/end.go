@@ -255,6 +255,11 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 		d.Line("If it is stopped, start PD, but not TiKV. Then:")
 		d.Command("`resume --pd-url "+location.URLVariable+" %D`", dir)
 	}
+	if !r.Held && !res.Kept && r.summarizeStore(res, nil).LosesCommits() {
+		d.Gap()
+		d.Line("If TiCDC or a log backup copies this cluster, let resume pause it before you " +
+			"start the store: docs/runbooks/backups.md")
+	}
 	if len(replaced) > 0 && r.Command == agent.CommandMend {
 		d.Verdict(console.Warning,
 			"Until the new replicas exist, do not mend another store with "+
