@@ -56,8 +56,8 @@ func isOlderFeedStep(s restart.Step) bool {
 		func(title string) bool { return strings.HasPrefix(s.What, title) })
 }
 
-// updateFeedsOfOlderRelease gives an unfinished run of an older release today's steps for the feeds.
-// If TiKV has started already, the pause comes next.
+// updateFeedsOfOlderRelease gives an unfinished run of an older release today's steps for the
+// feeds. If TiKV has started already, the pause comes next.
 func (r *run) updateFeedsOfOlderRelease(live *pdstate.Summary) {
 	m := r.saved
 	if m.PausesFeeds || m.Finished != "" {

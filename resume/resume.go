@@ -131,7 +131,7 @@ type run struct {
 	onlyPD *plan.Plan
 	// awaitsIsolatedPD is set when isolateGivenPD has asked the operator to start PD.
 	awaitsIsolatedPD bool
-	// feedsBeforeStart are those of the stopped PD, if this run has read it. An isolation pauses them.
+	// feedsBeforeStart are those of the stopped PD, if this run is about to isolate it.
 	feedsBeforeStart []pdstate.Feed
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.

@@ -202,9 +202,10 @@ func TestResumeLeavesFeedsAloneWithoutALoss(t *testing.T) {
 // Only after a plain rewind do the steps offer to revert the sinks of the feeds.
 func TestResetIsPlainWithoutDDL(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, "tidb-mistakes")
-	for to, want := range map[string]bool{beforeMistakes: false, "471501390463107074": true} {
-		out, _ := s.run(0, "reset -n --json --pd /pd --to-ts "+to, s.dirs...)
+	s := &site{T: t, mem: fixtures.Mem(t, "tidb-types")}
+	const beforeDDL, afterDDL = "471501726128799746", "471501728828882947"
+	for to, want := range map[string]bool{beforeDDL: false, afterDDL: true} {
+		out, _ := s.run(0, "reset -n --json /data --to-ts "+to)
 		var result struct{ Plan plan.Plan }
 		if err := json.Unmarshal([]byte(out), &result); err != nil ||
 			result.Plan.LossSummary.IsPlainRewind() != want {

@@ -88,8 +88,8 @@ func (c *decision) advisePlainStart() advice.Text {
 	return advice.Words("nothing to repair: start the cluster")
 }
 
-// adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup that
-// was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
+// adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup
+// that was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
 func (c *decision) adviseOnFeeds() advice.Text {
 	if c.pdSummary == nil {
 		return nil

@@ -17,7 +17,8 @@ import (
 )
 
 var someFeeds = []pdstate.Feed{{Program: pdstate.BR, Name: "it's"},
-	{Program: pdstate.TiCDC, Name: "a", ToMySQL: true}, {Program: pdstate.TiCDC, Name: "default/eu/b"},
+	{Program: pdstate.TiCDC, Name: "a", ToMySQL: true},
+	{Program: pdstate.TiCDC, Name: "default/eu/b"},
 	{Program: pdstate.TiCDC, Name: "held", State: "stopped", ToMySQL: true},
 	{Program: pdstate.TiCDC, Name: "done", State: "finished", ToMySQL: true}}
 
@@ -174,7 +175,7 @@ func TestKeysAreDeletedOnlyAfterTheyAreSaved(t *testing.T) {
 			}
 			fmt.Fprint(w, "keys")
 		}))
-		line := newStepBuilder(Input{URL: pd.URL}).spellSaveAndDelete(pdstate.TiCDC)
+		line := feedSteps{newStepBuilder(Input{URL: pd.URL})}.spellSaveAndDelete(pdstate.TiCDC)
 		if fault == "no file" { // root can write into any directory that exists
 			line = `rmdir "$PWD"; ` + line
 		}
@@ -186,7 +187,8 @@ func TestKeysAreDeletedOnlyAfterTheyAreSaved(t *testing.T) {
 			t.Errorf("%q: %d deletions, %v: %s", fault, len(deleted), err, out)
 		}
 		if files, _ := filepath.Glob(shell.Dir + "/*"); fault == "" {
-			if info, err := os.Stat(files[0]); err != nil || info.Mode() != 0o600 || info.Size() != 4 {
+			info, err := os.Stat(files[0])
+			if err != nil || info.Mode() != 0o600 || info.Size() != 4 {
 				t.Error(info, err)
 			}
 		}

@@ -126,7 +126,7 @@ func (s *stepBuilder) addAll() {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
-		s.addPauseFeeds()
+		feedSteps{s}.addPauseFeeds()
 		lossSteps{s}.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
@@ -160,7 +160,7 @@ func (s *stepBuilder) addAll() {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
-	s.addPauseFeeds()
+	feedSteps{s}.addPauseFeeds()
 	lossSteps{s}.addFollowUpsBeforeTiKV()
 	s.addStartTiKV()
 	s.addStartClients()
@@ -178,14 +178,14 @@ func (s *stepBuilder) addAll() {
 	s.addClosingSteps()
 }
 
-// addClosingSteps adds the steps for backups and sinks, and the deletion of the undo files. A cluster
-// without its schema is only kept for the export, and its undo files record why.
+// addClosingSteps adds the steps for backups and sinks, and the deletion of the undo files. A
+// cluster without its schema is only kept for the export, and its undo files record why.
 func (s *stepBuilder) addClosingSteps() {
 	if s.input.Loss.ForbidsTiDB() {
-		s.addCopySinks()
+		feedSteps{s}.addCopySinks()
 		return
 	}
-	s.addBackupsAndSinks()
+	feedSteps{s}.addBackupsAndSinks()
 	s.addDiscardBackups()
 }
 

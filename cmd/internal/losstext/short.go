@@ -238,8 +238,8 @@ func describePeriod(p *summary.Period) string {
 	return words
 }
 
-// describeFeeds names all feeds that may have lost commits; "" if there are none. Neighbors with the
-// same lead share its words.
+// describeFeeds names all feeds that may have lost commits; "" if there are none. Neighbors with
+// the same lead share its words.
 func describeFeeds(s *summary.Summary) string {
 	describeLead := func(f summary.Feed) string {
 		if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
