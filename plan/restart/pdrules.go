@@ -125,6 +125,9 @@ func (set ruleSet) isDefault() bool {
 	return len(set) == 1 && r.GroupID == "pd" && r.ID == "default" && canLead(r) && !hasLabels(r)
 }
 
+// keepsVoters tells whether a region has as many voters after the change as before.
+func (c ruleChange) keepsVoters() bool { return c.relaxed.count(votes) >= c.old.count(votes) }
+
 // describe says which replicas a region has after the change.
 func (c ruleChange) describe() string {
 	all := func(set ruleSet) int { return set.count(votes) + set.count(learns) }
@@ -158,10 +161,14 @@ func (s *stepBuilder) addRelaxPolicies(changes []ruleChange) {
 		Later: "when you have added stores with the lost labels, let TiDB apply its policies " +
 			"again. Each line of SQL takes a policy as it is then"}
 	for _, policy := range slices.Sorted(maps.Keys(byPolicy)) {
-		r, names := Relaxation{Command: pdschema.Resend(policy)}, map[string]bool{}
+		r := Relaxation{Command: pdschema.Resend(policy), KeepsVoters: true}
+		names, back := map[string]bool{}, []any{}
 		for _, c := range byPolicy[policy] {
 			r.Digests, names[c.Name] = append(r.Digests, c.relaxed.digest()), true
+			r.KeepsVoters = r.KeepsVoters && c.keepsVoters()
+			back = append(back, replaceRules(c.relaxed, c.old)...)
 		}
+		r.request = post("config/rules/batch", back)
 		const most = 4
 		r.Effect = fmt.Sprintf("policy %s (%s) has %s", policy,
 			strings.Join(shortenList(slices.Sorted(maps.Keys(names)), most), ", "),
@@ -179,7 +186,10 @@ func (s *stepBuilder) addRelaxOtherRules(changes []ruleChange) {
 	for _, c := range changes {
 		name := cmp.Or(c.Name, "the rule group "+c.old[0].GroupID)
 		r := Relaxation{Effect: name + " has " + c.describe(),
-			Command: s.restoreRules(c.old, c.relaxed), Digests: []string{c.relaxed.digest()}}
+			Command: s.restoreRules(c.old, c.relaxed), Digests: []string{c.relaxed.digest()},
+			// A set without a leader only adds replicas to those of another group.
+			KeepsVoters: c.keepsVoters() || c.old.count(canLead) == 0,
+			request:     post("config/rules/batch", replaceRules(c.relaxed, c.old))}
 		if len(c.relaxed) == 0 {
 			r.Deleted = scopeOf(c.old[0])
 		}
@@ -207,6 +217,8 @@ func (s *stepBuilder) addRelaxing(step Step, request pdstate.Request) {
 	step.LaterCommand = strings.Join(step.laterCommands(), "\n")
 	if step.LaterCommand == "" {
 		step.Later = ""
+	} else if slices.ContainsFunc(step.Relaxed, Relaxation.lowersVoters) {
+		step.Later = beforeNewStores
 	}
 	s.addRequests(&step, request)
 	s.add(step)
@@ -223,9 +235,10 @@ func (s *stepBuilder) addRelaxSettings(old, relaxed pdstate.Rule) {
 		what += ", and let PD put several replicas into one " + old.IsolationLevel
 	}
 	s.addRelaxing(Step{What: what, Done: s.curlGet("config/replicate") + " shows the new values",
-		Later: "when you have added stores, restore the replicas. The line keeps a newer setting",
+		Later: "when you have added stores, restore isolation-level. The line keeps a newer value",
 		Relaxed: []Relaxation{{Effect: effect, Command: s.restoreSettings(old, relaxed),
-			MaxReplicas: relaxed.Count, Isolation: relaxed.IsolationLevel}}},
+			MaxReplicas: relaxed.Count, Isolation: relaxed.IsolationLevel,
+			KeepsVoters: relaxed.Count >= old.Count, request: replaceSettings(relaxed, old)}}},
 		replaceSettings(old, relaxed))
 }
 

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,15 @@ import (
 
 // This file has the way back from temporary steps. Days may pass until the operator takes it, so no
 // command may overwrite a newer rule.
+//
+// A rule with fewer voters must be restored before the cluster gets new stores. PD balances a
+// region only if it satisfies its rules, and would move the only replica to a new store. With the
+// old rule, PD copies it (tikv/pd release-8.5 pkg/schedule/schedulers/balance_region.go). PD
+// accepts a rule for lost labels while a tombstone has them (placement/rule_manager.go adjustRule).
+//
+// The rule should not be restored much earlier. PD scatters no region that misses a replica, and
+// BR, Lightning and ADD INDEX retry that for an hour (pingcap/tidb release-8.5
+// br/pkg/restore/split/client.go scatterRegions).
 
 // Relaxation is a temporary change of the replicas that PD asks for.
 type Relaxation struct {
@@ -25,21 +35,100 @@ type Relaxation struct {
 	Digests     []string `json:"digests,omitempty"`
 	Deleted     string   `json:"deleted,omitempty"`
 	Majority    bool     `json:"majority,omitempty"`
+	// KeepsVoters: only the places of the replicas have changed. Older releases do not set it.
+	KeepsVoters bool `json:"keeps_voters,omitempty"`
+	// request reverts the change without a guard. It is not stored.
+	request pdstate.Request
 }
 
+func (r Relaxation) lowersVoters() bool { return !r.KeepsVoters && !r.Majority }
+
+// beforeNewStores is the Later of a step that lowers the number of voters.
+const beforeNewStores = "directly before you add stores, restore the replicas, or PD moves the " +
+	"surviving ones to the new stores"
+
 // Reversal returns the steps with which the operator reverts a temporary step; none for others.
-func (p Step) Reversal() []Step {
+// Rules with fewer voters get a step of their own, which precedes the scale-out.
+func (p Step) Reversal() (steps []Step) {
 	if p.Later == "" {
 		return nil
 	}
-	back := Step{Kind: KindRestore, What: strings.ToUpper(p.Later[:1]) + p.Later[1:],
-		Commands: p.laterCommands(), Relaxed: p.Relaxed}
-	if p.Automatic() && p.setting() == "replication-mode" {
-		back.Relaxed = []Relaxation{
-			{Effect: "DR Auto-Sync is off", Command: p.LaterCommand, Majority: true}}
+	add := func(when string, parts []Relaxation) {
+		if len(parts) > 0 {
+			steps = append(steps, Step{Kind: KindRestore, Relaxed: parts,
+				What:     strings.ToUpper(when[:1]) + when[1:],
+				Commands: Step{Relaxed: parts}.laterCommands(),
+				Warnings: listEffects(untilThen, parts)})
+		}
 	}
-	back.Warnings = listEffects(untilThen, back.Relaxed)
-	return []Step{back}
+	parts := p.listRelaxations()
+	if parts == nil {
+		return []Step{{Kind: KindRestore, What: strings.ToUpper(p.Later[:1]) + p.Later[1:],
+			Commands: p.laterCommands()}}
+	}
+	var before, after []Relaxation
+	for _, r := range parts {
+		if r.lowersVoters() {
+			before = append(before, r)
+		} else {
+			after = append(after, r)
+		}
+	}
+	add(beforeNewStores, before)
+	if p.Later == beforeNewStores {
+		p.Later = "when you have added stores with the lost labels, restore the remaining rules"
+	}
+	add(p.Later, after)
+	return steps
+}
+
+// listRelaxations returns p.Relaxed. For the replication mode, and for a step that an older release
+// has stored without that field, it derives the relaxation from the request.
+func (p Step) listRelaxations() []Relaxation {
+	if p.Relaxed != nil || !p.Automatic() {
+		return p.Relaxed
+	}
+	r := Relaxation{Command: p.LaterCommand}
+	switch p.setting() {
+	case "replication-mode":
+		r.Effect, r.Majority = "DR Auto-Sync is off", true
+	case "max-replicas":
+		var set struct {
+			Count int `json:"max-replicas"`
+		}
+		if json.Unmarshal([]byte(p.Requests[0].Body), &set) != nil {
+			return nil
+		}
+		r.Effect, r.MaxReplicas = fmt.Sprint("max-replicas is ", set.Count), set.Count
+	case "placement-rules":
+		r.Effect = "the placement rules are relaxed"
+	default:
+		return nil
+	}
+	return []Relaxation{r}
+}
+
+// addRestoreReplicas lets resume restore the rules with fewer voters on Kubernetes, before PD's
+// balancing starts again. There, new stores start as soon as they get a node, and wait for nobody.
+func (s *stepBuilder) addRestoreReplicas() {
+	if onKubernetes := s.input.Tools.CurlInPod != ""; !onKubernetes {
+		return
+	}
+	step := Step{Kind: KindRestore, What: "Restore the number of replicas",
+		Why: "PD then copies the regions to new stores, and does not move them",
+		Warnings: []string{"until the new stores run, ADD INDEX, BR and Lightning can wait " +
+			"for the missing replicas: docs/runbooks/replicas.md"}}
+	for _, relaxing := range s.steps {
+		for _, r := range relaxing.Relaxed {
+			if r.lowersVoters() {
+				step.Relaxed = append(step.Relaxed, r)
+				s.addRequests(&step, r.request)
+			}
+		}
+	}
+	if step.Automatic() {
+		s.add(step)
+	}
 }
 
 func (p Step) laterCommands() (commands []string) {
@@ -53,6 +142,9 @@ func (p Step) laterCommands() (commands []string) {
 }
 
 // OpenIn returns the part of a Reversal that PD still needs. It has no commands if that is none.
+//
+// The step of addRestoreReplicas has a request for each part, which would overwrite newer rules. So
+// a part of it counts only if PD still has all its relaxed rules.
 func (p Step) OpenIn(pd *pdstate.Summary) Step {
 	inPD, isolation := map[string]bool{}, ""
 	for _, set := range splitRules(pd.Rules) {
@@ -66,10 +158,17 @@ func (p Step) OpenIn(pd *pdstate.Summary) Step {
 		hasSettings := r.MaxReplicas != 0 && r.MaxReplicas == pd.MaxReplicas &&
 			r.Isolation == isolation && !pd.OwnDefaultRule
 		hasRules := slices.ContainsFunc(r.Digests, func(digest string) bool { return inPD[digest] })
+		if p.Automatic() {
+			hasRules = hasRules && !slices.ContainsFunc(r.Digests,
+				func(digest string) bool { return !inPD[digest] })
+		}
 		if hasSettings || hasRules || r.Deleted != "" && !inPD[r.Deleted] ||
 			r.Majority && pd.Sites == nil {
 			open.Relaxed = append(open.Relaxed, r)
 			open.Commands = append(open.Commands, p.Commands[i])
+			if p.Automatic() {
+				open.Requests = append(open.Requests, p.Requests[i])
+			}
 		}
 	}
 	open.Warnings = listEffects(untilThen, open.Relaxed)
