@@ -54,8 +54,8 @@ func (c *decision) next() Step {
 		if c.advisesOnlineRecovery() {
 			return c.nextOnlineRecovery()
 		}
-		return Step{Kind: Recover, Text: c.adviseRecover(), covers: isCuredByRecover,
-			Choices: c.describeChoices()}
+		return Step{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(), c.adviseRecover()),
+			covers: isCuredByRecover, Choices: c.describeChoices()}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.nextStart(isAboutMissing); start.Text != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/release"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // PD's online unsafe recovery removes failed stores from their regions while the cluster serves.
@@ -25,6 +26,11 @@ const partialShown = 3
 
 // advisesOnlineRecovery tells whether PD's online recovery is a smaller step than recover.
 func (c *decision) advisesOnlineRecovery() bool {
+	return c.allowsOnlineRecovery() && c.findOnlineBlocker() == nil
+}
+
+// allowsOnlineRecovery tells whether the outage is one for PD's online recovery.
+func (c *decision) allowsOnlineRecovery() bool {
 	r, live := c.recovery, c.Nodes.Live
 	if !c.noQuorum || r.survey == nil || r.rewinds() || live == nil || live.PD == nil {
 		return false
@@ -43,14 +49,80 @@ func (c *decision) advisesOnlineRecovery() bool {
 		knowsAllIDs && hasOneSite
 }
 
+// onlineBlocker is a kind of region on which the online recovery of some releases does not end. PD
+// has then removed the stores permanently, and the regions still have no quorum.
+type onlineBlocker struct {
+	what, issue string
+	isFixedIn   func(release.Version) bool
+	blocks      func(raftstate.RegionLocalState) bool
+}
+
+// findOnlineBlocker returns a known fault of the release that a surviving region can trigger; nil
+// if there is none. allowsOnlineRecovery must be true.
+func (c *decision) findOnlineBlocker() *onlineBlocker {
+	pd := c.Nodes.Live.PD
+	hasPeerOn := func(r raftstate.RegionLocalState, stores []uint64) bool {
+		return slices.ContainsFunc(r.Region.Peers,
+			func(p raftstate.Peer) bool { return slices.Contains(stores, p.StoreID) })
+	}
+	tiflash, lost := pdstate.TiFlashIDs(pd.Stores), c.listMissingIDs()
+	version, _ := release.Parse(pd.ClusterVersion)
+	for _, b := range []onlineBlocker{
+		{"TiFlash replicas", "tikv#18197", release.Version.RecoversOnlineWithTiFlash,
+			func(r raftstate.RegionLocalState) bool {
+				return r.State != raftstate.Tombstone && hasPeerOn(r, tiflash)
+			}},
+		// A merge on the surviving stores alone ends by itself.
+		{"an unfinished region merge", "tikv#15580", release.Version.RecoversOnlineWithMerge,
+			func(r raftstate.RegionLocalState) bool {
+				return r.State == raftstate.Merging && hasPeerOn(r, lost)
+			}},
+	} {
+		if b.isFixedIn(version) {
+			continue
+		}
+		for _, store := range c.usable {
+			for _, region := range store.Pack().Regions {
+				if b.blocks(region) {
+					return &b
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// warnOfOnlineBlocker says why check does not recommend the online recovery, if only a fault of the
+// release is against it. Otherwise it returns nil.
+func (c *decision) warnOfOnlineBlocker() advice.Text {
+	if !c.allowsOnlineRecovery() {
+		return nil
+	}
+	b := c.findOnlineBlocker()
+	if b == nil {
+		return nil
+	}
+	return advice.Words("do not use PD's online recovery: the cluster has " + b.what +
+		", which can block it in TiKV " + c.Nodes.Live.PD.ClusterVersion + " (" + b.issue + ")")
+}
+
+func (c *decision) listMissingIDs() (ids []uint64) {
+	for _, m := range c.missing {
+		ids = append(ids, m.ID)
+	}
+	return ids
+}
+
 // nextOnlineRecovery returns the fallback, and then the steps of PD's online recovery.
 func (c *decision) nextOnlineRecovery() Step {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
 	fallbacks := c.describeChoices()
 	fallbacks[len(fallbacks)-1].Advised = false
+	stopFeeds, renewCopies := c.listOnlineFeedSteps()
 	return Step{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
-		Steps: append(c.listOnlineRequests(), c.listChecksAfterOnline()...),
+		Steps: slices.Concat(stopFeeds, c.listOnlineRequests(), c.listChecksAfterOnline(),
+			renewCopies),
 		Text: joinAdvice(c.adviseBringingServersBack(),
 			advice.Words("ONLY if they are permanently lost, choose:"),
 			advice.Say("A. The fallback, if B fails. It stops the entire cluster, and can be "+
@@ -61,11 +133,7 @@ func (c *decision) nextOnlineRecovery() Step {
 
 // listOnlineRequests returns the steps that start the recovery, and wait for its end.
 func (c *decision) listOnlineRequests() []restart.Step {
-	var ids []uint64
-	for _, m := range c.missing {
-		ids = append(ids, m.ID)
-	}
-	list := strings.Join(FormatIDs(ids), ",")
+	list := strings.Join(FormatIDs(c.listMissingIDs()), ",")
 	start := restart.Step{
 		What: "Remove the failed stores, as pd-ctl unsafe remove-failed-stores " + list + " does",
 		Commands: []string{c.spellRequest("POST", onlineRecoveryPath) + " -d " +
@@ -84,8 +152,31 @@ func (c *decision) listOnlineRequests() []restart.Step {
 			text.Count(v.Completed, "committed transaction", "committed transactions")+
 			", or fail on them. Only the fallback commits them")
 	}
+	// PD makes the stores tombstones at the request, and accepts it again for them. Its default
+	// timeout is 600 seconds (server/api/unsafe_operation.go).
 	return []restart.Step{start, {What: `Repeat until it says "Unsafe recovery Finished"`,
-		Commands: []string{c.spellRequest("GET", onlineRecoveryPath+"/show")}}}
+		Commands: []string{c.spellRequest("GET", onlineRecoveryPath+"/show")},
+		Warnings: []string{`if it says "Unsafe recovery Failed", the stores stay removed. After ` +
+			`"Exceeds timeout", repeat the request once, with "timeout":3600 beside "stores". ` +
+			"If that fails, or after another error, skip the next steps and run the fallback"}}}
+}
+
+// listOnlineFeedSteps returns the steps for backups and sinks, which may have commits that the
+// recovery loses. The feeds stop before it, because they continue as soon as the regions serve.
+func (c *decision) listOnlineFeedSteps() (before, after []restart.Step) {
+	in := restart.Input{Live: c.Nodes.Live.PD, Location: c.Location,
+		Loss: c.recovery.summarizeLoss()}
+	if t := c.Nodes.Cluster; t != nil {
+		in.URL, in.Tools = t.FirstMember().Advertised, t.FindTools()
+	}
+	for _, step := range restart.AfterOnlineRecovery(in) {
+		if step.Kind == restart.KindStopFeeds {
+			before = append(before, step)
+		} else {
+			after = append(after, step)
+		}
+	}
+	return before, after
 }
 
 // listChecksAfterOnline returns the steps for the data, which recover would print in its result.

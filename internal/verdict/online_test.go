@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // newServingWorld has lost two stores an hour ago. PD and the last store still run.
@@ -86,6 +88,65 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 			strings.Contains(next.Choices[len(next.Choices)-1].Command, "--to-ts") !=
 				(name == rewinds) {
 			t.Errorf("%s: %q, %s", name, next.Kind, next.Text)
+		}
+	}
+}
+
+func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
+	w := newServingWorld()
+	w.Nodes.Live.PD.Feeds = []pdstate.Feed{{Program: pdstate.BR, Name: "nightly"},
+		{Program: pdstate.TiCDC, Name: "to-kafka"}}
+	steps := w.decide(t).Next.Steps
+	request := slices.IndexFunc(steps, func(s restart.Step) bool {
+		return strings.Contains(fmt.Sprint(s.Commands), onlineRecoveryPath)
+	})
+	var stopped []pdstate.Feed
+	for _, s := range steps[:request] {
+		stopped = append(stopped, s.Feeds...)
+	}
+	if len(stopped) != 2 {
+		t.Errorf("both feeds must stop before the request: %+v", steps[:request])
+	}
+	for _, want := range []string{"Unsafe recovery Failed", "full backup", "to-kafka"} {
+		if !strings.Contains(fmt.Sprint(steps[request:]), want) {
+			t.Errorf("want %q after the request: %+v", want, steps[request:])
+		}
+	}
+}
+
+func TestReleasesThatBlockOnlineRecovery(t *testing.T) {
+	const tiflash = 9
+	withIdleTiFlash := func(w *world) {
+		w.Nodes.Live.PD.Stores = append(w.Nodes.Live.PD.Stores,
+			pdstate.Store{ID: tiflash, Labels: map[string]string{"engine": "tiflash"}})
+	}
+	for _, c := range []struct {
+		change          func(*world, *raftstate.RegionLocalState)
+		issue           string
+		blocked, online string
+	}{
+		{func(w *world, r *raftstate.RegionLocalState) {
+			withIdleTiFlash(w)
+			r.Region.Peers = append(slices.Clip(r.Region.Peers),
+				raftstate.Peer{ID: 19, StoreID: tiflash, Role: raftstate.Learner})
+		}, "tikv#18197", "6.1.7 6.5.12 7.1.6 7.5.6 8.1.2 8.5.1", "7.5.7 8.5.2 9.0.0-beta.1"},
+		{func(_ *world, r *raftstate.RegionLocalState) { r.State = raftstate.Merging },
+			"tikv#15580", "6.1.7 6.5.5 6.6.0 7.1.1 7.4.0", "6.5.6 7.1.2 7.5.0 8.1.0"},
+		{func(w *world, _ *raftstate.RegionLocalState) { withIdleTiFlash(w) }, "", "", "6.1.0"},
+	} {
+		for version := range strings.FieldsSeq(c.blocked + " " + c.online) {
+			w := newServingWorld()
+			region := w.stores[0].Regions[10]
+			c.change(w, &region)
+			w.stores[0].Regions[10], w.Nodes.Live.PD.ClusterVersion = region, version
+			next, want := w.decide(t).Next, RecoverOnline
+			if slices.Contains(strings.Fields(c.blocked), version) {
+				want = Recover
+			}
+			saysWhy := strings.Contains(next.Text.String(), c.issue)
+			if next.Kind != want || want == Recover && !saysWhy {
+				t.Errorf("%s in %s: %q, %s", c.issue, version, next.Kind, next.Text)
+			}
 		}
 	}
 }

@@ -91,3 +91,15 @@ func (v Version) Line() string {
 // HasOnlineRecovery tells whether PD's online unsafe recovery is fit for production in a release.
 // Earlier ones have an experimental form, or none.
 func (v Version) HasOnlineRecovery() bool { return since{"v6.1.0"}.includes(v) }
+
+// RecoversOnlineWithTiFlash tells whether the online recovery of a release ends although a region
+// has a TiFlash replica. In earlier ones, that learner can hold the commit index back
+// (tikv/tikv#18197, fixed by #18211).
+func (v Version) RecoversOnlineWithTiFlash() bool { return since{"v7.5.7", "v8.5.2"}.includes(v) }
+
+// RecoversOnlineWithMerge tells whether the online recovery of a release can roll back the merge of
+// a region without a quorum (tikv/tikv#15580, fixed by #15578). In 6.5.5 and 7.4.0, that rollback
+// can still time out (#15629, fixed by #15635).
+func (v Version) RecoversOnlineWithMerge() bool {
+	return since{"v6.5.6", "v7.1.2", "v7.5.0"}.includes(v)
+}
