@@ -85,6 +85,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 		return r.pd.Isolate(ctx, r.saved.ClusterID)
 	case restart.KindStopFeeds:
 		return r.pauseFeeds(ctx, s)
+	case restart.KindRestore:
+		return r.restoreReplicas(ctx, s)
 	case restart.KindAnyLabels:
 		if ok, err := r.awaitAllTombstones(ctx, s.Stores); !ok || err != nil {
 			return err

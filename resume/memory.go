@@ -104,7 +104,7 @@ func (m *savedState) stepsForPeople() []restart.Step {
 			s.Run = m.Discard
 		}
 		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
-			s.Kind == restart.KindJob || s.Kind == restart.KindRestore ||
+			s.Kind == restart.KindJob || s.Kind == restart.KindRestore && !s.Automatic() ||
 			!m.PausesFeeds && len(s.Feeds) > 0 {
 			left = append(left, s)
 		}

@@ -167,6 +167,7 @@ func (s *stepBuilder) addAll() {
 	s.addAcceptAnyLabels()
 	s.addCompleteReplicas()
 	s.addRemovePeers()
+	s.addRestoreReplicas()
 	s.addResumeSchedulers()
 	lossSteps{s}.addFollowUpsInService()
 	if !in.Loss.ForbidsTiDB() { // these steps need SQL
