@@ -94,7 +94,8 @@ func (c *decision) findUnseen() (unseen []MissingStore) {
 		knownToPD = c.pdSummary.Stores
 	}
 	for _, s := range knownToPD {
-		if !seen[s.ID] && !s.TiFlash() && s.State != pdstate.StoreTombstone {
+		isGone := s.State == pdstate.StoreTombstone && !c.isNeededForQuorum(s.ID)
+		if !seen[s.ID] && !s.TiFlash() && !isGone {
 			unseen = append(unseen, MissingStore{ID: s.ID, Address: s.Address})
 		}
 		seen[s.ID] = true
@@ -112,6 +113,16 @@ func (c *decision) findUnseen() (unseen []MissingStore) {
 		}
 	}
 	return unseen
+}
+
+// isNeededForQuorum tells whether a running cluster lacks a quorum, and its regions still list a
+// store. A failed online recovery leaves this state, after PD has made the store a tombstone.
+func (c *decision) isNeededForQuorum(id uint64) bool {
+	return c.HasRunningStore() && slices.ContainsFunc(c.crossCheck.Problems,
+		func(p problem.Problem) bool {
+			absent, ok := p.(*problem.StoreAbsent)
+			return ok && absent.Leaderless > 0 && slices.Contains(absent.Stores, id)
+		})
 }
 
 // indexOfGoneNode returns the index in c.missing of the gone node that has the address of store; -1

@@ -150,3 +150,16 @@ func TestReleasesThatBlockOnlineRecovery(t *testing.T) {
 		}
 	}
 }
+
+// PD makes the stores tombstones at the request, also if the recovery fails afterwards.
+func TestFailedOnlineRecoveryStillNeedsRepair(t *testing.T) {
+	w := newServingWorld()
+	for i := range w.Nodes.Live.PD.Stores[1:] {
+		w.Nodes.Live.PD.Stores[1+i].State = pdstate.StoreTombstone
+	}
+	next := w.decide(t).Next
+	if n := len(next.Choices); n == 0 ||
+		!strings.Contains(next.Choices[n-1].Command, "--failed-stores 2,3") {
+		t.Errorf("%q: %s", next.Kind, next.Text)
+	}
+}
