@@ -30,8 +30,8 @@ func TestClosingStepsOfTiup(t *testing.T) {
 	const guarded = "$ tikv-repair status --tiup prod && tiup cluster "
 	inOrder(t, out, "Left for you: 1. If these nodes are permanently lost",
 		guarded+"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000,h3:3000 ",
-		"If a lost host ever answers again", guarded+"scale-out prod ", "/scale-out-prod.yaml",
-		`{"max-replicas":3}`, "only 2 replicas, not 3", "tikv-repair discard")
+		"If a lost host ever answers again", `{"max-replicas":3}`, "only 2 replicas, not 3",
+		guarded+"scale-out prod ", "/scale-out-prod.yaml", "tikv-repair discard")
 
 	pd.answer("config", `{"replication":{"max-replicas":2,"enable-placement-rules":"false"}}`)
 	p.want(0, "status", "Still open", `{"max-replicas":3}`)

@@ -3,7 +3,6 @@ package real
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -196,11 +195,6 @@ func majorityIsLost(p *pods) {
 		p.Error("the new members of PD have not joined one at a time")
 	}
 	p.findServers()
-	// The last lines restore the number of replicas.
-	line := regexp.MustCompile(`kubectl .* curl .*max-replicas.*`).FindString(resumed.Text)
-	if out, err := exec.Command("sh", "-c", line).CombinedOutput(); err != nil || line == "" {
-		p.Fatalf("%q: %v: %s", line, err, out)
-	}
 	p.replicate(nil)
 	p.person.Want(16, resume+" --yes", "no repair has stopped a server")
 	p.person.Want(0, resumed.Command("discard")+" --yes")

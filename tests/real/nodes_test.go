@@ -195,8 +195,6 @@ func (n *nodes) booksHold(until time.Time) {
 func (n *nodes) growBack(resumed kubesim.Screen) {
 	n.script("boot", "4", "5")
 	n.awaitAllPods()
-	_, left, _ := strings.Cut(resumed.Text, "Left for you")
-	n.pasteLine(left, `kubectl .* curl .*max-replicas.*`)
 	n.awaitThreeReplicas()
 	n.person.Want(0, resumed.Command("discard"))
 }

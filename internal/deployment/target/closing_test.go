@@ -58,9 +58,9 @@ func TestOpenClosingSteps(t *testing.T) {
 		replicas        int
 		want            string
 	}{
-		{"abc", "a", 1, "in[b:1 b:2 b:3 c:1 c:2 c:3] out three"},
-		{"abc", "ab", 1, "in[c:1 c:2 c:3] out three"},
-		{"a", "a", 1, "out three"},
+		{"abc", "a", 1, "in[b:1 b:2 b:3 c:1 c:2 c:3] three out"},
+		{"abc", "ab", 1, "in[c:1 c:2 c:3] three out"},
+		{"a", "a", 1, "three out"},
 		{"a", "a", 3, "out"},
 		{"abc", "abc", 1, "three"},
 		{"axy", "axy", 1, "three"},
