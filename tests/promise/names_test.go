@@ -63,9 +63,31 @@ var newNames = map[string]string{
 	"pdstate.Summary.LastCheckpoint":      outageReason,
 	"engine/pd.Evidence.LastCheckpoint":   outageReason,
 	"scan/show.PDEvidence.LastCheckpoint": outageReason,
+
+	"pdstate.Feed.State":                 feedsReason,
+	"pdstate.Feed.ToMySQL":               feedsReason,
+	"pdstate.Summary.CDCSafePoints":      feedsReason,
+	"pdstate.Summary.EtcdClusterID":      feedsReason,
+	"engine/pd.Evidence.CDCSafePoints":   feedsReason,
+	"engine/pd.Evidence.EtcdClusterID":   feedsReason,
+	"scan/show.PDEvidence.CDCSafePoints": feedsReason,
+	"scan/show.PDEvidence.EtcdClusterID": feedsReason,
+	"engine/pd.PauseFeeds":               feedsReason,
+	"engine/pd/api.Client.PauseFeeds":    feedsReason,
+	"plan/restart.Step.SafePoint":        feedsReason,
+	"plan/restart.Step.WithPausedFeeds":  feedsReason,
+	"plan/restart.AfterOnlineRecovery":   feedsReason,
+
+	"plan.Outage.OnlyIndexesMissing":      "it carries a fact of the planner to the deleted-rows file",
+	"plan/restart.Relaxation.KeepsVoters": "resume stores it, to order the steps of a scale-out",
+
+	"plan/release.Version.RecoversOnlineWithTiFlash": releaseReason,
+	"plan/release.Version.RecoversOnlineWithMerge":   releaseReason,
 }
 
 const (
+	feedsReason     = "the feeds and their steps are released types, and resume must pause them"
+	releaseReason   = "all facts about TiKV's releases are methods of this released type"
 	summaryReason   = "it carries the loss summary, whose type is internal, through a released type"
 	fieldsReason    = "it adds a value to a released type, so that no decision reads a sentence"
 	outageReason    = "it is a fact about an outage in the released formats of answers, plans and PD"
