@@ -264,6 +264,9 @@ func TestResumeDemandsAFullBackupIfAnEditLosesRows(t *testing.T) {
 		if status != 0 {
 			t.Fatal(status, out)
 		}
+		if strings.Contains(out, "let resume pause it") != c.loses {
+			t.Error(c.fixture, out)
+		}
 		_, out = runApp(t, "inspect", "--pd-steps", dir)
 		if strings.Contains(out, "Take a new full backup") != c.loses {
 			t.Error(c.fixture, out)

@@ -114,6 +114,19 @@ func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 	}
 }
 
+// The planner does not read a running PD, so check adds its feeds to the loss summary.
+func TestLossNamesTheFeedsOfARunningPD(t *testing.T) {
+	w := newServingWorld()
+	w.outage.WorkedUntil = w.outage.Newest
+	w.Nodes.Live.PD.Feeds = []pdstate.Feed{
+		{Program: pdstate.TiCDC, Name: "ahead", Start: 1, Checkpoint: w.outage.Newest},
+		{Program: pdstate.TiCDC, Name: "new", Start: w.outage.Newest, Checkpoint: w.outage.Newest}}
+	loss := w.decide(t).Loss.Summary
+	if loss == nil || len(loss.Feeds) != 1 || loss.Feeds[0].Name != "ahead" {
+		t.Errorf("the loss summary is %+v", loss)
+	}
+}
+
 func TestReleasesThatBlockOnlineRecovery(t *testing.T) {
 	const tiflash = 9
 	withIdleTiFlash := func(w *world) {

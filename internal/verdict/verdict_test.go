@@ -127,6 +127,11 @@ var events = map[string]func(*world){
 			w.stores[i].LastIndexes = map[uint64]uint64{10: last}
 		}
 	},
+	"feeds": func(w *world) {
+		w.pds[0].Feeds = []pdstate.Feed{{Program: pdstate.BR, Name: "nightly"},
+			{Program: pdstate.TiCDC, Name: "idle", State: "stopped"},
+			{Program: pdstate.TiCDC, Name: "orders"}}
+	},
 	"repaired": func(w *world) {
 		w.LastRepair = backup.State{Phase: backup.Done,
 			Next: advice.Say("`resume --pd-url http://pd %D`", "/s1")}
@@ -163,6 +168,8 @@ func TestNextStep(t *testing.T) {
 		says   string // a regular expression
 	}{
 		{"", Start, false, "nothing to repair: start the cluster$"},
+		{"feeds", Start, false, `: log backup "nightly", changefeed "orders"\. If you have ` +
+			"restored an older backup.*start the cluster$"},
 		{"lost", Start, false, "store 3 .*all regions have a quorum"},
 		{"lost empty", Start, true, "/new has no data"},
 		{"noPD", Start, false, "PD was not checked.*inspect --pd-steps /s1 /s2 /s3"},
