@@ -158,19 +158,17 @@ func (s *Summary) Of(c Certainty) []Table {
 	return s.Select(func(t Table) bool { return t.Certainty == c })
 }
 
-// Join returns one entry for each table and certainty, in the order of Summary.Tables.
+// Join returns one entry for each table and certainty, in the order of Summary.Tables. Key ranges
+// stay apart, because different ones can have the same abbreviated text.
 func Join(tables []Table) (joined []Table) {
 	type key struct {
-		name, keyRange string
-		certainty      Certainty
+		name      string
+		certainty Certainty
 	}
 	index := map[key]int{}
 	for _, t := range tables {
-		k := key{name: t.Name, certainty: t.Certainty}
-		if t.Name == "" {
-			k.keyRange = t.Keys
-		}
-		if i, isKnown := index[k]; isKnown {
+		k := key{t.Name, t.Certainty}
+		if i, isKnown := index[k]; isKnown && t.Name != "" {
 			joined[i].add(t)
 		} else {
 			index[k], joined = len(joined), append(joined, t)
