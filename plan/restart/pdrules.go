@@ -162,13 +162,12 @@ func (s *stepBuilder) addRelaxPolicies(changes []ruleChange) {
 			"again. Each line of SQL takes a policy as it is then"}
 	for _, policy := range slices.Sorted(maps.Keys(byPolicy)) {
 		r := Relaxation{Command: pdschema.Resend(policy), KeepsVoters: true}
-		names, back := map[string]bool{}, []any{}
+		names := map[string]bool{}
 		for _, c := range byPolicy[policy] {
 			r.Digests, names[c.Name] = append(r.Digests, c.relaxed.digest()), true
 			r.KeepsVoters = r.KeepsVoters && c.keepsVoters()
-			back = append(back, replaceRules(c.relaxed, c.old)...)
 		}
-		r.request = post("config/rules/batch", back)
+		r.request = requestOldRules(s.input, byPolicy[policy]...)
 		const most = 4
 		r.Effect = fmt.Sprintf("policy %s (%s) has %s", policy,
 			strings.Join(shortenList(slices.Sorted(maps.Keys(names)), most), ", "),
@@ -189,7 +188,7 @@ func (s *stepBuilder) addRelaxOtherRules(changes []ruleChange) {
 			Command: s.restoreRules(c.old, c.relaxed), Digests: []string{c.relaxed.digest()},
 			// A set without a leader only adds replicas to those of another group.
 			KeepsVoters: c.keepsVoters() || c.old.count(canLead) == 0,
-			request:     post("config/rules/batch", replaceRules(c.relaxed, c.old))}
+			request:     requestOldRules(s.input, c)}
 		if len(c.relaxed) == 0 {
 			r.Deleted = scopeOf(c.old[0])
 		}

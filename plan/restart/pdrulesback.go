@@ -108,10 +108,26 @@ func (p Step) listRelaxations() []Relaxation {
 	return []Relaxation{r}
 }
 
-// addRestoreReplicas lets resume restore the rules with fewer voters on Kubernetes, before PD's
-// balancing starts again. There, new stores start as soon as they get a node, and wait for nobody.
+// restoresReplicas tells whether resume itself restores the rules with fewer voters. It does so on
+// Kubernetes, where new stores start as soon as they get a node, and wait for nobody.
+func (in Input) restoresReplicas() bool { return in.Tools.CurlInPod != "" }
+
+// requestOldRules returns the request that reverts some changes. A cluster can have thousands of
+// rules, so it stays empty unless resume will send it.
+func requestOldRules(in Input, changes ...ruleChange) pdstate.Request {
+	if !in.restoresReplicas() {
+		return pdstate.Request{}
+	}
+	var batch []any
+	for _, c := range changes {
+		batch = append(batch, replaceRules(c.relaxed, c.old)...)
+	}
+	return post("config/rules/batch", batch)
+}
+
+// addRestoreReplicas adds the step of restoresReplicas, before PD's balancing starts again.
 func (s *stepBuilder) addRestoreReplicas() {
-	if onKubernetes := s.input.Tools.CurlInPod != ""; !onKubernetes {
+	if !s.input.restoresReplicas() {
 		return
 	}
 	step := Step{Kind: KindRestore, What: "Restore the number of replicas",
