@@ -172,9 +172,6 @@ func representative(sameName []problem.JSON) problem.JSON {
 		others[q.Where], differs = true, differs || q.What != p.What
 	}
 	delete(others, p.Where)
-	if len(others) > 0 {
-		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
-	}
 	// The text of one problem names only its own tables, and must not pass for the entire loss.
 	count := text.Number(len(sameName))
 	switch {
@@ -183,6 +180,10 @@ func representative(sameName []problem.JSON) problem.JSON {
 			`replace them. "Data loss" has their tables`
 	case differs || len(others) == 0:
 		p.What = "1 of " + count + ": " + p.What
+		return p
+	}
+	if len(others) > 0 {
+		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
 	}
 	return p
 }

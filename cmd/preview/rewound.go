@@ -183,11 +183,9 @@ func (s *screen) addRewoundVersions(d *console.Doc, loss *repair.Loss) {
 	}
 	firstSummed := slices.IndexFunc(all,
 		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) >= summed })
-	most := tablesPriced
-	if s.showsOnlyRefusal() {
-		most = 2
+	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
+		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
 	}
-	table(d.Brief(), sumUpFrom(all, firstSummed, name), most)
 	table(d.Verbose(), all, verboseLimit)
 	if bars := c.Times.Buckets(32); len(bars) > 1 {
 		s.ifRoomy(d).Verbatim(chart(bars))
