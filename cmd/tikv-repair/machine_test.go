@@ -107,14 +107,16 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 				if err != nil || path == dir {
 					return err
 				}
-				want := fs.FileMode(0o640)
+				want, uid, gid := fs.FileMode(0o640), 1234, 1235
 				if st.IsDir() {
 					want = 0o750
 				} else if st.Name() == "plan.json" {
 					want = 0o600 // it can hold rows
+				} else if strings.HasPrefix(st.Name(), "deleted-rows-") {
+					want, uid, gid = 0o600, 1000, 1000 // beside the store, for the user of sudo
 				}
 				o, _ := base.OwnerOf(st)
-				if o.UID != 1234 || o.GID != 1235 || st.Mode().Perm() != want {
+				if int(o.UID) != uid || int(o.GID) != gid || st.Mode().Perm() != want {
 					t.Errorf("after %s: %s has owner %v and mode %s", script, path, o, st.Mode())
 				}
 				return nil
