@@ -68,7 +68,7 @@ func schemaLags(t *testing.T) string {
 func TestSchemaLags(t *testing.T) {
 	dir := schemaLags(t)
 	const raise = "yes 'CREATE DATABASE tikv_repair_ids; DROP DATABASE tikv_repair_ids;' | head -n 34"
-	out := tool(t, dir, 0, withoutT...)
+	out := tool(t, dir, 0, append(slices.Clone(withoutT), "--verbose")...) // for the reasons
 	contains(t, out, raise, "it is 179, but id 180 is in use", "replicas stopped "+
 		"at different times")
 	if verified(out) {

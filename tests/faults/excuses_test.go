@@ -39,6 +39,8 @@ func newHearing(t *testing.T) *hearing {
 	p := &person{site: &site{t: t, outage: &outage{life: l}, falsified: map[string]bool{}}}
 	h := &hearing{verdict: &verdict{person: p, at: mvcc.MaxTS, served: rows{}}}
 	p.withPD = true
+	// This summary covers each loss, so that only the loss statement is judged.
+	must(t, json.Unmarshal([]byte(`{"tables": [{}]}`), &h.summary))
 	p.repairs = []doneRepair{{statement: func() string {
 		text, err := json.Marshal(h.said)
 		must(t, err)

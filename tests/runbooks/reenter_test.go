@@ -163,7 +163,8 @@ func TestRevertRefuses(t *testing.T) {
 		"keyspace": {ofOrders(func(l line) {
 			l["key_decoded"] = []byte(`{"kind":"row","keyspace_id":1}`)
 		}), "", "keyspace"},
-		"no key":          {file, "CREATE TABLE by_hash (a INT, b VARCHAR(9) UNIQUE)", "cannot identify"},
+		"no key": {file, "CREATE TABLE by_hash (a INT, b VARCHAR(9) UNIQUE)",
+			"cannot identify"},
 		"more columns":    {file, "ALTER TABLE orders ADD memo INT", "memo"},
 		"fewer columns":   {file, "ALTER TABLE orders DROP total", "total"},
 		"no transactions": {file, "ALTER TABLE orders ENGINE = MyISAM", "no transactions"},
