@@ -277,6 +277,7 @@ class SinkTable(Table):
         self.check_time_zone({column: expression for column, expression, _, _ in columns},
                              indexed | {c for c, _, extra, _ in columns if "STORED" in extra})
         self.versions, self.rows_at_t = self.read_rows(lines)
+        self.changed = len({line["key"] for line in lines})  # also rows that are new since T
 
     def read_indexes(self):
         """Returns the columns of each unique key, the primary key first, and all indexed ones."""
@@ -377,7 +378,7 @@ def revert_sink(args):
         sys.exit(f"cannot tell whether the sink has committed: {error}\n"
                  "  next: run the same command again")
     for name, table in tables.items():
-        print(f"{name}: rows set to T: {len(table.rows_at_t)}" + (
+        print(f"{name}: rows set to T: {table.changed}" + (
             f"; outdated rows removed, for the changefeed to write again: {displaced[name]}"
             if displaced[name] > 0 else ""))
     print(f"The sink has no commit after T = {to_ts}. Resume its changefeed.")

@@ -104,7 +104,8 @@ func TestRevertOfAllTypes(t *testing.T) {
 	file := withoutDDL(t, c.rewind(t, resetTo(beforeLoad)+" --force=nothing-left"))
 	s.load(t, loaded, tables...)
 	want := s.readRows(t, tables...)
-	s.reenter(t, file, revert, 0)
+	inserted := s.query(t, "SELECT COUNT(*) FROM shop.numbers")
+	s.reenter(t, file, revert, 0, "shop.numbers: rows set to T: "+inserted)
 	s.wantRows(t, nil, tables...)
 
 	// These tables have only inserts. Turn them into deletions.
