@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,10 +15,9 @@ import (
 )
 
 // A log backup and a full backup have copied a wrong UPDATE, which a rewind then deletes. The
-// screens must name the task and stop it, and BR must behave as they say.
+// screens must name the task, resume must pause it, and BR must behave as they say.
 func TestSQLBackups(t *testing.T) {
-	br, _ := exec.LookPath(filepath.Join(filepath.Dir(installed.pd), "br"))
-	need(t, "br", br)
+	need(t, "br", findBesidePD("br"))
 	c := newEmptyTiDB(t, layout{zones: "a", logBackup: true})
 	c.skipsLeases = true
 	c.accounts = 1 // the next login must not create the bank again
@@ -58,23 +55,26 @@ func TestSQLBackups(t *testing.T) {
 		}
 	}
 
-	c.startPD()
-	resume := c.spawn("resume", *tool, "resume", "-y", "--pd-url", "http://"+c.pdAddress, "store0")
-	resume.mayEnd = true
-	c.await("resume asks for TiKV", func() bool { return startTiKV.MatchString(resume.output()) })
-	_, due, _ := strings.Cut(resume.output(), "resume does not wait")
-	c.pasteLine(due, `br log stop .*`)
-	c.start(0)
-	c.await("resume has ended", func() bool { return !resume.runs() })
-	c.tell("$ tikv-repair resume\n%s", resume.output())
-	_, left, _ := strings.Cut(resume.output(), "Left for you")
-	if strings.Contains(left, "log stop") || !strings.Contains(left, "Take a new full backup") {
-		c.Errorf("left for the operator:%s", left)
+	_, left, _ := strings.Cut(c.resume(), "Left for you")
+	c.reconnect()
+	c.exec("INSERT INTO crm.items VALUES (3, 10)")
+	// TiKV flushes a log every 15 seconds.
+	if c.within(25*time.Second, func() bool {
+		time.Sleep(5 * time.Second)
+		return c.readLogCheckpoint() > end
+	}) {
+		c.Error("the log backup continues after the rewind")
+	}
+	if !strings.Contains(c.readOpenSteps(), "nightly-pitr") ||
+		!strings.Contains(left, "Take a new full backup") {
+		c.Error("status must name the paused task, and resume the new full backup")
+	}
+	c.pasteLine(left, `br log stop .*`)
+	if strings.Contains(c.readOpenSteps(), "nightly-pitr") {
+		c.Error("status still names the removed task")
 	}
 
-	c.startTiDB()
 	c.br("log", "start", "--task-name=nightly-pitr", folder("new-log")) // refuses a second task
-	c.exec("INSERT INTO crm.items VALUES (3, 10)")
 	c.br("backup", "db", "--db=crm", folder("new"))
 	c.br("backup", "db", "--db=crm", "--lastbackupts="+wrong.String(), folder("increment"))
 	c.stopLogBackupAsInPod(feeds) // BR restores nothing while a task exists
@@ -96,7 +96,7 @@ func TestSQLBackups(t *testing.T) {
 // br runs a command of BR, which must succeed.
 func (c *cluster) br(args ...string) string {
 	c.Helper()
-	stdout, stderr, status := c.execute(filepath.Join(filepath.Dir(installed.pd), "br"),
+	stdout, stderr, status := c.execute(findBesidePD("br"),
 		append(args, "--pd="+c.pdAddress, "--log-file=br.log")...)
 	c.tell("$ br %s\n%s", strings.Join(args, " "), stdout)
 	if status != 0 {
@@ -132,7 +132,7 @@ func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.Feed) {
 	for _, s := range restart.Steps(restart.Input{Live: &pdstate.Summary{Feeds: feeds},
 		URL: "http://" + c.pdAddress, Edited: true, MayLose: true,
 		Tools: restart.Tools{CurlInPod: "curl"}}) {
-		if s.Kind == restart.KindStopFeeds {
+		if s.Kind == restart.KindAfter && len(s.Feeds) > 0 {
 			c.pasteLine(s.Commands[0], ".+")
 		}
 	}
