@@ -2,7 +2,6 @@ package real
 
 import (
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -69,8 +68,6 @@ func TestSQLReplicasComeBack(t *testing.T) {
 	c.startTiDB()
 	c.exec("ALTER PLACEMENT POLICY `it's` CONSTRAINTS = '{+zone=w: 2}'")
 	c.setOwnRules("y", 0, 1)
-	_, err := request(http.MethodDelete, c.api("stores/remove-tombstone"), nil)
-	check(t, err)
 	c.follow(left, "discard")
 	status := append([]string{"status"}, c.dirs()...)
 	if open := unwrap(c.run(0, status...)); !strings.Contains(open, home) ||
@@ -79,6 +76,20 @@ func TestSQLReplicasComeBack(t *testing.T) {
 		t.Error("status does not name exactly the open steps")
 	}
 
+	paste := func(steps string) {
+		for _, line := range regexp.MustCompile(`curl .*`).FindAllString(steps, -1) {
+			out, _, status := c.execute("env", "no_proxy=*", "bash", "-c", line)
+			c.tell("$ %s\n%s(exit status %d)", line, out, status)
+		}
+		for _, line := range printedSQL(steps) {
+			c.exec(line)
+		}
+	}
+	before, after := splitAtNewStores(left)
+	if !strings.Contains(before, "max-replicas") || !strings.Contains(unwrap(before), home) {
+		t.Error("the steps must restore the number of replicas before the stores are added")
+	}
+	paste(before)
 	for range 2 {
 		c.stores = append(c.stores, &store{dir: fmt.Sprint("store", len(c.stores)), zone: "e",
 			address: freeAddress(), status: freeAddress()})
@@ -86,27 +97,30 @@ func TestSQLReplicasComeBack(t *testing.T) {
 	c.start(4, 5)
 	c.awaitStores()
 	check(t, c.post("stores/limit", object{"rate": 600}))
-	paste := func() {
-		for _, line := range regexp.MustCompile(`curl .*`).FindAllString(left, -1) {
-			out, _, status := c.execute("env", "no_proxy=*", "bash", "-c", line)
-			c.tell("$ %s\n%s(exit status %d)", line, out, status)
-		}
-		for _, line := range printedSQL(left) {
-			c.exec(line)
-		}
-	}
-	paste()
+	paste(after)
 	count("accounts=... orders=eew meta=eew moved=ww staging=w x=eew y=w")
 	if strings.Contains(c.run(0, status...), "open") {
 		t.Error("status still names a step")
 	}
 	check(t, c.post("config/replicate", object{"max-replicas": 4}))
-	paste()
+	paste(left)
 	var rule struct{ Count int }
 	check(t, c.get("config/rule/pd/default", &rule))
 	if rule.Count != 4 {
 		t.Errorf("the steps have replaced a newer max-replicas by %d", rule.Count)
 	}
+}
+
+// splitAtNewStores returns the numbered steps that are due before stores are added, and the others.
+func splitAtNewStores(steps string) (before, after string) {
+	for _, step := range regexp.MustCompile(`(?m)^ *\d+\. `).Split(steps, -1) {
+		if strings.Contains(unwrap(step), "before you add stores") {
+			before += step
+		} else {
+			after += step
+		}
+	}
+	return before, after
 }
 
 // setOwnRules gives the keys that begin with a letter some voters in the zones e and w.
