@@ -261,7 +261,7 @@ func (s *tiupSite) typeLine(line string) string {
 	return p.output()
 }
 
-var stepLine = regexp.MustCompile(`(?m)^ *\$ ((?:tiup|ssh|curl) .*)`)
+var stepLine = regexp.MustCompile(`(?m)^ *\$ ((?:tiup|ssh|curl|f=\$\(mktemp) .*)`)
 
 func (s *tiupSite) typeSteps(screen string) {
 	for _, found := range stepLine.FindAllStringSubmatch(screen, -1) {
