@@ -270,6 +270,7 @@ func TestLostRowsComeBackFromASink(t *testing.T) {
 	page = strings.NewReplacer(
 		"--host SINK-HOST --port SINK-PORT", "--no-defaults --socket "+from.Socket(),
 		"--host TIDB-HOST --port TIDB-PORT", "--no-defaults --socket "+cluster.Socket(),
+		"SET allow_auto_random_explicit_insert = ON;", "", // MariaDB plays TiDB here
 	).Replace(page)
 	w := &world{root: t.TempDir()}
 	check(t, os.Mkdir(w.path("/repair"), 0o755))
