@@ -225,11 +225,11 @@ func underOperator2(s *site) {
 // The first and the third store have no replica of the schema. No run of resume starts TiDB, or
 // advises that.
 func schemaIsLost(s *site) {
-	lost := []string{"basic-tikv-1", "basic-tikv-3", "basic-tikv-4"}
-	s.sim.KillNodes(s.T, s.Namespace, lost...)
+	s.sim.KillNodes(s.T, s.Namespace, "basic-tikv-1", "basic-tikv-3", "basic-tikv-4")
 	s.must(os.WriteFile(s.sim.Volume(s.Namespace, "pd-basic-pd-0")+"/"+swapMark, nil, 0o644))
-	resume := s.Want(0, "recover --yes --force=empty-region,lost-schema --failed-stores "+
-		strings.Join(lost, ",")+s.kube).Command("resume") + " --yes"
+	// The PD that runs already still shows the heartbeats of store 8.
+	resume := s.Want(0, "recover --yes --force=living-store,empty-region,lost-schema "+
+		"--failed-stores 5,8,9"+s.kube).Command("resume") + " --yes"
 	s.Answers = "yes\n"
 	s.takeStarts()
 	for _, line := range []string{resume, resume, "status" + s.kube} {
