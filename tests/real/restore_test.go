@@ -295,9 +295,13 @@ func (s *tiupSite) obeyResume(command string) {
 	_, s.closingSteps, _ = strings.Cut(resume.output(), "Left for you")
 }
 
-// pasteClosingSteps gives PD its other members. The suite may lack br, so it skips that line.
+// stepOfAMove matches a step, with its lines, that a copy must skip.
+var stepOfAMove = regexp.MustCompile(`(?m)^\d+\. Only if the original is gone.*\n(?:[^\d\n].*\n)*`)
+
+// pasteClosingSteps gives a copy's PD its other members. The suite may lack br, so it skips that
+// line.
 func (s *tiupSite) pasteClosingSteps() {
-	s.typeSteps(s.closingSteps)
+	s.typeSteps(stepOfAMove.ReplaceAllString(s.closingSteps, ""))
 	for _, m := range s.members {
 		if !m.isActive {
 			s.installPD(m, "--join=http://"+s.pdAddress)
