@@ -74,6 +74,9 @@ func TestSQLSinkReturnsToT(t *testing.T) {
 // bring them back.
 func TestSQLSinkHasLostTransfers(t *testing.T) {
 	c := newReplicatedBank(t, threeStores)
+	// The end of the DDL can look like a lag, for which check recommends a rewind of up to a
+	// minute. That would delete the tables.
+	time.Sleep(70 * time.Second)
 	c.makeTransfers(10)
 	c.freeze(0)
 	c.makeTransfers(30)
