@@ -109,3 +109,12 @@ func TestAcceptedProblems(t *testing.T) {
 		t.Errorf("the unreadable rows are not in %+v", s.Tables)
 	}
 }
+
+// The stores repeat the problems of the plan.
+func TestRepeatedProblemIsOneLoss(t *testing.T) {
+	problems := []problem.JSON{{Name: new(problem.RewoundBefore).Name(), Severity: problem.Error,
+		Where: "region 7"}}
+	if s := New(&plan.Plan{Problems: problems}, Evidence{Problems: problems}); len(s.Tables) != 1 {
+		t.Errorf("the summary has %+v", s.Tables)
+	}
+}

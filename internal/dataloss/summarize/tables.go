@@ -138,7 +138,12 @@ func orLossesOfProblems(tables []summary.Table, problems []problem.JSON) []summa
 		if p.Name == new(problem.RowsDeleted).Name() || p.Name == new(problem.LastReplica).Name() {
 			t.Certainty = summary.Certain
 		}
-		tables = append(tables, t)
+		isListed := slices.ContainsFunc(tables, func(known summary.Table) bool {
+			return known.Label() == t.Label() && known.Certainty == t.Certainty
+		})
+		if !isListed { // the stores repeat the problems of the plan
+			tables = append(tables, t)
+		}
 	}
 	return summary.Join(tables)
 }
