@@ -107,7 +107,8 @@ type Rewind struct {
 	ToTime string  `json:"to_time"`
 	// Newest is the last of the commits; 0: unknown.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-	// The next fields are those of plan.Price. All are zero if nobody has counted the commits.
+	// The next fields repeat those of plan.Price, because package plan imports this one. All are
+	// zero if nobody has counted the commits.
 	Commits       int64 `json:"commits,omitempty"`
 	Estimated     bool  `json:"estimated,omitempty"`
 	Rows          int64 `json:"rows,omitempty"`
