@@ -40,6 +40,9 @@ func (d deployment) Topology() deploy.Topology {
 
 var _ deploy.Systemd = deployment{}
 
+// Capabilities has ChecksSQL, because "tiup cluster start" waits for the port of each server.
+func (deployment) Capabilities() deploy.Capabilities { return deploy.Capabilities{ChecksSQL: true} }
+
 func (d deployment) State() deploy.State {
 	return deploy.State{Running: d.Nodes.Where(func(n deploy.Node) bool { return d.units[n].Runs })}
 }
@@ -80,6 +83,8 @@ func (d deployment) Curl(deploy.Node) string {
 	return "curl --cacert " + advice.Quote(d.CACert) + " --cert " + advice.Quote(d.Cert) +
 		" --key " + advice.Quote(d.Key)
 }
+
+func (deployment) Tools(deploy.Node) restart.Tools { return restart.Tools{Tiup: true} }
 
 // change returns the change that runs "tiup cluster VERB" on the nodes, for each verb in turn.
 func (d deployment) change(nodes deploy.Nodes, verbs ...string) (c deploy.Change) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/internal/deployment/kinds"
 )
 
 // Every help fits into helpWidth columns. Without --verbose, it has at most helpLines lines.
@@ -58,7 +60,7 @@ func (a *App) AddGroups(groups ...Group) {
 
 var (
 	// outageFlags are the flags of recover that the help of tikv-repair itself lists first.
-	outageFlags = []string{"tiup", "kube", "pd", "failed-stores", "to-ts", "dry-run", "force"}
+	outageFlags = append(kinds.Flags(), "pd", "failed-stores", "to-ts", "dry-run", "force")
 	// rareFlags are listed only with --verbose, like the flags of all commands.
 	rareFlags = []string{"help", "wal-dir", "raft-dir", "raft-wal-dir", "titan-dir",
 		"without-manifest", "safe-point", "tiflash-stores", "alloc-id", "winner", "tombstone",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/kinds"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -15,12 +16,10 @@ import (
 // as HOST:DIR, and to add the flags by which this run reaches the hosts.
 
 // hostFlags say how hosts are reached. Suggested commands repeat them.
-var hostFlags = []string{"rsh", "remote-path", "tiup", "kube", "without"}
+var hostFlags = slices.Concat([]string{"rsh", "remote-path"}, kinds.Flags(), []string{"without"})
 
 // NamesDeployment tells whether a command takes its directories from --tiup or --kube.
-func NamesDeployment(cmd *cobra.Command) bool {
-	return cmd.Flags().Changed("tiup") || cmd.Flags().Changed("kube")
-}
+func NamesDeployment(cmd *cobra.Command) bool { return kinds.IsNamed(cmd.Flags().Changed) }
 
 // SetHostFlag gives one of the hostFlags another value, for all commands that the run prints.
 func (a *App) SetHostFlag(f advice.Flag) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/kinds"
 	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -161,8 +162,8 @@ func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*e
 }
 
 // notForDiff are the flags of history that the suggested diff does not need, or gets from Spell.
-var notForDiff = []string{"since", "until", "table", "quiet", "verbose", "json", "progress",
-	"log-file", "rsh", "remote-path", "tiup", "kube", "without"}
+var notForDiff = append(kinds.Flags(), "without", "rsh", "remote-path",
+	"since", "until", "table", "quiet", "verbose", "json", "progress", "log-file")
 
 // flagsForDiff returns the other flags that the operator has typed. It hides the command that
 // prints the master key, because people share the output.

@@ -75,7 +75,7 @@ func (a *App) AdviseOnStart(ctx context.Context, s backup.State) backup.State {
 	if t != nil {
 		s.AdviseForDeployment()
 	}
-	if s.Start != nil && !t.StopsServers() { // there, resume starts the servers
+	if s.Start != nil && !t.Capabilities().HoldsServers { // after a hold, resume starts the servers
 		if isForbidden := a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(&s); isForbidden {
 			t.ForbidStart(target.NoServerYet)
 		}

@@ -18,12 +18,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/kube"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/kinds"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/resume"
-	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // With --tiup or --kube, the operator names a cluster instead of its directories. This file wraps
@@ -31,8 +30,9 @@ import (
 // command then runs with the HOST:DIR arguments and the flags that the operator would have typed.
 
 func addDeploymentFlags(f *pflag.FlagSet) {
-	f.String("tiup", "", "find all directories in this TiUP `cluster`")
-	f.String("kube", "", "find all pods of this TidbCluster: `ns/name`")
+	for _, kind := range kinds.All {
+		f.String(kind.Flag, "", kind.Help)
+	}
 	f.Var(new(console.List), "without", "exclude these hosts, `nodes` or pods")
 }
 
@@ -41,15 +41,13 @@ func addDeploymentFlags(f *pflag.FlagSet) {
 func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	checkArgs, run := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		switch namesDeployment, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
-		case has("kube") && (has("tiup") || has("rsh")):
-			return console.Usagef("--kube reaches the pods with kubectl: omit --tiup and --rsh")
-		case namesDeployment && cmd.Name() == "plan":
-			return console.Usagef("plan reads reports, and no hosts: omit --tiup and --kube")
-		case namesDeployment:
+		switch kind, err := kinds.Select(cmd.Flags().Changed); {
+		case err != nil:
+			return console.Usagef("%v", err)
+		case kind != nil && cmd.Name() == "plan":
+			return console.Usagef("plan reads reports, and no hosts: omit --%s", kind.Flag)
+		case kind != nil:
 			return nil // RunE checks the arguments when the nodes are known
-		case has("without"):
-			return console.Usagef("--without needs --tiup CLUSTER, or --kube NAMESPACE/CLUSTER")
 		}
 		return checkArgs(cmd, args)
 	}
@@ -91,7 +89,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	if err := t.Select(ctx); err != nil {
 		return err
 	}
-	if step := os.Getenv(scriptStepEnv); step != "" && t.StopsServers() {
+	if step := os.Getenv(scriptStepEnv); step != "" && t.Capabilities().HoldsServers {
 		return a.runScriptStep(ctx, step)
 	}
 	a.UseDeployment(ctx, t)
@@ -122,8 +120,12 @@ func (a *app) runScriptStep(ctx context.Context, step string) error {
 	return t.Start(t.Remaining(deploy.OfPD...)).Run(ctx)
 }
 
-// openDeployment is the only function that knows the kinds of deployments.
+// openDeployment reads the cluster that the command line names.
 func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
+	kind, err := kinds.Select(cmd.Flags().Changed)
+	if err != nil {
+		return nil, err
+	}
 	c := deploy.Console{Command: cmd.Name(), Memory: int64(a.Memory), Say: a.Say, Warn: a.Warn,
 		Ask: func(question string) (bool, error) {
 			const assumeYes = false // --yes does not answer these questions
@@ -134,10 +136,7 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 			return yes, err
 		},
 		Reach: func(nodes deploy.Nodes) []ask.Store { return a.AtAll(a.TryReach(nodes.Dirs())) }}
-	if f := cmd.Flag("kube"); f.Changed {
-		return kube.Open(cmd.Context(), a.FS, f.Value.String(), c)
-	}
-	return tiup.Open(a.FS, cmd.Flag("tiup").Value.String(), c)
+	return kind.Open(cmd.Context(), a.FS, cmd.Flag(kind.Flag).Value.String(), c)
 }
 
 // adviseOnNodes says how stopped servers start again, unless the output already suggests resume. It

@@ -216,7 +216,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	switch {
 	case len(l.tidb) > 0 && (l.tidbErr != nil || restart.Has(res.Steps, restart.KindCounters)):
 		res.NoSQL = true // a step says already how to start TiDB
-	case len(l.tidb) == 0 || t.StopsServers(): // otherwise tiup has waited for the port of TiDB
+	case len(l.tidb) == 0 || !t.Capabilities().ChecksSQL:
 		l.reportSQLOutage(ctx, res)
 	}
 }

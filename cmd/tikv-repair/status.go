@@ -102,7 +102,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 // this user's cache. The cache is not asked if only some stores are repaired (Mixed). The methods
 // of a.deployed work on nil, which means that there is no deployment.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
-	if s.Mixed() || a.deployed.StopsServers() {
+	if s.Mixed() || a.deployed.Capabilities().HoldsServers {
 		return a.deployed.AdviseOnHold(s)
 	}
 	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, listStores(dirs)); command != nil {

@@ -169,7 +169,7 @@ func (c *decision) withRunOfPD(steps []restart.Step) []restart.Step {
 
 func (c *decision) stepThatStarts(what string, nodes deploy.Nodes) restart.Step {
 	t := c.Nodes.Cluster
-	if t == nil || t.StopsServers() && !t.IsHolding() { // Kubernetes starts them by itself
+	if t == nil || t.Capabilities().StartsServers && !t.IsHolding() {
 		return restart.Step{What: what}
 	}
 	return t.StartByHand(what, t.Start(nodes))
@@ -179,7 +179,7 @@ func (c *decision) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
 	switch t := c.Nodes.Cluster; {
 	case t == nil:
 		return restart.Step{What: "Stop " + name}
-	case t.StopsServers():
+	case t.Capabilities().StartsServers:
 		return restart.Step{What: "Restart " + name, Commands: t.Halt(nodes)}
 	default:
 		return restart.Step{What: "Stop " + name, Commands: t.Halt(nodes)}

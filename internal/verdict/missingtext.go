@@ -136,7 +136,7 @@ func (c *decision) stepsForLostPods() []restart.Step {
 			pods, giveUp.Commands = append(pods, m.Node), append(giveUp.Commands, c.deletionOf(m))
 		}
 	}
-	if len(pods) == 0 || !t.StopsServers() {
+	if len(pods) == 0 || !t.Capabilities().ReplacesVolumes {
 		return nil
 	}
 	return []restart.Step{giveUp, t.Replace(t.Nodes.Named(pods...))}

@@ -30,7 +30,7 @@ func (c *decision) adviseRevival() advice.Text {
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = advice.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
 	}
-	if c.Nodes.Cluster.StopsServers() { // under tiup, resume prints the lines for that
+	if c.Nodes.Cluster.Capabilities().HoldsServers { // otherwise resume prints the lines for that
 		goneServers = joinAdvice(goneServers, c.Nodes.Live.adviseStop())
 	}
 	return advice.Say("%s; ONLY if they are permanently lost, let resume restore PD's quorum: %s",
@@ -49,7 +49,7 @@ func (c *decision) waitsForSilentPD() bool {
 // nextForSilentPD returns the steps after which check can read the files of PD.
 func (c *decision) nextForSilentPD() Step {
 	stop := c.stepThatHalts("PD", c.nodesAt(c.Nodes.PDs...))
-	if c.Nodes.Cluster != nil && c.Nodes.Cluster.StopsServers() { // a deleted pod would start anew
+	if c.Nodes.Cluster.Capabilities().StartsServers { // a halted member would start again
 		flags := append(literal("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
 		stop = restart.Step{What: "Let recover stop the cluster. It asks before any change",
 			Run: c.command("recover", flags, c.StoreDirs)}

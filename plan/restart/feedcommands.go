@@ -11,14 +11,19 @@ import (
 
 // This file spells the commands for log backups and changefeeds.
 
-// Tools says how the operator's shell reaches PD. With the zero value, the commands have
-// placeholders for the files of TLS.
+// Tools says how the operator's shell reaches PD, and what a deployment does without a step. With
+// the zero value, the commands have placeholders for the files of TLS.
 type Tools struct {
 	CACert, Cert, Key string
 	// Tiup: tiup provides br and cdc.
 	Tiup bool
 	// CurlInPod runs curl in a pod of PD, with the certificates. It is "" outside of Kubernetes.
 	CurlInPod string
+
+	// StartsClients: the deployment has its own step that starts clients such as TiCDC.
+	StartsClients bool
+	// StartsNewStores: new stores start as soon as they get a machine, and wait for nobody.
+	StartsNewStores bool
 }
 
 // feedSpeller returns the command for one feed.

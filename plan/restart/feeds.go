@@ -227,7 +227,7 @@ func (s feedSteps) addContinueChangefeeds() {
 	}
 	running := selectFeeds(feeds, wasRunning)
 	// A deployment has its own step for the start, before the steps with NeedsClients.
-	if t := s.input.Tools; !t.Tiup && t.CurlInPod == "" && !s.clientsRun {
+	if !s.input.Tools.StartsClients && !s.clientsRun {
 		programs := string(feeds[0].Program)
 		if last := feeds[len(feeds)-1].Program; last != feeds[0].Program {
 			programs += " and " + string(last)

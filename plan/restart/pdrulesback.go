@@ -108,9 +108,9 @@ func (p Step) listRelaxations() []Relaxation {
 	return []Relaxation{r}
 }
 
-// restoresReplicas tells whether resume itself restores the rules with fewer voters. It does so on
-// Kubernetes, where new stores start as soon as they get a node, and wait for nobody.
-func (in Input) restoresReplicas() bool { return in.Tools.CurlInPod != "" }
+// restoresReplicas tells whether resume itself restores the rules with fewer voters. It must, if
+// new stores can start before the operator has done so.
+func (in Input) restoresReplicas() bool { return in.Tools.StartsNewStores }
 
 // requestOldRules returns the request that reverts some changes. A cluster can have thousands of
 // rules, so it stays empty unless resume will send it.

@@ -162,6 +162,24 @@ func TestFilesOnlyThroughTheSeam(t *testing.T) {
 	}
 }
 
+// A command must ask a deployment for a capability. To ask for its kind, it would need the package
+// of that kind, which mayImport forbids, or its name.
+func TestOnlyDeploymentsKnowTheirKinds(t *testing.T) {
+	names := []string{`"tiup"`, `"kube"`, `"kubectl"`}
+	mayKnow := []string{"internal/deployment/kinds", "internal/deployment/kube", "tiup", "tests"}
+	for _, s := range sources(t, ".go") {
+		if s.isTest() ||
+			slices.ContainsFunc(mayKnow, func(dir string) bool { return below(s.name, dir) }) {
+			continue
+		}
+		for n := range ast.Preorder(parse(t, s)) {
+			if literal, ok := n.(*ast.BasicLit); ok && slices.Contains(names, literal.Value) {
+				t.Errorf("%s names %s: use deploy.Capabilities", s.name, literal.Value)
+			}
+		}
+	}
+}
+
 // selectors calls f for each pkg.Name in the file; pkg is the identifier as written.
 func selectors(file *ast.File, f func(pkg, name string)) {
 	ast.Inspect(file, func(n ast.Node) bool {

@@ -61,7 +61,7 @@ func TestGroupsImportDownwards(t *testing.T) {
 // import, both with what is below them. The longest matching entry counts. It is stricter than
 // the order of the groups. Inside an entry, each import is allowed.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "internal/deployment/kube", "internal/deployment/target",
+	"cmd": {"internal/deployment/kinds", "internal/deployment/target",
 		"internal/deployment/deploy", "resume", "repair", "examine", "cluster",
 		"internal/dataloss/receipt", "internal/deployment/closing", "export", "compare", "scan",
 		"plan", "engine/base", "mvcc", "pdstate", "raftstate"},
@@ -71,7 +71,7 @@ var mayImport = map[string][]string{
 		"cluster", "examine", "export", "internal/verdict/choice", "internal/deployment/target",
 		"internal/deployment/nodestate", "internal/deployment/deploy", "internal/verdict",
 		"internal/dataloss/receipt", "internal/deployment/closing", "internal/forensics",
-		"cmd/internal/losstext",
+		"cmd/internal/losstext", "internal/deployment/kinds",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/internal/losstext": {"cmd/console", "plan", "pdstate"},
@@ -81,7 +81,7 @@ var mayImport = map[string][]string{
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"internal/verdict/choice", "cmd/internal/losstext", "raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
-		"internal/process/smallpages"},
+		"internal/process/smallpages", "internal/deployment/kinds"},
 	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate",
 		"internal/schema/pdschema", "tidb"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
@@ -132,6 +132,8 @@ var mayImport = map[string][]string{
 	// A deployment, and its two kinds.
 	"internal/deployment/deploy": {"plan/problem", "engine/progress", "resume", "plan/restart",
 		"engine/base", "engine/pd/api", "pdstate", "raftstate"},
+	"internal/deployment/kinds": {"internal/deployment/deploy", "internal/deployment/kube", "tiup",
+		"engine/base"},
 	"internal/deployment/kube": {"internal/deployment/deploy", "resume", "plan/restart",
 		"engine/base", "engine/progress", "engine/pd/api", "plan/problem"},
 	"tiup": {"internal/deployment/deploy", "resume", "plan/restart", "engine/base",

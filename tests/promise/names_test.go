@@ -79,6 +79,8 @@ var newNames = map[string]string{
 	"plan/restart.AfterOnlineRecovery":   feedsReason,
 
 	"plan.Outage.OnlyIndexesMissing":      "it carries a fact of the planner to the deleted-rows file",
+	"plan/restart.Tools.StartsClients":    "the planner must not guess the kind of a deployment",
+	"plan/restart.Tools.StartsNewStores":  "the planner must not guess the kind of a deployment",
 	"plan/restart.Relaxation.KeepsVoters": "resume stores it, to order the steps of a scale-out",
 
 	"plan/release.Version.RecoversOnlineWithTiFlash": releaseReason,

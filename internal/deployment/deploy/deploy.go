@@ -1,8 +1,10 @@
 // Package deploy is what the commands know of the tool that runs a cluster: which servers exist,
 // and how to reach, stop and start them. Packages tiup and internal/deployment/kube implement it.
 //
-// The two differ in how servers stay stopped. With tiup, their units are disabled: see Systemd. On
-// Kubernetes, the repair holds the pods until the command resume, and records that in the cluster.
+// Capabilities names the ways in which the two differ. The largest is how servers stay stopped.
+// With tiup, their units are disabled: see Systemd. On Kubernetes, the repair holds the pods until
+// the command resume, and records that in the cluster.
+//
 // "Clients" are the servers that use TiKV, such as TiDB.
 package deploy
 
@@ -23,6 +25,7 @@ import (
 // nothing yet, so the command can show it first.
 type Deployment interface {
 	Topology() Topology
+	Capabilities() Capabilities
 	State() State
 
 	// Route returns the way to a shell beside a data directory. probablyDown shortens the wait
@@ -33,6 +36,8 @@ type Deployment interface {
 	// Curl returns the beginning of the curl command in a printed step that calls a PD member's
 	// API.
 	Curl(member Node) string
+	// Tools says how a printed step runs br, cdc and curl against a PD member.
+	Tools(member Node) restart.Tools
 	// Close removes what the run has made to reach the servers. It also works after Ctrl-C.
 	Close() error
 
@@ -132,10 +137,9 @@ type Topology struct {
 	Source string
 }
 
-// State is what a deployment itself knows of a repair. tiup knows only Running.
+// State is what a deployment itself knows of a repair. One that holds no servers knows only
+// Running.
 type State struct {
-	// Stops is true if each command that writes stops its servers, and holds them until resume.
-	Stops bool
 	// Running are the servers that run, and have not just crashed.
 	Running Nodes
 	// Outside names the parts of the cluster that are not among the nodes, and that the deployment

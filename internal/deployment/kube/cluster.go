@@ -246,9 +246,14 @@ func (c *cluster) Topology() deploy.Topology {
 		Flag: advice.Flag{Name: "kube", Value: strings.TrimSuffix(name+"@"+c.context, "@")}}
 }
 
+func (c *cluster) Capabilities() deploy.Capabilities {
+	return deploy.Capabilities{HoldsServers: true, StopsInOrder: true, StopEndsSessions: true,
+		StartsServers: true, JoinsMembers: true, MovesClients: true, ReplacesVolumes: true}
+}
+
 func (c *cluster) State() deploy.State {
 	all, r := c.allNodes(), c.record
-	return deploy.State{Stops: true, Holds: len(r.Pods) > 0, Outside: c.outside,
+	return deploy.State{Holds: len(r.Pods) > 0, Outside: c.outside,
 		Running: all.Where(func(n deploy.Node) bool { return c.runs(c.serverOf(n.Host)) }),
 		Scope: deploy.Scope{Nodes: all.Named(r.Pods...), Out: all.Named(r.Out...),
 			Whole: r.Whole},

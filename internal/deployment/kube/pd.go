@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
@@ -74,6 +75,11 @@ func (c *cluster) Curl(member deploy.Node) string {
 		args = append(args, "--cacert", s.CACert, "--cert", s.Cert, "--key", s.Key)
 	}
 	return c.spell(args...)
+}
+
+// Tools runs curl in the pod of the member. No pod of the cluster has br.
+func (c *cluster) Tools(member deploy.Node) restart.Tools {
+	return restart.Tools{CurlInPod: c.Curl(member)}
 }
 
 // Server says how to run pd-server for a revival. It runs in the member's helper pod, which has the

@@ -104,7 +104,8 @@ func (c *Cluster) FindUnreplaced(ids []string, pd *pdstate.Summary) restart.Step
 // or is about to join it.
 func (c *Cluster) isRenewed(n deploy.Node, pd *pdstate.Summary) bool {
 	state := c.Sight(n).State()
-	if hasNewVolume := c.StopsServers() && state == nodestate.Empty; n.New || hasNewVolume {
+	hasNewVolume := c.Capabilities().ReplacesVolumes && state == nodestate.Empty
+	if n.New || hasNewVolume {
 		return true
 	}
 	if n.Role == deploy.PD { // a PD that has kept its majority still lists a lost member

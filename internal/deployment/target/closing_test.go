@@ -20,6 +20,8 @@ type forgetful struct{ deploy.Deployment }
 
 func (forgetful) State() deploy.State { return deploy.State{} }
 
+func (forgetful) Capabilities() deploy.Capabilities { return deploy.Capabilities{} }
+
 func (forgetful) Replace(lost deploy.Nodes) restart.Step {
 	return restart.Step{Commands: []string{fmt.Sprint("in", lost.IDs())}}
 }

@@ -36,9 +36,10 @@ func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
 	}
 	c.facts.Last = nodestate.LastRepair{LastRepair: last, Discarded: discarded, Started: started,
 		BindsIfUndone: slices.Contains(backupCommands, c.request.Command),
-		// Under tiup, resume takes a returned member of PD back itself, if it needs one. On
-		// Kubernetes, the hold records the lost nodes instead, and new servers get their names.
-		BindsIfReturned: !c.StopsServers() && slices.Contains(afterRepair, c.request.Command)}
+		// resume takes a returned member of PD back itself, if it needs one. If volumes are
+		// replaced, new servers get the names of the lost ones, and the hold records those instead.
+		BindsIfReturned: !c.Capabilities().ReplacesVolumes &&
+			slices.Contains(afterRepair, c.request.Command)}
 	if !last.InPlace { // TiKV may have run, and new stores may have replaced these
 		c.look(ctx, c.nodesLostAt(last).Of(deploy.TiKV).Where(c.wasTried), openStore)
 	}

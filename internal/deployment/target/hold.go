@@ -15,11 +15,8 @@ import (
 //
 // stop.go begins a hold, and the command resume ends it. Under tiup there is no hold.
 
-// StopsServers tells whether the run has a deployment that stops its servers itself. c may be nil.
-func (c *Cluster) StopsServers() bool { return c != nil && c.State().Stops }
-
-// IsHolding tells whether such a deployment keeps servers stopped now. c may be nil.
-func (c *Cluster) IsHolding() bool { return c.StopsServers() && c.State().Holds }
+// IsHolding tells whether the deployment keeps servers stopped now. c may be nil.
+func (c *Cluster) IsHolding() bool { return c != nil && c.State().Holds }
 
 // LeavesServersHeld tells whether the command writes, and its servers stay stopped after it.
 func (c *Cluster) LeavesServersHeld() bool { return c.IsHolding() && c.changesServerFiles() }
@@ -69,7 +66,7 @@ func (c *Cluster) IsResumeDoneWithPD() bool {
 // AdviseOnHold returns s, the state of a repair, with a next step that takes the hold into account.
 // The stores do not know that their servers stay stopped until resume. c may be nil.
 func (c *Cluster) AdviseOnHold(s backup.State) backup.State {
-	if !c.StopsServers() {
+	if !c.Capabilities().HoldsServers {
 		return s
 	}
 	if !c.IsHolding() {

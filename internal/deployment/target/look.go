@@ -125,9 +125,9 @@ func (c *Cluster) lookAtFailedStores(ctx context.Context) {
 
 // lookFurtherForCheck collects two more facts that the advice of check needs.
 func (c *Cluster) lookFurtherForCheck(ctx context.Context) {
-	// On Kubernetes, if PD has lost its majority, members without usable data count as empty.
-	// Otherwise check would print manual steps for them, which people cannot type there.
-	if c.StopsServers() {
+	// If PD has lost its majority, members without usable data count as empty. Otherwise check
+	// would print manual steps for members that the deployment joins by itself.
+	if c.Capabilities().JoinsMembers {
 		withoutData, _ := c.findLostMajority(ctx)
 		for _, n := range withoutData {
 			c.facts.Seen[n] = nodestate.Sight{Empty: true}

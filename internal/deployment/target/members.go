@@ -18,8 +18,8 @@ import (
 // PD has begun another cluster.
 func (c *Cluster) CompareMembers(pd *pdstate.Summary, newPDs deploy.Nodes) pdmembers.Result {
 	f := pdmembers.Facts{Nodes: c.Nodes.Of(deploy.PD), Disks: map[deploy.Node]pdmembers.Disk{},
-		Members: pd.EtcdMembers, Serves: pd == c.livePD, JoinsByItself: c.StopsServers(),
-		HasMoved: c.HasMoved}
+		Members: pd.EtcdMembers, Serves: pd == c.livePD,
+		JoinsByItself: c.Capabilities().JoinsMembers, HasMoved: c.HasMoved}
 	for _, n := range f.Nodes {
 		f.Disks[n] = c.diskOf(n, pd)
 	}

@@ -127,10 +127,10 @@ func (p *PDStart) ReadStoppedMembers() (*pdstate.Summary, error) {
 func (p *PDStart) HasMoved(string) bool { return p.moved }
 
 // LeftToDo returns the steps for the nodes that resume has left out. The retired members have sound
-// hosts, and only have to join again. On Kubernetes, they have done so already.
+// hosts, and only have to join again, unless the deployment has done that already.
 func (p *PDStart) LeftToDo() (steps []restart.Step) {
 	c := p.cluster
-	if c.StopsServers() {
+	if c.Capabilities().JoinsMembers {
 		return c.LeftToDo(c.LeftOut)
 	}
 	for _, n := range p.toRetire {
@@ -191,10 +191,11 @@ func (p *PDStart) refuseHiddenMembers() error {
 // GiveUpLostVolumes keeps lost servers from starting with their old data. On Kubernetes, their pods
 // would start together with the others. So Deployment.GiveUp offers to delete their volumes.
 //
-// GiveUpLostVolumes does nothing under tiup, or if resume has already begun to start PD.
+// GiveUpLostVolumes does nothing if the deployment replaces no volumes, or if resume has already
+// begun to start PD.
 func (p *PDStart) GiveUpLostVolumes(ctx context.Context) error {
 	c := p.cluster
-	if !c.StopsServers() || c.State().HasStarted(deploy.PD) {
+	if !c.Capabilities().ReplacesVolumes || c.State().HasStarted(deploy.PD) {
 		return nil
 	}
 	// Members that are left out are dangerous in two cases. After a revival, they could form a

@@ -28,7 +28,8 @@ func SplitAtClients(steps []restart.Step) (before, after []restart.Step) {
 // that resume has not started.
 func (c *Cluster) WithClientSteps(left []restart.Step) []restart.Step {
 	steps, afterStart := SplitAtClients(left)
-	if out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut); len(out) > 0 && !c.StopsServers() {
+	out := c.Nodes.Of(deploy.Clients...).Among(c.LeftOut)
+	if len(out) > 0 && !c.Capabilities().MovesClients {
 		what := "Keep these clients stopped, or restart them: "
 		if c.HasBan(NoTiDB) {
 			what = "Keep these clients stopped, and disable them: "
@@ -90,12 +91,20 @@ func (c *Cluster) adaptCurl(lines []string) {
 // exception, because it has to run until PD has moved its replicas away.
 func (c *Cluster) ClientsToStart(roles ...deploy.Role) deploy.Nodes {
 	clients := c.Remaining(roles...)
-	if c.StopsServers() { // a pod of a lost node starts on another one
+	if c.Capabilities().MovesClients {
 		clients = c.Nodes.Of(roles...)
 	}
 	return clients.Without(c.ListBannedClients()).Where(func(n deploy.Node) bool {
 		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
 	})
+}
+
+// FindTools says how the operator runs br and curl, and which servers need no step of their own.
+// The first member of PD can change while resume reads the directories, so resume calls it late.
+func (c *Cluster) FindTools() restart.Tools {
+	tools := c.Tools(c.FirstMember())
+	tools.StartsClients, tools.StartsNewStores = true, c.Capabilities().StartsServers
+	return tools
 }
 
 // SetPDConnection gives resume the address of PD and the certificates, unless flags have done so.

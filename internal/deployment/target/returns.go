@@ -184,7 +184,7 @@ func (c *Cluster) stepsAfterReturn() (steps []restart.Step) {
 	switch {
 	case len(withData) == 0:
 		return nil
-	case c.systemd == nil:
+	case c.Capabilities().ReplacesVolumes:
 		replace := c.Replace(withData)
 		replace.What = "ONLY when you have saved the rows, give the pods new volumes"
 		return append(steps, replace)

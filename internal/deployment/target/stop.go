@@ -44,7 +44,7 @@ func (c *Cluster) stopIfNeeded(ctx context.Context) (stopped bool, _ error) {
 	if err := c.env.ConfirmStop(stop, c.describeService(ctx)+"Stop these servers?"); err != nil {
 		return false, err
 	}
-	if c.StopsServers() { // the sessions run in the pods that will end
+	if c.Capabilities().StopEndsSessions {
 		if err := c.env.Disconnect(); err != nil {
 			return false, err
 		}
@@ -89,18 +89,17 @@ func (c *Cluster) planStop(ctx context.Context) (deploy.Change, error) {
 	if c.IsHolding() && !c.request.isNewRepair() {
 		scope.Out = c.State().Scope.Out
 	}
-	scope.HasNoPDLeader = c.StopsServers() && scope.Whole && !c.hasPDLeader(ctx)
+	scope.HasNoPDLeader = c.Capabilities().StopsInOrder && scope.Whole && !c.hasPDLeader(ctx)
 	return c.Stop(ctx, scope)
 }
 
 // needsStop tells whether the servers of a command must be stopped. It refuses a command for which
 // they would be stopped in vain.
 func (c *Cluster) needsStop(ctx context.Context) (bool, error) {
-	state := c.State()
-	toolCanStop := state.Stops
-	if !toolCanStop {
+	if !c.Capabilities().HoldsServers {
 		return c.changesServerFiles(), nil
 	}
+	state := c.State()
 	// The cluster may be serving. These commands must not cause an outage if they have no work.
 	switch c.request.Command {
 	case "resume":

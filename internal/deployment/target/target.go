@@ -94,7 +94,7 @@ type Screen interface {
 type Cluster struct {
 	deploy.Deployment
 	deploy.Topology
-	// systemd is the Deployment again; nil on Kubernetes.
+	// systemd is the Deployment again; nil if its servers are no units of systemd.
 	systemd deploy.Systemd
 	env     Env
 	request Request
@@ -137,6 +137,14 @@ func New(d deploy.Deployment, r Request, env Env) *Cluster {
 	systemd, _ := d.(deploy.Systemd)
 	return &Cluster{Deployment: d, Topology: d.Topology(), systemd: systemd, env: env, request: r,
 		answered: map[deploy.Node]bool{}}
+}
+
+// Capabilities returns those of the deployment. c may be nil: without a deployment, there are none.
+func (c *Cluster) Capabilities() deploy.Capabilities {
+	if c == nil {
+		return deploy.Capabilities{}
+	}
+	return c.Deployment.Capabilities()
 }
 
 // IsEntire tells whether the command is about the entire cluster: it has no arguments.

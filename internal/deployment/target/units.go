@@ -28,7 +28,9 @@ func (c *Cluster) lookAtUnits(ctx context.Context) {
 }
 
 // MayRun tells whether a supervisor may run or restart servers during the command.
-func (c *Cluster) MayRun() bool { return c.StopsServers() || len(c.listActive()) > 0 }
+func (c *Cluster) MayRun() bool {
+	return c.Capabilities().StartsServers || len(c.listActive()) > 0
+}
 
 // listActive returns the remaining nodes whose units are known to be active.
 func (c *Cluster) listActive() deploy.Nodes {
@@ -146,7 +148,7 @@ func (c *Cluster) refusesUndoneStores(ctx context.Context) bool {
 // take these out of the deployment.
 func (c *Cluster) StepsWithout(removed deploy.Nodes) []restart.Step {
 	forget := c.Replace(removed)
-	if c.systemd == nil { // the other pods start by themselves
+	if c.Capabilities().StartsServers {
 		return []restart.Step{forget}
 	}
 	if !slices.ContainsFunc(removed, func(n deploy.Node) bool { return !n.Offline }) {
