@@ -13,12 +13,18 @@ import (
 const endOfMillisecond = true
 
 // ParseTS reads a timestamp that an operator typed, or copied from where TiKV, PD, TiDB, date(1) or
-// Go printed it: a decimal TSO, or a time with a zone. A time covers its entire millisecond.
+// Go printed it: a decimal TSO, or a time with a zone. It may have its label from a log, as in
+// BackupTS=470610466230763527. A time covers its entire millisecond.
 //
 // It refuses each text with more than one reading: a time without a zone, a zone such as CST, and a
 // number that is a Unix time, a date or a TSO that has lost digits. The error names the cause.
+// If it suggests another text, that has placeholders for the parts that are missing or unclear.
 func ParseTS(s string) (TS, error) {
-	s = strings.Trim(s, " \t\r\n\"'`[]")
+	const around = " \t\r\n\"'`[]"
+	s = strings.Trim(strings.Map(toHalfWidth, s), around)
+	if m := labelled.FindStringSubmatch(s); m != nil {
+		s = strings.Trim(m[1], around+",;")
+	}
 	if s == "" {
 		return 0, errors.New("empty timestamp: pass a TSO such as 470610466230763527, or a time " +
 			"with a zone such as 2026-02-03T04:05:06+01:00")
@@ -35,6 +41,21 @@ func ParseTS(s string) (TS, error) {
 			time.UnixMilli(maxPhysical).UTC().Year())
 	}
 	return FromTime(t, endOfMillisecond), nil
+}
+
+// labelled finds the value in a field such as txnStartTS=1, "commit_ts": "1" or # Time: 1. The
+// label must be that of a time, because the id of a cluster or a session can look like a TSO.
+var labelled = regexp.MustCompile(`(?is)^[a-z_#. -]*(?:ts|tso|time|timestamp|point)"? *[:=](.+)$`)
+
+// toHalfWidth returns the ASCII character for one that a Chinese or Japanese keyboard types.
+func toHalfWidth(r rune) rune {
+	switch {
+	case '！' <= r && r <= '～':
+		return r - '！' + '!'
+	case r == '\u3000':
+		return ' '
+	}
+	return r
 }
 
 // parseTSO reads a decimal TSO. It refuses a number that looks like a Unix time or a date of the
@@ -60,8 +81,8 @@ func parseTSO(s string) (TS, error) {
 	}
 	for _, layout := range []string{"20060102", "2006010215", "200601021504", "20060102150405"} {
 		if t, err := time.Parse(layout, s); err == nil && 2015 <= t.Year() && t.Year() < 2100 {
-			return 0, fmt.Errorf("%s is a date, not a TSO: write it with a zone, for example %s", s,
-				t.Format(time.RFC3339))
+			return 0, fmt.Errorf("%s is a date, not a TSO: write it with a zone, as in %s", s,
+				formatToComplete(t, strings.Contains(layout, "15")))
 		}
 	}
 	// Smaller numbers are plainly no times, such as the safe point 1.
@@ -72,7 +93,18 @@ func parseTSO(s string) (TS, error) {
 	return TS(v), nil
 }
 
+// formatToComplete writes a local time with placeholders for its offset and, if none was typed, for
+// its time of day. An example in their place would be pasted, and would mean another time.
+func formatToComplete(local time.Time, hasClock bool) string {
+	if !hasClock {
+		return local.Format(time.DateOnly) + "Thh:mm:ss+hh:mm"
+	}
+	return local.Format("2006-01-02T15:04:05.999999999") + "+hh:mm"
+}
+
 var (
+	// cjkClock finds the Chinese or Japanese 20時48分31秒.
+	cjkClock = regexp.MustCompile(`(\d)[时時] ?(\d\d)分 ?(\d\d)秒`)
 	// timeOfDay finds the hour, which divides the date from the zone. Subexpressions: the time, and
 	// AM or PM.
 	timeOfDay = regexp.MustCompile(`(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?)(?: ?([AaPp][Mm])\b)?`)
@@ -82,9 +114,12 @@ var (
 	// year.
 	afterTime = regexp.MustCompile(`^ ?([A-Za-z]{1,5})? ?([+-]\d\d?(?::?\d\d)?)?` +
 		`(?: ([A-Z]{2,5}|[+-]\d\d(?:\d\d)?))?(?: (\d{4}))?(?: m=[+-][\d.]+)?(?: \(.*\))?$`)
-	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? | ?(?:星期|週|周).$`)
+	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? |` +
+		` ?\(?(?:(?:星期|週|周).|.曜日)\)?$`)
 	// toDashes rewrites 2026/11/21, and the Chinese or Japanese 2026年 11月 21日, as 2026-11-21.
-	toDashes = strings.NewReplacer("年 ", "-", "年", "-", "月 ", "-", "月", "-", "日", "", "/", "-")
+	// In Taiwan, date(1) begins with the name of the era.
+	toDashes = strings.NewReplacer("年 ", "-", "年", "-", "月 ", "-", "月", "-", "日", "", "/", "-",
+		"西元", "")
 )
 
 // zoneHours has the abbreviations that mean one offset all over the world. Others, such as CST, IST
@@ -98,7 +133,7 @@ func parseTime(s string) (time.Time, error) {
 	unknown := fmt.Errorf("timestamp %q is neither a decimal TSO nor a time with a zone, in numbers "+
 		"or English words, such as 2026-02-03T04:05:06+01:00; date -Iseconds prints the time in "+
 		"this form", s)
-	text := strings.Join(strings.Fields(s), " ")
+	text := cjkClock.ReplaceAllString(strings.Join(strings.Fields(s), " "), "$1:$2:$3")
 	clock, rest := "00:00", ""
 	date := text
 	if m := timeOfDay.FindStringSubmatch(text); m != nil {
@@ -110,14 +145,15 @@ func parseTime(s string) (time.Time, error) {
 		}
 	}
 	zone := afterTime.FindStringSubmatch(rest)
-	if zone == nil {
+	isOffset := strings.HasSuffix(date, " -") // 2026-11-21 -08:00 has no time of day
+	if zone == nil || isOffset {
 		return time.Time{}, unknown
 	}
 	nameBefore, offsetText, nameAfter, year := zone[1], zone[2], zone[3], zone[4]
+	hasClock := date != text
 	// Bring the date into a form that parseLocal knows.
 	date = strings.TrimRight(date, " Tt-,")
-	date = toDashes.Replace(date)
-	date = weekday.ReplaceAllString(date, "")
+	date = toDashes.Replace(weekday.ReplaceAllString(date, ""))
 	if year != "" {
 		date += " " + year
 	}
@@ -126,10 +162,13 @@ func parseTime(s string) (time.Time, error) {
 		return time.Time{}, unknown
 	}
 	offset, err := parseZone(nameBefore, offsetText, nameAfter)
-	if err != nil {
-		local := t.Format("2006-01-02T15:04:05.999999999")
-		return time.Time{}, fmt.Errorf("time %q has %w, for example %sZ or %s+01:00", s, err, local,
-			local)
+	switch {
+	case !hasClock:
+		return time.Time{}, fmt.Errorf("time %q has no zone and no time of day: write %s", s,
+			formatToComplete(t, hasClock))
+	case err != nil:
+		return time.Time{}, fmt.Errorf("time %q has %w, as in %s", s, err,
+			formatToComplete(t, hasClock))
 	}
 	return t.Add(-offset), nil
 }
@@ -166,8 +205,8 @@ func parseZone(before, offset, after string) (time.Duration, error) {
 		return time.Duration(hours) * time.Hour, nil
 	case offset == "" || fromOtherZone:
 		// The name is unknown, or the offset counts from a zone other than UTC.
-		return 0, fmt.Errorf("the zone %s, which is not the same everywhere: replace it by Z for "+
-			"UTC or an offset", name)
+		return 0, fmt.Errorf("the zone %s, which is not the same everywhere: replace it by its "+
+			"offset from UTC", name)
 	}
 	digits := strings.ReplaceAll(offset[1:], ":", "")
 	if len(digits) <= 2 {
