@@ -245,7 +245,7 @@ func (a *App) interruptError() error {
 
 // Run executes one command line and returns the exit status.
 func (a *App) Run(ctx context.Context, args []string) int {
-	args, err := a.joinLists(args)
+	args, err := a.joinValues(args)
 	a.Args, a.ctx = args, ctx
 	if err == nil {
 		err = a.execute(ctx, args)

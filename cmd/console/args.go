@@ -27,13 +27,13 @@ func isList(f *pflag.Flag) bool {
 // bareID is an argument that looks like the next value of a list.
 var bareID = regexp.MustCompile(`^[0-9]+([=@][0-9]+)?,?$`)
 
-// joinLists returns args with each list as one argument. The shell splits "--failed-stores 1, 5, 9"
-// at its spaces, and joinLists joins the three values again.
+// joinValues returns args with each list and each time as one argument. The shell splits
+// "--failed-stores 1, 5, 9" at its spaces, and joinValues joins the three values again.
 //
 // In "--failed-stores 1 5", no comma or bracket shows that the list goes on. The 5 could be a
-// store, or a mistyped directory. joinLists does not guess, and returns an error unless that path
+// store, or a mistyped directory. joinValues does not guess, and returns an error unless that path
 // exists.
-func (a *App) joinLists(args []string) ([]string, error) {
+func (a *App) joinValues(args []string) ([]string, error) {
 	cmd, _, err := a.Root.Find(args)
 	if err != nil {
 		return args, nil // cobra reports it
@@ -52,6 +52,10 @@ func (a *App) joinLists(args []string) ([]string, error) {
 		if !inline && len(args) > 0 {
 			list = args[0]
 			out, args = append(out, list), args[1:]
+		}
+		isSplitTime := takesTime(f) && !entireTime.MatchString(list)
+		for ; isSplitTime && len(args) > 0 && a.mayContinueTime(args[0]); args = args[1:] {
+			out[len(out)-1] += " " + args[0]
 		}
 		for ; isList(f) && len(args) > 0 && a.mayBeValue(args[0]); args = args[1:] {
 			next := args[0]
@@ -78,6 +82,32 @@ func (a *App) mayBeValue(arg string) bool {
 	}
 	there, _ := base.Exists(a.disk, arg)
 	return !there
+}
+
+// takesTime tells whether the help of a flag calls its value a timestamp.
+func takesTime(f *pflag.Flag) bool {
+	placeholder, _ := pflag.UnquoteUsage(f)
+	return slices.Contains([]string{"T", "T1", "T2", "TSO"}, placeholder)
+}
+
+var (
+	// entireTime matches a word that needs no other: a name such as "consistent", a number that is
+	// no date, or a time with its zone.
+	entireTime = regexp.MustCompile(`^[a-z-]*$|^\d{1,7}$|\d{10}$|:\d\d[\d.]*(Z|[+-][\d:]+)$`)
+	// clockOrOffset matches the words of a time that look like HOST:DIR or a flag.
+	clockOrOffset = regexp.MustCompile(`^(\d\d?:\d\d|(UTC|GMT)?-\d\d?:?\d*\]?$)`)
+	// fileName matches a name such as store1, but neither pm nor UTC.
+	fileName = regexp.MustCompile(`^[a-z][\w.-]{3,}$`)
+)
+
+// mayContinueTime tells whether an argument can be the next word of a time that is incomplete
+// without it. It also takes words that the command will refuse: without them, the error would be
+// about another time than the typed one.
+func (a *App) mayContinueTime(arg string) bool {
+	if clockOrOffset.MatchString(arg) {
+		return strings.HasPrefix(arg, "-") || a.mayBeValue(arg)
+	}
+	return a.mayBeValue(arg) && !remote.Parse(arg).Remote() && !fileName.MatchString(arg)
 }
 
 // warnRepeated warns of each flag that takes one value, and was given different values.

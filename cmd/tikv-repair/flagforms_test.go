@@ -113,7 +113,8 @@ func TestAllFlagsReadAllForms(t *testing.T) {
 			}
 			run := func(value string) (int, string, string) {
 				words := []string{value}
-				if strings.ContainsAny(forms.bad, " ,") { // a list, as the shell splits it
+				// The shell splits a list, and a time without quotes.
+				if strings.ContainsAny(forms.bad, " ,") || strings.Contains(value, ":00.000 ") {
 					words = strings.Fields(value)
 				}
 				return runAny(on, slices.Concat(args, []string{"--" + f.Name}, words)...)
