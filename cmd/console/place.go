@@ -1,9 +1,11 @@
 package console
 
 import (
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -26,6 +28,26 @@ func checkRemoteName(arg string) error {
 	}
 	return Usagef("%q is not UTF-8: on that host, make a link with a plain name, and specify it",
 		arg)
+}
+
+// serverAddress matches a URL, and HOST:PORT. Either may be the first of a list.
+var serverAddress = regexp.MustCompile(`^(?i:https?)://|^[^/]+:\d+/?(,|$)`)
+
+// checkPDIsDirectory refuses a --pd in the form that BR and tikv-ctl take. As HOST:DIR, it would
+// start a login to a host such as "http".
+func (a *App) checkPDIsDirectory() error {
+	for _, f := range a.Hosts.commandLineFlags {
+		if f.Name != "pd" || !serverAddress.MatchString(f.value) {
+			continue
+		}
+		if there, _ := base.Exists(a.disk, f.value); !there {
+			return &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: "--pd takes the data directory of a stopped PD, but " + f.value +
+					" is the address of a server",
+				Advice: advice.Words("pass PD's data directory as DIR or HOST:/DIR")}
+		}
+	}
+	return nil
 }
 
 // Places is a flag that names one more DIR or HOST:DIR each time.
