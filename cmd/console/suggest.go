@@ -15,9 +15,23 @@ import (
 
 var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)"`)
 
+// forTiKVCtl has the command of this tool for each task of tikv-ctl that has another name here.
+var forTiKVCtl = map[string]string{
+	"unsafe-recover": "recover", "remove-fail-stores": "recover", "recreate-region": "recover",
+	"drop-unapplied-raftlog": "cut-tail", "reset-to-version": "reset",
+	"bad-regions": "check", "bad-ssts": "check", "recover-mvcc": "check",
+	"consistency-check": "compare", "raw-scan": "scan", "print": "scan",
+	"raft": "region", "size": "region", "region-properties": "region",
+	"store": "inspect", "cluster": "inspect", "show-cluster-id": "inspect",
+}
+
 // nextCommand is what to type after a command line that cobra did not understand.
 func (a *App) nextCommand(err error) advice.Text {
 	if m := unknownCommand.FindStringSubmatch(err.Error()); m != nil {
+		if ours := forTiKVCtl[m[1]]; ours != "" {
+			return advice.Say("%s is a command of tikv-ctl; for that task, see `%s --help`",
+				m[1], ours)
+		}
 		var names []string
 		for _, c := range a.Root.Commands() {
 			names = append(names, c.Name())
