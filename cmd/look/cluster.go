@@ -90,6 +90,22 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	})
 }
 
+// withoutLinks drops each further path of a directory, such as a link beside its target. The
+// planner would take the two paths for copies of one store.
+func (a *App) withoutLinks(dirs []string) (distinct []string) {
+	for _, dir := range dirs {
+		same := slices.IndexFunc(distinct, func(other string) bool {
+			return other != dir && base.SameDir(a.Disk(), other, dir)
+		})
+		if same < 0 {
+			distinct = append(distinct, dir)
+		} else {
+			a.Say("%s and %s are the same directory, so it is read once", distinct[same], dir)
+		}
+	}
+	return distinct
+}
+
 // withStores is withCluster for a caller that opens the cluster itself.
 func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 	do func([]ask.Store) error) error {
