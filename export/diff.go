@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -139,7 +138,7 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 		lacksOldValues := what == Changed && v[earlier] == nil
 		switch {
 		case shown == nil || lacksOldValues:
-			fmt.Fprintf(out, ": %s does not decode", mvcc.DescribeUserKey(key))
+			fmt.Fprintf(out, ": %s does not decode", t.Info.DescribeKey(key))
 		case what == Changed:
 			fmt.Fprintf(out, ", %s:", t.where(columns, shown, key))
 			for i, c := range columns {

@@ -49,10 +49,9 @@ func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	list *changeList) ([]*Changes, error) {
 	if tables == nil {
-		const noTable = ""
 		counts := &Changes{}
 		add := func(what Change, was, now *cluster.Row) error {
-			return list.add(what, noTable, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
+			return list.add(what, nil, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
 		}
 		err := to.eachChange(ctx, from, nil, tolerateDamage, counts, add)
 		return []*Changes{counts}, err
@@ -61,7 +60,7 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	for _, t := range tables {
 		columns := tidb.NewRows(t.Info).Columns
 		add := func(what Change, values [2][]tidb.Value, key []byte) error {
-			return list.add(what, t.Name(), key, rowjson.New(columns, values[earlier]),
+			return list.add(what, t, key, rowjson.New(columns, values[earlier]),
 				rowjson.New(columns, values[later]))
 		}
 		counts, err := Diff(ctx, from, to, t, tolerateDamage, add)
@@ -81,9 +80,14 @@ type changeList struct {
 
 var changeNames = [...]string{Added: "added", Changed: "changed", Deleted: "deleted"}
 
-func (l *changeList) add(what Change, table string, key []byte, before, after any) error {
-	b, err := json.Marshal(changedRow{changeNames[what], table, text.Hex(key),
-		mvcc.DescribeUserKey(key), before, after})
+// add writes one change. t is nil for a key that is read without tables.
+func (l *changeList) add(what Change, t *Table, key []byte, before, after any) error {
+	table, describe := "", mvcc.DescribeUserKey
+	if t != nil {
+		table, describe = t.Name(), t.Info.DescribeKey
+	}
+	b, err := json.Marshal(changedRow{changeNames[what], table, text.Hex(key), describe(key),
+		before, after})
 	if err != nil {
 		return base.IO("write", "the output", err)
 	}

@@ -226,7 +226,7 @@ func (f Flaw) describeRange() string {
 	case f.Schema:
 		return "the schema"
 	case f.Table != nil:
-		return f.Keys.String()
+		return f.Keys.describeRows(f.Table.Info.DescribeKey)
 	case f.Keys.Lower == nil && f.Keys.Upper == nil:
 		return "all keys"
 	case f.Keys.Lower == nil:

@@ -26,17 +26,19 @@ func (g Gap) coversAllRows() (id int64, all bool) {
 }
 
 // String names the rows of a table in the gap.
-func (g Gap) String() string {
+func (g Gap) String() string { return g.describeRows(mvcc.DescribeUserKey) }
+
+func (g Gap) describeRows(describe func(user []byte) mvcc.KeyInfo) string {
 	id, allRows := g.coversAllRows()
 	if allRows {
 		return fmt.Sprintf("any rows with the table id %d", id)
 	}
 	from, to := "the first row", "the last row"
 	if _, first := tidb.SplitRow(g.Lower); len(first) > 0 {
-		from = mvcc.DescribeUserKey(g.Lower).String()
+		from = describe(g.Lower).String()
 	}
 	if upperID, _ := tidb.SplitRow(g.Upper); upperID == id {
-		to = mvcc.DescribeUserKey(g.Upper).String()
+		to = describe(g.Upper).String()
 	}
 	return "the rows from " + from + " to " + to
 }

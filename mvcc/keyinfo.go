@@ -52,6 +52,17 @@ type KeyInfo struct {
 	Table     string `json:"table,omitempty"`
 	Partition string `json:"partition,omitempty"`
 	Index     string `json:"index,omitempty"`
+	// UnsignedHandle is the row id in SQL if that is not Handle; see AsUnsigned.
+	UnsignedHandle uint64 `json:"unsigned_handle,omitempty,string"`
+}
+
+// AsUnsigned returns k for a table whose row id is a BIGINT UNSIGNED. TiDB stores the ids from
+// 1<<63 on as negative handles, so only the schema tells them apart.
+func (k KeyInfo) AsUnsigned() KeyInfo {
+	if k.Handle != nil && *k.Handle < 0 {
+		k.UnsignedHandle = uint64(*k.Handle)
+	}
+	return k
 }
 
 // SQLName returns "shop.orders partition p1 index by_day"; "" if the table has no name.
@@ -174,7 +185,9 @@ func (k KeyInfo) String() string {
 	switch k.Kind {
 	case KeyRow:
 		fmt.Fprintf(&b, "table %d row ", k.TableID)
-		if k.Handle != nil {
+		if k.UnsignedHandle != 0 {
+			b.WriteString(strconv.FormatUint(k.UnsignedHandle, 10))
+		} else if k.Handle != nil {
 			b.WriteString(strconv.FormatInt(*k.Handle, 10))
 		} else {
 			if strings.Trim(k.CommonHandle, "0123456789") == "" && k.CommonHandle >= "1" {

@@ -216,6 +216,8 @@ type TableName struct {
 	CommitTS  mvcc.TS `json:"commit_ts"` // of the last change to the table's schema
 	// Indexes are the ids of its indexes. Reports of older versions lack them.
 	Indexes []int64 `json:"index_ids,omitempty"`
+	// UnsignedHandle: the row id is a BIGINT UNSIGNED. Reports of older versions lack this.
+	UnsignedHandle bool `json:"unsigned_handle,omitempty"`
 	// DBID takes the place of DB in a SplitSchema, until Input.AddSchema finds that name.
 	DBID int64 `json:"db_id,omitempty"`
 }

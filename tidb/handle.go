@@ -7,6 +7,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Handles is a range of rows by their integer handle, or by the first column of a clustered primary
@@ -46,6 +48,20 @@ func (t *TableInfo) firstKeyColumn() *Column {
 		}
 	}
 	return nil
+}
+
+// HasUnsignedHandle tells whether the rows are stored under a primary key of BIGINT UNSIGNED.
+func (t *TableInfo) HasUnsignedHandle() bool {
+	c := t.firstKeyColumn()
+	return t.PKIsHandle && c != nil && c.Type.Tp == typeLonglong && c.Type.has(flagUnsigned)
+}
+
+// DescribeKey decodes a user key of the table, with the row id that SQL shows.
+func (t *TableInfo) DescribeKey(user []byte) mvcc.KeyInfo {
+	if t.HasUnsignedHandle() {
+		return mvcc.DescribeUserKey(user).AsUnsigned()
+	}
+	return mvcc.DescribeUserKey(user)
 }
 
 // Counts tells whether the rows are stored under consecutive integers: an AUTO_INCREMENT primary

@@ -32,7 +32,8 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 	d := new(console.Doc)
 	if w := h.Wave(); w != nil {
 		s := d.Section("When most rows were deleted")
-		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(), describe(w.Key))
+		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(),
+			describe(w.Key, tables...))
 		s.Field("the moment before", "%s", w.Commit-1)
 	}
 	var total cluster.Bucket
@@ -187,9 +188,15 @@ func flagsForDiff(flags *pflag.FlagSet) (out []advice.Arg) {
 }
 
 // describe says in words what a key in hex is.
-func describe(key string) string {
+func describe(key string, tables ...*export.Table) string {
 	b, _ := hex.DecodeString(key)
-	return mvcc.DescribeUserKey(b).String()
+	k := mvcc.DescribeUserKey(b)
+	for _, t := range tables {
+		if slices.Contains(t.Info.RowIDs(), k.TableID) {
+			k = t.Info.DescribeKey(b)
+		}
+	}
+	return k.String()
 }
 
 // withFlags puts flags after the name of a command. The text has that command only.

@@ -3,6 +3,7 @@ package look
 import (
 	"bytes"
 	"errors"
+	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -106,18 +107,35 @@ func parseKey(flag, text string) ([]byte, error) {
 
 // oneKey has the flags that name one key. Exactly one of the three forms must be given.
 type oneKey struct {
-	user, db      string
-	table, handle int64
+	user, db string
+	table    int64
+	handle   rowID
 	// flags is set by addFlags. It tells a --table or --handle of 0 from a missing one.
 	flags *pflag.FlagSet
 }
+
+// rowID is a flag for a signed or an unsigned row id. TiDB stores the same 64 bits for both.
+type rowID int64
+
+func (r *rowID) Set(text string) error {
+	if unsigned, err := strconv.ParseUint(text, 0, 64); err == nil {
+		*r = rowID(unsigned)
+		return nil
+	}
+	signed, err := strconv.ParseInt(text, 0, 64)
+	*r = rowID(signed)
+	return err
+}
+
+func (r *rowID) Type() string   { return "int64" }
+func (r *rowID) String() string { return strconv.FormatInt(int64(*r), 10) }
 
 func (k *oneKey) addFlags(f *pflag.FlagSet) {
 	k.flags = f
 	f.StringVar(&k.user, "key", "", "user `key`, as TiKV, PD and TiDB print it")
 	f.StringVar(&k.db, "db-key", "", "database `key` in hex, or escaped as tikv-ctl prints it")
 	f.Int64Var(&k.table, "table", 0, "`id` of the table in TiDB, with --handle")
-	f.Int64Var(&k.handle, "handle", 0, "`id` of the row, with --table")
+	f.Var(&k.handle, "handle", "`id` of the row, with --table")
 }
 
 func (k *oneKey) check() error {
@@ -149,7 +167,7 @@ func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
 		}
 		return keys, err
 	case k.db == "":
-		return [][]byte{show.TableRowKey(k.table, k.handle)}, nil
+		return [][]byte{show.TableRowKey(k.table, int64(k.handle))}, nil
 	}
 	db, err := parseKey("db-key", k.db)
 	if err != nil {

@@ -139,7 +139,7 @@ func compareLine(t *testing.T, v savedVersion, rows map[string]string, partial [
 		strings.HasPrefix(v.Table, "shop.") && existed != (v.Before != nil) {
 		t.Errorf("the row was %q before %+v", before, v)
 	}
-	if h := v.KeyDecoded.Handle; h != nil && v.Handle != fmt.Sprint(*h) {
+	if k := v.KeyDecoded; k.Handle != nil && !strings.HasSuffix(k.String(), " "+v.Handle) {
 		t.Errorf("the handle of %+v", v)
 	}
 	if v.Partial != slices.ContainsFunc(partial,

@@ -249,7 +249,7 @@ func decodeValue(info *tidb.TableInfo, k mvcc.KeyInfo, user, value []byte) (Row,
 			row, _, err := tidb.NewProbe(info).ReadEntry(index, tidb.Bare(user), value)
 			row = append(keyspacePrefix(&k), row...)
 			return Row{RowKey: text.Hex(row),
-				Text: "points to " + mvcc.DescribeUserKey(row).String()}, err == nil
+				Text: "points to " + info.DescribeKey(row).String()}, err == nil
 		}
 	}
 	return Row{}, false

@@ -43,6 +43,7 @@ type table struct {
 	DBID            int64
 	Name, Partition string
 	Indexes         map[int64]string
+	UnsignedHandle  bool
 	CommitTS        mvcc.TS
 	Definition      []byte // only if the query is for one id
 }
@@ -103,7 +104,7 @@ func (x *schema) add(t catalog.Table, commitTS mvcc.TS, q schemaQuery) error {
 	if err != nil || !o.HasRows {
 		return err
 	}
-	named := table{DBID: t.DBID, Name: o.Name, CommitTS: commitTS}
+	named := table{DBID: t.DBID, Name: o.Name, UnsignedHandle: o.UnsignedHandle, CommitTS: commitTS}
 	if named.Indexes, err = t.IndexNames(); err != nil {
 		return err
 	}
@@ -135,9 +136,12 @@ func collectSchema(ctx context.Context, stores []ask.Store, q schemaQuery) (*sch
 	return joined, nil
 }
 
-// name fills in the names of a key.
+// name fills in the names of a key, and its row id in SQL.
 func (x *schema) name(k *mvcc.KeyInfo) {
 	t := x.Tables[k.TableID]
+	if t.UnsignedHandle {
+		*k = k.AsUnsigned()
+	}
 	k.Database, k.Table, k.Partition = x.Databases[t.DBID], t.Name, t.Partition
 	if k.Kind == mvcc.KeyIndex {
 		k.Index = t.Indexes[k.IndexID]

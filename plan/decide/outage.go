@@ -199,6 +199,9 @@ func (rv *review) listPartial(tears []*tear) (txns []plan.PartialTxn) {
 		key := plan.MissingKey{Key: t.key, Decoded: mvcc.DescribeKey(t.key, rv.Layout.Keyspaces)}
 		if table := tableOf(t.key); table != 0 {
 			key.Table = rv.reports.TableName(table)
+			if rv.reports.Tables[table].UnsignedHandle {
+				key.Decoded = key.Decoded.AsUnsigned()
+			}
 		}
 		last := &txns[len(txns)-1]
 		last.Missing = append(last.Missing, key)

@@ -3,6 +3,7 @@ package loss
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -55,7 +56,7 @@ func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, 
 
 // describeInTable describes the part of a table that a span covers; "" for the entire table. Ranges
 // of row ids include both ends.
-func describeInTable(table int64, s plan.Span) string {
+func (c *Catalog) describeInTable(table int64, s plan.Span) string {
 	all, start, end := plan.TableSpan(table), borderOf(s.Start, false), borderOf(s.End, true)
 	fromTableStart, toTableEnd := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
@@ -65,6 +66,9 @@ func describeInTable(table int64, s plan.Span) string {
 	if index := plan.IndexSpan(table, start.IndexID); bytes.Equal(s.Start, index.Start) &&
 		bytes.Equal(s.End, index.End) {
 		return start.describe()
+	}
+	if c.tables[table].UnsignedHandle && (start.Handle != nil || end.Handle != nil) {
+		return describeUnsigned(start, end)
 	}
 	if fromTableStart && !toTableEnd && !end.after {
 		return end.describeBelow()
@@ -91,6 +95,34 @@ func describeInTable(table int64, s plan.Span) string {
 		return fmt.Sprintf("rows %d..%d", *start.Handle, *end.Handle)
 	}
 	return "from " + start.describe() + " to " + end.describe()
+}
+
+// describeUnsigned is describeInTable for row ids of BIGINT UNSIGNED, if a border is such a row.
+// The ids from 1<<63 on are stored first, so one range of keys can be two ranges of ids.
+func describeUnsigned(start, end border) string {
+	first, last := int64(math.MinInt64), int64(math.MaxInt64)
+	var parts []string
+	switch {
+	case start.Handle != nil:
+		first = *start.Handle + int64(plan.Btoi(start.after))
+	case start.Kind == mvcc.KeyIndex:
+		parts = append(parts, "from "+start.describe())
+	case len(start.user) <= tablePrefixLen:
+		parts = append(parts, "indexes")
+	}
+	if end.Handle != nil {
+		if last = *end.Handle; !end.after && last == math.MinInt64 {
+			return strings.Join(parts, "") // the span ends before the first row
+		}
+		last -= int64(plan.Btoi(!end.after))
+	}
+	rows := fmt.Sprintf("rows %d..%d", uint64(first), uint64(last))
+	if first == last {
+		rows = fmt.Sprintf("row %d", uint64(first))
+	} else if first < 0 && last >= 0 {
+		rows = fmt.Sprintf("rows 0..%d and from %d", last, uint64(first))
+	}
+	return strings.Join(append(parts, rows), ", ")
 }
 
 // describeBelow describes the keys of a table before a border. Its indexes come before its rows.

@@ -22,8 +22,31 @@ func TestShortenedBordersNameRows(t *testing.T) {
 	for length, want := range wanted {
 		s := plan.Span{Start: shortened(814, length),
 			End: append(shortened(950, length), afterVersions...)}
-		if got := describeInTable(table, s); got != want {
+		if got := NewCatalog(nil).describeInTable(table, s); got != want {
 			t.Errorf("keys of %d bytes: %q, want %q", length, got, want)
+		}
+	}
+}
+
+func TestUnsignedRowIDs(t *testing.T) {
+	const table, half = 100, 1 << 63
+	c := NewCatalog(map[int64]plan.TableName{table: {UnsignedHandle: true}})
+	row := func(id uint64) []byte {
+		key := append(binary.BigEndian.AppendUint64([]byte("t"), half|table), "_r"...)
+		return mvcc.EncodeBytes(nil, binary.BigEndian.AppendUint64(key, half^id))
+	}
+	all := plan.TableSpan(table)
+	for want, s := range map[string][2][]byte{
+		"rows 5..8":                {row(5), row(9)},
+		"row 10000000000000000017": {row(1e19 + 17), row(1e19 + 18)},
+		"rows 10000000000000000000..18446744073709551615": {row(1e19), row(0)},
+		"rows 0..8 and from 10000000000000000000":         {row(1e19), row(9)},
+		"rows 5..9223372036854775807":                     {row(5), all.End},
+		"indexes, rows 0..8 and from 9223372036854775808": {all.Start, row(9)},
+		"indexes": {all.Start, row(half)},
+	} {
+		if got := c.describeInTable(table, plan.Span{Start: s[0], End: s[1]}); got != want {
+			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }

@@ -307,7 +307,7 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 	}
 	switch {
 	case r.Table != 0:
-		r.Name, r.Keys = c.name(r.Table), describeInTable(r.Table, r.Span)
+		r.Name, r.Keys = c.name(r.Table), c.describeInTable(r.Table, r.Span)
 	case c.isSchema(r.Span):
 		r.Name = plan.SchemaName
 	case f.Shared && len(c.tablesIn(r.Span)) > 0:
@@ -428,7 +428,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	if t.Name == "" {
 		t.Keys = Keys(c.Layout, all)
 	} else if len(ranges) > 1 && t.Table != 0 {
-		t.Keys = describeInTable(t.Table, all)
+		t.Keys = c.describeInTable(t.Table, all)
 		if t.Fate == plan.FateLost && strings.HasPrefix(t.Keys, "rows ") {
 			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
 		} else if t.Fate == plan.FateLost {

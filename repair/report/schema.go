@@ -68,7 +68,7 @@ func ReadSchema(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		}
 		db, known := r.schema.Databases[t.DBID]
 		name := plan.TableName{ID: t.ID, DB: db.Name, Name: o.Name, CommitTS: r.commit,
-			Indexes: o.Indexes}
+			Indexes: o.Indexes, UnsignedHandle: o.UnsignedHandle}
 		if !known {
 			name.DBID = t.DBID // another store may have the database
 		}

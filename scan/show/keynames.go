@@ -91,7 +91,12 @@ func buildTableKey(table, kind, number, rest string) ([]byte, error) {
 		key = append(key, '_', kind[0])
 	}
 	if number != "" {
-		if id, err = strconv.ParseInt(number, 10, 64); err != nil {
+		id, err = strconv.ParseInt(number, 10, 64)
+		if unsigned, unsignedErr := strconv.ParseUint(number, 10, 64); unsignedErr == nil &&
+			kind == "r" {
+			id, err = int64(unsigned), nil // TiDB stores the bits of a BIGINT UNSIGNED
+		}
+		if err != nil {
 			return nil, err
 		}
 		key = appendInt(key, id)

@@ -45,6 +45,9 @@ func TestPrintedKeys(t *testing.T) {
 		"key: [116, 128]":                       "7480",
 		"t_70_r_100":                            row,
 		"t_70_r_-1":                             table + "5F727FFFFFFFFFFFFFFF",
+		"t_70_r_18446744073709551615":           table + "5F727FFFFFFFFFFFFFFF",
+		"t_70_r_18446744073709551616":           "one complete key",
+		"t_70_i_18446744073709551615":           "one complete key",
 		"t_70_r_038000":                         table + "5F72038000",
 		"t_70_r":                                table + "5F72",
 		"t_70_":                                 table,
@@ -94,7 +97,9 @@ func FuzzParseKey(f *testing.F) {
 		}
 		key := TableRowKey(int64(table), handle)
 		for _, name := range []string{fmt.Sprintf("t_%d_r_%d", table, handle),
-			mvcc.DescribeUserKey(key).String()} {
+			fmt.Sprintf("t_%d_r_%d", table, uint64(handle)),
+			fmt.Sprintf("{tableID=%d, handle=%d}", table, uint64(handle)),
+			mvcc.DescribeUserKey(key).String(), mvcc.DescribeUserKey(key).AsUnsigned().String()} {
 			if b, err := ParseKey(name); err != nil || !bytes.Equal(b, key) {
 				t.Errorf("%s: %X, %v", name, b, err)
 			}

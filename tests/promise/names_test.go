@@ -54,6 +54,12 @@ var newNames = map[string]string{
 	"cluster.Options.Lags":    "it hands the planner's lagging ranges to the reader of rows",
 	"cmd/preview.Run.History": "it replaces the released field Diff",
 
+	"mvcc.KeyInfo.AsUnsigned":          unsignedReason,
+	"mvcc.KeyInfo.UnsignedHandle":      unsignedReason,
+	"plan.TableName.UnsignedHandle":    unsignedReason,
+	"tidb.TableInfo.DescribeKey":       unsignedReason,
+	"tidb.TableInfo.HasUnsignedHandle": unsignedReason,
+
 	"plan.Outage.Uncounted":               outageReason,
 	"plan.NewerTxns.Last":                 outageReason,
 	"plan.LastCommit":                     outageReason,
@@ -90,6 +96,7 @@ var newNames = map[string]string{
 const (
 	feedsReason     = "the feeds and their steps are released types, and resume must pause them"
 	releaseReason   = "all facts about TiKV's releases are methods of this released type"
+	unsignedReason  = "it carries the sign of a row id from the schema to a released type of keys"
 	summaryReason   = "it carries the loss summary, whose type is internal, through a released type"
 	fieldsReason    = "it adds a value to a released type, so that no decision reads a sentence"
 	outageReason    = "it is a fact about an outage in the released formats of answers, plans and PD"

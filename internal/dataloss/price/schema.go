@@ -131,7 +131,7 @@ func (r *schemaReader) addTable(t catalog.Table) error {
 	}
 	for _, p := range parts {
 		name := plan.TableName{ID: p.ID, DB: db.Name, Name: string(info.Name), Partition: p.Name,
-			CommitTS: r.commit}
+			CommitTS: r.commit, UnsignedHandle: info.HasUnsignedHandle()}
 		table := tableID{r.keyspace, p.ID}
 		r.schema[table] = append(r.schema[table], &Definition{name, info})
 	}

@@ -26,7 +26,7 @@ import (
 //	[unreadable]          replaces row and value if damage has taken the value from all replicas
 //	[before], [before_value], [before_unreadable]
 //	                      the same for the previous version; before is null if there was no row
-//	[handle]              that of key_decoded as a string, because readers of JSON round numbers
+//	[handle]              the row id in SQL as a string, because readers of JSON round numbers
 //	[partial]             the transaction is known to have more keys than the surviving stores
 //	[only_indexes_missing]
 //	                      all the keys that it is known to be missing are index entries
@@ -64,6 +64,7 @@ type lineEncoder struct {
 	// the fields table and partition of that line.
 	table       *price.Definition
 	tableFields []byte
+	isUnsigned  bool // the row ids of that table
 }
 
 // rowEncoder turns stored rows of one table into JSON.
@@ -142,6 +143,7 @@ func (e *lineEncoder) findTable(v *cluster.Row) {
 	} else if key.KeyspaceID == nil {
 		name = e.Reported[key.TableID]
 	}
+	e.isUnsigned = name.UnsignedHandle
 	label := key.Space()
 	if name.Name != "" {
 		label = name.DB + "." + name.Name
@@ -173,7 +175,7 @@ func (e *lineEncoder) appendColumns(b []byte, field string, v *cluster.Row) []by
 }
 
 // appendKeyInfo appends the mvcc.KeyInfo of the current key, as json.Marshal would. It also returns
-// the digits of an integer handle, or nil.
+// the digits of an integer row id, or nil.
 func (e *lineEncoder) appendKeyInfo(b, user []byte) (_, digits []byte) {
 	if e.prefix.Info.Kind != mvcc.KeyRow { // such keys are rare in TiDB
 		encoded, _ := json.Marshal(mvcc.DescribeUserKey(user))
@@ -186,9 +188,15 @@ func (e *lineEncoder) appendKeyInfo(b, user []byte) (_, digits []byte) {
 	}
 	const signBit = 1 << 63 // TiDB flips it
 	b = append(b, `,"handle":`...)
-	from := len(b)
-	b = strconv.AppendInt(b, int64(binary.BigEndian.Uint64(handle)^signBit), 10)
-	return append(b, '}'), b[from:]
+	from, id := len(b), binary.BigEndian.Uint64(handle)^signBit
+	b = strconv.AppendInt(b, int64(id), 10)
+	if !e.isUnsigned || id < signBit {
+		return append(b, '}'), b[from:]
+	}
+	b = append(b, `,"unsigned_handle":"`...)
+	from = len(b)
+	b = strconv.AppendUint(b, id, 10)
+	return append(b, `"}`...), b[from:]
 }
 
 // appendNumber appends a timestamp as a decimal string.

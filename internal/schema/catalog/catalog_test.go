@@ -160,7 +160,7 @@ func TestAdd(t *testing.T) {
 			t.Errorf("%q: %v", x.key, err)
 		}
 	}
-	want := "[1 5 {v false [] []} 1 6 {t true [] []} {3 1 6 TID} 30000] map[1:shop] 9"
+	want := "[1 5 {v false [] [] false} 1 6 {t true [] [] false} {3 1 6 TID} 30000] map[1:shop] 9"
 	if all := fmt.Sprint(got, c.DatabaseNames(), c.LastID); all != want {
 		t.Errorf("got  %s\nwant %s", all, want)
 	}

@@ -28,6 +28,8 @@ type Outline struct {
 	Parts []Part
 	// Indexes are the results of IndexIDs for all indexes.
 	Indexes []int64
+	// UnsignedHandle is the result of tidb.TableInfo.HasUnsignedHandle.
+	UnsignedHandle bool
 }
 
 // Part is an id under which a table has keys, or may get them: a partition, or an id that a running
@@ -47,6 +49,14 @@ func (t Table) Outline() (Outline, error) {
 			ID    int64 `json:"id"`
 			State int   `json:"state"`
 		} `json:"index_info"`
+		PKIsHandle bool `json:"pk_is_handle"`
+		Columns    []struct {
+			State int `json:"state"`
+			Type  struct {
+				Tp   byte
+				Flag uint64
+			} `json:"type"`
+		} `json:"cols"`
 	}
 	if err := json.Unmarshal(t.JSON, &x); err != nil {
 		return Outline{}, fmt.Errorf("TableInfo: %w", err)
@@ -54,6 +64,11 @@ func (t Table) Outline() (Outline, error) {
 	o := Outline{Name: string(x.Name), HasRows: x.View == nil && x.Sequence == nil}
 	for _, index := range x.Indexes {
 		o.Indexes = append(o.Indexes, IndexIDs(index.ID, index.State == tidb.Public)...)
+	}
+	for _, c := range x.Columns {
+		alone := tidb.TableInfo{PKIsHandle: x.PKIsHandle, Columns: []*tidb.Column{
+			{State: c.State, Type: tidb.FieldType{Tp: c.Type.Tp, Flag: c.Type.Flag}}}}
+		o.UnsignedHandle = o.UnsignedHandle || alone.HasUnsignedHandle()
 	}
 	var err error
 	o.Parts, err = parseParts(t.ID, x.Partition)

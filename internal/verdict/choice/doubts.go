@@ -24,6 +24,8 @@ func DescribePartial(t plan.PartialTxn) string {
 	switch d := first.Decoded; {
 	case first.Table == "":
 		key = "key " + text.Shorten(d.String())
+	case d.UnsignedHandle != 0:
+		key = fmt.Sprintf("row %d of %s", d.UnsignedHandle, first.Table)
 	case d.Handle != nil:
 		key = fmt.Sprintf("row %d of %s", *d.Handle, first.Table)
 	default:
