@@ -53,7 +53,33 @@ func (c *Cluster) ReadReplicas(ctx context.Context, user []byte) ([]KeyReplica, 
 // has the stores of the other voters, as far as they are known.
 func (c *Cluster) JudgeTxn(ctx context.Context, k mvcc.TxnKey) (v txn.Verdict, needed []uint64,
 	err error) {
-	e := &quorumEvidence{evidence: evidence{c: c, lookups: map[*Member]*txn.Lookups{}}}
+	return c.judgeTxn(ctx, k, false)
+}
+
+// ObserveTxn is JudgeTxn for people, and also counts running stores towards a majority. A
+// transaction that is open there can commit a moment later, so no repair may rely on the result.
+func ObserveTxn(ctx context.Context, c *Cluster, k mvcc.TxnKey) (txn.Verdict, error) {
+	v, needed, err := c.JudgeTxn(ctx, k)
+	if err != nil || needed == nil {
+		return v, err
+	}
+	v, needed, err = c.judgeTxn(ctx, k, true)
+	switch {
+	case err != nil || needed != nil:
+		return v, err
+	case v.Outcome == txn.OutcomePending:
+		v.Reason = "its primary key was locked when the stores were read"
+	default:
+		// A missing lock proves no rollback: it may be only in memory, or still on its way.
+		v = txn.Verdict{Reason: "TiKV is running, and its files do not show the outcome yet"}
+	}
+	return v, nil
+}
+
+func (c *Cluster) judgeTxn(ctx context.Context, k mvcc.TxnKey, countsRunning bool) (v txn.Verdict,
+	needed []uint64, err error) {
+	e := &quorumEvidence{evidence: evidence{c: c, lookups: map[*Member]*txn.Lookups{}},
+		countsRunning: countsRunning}
 	for hasNews := true; hasNews; {
 		e.openStarts, e.needed = nil, nil
 		if v, err = txn.NewJudge(mvcc.MaxTS, e).Verdict(k); err != nil {
@@ -81,7 +107,8 @@ func (c *Cluster) JudgeTxn(ctx context.Context, k mvcc.TxnKey) (v txn.Verdict, n
 // quorumEvidence notes the stores that are missing for a majority at any key that the judge reads.
 type quorumEvidence struct {
 	evidence
-	needed []uint64
+	countsRunning bool // a running store is not missing
+	needed        []uint64
 }
 
 func (e *quorumEvidence) Here(user []byte) bool {
@@ -92,12 +119,12 @@ func (e *quorumEvidence) Here(user []byte) bool {
 	region := replicas[0].Region
 	var given, missing []uint64
 	for _, p := range region.Peers {
-		isGivenAndStopped := slices.ContainsFunc(replicas, func(r storeReplica) bool {
-			return r.on.StoreID == p.StoreID && r.on.AsOf.IsZero()
+		isGiven := slices.ContainsFunc(replicas, func(r storeReplica) bool {
+			return r.on.StoreID == p.StoreID && (e.countsRunning || r.on.AsOf.IsZero())
 		})
 		switch {
 		case p.Role == raftstate.Learner:
-		case isGivenAndStopped:
+		case isGiven:
 			given = append(given, p.StoreID)
 		default:
 			missing = append(missing, p.StoreID)

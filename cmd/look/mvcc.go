@@ -131,6 +131,12 @@ func keyDoc(r *forensics.Key, isStored bool) *console.Doc {
 	for _, t := range r.Transactions {
 		d.Field("lock", "transaction %s %s: %s", t.StartTS, outcomeTexts[t.Outcome], t.Reason)
 	}
+	for _, t := range r.Transactions {
+		if t.SessionQuery != "" {
+			d.Section("To find the session of transaction %s, run this in TiDB:", t.StartTS).
+				Verbatim(t.SessionQuery)
+		}
+	}
 	addRecords(d, r.KeyReport, r.Replicas[0].StoreID)
 	if len(r.Rows) > 0 {
 		d.Title("values, by the newest definition of the table")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 
@@ -46,7 +47,13 @@ type Row struct {
 type Transaction struct {
 	StartTS mvcc.TS `json:"start_ts"`
 	txn.Verdict
+	// SessionQuery is the SQL that finds its session, if it may be open in a running cluster.
+	SessionQuery string `json:"session_query,omitempty"`
 }
+
+// sessionQuery takes the start_ts, which is the id of a transaction in TiDB.
+const sessionQuery = "SELECT instance, session_id, user " +
+	"FROM information_schema.cluster_tidb_trx WHERE id = %s;"
 
 // Replica compares the records of one store with those of the best replica.
 type Replica struct {
@@ -152,13 +159,19 @@ func (k *Key) judgeLocks(ctx context.Context, c *cluster.Cluster, locks []show.L
 		if !decodes || slices.ContainsFunc(k.Transactions, isSame) {
 			continue
 		}
-		v, _, err := c.JudgeTxn(ctx, id)
+		v, err := cluster.ObserveTxn(ctx, c, id)
 		if base.Unreadable(err) {
 			v = txn.Verdict{Reason: txn.ErrHidden.Error()}
 		} else if err != nil {
 			return err
 		}
-		k.Transactions = append(k.Transactions, Transaction{l.StartTS, v})
+		t := Transaction{StartTS: l.StartTS, Verdict: v}
+		mayBeOpen := v.Outcome == txn.OutcomePending || v.Outcome == txn.OutcomeUnknown
+		isRunning := func(m *cluster.Member) bool { return !m.AsOf.IsZero() }
+		if mayBeOpen && slices.ContainsFunc(c.Members, isRunning) {
+			t.SessionQuery = fmt.Sprintf(sessionQuery, l.StartTS)
+		}
+		k.Transactions = append(k.Transactions, t)
 	}
 	return nil
 }

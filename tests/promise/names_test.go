@@ -54,6 +54,8 @@ var newNames = map[string]string{
 	"cluster.Options.Lags":    "it hands the planner's lagging ranges to the reader of rows",
 	"cmd/preview.Run.History": "it replaces the released field Diff",
 
+	"cluster.ObserveTxn": "only package cluster knows the majority of a key's replicas",
+
 	"mvcc.KeyInfo.AsUnsigned":          unsignedReason,
 	"mvcc.KeyInfo.UnsignedHandle":      unsignedReason,
 	"plan.TableName.UnsignedHandle":    unsignedReason,
