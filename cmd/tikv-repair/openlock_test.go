@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -55,4 +56,24 @@ func TestMVCCOfLocksOnRunningStores(t *testing.T) {
 	if strings.Contains(out, "rolled back") {
 		t.Errorf("mend decides an open transaction:\n%s", out)
 	}
+}
+
+// A sentence is a key only if it is stored, or has quotes.
+func TestMVCCRefusesASentence(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "tidb-mistakes")
+	for _, sentence := range []string{
+		"ERROR 1062 (23000): Duplicate entry 'U7@x' for key 'acct0.by_email'",
+		`Duplicate entry '\x01\xE4' for key 'PRIMARY'`,
+		`[error="[kv:1062]Duplicate entry '7' for key 'items.PRIMARY'"]`,
+		"Lock wait timeout exceeded; try restarting transaction\n"} {
+		_, said := runOn(t, mem, 16, "mvcc", "--key", sentence, "/store0")
+		contains(t, said, "contains no key")
+	}
+	const text = "my own key"
+	out, _ := runOn(t, mem, 0, "mvcc", "--key", `"`+text+`"`, "/store0")
+	contains(t, out, "nothing is stored")
+	putInto(t, mem, storeTrio, writeRecord([]byte(text), mvcc.WriteDelete, 7, 8))
+	out, _ = runOn(t, mem, 0, append([]string{"mvcc", "--key", text}, storeTrio...)...)
+	contains(t, out, "delete")
 }

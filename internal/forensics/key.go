@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -79,6 +81,12 @@ const (
 	Different Agreement = "different"
 )
 
+// sentence finds two words in a row, with more text after them.
+var sentence = regexp.MustCompile(`\pL{2}[:,]?\s+\pL+[:,]?\s+\S`)
+
+var errNoKey = errors.New("this sentence contains no key: paste a key in hex, or name a row as " +
+	`'table ID row HANDLE'; write a key that is a text in double quotes, '"like so"'`)
+
 // ListReadings returns the user keys that a pasted text can mean, the most literal one first. An
 // error beside keys holds unless one of them is stored.
 func ListReadings(text string) (keys [][]byte, _ error) {
@@ -86,10 +94,14 @@ func ListReadings(text string) (keys [][]byte, _ error) {
 		keys = append(keys, plain)
 	}
 	key, err := show.ParseKey(text)
+	trimmed, _ := show.PlainKey(strings.TrimSpace(text))
+	isOnlyLiteral := err != nil || bytes.Equal(key, trimmed)
 	var unusable *show.UnusableKeyError
 	switch {
 	case errors.As(err, &unusable):
 		return append(keys, unusable.Candidates...), err
+	case isOnlyLiteral && sentence.MatchString(text): // RawKV may have such a key
+		return keys, errNoKey
 	case err != nil && keys != nil: // the text can only be a plain key
 		return keys, nil
 	case err != nil:
