@@ -31,6 +31,8 @@ type savedState struct {
 	AddPeer        map[uint64]float64 `json:"add_peer"`
 	DefaultAddPeer float64            `json:"default_add_peer,omitempty"`
 	MaxReplicas    int                `json:"max_replicas,omitempty"`
+	// ReplacedLimits are those that PD had, if Limits are its defaults: see findOriginalLimits.
+	ReplacedLimits []pdstate.Limit `json:"replaced_limits,omitempty"`
 
 	// TiFlash are the ids of the TiFlash stores that PD knew at the first run.
 	TiFlash []uint64 `json:"tiflash_stores,omitempty"`

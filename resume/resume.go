@@ -307,12 +307,13 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 	// The steps must restore PD's own settings at the end, and not those with which an earlier run
 	// has halted the scheduling.
 	original, toRevert := live, []restart.Step(nil)
+	var replacedLimits []pdstate.Limit
 	in.LeftStrict = restart.LeftStrict(live)
 	if r.saved != nil && r.saved.Finished == "" { // the run for an earlier repair is unfinished
 		original, toRevert = r.saved.oldSettings(), r.saved.stepsToRevertLater()
-		r.replacedPlan = r.saved.PlanID
+		r.replacedPlan, replacedLimits = r.saved.PlanID, r.saved.ReplacedLimits
 	} else if restart.Halted(live) { // by a run whose file is lost
-		original = r.findOriginalLimits(live, in.PD, p.PD)
+		original, replacedLimits = r.findOriginalLimits(live, in.PD, p.PD)
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = original.Limits, original.AddPeer,
 		original.DefaultAddPeer
@@ -338,7 +339,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 		Flags: r.flagsForPD(), Dirs: r.Dirs, PausesFeeds: true,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
-		Loss: cmp.Or(in.Loss, new(summary.Summary))}
+		Loss: cmp.Or(in.Loss, new(summary.Summary)), ReplacedLimits: replacedLimits}
 	if in.Location.HasMoved() {
 		r.saved.OldStores = in.Location.OldStores()
 	}

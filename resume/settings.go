@@ -55,20 +55,21 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 // findOriginalLimits returns the scheduling limits to restore if an earlier run has halted PD, and
 // the state file with the old limits is missing. live is the current, halted state of PD. earlier
 // are older readings of PD, and may be nil. The first one that is not halted is the result. Without
-// any, findOriginalLimits warns, and returns live with PD's default limits.
+// any, findOriginalLimits warns, and returns live with PD's default limits. replaced are
+// then the limits of live, which the operator may have chosen.
 func (r *run) findOriginalLimits(live *pdstate.Summary,
-	earlier ...*pdstate.Summary) *pdstate.Summary {
+	earlier ...*pdstate.Summary) (original *pdstate.Summary, replaced []pdstate.Limit) {
 	for _, s := range earlier {
 		if s != nil && !restart.Halted(s) {
-			return s
+			return s, nil
 		}
 	}
-	r.Say("warning: PD is halted as by an unfinished resume, but %s is missing. It had PD's own "+
-		"limits, so PD gets its default ones. If you have that file, specify it with --state",
-		r.State)
+	r.Say("warning: PD's schedule limits are 0, so it gets its default ones. Either you have set "+
+		"them, or an unfinished resume has, and its %s is missing. If you have that file, "+
+		"specify it with --state", r.State)
 	defaults := *live
 	defaults.Limits = restart.DefaultLimits()
-	return &defaults
+	return &defaults, live.Limits
 }
 
 // findChangedSettings returns the settings of PD that differ from their values before the first
@@ -90,7 +91,11 @@ func (r *run) findChangedSettings(ctx context.Context) restart.Changed {
 		}
 	}
 	stepsSent := max(r.sent, r.saved.Done) // by this run, or by an earlier one
-	c := restart.Compare(r.pd.URL(), r.saved.oldSettings(), current, r.saved.Steps, stepsSent)
+	old := r.saved.oldSettings()
+	if r.saved.Finished != "" && r.saved.ReplacedLimits != nil {
+		old.Limits = r.saved.ReplacedLimits // PD's defaults are not its original settings
+	}
+	c := restart.Compare(r.pd.URL(), old, current, r.saved.Steps, stepsSent)
 	// Unfinished runs for other plans may have left changes, too.
 	c.Add(r.saved.Earlier)
 	c.Restore = r.adaptCurl(c.Restore...)

@@ -17,11 +17,13 @@ func TestHaltedLimitsAreNeverPDsOwn(t *testing.T) {
 	var said string
 	r := &run{Options: Options{State: "resume-7.json",
 		Say: func(format string, args ...any) { said = fmt.Sprintf(format, args...) }}}
-	if got := r.findOriginalLimits(halted, nil, halted, own); got != own || said != "" {
+	got, replaced := r.findOriginalLimits(halted, nil, halted, own)
+	if got != own || replaced != nil || said != "" {
 		t.Errorf("beside a view from before the halt: %+v, %q", got, said)
 	}
-	got := r.findOriginalLimits(halted, halted, nil)
-	if restart.Halted(got) || !strings.Contains(said, "resume-7.json is missing") {
+	got, replaced = r.findOriginalLimits(halted, halted, nil)
+	if restart.Halted(got) || replaced == nil ||
+		!strings.Contains(said, "resume-7.json is missing") {
 		t.Errorf("without one: %+v, %q", got, said)
 	}
 }

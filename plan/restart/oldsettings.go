@@ -30,9 +30,19 @@ func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
 	return l.Value
 }
 
-// Halted tells whether PD's limits look like those of an unfinished attempt at the steps: all are
-// 0, except perhaps that for replicas. Any other 0 is the choice of the operator.
+// Halted tells whether PD's limits look like those of an unfinished attempt at the steps. Such an
+// attempt sets all limits to 0, and raises that for replicas only after the speed of the stores.
+// Any other 0 is the choice of the operator.
 func Halted(p *pdstate.Summary) bool {
+	if !areSchedulersOff(p) {
+		return false
+	}
+	return limitOf(p, replicaLimit) == 0 || p.DefaultAddPeer == addPeerFast ||
+		slices.Contains(slices.Collect(maps.Values(p.AddPeer)), addPeerFast)
+}
+
+// areSchedulersOff tells whether all limits are 0, except perhaps that for replicas.
+func areSchedulersOff(p *pdstate.Summary) bool {
 	return !slices.ContainsFunc(scheduleLimits[1:], func(l pdstate.Limit) bool {
 		return limitOf(p, l) != 0
 	})
@@ -60,6 +70,9 @@ func (s *stepBuilder) addResumeSchedulers() {
 	case halted:
 		step.Warnings = []string{"PD had 0 for all of these limits, as after an earlier attempt " +
 			"at these steps. This sets the defaults: if your cluster had other values, use them"}
+	case areSchedulersOff(s.pd):
+		step.Warnings = []string{"PD had 0 for all of these limits, and keeps that. It balances " +
+			"no regions or leaders until you raise them"}
 	case limitOf(s.pd, replicaLimit) == 0:
 		// The operator had chosen 0, and addCompleteReplicas has raised it.
 		limits[replicaLimit.Name] = 0

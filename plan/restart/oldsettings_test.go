@@ -32,7 +32,7 @@ func TestOldSettingsReturn(t *testing.T) {
 		{withLimits(64, 4, 9, 0, 4), `"merge-schedule-limit":0,"region-schedule-limit":9}`},
 		{withLimits(0, 4, 9, 8, 4), `"region-schedule-limit":9,"replica-schedule-limit":0}`},
 		{withLimits(0, 0, 0, 0, 0), `"merge-schedule-limit":8,"region-schedule-limit":2048}`},
-		{withLimits(64, 0, 0, 0, 0), `"merge-schedule-limit":8,"region-schedule-limit":2048}`},
+		{withLimits(64, 0, 0, 0, 0), `"merge-schedule-limit":0,"region-schedule-limit":0}`},
 	} {
 		steps := Steps(Input{Live: c.pd, Stores: twoStores})
 		var got []string
@@ -46,6 +46,18 @@ func TestOldSettingsReturn(t *testing.T) {
 	r := storeLimitRequests(&pdstate.Summary{DefaultAddPeer: 40}, nil)
 	if !strings.Contains(r[0].Body, "40") {
 		t.Errorf("future stores get %s", r[0].Body)
+	}
+}
+
+// An attempt that has raised the limit for replicas again shows in the speed of the stores.
+func TestHaltedAfterReplicasHaveBegun(t *testing.T) {
+	p := withLimits(64, 0, 0, 0, 0)
+	if Halted(p) {
+		t.Error("the operator's limits count as an attempt")
+	}
+	p.AddPeer[2] = addPeerFast
+	if !Halted(p) {
+		t.Error("an attempt counts as the operator's limits")
 	}
 }
 

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The operator had stopped four schedulers before the outage. resume leaves them so.
+func TestResumeKeepsTheOperatorsZeroLimits(t *testing.T) {
+	t.Parallel()
+	dirs, pd := lost3(t), playPD(t)
+	limit := regexp.MustCompile(`("(?:leader|region|merge|hot-region)-schedule-limit": ?)\d+`)
+	for _, all := range pd.answers {
+		for i := range all {
+			all[i].Answer = limit.ReplaceAllString(all[i].Answer, "${1}0")
+		}
+	}
+	restore := limit.ReplaceAllString(resumeWrites[len(resumeWrites)-1], "${1}0")
+	pd.answers[restore] = []exchange{{Status: 200, Answer: "{}"}}
+	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
+		"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
+	if status != 0 || !slices.Contains(pd.writes, restore) || strings.Contains(out, "unfinished") {
+		t.Errorf("status %d after %q\n%s", status, pd.writes, out)
+	}
+}
