@@ -1,7 +1,10 @@
 package decide
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
@@ -73,6 +76,13 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	verdict.Step = rv.checkJobs(late, verdict.TS)
 	rv.noteRecoveryPoint(verdict)
+	if verdict.State == plan.TxnsWhole && verdict.Proven >= in.opt.ToTS {
+		// The stores prove what PD's min-resolved-ts leaves open.
+		n.problems = slices.DeleteFunc(n.problems, func(p problem.Problem) bool {
+			_, is := p.(*problem.AboveMinResolved)
+			return is
+		})
+	}
 	dropped, recoverable := rv.findDroppedWithGaps(), rv.findRecoverable()
 	garbage := rv.findDroppedInLogs()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
