@@ -244,16 +244,18 @@ func verdictOf(s backup.State) (console.Mark, string) {
 
 // addRepairTable prints a row for each repair and state, the newest repair of a store first.
 func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
-	type key struct{ id, to, state string }
+	type key struct{ id, state string }
 	type row struct {
 		dirs  []string
 		bytes int64
 	}
 	var order []key
 	rows := map[key]*row{}
+	toTimes := map[string]string{} // by repair; the undo files of PD do not have T
 	for _, s := range all {
 		for _, b := range slices.Backward(s.Repairs) {
-			k := key{b.RepairID, cmp.Or(b.ToTime, "-"), cmp.Or(b.State, "never begun")}
+			toTimes[b.RepairID] = cmp.Or(toTimes[b.RepairID], b.ToTime)
+			k := key{b.RepairID, cmp.Or(b.State, "never begun")}
 			if b.Fenced {
 				k.state += ", fenced"
 			}
@@ -267,7 +269,8 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 	t.Limit = repairsShown
 	for _, k := range order {
 		r := rows[k]
-		t.Add(k.id, k.to, k.state, console.Bytes(uint64(r.bytes)), look.SomeDirs(r.dirs))
+		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, console.Bytes(uint64(r.bytes)),
+			look.SomeDirs(r.dirs))
 	}
 }
 

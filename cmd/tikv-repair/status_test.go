@@ -125,3 +125,15 @@ func TestResumeDoesNotContinueAfterUndo(t *testing.T) {
 		t.Errorf("status %d, %q, %s", status, pd.writes, out)
 	}
 }
+
+// The undo files of PD do not have T, but belong to the same repair.
+func TestStatusListsARewindOnce(t *testing.T) {
+	const id, to = "reset-7", "2026-12-30T12:48:31.000Z"
+	d := new(console.Doc)
+	addRepairTable(d, []*backup.DirStatus{
+		{Dir: "/pd", PD: true, Repairs: []*backup.Backup{{RepairID: id, State: "done"}}},
+		{Dir: "/data", Repairs: []*backup.Backup{{RepairID: id, State: "done", ToTime: to}}}})
+	if text := d.String(); strings.Count(text, id) != 1 || !strings.Contains(text, to) {
+		t.Error(text)
+	}
+}
