@@ -53,7 +53,8 @@ func (a *App) joinValues(args []string) ([]string, error) {
 			list = args[0]
 			out, args = append(out, list), args[1:]
 		}
-		isSplitTime := takesTime(f) && !entireTime.MatchString(list)
+		isQuoted := strings.Contains(list, " ")
+		isSplitTime := takesTime(f) && !isQuoted && !entireTime.MatchString(list)
 		for ; isSplitTime && len(args) > 0 && a.mayContinueTime(args[0]); args = args[1:] {
 			out[len(out)-1] += " " + args[0]
 		}

@@ -45,6 +45,14 @@ func TestUnquotedTimeIsJoined(t *testing.T) {
 	}
 }
 
+// With --tiup, the argument after a time can be a host, which is neither a path nor HOST:DIR.
+func TestQuotedTimeTakesNoOtherWord(t *testing.T) {
+	args := []string{"dump", "--at", "2026-12-30 20:48:31 UTC", "10.0.1.1", "db1"}
+	if got, err := appWithTime(t).joinValues(slices.Clone(args)); !slices.Equal(got, args) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 // Joining loses no word, changes no order, and leaves a directory alone.
 func FuzzJoinValues(f *testing.F) {
 	f.Add("2026-12-30 20:48:31 -05:00 h1:/data")
