@@ -26,3 +26,22 @@ func TestResumeKeepsTheOperatorsZeroLimits(t *testing.T) {
 		t.Errorf("status %d after %q\n%s", status, pd.writes, out)
 	}
 }
+
+// With all five at 0, PD looks as an interrupted resume leaves it. resume sets the defaults, and
+// must not call them the original settings.
+func TestResumeOffersFiveZeroLimitsBack(t *testing.T) {
+	t.Parallel()
+	dirs, pd := lost3(t), playPD(t)
+	limit := regexp.MustCompile(`("(?:[a-z]+|hot-region)-schedule-limit": ?)\d+`)
+	for _, all := range pd.answers {
+		if first := &all[0]; limit.MatchString(first.Answer) {
+			first.Answer = limit.ReplaceAllString(first.Answer, "${1}0")
+		}
+	}
+	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
+		"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
+	if status != 0 || !strings.Contains(out, `"leader-schedule-limit":0`) ||
+		strings.Contains(out, "original settings are restored") {
+		t.Errorf("status %d after %q\n%s", status, pd.writes, out)
+	}
+}
