@@ -32,7 +32,7 @@ func oneNodeIsLost(s *site) {
 	const pod = "basic-tikv-4"
 	s.sim.KillNodes(s.T, s.Namespace, pod)
 	checked := s.Want(8, "check"+s.kube, "ONLY if the volumes", "/store/9?force", "delete pvc",
-		"tikv-"+pod, "the data stays on the volumes", "delete pod --force "+pod)
+		"tikv-"+pod, "the data stays on the volumes", "delete pod --wait=false --force "+pod)
 	if checked.Says("--failed-stores") {
 		s.Error("check advises to stop a cluster that serves")
 	}

@@ -25,7 +25,7 @@ func (c *cluster) findStuck(nodes deploy.Nodes) []string {
 // replaceStuck returns the step that lets stuck pods start on other nodes.
 func (c *cluster) replaceStuck(pods []string) restart.Step {
 	return restart.Step{What: "Power the nodes of these pods off, and let them start elsewhere",
-		Commands: []string{c.spell(append([]string{"delete", "pod", "--force"}, pods...)...)}}
+		Commands: []string{c.spellPodDeletion(pods, "--force")}}
 }
 
 // ServesSQL implements deploy.Setup. The operator's readiness probe connects to the port of SQL.

@@ -181,8 +181,7 @@ func (c *cluster) Replace(nodes deploy.Nodes) restart.Step {
 		step.Warnings = []string{c.describeDeletion(claims)}
 		step.Commands = []string{c.spell(deletionOf(claims)...)}
 	}
-	step.Commands = append(step.Commands,
-		c.spell(append([]string{"delete", "pod", "--force"}, nodes.IDs()...)...))
+	step.Commands = append(step.Commands, c.spellPodDeletion(nodes.IDs(), "--force"))
 	return step
 }
 
@@ -213,7 +212,7 @@ func (c *cluster) ProvidePD(member deploy.Node, _ bool) (steps []restart.Step) {
 			Warnings: []string{c.describeDeletion(claims)},
 			Commands: []string{c.spell(deletionOf(claims)...),
 				c.spell("patch", "pod", member.Host, "-p", `{"metadata":{"finalizers":null}}`),
-				c.spell("delete", "pod", member.Host, "--force", "--ignore-not-found")}})
+				c.spellPodDeletion([]string{member.Host}, "--force", "--ignore-not-found")}})
 	}
 	return append(steps, restart.Step{Why: "no PD member has a volume",
 		What: "Create empty claims with these names: " +

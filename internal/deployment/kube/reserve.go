@@ -134,7 +134,7 @@ func (c *cluster) describePending(s *server, node string) *problem.PendingPod {
 		p.Cure, p.Command = "see what it needs", c.spell("describe", "pod", s.Host)
 	case len(rivals) == 1 && strings.Contains(p.Reason, "anti-affinity"):
 		p.Cure = "stop the pod that has taken its node, which keeps its volume"
-		p.Command = c.spell("delete", "pod", rivals[0].Host)
+		p.Command = c.spellPodDeletion(rivals.IDs())
 	case isCordoned:
 		p.Cure, p.Command = "let its node take pods again", c.spell("uncordon", node)
 	default:

@@ -47,7 +47,8 @@ func (c *cluster) Upgrade(stores deploy.Nodes, release string) restart.Step {
 
 // Rejoin needs no other member: the start script of an empty pod finds them.
 func (c *cluster) Rejoin(n, _ deploy.Node, hasFiles bool) restart.Step {
-	step := restart.Step{Commands: []string{c.spell("delete", "pod", n.Host, "--ignore-not-found")}}
+	step := restart.Step{
+		Commands: []string{c.spellPodDeletion([]string{n.Host}, "--ignore-not-found")}}
 	if hasFiles {
 		step = c.Replace(deploy.Nodes{n})
 	}
@@ -56,5 +57,5 @@ func (c *cluster) Rejoin(n, _ deploy.Node, hasFiles bool) restart.Step {
 }
 
 func (c *cluster) Halt(nodes deploy.Nodes) []string {
-	return []string{c.spell(append([]string{"delete", "pod"}, nodes.IDs()...)...)}
+	return []string{c.spellPodDeletion(nodes.IDs())}
 }

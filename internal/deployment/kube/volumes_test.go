@@ -65,3 +65,24 @@ func TestOnlyOwnClaimsOfTiFlashAreDeleted(t *testing.T) {
 	wantAll(t, fmt.Sprint(c.EmptyTiFlash(c.allNodes().Of(deploy.TiFlash))),
 		"delete pvc --wait=false data0-basic-tiflash-0 data1-basic-tiflash-0]")
 }
+
+func TestPrintedDeletionsDoNotWait(t *testing.T) {
+	c := mustOpen(t, map[string]string{tidbClusters: suspended,
+		"persistentvolumeclaims": "[{metadata: {name: pd-basic-pd-0}}]", "pods": `
+- {metadata: {name: basic-tikv-0}, spec: {nodeName: a}}
+- metadata: {name: basic-tikv-2}
+  status: {conditions: [{type: PodScheduled, message: anti-affinity}]}`})
+	members := c.allNodes().Of(deploy.PD)
+	for i, commands := range [][]string{
+		c.Halt(members),
+		c.Replace(members).Commands,
+		c.Rejoin(members[0], members[0], false).Commands,
+		c.ProvidePD(members[0], false)[0].Commands,
+		c.replaceStuck(members.IDs()).Commands,
+		{c.describePending(c.serverOf("basic-tikv-2"), "a").Command},
+	} {
+		if last := commands[len(commands)-1]; !strings.Contains(last, "delete pod --wait=false ") {
+			t.Errorf("step %d: %s", i, last)
+		}
+	}
+}

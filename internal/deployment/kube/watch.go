@@ -100,6 +100,12 @@ func (c *cluster) awaitEach(ctx context.Context, names []string, format string,
 	})
 }
 
+// spellPodDeletion returns the command with which people delete pods. It does not wait: if a
+// StatefulSet replaces a pod just before kubectl begins to watch it, kubectl never returns.
+func (c *cluster) spellPodDeletion(names []string, flags ...string) string {
+	return c.spell(slices.Concat([]string{"delete", "pod", "--wait=false"}, flags, names)...)
+}
+
 // deletePods begins to delete pods, and does not wait for their end.
 func (c *cluster) deletePods(ctx context.Context, names []string, flags ...string) error {
 	if len(names) == 0 {
