@@ -9,16 +9,17 @@ import (
 
 // In these cases, a repair could harm what has survived, or wait for what has not.
 
-// Three pods wait for a node during check. They run again before its command is pasted.
+// Three pods wait for their dead nodes during check. They run again before its command is pasted.
 func podsComeBack(s *site) {
+	const taint = "node.kubernetes.io/unreachable"
 	for _, pod := range lostPods {
-		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), "broken:NoSchedule")
+		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), taint+":NoSchedule")
 		kubesim.DeletePods(s.T, s.Namespace, pod)
 	}
 	s.labelLostPods()
 	checked := s.Want(8, "check"+s.kube, "a network volume outlives its node")
 	for _, pod := range lostPods {
-		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), "broken-")
+		s.kubectl("taint", "node", kubesim.NodeOf(s.Namespace, pod), taint+"-")
 	}
 	s.awaitRunning(lostPods...)
 	refused := s.Want(1, checked.Command("recover")+" --yes", "living-store",

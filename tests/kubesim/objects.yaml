@@ -65,7 +65,7 @@ spec:
   {{- end}}
 {{end}}
 
-{{define "labels"}}{app.kubernetes.io/instance: basic, pingcap.com/cluster: basic, pingcap.com/component: {{.Name}}}{{end}}
+{{define "labels"}}{app.kubernetes.io/instance: basic, app.kubernetes.io/component: {{.Name}}, pingcap.com/cluster: basic, pingcap.com/component: {{.Name}}}{{end}}
 
 {{define "instance"}}
       version: v8.5.7

@@ -181,7 +181,7 @@ func (c *cluster) isOnDeadNode(p *pod) bool {
 		return false
 	}
 	if n := c.nodes[p.Spec.NodeName]; n != nil {
-		return n.Status.Conditions.find("Ready").Status != "True"
+		return !n.isReady()
 	}
 	// The node is deleted, or the user may not read it, so judge by the pods on it.
 	for _, other := range c.pods {

@@ -165,10 +165,10 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 			creatingSince = cmp.Or(creatingSince, time.Now())
 			return c.judgeCreation(ctx, s, p, time.Since(creatingSince), probablyDown)
 		}
-		return c.judgeHelper(s, p, time.Since(began), limit)
+		return c.judgeHelper(ctx, s, p, time.Since(began), limit)
 	})
 	// Remember that the helper cannot start, so that this run does not wait for it again.
-	if remote.Unreachable(err) && !remote.Refused(err) {
+	if remote.Unreachable(err) && !remote.Refused(err) || errors.Is(err, errUnscheduled) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.absent[name] = err
@@ -214,40 +214,48 @@ func (c *cluster) needsLargerHelper(ctx context.Context, p *pod) bool {
 var hopeless = []string{"ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull",
 	"CreateContainerConfigError", "CrashLoopBackOff"}
 
+// The advice for a helper that does not start.
+const (
+	fixAndRepeat  = "fix the cause, and run the same command again"
+	volumeMayLive = "a network volume outlives its node. If the volume still exists, " + fixAndRepeat
+)
+
 // judgeHelper decides whether to wait longer for the helper p of a server. It returns "" if the
 // helper runs, and an error if waiting is useless. Otherwise it returns the words that follow
 // "waiting for". limit is how long the helper may wait for a node.
-func (c *cluster) judgeHelper(s *server, p *pod, waited, limit time.Duration) (string, error) {
-	const again = "fix the cause, and run the same command again"
+func (c *cluster) judgeHelper(ctx context.Context, s *server, p *pod,
+	waited, limit time.Duration) (string, error) {
 	state := p.statusOf(helperContainer).State
 	scheduled := p.Status.Conditions.find("PodScheduled")
-	if p.Spec.NodeName != "" || volumeHasNoNode.MatchString(scheduled.Message) {
+	if p.Spec.NodeName != "" || volumeIsTied.MatchString(scheduled.Message) {
 		limit = min(limit, 3*shortNodePatience) // no new node would help
 	}
 	switch {
 	case c.isOnDeadNode(p):
-		return "", s.cannotReach("its node "+p.Spec.NodeName+" is not ready", again,
+		return "", s.cannotReach("its node "+p.Spec.NodeName+" is not ready", fixAndRepeat,
 			remote.ErrUnreachable)
 	case state.Running != nil:
 		return "", nil
 	case p.hasEnded() || slices.Contains(hopeless, state.Waiting.Reason):
 		return "", s.cannotReach("the pod "+p.Name+" does not start: "+
-			cmp.Or(p.Status.Message, state.Waiting.Message, state.Waiting.Reason), again,
+			cmp.Or(p.Status.Message, state.Waiting.Message, state.Waiting.Reason), fixAndRepeat,
 			remote.ErrRefused)
 	case state.Waiting.Reason != "":
 		return "the pod " + p.Name + ", which shows " + state.Waiting.Reason, nil
 	}
-	why := cmp.Or(scheduled.Message, "no kubelet has taken it")
-	if waited > limit {
-		return "", s.cannotReach("a pod for its volume stays Pending: "+why,
-			"a network volume outlives its node. If the volume still exists, "+again,
-			remote.ErrUnreachable)
+	switch {
+	case waited <= limit:
+		why := cmp.Or(scheduled.Message, "no kubelet has taken it")
+		return "the pod " + p.Name + ": " + why, nil
+	case p.Spec.NodeName == "":
+		return "", c.judgeUnscheduled(ctx, s, p)
 	}
-	return "the pod " + p.Name + ": " + why, nil
+	return "", s.cannotReach("a pod for its volume stays Pending: no kubelet has taken it",
+		volumeMayLive, remote.ErrUnreachable)
 }
 
-// volumeHasNoNode matches the message of the scheduler for a volume whose node is gone.
-var volumeHasNoNode = regexp.MustCompile(`(?i)volume('s)? node affinity|nodeinfo not found`)
+// volumeIsTied matches the message of the scheduler for a volume that is tied to some nodes.
+var volumeIsTied = regexp.MustCompile(`(?i)volume('s)? node affinity|nodeinfo not found`)
 
 func (c *cluster) isHelper(p *pod) bool {
 	return p != nil && p.Labels[ownLabel] == c.name && len(p.Owners) == 0 && !p.isPlaceholder()

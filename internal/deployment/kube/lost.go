@@ -42,6 +42,10 @@ func deletionOf(claims []string) []string {
 //   - Any lost store under tidb-operator 2 (clustersV2). That operator would delete the claim which
 //     the user wants to keep.
 func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error {
+	servers, err := c.spareUnscheduled(servers)
+	if err != nil {
+		return err
+	}
 	var lost, mustDelete deploy.Nodes
 	for _, s := range servers {
 		lost = append(lost, s.Node)
@@ -77,6 +81,23 @@ func (c *cluster) GiveUp(ctx context.Context, servers []deploy.LostServer) error
 		Advice: advice.Words("--yes does not delete a claim. Answer on a terminal, or type this, " +
 			"and run the same command again\n    " + c.spell(
 			deletionOf(c.claimsOf(mustDelete))...))}
+}
+
+// spareUnscheduled returns the lost servers without those that only the scheduler has kept the run
+// from reading. Nobody is asked to delete their claims. It fails if resume cannot keep these.
+func (c *cluster) spareUnscheduled(servers []deploy.LostServer) ([]deploy.LostServer, error) {
+	var rest []deploy.LostServer
+	for _, s := range servers {
+		switch err := c.findUnscheduled(s.Host); {
+		case err == nil:
+			rest = append(rest, s)
+		case s.IsDangerous || s.Role == deploy.TiKV && c.resource == clustersV2:
+			return nil, err
+		default:
+			c.console.Warn("the claims of %s stay: %s", s.Host, base.Reason(err))
+		}
+	}
+	return rest, nil
 }
 
 // askToGiveUp asks one question for the claims of lost servers, and the pods of stuck clients.

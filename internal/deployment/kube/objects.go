@@ -74,7 +74,7 @@ type podSettings struct {
 	// Only the node affinity is copied. reserveNode gives a helper its own anti-affinity.
 	Affinity struct {
 		Node    json.RawMessage `json:"nodeAffinity,omitempty"`
-		AntiPod antiAffinity    `json:"podAntiAffinity,omitzero"`
+		AntiPod podAffinity     `json:"podAntiAffinity,omitzero"`
 	} `json:"affinity,omitzero"`
 }
 
@@ -219,6 +219,8 @@ type node struct {
 	Spec   struct{ Unschedulable bool }
 	Status struct{ Conditions conditions }
 }
+
+func (n *node) isReady() bool { return n.Status.Conditions.find("Ready").Status == "True" }
 
 // claim is a PersistentVolumeClaim.
 type claim struct {

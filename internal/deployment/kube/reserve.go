@@ -20,8 +20,8 @@ import (
 
 const hostnameKey = "kubernetes.io/hostname"
 
-// antiAffinity has the rules of a podAntiAffinity that the scheduler must follow.
-type antiAffinity struct {
+// podAffinity has the rules of a podAffinity or podAntiAffinity that the scheduler must follow.
+type podAffinity struct {
 	Required []affinityTerm `json:"requiredDuringSchedulingIgnoredDuringExecution,omitempty"`
 }
 
@@ -43,7 +43,7 @@ type requirement struct {
 
 // reserveNode returns the anti-affinity of the helper of a server. node is "" if the scheduler has
 // yet to choose it.
-func (c *cluster) reserveNode(s *server, node string) antiAffinity {
+func (c *cluster) reserveNode(s *server, node string) podAffinity {
 	neighbours := slices.DeleteFunc(slices.Clone(c.servers),
 		func(other *server) bool { return !c.mayShareNode(s, other, node) })
 	terms := []affinityTerm{{hostnameKey, selector{Requirements: c.selectAllBut(neighbours...)}}}
@@ -55,7 +55,7 @@ func (c *cluster) reserveNode(s *server, node string) antiAffinity {
 			terms = append(terms, term)
 		}
 	}
-	return antiAffinity{terms}
+	return podAffinity{terms}
 }
 
 // mayShareNode tells whether another server runs on the node of s, or may have its data there.
@@ -74,11 +74,13 @@ func (c *cluster) mayShareNode(s, other *server, node string) bool {
 		!slices.Contains(c.record.Out, other.Host)
 }
 
-// selectAllBut selects the pods of the cluster, also future ones, except those of some servers.
+// selectAllBut selects the pods that a hold can stop, also future ones, except those of some
+// servers. Other pods have the cluster's label too, such as those of a TidbMonitor or of TiProxy.
 func (c *cluster) selectAllBut(servers ...*server) []requirement {
-	clusterKey, nameKey := "app.kubernetes.io/instance", "statefulset.kubernetes.io/pod-name"
+	clusterKey, componentKey, nameKey := "app.kubernetes.io/instance",
+		"app.kubernetes.io/component", "statefulset.kubernetes.io/pod-name"
 	if c.resource == clustersV2 {
-		clusterKey, nameKey = "pingcap.com/cluster", "pingcap.com/instance"
+		clusterKey, componentKey, nameKey = clusterLabel, componentLabel, "pingcap.com/instance"
 	}
 	instance, names := c.name, []string(nil)
 	for _, s := range servers {
@@ -87,8 +89,9 @@ func (c *cluster) selectAllBut(servers ...*server) []requirement {
 			instance = cmp.Or(p.Labels[clusterKey], instance)
 		}
 	}
-	return []requirement{{clusterKey, "In", []string{instance}}, {nameKey, "Exists", nil},
-		{nameKey, "NotIn", names}}
+	return []requirement{{clusterKey, "In", []string{instance}},
+		{componentKey, "In", slices.Sorted(maps.Keys(roles))},
+		{nameKey, "Exists", nil}, {nameKey, "NotIn", names}}
 }
 
 // findRefusal returns why the scheduler finds no node for a pod; "" if it has not said so.

@@ -82,13 +82,17 @@ func (Dir) findListeners(ctx context.Context, addresses []string) (map[string]bo
 	return listens, nil
 }
 
-// refuseListeners fails if a lost server on a silent node accepts connections from a survivor. PD
-// is stopped by then, and cannot tell. No flag accepts this: the two would be rival clusters.
+// refuseListeners fails if a lost server that the run cannot reach accepts connections from a
+// survivor. PD is stopped by then, and cannot tell. No flag accepts this: the two would be rival
+// clusters.
 func (c *Cluster) refuseListeners(ctx context.Context, lost deploy.Nodes) error {
 	addressOf := func(n deploy.Node) string {
 		return n.Advertised[strings.LastIndexByte(n.Advertised, '/')+1:] // without a scheme
 	}
-	silent := lost.Where(func(n deploy.Node) bool { return c.Sight(n).State() == nodestate.Silent })
+	silent := lost.Where(func(n deploy.Node) bool {
+		state := c.Sight(n).State()
+		return state == nodestate.Silent || state == nodestate.Blocked && c.isUnreached(n)
+	})
 	survivors, _ := c.env.Connect(c.ArgNodes.Of(deploy.TiKV).Dirs())
 	if len(silent) == 0 || len(survivors) == 0 {
 		return nil
