@@ -42,6 +42,37 @@ func TestNodesThirdStoreSurvivesWithTLSAndRole(t *testing.T) {
 	})
 }
 
+// Each node has a pod with the labels that the operator gives to a TidbMonitor named "basic".
+func TestNodesSuspendedBesideMonitors(t *testing.T) {
+	onNodes(t, false, func(n *nodes) {
+		n.closeBank()
+		n.runMonitors()
+		n.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p",
+			`{"spec":{"suspendAction":{"suspendStatefulSet":true}}}`)
+		n.awaitSlowly("the cluster is suspended", func() bool {
+			return !regexp.MustCompile(`basic-(pd|tikv|tidb)-`).MatchString(n.kubectl("get", "pods"))
+		})
+		checked := n.person.Want(0, "check"+kubeFlag, "Check 6 directories", "nothing to repair")
+		if checked.Says("missing") {
+			n.Error("check takes intact stores for missing")
+		}
+
+		// Only a taint keeps the helpers from the first node, and then that node dies.
+		n.kubectl("taint", "node", "n1", "maintenance:NoSchedule")
+		checked = n.person.Want(8, "check"+kubeFlag, "the scheduler refuses", "untolerated taint")
+		if checked.Says("missing") || checked.Says("--failed-stores") ||
+			checked.Says("delete pvc") {
+			n.Error("check takes a tainted node for lost")
+		}
+		n.kubectl("taint", "node", "n1", "maintenance-")
+		n.script("cut", "1")
+		n.awaitNotReady(1)
+		kubesim.GrantRole(t, checkout, "tidb", kubesim.RoleToLook)
+		n.person.Env = append(n.person.Env, "KUBECONFIG="+n.path("repair.conf"))
+		n.person.Want(8, "check"+kubeFlag, "no living node has its volume", "missing")
+	})
+}
+
 // nodes is a bank on the Kubernetes of nodes/nodes.sh.
 type nodes struct {
 	*sqlBank
@@ -123,6 +154,12 @@ func (n *nodes) deploy(withTLS bool) {
 	n.awaitAllPods()
 	n.login("tcp", sqlService)
 	n.awaitThreeReplicas()
+}
+
+// runMonitors starts a StatefulSet with one idle pod on each node.
+func (n *nodes) runMonitors() {
+	n.kubectl("create", "-f", "nodes/monitor.yaml")
+	n.kubectl("rollout", "status", "--timeout=5m", "statefulset/basic-monitor")
 }
 
 func (n *nodes) awaitAllPods() {
