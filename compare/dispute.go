@@ -68,9 +68,9 @@ type ballot struct {
 	numAtIndex int
 	// safePoint is the time up to which GC may have deleted versions.
 	safePoint mvcc.TS
-	// onlyShared limits the comparison to versions that several replicas have. It is set if a
+	// onlyShared limits the comparison to records that several replicas have. It is set if a
 	// store has sent the key only because it has old versions there. Other stores may have the key
-	// without sending it.
+	// without sending it. It is also set if GC may have destroyed the table of the key.
 	onlyShared bool
 	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
 	mayBeCollected bool
@@ -120,7 +120,7 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 			}
 		}
 		clear(b.outvoted)
-		if d := b.collectLockAnswers(); d.hasConflict() && !b.onlyShared {
+		if d := b.collectLockAnswers(); d.hasConflict() {
 			yield(d)
 		}
 	}
@@ -177,7 +177,9 @@ func (b *ballot) collectLockAnswers() *dispute {
 	d := newDispute(len(b.records))
 	d.aboutLock = true
 	for i, k := range b.records[:b.numAtIndex] {
-		d.answers[i] = k.lockText()
+		if !b.onlyShared || k.hasEntireLock() {
+			d.answers[i] = k.lockText()
+		}
 	}
 	return d
 }

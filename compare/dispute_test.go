@@ -10,10 +10,18 @@ import (
 
 // itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair. A value
 // in upper case is a long one, "?" a long one that is missing, and "-" a deletion. With "'" behind
-// it, the record has a wrong start_ts.
+// it, the record has a wrong start_ts. "lock=new" is a lock.
 func itemOf(text string) *keyRecords {
 	k := &keyRecords{}
 	for word := range strings.FieldsSeq(text) {
+		if form, isLock := strings.CutPrefix(word, "lock="); isLock {
+			put := itemOf("6=" + form)
+			w, _ := mvcc.ParseWrite(put.data)
+			lock := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("k"), StartTS: w.StartTS,
+				HasShortValue: w.HasShortValue, ShortValue: w.ShortValue}
+			k.lock, k.values = lock.Append(nil), append(k.values, put.values...)
+			continue
+		}
 		var v version
 		var form string
 		if _, err := fmt.Sscanf(word, "%d=%s", &v.ts, &form); err != nil {

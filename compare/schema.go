@@ -10,8 +10,9 @@ import (
 )
 
 // Each store deletes the rows of a dropped table by itself, so healthy replicas can differ in them.
-// The comparison ignores such keys. A table counts as dropped if TiDB's schema lacks it. But the
-// schema is stored in a region, too, and the replica from which it is read may be wrong.
+// The comparison ignores what a replica lacks there. A table counts as dropped if TiDB's schema
+// lacks it. But the schema is stored in a region, too, and the replica from which it is read may be
+// wrong.
 
 // Schema knows the tables that exist.
 type Schema interface {
@@ -128,4 +129,25 @@ func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	}
 	writtenAfterGC := func(k *keyRecords) bool { return k.lastWrite() > c.gcHorizon() }
 	return !slices.ContainsFunc(b.records, writtenAfterGC)
+}
+
+// findContradiction is for a key that isDropped accepts. It limits the ballot to the records that
+// several replicas have, and returns its first dispute; nil if there is none.
+//
+// Without a current safe point, isDropped only assumes that GC has reached the drop. That explains
+// a missing record, but GC changes none, and FLASHBACK TABLE may still bring a wrong one back. If
+// GC has certainly reached the drop, nobody reads the key again, and the result is nil.
+func (t *tally) findContradiction(mode scan.RawMode, b *ballot) *dispute {
+	reached, user := t.c.options.SafePoint, userKey(mode, b.key)
+	if reached == mvcc.MaxTS {
+		reached = 0
+	}
+	for _, s := range []Schema{t.c.schema, t.c.options.SchemaBefore} {
+		dated, isDated := s.(datedSchema)
+		if s != nil && s.Dropped(user) && !(isDated && dated.Recoverable(user, reached)) {
+			return nil
+		}
+	}
+	b.onlyShared = true
+	return b.firstDispute()
 }

@@ -117,12 +117,15 @@ func (r *Region) noteUnsplit(store, parent uint64) {
 
 // addDifferingKey counts a key that differs, and puts all its disputes to the vote. It keeps the
 // first dispute as an example for the operator. A key of a dropped table only counts in
-// Region.Dropped.
+// Region.Dropped, unless findContradiction finds a dispute.
 func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
 	disputes iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
-		t.out.Dropped++
-		return
+		if first = t.findContradiction(mode, b); first == nil {
+			t.out.Dropped++
+			return
+		}
+		disputes = b.disputes()
 	}
 	t.notePossibleGC(mode, b)
 	t.out.Keys++

@@ -152,3 +152,49 @@ func differingWinners(o Options, rows []string) (winners []string) {
 	}
 	return winners
 }
+
+// droppedAt is a schema in which all keys were dropped at one time.
+type droppedAt mvcc.TS
+
+func (droppedAt) Dropped([]byte) bool { return true }
+
+func (droppedAt) Describe([]byte, [][]byte) (table, row string, columns []string) { return }
+
+func (d droppedAt) Recoverable(_ []byte, safePoint mvcc.TS) bool { return mvcc.TS(d) > safePoint }
+
+// GC explains what a replica lacks of a dropped table. Two different forms of one record count,
+// unless GC has certainly reached the drop.
+func TestVoteInDroppedTable(t *testing.T) {
+	// Forms in one group do not contradict each other. A lock without its value has no vote.
+	groups := [][]string{{"10=a"}, {"10=b"}, {"10=-"}, {"10=X", "10=?"}, {"10=Y", "10=?"},
+		{"10=X'"}, {"lock=a", "lock=?"}, {"lock=b", "lock=?"}, {"lock=X", "lock=?"},
+		{"lock=Y", "lock=?"}}
+	contradict := func(a, b string) bool {
+		return a != "" && b != "" && a[0] == b[0] && !slices.ContainsFunc(groups,
+			func(g []string) bool { return slices.Contains(g, a) && slices.Contains(g, b) })
+	}
+	forms := append(slices.Concat(groups...), "")
+	for _, c := range []struct {
+		o      Options
+		counts bool
+	}{
+		{Options{SafePoint: mvcc.MaxTS}, true},
+		{Options{SafePoint: 20, Stale: true}, true},
+		{Options{SafePoint: 50, Stale: true}, false},
+		{Options{SafePoint: 50}, false},
+	} {
+		c.o.SchemaBefore = droppedAt(30)
+		for _, a := range forms {
+			for _, b := range forms {
+				want := ""
+				if c.counts && contradict(a, b) {
+					want = "C wrong"
+				}
+				if got := strings.TrimSuffix(voteOn(c.o, a, a, b), " alone"); got != want {
+					t.Errorf("%q twice and %q, safe point %d: %q, want %q", a, b, c.o.SafePoint,
+						got, want)
+				}
+			}
+		}
+	}
+}

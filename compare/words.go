@@ -3,6 +3,7 @@ package compare
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -212,6 +213,15 @@ func (k *keyRecords) lockText() string {
 		}
 	}
 	return b.String()
+}
+
+// hasEntireLock tells whether the key has a lock, and can read each long value of it.
+func (k *keyRecords) hasEntireLock() bool {
+	locks, _, _ := mvcc.ParseLocks(k.lock)
+	return len(k.lock) > 0 && !slices.ContainsFunc(locks, func(l mvcc.Lock) bool {
+		sum, _ := k.value(l.StartTS)
+		return l.NeedsDefault() && sum == (hash{})
+	})
 }
 
 // lastWrite returns the newest timestamp of the versions and the lock of a key; 0 if it has none.
