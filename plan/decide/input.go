@@ -54,7 +54,7 @@ type input struct {
 func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*input, *notes) {
 	reportsGaps := slices.ContainsFunc(reports.Peers,
 		func(p *plan.PeerReport) bool { return len(p.GapKeys) > 0 })
-	reports = withoutUnreachable(reports, opt, dropped)
+	reports = withCollectedValues(withoutUnreachable(reports, opt, dropped))
 	withGaps := findGapTables(reports)
 	// Give gaps to the replicas that the examination has found wrong. Their regions must be
 	// unpacked first.

@@ -77,6 +77,37 @@ func withoutDamage(s plan.StoreReport) *plan.StoreReport {
 	return &s
 }
 
+// withCollectedValues returns the reports, in which the values that are missing from intact files
+// are only a possible loss if the last repair has rewound to a T that GC may have passed.
+//
+// Such a rewind makes garbage the newest version of its row. For example, a row has a Put at 10, a
+// Delete at 20 and a Put at 40. GC removes the Delete and the old value, but has yet to compact the
+// Put at 10. After a rewind to 30, that Put lacks its value, although the row did not exist at T.
+func withCollectedValues(reports plan.Input) plan.Input {
+	rewound := map[uint64]bool{}
+	for _, s := range reports.Stores {
+		if s.OnlyValuesMissing && s.Earlier != nil && s.Earlier.Collected {
+			rewound[s.StoreID] = true
+		}
+	}
+	if len(rewound) == 0 {
+		return reports
+	}
+	reports.Peers = slices.Clone(reports.Peers)
+	for i, p := range reports.Peers {
+		if !rewound[p.StoreID] || len(p.Damage) == 0 {
+			continue
+		}
+		q := copyPeer(p)
+		q.Damage = nil
+		for _, d := range p.Damage {
+			q.Damage = append(q.Damage, plan.Damage{Gap: d.Gap, Cause: plan.LossCollected})
+		}
+		reports.Peers[i] = q
+	}
+	return reports
+}
+
 // explainedByGCUntil returns the time up to which GC explains records that are missing from intact
 // files. That is the highest safe point, if mysql.tidb has one. If not, collectedUntil may guess.
 func (in *input) explainedByGCUntil() mvcc.TS {
