@@ -89,7 +89,7 @@ func (v *verdict) isUnreachable(row string) bool {
 // before the drop. docs/faults.md names that limit. A real TiDB has a safe point in mysql.tidb.
 func (v *verdict) looksDestroyed(row string) bool {
 	leavesNoSign := func(b blow) bool {
-		return b.changesRow() && !strings.HasSuffix(b.name, "/undecodable")
+		return b.changesRow() && strings.HasSuffix(b.name, "/missing")
 	}
 	return v.life.isDropped(row, v.at) && v.furthestGC() == mvcc.MaxTS && v.falsified[row] &&
 		slices.ContainsFunc(v.landed, leavesNoSign)
@@ -104,11 +104,14 @@ func (l *life) isGarbage(row string, x version) bool {
 // believedSafePoint returns the time up to which GC may have gone, for all that the program was
 // told.
 func (v *verdict) believedSafePoint() mvcc.TS {
-	if v.statesSafePoint || v.withPD && !v.life.oldPD {
+	if v.knowsSafePoint() {
 		return v.life.safePoint
 	}
 	return mvcc.MaxTS
 }
+
+// knowsSafePoint tells whether the operator or a current PD has told the program the safe point.
+func (p *person) knowsSafePoint() bool { return p.statesSafePoint || p.withPD && !p.life.oldPD }
 
 // furthestGC is believedSafePoint for a comparison of replicas. With lost stores, PD may have lost
 // its majority, and with it the last safe point.

@@ -141,7 +141,7 @@ func TestExcuseOfDroppedTable(t *testing.T) {
 		hasPD, isExcused bool
 	}{{35, "", false, false}, {35, "write/missing", false, true},
 		{35, "write/missing", true, false}, {35, "write/undecodable", false, false},
-		{40, "", true, true}} {
+		{35, "value/wrong", false, false}, {40, "", true, true}} {
 		h.life.safePoint, h.withPD = c.safePoint, c.hasPD
 		h.falsified[row1], h.landed = c.fault != "", []blow{{fault: fault{name: c.fault}}}
 		h.expectDifference(!c.isExcused)

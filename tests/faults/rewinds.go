@@ -136,7 +136,6 @@ func (v *verdict) judgeOffers() {
 	}
 	offered, safePoint := c.SilentSince, v.life.safePoint
 	earliest := before(v.firstSilence(c.Silent.IDs), mostWithoutLag)
-	knowsSafePoint := v.statesSafePoint || v.withPD && !v.life.oldPD
 	switch {
 	case offered == 0:
 		if earliest >= safePoint {
@@ -144,7 +143,7 @@ func (v *verdict) judgeOffers() {
 		}
 	case offered < earliest:
 		v.find(badOffer, "%d is long before the last writes in %s", offered, c.Silent.Names)
-	case knowsSafePoint && offered < safePoint && safePoint <= min(v.at, v.firstLag()):
+	case v.knowsSafePoint() && offered < safePoint && safePoint <= min(v.at, v.firstLag()):
 		v.find(badOffer, "%d is below the safe point", offered)
 	default:
 		v.playOffer(offered)
@@ -152,6 +151,7 @@ func (v *verdict) judgeOffers() {
 }
 
 // firstSilence returns the oldest last commit of the replicas with some tables; nil: with any keys.
+// If a replica has no commit, the lock that a client has left there is its last write.
 func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 	first := v.life.now
 	for _, h := range v.holdings() {
@@ -159,8 +159,13 @@ func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 			return plan.Touches([]plan.Span{h.keys}, plan.TableSpan(id))
 		}
 		hasSchema := plan.TableOf(h.keys.Start) == 0 // the schema has no id
-		if len(h.has) > 0 && (tables == nil || hasSchema || slices.ContainsFunc(tables, hasTable)) {
-			first = min(first, h.lastBefore(mvcc.MaxTS))
+		last := h.lastBefore(mvcc.MaxTS)
+		if lull := v.life.lull; last == 0 && lull != nil &&
+			isBetween(lull.forgotten.row, h.keys.Start, h.keys.End) {
+			last = lull.forgotten.start
+		}
+		if last != 0 && (tables == nil || hasSchema || slices.ContainsFunc(tables, hasTable)) {
+			first = min(first, last)
 		}
 	}
 	return first
@@ -168,6 +173,10 @@ func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 
 // playOffer lets a second operator take the offered T, on the disks as the first one found them.
 // The result must meet all demands of the judge, and must not need to accept a new tear.
+//
+// If the program was not told the safe point, it cannot keep its offer above it. The rewind then
+// asks for the safe point, and must refuse. The operator repeats the repair without a T, and that
+// one must meet all demands, with its new offer.
 func (v *verdict) playOffer(t mvcc.TS) {
 	o, s := *v.outage, *v.site
 	o.pastes, o.withTiup, o.hasBadLinks, o.flaky = false, false, false, false
@@ -177,8 +186,13 @@ func (v *verdict) playOffer(t mvcc.TS) {
 	s.tell("another operator takes the offered T")
 	p := newPerson(&s, v.program)
 	p.given, p.failed = slices.Clone(v.given), slices.Clone(v.failed)
+	worked := p.work()
+	learnsThatTIsGone := !v.knowsSafePoint() && p.statesSafePoint && t < v.life.safePoint
 	switch {
-	case !p.work() || p.toTS != t:
+	case worked && p.toTS == 0 && learnsThatTIsGone:
+		o.repair.toTS = 0
+		p.judgeResult()
+	case !worked || p.toTS != t:
 		p.find(badOffer, "no flag lets it run")
 	case slices.Contains(p.forced, "torn-transactions") && v.at != mvcc.MaxTS &&
 		!slices.Contains(v.forced, "torn-transactions"):
