@@ -271,3 +271,25 @@ func TestSeedsOfReplicasThatLackOneRecord(t *testing.T) {
 }
 
 func TestSeedsOfDestroyedRanges(t *testing.T) { simulatePinned(t, "nolull:9010765") }
+
+func TestSeedsOfWrongValuesInDroppedTables(t *testing.T) {
+	for name, seed := range map[string]string{
+		"one replica has it":       "young:nolull:11200023/2,3",
+		"a snapshot has copied it": "young:nolull:paste:9113128/2",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
+func TestSeedsOfGarbageThatARewindUncovers(t *testing.T) {
+	simulatePinned(t, "nolull:paste:9113068/1,3")
+}
+
+func TestSeedsOfOffers(t *testing.T) {
+	for name, seed := range map[string]string{
+		"the offer is below a safe point that nobody has stated": "young:11200028/1,4",
+		"a replica has a lock, and no commit":                    "young:11200110/2",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
