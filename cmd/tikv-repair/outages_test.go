@@ -238,7 +238,10 @@ func TestSeedsOfHiddenDifferences(t *testing.T) {
 	}
 }
 
-func TestSeedsOfReturningHosts(t *testing.T) { simulatePinned(t, "noddl:paste:8930029") }
+func TestSeedsOfReturningHosts(t *testing.T) {
+	simulatePinned(t, "noddl:paste:8930029")
+	simulatePinned(t, "noddl:nolull:paste:7520099/1") // no survivor knows the id of its store
+}
 
 func TestSeedsOfFalseAlarmsInDroppedTables(t *testing.T) {
 	for name, seed := range map[string]string{

@@ -26,6 +26,9 @@ type LastRepair struct {
 	// LostNodes and FailedStores are those of the plan.
 	LostNodes    []string
 	FailedStores []uint64
+	// KeptStores are the stores that the plan has repaired. It is nil in the note of an older
+	// release.
+	KeptStores []uint64 `json:",omitempty"`
 	// LivingNodes are the lost stores that have answered during the repair.
 	LivingNodes []string
 	ClusterID   uint64
@@ -120,7 +123,7 @@ func lastRepairOf(p *backup.Outline) LastRepair {
 		r.KeptUntil = cmp.Or(p.ToTS, c.TS, c.Newest)
 	}
 	for _, s := range p.Stores {
-		r.Highest = max(r.Highest, s.StoreID)
+		r.Highest, r.KeptStores = max(r.Highest, s.StoreID), append(r.KeptStores, s.StoreID)
 	}
 	if p.PD == nil {
 		return r

@@ -41,6 +41,8 @@ var newNames = map[string]string{
 	"cmd/page.Page.SetLossSummary":        summaryReason,
 	"cmd/preview.Run.ForbidsTiDB":         summaryReason,
 
+	"resume/steps.LastRepair.KeptStores": "it tells an unnamed lost store from a moved one",
+
 	"plan/restart.Step.EnablesUnits":          fieldsReason,
 	"plan/restart.Step.Problems":              fieldsReason,
 	"plan/restart.Step.Tables":                fieldsReason,

@@ -72,6 +72,11 @@ var statements = map[string]func(f *Facts){
 		f.Last.LastRepair = steps.LastRepair{ID: "r", LostNodes: f.Nodes[:1].IDs(),
 			FailedStores: []uint64{storeID}, Highest: storeID, ClusterID: clusterID, InPlace: true}
 	},
+	// The repair knows only a higher id, and has kept another store, or this one.
+	"unnamed": func(f *Facts) {
+		f.Last.FailedStores, f.Last.Highest, f.Last.KeptStores = []uint64{8}, 8, []uint64{1}
+	},
+	"moved":     func(f *Facts) { f.Last.KeptStores = []uint64{storeID} },
 	"ran":       func(f *Facts) { f.Last.InPlace, f.Last.Started = false, true },
 	"accepted":  func(f *Facts) { f.Last.LivingNodes = f.Last.LostNodes },
 	"forgotten": func(f *Facts) { f.Forgotten, f.Nodes = f.Nodes[:1], f.Nodes[1:] },

@@ -77,9 +77,13 @@ func (s Sight) Hindrance() string {
 // hasLostStore tells whether a node has one of the stores that the last repair has given up.
 func (f Facts) hasLostStore(n deploy.Node) bool {
 	sight, last := f.Seen[n], f.Last
+	// Without PD, a repair does not learn the id of a lost store that shares no region with the
+	// survivors. Such a store is older than the repair, and was no part of it.
+	isUnnamed := sight.HasReplicas && sight.Store != 0 && sight.Store <= last.Highest &&
+		last.KeptStores != nil && !slices.Contains(last.KeptStores, sight.Store)
 	// All disks may have been restored from a time before the noted repair.
 	isInService := last.Discarded && IsInService(f.KeptPD, sight.Store)
-	return last.IsInEffect() && slices.Contains(last.FailedStores, sight.Store) &&
+	return last.IsInEffect() && (slices.Contains(last.FailedStores, sight.Store) || isUnnamed) &&
 		sight.Cluster == last.ClusterID && !isInService
 }
 

@@ -14,6 +14,9 @@ const returnTable = `
 nothing                    .    .    .     .      .   .     .    .     .       .       .      .   .
 lost                       R    R    H     .      .   .     .    .     .       .       .      H   H
 lost+without               R    R    H     .      .   .     .    .     .       .       .      H   H
+lost+unnamed               R    R    H     .      .   .     .    .     .       .       .      H   H
+lost+unnamed+ran           R    R    H     .      .   .     .    .     .       .       .      H   H
+lost+unnamed+moved         .    .    H     .      .   .     .    .     .       .       .      H   H
 lost+accepted              .    .    .     .      .   .     .    .     .       .       .      .   .
 lost+undone                .    .    .     .      .   .     .    .     .       .       .      .   .
 lost+ran                   R    R    H     .      .   .     .    .     .       .       .      H   H
