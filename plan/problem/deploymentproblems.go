@@ -28,6 +28,21 @@ func (*RunningServers) Name() string       { return "running-servers" }
 func (*RunningServers) Severity() Severity { return Error }
 func (*RunningServers) Where() string      { return "" }
 
+// OtherDirectory: a server starts on another directory than the one that a command would use.
+type OtherDirectory struct {
+	Node string `json:"node"`
+	// File is the start script or the configuration. Its Setting has the value StartsOn.
+	File     string `json:"file"`
+	Setting  string `json:"setting"`
+	StartsOn string `json:"starts_on"`
+	// Used is the directory of the command.
+	Used string `json:"used"`
+}
+
+func (*OtherDirectory) Name() string       { return "other-directory" }
+func (*OtherDirectory) Severity() Severity { return Fatal }
+func (p *OtherDirectory) Where() string    { return p.Node }
+
 // PendingPod: the pod of a TiKV or PD has its data, and the scheduler gives it no node.
 type PendingPod struct {
 	Pod    string `json:"pod"`

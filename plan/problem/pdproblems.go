@@ -125,6 +125,16 @@ func (*NewStore) Name() string       { return "new-store" }
 func (*NewStore) Severity() Severity { return Error }
 func (p *NewStore) Where() string    { return atStore(p.Store) }
 
+// NoData: each store that check has read is empty or new.
+type NoData struct {
+	// AllChecked: the cluster is known to have no other store.
+	AllChecked bool `json:"all_stores_checked"`
+}
+
+func (*NoData) Name() string       { return "no-data" }
+func (*NoData) Severity() Severity { return Error }
+func (*NoData) Where() string      { return "" }
+
 // GCStalled: the GC safe point does not advance, so that old versions fill the disks.
 type GCStalled struct {
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // 0: GC has never run

@@ -26,6 +26,21 @@ var newNames = map[string]string{
 	"cluster.Local.ExistedAt":         existedReason,
 	"repair/rewrite.Effect.ExistedAt": existedReason,
 
+	"plan/problem.NoData":                  problemReason,
+	"plan/problem.NoData.AllChecked":       problemReason,
+	"plan/problem.NoData.Name":             problemReason,
+	"plan/problem.NoData.Severity":         problemReason,
+	"plan/problem.NoData.Where":            problemReason,
+	"plan/problem.OtherDirectory":          problemReason,
+	"plan/problem.OtherDirectory.File":     problemReason,
+	"plan/problem.OtherDirectory.Name":     problemReason,
+	"plan/problem.OtherDirectory.Node":     problemReason,
+	"plan/problem.OtherDirectory.Setting":  problemReason,
+	"plan/problem.OtherDirectory.Severity": problemReason,
+	"plan/problem.OtherDirectory.StartsOn": problemReason,
+	"plan/problem.OtherDirectory.Used":     problemReason,
+	"plan/problem.OtherDirectory.Where":    problemReason,
+
 	"plan.Plan.LossSummary":               summaryReason,
 	"plan/restart.Input.Loss":             summaryReason,
 	"plan/restart.FollowUps":              summaryReason,
@@ -99,6 +114,7 @@ var newNames = map[string]string{
 
 const (
 	feedsReason     = "the feeds and their steps are released types, and resume must pause them"
+	problemReason   = "each problem with a name is a type of package problem"
 	releaseReason   = "all facts about TiKV's releases are methods of this released type"
 	unsignedReason  = "it carries the sign of a row id from the schema to a released type of keys"
 	summaryReason   = "it carries the loss summary, whose type is internal, through a released type"
