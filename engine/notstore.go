@@ -128,19 +128,28 @@ func noData(dir string, why error, next string) error {
 	return e
 }
 
-// dataDirFlag finds the data directory in a start script, with or without quotes.
-var dataDirFlag = regexp.MustCompile(`--data-dir[ =]+(?:"([^"]+)"|'([^']+)'|([^\s\\]+))`)
+var (
+	// dataDirFlag finds the data directory in a start script, with or without quotes.
+	dataDirFlag  = regexp.MustCompile(`--data-dir[\s=\\]+(?:"([^"]*)"|'([^']*)'|([^\s\\]+))`)
+	shellComment = regexp.MustCompile(`(?m)(^|\s)#.*`)
+)
 
-// DeployedData returns the data directory that belongs to a deploy directory of tiup; "" if dir is
-// none. server is tikv or pd.
+// DeployedData returns the data directory that belongs to a deploy directory of tiup. It returns ""
+// if dir is none, or if only a shell could tell the directory. server is tikv or pd.
 func DeployedData(fs base.FS, dir, server string) string {
 	script, _ := base.ReadText(fs, fs.PathJoin(dir, "scripts", "run_"+server+".sh"), MaxConfig)
-	m := dataDirFlag.FindSubmatch(script)
-	if m == nil {
-		return ""
+	var data string
+	for _, m := range dataDirFlag.FindAllSubmatch(shellComment.ReplaceAll(script, nil), -1) {
+		value := string(bytes.Join(m[1:], nil)) // only one of the three groups has matched
+		if data != "" && value != data {
+			return ""
+		}
+		data = value
 	}
-	data := string(bytes.Join(m[1:], nil)) // only one of the three groups has matched
-	if !filepath.IsAbs(data) {             // the script starts in the deploy directory
+	switch {
+	case data == "" || data[0] == '~' || strings.ContainsAny(data, "$`\"'"):
+		return ""
+	case !filepath.IsAbs(data): // the script starts in the deploy directory
 		return fs.PathJoin(dir, data)
 	}
 	return data

@@ -40,6 +40,8 @@ type Cluster struct {
 
 	// tikvRelease is "" if someone has replaced the program of a store: tiup cluster patch.
 	tikvRelease string
+	// topology is that of meta.yaml.
+	topology topology
 	// forgotten are lost nodes that a scale-in has removed from Nodes.
 	forgotten deploy.Nodes
 }
@@ -104,7 +106,9 @@ type topology struct {
 		TLS         bool   `yaml:"enable_tls"`
 		SystemdMode string `yaml:"systemd_mode"`
 	}
-	Versions struct{ TiKV string } `yaml:"component_versions"`
+	Versions struct{ TiKV, PD string } `yaml:"component_versions"`
+	// Monitored has the directories of the exporters, which run on each host.
+	Monitored instance
 
 	PD          []instance `yaml:"pd_servers"`
 	TSO         []instance `yaml:"tso_servers"`
@@ -137,6 +141,8 @@ type instance struct {
 	ClientAddr string `yaml:"advertise_client_addr"`
 	DeployDir  string `yaml:"deploy_dir"`
 	DataDir    string `yaml:"data_dir"`
+	LogDir     string `yaml:"log_dir"`
+	NoExporter bool   `yaml:"ignore_exporter"`
 	Offline    bool
 	Patched    bool
 }
@@ -182,7 +188,7 @@ func (c *Cluster) parseMeta(b []byte) (m meta, err error) {
 	if err := yaml.Unmarshal(b, &m); err != nil {
 		return m, err
 	}
-	c.Version = m.Version
+	c.Version, c.topology = m.Version, m.Topology
 	if !slices.ContainsFunc(m.Topology.TiKV, func(i instance) bool { return i.Patched }) {
 		c.tikvRelease = cmp.Or(m.Topology.Versions.TiKV, m.Version)
 	}
@@ -257,12 +263,6 @@ func (m *meta) nodes() (all deploy.Nodes, err error) {
 func (m *meta) node(role deploy.Role, port int, i instance) deploy.Node {
 	g := m.Topology.Global
 	user, sub := cmp.Or(m.User, g.User, "tidb"), fmt.Sprintf("%s-%d", role, port)
-	below := func(parent, dir string) string {
-		if dir = strings.TrimSpace(dir); path.IsAbs(dir) {
-			return path.Clean(dir)
-		}
-		return path.Join(parent, dir)
-	}
 	home := below(path.Join("/", "home", user),
 		cmp.Or(i.DeployDir, path.Join(cmp.Or(g.DeployDir, "deploy"), sub)))
 	data := cmp.Or(g.DataDir, "data")
@@ -287,4 +287,12 @@ func (m *meta) node(role deploy.Role, port int, i instance) deploy.Node {
 	}
 	n.Deploy, n.SSHPort = home, cmp.Or(i.SSHPort, g.SSHPort, 22)
 	return n
+}
+
+// below returns dir, or its place below parent if it is relative.
+func below(parent, dir string) string {
+	if dir = strings.TrimSpace(dir); path.IsAbs(dir) {
+		return path.Clean(dir)
+	}
+	return path.Join(parent, dir)
 }

@@ -162,17 +162,5 @@ func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step
 				"host of " + n.Name + " in " + d.Meta + ", and run resume again for its lines",
 			Why: "no host of PD answers"})
 	}
-	home := n.Deploy
-	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
-	server := in("bin/pd-server")
-	dirs := []string{in("bin"), in("conf"), in("log"), in("scripts"), advice.Quote(n.Data.Dir)}
-	install := "mkdir -p " + strings.Join(dirs, " ") +
-		" && cat > " + server + " && chmod +x " + server
-	downloaded := path.Join(Home(), "components/pd", d.Version, "pd-server")
-	return append(steps, restart.Step{What: "Install PD on that host, and do not start it",
-		Commands: []string{
-			Command{"install", "pd:" + d.Version}.String(),
-			d.onHost(n, install) + " < " + advice.Quote(downloaded),
-			Command{"cluster", "reload", d.Name, "-y", "--skip-restart", "--force"}.String()},
-		Why: "reload writes the configuration, the script and the unit. It skips lost hosts"})
+	return append(steps, d.Install(deploy.Nodes{n}))
 }

@@ -43,7 +43,8 @@ func init() {
 			}
 			return scan.Open(a.StoreFS(dir), dir, o)
 		}
-		l.Attach(target.Dir{FS: a.FS, Path: dir, Name: a.Locate(dir), Open: open})
+		l.Attach(target.Dir{FS: a.FS, Path: dir, Name: a.Locate(dir), Open: open,
+			ReadOptions: func() (base.FS, scan.Options) { return a.StoreFS(dir), a.ReadOptions() }})
 	})
 }
 

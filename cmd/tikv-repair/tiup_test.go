@@ -204,7 +204,7 @@ func TestTiupWithAllOfPDLost(t *testing.T) {
 	p.want(0, "status", "left out: h1:2379, h2, h3")
 	p.want(0, "clean")
 
-	p.want(1, "resume", "ssh tidb@h1 'mkdir -p /deploy/bin",
+	p.want(1, "resume", "ssh tidb@h1 'set -- /deploy /deploy/bin",
 		"tiup cluster reload prod -y --skip-restart --force", "no host can run PD")
 	p.write("/deploy/bin/pd-server", "")
 	p.write("/deploy/conf/pd.toml", "")

@@ -134,6 +134,7 @@ func (c *decision) compareWithDeployment() {
 	if !t.IsEntire() || c.pdSummary == nil {
 		return
 	}
+	c.setup.steps = t.InstallSteps()
 	c.compareReleases()
 	c.setup.members = t.CompareMembers(c.pdSummary, t.Nodes.Named(c.setup.otherPDs...))
 	c.setup.ofCluster = append(c.setup.ofCluster, c.setup.members.Problems...)

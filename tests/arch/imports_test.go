@@ -140,7 +140,7 @@ var mayImport = map[string][]string{
 		"engine/pd/api", "plan/problem"},
 	"internal/deployment/target": {"internal/deployment/nodestate", "internal/deployment/deploy",
 		"resume", "repair", "scan", "plan", "internal/deployment/pdmembers", "engine/base",
-		"pdstate", "raftstate"},
+		"engine", "pdstate", "raftstate"},
 	// Decisions.
 	"internal/verdict": {"internal/verdict/choice", "internal/deployment/target",
 		"internal/deployment/nodestate", "internal/deployment/deploy",

@@ -184,12 +184,14 @@ func (s *tiupSite) deploy() {
 		s.installPD(m, `--initial-cluster="`+strings.Join(all, ",")+`"`)
 	}
 	meta += "  tikv_servers:\n"
-	for _, store := range s.stores {
-		meta += fmt.Sprintf("  - {host: 127.0.0.1, port: %s, data_dir: %s, deploy_dir: %s}\n",
-			port(store.address), s.path(store.dir), s.path("deploy/tikv"))
-	}
 	config := strings.Replace(s.tikvConfig, "[storage]", "[storage]\n"+s.storage, 1)
-	s.install("deploy/tikv/conf/tikv.toml", config)
+	for _, store := range s.stores {
+		home := "deploy/tikv-" + port(store.address)
+		meta += fmt.Sprintf("  - {host: 127.0.0.1, port: %s, data_dir: %s, deploy_dir: %s}\n",
+			port(store.address), s.path(store.dir), s.path(home))
+		s.install(home+"/conf/tikv.toml", config)
+		s.install(home+"/scripts/run_tikv.sh", "exec bin/tikv-server --data-dir "+s.path(store.dir))
+	}
 	s.write("tikv.toml", config)
 	s.install("tiup/storage/cluster/clusters/prod/meta.yaml", meta)
 }

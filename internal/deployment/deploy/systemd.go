@@ -1,6 +1,10 @@
 package deploy
 
-import "context"
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
 
 // Systemd is a Deployment whose servers are units on hosts that people can log in to: that of tiup.
 // An enabled unit starts whenever its host boots, also if a repair has given the host up.
@@ -11,6 +15,15 @@ type Systemd interface {
 	Unit(Node) Unit
 	// Kill disables and ends servers within seconds. An orderly stop waits minutes for a lost PD.
 	Kill(Nodes) Change
+
+	// UnitPath returns the file of a unit on its host. It leads to the start script.
+	UnitPath(Node) string
+	// Reload returns the commands that write the units, the start scripts and the configurations
+	// from the topology. They restart no server.
+	Reload() []string
+	// Install returns the step that gives some nodes of TiKV or PD their deploy directories again,
+	// and then reloads. It keeps their data, and starts no server.
+	Install(Nodes) restart.Step
 
 	// Prune returns the command that deletes the nodes whose scale-in is done.
 	Prune() string

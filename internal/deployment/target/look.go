@@ -28,6 +28,8 @@ type Dir struct {
 	// Open opens a store despite damage, without its raft logs and its regions. With mayRun, it
 	// also opens one that TiKV has locked.
 	Open func(mayRun bool) (*scan.Store, error)
+	// ReadOptions returns the file system and the options with which the command reads a store.
+	ReadOptions func() (base.FS, scan.Options)
 }
 
 // depth says how far a look goes.

@@ -72,7 +72,9 @@ func (c *Cluster) MemberSteps(r pdmembers.Result) (steps []restart.Step) {
 	}
 	for _, n := range r.Rejoin {
 		sight := c.Sight(n)
-		hasFiles := sight.State() != nodestate.Empty || sight.HasJoinFile
+		// After an installation, a unit that is still active starts PD before this step.
+		hasFiles := sight.State() != nodestate.Empty || sight.HasJoinFile ||
+			c.startFiles[n].LacksScript
 		steps = append(steps, c.Rejoin(n, via, hasFiles))
 	}
 	return steps

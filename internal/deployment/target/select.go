@@ -29,6 +29,9 @@ func (c *Cluster) Select(ctx context.Context) error {
 	if err := c.refuseNewerRelease(); err != nil {
 		return err
 	}
+	if err := c.requireInstalled(); err != nil {
+		return err
+	}
 	stopped, err := c.stopIfNeeded(ctx)
 	c.hasStopped = err == nil
 	if err != nil || !stopped {
@@ -66,6 +69,10 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	isCut := func(n deploy.Node) bool { return remote.IsCut(c.Sight(n).Err) }
 	if cut := c.Nodes.Where(isCut); len(cut) > 0 && !c.hasReconnected {
 		return c.reconnect(ctx, cut)
+	}
+	// This comes first: a directory that looks empty or lost may just be the wrong one.
+	if err := c.refuseOtherDirectories(); err != nil {
+		return err
 	}
 	if err := c.refuseReturns(); err != nil {
 		return err
@@ -121,6 +128,8 @@ func (c *Cluster) collectFacts(ctx context.Context) {
 	// These facts count only from here on: without PD, an id could be matched to a wrong node.
 	c.facts.Operator.FailedHosts, c.facts.Operator.FailedIDs = c.failedHosts(), c.failedIDs()
 	c.lookAtFailedStores(ctx)
+	c.decide()
+	c.lookAtStartFiles(ctx)
 	c.decide()
 	if c.IsPlainCheck() {
 		c.lookFurtherForCheck(ctx)

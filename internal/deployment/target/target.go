@@ -123,6 +123,8 @@ type selection struct {
 	wanted deploy.Nodes
 	// notedLost are the nodes that the lostNote calls lost. The note may be out of date.
 	notedLost deploy.Nodes
+	// startFiles has the nodes that lookAtStartFiles has asked.
+	startFiles map[deploy.Node]startFiles
 	// returns are the lost nodes that answer again. Only lookForReturns finds them.
 	returns        nodestate.Returns
 	hasAskedKeptPD bool
