@@ -56,7 +56,8 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 			return run(cmd, args)
 		}
 		err := a.runDeployed(cmd, args, func(dirs []string) error {
-			if err := checkArgs(cmd, dirs); err != nil {
+			// check has a verdict even if PD runs, and no store is left to read.
+			if err := checkArgs(cmd, dirs); err != nil && !a.deployed.IsPlainCheck() {
 				return err
 			}
 			return run(cmd, dirs)

@@ -15,8 +15,8 @@ import (
 // In advice.Say, backquotes enclose a command, and %D stands for directories.
 
 // next returns what to do about all directories. The first rule that has an answer wins: an
-// unfinished repair, an unknown format, unseen parts of the cluster, PD, running stores, recover, a
-// start without a repair, and finally the advice of the errors themselves.
+// unfinished repair, an unknown format, unseen parts of the cluster, no data, PD, running stores,
+// recover, a start without a repair, and finally the advice of the errors themselves.
 func (c *decision) next() Step {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
@@ -36,6 +36,9 @@ func (c *decision) next() Step {
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
 		return Step{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+	}
+	if next := c.nextWithoutData(); next.Text != nil {
+		return next
 	}
 	if next := c.nextForPending(); next.Text != nil {
 		return next

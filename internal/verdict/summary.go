@@ -112,6 +112,9 @@ func (c *decision) sumUp() (Grade, string) {
 		release = c.Stores[0].Release
 	}
 	say(c.LastRepair.Mixed(), "%s: do not start TiKV", c.LastRepair)
+	say(c.noData != nil && c.noData.AllChecked, "no store has data")
+	say(c.noData != nil && !c.noData.AllChecked, "none of the checked stores has data")
+	say(c.leavesOutAllStores(), "no store was checked, because all are left out")
 	say(withErrors > 0 && release == "", "errors in %s", stores(withErrors))
 	say(withErrors > 0 && release != "",
 		"errors in %s: do not start TiKV %s", stores(withErrors), release)
@@ -127,8 +130,8 @@ func (c *decision) sumUp() (Grade, string) {
 	say(len(bad) == 0 && c.asksForUnknownLine(),
 		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
 		stores(len(c.Stores)))
-	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed),
-		len(c.GivenDirs))
+	say(len(c.Failed) > 0 && c.noData == nil, "%d of %d directories could not be checked",
+		len(c.Failed), len(c.GivenDirs))
 	// A fence alone is only a warning, so the grade is chosen before the fence is added.
 	grade := Broken
 	if len(bad) == 0 {

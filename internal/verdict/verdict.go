@@ -3,6 +3,7 @@
 //
 //	facts.go      the input
 //	cluster.go    which stores a repair can use, and which are missing
+//	nodata.go     the verdict if no store has data, or none was checked
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	service.go    Pending pods, and a missing TiDB
@@ -117,6 +118,7 @@ type decision struct {
 	crossCheck check.Together // the problems between them
 	setup      setupFindings
 	admission  admission.Result
+	noData     *problem.NoData // nil if a store has data, or may have
 
 	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
 	diagnosis          // the missing stores, and the rehearsed recover
@@ -170,6 +172,7 @@ func (c *decision) examine() error {
 	switch {
 	case len(c.Stores) == 0:
 		c.joinPD()
+		c.findNoData()
 		return nil
 	case len(c.GivenDirs) == 1 && !c.joined:
 		return c.diagnoseStore()
@@ -177,6 +180,10 @@ func (c *decision) examine() error {
 		return c.diagnose()
 	}
 	c.compareDirs()
+	c.findNoData()
+	if c.noData != nil {
+		return nil
+	}
 	if err := c.diagnose(); err != nil {
 		return err
 	}

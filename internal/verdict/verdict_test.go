@@ -58,7 +58,7 @@ func newWorld() *world {
 		w.stores = append(w.stores, check.Portable{Address: s.Address, RegionsRead: true,
 			Regions: map[uint64]raftstate.RegionLocalState{region.ID: {Region: region}},
 			Result: &check.CheckResult{Dir: fmt.Sprint("/s", s.ID), StoreID: s.ID,
-				ClusterID: testCluster}})
+				ClusterID: testCluster, Counts: check.CheckCounts{Regions: 1}}})
 	}
 	return w
 }
@@ -108,6 +108,12 @@ var events = map[string]func(*world){
 	"empty":    func(w *world) { w.Failed, w.EmptyDirs = []string{"/new"}, []string{"/new"} },
 	"damaged": func(w *world) {
 		w.stores[0].Problems = problem.Pack([]problem.Problem{&problem.DamagedFile{Store: 1}})
+	},
+	"newDisks": func(w *world) {
+		for i := range w.stores {
+			w.stores[i].Regions, w.stores[i].Result.Counts.Regions = nil, 0
+			w.stores[i].Result.StoreID += 900
+		}
 	},
 	"sectors": func(w *world) { w.HasBadSectors = true },
 	"noPD":    func(w *world) { w.pds = nil },
@@ -179,6 +185,11 @@ func TestNextStep(t *testing.T) {
 		{"lag", Start, false, "far behind: /s3;.*start the cluster$"},
 		{"lag minority", Other, false, "far behind: /s3;.*missing: 2 PD members"},
 		{"lost lost mistyped", Other, true, "^$"},
+		{"newDisks", Other, true, "^if the disk of any store still exists.*restore a backup"},
+		{"newDisks lost empty", Other, true, "^if the disk of any store.*restore a backup"},
+		{"newDisks noPD", Other, true, "^if the cluster has other stores.*restore a backup"},
+		{"newDisks lost", Other, true, "^if the cluster has other stores.*restore a backup"},
+		{"newDisks mistyped", Other, true, "^$"},
 		{"damaged sectors", Other, true, "^$"},
 		{"damaged", Recover, true, "--look-in.*recover --pd /pd /s1 /s2 /s3$"},
 		{"lost lost", Recover, false, "ONLY if.*" + plain + "$"},

@@ -64,6 +64,7 @@ func TestKubernetes(t *testing.T) {
 		{"operator 2", kubesim.TiDB{Operator: 2, ReadOnlyRoot: true, Components: withCDC},
 			underOperator2},
 		{"suspended", two, suspendedAndUndone},
+		{"no data", two, allVolumesAreLost},
 		{"restored", kubesim.TiDB{Operator: 1, Paused: true}, restoredAtOtherPaths},
 		{"script 1", one, scriptUnderOperator1},
 		{"script 2", two, scriptUnderOperator2},
@@ -265,6 +266,21 @@ func suspendedAndUndone(s *site) {
 	s.isAsBefore()
 	fixtures.SameTree(s.T, "store 0", fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair"),
 		files)
+}
+
+func allVolumesAreLost(s *site) {
+	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p",
+		`{"spec":{"suspendAction":{"suspendCompute":true}}}`)
+	s.kubectl("wait", "--timeout=3m", "--for=delete", "pod", "--all")
+	for i := range 5 {
+		s.kubectl("delete", "pvc", fmt.Sprint("tikv-basic-tikv-", i))
+	}
+	checked := s.Want(10, "check"+s.kube, "Result: no store has data.", "restore a backup")
+	if checked.Says("--without") || checked.Says("--failed-stores") {
+		s.Error("check offers to leave out all stores")
+	}
+	s.Want(10, "check --json"+s.kube, `"no-data"`)
+	s.Want(1, "check --without tikv"+s.kube, "no store was checked")
 }
 
 // The cluster has never run: it has no StatefulSet, and no ConfigMap.

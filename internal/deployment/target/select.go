@@ -144,15 +144,16 @@ func (c *Cluster) IsPlainCheck() bool {
 }
 
 // leaveOutGone lets check go on without the nodes that are gone, so that it can suggest a repair of
-// the others. It does nothing if no store would remain.
+// the others, or say that no store has data. It does nothing if no store has answered: the cause
+// is then more likely on the way to the hosts.
 //
 // This does not make the nodes lost. For any later command, the operator has to name them.
 func (c *Cluster) leaveOutGone() {
 	gone := c.States.In(nodestate.Gone...)
-	if len(c.Remaining(deploy.TiKV).Without(gone)) == 0 {
+	unreached := c.wanted.Among(c.States.In(nodestate.Silent, nodestate.Unmountable))
+	if len(c.Remaining(deploy.TiKV).Without(unreached)) == 0 {
 		return
 	}
-	unreached := c.wanted.Among(c.States.In(nodestate.Silent, nodestate.Unmountable))
 	for _, err := range c.groupByCause(unreached) {
 		c.env.PrintError(err)
 	}

@@ -97,10 +97,20 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 	case len(missing) > 0 && remote.Unreachable(err) && c.request.Command != "status",
 		len(gone.Of(deploy.TiKV)) > 0 && errors.Is(class, base.ErrNotStore):
 		// First advise how to bring the nodes back, and only then how to give them up.
-		return advice.Say("%s; only if their disks are permanently lost, add: %s",
-			c.adviseBringingBack(base.Advice(err), gone, missing), c.suggestLossFlags(ctx, gone))
+		return advice.Say("%s; %s", c.adviseBringingBack(base.Advice(err), gone, missing),
+			c.adviseOnLoss(ctx, gone))
 	}
 	return nil
+}
+
+// adviseOnLoss says how to continue if the gone nodes are lost. It never leaves out all stores.
+func (c *Cluster) adviseOnLoss(ctx context.Context, gone deploy.Nodes) advice.Text {
+	if len(gone.Of(deploy.TiKV)) > 0 && len(c.Remaining(deploy.TiKV).Without(gone)) == 0 {
+		return advice.Words("a repair needs the data of at least one store. If all are " +
+			"permanently lost, restore a backup: docs/start.md#if-no-store-has-data")
+	}
+	return advice.Say("only if their disks are permanently lost, add: %s",
+		c.suggestLossFlags(ctx, gone))
 }
 
 // adviseBringingBack returns how to get the gone nodes back. next is the advice for the missing
