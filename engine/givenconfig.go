@@ -68,7 +68,7 @@ type givenDir struct {
 // givenDirs lists the directories that the given file sets. It leaves out those whose override has
 // a value already, from a flag or from applyGivenConfig.
 func (d *discovery) givenDirs() []givenDir {
-	c, l, last := d.given, d.layout, cmp.Or(d.layout.Config, &Config{})
+	c, l, last := d.layout.Given, d.layout, cmp.Or(d.layout.Config, &Config{})
 	if c == nil {
 		return nil
 	}
@@ -134,13 +134,14 @@ func (d *discovery) applyGivenConfig() (err error) {
 	if d.overrides.Config == "" {
 		return nil
 	}
-	if d.given, err = ReadConfig(d.fs, d.overrides.Config); err != nil {
+	if d.layout.Given, err = ReadConfig(d.fs, d.overrides.Config); err != nil {
 		return err
 	}
-	for _, w := range d.given.Warnings {
+	for _, w := range d.layout.Given.Warnings {
 		d.warnUnusedf("%s", w)
 	}
-	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.layout.Dir)
+	dataDir := d.layout.Given.DataDir
+	ours := filepath.IsAbs(dataDir) && base.SameDir(d.fs, dataDir, d.layout.Dir)
 	for _, g := range d.givenDirs() {
 		belongsToStore := ours || d.isInside(g.path)
 		if *g.override == "" && belongsToStore && d.isNeeded(g) {
@@ -164,7 +165,7 @@ func (d *discovery) refuseUnusedNeededDir() error {
 		}
 		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.layout.Dir,
 			Reason: fmt.Sprintf("%s of %s is %s, which has files that are missing in the store",
-				g.setting, d.given.Path, g.path),
+				g.setting, d.layout.Given.Path, g.path),
 			Advice: advice.Words("if that directory belongs to this store, " + how + "; if not, " +
 				"omit --config")}
 	}
@@ -190,7 +191,8 @@ func (d *discovery) checkUnusedGivenDirs() error {
 		if g.flag != "" {
 			how = "; to use it, specify it with " + g.flag
 		}
-		d.warnUnusedf("%s of %s is %s, which is not used%s", g.setting, d.given.Path, g.path, how)
+		d.warnUnusedf("%s of %s is %s, which is not used%s", g.setting, d.layout.Given.Path,
+			g.path, how)
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ package engine
 // The error is always nil: all steps of the discovery have this signature.
 func (d *discovery) findInfoLogs() error {
 	kv, raft := d.layout.Dir, d.layout.Dir
-	// d.layout.Config is last_tikv.toml, and d.given is the file of --config, which overrides it.
+	// Config is last_tikv.toml, and Given is the file of --config, which overrides it.
 	// resolve adjusts a configured path if the data directory has moved since.
-	for _, c := range []*Config{d.layout.Config, d.given} {
+	for _, c := range []*Config{d.layout.Config, d.layout.Given} {
 		if c == nil {
 			continue
 		}
@@ -22,7 +22,7 @@ func (d *discovery) findInfoLogs() error {
 		}
 	}
 	// Warn of a missing directory only if the operator's own file names it.
-	if c := d.given; c != nil {
+	if c := d.layout.Given; c != nil {
 		for _, dir := range []string{c.KV.InfoLogDir, c.Raft.InfoLogDir} {
 			if dir != "" && !isDir(d.fs, d.resolve(dir)) {
 				d.warnUnusedf("info-log-dir of %s is %s, which is not there", c.Path, dir)

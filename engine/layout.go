@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/options"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Overrides are directories that the operator names. Discover looks for the unnamed ones.
@@ -79,6 +80,7 @@ type Layout struct {
 	// the data directory according to last_tikv.toml; "" if it is still the same
 	MovedFrom string
 	Config    *Config          // nil without a readable last_tikv.toml
+	Given     *Config          // the file of Overrides.Config, or nil
 	Options   *options.Options // the newest intact OPTIONS file of the kv database, or nil
 	// BadOptions are reasons why TiKV does not start, in the kv database and the raft RocksDB.
 	BadOptions []*options.Damage
@@ -164,9 +166,8 @@ type discovery struct {
 	layout    *Layout
 	overrides Overrides
 
-	// given is the parsed file overrides.Config, or nil. spillDir is its raft-engine.spill-dir, if
-	// that replaces the one of last_tikv.toml. applyGivenConfig sets both.
-	given       *Config
+	// spillDir is raft-engine.spill-dir of layout.Given, if that replaces the one of
+	// last_tikv.toml. applyGivenConfig sets both.
 	spillDir    string
 	recordedDir string // storage.data-dir of last_tikv.toml; "" if unknown
 	moved       bool   // last_tikv.toml was written for another directory, or for an unknown one
@@ -254,6 +255,24 @@ func (l *Layout) MovedWarning() string {
 // Config and MovedFrom come from the backup, which TiKV does not read.
 func (l *Layout) StaleConfig() bool {
 	return l.MovedFrom != "" && l.Config.Path == filepath.Join(l.Dir, LastConfig)
+}
+
+// LastAPI returns the API version of TiKV's last start, which says whether raw values end with an
+// expiry time. known is false if neither last_tikv.toml nor an OPTIONS file of TiKV is left.
+//
+// TTL counts if either file has it, because a wrong configuration can replace one of them: TiKV
+// writes last_tikv.toml before it opens the database, and tikv-ctl writes only OPTIONS.
+func (l *Layout) LastAPI() (api raftstate.APIVersion, known bool) {
+	c, o := cmp.Or(l.Config, &Config{}), cmp.Or(l.Options, &options.Options{})
+	switch {
+	case c.APIVersion == 2:
+		return raftstate.APIV2, true
+	case c.EnableTTL || o.API == "V1TTL":
+		return raftstate.APIV1TTL, true
+	case o.API == "V2":
+		return raftstate.APIV2, true
+	}
+	return raftstate.APIV1, l.Config != nil || o.API != ""
 }
 
 // isInside tells whether path is the data directory or below it.
@@ -402,6 +421,11 @@ func (d *discovery) loadKVOptions() (err error) {
 		dir = d.join(dir, names[i])
 	}
 	d.layout.Options, err = d.loadOptions(dir)
+	if l := d.layout; err == nil && cmp.Or(l.Config, l.Given) == nil && l.Options == nil {
+		d.warnf("%s has neither %s nor an intact OPTIONS file: the tool assumes TiKV's defaults "+
+			"of wal-dir and dynamic-level-bytes. If you have changed them, pass --config", l.Dir,
+			LastConfig)
+	}
 	return err
 }
 

@@ -24,13 +24,8 @@ func (s *Store) loadIdent() error {
 	ok, err := s.readIdent()
 	if s.options.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
-		// The identity also has the API version, which readers need to decode the rows. Take that
-		// from last_tikv.toml.
-		if c := s.Layout.Config; c != nil && c.APIVersion == 2 {
-			s.Ident.APIVersion = raftstate.APIV2
-		} else if c != nil && c.EnableTTL {
-			s.Ident.APIVersion = raftstate.APIV1TTL
-		}
+		// The identity also has the API version, which readers need to decode the rows.
+		s.Ident.APIVersion, _ = s.Layout.LastAPI()
 		return nil
 	}
 	if err != nil {

@@ -103,9 +103,9 @@ func (s *Store) openRaftDB() (err error) {
 }
 
 // recoveryMode returns how TiKV treats damaged raft-engine files when it starts on this store: the
-// setting in last_tikv.toml, or the default.
+// setting in last_tikv.toml, or else in --config, or the default.
 func (s *Store) recoveryMode() (raftlog.Mode, error) {
-	c := s.Layout.Config
+	c := cmp.Or(s.Layout.Config, s.Layout.Given)
 	if c == nil {
 		return raftlog.TolerateTail, nil
 	}

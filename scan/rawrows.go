@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -64,8 +65,8 @@ func (m RawMode) Parse(stored []byte) (value []byte, expire uint64, deleted bool
 }
 
 // RawMode detects the form of the raw data. The store identity names API V2. V1 with TTL shows in
-// last_tikv.toml, or in the name of the properties collector of an SST of the default column
-// family.
+// last_tikv.toml, in OPTIONS, or in the name of the properties collector of an SST of the default
+// column family.
 //
 // Plain V1 leaves no mark. It is assumed if the write and lock column families are empty and the
 // default column family has keys that are not transactional.
@@ -73,7 +74,7 @@ func (s *Store) RawMode() (RawMode, error) {
 	if s.Ident.APIVersion == raftstate.APIV2 {
 		return RawV2, nil
 	}
-	if c := s.Layout.Config; c != nil && c.EnableTTL && c.APIVersion == 1 {
+	if api, _ := s.Layout.LastAPI(); api == raftstate.APIV1TTL {
 		return RawV1TTL, nil
 	}
 	if ttl, err := s.hasTTLSSTs(); err != nil || ttl {
@@ -90,6 +91,22 @@ func (s *Store) RawMode() (RawMode, error) {
 		return RawNone, err
 	}
 	return RawV1, nil
+}
+
+// warnOfUnknownAPI adds a warning if the tool has to guess how to decode the rows.
+func (s *Store) warnOfUnknownAPI() {
+	if _, known := s.Layout.LastAPI(); known {
+		return
+	}
+	doubt := "it has API V2: the tool assumes V1"
+	if mode, _ := s.RawMode(); mode == RawV1 { // readers report an error
+		doubt = "it has TTL: if so, the last 8 bytes of each raw value are its expiry time"
+	} else if !s.IdentLost {
+		return
+	}
+	s.Layout.Warnings = append(s.Layout.Warnings, fmt.Sprintf(
+		"%s has neither %s nor an OPTIONS file of TiKV, so nothing tells whether %s", s.Layout.Dir,
+		engine.LastConfig, doubt))
 }
 
 // BareKeys counts the visible keys of the default column family that are not transactional: raw

@@ -265,6 +265,7 @@ func (s *Store) open() error {
 	if err := s.loadIdent(); err != nil {
 		return err
 	}
+	s.warnOfUnknownAPI()
 	if err := s.loadRegions(); err != nil {
 		return err
 	}

@@ -197,7 +197,7 @@ func addStoreFields(d *console.Doc, s *show.Inspection) {
 		text.Plural(s.Raft.Regions, "region", "regions"),
 		text.Plural(s.Raft.Entries, "entry", "entries"))
 	if m := s.Raft.RecoveryMode; m != "" {
-		d.Field("recovery mode", "%s (raft-engine.recovery-mode of last_tikv.toml)", m)
+		d.Field("recovery mode", "%s (raft-engine.recovery-mode)", m)
 	}
 	if s.Raft.DB != nil {
 		addDatabaseFields(d, "raft db", *s.Raft.DB)

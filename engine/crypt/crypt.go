@@ -265,6 +265,16 @@ func (d *Dict) Get(file string) (Entry, bool) {
 // Len returns the number of files in the dictionary.
 func (d *Dict) Len() int { return len(d.files) }
 
+// Uses tells whether any file is encrypted with a method.
+func (d *Dict) Uses(m Method) bool {
+	for _, e := range d.files {
+		if e.Method == m {
+			return true
+		}
+	}
+	return false
+}
+
 // info is the inverse of insert.
 func (e Entry) info() *encryptionpb.FileInfo {
 	return &encryptionpb.FileInfo{KeyId: e.KeyID, Iv: e.IV,

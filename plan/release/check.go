@@ -30,6 +30,9 @@ type Store struct {
 	OnlyTiDB   bool     // all data keys begin with m or t
 	Last       Settings // last_tikv.toml
 	MovedFrom  string   // the data directory of the last start, if it is another one
+	// Shown has the settings of the last start that other files than last_tikv.toml show:
+	// storage.enable-ttl if it is known, and each wal-dir that is not the database's directory.
+	Shown map[string]string
 	// OptionsPath is RocksDB's OPTIONS file, and MultiThreadWrite that option in it; "": absent.
 	OptionsPath, MultiThreadWrite string
 }

@@ -61,8 +61,12 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 			Reason: changedReason + ", " + s.MovedFrom, MayStart: true,
 			Change: problem.Step(advice.Say("if TiKV is to start here: `clean %D`", s.Dir))})
 	}
-	if config.Values != nil && s.Last.Values != nil {
+	switch {
+	case config.Values == nil:
+	case s.Last.Values != nil:
 		c.checkAgainstLastConfig()
+	default:
+		c.checkAgainstShown()
 	}
 	return c.out
 }
@@ -163,6 +167,28 @@ func (c *settingsCheck) checkOldOption() {
 
 // isAPIV2 tells whether the release will start with API V2.
 func (c *settingsCheck) isAPIV2() bool { return c.config.Values["storage.api-version"] == "2" }
+
+// checkAgainstShown checks the settings that TiKV would compare with last_tikv.toml, if that file
+// is gone. TiKV then starts with any value, and misreads or loses data. So these are errors.
+func (c *settingsCheck) checkAgainstShown() {
+	const harmless = false
+	if ttl := c.s.Shown["storage.enable-ttl"]; ttl != "" && !c.s.APIV2 && !c.isAPIV2() {
+		reason := "the store last ran without TTL. It would start, refuse transactions, and take " +
+			"the last 8 bytes of each raw value for an expiry time"
+		if ttl == "true" {
+			reason = "the store has TTL. It would start, and return the expiry time as a part of " +
+				"each value"
+		}
+		c.require("storage.enable-ttl", ttl, defaultEnableTTL, reason, harmless)
+	}
+	// Another path may be the same directory, as TiKV sees it. Only a missing one is surely wrong.
+	for _, name := range []string{"rocksdb.wal-dir", "raftdb.wal-dir"} {
+		if dir := c.s.Shown[name]; dir != "" && c.config.Values[name] == "" {
+			c.require(name, strconv.Quote(dir), "",
+				"it would start without the newest writes, which are in "+dir, harmless)
+		}
+	}
+}
 
 // checkAgainstLastConfig checks the settings that TiKV compares with last_tikv.toml (tikv/tikv
 // src/config/mod.rs check_critical_cfg_with).

@@ -87,7 +87,7 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 				in.Line = version
 			}
 		}
-		in.Raw = rawFormat(o.Collectors)
+		in.Raw = rawFormats[o.API]
 	}
 	if c.o.Config != "" {
 		if in.Config, err = engine.ReadSettings(c.fs, c.o.Config); err != nil {
@@ -110,20 +110,9 @@ func (c *target) findLostSettings(raw []byte) ([]restart.Setting, error) {
 	return out, nil
 }
 
-// rawFormat returns the format of raw values. TiKV chooses the property collectors of the default
-// column family by it (tikv/tikv master src/config/mod.rs DefaultCfConfig build_opt).
-func rawFormat(collectors []string) restart.RawFormat {
-	f := restart.RawFormatPlain
-	for _, n := range collectors {
-		switch n {
-		case "tikv.ttl-properties-collector":
-			f = restart.RawFormatTTL
-		case "tikv.rawkv-mvcc-properties-collector":
-			f = restart.RawFormatV2
-		}
-	}
-	return f
-}
+// rawFormats has the format of raw values for each options.Options.API.
+var rawFormats = map[string]restart.RawFormat{"V1": restart.RawFormatPlain,
+	"V1TTL": restart.RawFormatTTL, "V2": restart.RawFormatV2}
 
 // noteEarlierClean adds a note if an earlier clean has moved the file away, and TiKV has written it
 // again.

@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -67,14 +68,14 @@ func stageOptions(s *scan.Store, tx *edit.Tx) error {
 }
 
 // newOptions returns an OPTIONS file for a database without any. It takes dynamic-level-bytes of
-// each column family from the configuration of TiKV's last start.
+// each column family from the configuration of TiKV's last start, or else from --config.
 func newOptions(s *scan.Store, dir string) ([]byte, error) {
 	db, section := s.DB, "rocksdb"
 	if dir != s.Layout.KVDir {
 		db, section = s.RaftDB, "raftdb"
 	}
 	settings := map[string]string{}
-	if c := s.Layout.Config; c != nil {
+	if c := cmp.Or(s.Layout.Config, s.Layout.Given); c != nil {
 		b, err := base.ReadFile(s.FS, c.Path)
 		if err != nil {
 			return nil, err

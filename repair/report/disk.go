@@ -1,6 +1,8 @@
 package report
 
 import (
+	"cmp"
+
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -15,7 +17,7 @@ func disk(s *scan.Store) *plan.Disk {
 	out := &plan.Disk{ID: plan.FingerprintOf([]byte(d.ID)), Size: d.Size, Free: d.Free,
 		Placeholder: d.Placeholder, Reserve: engine.DefaultReserveSpace,
 		Data: uint64(s.DataBytes()), Log: uint64(s.LogBytes())}
-	if c := s.Layout.Config; c != nil {
+	if c := cmp.Or(s.Layout.Config, s.Layout.Given); c != nil {
 		out.Capacity, out.Reserve = c.Capacity, c.ReserveSpace
 	}
 	return out

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -295,6 +297,12 @@ func (r *ruleIter) Err() error {
 // TiKV's defaults.
 func (w *Rewriter) foldOptions(cf *rocks.CF, number uint64) sst.WriterOptions {
 	o, names := w.likeNewest(cf)
+	// Without this collector, TiKV's TTL checker skips the SST, and the SST does not show that its
+	// values end with an expiry time.
+	if api, _ := w.store.Layout.LastAPI(); api == raftstate.APIV1TTL &&
+		cf.Meta.Name == scan.CFDefault && !slices.Contains(names, mvcc.TTLCollectorName) {
+		names = append(names, mvcc.TTLCollectorName)
+	}
 	o.CFID, o.CFName = cf.Meta.ID, cf.Meta.Name // ingested SSTs can have others
 	now := uint64(w.options.Now.Unix())
 	o.FileNumber, o.CreationTime, o.OldestKeyTime, o.FileCreationTime = number, now, now, now

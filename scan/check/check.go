@@ -197,6 +197,9 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	c.result.Tablets = layout.Tablets
 	if layout.Config != nil {
 		c.result.Address, c.result.labels = layout.Config.Address, layout.Config.Labels
+	} else if layout.Given == nil {
+		c.noteUnchecked("settings such as raft-engine.spill-dir, recovery-mode and capacity: " +
+			"without last_tikv.toml, the tool assumes their defaults. Pass --config FILE")
 	}
 	if err := c.open(fs, layout); err != nil {
 		return nil, err

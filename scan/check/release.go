@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -110,11 +112,14 @@ func (c *checker) checkRelease(ctx context.Context) error {
 	}
 	if last.Values["security.encryption.data-encryption-method"] == "sm4-ctr" {
 		c.noteFormat(release.SM4, last.Path)
+	} else if dict, _ := crypt.Load(c.store.FS, c.store.Layout.Dir); dict != nil &&
+		dict.Uses(crypt.SM4CTR) { // a damaged dictionary is reported already
+		c.noteFormat(release.SM4, dict.Path)
 	}
 	s := release.Store{Dir: c.store.Layout.Dir, ID: c.storeID(), Formats: c.formats,
 		RaftEngine: c.store.Layout.Raft == engine.RaftEngine, Blobs: c.store.Layout.HasTitan,
 		APIV2: c.store.Ident.APIVersion == raftstate.APIV2, Last: last,
-		MovedFrom: c.store.Layout.MovedFrom}
+		MovedFrom: c.store.Layout.MovedFrom, Shown: c.findShownSettings()}
 	if c.store.DB != nil {
 		s.OnlyTiDB = c.hasOnlyTiDBKeys()
 		if rocksDBVersion := c.store.Line().Dialect; rocksDBVersion != "unknown" {
@@ -123,6 +128,10 @@ func (c *checker) checkRelease(ctx context.Context) error {
 	}
 	if o := c.store.Layout.Options; o != nil {
 		s.OptionsPath, s.MultiThreadWrite = o.Path, o.MultiThreadWrite
+	}
+	if last.Values == nil && !s.APIV2 && s.Shown["storage.enable-ttl"] == "" {
+		c.noteUnchecked("storage.enable-ttl: no file tells its value at the last start. Keep it " +
+			"as it was, because TiKV does not notice a change")
 	}
 	if c.options.For == nil {
 		c.checkInstalled(s)
@@ -143,6 +152,27 @@ func (c *checker) checkRelease(ctx context.Context) error {
 		c.noteUnchecked(u)
 	}
 	return nil
+}
+
+// findShownSettings returns release.Store.Shown.
+func (c *checker) findShownSettings() map[string]string {
+	l, shown := c.store.Layout, map[string]string{}
+	api, known := l.LastAPI()
+	if c.store.DB != nil {
+		if mode, err := c.store.RawMode(); err == nil && mode == scan.RawV1TTL {
+			api, known = raftstate.APIV1TTL, true // an SST can show it, too
+		}
+	}
+	if known && api != raftstate.APIV2 {
+		shown["storage.enable-ttl"] = strconv.FormatBool(api == raftstate.APIV1TTL)
+	}
+	if !base.SameDir(c.store.FS, l.KVWALDir, l.KVDir) {
+		shown["rocksdb.wal-dir"] = l.KVWALDir
+	}
+	if l.RaftWALDir != "" && !base.SameDir(c.store.FS, l.RaftWALDir, l.RaftDir) {
+		shown["raftdb.wal-dir"] = l.RaftWALDir
+	}
+	return shown
 }
 
 // hasOnlyTiDBKeys tells whether the store is known to have no data keys but TiDB's. Then TiKV can

@@ -90,7 +90,7 @@ type RaftInfo struct {
 	Dir     string          `json:"dir"`
 	Regions int             `json:"regions"`
 	Entries uint64          `json:"entries"`
-	// RecoveryMode is raft-engine.recovery-mode of last_tikv.toml when it is not TiKV's default.
+	// RecoveryMode is raft-engine.recovery-mode when it is not TiKV's default.
 	RecoveryMode raftlog.Mode `json:"recovery_mode,omitempty"`
 	DB           *Database    `json:"raft_db,omitempty"` // raft RocksDB only
 }

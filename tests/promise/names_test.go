@@ -108,6 +108,12 @@ var newNames = map[string]string{
 	"plan/restart.Tools.StartsNewStores":  "the planner must not guess the kind of a deployment",
 	"plan/restart.Relaxation.KeepsVoters": "resume stores it, to order the steps of a scale-out",
 
+	"engine.Layout.Given":              lastConfigReason,
+	"engine.Layout.LastAPI":            lastConfigReason,
+	"engine/crypt.Dict.Uses":           lastConfigReason,
+	"engine/rocks/options.Options.API": lastConfigReason,
+	"plan/release.Store.Shown":         lastConfigReason,
+
 	"plan/release.Version.RecoversOnlineWithTiFlash": releaseReason,
 	"plan/release.Version.RecoversOnlineWithMerge":   releaseReason,
 }
@@ -123,6 +129,8 @@ const (
 	agreementReason = "only package cluster knows the replicas of a range, and the result must " +
 		"last from the preview of a rewind until its rows are saved"
 	existedReason = "it hands the lookups of package rewrite to package cluster, which is below it"
+
+	lastConfigReason = "it adds a fact to a released type, for a store without last_tikv.toml"
 )
 
 // Each exported name of each importable package of a release still exists, and has the same type.

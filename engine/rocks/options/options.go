@@ -1,6 +1,6 @@
 // Package options reads the facts that a repair needs from RocksDB's OPTIONS-N files: the version
-// of RocksDB that last opened the database, the directory of its write-ahead log, and the names of
-// its table property collectors.
+// of RocksDB that last opened the database, the directory of its write-ahead log, the names of its
+// table property collectors, and TiKV's API version.
 package options
 
 import (
@@ -23,6 +23,9 @@ type Options struct {
 	WALDir string
 	// Collectors are the names of the table property collectors of the column family default.
 	Collectors []string
+	// API is the API version with which TiKV has opened the kv database: "V1", "V1TTL" or "V2". It
+	// is "" if TiKV has not written the file, but ldb or New has.
+	API string
 	// MultiThreadWrite is the value of enable_multi_thread_write, an option of older releases; "":
 	// the file lacks it.
 	MultiThreadWrite string
@@ -114,7 +117,8 @@ func Parse(name string, b []byte) (*Options, error) {
 	o := &Options{Path: name}
 	section, cf := "", ""
 	families := map[string]bool{}
-	complete := false // the last column family has its table options
+	filters := map[string]string{} // the compaction filter factory of each column family
+	complete := false              // the last column family has its table options
 	off := int64(0)
 	for line := range bytes.Lines(b) {
 		text := strings.TrimSpace(uncomment(string(line)))
@@ -141,6 +145,9 @@ func Parse(name string, b []byte) (*Options, error) {
 				return nil, base.Corruptf(name, off, "%v", err)
 			}
 			o.set(section, cf, key, value)
+			if section == "CFOptions" && key == "compaction_filter_factory" {
+				filters[cf] = value
+			}
 		}
 		off += int64(len(line))
 	}
@@ -148,7 +155,25 @@ func Parse(name string, b []byte) (*Options, error) {
 		return nil, base.Corruptf(name, off, "no [Version] section, or the end is missing: not a "+
 			"complete OPTIONS file")
 	}
+	o.API = apiOf(filters)
 	return o, nil
+}
+
+// apiOf tells the API version from the compaction filters of the column families; "" if they are
+// not TiKV's. The property collectors differ, too, but RocksDB 6.4 does not write their names.
+// Titan and partitioned-raft-kv put prefixes before these names.
+//
+// Source: tikv/tikv v5.4.3 to v8.5.7, build_opt of DefaultCfConfig and WriteCfConfig.
+func apiOf(filters map[string]string) string {
+	switch {
+	case strings.HasSuffix(filters["default"], "ttl_compaction_filter_factory"):
+		return "V1TTL"
+	case strings.HasSuffix(filters["default"], "apiv2_gc_compaction_filter_factory"):
+		return "V2"
+	case strings.HasSuffix(filters["write"], "write_compaction_filter_factory"):
+		return "V1"
+	}
+	return ""
 }
 
 // set stores an option, if it is one that Options has.

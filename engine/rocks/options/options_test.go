@@ -32,6 +32,22 @@ func TestRealOptions(t *testing.T) {
 	}
 }
 
+// TiKV has written these files, except that of rocksdb-6.4.
+func TestAPI(t *testing.T) {
+	for _, c := range []struct{ archive, dir, want string }{
+		{"raw-v1", "/data/db", "V1"}, // with Titan
+		{"raw-v1ttl", "/data/db", "V1TTL"},
+		{"raw-v2", "/data/db", "V2"},
+		{"v757-only-raft-log", "/store0/db", "V1"},
+		{"tablets-v2", "/data/tablets/4_187", "V1"},
+		{"rocksdb-6.4", "/data/db", ""},
+	} {
+		if got := load(t, c.archive, c.dir).API; got != c.want {
+			t.Errorf("%s: API %q, want %q", c.archive, got, c.want)
+		}
+	}
+}
+
 // Every OPTIONS file of every fixture parses, but not when it is cut off inside its first column
 // family's header.
 func TestAllRealOptions(t *testing.T) {
