@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -40,7 +41,7 @@ type Transaction struct {
 	Start, Commit mvcc.TS
 	Puts, Deletes int64
 	Bytes         int64   // of keys and values
-	Tables        []int64 // the ids under which the rows are stored
+	Tables        []int64 // the ids under which the rows are stored; 0 stands for other keys
 
 	FirstKey, LastKey string // user keys, in upper-case hex
 }
@@ -48,7 +49,7 @@ type Transaction struct {
 // HistoryQuery asks for the counts of versions.
 type HistoryQuery struct {
 	VersionQuery
-	// Tables has the id of the table or partition of each span.
+	// Tables has the id of the table or partition of each span; 0 for other keys.
 	Tables []int64
 	// Buckets and Largest are the lengths of the lists in the answer.
 	Buckets, Largest int
@@ -245,7 +246,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	}
 	for i, s := range q.Spans {
 		track := tracks[i]
-		err := l.eachVersion(ctx, q.VersionQuery, s, track, func(r *Row) error {
+		count := func(r *Row) error {
 			key := text.Hex(r.Key)
 			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}
 			if r.Deleted {
@@ -263,8 +264,11 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 				})
 			}
 			return nil
-		})
-		if err != nil {
+		}
+		if err := l.eachVersion(ctx, q.VersionQuery, s, track, count); err != nil {
+			return Counts{}, err
+		}
+		if err := l.eachRawVersion(ctx, q.Window, s, count); err != nil {
 			return Counts{}, err
 		}
 	}
@@ -273,6 +277,47 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	defer l.mu.Unlock()
 	l.counted = all
 	return out, nil
+}
+
+// rawV2Keys has all pairs of RawKV in a cluster with API V2.
+var rawV2Keys = spanOf([]byte{'r'}, []byte{'r' + 1})
+
+// eachRawVersion is eachVersion for the pairs of RawKV with API V2, which are only in the default
+// column family. A write has one timestamp, which serves as its start and as its commit.
+func (l *Local) eachRawVersion(ctx context.Context, w Window, s Span,
+	fn func(*Row) error) (err error) {
+	if s = s.Within(rawV2Keys); l.raw != scan.RawV2 || s.Empty() {
+		return nil
+	}
+	in, err := l.store.DB.CF(scan.CFDefault).NewStream(s.Lower, s.Upper, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, in.Close()) }()
+	for n, more := 0, in.First(); more; n, more = n+1, in.Next() {
+		if n%recordsPerCheck == 0 {
+			if err := base.Interrupted(ctx); err != nil {
+				return err
+			}
+		}
+		prefix, ts, ok := mvcc.SplitKey(in.User())
+		if !ok || !w.has(ts, ts) {
+			continue
+		}
+		r := Row{StartTS: ts, CommitTS: ts}
+		if r.Key, err = mvcc.UserKey(prefix); err != nil {
+			continue
+		}
+		stored, err := l.store.Value(scan.CFDefault, in.Kind(), in.User(), in.Value())
+		if base.IgnoreUnreadable(err) != nil {
+			return err
+		}
+		r.Value, _, r.Deleted, _ = mvcc.ParseRawV2(stored) // an unreadable value counts as a put
+		if err := fn(&r); err != nil {
+			return err
+		}
+	}
+	return in.Err()
 }
 
 // countedTransactions returns the transactions with the given start_ts, as the last call of

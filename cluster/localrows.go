@@ -176,7 +176,7 @@ func (l *Local) spansWithHiddenRows() []Span {
 	// Raw pairs are only in the default column family. With API V2, their keys begin with r.
 	rawKeys := spanOf(nil, nil)
 	if l.raw == scan.RawV2 {
-		rawKeys = spanOf([]byte{'r'}, []byte{'r' + 1})
+		rawKeys = rawV2Keys
 	}
 	for _, damaged := range l.Damaged(scan.CFDefault) {
 		spans = append(spans, damaged.Within(rawKeys))

@@ -54,6 +54,8 @@ type Cluster struct {
 	collations string
 	// only is the transaction to which Only has limited Diff; nil: all transactions.
 	only *One
+	// otherKeys are the ranges that AddOtherKeys has added.
+	otherKeys []cluster.Span
 }
 
 // Open prepares to read a cluster at t.
@@ -135,13 +137,23 @@ type selection struct {
 	ids    []int64
 }
 
-// selectRows returns the key ranges of the tables' rows, within Lower, Upper and the bounds of
-// Where. If tables is nil, it returns all keys from Lower to Upper.
-func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
-	bounds := c.Span(c.Lower, c.Upper)
-	if tables == nil {
-		return selection{[]cluster.Span{bounds}, []*Table{nil}, []int64{0}}, nil
+// addKeys adds spans that belong to no table.
+func (s *selection) addKeys(spans []cluster.Span) {
+	for _, span := range spans {
+		s.spans, s.tables, s.ids = append(s.spans, span), append(s.tables, nil), append(s.ids, 0)
 	}
+}
+
+// selectRows returns the key ranges of the tables' rows, within Lower, Upper and the bounds of
+// Where. If tables is nil, it returns PairSpans, or only the other keys after AddOtherKeys.
+func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
+	switch {
+	case tables == nil && c.otherKeys != nil:
+		out.addKeys(c.otherKeys)
+	case tables == nil:
+		out.addKeys(c.PairSpans())
+	}
+	bounds := c.Span(c.Lower, c.Upper)
 	for _, t := range tables {
 		if !t.Info.HasRows() {
 			continue

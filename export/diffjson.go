@@ -30,7 +30,7 @@ type changedRow struct {
 }
 
 // PrintChangesJSON prints the rows that differ as one JSON document, a row a line. If tables is
-// nil, it prints keys and values.
+// nil, it prints keys and values. After AddOtherKeys, those follow the tables.
 func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	w io.Writer) (all []*Changes, err error) {
 	out := bufio.NewWriter(w)
@@ -48,14 +48,6 @@ func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 // error, it returns the counts so far.
 func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	list *changeList) ([]*Changes, error) {
-	if tables == nil {
-		counts := &Changes{}
-		add := func(what Change, was, now *cluster.Row) error {
-			return list.add(what, nil, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
-		}
-		err := to.eachChange(ctx, from, nil, tolerateDamage, counts, add)
-		return []*Changes{counts}, err
-	}
 	var all []*Changes
 	for _, t := range tables {
 		columns := tidb.NewRows(t.Info).Columns
@@ -69,7 +61,15 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 			return all, err
 		}
 	}
-	return all, nil
+	if tables != nil && to.otherKeys == nil {
+		return all, nil
+	}
+	counts := &Changes{}
+	add := func(what Change, was, now *cluster.Row) error {
+		return list.add(what, nil, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
+	}
+	err := to.eachChange(ctx, from, nil, tolerateDamage, counts, add)
+	return append(all, counts), err
 }
 
 // changeList writes the elements of the JSON array "changes".

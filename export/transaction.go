@@ -16,7 +16,7 @@ import (
 // tables, in all keys from Lower to Upper. GC may have deleted some of them.
 func (c *Cluster) History(ctx context.Context, since, until mvcc.TS, tables []*Table, buckets,
 	largest int) (*cluster.History, error) {
-	in, err := c.selectRows(tables)
+	in, err := c.selectWrites(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ type One struct {
 
 // Find returns the transaction that began or committed at ts, from what it wrote in the tables.
 func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, error) {
-	in, err := c.selectRows(tables)
+	in, err := c.selectWrites(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
 	err := &base.Error{Class: base.ErrUsage, Op: "find the transaction",
 		Reason: fmt.Sprintf("no transaction that began or committed at %s has written rows of "+
-			"these tables", ts),
+			"these tables or keys", ts),
 		Advice: advice.Say("`history --since T1 --until T2 DIR…` lists the largest transactions")}
 	if c.hasAbsentKeys(in.spans...) {
 		err.Class, err.Advice = base.ErrCorrupt, advice.Say("pass the directories of more stores")

@@ -205,6 +205,14 @@ func compareDoc(r *compare.Result, rowsFlagSet bool) *console.Doc {
 		d.Line("not compared: %s of which only one of these stores has a replica",
 			text.Plural(r.Single, "region", "regions"))
 	}
+	var dropped int64
+	for _, g := range r.Regions {
+		dropped += g.Dropped
+	}
+	if dropped > 0 {
+		d.Line("not counted: %s in dropped tables, which each store deletes at its own time",
+			text.Plural(dropped, "key that differs", "keys that differ"))
+	}
 	if r.NoSchema && slices.ContainsFunc(r.Regions, func(g compare.Region) bool {
 		return slices.ContainsFunc(g.Rows,
 			func(r compare.Row) bool { return r.KeyDecoded.TableID != 0 })

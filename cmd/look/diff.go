@@ -74,6 +74,9 @@ func (a *App) diffCmd() *cobra.Command {
 		// will change a running cluster, so they must not rely on such rows, and need the raft log.
 		how := openMode{Strays: !o.sql, NeedsLog: o.sql, FindsLags: true}
 		err := a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
+			if err := refuseIfUnversioned("compare the rows", stores, args); err != nil {
+				return err
+			}
 			return a.diff(cmd, stores, &o)
 		})
 		if o.sql && errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
@@ -108,12 +111,12 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	// --transaction stands for the two times just before and at its commit.
 	var onlyTxn *export.One
 	if o.transaction > 0 {
-		c, tables, _, err := a.selectTablesOrKeys(cmd, stores,
+		scope, err := a.selectWrites(cmd, stores,
 			tableQuery{readTS: o.transaction, patterns: o.tables}, o.keys)
 		if err != nil {
 			return err
 		}
-		if onlyTxn, err = c.Find(ctx, o.transaction, tables); err != nil {
+		if onlyTxn, err = scope.Find(ctx, o.transaction, scope.tables); err != nil {
 			return err
 		}
 		o.from, o.to = onlyTxn.Commit-1, onlyTxn.Commit
@@ -138,11 +141,11 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	// Open the cluster at the later time. tables is nil if the output has plain keys.
-	later, tables, unread, err := a.selectTablesOrKeys(cmd, stores,
-		tableQuery{readTS: o.to, patterns: o.tables}, o.keys)
+	scope, err := a.selectWrites(cmd, stores, tableQuery{readTS: o.to, patterns: o.tables}, o.keys)
 	if err != nil {
 		return err
 	}
+	later, tables := scope.Cluster, scope.tables
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
 	// tables that a change of the schema has made incomparable. This step is skipped if the
 	// operator has given the schema with --schema (hasSchemaFlag).
@@ -177,17 +180,15 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		err = console.Usagef("--format sql needs tables of TiDB: leave it out")
 	case a.JSON && !o.sql:
 		changes, err = export.PrintChangesJSON(ctx, old, later, tables, a.Stdout)
-	case tables == nil:
-		var c *export.Changes
-		c, err = export.PrintKeys(ctx, old, later, a.Stdout)
-		changes = append(changes, c)
 	case o.sql:
 		u := &export.Undo{From: old, To: later, Tables: tables, One: onlyTxn, About: schemaNotes,
 			KeepNewer: o.keepNewer, Whole: func() error { return checkNoHiddenRows(ctx, stores) },
 			Warn: func(line string) { a.Warn("%s", line) }}
-		changes, err = u.Print(ctx, a.Stdout)
+		if changes, err = u.Print(ctx, a.Stdout); err == nil && scope.others != nil {
+			err = a.warnOfUnrevertedKeys(ctx, old, later)
+		}
 	default:
-		changes, err = printChanges(ctx, old, later, tables, a.Stdout)
+		changes, err = printChanges(ctx, old, scope, tables, a.Stdout)
 	}
 	if err != nil {
 		return err
@@ -195,19 +196,34 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	if o.safePoint > 0 { // refuseIfCollected has judged by that one
 		later.Blind = false
 	}
-	return a.reportChanges(later, tables, changes, unread)
+	return a.reportChanges(scope, tables, changes)
 }
 
-func printChanges(ctx context.Context, old, later *export.Cluster, tables []*export.Table,
-	w io.Writer) (out []*export.Changes, err error) {
+// printChanges prints the changed rows of the tables, and then the changed plain keys of the scope.
+func printChanges(ctx context.Context, old *export.Cluster, later writeScope,
+	tables []*export.Table, w io.Writer) (out []*export.Changes, err error) {
 	for _, t := range tables {
-		c, err := export.PrintChanges(ctx, old, later, t, w)
+		c, err := export.PrintChanges(ctx, old, later.Cluster, t, w)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, c)
 	}
-	return out, nil
+	if tables != nil && later.others == nil {
+		return out, nil
+	}
+	c, err := export.PrintKeys(ctx, old, later.Cluster, w)
+	return append(out, c), err
+}
+
+// warnOfUnrevertedKeys counts the changed keys of other applications, which no SQL can revert.
+func (a *App) warnOfUnrevertedKeys(ctx context.Context, old, later *export.Cluster) error {
+	c, err := export.PrintKeys(ctx, old, later, io.Discard)
+	if n := c.Added + c.Changed + c.Deleted; n > 0 {
+		a.Warn("%s changed outside of TiDB's tables, and the statements do not revert that. To "+
+			"see the keys, omit --format sql", text.Plural(n, "key has", "keys have"))
+	}
+	return err
 }
 
 // minGCLifeTime is how long TiDB keeps old versions at least: it takes no smaller
@@ -258,16 +274,17 @@ func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 }
 
 // reportChanges prints the sums, and says what is missing.
-func (a *App) reportChanges(later *export.Cluster, tables []*export.Table,
-	changes []*export.Changes, unread []string) error {
+func (a *App) reportChanges(later writeScope, tables []*export.Table,
+	changes []*export.Changes) error {
 	var sum export.Changes
 	for _, c := range changes {
 		sum.Added, sum.Changed = sum.Added+c.Added, sum.Changed+c.Changed
 		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
+	a.sayUncounted(later, sum.Added+sum.Changed+sum.Deleted == 0)
 	const exact = true // the output claims to have all changes up to the later time
-	if err := a.reportMissing(later, tables, nil, unread, exact); err != nil {
+	if err := a.reportMissing(later.Cluster, tables, nil, later.unread, exact); err != nil {
 		return err
 	}
 	if sum.Unfit > 0 {

@@ -118,6 +118,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 		c.Lower, c.Upper = lower, upper
+		a.warnOfBoundsWithoutKeyspace(cmd, lower, upper)
 		return a.dumpPairs(cmd.Context(), c, format)
 	})
 }

@@ -37,6 +37,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return err
 		}
 		c.Lower, c.Upper = lower, upper
+		a.warnOfBoundsWithoutKeyspace(cmd, lower, upper)
 		if err := c.UseZone(cmd.Context(), o.timeZone.zone); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package look
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 
@@ -27,13 +26,15 @@ func (a *App) historyCmd() *cobra.Command {
 		}
 		how := allRowsAt(t2)
 		return a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
-			// tables is nil if the command works on plain keys. unread names the parts of the
-			// schema that do not decode.
+			if err := refuseIfUnversioned("count the writes", stores, args); err != nil {
+				return err
+			}
 			query := tableQuery{readTS: t2, patterns: patterns, withNameless: true}
-			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, query, keys)
+			scope, err := a.selectWrites(cmd, stores, query, keys)
 			if err != nil {
 				return err
 			}
+			c, tables := scope.Cluster, scope.tables
 			if err := checkAllPatternsMatch(tables, patterns); err != nil {
 				return err
 			}
@@ -47,12 +48,13 @@ func (a *App) historyCmd() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				tables = slices.Concat(tables, out.Related)
+				tables = append(tables, out.Related...)
 			}
 			printErr := a.OutputDoc(out, historyDoc(out, tables, cmd.Flags(), args))
+			a.sayUncounted(scope, len(h.Largest) == 0)
 			// After the output, report the data that the given stores lack.
 			const exact = false // a replica that may lag is only a warning
-			missingErr := a.reportMissing(c, tables, nil, unread, exact)
+			missingErr := a.reportMissing(c, tables, nil, scope.unread, exact)
 			return errors.Join(printErr, missingErr)
 		})
 	})

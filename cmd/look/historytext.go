@@ -44,7 +44,7 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 		addPeriod(d.Section("Transactions by time"), h.Period, tables)
 	}
 	if total.Puts+total.Deletes == 0 {
-		result := "the stores have no commit of this time"
+		result := nameSelection(tables, flags) + " have no commit of this time"
 		if h.Period != nil && len(h.Transactions) > 0 {
 			result = "only the related tables have commits of this time"
 		}
@@ -59,7 +59,7 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
 		addTransactionTable(d.Section("Transactions with the most rows"), sorted, tables)
 		back := " (to revert it, add --format sql)"
-		if tables == nil {
+		if tables == nil || hasOnlyOtherKeys(sorted[0]) {
 			back = ""
 		}
 		Steps(d.Section("Next"), advice.Say("see what the largest transaction changed%s: %s", back,
@@ -70,6 +70,26 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 	d.Verdict(console.Note, "Result: %s written, %d deleted.",
 		text.Plural(total.Puts, "row", "rows"), total.Deletes)
 	return d
+}
+
+// nameSelection says in which keys history has looked.
+func nameSelection(tables []*export.Table, flags *pflag.FlagSet) string {
+	switch {
+	case flags.Changed("table") || flags.Changed("schema"):
+		return "these tables"
+	case tables != nil:
+		return "your tables and the keys of other applications"
+	case slices.ContainsFunc([]string{"key-from", "key-to", "keyspace"}, flags.Changed):
+		return "these keys"
+	}
+	return "the stores"
+}
+
+// otherKeysID stands for the keys outside of all tables, among the tables of a transaction.
+const otherKeysID = 0
+
+func hasOnlyOtherKeys(t cluster.Transaction) bool {
+	return slices.Equal(t.Tables, []int64{otherKeysID})
 }
 
 // addPeriod lists all transactions. tables includes the related ones.
@@ -133,7 +153,7 @@ func addHistogram(d *console.Doc, buckets []cluster.Bucket) {
 }
 
 func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*export.Table) {
-	names := map[int64]string{}
+	names := map[int64]string{otherKeysID: "other keys"}
 	for _, t := range tables {
 		for _, id := range t.Info.RowIDs() {
 			names[id] = t.Name()
@@ -153,8 +173,9 @@ func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*e
 			in = append(in, names[id])
 		}
 		where := strings.Join(slices.Compact(in), ", ")
-		if tables == nil {
-			where = describe(t.FirstKey) + " to " + describe(t.LastKey)
+		if tables == nil || hasOnlyOtherKeys(t) {
+			ends := []string{describe(t.FirstKey), describe(t.LastKey)}
+			where = strings.Join(slices.Compact(ends), " to ")
 		}
 		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
 		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, console.Shorten(where, whereWidth))

@@ -2,16 +2,13 @@ package look
 
 import (
 	"bytes"
-	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/internal/forensics"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -216,31 +213,24 @@ func parseBounds(read func(flag, text string) ([]byte, error), fromFlag, from, t
 	return lower, upper, err
 }
 
-// selectTablesOrKeys is selectTables for commands that can also work on plain keys. They do so if k
-// has a range, or if there is no readable schema and no --table. Then tables is nil, and c is
-// limited to the range of k.
-func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, query tableQuery,
-	k *keyRange) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
-	if !k.isGiven() {
-		c, tables, unread, err = a.selectTables(cmd, stores, query)
-		// selectTables returns c beside an error only if it could select no table.
-		lost := c != nil && errors.Is(err, base.ErrCorrupt)
-		fallsBackToKeys := (lost || errors.Is(err, errNoTables)) && len(query.patterns) == 0
-		if !fallsBackToKeys {
-			return c, tables, unread, err
+// warnOfBoundsWithoutKeyspace warns if --keyspace is given, and a bound lacks the prefix of that
+// keyspace. dump prints keys without the prefix, but such a bound may exclude all of them.
+func (a *App) warnOfBoundsWithoutKeyspace(cmd *cobra.Command, bounds ...[]byte) {
+	space, _ := keyspace(cmd) // openCluster reports the error
+	for _, key := range bounds {
+		if space == nil || key == nil || bytes.Equal(key, []byte{0}) { // 00 is before all keys
+			continue
 		}
-		if lost {
-			a.Warn("the schema cannot be read: the output has keys instead of tables")
-			a.FailWith(err)
-		}
-	} else if len(query.patterns) > 0 {
-		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
-	} else {
-		c, _, _, err = a.readSchema(cmd, stores, query.readTS)
-		if err != nil && !errors.Is(err, export.ErrNoSchema) { // keys need no schema
-			return nil, nil, nil, err
+		const hasKeyspaces = true
+		id := mvcc.DescribeKey(key, hasKeyspaces).KeyspaceID
+		if id == nil || *id != *space && *id != *space+1 { // the next prefix ends the keyspace
+			a.Warn("the bound %X is outside of the keyspace. %s", key, inKeyspace(*space, key))
 		}
 	}
-	c.Lower, c.Upper = k.lower, k.upper
-	return c, nil, nil, nil
+}
+
+// inKeyspace says how a client's key is stored in a keyspace of API V2.
+func inKeyspace(id uint32, key []byte) string {
+	return fmt.Sprintf("In keyspace %[1]d, it is 72%06[1]X%[2]X for RawKV, and 78%06[1]X%[2]X for "+
+		"transactions", id, key)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
@@ -54,6 +55,9 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	}
 	if err := a.OutputDoc(r, keyDoc(r, isStored)); err != nil {
 		return err
+	}
+	if !isStored && c.Raw == scan.RawV2 && r.KeyDecoded.KeyspaceID == nil {
+		a.Warn("the cluster has API V2, and this key has no keyspace. %s", inKeyspace(0, user))
 	}
 	// Warn if the replica may lack records of this key, for example because it is damaged or lags.
 	// That does not fail the command: it shows the stored records, and does not promise that they

@@ -174,7 +174,8 @@ func TestHistoryText(t *testing.T) {
 	doc := func() *console.Doc {
 		return historyDoc(historyOutput{History: h}, []*export.Table{}, flags, []string{"/d"})
 	}
-	has(t, screen(t, doc()), 1, `\AResult: the stores have no commit of this time.\n\z`)
+	has(t, screen(t, doc()), 1,
+		`\AResult: your tables and the keys of other applications have no commit of this time.\n\z`)
 
 	h.Buckets[3].Puts, h.Buckets[12].Puts = 1000, 1
 	for i := range int64(largestTxns) { // in the order of time

@@ -26,6 +26,8 @@ type tableQuery struct {
 	withDropped bool
 	// withNameless adds the tables whose schema cannot be read, unless there are patterns.
 	withNameless bool
+	// mayHaveNoTables: the keyspace is the right one, even if only others have tables.
+	mayHaveNoTables bool
 }
 
 // openTables is selectTables, but also announces the time, and requires a match for each pattern.
@@ -51,7 +53,7 @@ func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster,
 		return nil, nil, nil, err
 	}
 	if len(inSchema) == 0 {
-		if err := explainEmptySchema(cmd.Context(), c, unread); err != nil {
+		if err := query.explainEmptySchema(cmd.Context(), c, unread); err != nil {
 			return nil, nil, nil, err
 		}
 	}
@@ -68,14 +70,16 @@ func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster,
 
 // explainEmptySchema returns an error if the time is before the GC safe point (Collected), or if
 // the tables are in another keyspace.
-func explainEmptySchema(ctx context.Context, c *export.Cluster, unread []string) error {
+func (q tableQuery) explainEmptySchema(ctx context.Context, c *export.Cluster,
+	unread []string) error {
 	if c.Collected > 0 {
 		return &base.Error{Class: base.ErrUsage, Op: "read the schema",
 			Reason: "garbage collection has deleted the schema of this time",
 			Advice: advice.Say("choose a time from the GC safe point on: %s = %s",
 				c.Collected, c.Collected.RFC3339())}
 	}
-	if len(unread) > 0 { // this keyspace has a schema, which does not decode
+	hasUndecodableSchema := len(unread) > 0
+	if hasUndecodableSchema || q.mayHaveNoTables {
 		return nil
 	}
 	others, err := c.Keyspaces(ctx)

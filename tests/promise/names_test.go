@@ -108,6 +108,8 @@ var newNames = map[string]string{
 	"plan/restart.Tools.StartsNewStores":  "the planner must not guess the kind of a deployment",
 	"plan/restart.Relaxation.KeepsVoters": "resume stores it, to order the steps of a scale-out",
 
+	"export.Cluster.AddOtherKeys": "it widens the keys that the released methods of its type read",
+
 	"engine.Layout.Given":              lastConfigReason,
 	"engine.Layout.LastAPI":            lastConfigReason,
 	"engine/crypt.Dict.Uses":           lastConfigReason,
