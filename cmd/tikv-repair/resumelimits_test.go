@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The operator had stopped four schedulers before the outage. resume leaves them so.
@@ -31,13 +33,17 @@ func TestResumeKeepsTheOperatorsZeroLimits(t *testing.T) {
 // must not call them the original settings.
 func TestResumeOffersFiveZeroLimitsBack(t *testing.T) {
 	t.Parallel()
-	dirs, pd := lost3(t), playPD(t)
-	limit := regexp.MustCompile(`("(?:[a-z]+|hot-region)-schedule-limit": ?)\d+`)
-	for _, all := range pd.answers {
-		if first := &all[0]; limit.MatchString(first.Answer) {
-			first.Answer = limit.ReplaceAllString(first.Answer, "${1}0")
-		}
+	dir := fixtures.Dir(t, "multi5-lost3") // without PD, the repair notes no earlier limits
+	dirs := []string{filepath.Join(dir, "store0"), filepath.Join(dir, "store1")}
+	repair := append([]string{"recover", "--yes", "--failed-stores=1,5,9"}, dirs...)
+	if status, out := runApp(t, repair...); status != 0 {
+		t.Fatal(status, out)
 	}
+	pd := playPD(t)
+	defaults := pd.answers["GET /pd/api/v1/config"][0].Answer
+	limit := regexp.MustCompile(`("[a-z-]+-schedule-limit": ?)\d+`)
+	pd.answer("config", limit.ReplaceAllString(defaults, "${1}0"))
+	pd.wrote = func(int) { pd.answer("config", defaults) }
 	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 		"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
 	if status != 0 || !strings.Contains(out, `"leader-schedule-limit":0`) ||
