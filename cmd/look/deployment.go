@@ -125,8 +125,8 @@ func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, e
 	stores := a.AtAll(given)
 	defer closeLocal(stores)
 	place := steps.Locate(ctx, stores, deployed)
-	if t != nil && !t.HasAllStores() && place.HasMoved() {
-		place.Kind = location.Unknown
+	if t != nil && !t.HasAllStores() && place.Kind != location.Same {
+		place = location.Fact{Dirs: place.Dirs}
 	}
 	for _, s := range given {
 		if s.Session != nil && s.Session.LinkError() != nil {

@@ -3,17 +3,15 @@ package steps
 import (
 	"context"
 	"errors"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/resolve"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 )
 
@@ -59,7 +57,7 @@ func (l local) describeLocation(ctx context.Context, needsOwner bool) (location.
 		s.HasTwin = twin != nil && twin.Address == config.Address
 	}
 	if needsOwner {
-		s.Owner = findOwner(ctx, config.Address)
+		s.Owner = resolve.This.FindOwner(ctx, config.Address)
 	}
 	return location.Dir{Store: s}, nil
 }
@@ -82,40 +80,4 @@ func (l local) describeMember() *location.Member {
 		}
 	}
 	return m
-}
-
-// containerRanges are the default address pools of Docker and Podman.
-var containerRanges = []netip.Prefix{netip.MustParsePrefix("172.16.0.0/12"),
-	netip.MustParsePrefix("10.88.0.0/15")}
-
-// awsRange is the default network of AWS, which lies within the pool of Docker.
-var awsRange = netip.MustParsePrefix("172.31.0.0/16")
-
-// findOwner compares HOST:PORT with the interfaces of this host. It resolves a name, but sends
-// nothing to the address.
-func findOwner(ctx context.Context, address string) location.Owner {
-	host, _, _ := net.SplitHostPort(address)
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil {
-		return location.UnknownOwner
-	}
-	interfaces, err := net.InterfaceAddrs()
-	if err != nil {
-		return location.UnknownOwner
-	}
-	owner := location.OtherHost
-	for _, ip := range ips {
-		ip = ip.Unmap()
-		hasIP := func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") }
-		if ip.IsLoopback() || slices.ContainsFunc(interfaces, hasIP) {
-			return location.ThisHost
-		}
-		containsIP := func(p netip.Prefix) bool { return p.Contains(ip) }
-		if slices.ContainsFunc(containerRanges, containsIP) && !containsIP(awsRange) {
-			owner = location.Container
-		}
-	}
-	return owner
 }

@@ -52,6 +52,10 @@ const (
 	OtherHost
 	// Container: the address is not of this host, and in a range that Docker and Podman give out.
 	Container
+	// UnresolvedName and LoopbackName prove nothing. The second is a name other than localhost that
+	// has only loopback addresses.
+	UnresolvedName
+	LoopbackName
 )
 
 // Member is a directory of PD. Only a stopped member with data has the three lists.
@@ -68,7 +72,48 @@ type Member struct {
 type Fact struct {
 	Kind Kind
 	Dirs []Dir
+	// Doubt says why the Kind is Unknown. It is empty if nobody has looked at the entire cluster.
+	Doubt Doubt
+	// Basis says why the Kind is Moved.
+	Basis Basis
 }
+
+// Doubt is the reason why the evidence decides nothing.
+type Doubt struct {
+	Cause Cause
+	// Address is that of a store whose host name is the cause.
+	Address string
+}
+
+// Exists is false for the zero value.
+func (d Doubt) Exists() bool { return d.Cause != 0 }
+
+// Cause is the kind of a Doubt.
+type Cause int
+
+// The causes. If several apply, a Doubt has the last one.
+const (
+	NoAddress Cause = iota + 1
+	OtherPath
+	NameIsLoopback
+	NameIsUnresolved
+	StoresDisagree
+)
+
+// Basis is the reason why a cluster counts as moved.
+type Basis int
+
+// The bases.
+const (
+	ByDirs Basis = iota
+	// ByURL: the directories decide nothing, but resume has got a URL that no PD member had.
+	ByURL
+	// ByOperator: resume has got the Flag.
+	ByOperator
+)
+
+// DeclareCopy returns the location of a cluster that the operator calls a copy.
+func (f Fact) DeclareCopy() Fact { return Fact{Kind: Moved, Dirs: f.Dirs, Basis: ByOperator} }
 
 // HasMoved tells whether the cluster has moved, or is a copy.
 func (f Fact) HasMoved() bool { return f.Kind == Moved }
@@ -89,8 +134,33 @@ func OfHosts(dirs []Dir) Fact {
 	case found[Same] && !found[Moved]:
 		// A start that fails at a new address also writes last_tikv.toml, but does not reach PD.
 		f.Kind = cmp.Or(compare(inPD, f.addressesInStores()), Same)
+	case found[Same]:
+		f.Doubt.Cause = StoresDisagree
+	default:
+		f.Doubt = findDoubt(dirs)
 	}
 	return f
+}
+
+// findDoubt returns why no store shows its location.
+func findDoubt(dirs []Dir) Doubt {
+	doubt := Doubt{Cause: NoAddress}
+	for _, d := range dirs {
+		var cause Cause
+		switch s := d.Store; {
+		case s == nil:
+		case s.Owner == UnresolvedName:
+			cause = NameIsUnresolved
+		case s.Owner == LoopbackName:
+			cause = NameIsLoopback
+		case s.HasOtherPath:
+			cause = OtherPath
+		}
+		if cause > doubt.Cause {
+			doubt = Doubt{Cause: cause, Address: d.Store.Address}
+		}
+	}
+	return doubt
 }
 
 func (s Store) locate() Kind {
@@ -120,6 +190,14 @@ func OfDeployment(dirs []Dir, deployed []string) Fact {
 		last = slices.DeleteFunc(last, func(a string) bool { return strings.HasPrefix(a, "127.") })
 	}
 	f.Kind = compare(last, deployed)
+	// A copy in another network can have the old addresses. Then only new paths may give it away.
+	hasOldPath := func(d Dir) bool { return d.Store != nil && !d.Store.HasOtherPath }
+	switch doubt := findDoubt(dirs); {
+	case f.Kind == Unknown:
+		f.Doubt.Cause = NoAddress
+	case f.Kind == Same && doubt.Cause == OtherPath && !slices.ContainsFunc(dirs, hasOldPath):
+		f.Kind, f.Doubt = Unknown, doubt
+	}
 	return f
 }
 

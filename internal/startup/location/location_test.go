@@ -34,12 +34,16 @@ func TestOfHosts(t *testing.T) {
 		"Docker, bridge": {Unknown,
 			[]Dir{store(Store{Owner: Container, HasOtherPath: true})}},
 		"Docker, service name":       {Unknown, []Dir{store(Store{HasOtherPath: true})}},
+		"unresolved name":            {Unknown, []Dir{store(Store{Owner: UnresolvedName})}},
+		"name on loopback":           {Unknown, []Dir{store(Store{Owner: LoopbackName})}},
+		"one name proves it":         {Same, []Dir{home, store(Store{Owner: LoopbackName})}},
 		"one disk in another host":   {Unknown, []Dir{home, away}},
 		"failed start at a new host": {Moved, []Dir{home, inPD("old:1")}},
 		"isolated":                   {Moved, []Dir{mounted, inPD("store-1" + pdstate.NoAddress)}},
 	} {
 		f := OfHosts(c.dirs)
 		if f.Kind != c.want || (f.Warnings() != nil) != (c.want == Moved) ||
+			(f.Doubt.String() != "") != (c.want == Unknown) ||
 			(f.TrustedURL("http://pd") != "") != (c.want == Same) {
 			t.Errorf("%s: kind %d, want %d; warnings %q", name, f.Kind, c.want, f.Warnings())
 		}
@@ -49,6 +53,7 @@ func TestOfHosts(t *testing.T) {
 func TestOfDeployment(t *testing.T) {
 	const pod = "db-tikv-0.db-tikv-peer."
 	rewritten := Dir{Store: &Store{Address: "new:1"}}
+	remounted := Dir{Store: &Store{Address: "new:1", HasOtherPath: true}}
 	for _, c := range []struct {
 		want     Kind
 		deployed string
@@ -59,11 +64,15 @@ func TestOfDeployment(t *testing.T) {
 		{Moved, "a:2", []Dir{inPD("a:1")}},
 		{Moved, "new:1", []Dir{rewritten, inPD("a:1")}},
 		{Same, "new:1", []Dir{rewritten}},
+		{Unknown, "new:1", []Dir{remounted}},
+		{Same, "new:1", []Dir{remounted, rewritten}},
+		{Moved, "newer:1", []Dir{remounted}},
 		{Same, pod + "prod.svc:1", []Dir{inPD(pod + "prod.svc.cluster.local:1")}},
 		{Moved, pod + "drill.svc:1", []Dir{inPD(pod + "prod.svc:1")}},
 	} {
-		if got := OfDeployment(c.dirs, []string{c.deployed}).Kind; got != c.want {
-			t.Errorf("%s: kind %d, want %d", c.deployed, got, c.want)
+		got := OfDeployment(c.dirs, []string{c.deployed})
+		if got.Kind != c.want || got.Doubt.Exists() != (c.want == Unknown) {
+			t.Errorf("%s: %s, want %s; doubt %q", c.deployed, got.Kind, c.want, got.Doubt)
 		}
 	}
 }

@@ -11,6 +11,35 @@ import (
 // Runbook describes the restore of a copy.
 const Runbook = "docs/runbooks/restore.md"
 
+// Flag is the name of the flag with which the operator tells resume that the cluster is a copy.
+const Flag = "isolate"
+
+// String returns the word of --json.
+func (k Kind) String() string {
+	return map[Kind]string{Unknown: "unknown", Same: "unchanged", Moved: "moved"}[k]
+}
+
+// String returns the doubt as one sentence; "" if there is none.
+func (d Doubt) String() string {
+	name := d.Address[:max(0, strings.LastIndex(d.Address, ":"))]
+	var why string
+	switch d.Cause {
+	case NoAddress:
+		why = "the last addresses of the stores are not known"
+	case OtherPath:
+		why = "TiKV last ran at other paths"
+	case NameIsLoopback:
+		why = "the old host name " + name + " resolves to loopback, as it would on a clone"
+	case NameIsUnresolved:
+		why = "the old host name " + name + " does not resolve"
+	case StoresDisagree:
+		why = "some stores are in their old place, and others are not"
+	default:
+		return ""
+	}
+	return "cannot tell whether this cluster is a copy: " + why
+}
+
 // URLVariable stands for PD's client URL in a printed command, unless the cluster is known to be
 // at the recorded one. A shell refuses the command while the variable is unset.
 const URLVariable = `"${PD_URL:?}"`
@@ -55,8 +84,15 @@ func (f Fact) Warnings() []string {
 			feeds = append(feeds, feed.String())
 		}
 	}
-	lines := []string{"This cluster has MOVED, or is a COPY. If the original still runs, block " +
-		"the network between the two: they have the same ids"}
+	claim := "This cluster has MOVED, or is a COPY"
+	switch f.Basis {
+	case ByURL:
+		claim = "Only the new URL suggests that this cluster has MOVED, or is a COPY"
+	case ByOperator:
+		claim = "Because of --" + Flag + ", resume treats this cluster as a COPY"
+	}
+	lines := []string{claim + ". If the original still runs, block the network between the two: " +
+		"they have the same ids"}
 	for _, list := range []struct {
 		title string
 		items []string
