@@ -49,7 +49,7 @@ func (r *run) writeCopy(state []byte) error {
 	if err := base.ReplacePrivate(r.fs, file, ".tmp", state); err != nil {
 		return err
 	}
-	if r.replacedPlan != "" {
+	if r.replacedPlan != "" && r.replacedPlan != r.saved.PlanID {
 		_ = r.fs.Remove(copyPath(r.Cache, r.replacedPlan)) // it may have none
 	}
 	return nil

@@ -14,11 +14,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/resolve"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // This file isolates the PD of a cluster that has moved, or is a copy. With a Launcher, that is a
@@ -28,7 +30,8 @@ import (
 const StagedMember = pd.StagedMember
 
 // isolateMember replaces etcd's files in dir by those of a cluster with this member alone, which
-// knows no old address. It returns the directory with the old files, and can be repeated.
+// knows no old address. It returns the directory with the old files. It can be repeated: if the
+// member is isolated already, it changes nothing, and returns "".
 func isolateMember(fs base.FS, dir, name, peerURL string, now time.Time) (kept string, _ error) {
 	member, staged := fs.PathJoin(dir, "member"), fs.PathJoin(dir, pd.StagedMember)
 	locks, err := etcd.Lock(fs, member, base.LockExclusive)
@@ -43,6 +46,11 @@ func isolateMember(fs base.FS, dir, name, peerURL string, now time.Time) (kept s
 	changes, err := pd.Isolate(old.Keys)
 	if err != nil {
 		return "", err
+	}
+	// encodeLog in package etcd gives a restored member the id of its cluster.
+	if len(changes) == 0 && old.MemberID == old.ClusterID && len(old.Members) == 1 &&
+		slices.Equal(old.Members[0].PeerURLs, []string{peerURL}) {
+		return "", base.SyncDir(fs, dir)
 	}
 	if err := fs.RemoveAll(staged); err != nil { // of an interrupted run
 		return "", base.IO("remove", staged, err)
@@ -90,6 +98,9 @@ var askIsolate = ask.New("resume/isolate",
 // isolateGivenPD is launch for a run without a Launcher. It acts only if the operator has named the
 // stopped PD of a cluster that has moved. It returns a result only for a dry run.
 func (r *run) isolateGivenPD(ctx context.Context) (*Result, error) {
+	if err := r.checkDirsToIsolate(ctx); err != nil {
+		return nil, err
+	}
 	// The same command must work again, when one member runs and the others are retired.
 	r.dropDirs(func(d location.Dir) bool { return d.IsMember() && !d.IsStoppedMember() })
 	members := r.Location.Names(location.Dir.IsStoppedMember)
@@ -98,16 +109,32 @@ func (r *run) isolateGivenPD(ctx context.Context) (*Result, error) {
 		return nil, nil
 	}
 	input, _, err := r.readRepair(ctx)
-	if err != nil || input.Route() == restart.PDRouteRecover || len(input.Stores) == 0 {
+	switch {
+	case err != nil:
 		return nil, err
+	case input.Route() == restart.PDRouteRecover && r.isDeclaredCopy():
+		return nil, r.refuseWithoutPD(base.ErrProblems, "no given PD member can start with the "+
+			"data of this cluster: "+strings.Join(members, ", "))
+	case input.Route() == restart.PDRouteRecover, len(input.Stores) == 0,
+		r.settleIfIsolatedBefore(input.PD):
+		return nil, nil
 	}
 	switch answers, _ := r.probePD(ctx); {
 	case answers && r.Location.HasMoved():
 		return nil, r.refuseOriginal("this PD does not run on " + strings.Join(members, ", "))
-	case answers, !r.Location.HasMoved() && r.isRecordedURL(input.PD):
+	case answers:
 		return nil, nil
+	case !r.Location.HasMoved():
+		if isOld, err := r.isURLOfMember(ctx, input.PD.Newest.Dir); err != nil {
+			return nil, err
+		} else if isOld {
+			r.Say("PD last ran at %s, so resume isolates nothing. If this cluster is a copy, "+
+				"do not start PD, and add --%s", r.pd.URL(), location.Flag)
+			return nil, nil
+		}
+		r.Location = location.Fact{Kind: location.Moved, Dirs: r.Location.Dirs,
+			Basis: location.ByURL}
 	}
-	r.Location.Kind = location.Moved // if that was unknown, the new URL shows it
 	input.Location, input.ReviveAt, input.URL = r.Location, input.PD.Newest.Dir, r.pd.URL()
 	if input.Repair == nil {
 		r.onlyPD = r.newEmptyPlan(input)
@@ -146,14 +173,33 @@ func (r *run) rewriteMembers(ctx context.Context, members []string, sole pdstate
 		if err != nil {
 			return err
 		}
-		r.Say("the old files of %s are in its folder %s", dir.Dir(), r.fs.PathBase(kept))
+		if kept != "" {
+			r.Say("the old files of %s are in its folder %s", dir.Dir(), r.fs.PathBase(kept))
+		}
 	}
 	return nil
 }
 
-// isRecordedURL tells whether the run talks to the address at which a stopped PD last ran.
-func (r *run) isRecordedURL(stopped *pdstate.Summary) bool {
-	return stopped != nil && slices.Contains(stopped.Newest.ClientURLs, r.pd.URL())
+// isURLOfMember tells whether the run talks to an address of any member that the stopped PD in dir
+// knows.
+func (r *run) isURLOfMember(ctx context.Context, dir string) (bool, error) {
+	i := slices.IndexFunc(r.dirs.Stores, func(s ask.Store) bool { return s.Dir() == dir })
+	if i < 0 { // the member is that of the plan, and no given directory
+		return false, nil
+	}
+	known, err := show.AskPDMember(ctx, r.dirs.Stores[i])
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(known.Etcd.Members, func(m pd.EtcdMember) bool {
+		return r.talksTo(ctx, slices.Concat(m.ClientURLs, m.PeerURLs))
+	}), nil
+}
+
+// talksTo tells whether the URL of the run is a spelling of one of some URLs.
+func (r *run) talksTo(ctx context.Context, urls []string) bool {
+	return slices.ContainsFunc(urls,
+		func(url string) bool { return resolve.This.IsSameServer(ctx, r.pd.URL(), url) })
 }
 
 // checkPDOfMoved makes sure that moved stores change no PD of their original. If the stores have
@@ -168,9 +214,12 @@ func (r *run) checkPDOfMoved(ctx context.Context, in *restart.Input) error {
 		return err
 	case r.awaitsIsolatedPD:
 		return r.refuseOriginal("this is not the PD that resume has isolated")
+	case serves && r.isDeclaredCopy():
+		return r.refuseOriginal("cannot isolate a PD that has running stores")
+	case r.isDeclaredCopy():
 	case serves && !in.Edited:
 		return r.refuseOriginal("these directories have moved, and this PD has running stores")
-	case serves, r.Launcher == nil && r.isRecordedURL(in.PD):
+	case serves, r.Launcher == nil && in.PD != nil && r.talksTo(ctx, in.PD.Newest.ClientURLs):
 		in.Location = location.Fact{}
 	}
 	return nil

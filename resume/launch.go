@@ -76,7 +76,7 @@ func (r *run) isBeforeStartOfTiKV() bool {
 // result only for a dry run.
 func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Result, error) {
 	if input.PD != nil && input.Location.HasMoved() {
-		r.feedsBeforeStart = input.PD.Feeds
+		r.feedsBeforeStart, r.isolatesStoppedPD = input.PD.Feeds, true
 	}
 	steps := r.stepsWhilePDIsStopped(input)
 	if err := r.preview(ctx, steps); err != nil {
@@ -135,7 +135,8 @@ func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *backup.Ou
 	if err != nil {
 		return input, nil, err
 	}
-	input.PD = stoppedPD
+	r.settleIfIsolatedBefore(stoppedPD)
+	input.PD, input.Location = stoppedPD, r.Location
 	input.PDUnseen = false // the Launcher has looked for PD, so nil means that PD is lost
 	input.PDMoved = stoppedPD != nil &&
 		slices.ContainsFunc(stoppedPD.Newest.PeerURLs, r.Launcher.HasMoved)
@@ -214,7 +215,11 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	if r.confirmed {
 		return nil
 	}
-	ok, err := r.Confirm()
+	confirm := r.Confirm
+	if r.Location.Basis == location.ByURL && r.ConfirmMove != nil {
+		confirm = r.ConfirmMove
+	}
+	ok, err := confirm()
 	switch {
 	case err != nil:
 		return err

@@ -26,6 +26,8 @@ type savedState struct {
 	Dirs  []string      `json:"dirs,omitempty"`
 	// OldStores are the addresses from which the cluster has moved; none if it has not.
 	OldStores []string `json:"old_stores,omitempty"`
+	// IsolatedMember is etcd's id of the member that the first run has isolated; 0: none.
+	IsolatedMember uint64 `json:"isolated_member,omitempty"`
 	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
 	Limits         []pdstate.Limit    `json:"limits"`
 	AddPeer        map[uint64]float64 `json:"add_peer"`

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -58,6 +57,8 @@ type Options struct {
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
 	Confirm func() (bool, error)
+	// ConfirmMove replaces Confirm if only URL suggests that the cluster has moved. It may be nil.
+	ConfirmMove func() (bool, error)
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
 	Launcher *Launcher
@@ -131,8 +132,10 @@ type run struct {
 	onlyPD *plan.Plan
 	// awaitsIsolatedPD is set when isolateGivenPD has asked the operator to start PD.
 	awaitsIsolatedPD bool
-	// feedsBeforeStart are those of the stopped PD, if this run is about to isolate it.
-	feedsBeforeStart []pdstate.Feed
+	// isolatesStoppedPD is set if this run isolates PD before its start. feedsBeforeStart are then
+	// those of the stopped PD.
+	isolatesStoppedPD bool
+	feedsBeforeStart  []pdstate.Feed
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.
 	unmetWaits []restart.Step
@@ -242,8 +245,9 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	// its long lists; nil if no repair was found.
 	in, outline, err := r.readRepair(ctx)
 	unfinished := r.saved != nil && r.saved.Finished == ""
+	canContinue := unfinished && !r.lacksIsolation(r.saved)
 	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
-	lockedByOurTiKV := unfinished && errors.Is(err, base.ErrInUse)
+	lockedByOurTiKV := canContinue && errors.Is(err, base.ErrInUse)
 	if err != nil && !lockedByOurTiKV {
 		return r.explainRunningStores(err, live)
 	}
@@ -273,7 +277,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		}
 		r.begun = true
 	}
-	if unfinished && (outline == nil || outline.PlanID == r.saved.PlanID) {
+	if canContinue && (outline == nil || outline.PlanID == r.saved.PlanID) {
 		r.Say("continuing from %s", r.State)
 		if r.saved.Done < indexOfStart(r.saved.Steps) {
 			return r.checkTiKVStopped(ctx, r.saved.Steps)
@@ -294,7 +298,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if outline == nil {
 		return r.refuseNoRepair()
 	}
-	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == outline.PlanID {
+	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == outline.PlanID &&
+		!r.lacksIsolation(r.saved) {
 		return nil // an earlier run has done all steps
 	}
 	return r.computeSteps(ctx, in, outline, live)
@@ -343,6 +348,9 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 	if in.Location.HasMoved() {
 		r.saved.OldStores = in.Location.OldStores()
 	}
+	if r.isolatesStoppedPD && len(live.MemberIDs) == 1 {
+		r.saved.IsolatedMember = live.MemberIDs[0]
+	}
 	r.saved.noteRuns(list)
 	for _, s := range live.Stores {
 		if s.TiFlash() {
@@ -361,6 +369,8 @@ func (r *run) explainRunningStores(err error, live *pdstate.Summary) error {
 	}
 	last := cmp.Or(r.saved, readCopy(r.fs, r.Cache, r.Cluster, r.Dirs))
 	switch {
+	case r.lacksIsolation(last):
+		return r.refuseRunningCopy()
 	case last != nil && last.Finished != "" && last.PlanID == r.Cluster.RepairID:
 		r.saved = last
 		return nil
@@ -380,6 +390,10 @@ func (r *run) refuseNoRepair() error {
 	if r.Launcher != nil {
 		next = advice.Words("start the cluster as usual. If resume was interrupted, start PD, " +
 			"and run the same command again")
+	}
+	if doubt := r.Location.Doubt; doubt.Exists() {
+		next = advice.Say("%s. If it is one, start no server, and follow %s; otherwise, %s",
+			doubt.String(), location.Runbook, next)
 	}
 	if c.LossSummary.ForbidsTiDB() {
 		next = advice.Words("start only PD and TiKV. TiDB must never start on this cluster")
@@ -436,62 +450,4 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *backup.Outline, e
 			Reason: "missing argument: the data directories of the repaired stores, or --plan PLAN"}
 	}
 	return in, p, err
-}
-
-// checkApplied refuses unless the results of the command apply show that each store has applied its
-// part of the plan. If no result was given or found at all, it only warns.
-func (r *run) checkApplied(p *plan.Plan) error {
-	all := r.readResultsBesidePlan(p)
-	for _, path := range r.Results {
-		some, err := r.ReadResults(path, p)
-		if err != nil {
-			return err
-		}
-		all = append(all, some...)
-	}
-	missing := backup.Missing(p, all)
-	switch {
-	case len(missing) == 0:
-		return nil
-	case len(all)+len(r.Results) == 0:
-		var ids []uint64
-		for _, s := range p.Stores {
-			if !s.Idle() {
-				ids = append(ids, s.StoreID)
-			}
-		}
-		r.Say("warning: resume cannot see that the plan was applied on %s: there are no results "+
-			"of apply beside %s. Start none of these stores before you have run release on it",
-			text.Stores(ids), r.Plan)
-		return nil
-	}
-	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.Plan,
-		Reason: "these stores have not applied the plan: " + strings.Join(missing, "; "),
-		Advice: advice.Say("on each: `apply --plan PLAN DIR`. If its result is elsewhere, add " +
-			"that file to this command")}
-}
-
-// readResultsBesidePlan returns the results of the plan that lie in its directory, where the
-// scripts for fleets put them.
-func (r *run) readResultsBesidePlan(p *plan.Plan) (out []*agent.Result) {
-	dir := r.fs.PathDir(r.Plan)
-	names, err := r.fs.List(dir)
-	if err != nil {
-		return nil // resume works without them
-	}
-	for _, name := range names {
-		if !strings.HasSuffix(name, ".result") && !strings.HasSuffix(name, ".results") {
-			continue
-		}
-		some, err := backup.ReadResults(r.fs, r.fs.PathJoin(dir, name), p)
-		if err != nil {
-			continue
-		}
-		for _, x := range some {
-			if x.PlanID == p.PlanID {
-				out = append(out, x)
-			}
-		}
-	}
-	return out
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -35,6 +36,10 @@ func (a *app) resumeCmd() *cobra.Command {
 		if (o.Cert == "") != (o.Key == "") {
 			return console.Usagef("--cert and --key need each other")
 		}
+		if o.Plan != "" && isSet(cmd, location.Flag) {
+			return console.Usagef("--isolate needs the directories of PD and of the stores: " +
+				"pass them instead of --plan")
+		}
 		return nil
 	}
 	cmd.Args = func(_ *cobra.Command, args []string) (err error) {
@@ -53,6 +58,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
 	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
+	f.Bool(location.Flag, false, "treat the cluster as a copy, and isolate it")
 	f.Var(new(console.List), "force", "accept this `problem`: living-store")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "show the steps, and send nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
@@ -67,6 +73,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	// if a repair keeps pods stopped (Holds). Otherwise, and with --plan, PD must run already.
 	controlsServers := deployment != nil && (deployment.IsEntire() || deployment.State().Holds)
 	launches := controlsServers && o.Plan == ""
+	isCopy := isSet(cmd, location.Flag)
+	if isCopy && deployment != nil && !deployment.IsEntire() {
+		return console.Usagef("--isolate works only on the entire cluster: name no node")
+	}
 	if deployment != nil && !launches {
 		if err := deployment.SetPDConnection(cmd.Context(), &o); err != nil {
 			return err
@@ -93,6 +103,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Location, err = a.FindLocation(cmd.Context(), o.Dirs); err != nil {
 		return err
 	}
+	if isCopy {
+		o.Location = o.Location.DeclareCopy()
+	}
 	// Give package resume its access to the clock, the hosts and the terminal.
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach, o.Cache = a.StepsDirs, a.CacheDir
@@ -106,6 +119,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
+	}
+	o.ConfirmMove = func() (bool, error) {
+		return a.Ask("Only the URL "+o.URL+" suggests that this cluster has moved: no PD member "+
+			"has had it. If the cluster is in its old place, answer no. Isolate it?", yes)
 	}
 	var res *resume.Result
 	if launches {

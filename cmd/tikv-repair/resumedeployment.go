@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
@@ -29,6 +32,16 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
 			Err: base.ErrOtherRun, Advice: o.Cluster.Steps}
 	}
+	// The end of a hold starts servers, and isolates nothing.
+	isCopy := o.Location.Basis == location.ByOperator
+	if done := resume.ResultOf(state.Resume); isCopy && cluster.IsResumeDoneWithPD() &&
+		(done == nil || !restart.Has(done.Steps, restart.KindMoved)) {
+		return nil, &base.Error{Class: base.ErrInUse, Op: "isolate the cluster",
+			Reason: "an earlier resume has started it without an isolation",
+			Advice: advice.Say("if it is a copy, block the network to the original, and pause "+
+				"the tasks: docs/runbooks/backups.md#pause-without-resume; then: %s",
+				cluster.Command("resume"))}
+	}
 	if cluster.IsResumeDoneWithPD() || a.isUnrepairedPart(state, o.Cluster.Phase) {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
@@ -45,7 +58,8 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	}
 	res, err := l.run(ctx, o, yes)
 	resumedEarlier := err == nil && res.State == resume.StateBefore
-	nothingToResume := err != nil && !l.confirmed && meansNoRepair(err, state, o.Cluster.Phase)
+	nothingToResume := err != nil && !l.confirmed && !isCopy &&
+		meansNoRepair(err, state, o.Cluster.Phase)
 	switch {
 	case state.Holds && (resumedEarlier || nothingToResume):
 		return a.endHold(ctx, o.DryRun, yes)

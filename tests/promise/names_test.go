@@ -41,6 +41,8 @@ var newNames = map[string]string{
 	"plan/problem.OtherDirectory.Used":     problemReason,
 	"plan/problem.OtherDirectory.Where":    problemReason,
 
+	"resume.Options.ConfirmMove": "the command asks another question, and Confirm takes no text",
+
 	"plan.Plan.LossSummary":               summaryReason,
 	"plan/restart.Input.Loss":             summaryReason,
 	"plan/restart.FollowUps":              summaryReason,
