@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -78,10 +79,11 @@ type renderer struct {
 	commands []string
 }
 
-// spell adapts the commands of a text to the hosts of the run, and notes their names.
+// spell adapts the commands of a text to the hosts of the run, and notes their names. A resume
+// that is only for a copy does not count: the original still needs all its other steps.
 func (r *renderer) spell(t advice.Text) advice.Text {
-	for _, p := range t {
-		if len(p.Command) > 0 {
+	for i, p := range t {
+		if len(p.Command) > 0 && !t[i:i+1].HasFlag(location.Flag) {
 			r.commands = append(r.commands, p.Command[0].Text)
 		}
 	}

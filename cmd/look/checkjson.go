@@ -5,6 +5,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -37,11 +38,24 @@ type checkedTogether struct {
 	examine.Coverage
 }
 
+// checkedLocation is the JSON form of the location of a cluster.
+type checkedLocation struct {
+	State string `json:"state"`
+	// Doubt says why the state is unknown. IfCopy and IfInPlace are the two next steps.
+	Doubt     string `json:"doubt,omitempty"`
+	IfCopy    string `json:"if_copy,omitempty"`
+	IfInPlace string `json:"if_in_place,omitempty"`
+
+	ways verdict.Ways
+}
+
 // checkOutput is the result of check for --json.
 type checkOutput struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
+	// Location is nil unless check has looked for it in an entire, stopped cluster.
+	Location *checkedLocation `json:"location,omitempty"`
 	// State is nil unless the last repair is mixed.
 	State *backup.State `json:"cluster_state,omitempty"`
 	// LossSummary is that of the recommended repair, or of the last one.
@@ -78,6 +92,11 @@ func (c *checkRun) describe(v *verdict.Verdict) *checkOutput {
 		out.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked,
 			c.coverage}
 	}
+	if l := c.Location; c.IsCluster() && len(v.Stores) > 0 &&
+		(l.Kind != location.Unknown || l.Doubt.Exists()) {
+		out.Location = &checkedLocation{State: l.Kind.String(), Doubt: l.Doubt.String(),
+			IfCopy: v.Ways.IfCopy.String(), IfInPlace: v.Ways.IfInPlace.String(), ways: v.Ways}
+	}
 	if c.LastRepair.Mixed() {
 		out.State = &c.LastRepair
 	}
@@ -99,6 +118,10 @@ func (c *checkOutput) Spell(spell advice.Speller) {
 	}
 	if c.Together != nil {
 		problem.Spell(spell, c.Together.Findings)
+	}
+	if l := c.Location; l != nil {
+		spell.Respell(&l.ways.IfCopy, &l.IfCopy)
+		spell.Respell(&l.ways.IfInPlace, &l.IfInPlace)
 	}
 }
 

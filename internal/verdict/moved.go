@@ -18,15 +18,18 @@ func (c *decision) adviseIsolation() advice.Text {
 	const sound = "the stores need no repair"
 	if c.hasDeployment() {
 		return advice.Say("%s; do not start any server yourself. This isolates the cluster, and "+
-			"starts it: %s", sound, c.resumeCommand())
+			"starts it: %s", sound, c.addIsolateFlag(c.resumeCommand()))
 	}
 	return advice.Say("%s; %s", sound, c.adviseIsolationByHand())
 }
 
 func (c *decision) adviseIsolationByHand() advice.Text {
+	stores := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
+		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
+	})
 	if len(c.PDDirs) == 0 {
 		return advice.Say("do not start any server yet: check again with the PD directories; "+
-			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), c.StoreDirs))
+			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), stores))
 	}
 	var clean advice.Text
 	if stale := c.Location.Names(location.Dir.HasStaleConfig); stale != nil {
@@ -38,10 +41,10 @@ func (c *decision) adviseIsolationByHand() advice.Text {
 		member = e.Newest.Dir
 	}
 	resume := c.command("resume", literal("--pd-url", location.URLVariable),
-		slices.Concat(c.PDDirs, c.StoreDirs))
+		slices.Concat(c.PDDirs, stores))
 	return joinAdvice(clean, advice.Say("%s: the NEW address of %s; do not start any server yet. "+
 		"This isolates the cluster, and tells you when to start each: %s", location.SetURL, member,
-		resume))
+		c.addIsolateFlag(resume)))
 }
 
 // adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if

@@ -85,6 +85,9 @@ func (c *decision) advisePlainStart() advice.Text {
 		return joinAdvice(c.describeUnusable(), advice.Words("nothing to repair: no region has a "+
 			"peer there. Start the cluster without that directory"))
 	}
+	if c.isUnlocated() { // people in a hurry read only the last line
+		return advice.Words("nothing to repair: start the cluster, unless it is a copy")
+	}
 	return advice.Words("nothing to repair: start the cluster")
 }
 
@@ -159,7 +162,7 @@ func (c *decision) adviseResume() advice.Text {
 	lacksURL := slices.Contains(resume[0].Command, location.URLArg(""))
 	switch {
 	case c.hasDeployment():
-		return advice.Say("%s; bring the cluster back: %s", repaired, resume)
+		return advice.Say("%s; bring the cluster back: %s", repaired, c.addIsolateFlag(resume))
 	case c.Location.HasMoved():
 		return advice.Say("the stores are repaired; %s", c.adviseIsolationByHand())
 	// PD may be unable to start as it is. It has no majority, or nobody has seen it.

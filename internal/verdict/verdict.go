@@ -8,6 +8,7 @@
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	service.go    Pending pods, and a missing TiDB
 //	moved.go      the step for a cluster that has moved, or is a copy
+//	unlocated.go  both ways, if check cannot tell that
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
 //	loss.go       the loss summary above that step
@@ -46,6 +47,8 @@ type Verdict struct {
 	Fails bool
 	Next  Step
 	Loss  Loss
+	// Ways are parts of Next.Text.
+	Ways Ways
 	// Rereads are the steps after a repair with --quick that this check has done.
 	Rereads []restart.RereadCommand
 
@@ -150,7 +153,12 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 		v.Next = c.next()
 	}
 	v.Loss = c.findLoss(v.Next)
-	if v.Next.Text != nil {
+	switch {
+	case v.Next.Text == nil:
+	case c.isUnlocated():
+		v.Ways = c.findWays(v.Next)
+		v.Next.Text = c.stateDoubt(v.Next.Text, v.Ways)
+	default:
 		v.Next.Text = c.Location.Warn(v.Next.Text)
 	}
 	c.addSetupProblems()

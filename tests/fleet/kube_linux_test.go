@@ -66,6 +66,7 @@ func TestKubernetes(t *testing.T) {
 		{"suspended", two, suspendedAndUndone},
 		{"no data", two, allVolumesAreLost},
 		{"restored", kubesim.TiDB{Operator: 1, Paused: true}, restoredAtOtherPaths},
+		{"unlocated", kubesim.TiDB{Operator: 1, Paused: true}, copyIsNotRecognized},
 		{"script 1", one, scriptUnderOperator1},
 		{"script 2", two, scriptUnderOperator2},
 		{"back", one, podsComeBack},
@@ -291,6 +292,15 @@ func restoredAtOtherPaths(s *site) {
 	s.hasResumed()
 	s.before += "basic-pd: 1\nbasic-tidb: 1\nbasic-tikv: 5\n"
 	s.isAsBefore()
+}
+
+// The addresses in PD are on loopback, so they say nothing about pods. check fails because the
+// release of the fixture is newer than that of the pods.
+func copyIsNotRecognized(s *site) {
+	resume := s.Want(1, "check"+s.kube, "cannot tell whether this cluster is a copy",
+		"IF IT IS THE ORIGINAL").Command("resume")
+	s.Want(0, resume+" --dry-run", "Because of --isolate", "Isolate PD")
+	s.staysDown()
 }
 
 func scriptUnderOperator1(s *site) {

@@ -1,0 +1,54 @@
+package verdict
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
+)
+
+// This file has the advice for a cluster that may or may not be a copy.
+
+// Ways are the next steps of a cluster whose location is unknown. Both are nil if one step is right
+// in any place, such as recover.
+type Ways struct{ IfCopy, IfInPlace advice.Text }
+
+// isUnlocated tells whether check has to say that the cluster may be a copy.
+func (c *decision) isUnlocated() bool {
+	return c.joined && len(c.Stores) > 0 && c.Location.Doubt.Exists()
+}
+
+// findWays returns the two ways forward. inPlace is the step for a cluster that has not moved.
+func (c *decision) findWays(inPlace Step) Ways {
+	if c.needsRecover() {
+		return Ways{}
+	}
+	asCopy := *c
+	asCopy.Location = c.Location.DeclareCopy()
+	ifCopy := asCopy.next()
+	if ifCopy.Kind != Resume || ifCopy.Text.String() == inPlace.Text.String() {
+		return Ways{}
+	}
+	return Ways{IfCopy: ifCopy.Text, IfInPlace: inPlace.Text}
+}
+
+// stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
+func (c *decision) stateDoubt(next advice.Text, ways Ways) advice.Text {
+	doubt := advice.Say("%s", c.Location.Doubt.String())
+	if ways.IfCopy == nil {
+		return joinAdvice(advice.Say("%s. If it is one, start no server before you have read %s",
+			doubt, location.Runbook), next)
+	}
+	return joinAdvice(doubt,
+		advice.Words("IF IT IS A COPY, or has moved, block the network to the original. Then:"),
+		ways.IfCopy, advice.Words("IF IT IS THE ORIGINAL, in its own place:"), ways.IfInPlace)
+}
+
+// addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.
+func (c *decision) addIsolateFlag(resume advice.Text) advice.Text {
+	if c.Location.Basis != location.ByOperator {
+		return resume
+	}
+	args := resume[0].Command
+	return advice.Text{{Command: slices.Concat(args[:1], literal("--"+location.Flag), args[1:])}}
+}
