@@ -215,6 +215,22 @@ func (p placed) previewResume(args string) string {
 	return out.String()
 }
 
+// undo and status also advise a start.
+func TestUndoStatesAnUnknownLocation(t *testing.T) {
+	for nameIP, isUnknown := range map[string]bool{"": true, originalIP: false} {
+		playMachine(t, originalIP, nameIP)
+		p := newPlaced(t, originalName, true)
+		const stores = " h1:/store0 h1:/store1 h1:/store2"
+		p.want(0, "reset --to-ts min-resolved-ts --deleted-rows none --pd h1:/pd"+stores)
+		for _, command := range []string{"undo --yes", "status"} {
+			if _, out := p.say(command + stores); !strings.Contains(out, "as usual") ||
+				strings.Contains(out, "cannot tell whether this cluster is a copy") != isUnknown {
+				t.Errorf("%s with the name at %q: %s", command, nameIP, out)
+			}
+		}
+	}
+}
+
 func TestQuestionSaysThatOnlyTheURLSuggestsAMove(t *testing.T) {
 	playMachine(t, originalIP, "")
 	p, published := newPlaced(t, originalIP, false), httptest.NewServer(nil)

@@ -56,7 +56,8 @@ func (v *Verdict) AdviseAfterUndo(s *backup.State) (isForbidden bool) {
 	switch {
 	case v == nil: // the state asks for a check already
 	case v.AllowsStart():
-		s.Steps, s.Next = s.Start.IfSound, s.Start.IfSound
+		start := warnOfDoubt(v.doubt, s.Start.IfSound)
+		s.Steps, s.Next = start, start
 	// undo has not looked at the stores that the repair had declared lost. They may be back.
 	case v.omitsNodes && !v.NeedsPreparation() &&
 		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle):

@@ -34,14 +34,21 @@ func (c *decision) findWays(inPlace Step) Ways {
 
 // stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
 func (c *decision) stateDoubt(next advice.Text, ways Ways) advice.Text {
-	doubt := advice.Say("%s", c.Location.Doubt.String())
 	if ways.IfCopy == nil {
-		return joinAdvice(advice.Say("%s. If it is one, start no server before you have read %s",
-			doubt, location.Runbook), next)
+		return warnOfDoubt(c.Location.Doubt, next)
 	}
-	return joinAdvice(doubt,
+	return joinAdvice(advice.Say("%s", c.Location.Doubt.String()),
 		advice.Words("IF IT IS A COPY, or has moved, block the network to the original. Then:"),
 		ways.IfCopy, advice.Words("IF IT IS THE ORIGINAL, in its own place:"), ways.IfInPlace)
+}
+
+// warnOfDoubt is stateDoubt for a step that has no other form for a copy.
+func warnOfDoubt(doubt location.Doubt, next advice.Text) advice.Text {
+	if !doubt.Exists() {
+		return next
+	}
+	return joinAdvice(advice.Say("%s. If it is one, start no server before you have read %s",
+		doubt.String(), location.Runbook), next)
 }
 
 // addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.

@@ -24,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/startup/admission"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
@@ -57,6 +58,8 @@ type Verdict struct {
 	FillInDirs func(next advice.Text, dir string) advice.Text
 
 	needsIsolation bool
+	// doubt says why the cluster may be a copy. It is empty if check has nothing to say of that.
+	doubt location.Doubt
 	// omitsNodes: the run has left stores of a deployment out.
 	omitsNodes bool
 }
@@ -156,7 +159,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	switch {
 	case v.Next.Text == nil:
 	case c.isUnlocated():
-		v.Ways = c.findWays(v.Next)
+		v.Ways, v.doubt = c.findWays(v.Next), c.Location.Doubt
 		v.Next.Text = c.stateDoubt(v.Next.Text, v.Ways)
 	default:
 		v.Next.Text = c.Location.Warn(v.Next.Text)
