@@ -247,6 +247,5 @@ func (r *run) refuseOriginal(evidence string) error {
 	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(), Err: ErrServing,
 		Reason: evidence + ". This may be the ORIGINAL of a copied cluster",
 		Advice: advice.Say("leave that cluster running, and pass the URL of the copy's PD with " +
-			"`--pd-url`; if this is no copy, see \"Start PD, then TiKV\" in " +
-			"docs/runbooks/README.md")}
+			"`--pd-url`; if this is no copy, see docs/runbooks/resume.md")}
 }
