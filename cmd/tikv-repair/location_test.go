@@ -221,7 +221,10 @@ func TestUndoStatesAnUnknownLocation(t *testing.T) {
 		playMachine(t, originalIP, nameIP)
 		p := newPlaced(t, originalName, true)
 		const stores = " h1:/store0 h1:/store1 h1:/store2"
-		p.want(0, "reset --to-ts min-resolved-ts --deleted-rows none --pd h1:/pd"+stores)
+		const reset = "reset --yes --to-ts min-resolved-ts --deleted-rows none --pd h1:/pd"
+		if status, out := p.say(reset + stores); status != 0 {
+			t.Fatal(status, out)
+		}
 		for _, command := range []string{"undo --yes", "status"} {
 			if _, out := p.say(command + stores); !strings.Contains(out, "as usual") ||
 				strings.Contains(out, "cannot tell whether this cluster is a copy") != isUnknown {

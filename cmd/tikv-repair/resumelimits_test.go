@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -43,7 +44,16 @@ func TestResumeOffersFiveZeroLimitsBack(t *testing.T) {
 	defaults := pd.answers["GET /pd/api/v1/config"][0].Answer
 	limit := regexp.MustCompile(`("[a-z-]+-schedule-limit": ?)\d+`)
 	pd.answer("config", limit.ReplaceAllString(defaults, "${1}0"))
-	pd.wrote = func(int) { pd.answer("config", defaults) }
+	pd.wrote = func(writes int) {
+		if writes > 0 {
+			pd.answer("config", defaults)
+		}
+	}
+	pd.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.URL.Path, "/admin/") { // the recording does not raise PD's ids
+			pd.ServeHTTP(w, r)
+		}
+	})
 	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 		"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
 	if status != 0 || !strings.Contains(out, `"leader-schedule-limit":0`) ||
