@@ -221,7 +221,8 @@ func TestUndoStatesAnUnknownLocation(t *testing.T) {
 		playMachine(t, originalIP, nameIP)
 		p := newPlaced(t, originalName, true)
 		const stores = " h1:/store0 h1:/store1 h1:/store2"
-		const reset = "reset --yes --to-ts min-resolved-ts --deleted-rows none --pd h1:/pd"
+		const reset = "reset --yes --to-ts min-resolved-ts --deleted-rows none " +
+			"--force=most-rows-lost --pd h1:/pd"
 		if status, out := p.say(reset + stores); status != 0 {
 			t.Fatal(status, out)
 		}
