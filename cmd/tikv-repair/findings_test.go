@@ -148,8 +148,8 @@ func TestOrphanRegion(t *testing.T) {
 	w.run(0, "check --quick /pd /store0", "!orphan-region")
 	w.must(many.Put(base.NewMem(w.mem), "/store0",
 		plan.Record{CF: "raft", Key: raftstate.RegionStateKey(901), Value: state.Raw}))
-	w.run(0, "check --quick /pd /store0", "orphan-region", "tombstone --regions 901 /store0",
-		"!last copy")
+	w.run(0, "check --quick --verbose /pd /store0", "orphan-region",
+		"tombstone --regions 901 /store0", "!last copy", "!from 1970")
 	w.run(0, "region --peer-on 77 /store0", "901", "!keyspace")
 	w.run(0, "tombstone --yes --regions 901 /store0")
 	w.run(0, "check --quick /pd /store0", "!orphan-region")

@@ -133,7 +133,7 @@ func findPeriod(p *plan.Plan) *summary.Period {
 		return summary.NewPeriod(since, 0, true)
 	}
 	worked := findLastSignOfWork(p, c.Outage)
-	since = cmp.Or(since, min(c.At(), worked))
+	since = cmp.Or(since, min(cmp.Or(c.TS, c.Newest), worked))
 	if p.ToTS != 0 { // the rewind deletes the other commits after T, so all of them are missing
 		since = min(since, p.ToTS)
 	}
