@@ -30,6 +30,25 @@ func TestKubeToolIsKilled(t *testing.T)       { onKubernetes(t, operator1, 3, to
 func TestKubeSuspended(t *testing.T)          { onKubernetes(t, operator1, 1, suspendedAndRewound) }
 func TestKubeVolumesAreRestored(t *testing.T) { onKubernetes(t, operator1, 3, volumesAreRestored) }
 
+// A copy in another Kubernetes cluster can have all the names of its original.
+func TestKubeIsolatedWithTheSameNames(t *testing.T) {
+	onKubernetes(t, operator1, 3, func(p *pods) {
+		p.suspend()
+		p.person.Answers = "yes\n"
+		p.person.Want(0, "resume --isolate --yes --kube "+p.name(), "Isolate PD")
+		if p.judge() > 0 {
+			p.Error("acknowledged commits are lost")
+		}
+	})
+}
+
+func (p *pods) suspend() {
+	p.bank.close()
+	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p",
+		`{"spec":{"suspendAction":{"suspendStatefulSet":true}}}`)
+	p.kubectl("wait", "--for=delete", "--timeout=3m", "pod/"+p.members[0], "statefulset/basic-pd")
+}
+
 func TestKubePDHasNoMajority(t *testing.T) {
 	onKubernetes(t, operator1, 3, func(p *pods) {
 		p.bank.close()
@@ -228,10 +247,7 @@ func toolIsKilled(p *pods) {
 func suspendedAndRewound(p *pods) {
 	good := p.releaseBug()
 	p.work(30)
-	p.bank.close()
-	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p",
-		`{"spec":{"suspendAction":{"suspendStatefulSet":true}}}`)
-	p.kubectl("wait", "--for=delete", "--timeout=3m", "pod/"+p.members[0], "statefulset/basic-pd")
+	p.suspend()
 	reset := p.person.Want(0, fmt.Sprintf("reset --yes --to-ts %s --kube %s", good, p.name()))
 	p.claims.T = good
 	p.staysDown()

@@ -59,6 +59,24 @@ func TestMembersHaveMoved(t *testing.T) {
 	s.isHealthy()
 }
 
+// Nothing shows that this cluster is a copy, and it is none. The steps after --isolate must give it
+// its members back, as the runbook says of a needless isolation.
+func TestMembersAreIsolatedInTheirPlace(t *testing.T) {
+	s := newTiupSite(t)
+	s.stopAll()
+	s.deploy()
+	if screen := s.run(0, "check", "--tiup", "prod"); strings.Contains(screen, "copy") {
+		t.Error("check doubts the location")
+	}
+	done, left, _ := strings.Cut(s.typeLine(*tool+" resume --isolate --tiup prod --yes"),
+		"Left for you")
+	if !strings.Contains(done, "Isolate PD") {
+		t.Fatal("resume has not isolated the cluster")
+	}
+	s.typeSteps(left)
+	s.isHealthy()
+}
+
 func TestMembersHaveBegunANewCluster(t *testing.T) {
 	s := newTiupSite(t)
 	s.stopAll()
