@@ -83,6 +83,7 @@ func TestReadersDenyNoWrite(t *testing.T) {
 		{"dump", "dump --at " + at.String(), answer{0, "(?m)^KEY\t800000000000$"}},
 		{"tables", "tables", answer{0, `(?m)^Shop.orders +4 `}},
 		{"mvcc", "mvcc --key KEY", answer{0, "800000000000"}},
+		{"region", "region --key KEY", answer{0, `(?m)^region .*\n\d+ `}},
 		{"scan", "scan --cf CF", answer{0, "800000000000"}},
 		{"inspect", "inspect", answer{0, "newest commit +" + at.String()}},
 		{"compare", "compare /before", answer{1, "1 different"}},
