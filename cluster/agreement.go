@@ -30,7 +30,7 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 	for _, r := range n.ranges {
 		if r.mayAgree() {
 			compared = append(compared, r)
-			for _, p := range r.replicas {
+			for _, p := range r.holders {
 				chunks = append(chunks, Chunk{Span: r.Span, on: p.on})
 			}
 		}
@@ -45,7 +45,7 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 	}
 	a := new(Agreement)
 	for _, r := range compared {
-		own := sums[:len(r.replicas)]
+		own := sums[:len(r.holders)]
 		if slices.Min(own) == slices.Max(own) {
 			a.spans = scan.AppendSpan(a.spans, r.Span)
 		}
@@ -57,8 +57,8 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 // mayAgree tells whether one replica of a range can stand for others. A replica with gaps cannot,
 // because it may be missing a previous version that the checksums do not cover.
 func (r rankedRange) mayAgree() bool {
-	return len(r.replicas) > 1 &&
-		!slices.ContainsFunc(r.replicas, func(p storeReplica) bool { return p.Gaps != "" })
+	return len(r.holders) > 1 &&
+		!slices.ContainsFunc(r.holders, func(p storeReplica) bool { return p.Gaps != "" })
 }
 
 // covers tells whether the best replica of a range stands for all. a may be nil.

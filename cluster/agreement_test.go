@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -85,6 +86,36 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A store holds versions that the best replica is missing. They count, although no rows are read
+// from that store.
+func TestVersionsOfLastResort(t *testing.T) {
+	fs := base.NewMem(fixtures.Mem(t, "tidb-mistakes"))
+	must(t, many.Put(fs, "/store0", threeRows[:2]...))
+	must(t, many.Put(fs, "/store1", threeRows...))
+	for name, lose := range map[string]func(*scan.Store, *Local){
+		"its apply states are lost": func(s *scan.Store, _ *Local) {
+			for i := range s.Regions {
+				s.Regions[i].Apply, s.Regions[i].ApplyErr = nil, base.ErrCorrupt
+			}
+		},
+		"its region records are lost": func(s *scan.Store, l *Local) {
+			s.Regions = nil
+			l.Strays = func() []raftstate.Region { return []raftstate.Region{{}} }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, stores := attachStore(t, fs, "/store0")
+			s, _ := attachStore(t, fs, "/store1")
+			damaged := ask.NewLocal("/store1")
+			lose(s, Attach(damaged, s, 1))
+			got := listNewer(t, append(stores, damaged), NewerOptions{Rows: true})
+			if got != threeRowsListed {
+				t.Errorf("got %s", got)
+			}
+		})
 	}
 }
 

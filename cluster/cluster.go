@@ -66,6 +66,9 @@ type rankedRange struct {
 	Span
 	// replicas has at most one replica of each store, the best one first.
 	replicas []storeReplica
+	// holders begins with replicas, and adds the other ones of last resort. Nobody may read rows
+	// from these, but each committed version that they have is a true one.
+	holders []storeReplica
 }
 
 // servedRange is a range with the store that serves it; nil: there is none.
@@ -274,13 +277,15 @@ func (c *Cluster) rankReplicas() {
 	c.ranges = make([]rankedRange, 0, len(spans))
 	for _, s := range spans {
 		r := rankedRange{Span: spanOf(s.Start, s.End)}
+		usable := 0
 		for n, i := range s.Replicas {
-			usable := n == 0 || !ranks[i].LastResort
 			onSameStore := func(o storeReplica) bool { return o.on == replicas[i].on }
-			if usable && !slices.ContainsFunc(r.replicas, onSameStore) {
-				r.replicas = append(r.replicas, replicas[i])
+			if !slices.ContainsFunc(r.holders, onSameStore) {
+				r.holders = append(r.holders, replicas[i])
+				usable += plan.Btoi(n == 0 || !ranks[i].LastResort)
 			}
 		}
+		r.replicas = r.holders[:usable:usable] // those of last resort rank last
 		c.ranges, depth = append(c.ranges, r), max(depth, len(r.replicas))
 	}
 	// Layer 0 has the store with the best replica of each range, layer 1 that with the second best,

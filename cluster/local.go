@@ -37,6 +37,9 @@ type Local struct {
 	// ExistedAt is optional, and saves the lookups for NewerVersion.Existed. It is asked only about
 	// rows with an applied write record after t. row is a database key without a timestamp.
 	ExistedAt func(t mvcc.TS, row []byte) (existed, isKnown bool)
+	// Strays is optional. It returns regions of which the store has no record, but may have rows.
+	// They become replicas of last resort, and may overlap other replicas.
+	Strays func() []raftstate.Region
 
 	store   *scan.Store
 	threads int
@@ -103,6 +106,12 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
 	if info.Replicas, err = l.describeReplicas(ahead, q.FindBlank); err != nil {
 		return nil, err
+	}
+	if l.Strays != nil {
+		for _, r := range l.Strays() {
+			info.Replicas = append(info.Replicas,
+				Replica{Region: r, NoApplyState: true, Gaps: "the store has no record of it"})
+		}
 	}
 	if l.raw == scan.RawNone {
 		if info.BareKeys, err = s.BareKeys(); err != nil && !base.Unreadable(err) {

@@ -28,7 +28,8 @@ func (c *Cluster) NewerThan(ctx context.Context, t mvcc.TS) (Newer, error) {
 }
 
 // MayLackVersions tells whether a store may hold versions that cannot be listed: in log entries
-// that cannot be applied offline, or in a snapshot that TiKV was applying.
+// that cannot be applied offline, in the log of a region whose records are lost, or in a snapshot
+// that TiKV was applying.
 func (n Newer) MayLackVersions() bool {
 	return slices.ContainsFunc(n.ranges, func(r rankedRange) bool {
 		return len(r.replicas) > 0 &&
@@ -99,7 +100,7 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 func (n Newer) chooseSenders(keys Span, a *Agreement) map[*Member][]Span {
 	spans := map[*Member][]Span{}
 	for _, r := range overlapping(n.ranges, keys) {
-		senders := r.replicas
+		senders := r.holders
 		if a.covers(r) {
 			senders = senders[:1]
 		}
@@ -160,10 +161,10 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 			current = overlapping(n.ranges, keySpan(rowKey))[0]
 			isAgreed = o.Agreement.covers(current)
 		}
-		standsForAll := isAgreed && advancing[0].on == current.replicas[0].on
+		standsForAll := isAgreed && advancing[0].on == current.holders[0].on
 		if standsForAll {
-			v.Replicas, v.OnBest = int64(len(current.replicas)), true
-		} else if v = joinReplicas(current.replicas, advancing); v == nil {
+			v.Replicas, v.OnBest = int64(len(current.holders)), true
+		} else if v = joinReplicas(current.holders, advancing); v == nil {
 			continue
 		}
 		if err := fn(v, !standsForAll); err != nil {

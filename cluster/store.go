@@ -95,7 +95,7 @@ type Info struct {
 	Readers int
 	// Tablets: the store has partitioned-raft-kv.
 	Tablets bool
-	// Replicas are the live replicas, by region id.
+	// Replicas are the live replicas, by region id. Those of Local.Strays follow.
 	Replicas []Replica
 }
 

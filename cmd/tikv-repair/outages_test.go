@@ -296,3 +296,13 @@ func TestSeedsOfOffers(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfRewoundRowsWithoutRegion(t *testing.T) {
+	for name, seed := range map[string]string{
+		"no store has a region record":      "young:nolull:12010472",
+		"the only store has lost some":      "young:nolull:12010543",
+		"two stores adopt different ranges": "nolull:12010444",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

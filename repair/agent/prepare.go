@@ -158,7 +158,7 @@ func (w *writer) attachReaders(local *ask.Local, change *storeChange) {
 	rewindlimits.Attach(local, change.Store)
 	rows := cluster.Attach(local, change.Store, change.threads)
 	tellGaps(rows, change.heal)
-	rows.ExistedAt = change.existedAt
+	rows.ExistedAt, rows.Strays = change.existedAt, change.listStrays
 	local.Attach(reader{w, change, local})
 }
 

@@ -115,6 +115,21 @@ func (sc *storeChange) priceAlone(ctx context.Context, self ask.Store) (err erro
 	return err
 }
 
+// listStrays returns the regions in which the rewind can delete versions, although the store has no
+// record of them. These are the new regions that adopt rows. If region records are lost, a region
+// without an id and without bounds stands for them.
+func (sc *storeChange) listStrays() (strays []raftstate.Region) {
+	for i := range sc.storePlan.Actions {
+		if act := &sc.storePlan.Actions[i]; act.Adopt {
+			strays = append(strays, act.New.Region)
+		}
+	}
+	if sc.Store.RegionsLost() {
+		strays = append(strays, raftstate.Region{})
+	}
+	return strays
+}
+
 // describeRewind returns the counts of a rewind to t. newest is the store's newest commit.
 func (sc *storeChange) describeRewind(t, newest mvcc.TS) *Rewind {
 	effect := sc.Change.Effect

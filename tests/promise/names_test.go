@@ -25,6 +25,7 @@ var newNames = map[string]string{
 	"cluster.NewerOptions.Agreement":  agreementReason,
 	"cluster.Local.ExistedAt":         existedReason,
 	"repair/rewrite.Effect.ExistedAt": existedReason,
+	"cluster.Local.Strays":            "only the plan knows which rows a new region adopts",
 
 	"plan/problem.NoData":                  problemReason,
 	"plan/problem.NoData.AllChecked":       problemReason,

@@ -16,7 +16,8 @@ const (
 	OtherLoss Doubt = "other-loss"
 	// OtherStores: the plan rewinds one store, without the rest of its cluster.
 	OtherStores Doubt = "other-stores"
-	// Unlisted: a store has log entries or a snapshot that only TiKV can apply.
+	// Unlisted: a store has log entries or a snapshot that only TiKV can apply, or rows have no
+	// region record on any store.
 	Unlisted Doubt = "unlisted-versions"
 	// MaybeCollected: GC may have deleted the previous versions.
 	MaybeCollected Doubt = "maybe-collected"
