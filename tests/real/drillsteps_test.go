@@ -236,7 +236,7 @@ func (c *drill) booksHold() {
 }
 
 // lossBegins matches the first time after which a repair says that commits are, or may be, lost.
-var lossBegins = regexp.MustCompile(`(?:back to|after)\s+(\d{4}-\S+Z)`)
+var lossBegins = regexp.MustCompile(`(?:back to(?: T =)?|missing\s+from|after)\s+(\d{4}-\S+Z)`)
 
 // writeOff frees the bank of the transfers whose loss a repair has just named, and returns them.
 func (c *drill) writeOff(repaired screen) (lost []slip) {
