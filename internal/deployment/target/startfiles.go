@@ -157,7 +157,8 @@ func (r Request) leadsToStart() bool {
 func (c *Cluster) refuseOtherDirectories() error {
 	for _, n := range c.Nodes {
 		if script := c.startFiles[n].Unclear; script != "" && c.request.leadsToStart() {
-			c.env.Warn("cannot tell from %s whether %s starts on %s", script, n.ID(), n.Data.Dir)
+			c.env.Warn("cannot tell from %s whether %s starts on %s: check its %s yourself",
+				script, n.ID(), n.Data.Dir, dataDirFlag)
 		}
 	}
 	differing := c.Nodes.Where(func(n deploy.Node) bool { return c.startFiles[n].Other != nil })
