@@ -72,7 +72,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 			return err
 		}
 	}
-	dirs = a.withoutLinks(dirs)
+	dirs = a.WithoutLinks(dirs)
 	c := a.prepareCheck(dirs, o)
 	defer closeLocal(c.stores)
 	// Refuse flags such as --raft-dir if they would apply to several stores of a host.

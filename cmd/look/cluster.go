@@ -90,9 +90,9 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	})
 }
 
-// withoutLinks drops each further path of a directory, such as a link beside its target. The
+// WithoutLinks drops each further path of a directory, such as a link beside its target. The
 // planner would take the two paths for copies of one store.
-func (a *App) withoutLinks(dirs []string) (distinct []string) {
+func (a *App) WithoutLinks(dirs []string) (distinct []string) {
 	for _, dir := range dirs {
 		same := slices.IndexFunc(distinct, func(other string) bool {
 			return other != dir && base.SameDir(a.Disk(), other, dir)

@@ -103,7 +103,7 @@ func (r *reporter) close() error {
 
 // findConsistent lets the planner find the consistent time of the stores in dirs.
 func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consistency, error) {
-	dirs = a.withoutLinks(dirs)
+	dirs = a.WithoutLinks(dirs)
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return nil, err

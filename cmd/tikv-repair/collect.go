@@ -113,6 +113,7 @@ func (o *collectOptions) check(dirs []string) error {
 }
 
 func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) error {
+	dirs = a.WithoutLinks(dirs)
 	dirsErr := a.OneStore(dirs)
 	flagsErr := o.check(dirs)
 	outErr := report.MayReplace(a.FS, o.out, report.ReportFile)

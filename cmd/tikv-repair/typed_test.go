@@ -48,4 +48,10 @@ func TestLinkBesideItsTargetIsReadOnce(t *testing.T) {
 			t.Errorf("%s: status %d, want %d\n%.2000s", line, status, want, out)
 		}
 	}
+	report := filepath.Join(dir, "report")
+	_, collected := runApp(t, "collect", "-o", report, data, link)
+	status, planned := runApp(t, "plan", "-o", filepath.Join(dir, "plan"), report)
+	if status != 0 || !strings.Contains(collected, "read once") {
+		t.Errorf("plan: status %d\n%s%.2000s", status, collected, planned)
+	}
 }

@@ -74,6 +74,8 @@ var newNames = map[string]string{
 	"cluster.Options.Lags":    "it hands the planner's lagging ranges to the reader of rows",
 	"cmd/preview.Run.History": "it replaces the released field Diff",
 
+	"cmd/look.App.WithoutLinks": "collect also hands its directories to the planner",
+
 	"cluster.ObserveTxn": "only package cluster knows the majority of a key's replicas",
 
 	"mvcc.KeyInfo.AsUnsigned":          unsignedReason,
