@@ -75,6 +75,7 @@ var newNames = map[string]string{
 	"cmd/preview.Run.History": "it replaces the released field Diff",
 
 	"cmd/look.App.WithoutLinks": "collect also hands its directories to the planner",
+	"cmd/look.Job.WithoutLinks": "Job embeds App",
 
 	"cluster.ObserveTxn": "only package cluster knows the majority of a key's replicas",
 
