@@ -14,8 +14,6 @@
 //
 // So arguments and answers are plain data that survive JSON. A store only answers: it has no way to
 // ask.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package ask
 
 import (

@@ -5,8 +5,6 @@
 // A Snapshot reads the rows at one timestamp. Its Cluster ranks the replicas, and sends questions
 // to their stores (ask.Store). On the host of each store, a Local answers them from the opened
 // files (scan.Store).
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package cluster
 
 import (

@@ -2,8 +2,7 @@
 // other. check and compare print the result. recover plans from it, and looks again before it
 // removes a fence. dump reads no replica that it has found wrong.
 //
-// The package knows the files only: nothing of a plan, and none of the planner's proofs. It is a
-// part of the program tikv-repair. Later releases keep its exported names.
+// The package knows the files only: nothing of a plan, and none of the planner's proofs.
 package examine
 
 import (

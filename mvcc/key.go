@@ -1,8 +1,6 @@
 // Package mvcc knows how TiKV lays multi-version data over three column families: keys, write
 // records, locks, what is visible at a timestamp, what a rewind to T does to each record, and the
 // SST properties TiKV computes over them. It is pure: no files, no clock, no logging.
-//
-// Other programs may import this package. Later releases keep its API backward compatible.
 package mvcc
 
 import (

@@ -4,8 +4,6 @@
 //
 // kinds.go has the questions, and package repair/report answers them. rank.go decides which replica
 // is the best, peer.go judges unapplied entries, and pack*.go keep healthy regions small.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package plan
 
 import (

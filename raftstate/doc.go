@@ -8,9 +8,6 @@
 //
 // start.go has the conditions of a start. refusal.go and follower.go tell whether TiKV applies
 // an entry, and effect.go what the entry then does.
-//
-// Other programs may import this package: what compiles with a release compiles with each later
-// one.
 package raftstate
 
 import (

@@ -15,8 +15,6 @@
 //
 // The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
 // meets damage, or a rewind finds rows that cannot be read and that another replica has.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package repair
 
 import (

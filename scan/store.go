@@ -9,9 +9,6 @@
 // unapplied entries, and tests/sums pins the bytes of the sums. lostlog.go notices a missing
 // write-ahead log, collected.go and destroyed.go find what GC has deleted, and openrunning.go opens
 // a running store.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
-// The example shows how other programs can read rows.
 package scan
 
 import (

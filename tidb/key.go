@@ -1,8 +1,5 @@
 // Package tidb knows how TiDB lays its schema over the keys of a TiKV cluster. It is pure: no
 // files, no clock, no logging.
-//
-// Other programs may import this package: what compiles with a release compiles with each later
-// one.
 package tidb
 
 import (

@@ -3,8 +3,6 @@
 //
 // supplied.go reads files that people supply, descriptors.go bounds the open files, and frozen.go
 // holds the files of a running store still. InOrder spreads a step over several threads.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package base
 
 import (

@@ -12,8 +12,6 @@
 //
 // An error says in which state it leaves the store. result.go has the result of every repair,
 // forecast.go its expected time, and recorded.go the form of answers in files.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package agent
 
 import (

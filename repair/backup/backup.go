@@ -2,8 +2,6 @@
 // says in which state each repair is, takes it back, releases its fence, and deletes its backup.
 //
 // state.go has the states, and next.go the command that follows each.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package backup
 
 import (

@@ -1,7 +1,5 @@
 // Package replay handles the unapplied entries of a stopped store: it applies them to the data as
 // TiKV would, or truncates the raft log in front of them.
-//
-// The package is a part of the program tikv-repair. Later releases keep its exported names.
 package replay
 
 import (
