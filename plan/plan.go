@@ -122,7 +122,7 @@ type Plan struct {
 	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
 	// the plan can be applied.
 	Outdated string `json:"-"`
-	source   []byte // the plan file, if it has an older format
+	source   []byte // the loaded file, if this version would encode the fields differently
 }
 
 // StorePlan lists the changes to one store. Actions has one action for each region that changes, in

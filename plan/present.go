@@ -26,12 +26,18 @@ func (p *Plan) Fault(f *problem.PlanFault) {
 
 // Seal computes Hash. Call it after each change of the plan.
 func (p *Plan) Seal() {
-	p.Hash, p.source = "", nil
+	p.Hash, p.source = p.computeHash(), nil
+}
+
+// computeHash returns the hash of the JSON that this version makes of the fields.
+func (p *Plan) computeHash() string {
+	unsealed := *p
+	unsealed.Hash = ""
 	h := sha256.New()
-	if err := p.marshal(h); err != nil {
+	if err := unsealed.marshal(h); err != nil {
 		panic(err) // every field is plain data
 	}
-	p.Hash = hex.EncodeToString(h.Sum(nil))
+	return hex.EncodeToString(h.Sum(nil))
 }
 
 func hashOf(pieces ...[]byte) string {
@@ -42,8 +48,8 @@ func hashOf(pieces ...[]byte) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// Encode returns the content of the plan file: one line of JSON. A plan of an older format keeps
-// its bytes, because results and backups refer to it by its hash.
+// Encode returns the content of the plan file: one line of JSON. A loaded plan keeps its bytes
+// until Seal, because results and backups refer to it by its hash.
 func (p *Plan) Encode() ([]byte, error) {
 	var b bytes.Buffer
 	err := p.Write(&b)
@@ -119,6 +125,11 @@ func DecodePlan(b []byte) (*Plan, error) {
 		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf("plan %s: %v", head.PlanID,
 			err)}
 	}
+	// Another release may have other fields, or another order. The bytes of all other plans can be
+	// made again, and would double the memory of a large one.
+	if p.computeHash() != p.Hash {
+		p.source = bytes.Clone(b)
+	}
 	return p, nil
 }
 
@@ -131,9 +142,7 @@ func decodeStrictly(b []byte, format int) (*Plan, error) {
 		if err := d.Decode(old); err != nil {
 			return nil, err
 		}
-		p := old.toPlan()
-		p.source = bytes.Clone(b)
-		return p, nil
+		return old.toPlan(), nil
 	}
 	p := new(Plan)
 	if err := d.Decode(p); err != nil {

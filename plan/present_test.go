@@ -33,3 +33,23 @@ func TestSeal(t *testing.T) {
 		t.Errorf("sealed again: %s after %s", again.Hash, p.Hash)
 	}
 }
+
+// The plan of a release whose Plan has other fields, in another order, still matches its hash after
+// it was loaded and written again.
+func TestLoadedPlanKeepsItsBytes(t *testing.T) {
+	body := `{"plan_id":"recover-1","format":2,"stores":[{"store_id":1}],`
+	file := body + `"hash":"` + hashOf([]byte(body+`"hash":""}`)) + "\"}\n"
+	p, err := DecodePlan([]byte(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := p.Encode(); err != nil || string(got) != file {
+		t.Errorf("%s, %v, want %s", got, err, file)
+	}
+	p.Final = true
+	p.Seal()
+	changed, _ := p.Encode()
+	if again, err := DecodePlan(changed); err != nil || !again.Final || again.source != nil {
+		t.Errorf("after a change: %+v, %v", again, err)
+	}
+}
