@@ -244,6 +244,9 @@ func (le *logEnds) hasMinorityCommit(g *group) bool {
 		if p == nil || !le.keepsAckedEntriesOf(g, q) {
 			return true
 		}
+		if borrowed := le.borrowed[p]; borrowed != nil { // only the repair gives it the others
+			return borrowed.reportedEnd >= committed
+		}
 		end, _ := p.LogEnd()
 		return end >= committed
 	}

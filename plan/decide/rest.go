@@ -23,6 +23,8 @@ import (
 // applied index of its own replica. completeLog sets all fields.
 type borrowedLog struct {
 	after uint64 // the last entry that the replica has itself
+	// reportedEnd is the end of the replica's own log, with the entries that it cannot apply.
+	reportedEnd uint64
 	// entries are the encoded entries that follow it, without a break.
 	entries [][]byte
 	// holes are committed entries that no log has any more. Empty entries take their place, so that
@@ -105,6 +107,7 @@ func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
 	// other.
 	extended := copyPeer(receiver)
 	borrowed = &borrowedLog{after: ownEnd}
+	borrowed.reportedEnd, _ = receiver.LogEnd()
 	extended.Log = upTo(receiver.Log, ownEnd)
 	extended.LastTerm, _ = receiver.TermAt(ownEnd)
 	unanswered := map[string]*plan.Question{}
