@@ -104,10 +104,6 @@ func (l *damageList) addDoubtfulSSTs(report *rebuild.Report) {
 		l.addFile(path, noCF, errors.New("no table can be read from it, and the MANIFEST that had "+
 			"its keys is lost"))
 	}
-	for _, path := range report.Empty {
-		l.addFile(path, noCF, errors.New("the SST is empty: most likely TiKV had just begun to write "+
-			"it; if not, its rows are lost"))
-	}
 	for _, rangeDeleters := range report.Ranges {
 		l.add(l.store.doubtfulSSTsProblem("the SST deletes ranges of keys, and it is left out: rows "+
 			"that it deleted may be back", rangeDeleters))

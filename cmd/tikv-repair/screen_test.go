@@ -83,13 +83,35 @@ func TestScreensOfThreeStores(t *testing.T) {
 	for _, dir := range dirs {
 		terminal(t, mem, 0, "collect -o "+dir+".report", dir)
 	}
-	changes := regexp.MustCompile(`(?s)^Recover 3 stores\n|\nChanges\n.*?\n\n|\nPlan: [^\n]*`)
-	planned := terminal(t, mem, 0, "plan /store0.report /store1.report /store2.report")
+	changes := regexp.MustCompile(`(?sm)^Recover 3 stores\n|\nChanges\n.*?\n\n|\nPlan: [^\n]*`)
+	files := withAnswers(t, mem, "/store0.report /store1.report /store2.report", dirs...)
+	planned := terminal(t, mem, 0, "plan --verbose "+files)
+	shown = terminal(t, mem, 0, "recover -n --verbose", dirs...)
 	shown = strings.Replace(shown, ", about 1 s", "", 1) // plan has read no store, and has no speed
 	got, want := changes.FindAllString(planned, -1), changes.FindAllString(shown, -1)
 	if len(got) != 3 || !slices.Equal(got, want) {
 		t.Errorf("plan shows\n%s\nrecover shows\n%s", planned, shown)
 	}
+}
+
+// withAnswers lets the stores answer all questions of the plan of some reports. It returns the
+// reports, followed by the files with the answers.
+func withAnswers(t *testing.T, mem *vfs.MemFS, reports string, dirs ...string) string {
+	t.Helper()
+	for round := range 12 {
+		planFile := fmt.Sprintf("/plan.%d", round)
+		planned := read(t, mem, "plan -o "+planFile+" "+reports)
+		if !strings.Contains(planned.out+planned.talk, "collect --answer") {
+			return reports
+		}
+		for _, dir := range dirs {
+			answers := fmt.Sprintf("%s.answers.%d", dir, round)
+			terminal(t, mem, 0, "collect --answer "+planFile+" -o "+answers, dir)
+			reports += " " + answers
+		}
+	}
+	t.Fatal("the questions do not end")
+	return ""
 }
 
 func TestScreensOfThirtyStores(t *testing.T) {

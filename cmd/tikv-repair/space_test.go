@@ -69,7 +69,8 @@ func TestPreviewNamesLowSpace(t *testing.T) {
 	}
 	contains(t, words(onSmallDisk(t, mem, tight, "recover -n"+far)), warning, "(low-space-ratio)")
 	onSmallDisk(t, mem, tight, "collect -o /report"+local)
-	contains(t, words(onSmallDisk(t, mem, ample, "plan /report")), warning)
+	reports := withAnswers(t, mem, "/report", strings.Fields(local)...)
+	contains(t, words(onSmallDisk(t, mem, ample, "plan "+reports)), warning)
 
 	var res struct{ Plan plan.Plan }
 	out = onSmallDisk(t, mem, tight, "recover -y --json"+local)

@@ -23,14 +23,17 @@ import (
 
 // After a power failure, the tables with the records of all regions are gone, and the MANIFEST
 // names older ones. The records are still in write-ahead logs that the tables had replaced.
+// But nothing shows what the empty SST beside them had, so mend asks about the other replicas.
 func TestLostTablesAreStillInTheLogs(t *testing.T) {
 	for _, dir := range []string{"/store0", "/store2"} {
 		w := &world{store{"v857-power3-nosst", dir}, fixtures.Mem(t, "v857-power3-nosst")}
-		res, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, mends.Options{})
-		must(t, err)
-		if len(res.Problems) > 0 {
-			t.Errorf("%s: mend asks although nothing is lost: %+v", dir, res.Problems)
+		_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, mends.Options{})
+		if err == nil || !strings.Contains(err.Error(), "other-replicas") {
+			t.Fatalf("%s: mend does not ask about the other replicas: %v", dir, err)
 		}
+		_, err = mends.Run(t.Context(), fixtures.Disk(w.mem), dir,
+			mends.Options{Others: plan.OthersLost})
+		must(t, err)
 		s, err := scan.Open(fixtures.Disk(w.mem), dir, scan.Options{})
 		must(t, err)
 		ids, err := s.Raft.Regions()

@@ -64,9 +64,8 @@ type Report struct {
 	// Unsure are live tables that count as newer than another one with the same keys, although they
 	// may be older. Then old records hide newer ones.
 	Unsure []Doubt
-	// Empty are new tables without any content. They are left out.
-	Empty []string
-	// Unreadable are tables whose column family and keys are not known. They are left out.
+	// Unreadable are tables whose column family and keys are not known. They are left out. An empty
+	// file is one of them: a power failure after a copy empties tables of any age.
 	Unreadable []string
 	// Lost are live tables, by the MANIFEST or the info log, that do not exist or do not open. The
 	// write-ahead logs may still have their records.
@@ -189,7 +188,7 @@ func (b *builder) readTables() error {
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	// List the tables, except those that a readable record of a MANIFEST has deleted (Gone).
 	var size int64
-	var todo, empty []*table
+	var todo []*table
 	for _, name := range names {
 		kind, n, ok := manifest.ParseFileName(name)
 		b.maxFileNumber = max(b.maxFileNumber, n)
@@ -200,10 +199,6 @@ func (b *builder) readTables() error {
 		st, err := b.fs.Stat(t.path)
 		if err != nil {
 			return base.IO("stat", t.path, err)
-		}
-		if st.Size() == 0 {
-			empty = append(empty, t)
-			continue
 		}
 		t.Size = uint64(st.Size())
 		size += st.Size()
@@ -235,9 +230,6 @@ func (b *builder) readTables() error {
 		return err
 	}
 	slices.SortFunc(b.tables, func(x, y *table) int { return cmp.Compare(x.Number, y.Number) })
-	for _, t := range empty {
-		b.reportEmptyTable(t)
-	}
 	slices.Sort(b.report.Unreadable)
 	// A table that is live by the MANIFEST, but was not read, is lost unless it was compacted.
 	for _, n := range slices.Sorted(maps.Keys(b.history.Files)) {
@@ -249,30 +241,6 @@ func (b *builder) readTables() error {
 		}
 	}
 	return nil
-}
-
-// reportEmptyTable decides whether a table file of 0 bytes means a loss. It does if the MANIFEST
-// names the table, because RocksDB syncs a table first. It also does if too many younger tables
-// exist. Otherwise RocksDB had just created the file when the process ended, and nothing is lost.
-func (b *builder) reportEmptyTable(t *table) {
-	const maxParallelWrites = 32 // of tables by RocksDB
-	later := 0
-	for _, o := range b.tables {
-		if o.Number > t.Number {
-			later++
-		}
-	}
-	_, named := b.history.Files[t.Number]
-	switch {
-	case named:
-		b.broken = append(b.broken, t.Number)
-	case later > maxParallelWrites:
-		b.broken, b.report.Unreadable = append(b.broken, t.Number),
-			append(b.report.Unreadable, t.path)
-	default:
-		b.report.Empty, b.report.Replaced = append(b.report.Empty, t.path),
-			append(b.report.Replaced, t.path)
-	}
 }
 
 // wasCompacted tells whether a compaction has replaced the missing table f, although the MANIFEST

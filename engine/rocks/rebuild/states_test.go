@@ -305,7 +305,7 @@ func TestIdleTablesLieLow(t *testing.T) {
 	}
 }
 
-// An empty table was just being written, if it is one of the newest. An old one had rows.
+// An empty table may have had rows, however new it is.
 func TestEmptyTables(t *testing.T) {
 	mem := vfs.NewMem()
 	must(t, mem.MkdirAll("db", 0o755))
@@ -318,8 +318,7 @@ func TestEmptyTables(t *testing.T) {
 	_, r, err := rebuild.State(base.NewMem(mem), "db",
 		rebuild.Options{Families: []string{"default"}})
 	must(t, err)
-	if !slices.Equal(r.Unreadable, []string{"db/000299.sst"}) ||
-		!slices.Equal(r.Empty, []string{"db/000338.sst"}) {
+	if !slices.Equal(r.Unreadable, []string{"db/000299.sst", "db/000338.sst"}) {
 		t.Errorf("%+v", r)
 	}
 }
