@@ -76,10 +76,10 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 			part, e := p.Store(s.StoreID), s.earlier
 			if part.Idle() && e.PlanID == "" {
 				// An idle store may have no backup. It must then be as it was before the plan.
-				e = agent.Earlier{PlanHash: p.Hash, After: part.Fingerprint}
+				e = agent.Earlier{PlanID: p.PlanID, After: part.Fingerprint}
 			}
 			current, err := agent.Fingerprint.Of(ctx, s, ask.None{})
-			changed[i] = s.ClusterID != p.ClusterID || e.PlanHash != p.Hash || current != e.After
+			changed[i] = s.ClusterID != p.ClusterID || e.PlanID != p.PlanID || current != e.After
 			return err
 		})
 	if err != nil {

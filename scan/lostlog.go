@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -124,7 +125,8 @@ func (s *Store) noteSequenceGap(logs []*wal.LogReport) bool {
 func (s *Store) wasRepaired() (bool, error) {
 	names, err := s.FS.List(s.Layout.Dir)
 	return slices.ContainsFunc(names, func(name string) bool {
-		return name == "tikv-repair" || strings.HasPrefix(name, "tikv-repair.rewound-")
+		return name == "tikv-repair" || strings.HasPrefix(name, "tikv-repair.rewound-") ||
+			strings.HasPrefix(name, edit.RecordPrefix)
 	}), base.IO("list", s.Layout.Dir, err)
 }
 

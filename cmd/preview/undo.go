@@ -3,6 +3,7 @@ package preview
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
@@ -97,6 +98,11 @@ func DiscardEnd(all []Undone) *console.Doc {
 		} else {
 			d.Line("Deleted the undo files of %s: %s, %s.", g[0].RepairID,
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
+		}
+		open := slices.DeleteFunc(slices.Clone(g), func(u Undone) bool { return !u.Discarded })
+		if len(open) > 0 {
+			d.Line("The loss summary and the open steps are kept: %s",
+				advice.Say("`status %D`", mapSlice(open, func(u Undone) string { return u.Dir })))
 		}
 		for _, u := range g {
 			u.printNotes(d)

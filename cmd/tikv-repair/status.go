@@ -116,6 +116,7 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 // Without --verbose, status prints this much.
 const (
 	repairsShown = 10
+	closedShown  = 3
 	reasonsShown = 3 // why a repair has stopped, or TiKV does not start
 )
 
@@ -154,9 +155,14 @@ func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step
 	return d
 }
 
-// addLoss adds the loss summary of the repairs that are in place, and their follow-ups.
+// addLoss adds the loss summary of the repairs that are in place, and their follow-ups. If there is
+// none, it adds the losses of the last closed repairs.
 func addLoss(d *console.Doc, all []*backup.DirStatus, state backup.State) {
 	if state.LossSummary == nil {
+		closed := backup.ListClosed(all)
+		for _, c := range closed[:min(len(closed), closedShown)] {
+			losstext.Add(d, losstext.Heading+" of the closed repair "+c.RepairID, c.LossSummary)
+		}
 		return
 	}
 	losstext.Add(d, losstext.Heading, state.LossSummary)
@@ -258,6 +264,9 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 			k := key{b.RepairID, cmp.Or(b.State, "never begun")}
 			if b.Fenced {
 				k.state += ", fenced"
+			}
+			if b.Discarded {
+				k.state += ", discarded"
 			}
 			if rows[k] == nil {
 				order, rows[k] = append(order, k), new(row)

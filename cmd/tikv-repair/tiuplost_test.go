@@ -77,7 +77,7 @@ func TestTiupAfterUndoAndDiscard(t *testing.T) {
 	p.want(0, recover)
 	p.want(0, "discard")
 	p.empty("/store2", "/store3")
-	p.want(0, "status", "left out: h2, h3:5 (lost at recover-")
+	p.want(0, "status", "left out: h2, h3 (lost at recover-")
 }
 
 func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {

@@ -2,6 +2,7 @@ package edit
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -9,8 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Discard deletes the backup of a finished or undone repair, if MayDiscard allows it. Obsolete
-// files in the store's own directories remain: the engine deletes them at its next start.
+// Discard deletes the backup and the record of a finished or undone repair, if MayDiscard allows
+// it. Obsolete files in the store's own directories remain: the engine deletes them at its next
+// start.
 //
 // Before it deletes the old files, Discard calls each function in keep. There the caller saves data
 // that must outlast the backup.
@@ -18,22 +20,29 @@ import (
 // After a crash, a second discard deletes the rest. The journal (t.J) is deleted last, so that run
 // finds either the journal, or an empty backup directory.
 func (t *Tx) Discard(keep ...func() error) error {
+	if err := t.prepareDiscard(keep); err != nil {
+		return err
+	}
+	// From the state Discarding on, undo refuses.
+	if t.J.State == Done || t.J.State == Undone {
+		t.J.State, t.J.Discarded = Discarding, false
+		if err := t.saveJournal(); err != nil {
+			return err
+		}
+	}
+	if err := t.removeBeside(); err != nil {
+		return err
+	}
+	return t.removeDirs(t.undoDir(), t.recordDir())
+}
+
+func (t *Tx) prepareDiscard(keep []func() error) error {
 	// freeReserve frees the disk space that the backup has reserved. keepReplaced saves the list of
 	// replaced files outside of the backup, because a rebuild of the MANIFEST needs it.
 	if err := runInOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
 		return err
 	}
-	if err := runInOrder(keep...); err != nil {
-		return err
-	}
-	// From the state Discarding on, undo refuses.
-	if t.J.State == Done || t.J.State == Undone {
-		t.J.State = Discarding
-		if err := t.saveJournal(); err != nil {
-			return err
-		}
-	}
-	return t.removeBackup()
+	return runInOrder(keep...)
 }
 
 // MayDiscard returns the error with which Discard would refuse, or nil. It writes nothing. There
@@ -65,10 +74,9 @@ func (t *Tx) MayDiscard() error {
 	return t.checkOwner()
 }
 
-// removeBackup deletes the backup, and the journal last.
-func (t *Tx) removeBackup() error {
+// removeBeside deletes the parts of the backup on other file systems. Only the journal lists them.
+func (t *Tx) removeBeside() error {
 	defer progress.Begin(t.fs, "removing the undo files").End()
-	// Beside are the parts of the backup on other file systems. Only the journal lists them.
 	for _, b := range t.J.Beside {
 		if err := progress.Stopped(t.fs); err != nil {
 			return err
@@ -86,36 +94,53 @@ func (t *Tx) removeBackup() error {
 			return err
 		}
 	}
-	names, err := t.fs.List(t.backup)
+	return nil
+}
+
+// empty deletes the content of a directory durably, except for some names.
+func (t *Tx) empty(dir string, except ...string) error {
+	defer progress.Begin(t.fs, "removing the undo files").End()
+	names, err := t.fs.List(dir)
 	if err != nil {
-		return base.IO("list", t.backup, err)
+		return base.IO("list", dir, err)
 	}
 	for _, n := range names {
-		if n == "journal.json" {
+		if slices.Contains(except, n) {
 			continue
 		}
-		p := t.fs.PathJoin(t.backup, n)
+		p := t.fs.PathJoin(dir, n)
 		if err := t.fs.RemoveAll(p); err != nil && !isNotExist(err) {
 			return base.IO("remove", p, err)
 		}
 	}
-	if err := base.SyncDir(t.fs, t.backup); err != nil {
+	return base.SyncDir(t.fs, dir)
+}
+
+// removeDirs deletes those of some directories that exist, and the journal of each last.
+func (t *Tx) removeDirs(dirs ...string) error {
+	dirs, err := base.Existing(t.fs, dirs)
+	if err != nil {
 		return err
 	}
-	if err := removeIfThere(t.fs, t.fs.PathJoin(t.backup, "journal.json")); err != nil {
-		return err
-	}
-	if err := removeIfThere(t.fs, t.backup); err != nil {
-		return err
+	for _, dir := range dirs {
+		if err := t.empty(dir, "journal.json"); err != nil {
+			return err
+		}
+		if err := removeIfThere(t.fs, t.fs.PathJoin(dir, "journal.json")); err != nil {
+			return err
+		}
+		if err := t.remove(dir); err != nil {
+			return err
+		}
 	}
 	// Delete the directory of all backups, too, if this backup was the last one.
 	root := t.fs.PathJoin(t.dir, BackupRoot)
 	left, err := t.fs.List(root)
-	if err != nil {
+	if err != nil && !isNotExist(err) {
 		return base.IO("list", root, err)
 	}
-	if len(left) > 0 {
-		return base.SyncDir(t.fs, root)
+	if err != nil || len(left) > 0 {
+		return nil
 	}
 	return t.remove(root)
 }

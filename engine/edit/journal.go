@@ -7,7 +7,7 @@
 //	publish  truncate files, rename the new files, replace CURRENT last
 //	finish   write the result, remove the fence
 //
-// Undo goes back from any of these steps. Discard deletes the backup.
+// Undo goes back from any of these steps. Discard deletes the backup. Reduce leaves a record of it.
 //
 // Each step is durable before the next one begins: first the file is synced, then its directory.
 // The comments below say for each step what a crash leaves, and what TiKV would do if it were
@@ -120,6 +120,11 @@ type Journal struct {
 	// ForeignPanicMark is true if the store had a panic_mark_file that is not ours. The backup
 	// holds it.
 	ForeignPanicMark bool `json:"foreign_panic_mark,omitempty"`
+	// Discarded is true once Reduce has begun to delete the undo files. On disk, such an edit has
+	// the state Discarding instead of Done, so that no release tries to undo it.
+	Discarded bool `json:"discarded,omitempty"`
+	// Ended keeps the result of Tx.Ended in a record.
+	Ended string `json:"ended,omitempty"`
 }
 
 // Saved is one file and its hard link (or copy) in the backup.

@@ -42,6 +42,9 @@ func (t *Tx) Stopped() string {
 
 // Ended returns the time at which the result was written, in RFC 3339, or "" without a result.
 func (t *Tx) Ended() string {
+	if t.J.Ended != "" {
+		return t.J.Ended
+	}
 	st, err := t.fs.Stat(t.fs.PathJoin(t.backup, "result.json"))
 	if err != nil {
 		return ""

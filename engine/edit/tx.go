@@ -30,11 +30,11 @@ type Tx struct {
 	fs     base.FS
 	view   *base.View // fs, plus missing files of the store found elsewhere, as in lost+found
 	dir    string     // data directory
-	backup string     // backup directory of this plan
+	backup string     // backup directory of this plan, or its record
 	J      Journal
 }
 
-// Backup returns the backup directory of this plan.
+// Backup returns the directory with the journal, the plan and the result: the backup or the record.
 func (t *Tx) Backup() string { return t.backup }
 
 // BackupDir returns the backup directory of a plan.
@@ -141,9 +141,13 @@ func mkdirDurable(fs base.FS, root, dir string) error {
 
 // Open loads the edit of a plan. If there is no backup, the error has class ErrPlanMismatch.
 func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
-	t := newTx(fs, dataDir, planID)
+	t, err := locate(fs, dataDir, planID)
+	if err != nil {
+		return nil, err
+	}
 	file := fs.PathJoin(t.backup, "journal.json")
-	err := readJSON(fs, file, &t.J)
+	t.J = Journal{}
+	err = readJSON(fs, file, &t.J)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
 			Reason: fmt.Sprintf("there is no journal of plan %s", planID),
@@ -156,6 +160,9 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
 			Advice: advice.Words("use the version of tikv-repair that wrote the journal")}
+	}
+	if t.J.Discarded && t.J.State == Discarding {
+		t.J.State = Done
 	}
 	t.J.upgradePaths()
 	return t, t.J.check(file)
@@ -173,6 +180,9 @@ func (t *Tx) saveJournal() error {
 	j := t.J
 	if j.State == Begun {
 		j = j.withoutStaging() // the journal lists staged files only when all of them exist
+	}
+	if j.Discarded && j.State == Done {
+		j.State = Discarding
 	}
 	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j)
 }

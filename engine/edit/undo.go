@@ -49,6 +49,11 @@ func (t *Tx) MayUndo() error {
 			Reason: "a discard has begun: the undo files are incomplete",
 			Advice: advice.Say("`discard %D`", t.dir)}
 	}
+	if t.LacksUndoFiles() {
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + t.J.PlanID, Path: t.dir,
+			Reason: "discard has deleted the undo files of this repair; nothing was written",
+			Advice: advice.Say("`status %D`", t.dir)}
+	}
 	if err := t.CheckUndo(); err != nil {
 		return err
 	}
@@ -384,27 +389,12 @@ func (t *Tx) remove(p string) error {
 // journal has an empty state. A crash leaves one before the first journal is written or at the end
 // of a discard.
 func List(fs base.FS, dataDir string) ([]*Tx, error) {
-	root := fs.PathJoin(dataDir, BackupRoot)
-	st, err := fs.Stat(root)
-	if isNotExist(err) {
-		return nil, nil
-	}
+	names, err := listIDs(fs, dataDir)
 	if err != nil {
-		return nil, base.IO("stat", root, err)
+		return nil, err
 	}
-	if !st.IsDir() {
-		return nil, nil // the program itself has this name, and may have been copied here
-	}
-	names, err := fs.List(root)
-	if err != nil {
-		return nil, base.IO("list", root, err)
-	}
-	slices.Sort(names)
 	var out []*Tx
 	for _, n := range names {
-		if st, err := fs.Stat(fs.PathJoin(root, n)); err == nil && !st.IsDir() {
-			continue
-		}
 		t, err := Open(fs, dataDir, n)
 		switch {
 		case errors.Is(err, os.ErrNotExist),
@@ -428,11 +418,15 @@ func List(fs base.FS, dataDir string) ([]*Tx, error) {
 }
 
 func hasJournal(fs base.FS, dataDir, planID string) bool {
-	ok, err := base.Exists(fs, fs.PathJoin(BackupDir(fs, dataDir, planID), "journal.json"))
+	_, ok, err := Find(fs, dataDir, planID)
 	return err == nil && ok
 }
 
-// InPlace tells whether undo has something to undo: the store holds this edit or a part of it.
+// LacksUndoFiles tells whether discard has deleted files that an undo needs. An idle edit needs
+// none, so its record can still be undone together with the other stores of its repair.
+func (t *Tx) LacksUndoFiles() bool { return t.J.Discarded && !t.J.Idle }
+
+// InPlace tells whether the store holds this edit or a part of it.
 func (t *Tx) InPlace() bool {
 	switch t.J.State {
 	case Begun, Staged, Published, Done, Undoing:
@@ -444,6 +438,9 @@ func (t *Tx) InPlace() bool {
 // Bytes returns the size of all files in the backup. Discard frees them, or removes their second
 // hard link.
 func (t *Tx) Bytes() int64 {
+	if t.J.Discarded {
+		return 0
+	}
 	var n int64
 	for _, s := range t.J.Saved {
 		n += s.Bytes

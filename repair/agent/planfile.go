@@ -128,11 +128,22 @@ func OneCommand(planID string) bool {
 		func(command string) bool { return strings.HasPrefix(planID, command) })
 }
 
-// PlanOf returns the plan in the backup of a repair.
+// ErrNoPlan means that a command has needed no plan, or that its release has stored none.
+var ErrNoPlan = errors.New("the repair has no plan")
+
+// PlanOf returns the plan in the backup of a repair. The error for a damaged one is ErrCorrupt.
 func PlanOf(tx *edit.Tx) (*plan.Plan, error) {
 	var r backupRecord
 	if err := tx.Plan(&r); err != nil {
 		return nil, err
 	}
-	return r.decodeClusterPlan()
+	if r.Cluster == nil {
+		return nil, ErrNoPlan
+	}
+	p, err := r.decodeClusterPlan()
+	if err != nil && !errors.As(err, new(*plan.NewerError)) {
+		err = &base.Error{Class: base.ErrCorrupt, Op: "read plan", Path: tx.Backup(), Err: err,
+			Advice: advice.Say("`status DIR…`")}
+	}
+	return p, err
 }

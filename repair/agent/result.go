@@ -64,7 +64,7 @@ type Result struct {
 	MayLack string `json:"may_lack_rows,omitempty"`
 	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
 	Losses *plan.Losses `json:"losses,omitempty"`
-	// LossSummary is set only in the output of a command for one store.
+	// LossSummary is set only in the output of a command for one store, and in a record.
 	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
 	// Counters names TiDB's id counters that may lag after mend, and so give out ids again.
 	Counters *restart.Counters `json:"counters,omitempty"`
@@ -137,7 +137,7 @@ func ReadResult(fs base.FS, dir string, p *plan.Plan) (*Result, error) {
 func ResultIn(fs base.FS, dir string, p *plan.Plan, read func(file string, r *Result) error) (
 	*Result, error) {
 	r := new(Result)
-	err := read(fs.PathJoin(edit.BackupDir(fs, dir, p.PlanID), "result.json"), r)
+	err := read(fs.PathJoin(edit.FilesDir(fs, dir, p.PlanID), "result.json"), r)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

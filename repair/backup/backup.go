@@ -28,6 +28,8 @@ type DirStatus struct {
 	// written that file, or a repair whose backup is lost.
 	Mark string
 	PD   bool
+	// Closed are the losses of repairs whose record discard has deleted, too.
+	Closed []ClosedRepair
 	// Busy: a run of tikv-repair has locked the store. Empty: the directory has no store.
 	Busy, Empty bool
 	// Absent: there is no such directory.
@@ -180,7 +182,7 @@ func (g *group) restoreFiles(ctx context.Context, onlyGiven bool) error {
 }
 
 // DiscardAll deletes the backups of one repair, if it is finished or undone in all directories. It
-// returns a result for each directory.
+// returns a result for each directory. discard.go says what it keeps.
 func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
 	const discard = true
 	g := newGroup(dirs, o, discard)
@@ -326,6 +328,9 @@ func (g *group) choose(ctx context.Context) error {
 // A directory must not choose by itself. For example, an interrupted undo has taken repair B back
 // on store 1 only. Store 2 would choose B again, but store 1 would choose the older repair A.
 func (g *group) agreeOnRepair(statuses []*DirStatus) {
+	if g.repairID == "" {
+		statuses = withoutRecords(statuses)
+	}
 	target := g.target(statuses)
 	if target == nil {
 		return // askChoose says what is missing

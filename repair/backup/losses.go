@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -21,8 +22,11 @@ func (j Journal) changesData() bool { return isInPlace(j.State) && j.Command != 
 
 // summarizeBackup returns the loss of one repair. p is nil for a command without a plan, and res is
 // nil while the repair is unfinished. forced has the names in --force.
-func summarizeBackup(p *plan.Plan, res *agent.Result, forced []string) *summary.Summary {
+func summarizeBackup(t *edit.Tx, p *plan.Plan, res *agent.Result,
+	forced []string) *summary.Summary {
 	switch {
+	case res != nil && t.IsRecord():
+		return res.LossSummary
 	case res != nil:
 		return summarize.Store(res, p, forced)
 	case p != nil && p.Mend == nil:
@@ -32,16 +36,19 @@ func summarizeBackup(p *plan.Plan, res *agent.Result, forced []string) *summary.
 }
 
 // forgetOldLosses reduces the summaries of a store's repairs to their permanent part, if TiKV has
-// run before a later repair. The repairs are sorted from the oldest to the newest.
+// run before a later repair. It also sets hasServed. The repairs are sorted, the oldest first.
 func forgetOldLosses(repairs []*Backup) {
 	var later *Backup
-	tikvHasRun := false
+	tikvHasRun, hasRunAfterAll := false, false
 	for _, b := range slices.Backward(repairs) {
 		if !b.journal.changesData() {
 			continue
 		}
 		tikvHasRun = tikvHasRun || later != nil && !later.directlyFollows(b)
-		later = b
+		if later == nil {
+			hasRunAfterAll = b.journal.Changed
+		}
+		later, b.hasServed = b, tikvHasRun || hasRunAfterAll
 		if tikvHasRun {
 			b.journal.LossSummary = b.journal.LossSummary.Permanent()
 		}

@@ -133,11 +133,10 @@ func (r *clusterRepair) adviseUnmixed(s *State) step {
 			s.Start.Discard)
 	case InService: // TiKV has run since the repair
 		if s.LossSummary.ForbidsTiDB() {
-			return newStep("export the rows, and keep the undo files: only they record that TiDB "+
-				"must not start", nil)
+			return newStep("export the rows. TiDB must never start on this cluster", nil)
 		}
 		return newStep("undo is no longer possible, because TiKV has run. When you have "+
-			"checked your data, delete the undo files", r.discardCommand())
+			"checked your data, "+describeDiscard(*s), r.discardCommand())
 	case Untouched:
 		return r.adviseUntouched(*s)
 	}
@@ -194,8 +193,8 @@ func (r *clusterRepair) adviseDone(s *State) step {
 			"directories of PD and of every surviving store",
 			joinCommandLine(advice.Say("`recover`"), pds, stores), undo)
 	}
-	discard := advice.Say("when the cluster runs and you have checked your data, "+
-		"delete the undo files: %s", r.discardCommand())
+	discard := advice.Say("when the cluster runs and you have checked your data, %s: %s",
+		describeDiscard(*s), r.discardCommand())
 	if s.LossSummary.ForbidsTiDB() {
 		discard = nil
 	}
@@ -211,14 +210,22 @@ func (r *clusterRepair) adviseDone(s *State) step {
 	return newStep("find out whether you can "+r.startText(), r.checkCommand(), undo, discard)
 }
 
+// describeDiscard says what the discard of a repair in service does.
+func describeDiscard(s State) string {
+	if s.Discarded {
+		return "close the repair"
+	}
+	return "delete the undo files"
+}
+
 // hasUnknownPlaces tells whether the repair has stores that no command can name.
 func (r *clusterRepair) hasUnknownPlaces(s State) bool {
 	return s.NotGiven > len(r.placesNotAsked())
 }
 
-// undoOffer returns a remark that offers the undo; nil if a store has changed since the repair.
+// undoOffer returns a remark that offers the undo; nil if undo would refuse.
 func (r *clusterRepair) undoOffer(s State) advice.Text {
-	if r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
+	if s.Discarded || r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
 		return nil
 	}
 	return advice.Say("to revert the repair instead, until TiKV starts: %s", s.Undo)

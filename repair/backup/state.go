@@ -43,6 +43,8 @@ type State struct {
 	Stores int `json:"stores"`
 	// GivenFenced: a store that the operator has named has the fence of the repair.
 	GivenFenced bool `json:"-"`
+	// Discarded: a store has deleted its undo files, so the repair cannot be undone.
+	Discarded bool `json:"discarded,omitempty"`
 	// NotGiven counts the stores of the repair whose status was not requested, and Absent has their
 	// possible ids. Absent can be longer: see storesNotGiven.
 	NotGiven int      `json:"not_given,omitempty"`
@@ -96,6 +98,9 @@ func (s State) String() string {
 	}
 	if s.Rejected != "" {
 		return fmt.Sprintf("the repair %s has failed a check: %s", s.RepairID, s.Rejected)
+	}
+	if s.Discarded {
+		return fmt.Sprintf("the repair %s is %s, and has no undo files", s.RepairID, s.Phase)
 	}
 	return fmt.Sprintf("the repair %s is %s", s.RepairID, s.Phase)
 }
@@ -159,6 +164,7 @@ func StateAt(dirs []*DirStatus, place location.Fact) State {
 	s.GivenFenced = r.hasJournal(func(j dirJournal) bool {
 		return j.Fenced && !j.dir.addedBySurvey
 	})
+	s.Discarded = r.hasJournal(func(j dirJournal) bool { return j.Discarded })
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.LossSummary = mergeLosses(dirs, r.RepairID)

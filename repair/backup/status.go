@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -56,6 +57,8 @@ type Backup struct {
 	// CanUndo: the next undo takes back this repair. It is false after a start of TiKV, and while a
 	// newer repair is in place.
 	CanUndo bool `json:"can_undo"`
+	// Discarded: the undo files are deleted, and Path is the record of the repair.
+	Discarded bool `json:"discarded,omitempty"`
 	// Earlier is the repair that the next undo takes back, after this one was undone.
 	Earlier string `json:"earlier_repair,omitempty"`
 	// Unchanged: undo found that this repair was already undone.
@@ -74,6 +77,9 @@ type Backup struct {
 	journal Journal
 	// before is the fingerprint with which the record of the repair has begun, in hex.
 	before string
+	// loss is the summary of this repair alone. hasServed: TiKV has run since, which Status sets.
+	loss      *summary.Summary
+	hasServed bool
 }
 
 // Spell completes the suggested commands in b with their hosts and flags.
@@ -126,6 +132,7 @@ func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 		State:      string(t.J.State),
 		Started:    commit.ToSecond(t.J.Started),
 		Path:       t.Backup(),
+		Discarded:  t.IsOnlyRecord(),
 		Operations: []Operation{},
 		SavedFiles: len(t.J.Saved),
 		SavedBytes: t.Bytes(),
@@ -154,20 +161,22 @@ func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
 	}
 	// Undo takes back only the newest repair that is in place. If that is finished, the store must
 	// not have changed since.
-	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || undoErr == nil)
+	b.CanUndo = t.InPlace() && newer == "" && !t.LacksUndoFiles() &&
+		(t.J.State != edit.Done || undoErr == nil)
 	// Collect the facts from which StateOf derives the state of the cluster.
 	j := &b.journal
 	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
 		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced, Rejected: t.J.Rejected,
 		Changed: errors.Is(undoErr, base.ErrPlanMismatch),
 		Kept:    b.Result != nil && b.Result.Kept, LookedIn: record.Listing != "",
-		RaftLost: record.RaftLost, Typed: record.Typed}
+		Discarded: t.LacksUndoFiles(), RaftLost: record.RaftLost, Typed: record.Typed}
 	if record.Preview != nil {
 		j.Places, j.PDs = record.Preview.Dirs, record.Preview.PDDirs
 	}
 	clusterPlan := planOf(t)
 	if t.InPlace() {
-		j.LossSummary = summarizeBackup(clusterPlan, b.Result, record.Force)
+		b.loss = summarizeBackup(t, clusterPlan, b.Result, record.Force)
+		j.LossSummary = b.loss
 	}
 	if clusterPlan != nil {
 		b.DeletedRows = clusterPlan.DeletedRows

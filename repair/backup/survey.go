@@ -87,6 +87,8 @@ type Journal struct {
 	Fenced                     bool
 	// Changed: a server or another repair has changed the directory since, so undo refuses.
 	Changed bool
+	// Discarded: discard has deleted files that an undo needs.
+	Discarded bool
 	// Rejected says why the result must not be used; "": nothing speaks against it.
 	Rejected string
 	// Idle: the plan changes nothing on this store.

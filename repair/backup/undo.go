@@ -100,6 +100,8 @@ type directory struct {
 	locks   io.Closer
 	// tx is the chosen repair; nil: there is nothing to do.
 	tx *edit.Tx
+	// chosen describes tx for askDiscard.
+	chosen *Backup
 	// notes say what askUndo has done in the directories of PD. askRelease returns them.
 	notes []string
 	// A repair may also set PD's region-meta aside. restoreMeta undoes that, and discardMeta
@@ -120,6 +122,7 @@ func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) 
 	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: statErr != nil}
 	there, err := base.Exists(l.fs, l.dir)
 	s.Absent = err == nil && !there
+	s.Closed = readClosed(l.fs, l.dir)
 	s.Repairs, err = Status(l.fs, l.dir)
 	for _, b := range s.Repairs {
 		s.Journals = append(s.Journals, b.journal)
@@ -190,15 +193,15 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if err != nil {
 		return nil, err
 	}
+	l.tx = t
+	if r.Discard {
+		return l.chooseToDiscard()
+	}
 	f, err := engine.ReadFence(l.fs, l.dir)
 	if err != nil {
 		return nil, err
 	}
 	c := &Chosen{Backup: describeBackup(t, f, "", l.dir), Before: map[uint64]plan.Fingerprint{}}
-	l.tx = t
-	if r.Discard {
-		return c, t.MayDiscard()
-	}
 	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID)
 	// The caller needs these facts to find and check the other stores of the repair.
@@ -218,15 +221,10 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 // changed the store.
 func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 	path := edit.BackupDir(l.fs, l.dir, r.RepairID)
-	// proof is the path whose existence shows a backup. Usually that is the journal: a repair that
-	// has stopped before writing it has changed nothing. But a discard by id also deletes a backup
-	// directory without a journal.
-	proof := l.fs.PathJoin(path, "journal.json")
-	if r.Discard && r.Plan.Plan == nil {
-		proof = path
-	}
-	there, err := base.Exists(l.fs, proof)
-	if there || err != nil {
+	// A repair that has stopped before writing its journal has changed nothing. But a discard by id
+	// also deletes a backup directory without a journal.
+	exists, hasJournal, err := edit.Find(l.fs, l.dir, r.RepairID)
+	if hasJournal || exists && r.Discard && r.Plan.Plan == nil || err != nil {
 		return nil, base.IO("open", l.dir, err)
 	}
 	if r.Plan.Plan != nil && !r.Discard && l.layout != nil {
@@ -240,10 +238,12 @@ func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 // backup whose journal is missing or unreadable.
 func (l *directory) find(id string) (*edit.Tx, error) {
 	if !l.request.Discard {
-		return chooseRepair(l.fs, l.dir, id, (*edit.Tx).InPlace,
-			func(t *edit.Tx) bool { return t.J.State == edit.Undone })
+		return chooseRepair(l.fs, l.dir, id,
+			func(t *edit.Tx) bool { return t.InPlace() && !t.LacksUndoFiles() },
+			func(t *edit.Tx) bool { return t.J.State == edit.Undone }, (*edit.Tx).InPlace)
 	}
-	t, err := chooseRepair(l.fs, l.dir, id, func(*edit.Tx) bool { return true })
+	t, err := chooseRepair(l.fs, l.dir, id, func(t *edit.Tx) bool { return !t.IsOnlyRecord() },
+		func(*edit.Tx) bool { return true })
 	if err == nil {
 		return t, nil
 	}
@@ -307,19 +307,6 @@ func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error)
 		}
 	}
 	return own, nil
-}
-
-// askDiscard deletes the backup.
-var askDiscard = ask.New("backups/discard", (*directory).discard).Checked(ask.NotNil)
-
-func (l *directory) discard(context.Context, ask.None) (*Backup, error) {
-	b := describeBackup(l.tx, nil, "", l.dir)
-	if !l.request.LeavePD {
-		b.Notes = l.discardMeta(l.fs, l.tx)
-	}
-	// If the repair was a rewind, MarkRewind records that in a file that outlasts the backup.
-	err := l.tx.Discard(func() error { return scan.MarkRewind(l.fs, l.dir, l.tx) })
-	return b, commit.Stopped(l.fs, l.dir, "discard", writingNotBegun, err)
 }
 
 // open opens the locked store, also a damaged one.

@@ -106,7 +106,7 @@ func (l local) writePlan(_ context.Context, planID string, out io.Writer) (ask.N
 }
 
 func planFile(fs base.FS, dir, planID string) string {
-	return fs.PathJoin(edit.BackupDir(fs, dir, planID), "plan.json")
+	return fs.PathJoin(edit.FilesDir(fs, dir, planID), "plan.json")
 }
 
 // limitPlan keeps a host from filling the disk with a plan that never ends. Tests replace it.

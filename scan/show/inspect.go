@@ -183,7 +183,7 @@ func Inspect(s *scan.Store) *Inspection {
 	}
 	txs, err := edit.List(s.FS, l.Dir)
 	noteError("undo files", err)
-	for _, t := range txs {
+	for _, t := range slices.DeleteFunc(txs, (*edit.Tx).IsOnlyRecord) {
 		in.Backups = append(in.Backups, BackupInfo{t.J.PlanID, t.J.Command, string(t.J.State),
 			t.J.Started, t.Bytes()})
 	}

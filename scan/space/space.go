@@ -253,7 +253,7 @@ func (f *finder) addBackups() (unfinished string, err error) {
 				f.used[p] = true
 			}
 		}
-		if t.J.PlanID == unfinished {
+		if t.J.PlanID == unfinished || t.IsOnlyRecord() {
 			continue
 		}
 		b := Backup{RepairID: t.J.PlanID, State: string(t.J.State),

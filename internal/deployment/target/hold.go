@@ -95,6 +95,8 @@ func (c *Cluster) adviseEndOfHold(s backup.State) backup.State {
 		s.Advise("until resume has finished, servers may be stopped, and PD may not "+
 			"replace lost replicas. Finish it", resume)
 	case s.Next.Suggests("resume") || s.Next.Suggests("recover"): // that step is right
+	case s.Phase == backup.Done && s.Discarded:
+		s.Advise("the servers are stopped. Start them", resume)
 	case s.Phase == backup.Done:
 		s.Advise("the servers are stopped. Start them", resume,
 			advice.Say("to revert the repair instead: %s", s.Undo))

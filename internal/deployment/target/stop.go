@@ -170,7 +170,7 @@ func (c *Cluster) releaseNeedsStop(ctx context.Context, state deploy.State) (boo
 // repair is mixed, or can still be undone. Nothing else is worth a stop.
 func (c *Cluster) requireOpenRepair(ctx context.Context) (backup.State, error) {
 	s := c.env.ReadRepairState(ctx, c.ArgNodes.Dirs())
-	if s.Mixed() || s.Phase == backup.Done {
+	if s.Mixed() || s.Phase == backup.Done && !s.Discarded {
 		return s, nil
 	}
 	return s, &base.Error{Class: base.ErrPlanMismatch, Op: c.request.Command,

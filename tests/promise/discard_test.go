@@ -1,0 +1,54 @@
+package promise
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// An early discard keeps the loss and the steps of the repairs that each release has stored.
+func TestStoredRepairsOutliveDiscard(t *testing.T) {
+	found, err := filepath.Glob(filepath.Join("*", archive))
+	must(t, err)
+	for _, file := range found {
+		for _, s := range scenes {
+			t.Run(filepath.Dir(file)+"/"+s.name, func(t *testing.T) {
+				t.Parallel()
+				fs := fixtures.Disk(load(t, filepath.Dir(file), s))
+				s.finish(t, fs, s)
+				before := s.duties(t, fs)
+				for _, store := range s.stores {
+					_, err := backup.Discard(fs, "/"+store, backup.Options{})
+					must(t, err)
+				}
+				if after := s.duties(t, fs); after != before {
+					t.Errorf("before: %s\nafter:  %s", before, after)
+				}
+			})
+		}
+	}
+}
+
+func (s scene) duties(t *testing.T, fs base.FS) string {
+	dirs := steps.Dirs{FS: fs}
+	for _, store := range s.stores {
+		l := ask.NewLocal("/" + store)
+		backup.Attach(l, fs, backup.Options{})
+		steps.Attach(l, fs, scan.Options{})
+		dirs.Stores = append(dirs.Stores, l)
+	}
+	state := backup.StateOf(backup.StatusAll(t.Context(), dirs.Stores))
+	dirs.Loss = state.LossSummary
+	restart, err := dirs.ForPD(t.Context())
+	must(t, err)
+	text, err := json.Marshal([]any{state.Phase, state.LossSummary, restart.Steps})
+	must(t, err)
+	return string(text)
+}
