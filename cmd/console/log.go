@@ -40,7 +40,9 @@ func (l *logger) open(fs base.FS, path string) error {
 	st, err := fs.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		l.f, err = fs.Create(path, base.DiskWriteCategory)
+		l.path = path
+		l.f, err = base.CreateOutput(fs, path)
+		return err
 	case err == nil:
 		l.off = st.Size()
 		l.f, err = fs.OpenReadWrite(path, base.DiskWriteCategory)

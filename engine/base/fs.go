@@ -55,6 +55,7 @@ const SpillSuffix = ".spill"
 
 // FS is the only way to the disk: pebble's vfs.FS and the operations that it lacks. Tests replace
 // it by one in memory, count its operations, make one of them fail, or simulate a power failure.
+// New files and directories are private to their owner until CopyAttrs.
 type FS interface {
 	vfs.FS
 	// LockFile locks an existing file with an advisory lock. It never creates, truncates or changes
@@ -66,12 +67,12 @@ type FS interface {
 	// If like is a directory, a file does not get its execute bits, and it is no error if the
 	// system refuses the change.
 	CopyAttrs(name, like string) error
-	// Private lets only the owner read and write a file.
+	// Private lets only the user who runs the tool read and write a file.
 	Private(name string) error
 	// Truncate cuts an existing file to its first size bytes, durably. After a crash during the
 	// call, the file has its old length or the new one. If size is larger than the file, the error
 	// has class ErrIO and nothing changes. If name is a hard or symbolic link, a copy replaces it:
-	// the other name may belong to another store.
+	// the other name may belong to another store. A copy of all bytes keeps the file's time.
 	Truncate(name string, size int64) error
 }
 
@@ -321,7 +322,7 @@ func MakeDir(fs FS, dir string) error {
 		return IO("create directory", dir, err)
 	}
 	like := ModelDir(fs, parent)
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
+	if err := fs.MkdirAll(dir, privateDir); err != nil {
 		return IO("create directory", dir, err)
 	}
 	return fs.CopyAttrs(dir, like)

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // inode returns the inode number of a file. ok is false if the file is not on a real file system.
@@ -46,10 +48,12 @@ func SameDir(fs FS, a, b string) bool {
 	}
 	sa, errA := fs.Stat(a)
 	sb, errB := fs.Stat(b)
-	if errA != nil || errB != nil || sa.DeviceID() != sb.DeviceID() {
-		return false
-	}
-	na, okA := inode(sa)
-	nb, okB := inode(sb)
-	return okA && okB && na == nb
+	return errA == nil && errB == nil && SameFile(sa, sb)
+}
+
+// SameFile tells whether two names are of one file. It is false for a file system in memory.
+func SameFile(a, b vfs.FileInfo) bool {
+	na, okA := inode(a)
+	nb, okB := inode(b)
+	return okA && okB && na == nb && a.DeviceID() == b.DeviceID()
 }

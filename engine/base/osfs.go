@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
@@ -129,7 +130,7 @@ func (osFS) Private(name string) error {
 	if _, given := inheritedOwner(name); given { // take back the file that Create gave away
 		_ = os.Lchown(name, 0, os.Getegid())
 	}
-	return IO("chmod", name, os.Chmod(name, 0o600))
+	return IO("chmod", name, os.Chmod(name, privateFile))
 }
 
 func (o osFS) Truncate(name string, size int64) error {
@@ -184,6 +185,9 @@ func (o osFS) truncateCopy(name string, size int64) error {
 	}
 	if err = o.CopyAttrs(tmp, name); err == nil {
 		_, err = io.CopyN(out, in, size)
+	}
+	if err == nil && size == st.Size() {
+		_ = os.Chtimes(tmp, time.Time{}, st.ModTime()) // some file systems refuse that
 	}
 	if err := Finish(out, err); err != nil {
 		_ = o.Remove(tmp) // err already has the first error

@@ -14,23 +14,19 @@ import (
 // OutputSuffix ends the name of an output file that is not complete yet.
 const OutputSuffix = ".tikv-repair.tmp"
 
-// CreatePrivate creates a file that can hold rows. It has the owner that Create gives it, and no
-// other user can read it.
+// CreatePrivate is FS.Create with an error that names the file.
 func CreatePrivate(fs FS, name string) (vfs.File, error) {
 	f, err := fs.Create(name, DiskWriteCategory)
-	if err != nil {
-		return nil, IO("create", name, err)
+	return f, IO("create", name, err)
+}
+
+// CreateOutput creates a file for the operator, who can read it even after a run with sudo.
+func CreateOutput(fs FS, name string) (vfs.File, error) {
+	f, err := CreatePrivate(fs, name)
+	if err == nil {
+		giveToSudoer(f)
 	}
-	if err = fs.Private(name); err == nil {
-		// If root runs the tool, Private has made root the owner. CopyAttrs keeps the mode, and
-		// gives a file of root back to the owner of the directory.
-		err = fs.CopyAttrs(name, name)
-	}
-	if err != nil && !isAttrRefusal(err) {
-		f.Close()
-		return nil, err
-	}
-	return f, nil
+	return f, err
 }
 
 // IsStream tells whether name is a pipe or a character device, such as /dev/null.
@@ -90,11 +86,10 @@ func linkNew(fs FS, from, to string) error {
 // writeAndPublish writes the private file tmp durably, and lets publish give it its name.
 func writeAndPublish(fs FS, tmp, name string, write func(io.Writer) error,
 	publish func(fs FS, from, to string) error) error {
-	f, err := CreatePrivate(fs, tmp)
+	f, err := CreateOutput(fs, tmp)
 	if err != nil {
 		return err
 	}
-	giveToSudoer(f)
 	if err := write(f); err != nil {
 		f.Close()
 		return err

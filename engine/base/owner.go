@@ -35,15 +35,32 @@ func inheritedOwner(name string) (o Owner, ok bool) {
 	return o, ok && o.UID != 0
 }
 
-// Create gives a file of root to the owner of its directory. If the file system has no owners, the
-// file is usable nevertheless.
+// Any new file may get rows, so only its owner can open it, from its first moment on: a later chmod
+// would not stop a reader that has opened it already. CopyAttrs widens the mode of a file that TiKV
+// or PD must read.
+const privateFile, privateDir = 0o600, 0o700
+
+// Create makes a private file. It gives a file of root to the owner of its directory. If the file
+// system has no owners, the file is usable nevertheless.
 func (o osFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := o.FS.Create(name, c)
+	// pebble's Create has a fixed mode. Like it, replace an old file: that may have other names.
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	empty, err := os.OpenFile(name, flags, privateFile)
+	if os.IsExist(err) {
+		if err = os.Remove(name); err == nil {
+			empty, err = os.OpenFile(name, flags, privateFile)
+		}
+	}
 	if err != nil {
-		return f, err
+		return nil, err
+	}
+	defer empty.Close()
+	f, err := o.FS.OpenReadWrite(name, c)
+	if err != nil {
+		return nil, err
 	}
 	if to, ok := inheritedOwner(name); ok {
-		_ = syscall.Fchown(int(f.Fd()), to.UID, to.GID)
+		_ = empty.Chown(to.UID, to.GID)
 	}
 	return f, nil
 }
@@ -62,7 +79,7 @@ func giveToSudoer(f vfs.File) {
 	}
 }
 
-// MkdirAll gives each new directory an owner as Create does.
+// MkdirAll makes private directories, and gives each an owner as Create does.
 func (o osFS) MkdirAll(dir string, perm os.FileMode) error {
 	var made []string // the deepest first
 	for d := filepath.Clean(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
@@ -71,7 +88,7 @@ func (o osFS) MkdirAll(dir string, perm os.FileMode) error {
 		}
 		made = append(made, d)
 	}
-	if err := o.FS.MkdirAll(dir, perm); err != nil || len(made) == 0 {
+	if err := o.FS.MkdirAll(dir, perm&privateDir); err != nil || len(made) == 0 {
 		return err
 	}
 	if to, ok := inheritedOwner(made[len(made)-1]); ok {
