@@ -44,6 +44,8 @@ type Env struct {
 	Columns func() int
 	// OutColumns returns the width of the terminal on stdout. Without one, it is nil or returns 0.
 	OutColumns func() int
+	// OutTerminal is true if stdout is a terminal. That may have no width, as under docker exec -t.
+	OutTerminal bool
 	// OneOutput: stdout and stderr are the same file or pipe, as after 2>&1.
 	OneOutput bool
 	// PipeColumns is the width of messages, and of a screen in a pipe or a file; 0: any.
@@ -143,14 +145,21 @@ func New(e Env) *App {
 }
 
 // wrapOutput sends stderr and stdout through the screen, which also has the progress display.
-// Control characters are escaped, except on a stdout that is a file or a pipe.
+// Control characters are escaped, also in a pipe: head, grep and tee pass them to the terminal.
 func (a *App) wrapOutput() {
 	a.Stderr = screenWriter{s: a.screen, w: a.Stderr, escaper: new(escaper)}
-	stdout := screenWriter{s: a.screen, w: a.Stdout}
-	if a.Format().Terminal {
-		stdout.escaper = new(escaper)
+	a.Stdout = screenWriter{s: a.screen, w: a.Stdout, escaper: new(escaper)}
+}
+
+// keepDataExact ends the escaping of a stdout that is a file or a pipe, if cmd prints rows that a
+// database will load. JSON needs no exception, because its escapes keep its meaning.
+func (a *App) keepDataExact(cmd *cobra.Command) {
+	format := cmd.Flags().Lookup("format")
+	isLoaded := cmd.Name() == "dump" || format != nil && format.Value.String() == "sql"
+	if out, ok := a.Stdout.(screenWriter); ok && isLoaded && !a.OutTerminal && !a.Format().Terminal {
+		out.escaper = nil
+		a.Stdout = out
 	}
-	a.Stdout = stdout
 }
 
 func (a *App) buildRootCommand() {
@@ -228,6 +237,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 		a.Log.Info("tikv-repair starts", "version", a.Version, "command", cmd.Name(), "args",
 			strings.Join(args, " "))
 	}
+	a.keepDataExact(cmd)
 	a.warnRepeated()
 	a.stopProgress = a.startProgress(cmd.Name())
 	return nil

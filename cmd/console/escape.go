@@ -18,6 +18,10 @@ func escapeExcept(s, kept string) string {
 	var b strings.Builder
 	done := 0 // s[:done] is in b
 	for i := 0; i < len(s); {
+		if ' ' <= s[i] && s[i] <= '~' { // nearly all of an output of gigabytes
+			i++
+			continue
+		}
 		r, n := utf8.DecodeRuneInString(s[i:])
 		invalid := r == utf8.RuneError && n == 1
 		unwantedControl := advice.IsControl(r) && !strings.ContainsRune(kept, r)

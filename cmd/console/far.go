@@ -56,7 +56,7 @@ func ServeFar(ctx context.Context, e Env, setUp func(*App), pipes io.ReadWriteCl
 	s := remote.NewServer(ctx)
 	notes := WriterFunc(func(p []byte) error { return sendNote(s.Notes(), note{Text: string(p)}) })
 	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), notes, notes
-	e.OutColumns, e.Terminal, e.Answers, e.Colors = nil, false, false, false
+	e.OutColumns, e.OutTerminal, e.Terminal, e.Answers, e.Colors = nil, false, false, false, false
 	e.PipeColumns = 0 // the control host wraps
 	f := &farEnd{server: s, app: New(e)}
 	setUp(f.app)

@@ -40,6 +40,7 @@ func Main(version string, add func(*App)) (status int) {
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		TempDir: os.TempDir(), Now: time.Now, Every: runEvery, Limit: limitProcess,
 		SpareThreads: addSpareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
+		OutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 		OneOutput:   isSameFile(os.Stdout, os.Stderr),
 		PipeColumns: pipeColumns(),
 		// https://no-color.org

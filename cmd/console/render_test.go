@@ -141,12 +141,12 @@ func TestControlCharacters(t *testing.T) {
 			e.OutColumns = func() int { return 80 }
 		}
 		a := New(e)
-		for i := range len(evil) { // data, as dump writes it: a buffer may end in a character
+		for i := range len(evil) { // data, as scan writes it: a buffer may end in a character
 			if _, err := io.WriteString(a.Stdout, evil[i:i+1]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if want := map[bool]string{false: evil, true: shown}[terminal]; out.String() != want {
+		if out.String() != shown {
 			t.Errorf("terminal %v: data is %q", terminal, &out)
 		}
 		out.Reset()

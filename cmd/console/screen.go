@@ -25,7 +25,7 @@ type screen struct {
 type screenWriter struct {
 	s *screen
 	w io.Writer
-	// escaper escapes control characters; nil: w is a file or a pipe, and gets the exact bytes.
+	// escaper escapes control characters; nil: w gets the exact bytes, see keepDataExact.
 	escaper *escaper
 	// transcript gets a copy of the plain text, for --html. It is nil until App.Record sets it.
 	transcript io.Writer
