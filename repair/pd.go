@@ -37,7 +37,13 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 
 // setMetaAside moves region-meta away in each directory that findMetas has found. A failure is only
 // a warning, unless the run is interrupted or the host is unreachable.
+// Before that, each directory of PD gets its own copies of the files that a linked copy shares.
 func (d *driver) setMetaAside(ctx context.Context) error {
+	for _, p := range d.options.PDDirs {
+		if err := agent.Unshare.Do(ctx, p, ask.None{}); err != nil {
+			return err
+		}
+	}
 	for _, p := range d.pdsWithMeta {
 		d.options.Say("setting PD's region cache (region-meta) aside: %s", p.Dir())
 		err := agent.SetMetaAside.Do(ctx, p,

@@ -15,13 +15,14 @@ import (
 )
 
 // Clean returns the preview of the command clean, which removes obstacles to a restart. Its changes
-// are of three kinds:
+// are of four kinds:
 //   - It moves last_tikv.toml of a store into the backup. The preview lists the settings that are
 //     lost with the file.
 //   - It moves region-meta, PD's cache of regions, into the backup. The preview compares these
 //     regions with those of the stores.
 //   - If an encrypted store was moved, file.dict has its keys under the old path (Dir.KeysFrom).
 //     clean registers them under the new path.
+//   - It replaces the files that a linked copy shares by copies.
 func (r Run) Clean(res *clean.Result) *console.Doc {
 	dirs := slices.DeleteFunc(slices.Clone(res.Dirs), func(d *clean.Dir) bool {
 		return d.State == commit.StateUnchanged
@@ -34,7 +35,7 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 		s.addSettings(dirs)
 		var changes, checks console.Doc
 		// Most directories have files moved into the backup. Some get an entry in file.dict.
-		moved := slices.DeleteFunc(slices.Clone(dirs), changesOnlyKeyDict)
+		moved := slices.DeleteFunc(slices.Clone(dirs), movesNothing)
 		for _, g := range groupBy(moved, movedName) {
 			changes.Item(console.Removed, "%s moved to the undo files: %s", movedName(g[0]),
 				nameDirs(g))
@@ -46,6 +47,14 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 			to.Item(console.Added,
 				"%s entered into file.dict, which has the keys of the files in %s",
 				d.Dir, d.KeysFrom)
+		}, addRestCount)
+		linked := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
+			return d.LinkedFiles == 0
+		})
+		addList(&changes, linked, s.listLimit, func(to *console.Doc, d *clean.Dir) {
+			to.Item(console.Changed, "%s gets its own copy of %s (%s) that a linked copy shares",
+				d.Dir, text.Plural(d.LinkedFiles, "file", "files"),
+				text.Bytes(uint64(d.LinkedBytes)))
 		}, addRestCount)
 		s.addSection("Changes", &changes)
 		var notes []string
@@ -65,8 +74,11 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 	})
 }
 
-// changesOnlyKeyDict tells whether clean changes nothing but the dictionary of an encrypted store.
-func changesOnlyKeyDict(d *clean.Dir) bool { return d.KeysFrom != "" && d.Settings == nil }
+// movesNothing tells whether clean only changes the dictionary of an encrypted store, or copies
+// linked files. Neither has an undo.
+func movesNothing(d *clean.Dir) bool {
+	return (d.KeysFrom != "" || d.LinkedFiles > 0) && d.Settings == nil && d.SetAside == nil
+}
 
 // movedName names the file or directory that clean moves into the backup.
 func movedName(d *clean.Dir) string {
@@ -255,7 +267,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 		return d
 	}
 	d.Result(console.OK, "Done: cleaned %s.", nameDirs(written))
-	if written = slices.DeleteFunc(written, changesOnlyKeyDict); len(written) > 0 {
+	if written = slices.DeleteFunc(written, movesNothing); len(written) > 0 {
 		d.Section("To revert the change, until you start the servers:").
 			Line("`undo %D`", mapSlice(written, dirOf))
 	}

@@ -5,7 +5,10 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
 // The calls in this file go to a data directory of PD. PD keeps its regions in region-meta, a
@@ -31,4 +34,20 @@ var SetMetaAside = ask.New("pd/set-aside", (*agent).setMetaAside)
 
 func (a *agent) setMetaAside(_ context.Context, r Stamp) (ask.None, error) {
 	return ask.None{}, clean.RegionMetaOf(a.fs, a.dir, r.PlanID, r.Version, r.Now)
+}
+
+// Unshare gives a stopped store or PD its own copies of the files that a linked copy shares, and
+// that the server writes in place. If there are none, it takes no lock.
+var Unshare = ask.New("store/unshare", (*agent).unshare)
+
+func (a *agent) unshare(context.Context, ask.None) (_ ask.None, err error) {
+	if linked, err := engine.FindLinked(a.fs, a.dir, nil); err != nil || linked == nil {
+		return ask.None{}, err
+	}
+	layout, locks, err := commit.LockDir(a.fs, a.dir, a.host.Scan.Overrides, base.LockExclusive)
+	if err != nil {
+		return ask.None{}, err
+	}
+	defer locks.Close()
+	return ask.None{}, engine.Unshare(a.fs, a.dir, layout)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -145,6 +146,9 @@ func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.
 	// For a reset, copy the fields that res and res.Rewind have in common.
 	const verifyTime = 0 // not measured here
 	res.syncRewind(verifyTime)
+	if err := engine.Unshare(a.fs, a.dir, s.Layout); err != nil {
+		return nil, err
+	}
 	return res, tx.Finish(res)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -168,10 +169,14 @@ func (w *writer) recordExamination(_ context.Context, failure string) (ask.None,
 	return ask.None{}, w.explainStop(w.part.Tx.Reject(failure))
 }
 
-// Release lets TiKV start again.
+// Release lets TiKV start again, on files that no linked copy shares.
 var Release = ask.New("store/release", (*writer).release)
 
 func (w *writer) release(context.Context, ask.None) (ask.None, error) {
+	s := w.part.Store
+	if err := engine.Unshare(s.Disk(), s.Layout.Dir, s.Layout); err != nil {
+		return ask.None{}, w.explainStop(err)
+	}
 	return ask.None{}, w.explainStop(w.part.Tx.RemoveFence())
 }
 

@@ -245,5 +245,8 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 				Reason: "the store is still fenced"}
 		}
 	}
+	if err := engine.Unshare(fs, layout.Dir, layout); err != nil {
+		return nil, err
+	}
 	return out, tx.RemoveFence()
 }

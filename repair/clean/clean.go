@@ -3,6 +3,8 @@
 //     critical settings differ from it, for example the paths of a moved store.
 //   - region-meta of a PD is its LevelDB of regions. If that has newer epochs than the stores, PD
 //     rejects their heartbeats as stale.
+//
+// It also gives a directory its own copies of the files that a linked copy shares.
 package clean
 
 import (
@@ -76,6 +78,10 @@ type Dir struct {
 	// KeysFrom is the old directory of a moved store, under which its encryption keys are
 	// registered. clean registers them under Dir.
 	KeysFrom string `json:"keys_from,omitempty"`
+	// LinkedFiles counts the files that the server writes in place, and that a linked copy shares.
+	// clean replaces them by copies, which need LinkedBytes.
+	LinkedFiles int   `json:"linked_files,omitempty"`
+	LinkedBytes int64 `json:"linked_bytes,omitempty"`
 }
 
 // cleanRecord is the repair record of a clean.
@@ -157,6 +163,9 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		if err := c.apply(); err != nil {
 			return res, commit.Stopped(fs, c.dir, Command, begun, err)
 		}
+		if err := engine.Unshare(fs, c.dir, c.store); err != nil { // last, because it ends the locks
+			return res, commit.Stopped(fs, c.dir, Command, begun, err)
+		}
 	}
 	res.State = commit.StateDone
 	return res, nil
@@ -178,6 +187,14 @@ func open(fs base.FS, dir string, o *Options) (*target, error) {
 // planChange plans the change of the directory, and compares it with the other directories. It
 // writes nothing.
 func (c *target) planChange(all []*target) error {
+	linked, err := engine.FindLinked(c.fs, c.dir, c.store)
+	if err != nil {
+		return err
+	}
+	if linked != nil {
+		c.result.LinkedFiles, c.result.LinkedBytes = len(linked), linked.Bytes()
+		c.result.State = commit.StateDryRun
+	}
 	if c.store == nil {
 		return c.planPD(all)
 	}

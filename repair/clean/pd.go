@@ -133,8 +133,22 @@ func (c *target) planPD(targets []*target) error {
 			return err
 		}
 	}
+	if c.isOnlyLinked() {
+		c.result.SetAside, c.result.RegionMeta = nil, nil
+		c.result.Notes = []string{regionmeta.Dir + " stays, because it matches the stores. To " +
+			"set it aside, too, run clean again"}
+		return nil
+	}
 	c.begin(commit.NewID(Command, noFingerprint, c.dir, c.o.Now), noFingerprint)
 	return nil
+}
+
+// isOnlyLinked tells whether a linked copy is the only obstacle to the start of a PD: its LevelDBs
+// are intact, and no region is newer than on the given stores.
+func (c *target) isOnlyLinked() bool {
+	m := c.result.RegionMeta
+	return c.result.LinkedFiles > 0 && len(c.result.SetAside) == 1 && !c.o.OnlyDamaged &&
+		m != nil && len(m.Stores) > 0 && len(m.Newer)+len(m.Damage) == 0
 }
 
 // readPD reads the data of a PD. If they cannot be decoded, clean continues: a damaged region-meta

@@ -39,6 +39,12 @@ func (c *target) planStore(targets []*target) error {
 	// comparison with its regions. Then clean only a store that has moved to another directory.
 	withPD := slices.ContainsFunc(targets, func(x *target) bool { return x.store == nil }) ||
 		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
+	if l := c.store; c.result.LinkedFiles > 0 && l.MovedFrom == "" && l.KeysFrom == "" &&
+		l.BadConfig == nil && c.o.Config == "" {
+		c.result.Notes = append(c.result.Notes, engine.LastConfig+" stays, because the directory "+
+			"has not changed. To set it aside, too, run clean again")
+		return nil
+	}
 	if c.store.MovedFrom == "" && withPD {
 		c.result.Notes = append(c.result.Notes, engine.LastConfig+" stays: the store was "+
 			"specified to compare PD with it, and its directory has not changed")

@@ -85,6 +85,13 @@ func CheckIdleSpace(s *scan.Store) error {
 
 // checkSpace takes the bytes by directory, and returns the most that one file system needs.
 func checkSpace(s *scan.Store, need map[string]int64) (most int64, _ error) {
+	linked, err := engine.FindLinked(s.Disk(), s.Layout.Dir, s.Layout)
+	if err != nil {
+		return 0, err
+	}
+	for _, f := range linked {
+		need[s.FS.PathDir(f.Path)] += f.Bytes
+	}
 	for _, dir := range slices.Sorted(maps.Keys(need)) {
 		sum := int64(0)
 		for other, n := range need {
@@ -155,6 +162,9 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// Until "publishing", no file changes that an engine reads: TiKV runs on the old store. A
 		// rerun deletes the new files, plans again and writes them again.
 		{"writing new SSTs", func() (err error) {
+			if err := c.unshareLogs(); err != nil {
+				return err
+			}
 			// Files are published in the order in which they are staged, see "publishing".
 			if err := c.stageFoundFiles(tx); err != nil {
 				return err
@@ -192,6 +202,17 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		}
 	}
 	return d, nil
+}
+
+// unshareLogs runs before any file is saved. Otherwise a server that starts on a linked copy of the
+// store would write into the undo files.
+func (c *Change) unshareLogs() error {
+	fs, l := c.Store.Disk(), c.Store.Layout
+	linked, err := engine.FindLinked(fs, l.Dir, l)
+	if err != nil {
+		return err
+	}
+	return linked.WithoutLocks().Unshare(base.Intact(fs))
 }
 
 // readBackAndStage reads the new raft store and the new SSTs back, and stages the new MANIFESTs. It

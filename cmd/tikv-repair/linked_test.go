@@ -1,0 +1,88 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// neverWritten matches the files that no server opens for writing, and our own.
+var neverWritten = regexp.MustCompile(
+	`\.(sst|blob|snap|meta)$|/(OPTIONS-\d+|IDENTITY|LOG\.old\.1)$|/tikv-repair[/.]`)
+
+// sharedFiles returns the other files below some parts of dir that are the same as in other.
+func sharedFiles(t *testing.T, dir, other string, parts []string) (shared []string) {
+	for _, part := range parts {
+		err := filepath.WalkDir(filepath.Join(dir, part),
+			func(path string, entry fs.DirEntry, err error) error {
+				if err != nil || entry.IsDir() || neverWritten.MatchString(path) {
+					return err
+				}
+				theirs, err := os.Stat(other + strings.TrimPrefix(path, dir))
+				if err == nil && os.SameFile(must(os.Stat(path)), theirs) {
+					shared = append(shared, path)
+				}
+				return nil
+			})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return shared
+}
+
+func TestServersShareNoFileAfterARepair(t *testing.T) {
+	forEachRepair(t, func(t *testing.T, dir, command, stores string) {
+		if strings.Contains(command, "--space") {
+			return // it only deletes files
+		}
+		parts, repaired := strings.Fields(stores), filepath.Join(dir, "original")
+		if strings.Contains(command, "--pd pd") {
+			parts = append(parts, "pd")
+		}
+		if strings.Contains(command, " clean ") || strings.Contains(command, "recover") {
+			shell(t, dir, "cp -as $PWD/original trial", nil)
+			shell(t, dir+"/trial", command+" --yes", nil)
+			if shared := sharedFiles(t, dir+"/trial", repaired, parts); shared != nil {
+				t.Errorf("a copy by cp -as shares %q", shared)
+			}
+		}
+		for i, script := range []string{command + " --yes"} {
+			backup := filepath.Join(dir, fmt.Sprint("backup", i))
+			shell(t, repaired, "cp -al . "+backup+"; "+script, nil)
+			if shared := sharedFiles(t, repaired, backup, parts); shared != nil {
+				t.Errorf("after %s, the backup shares %q", script, shared)
+			}
+		}
+	})
+}
+
+func TestRepairCopiesNothingWithoutALinkedCopy(t *testing.T) {
+	t.Parallel()
+	dir := fixtures.Dir(t, "multi3-lost2", fixtures.WithPD())
+	const inodes = "stat -c %i store1/LOCK store1/raft-engine/*1.raftlog store1/db/*4.log " +
+		"store1/db/MANIFEST-*5 pd/member/snap/db"
+	before := shell(t, dir, inodes, nil)
+	shell(t, dir, "tikv-repair recover --failed-stores 1,4 --pd pd --yes store1", nil)
+	if after := shell(t, dir, inodes, nil); after != before {
+		t.Errorf("the inodes were\n%s, and are\n%s", before, after)
+	}
+}
+
+// A server that starts on the linked copy must not change the undo files, either.
+func TestUndoFilesShareNoLog(t *testing.T) {
+	t.Parallel()
+	dir := fixtures.Dir(t, "multi3-lost2")
+	shell(t, dir, `cp -al store1 backup
+		tikv-repair recover --failed-stores 1,4 --yes store1
+		for f in backup/db/*.log backup/db/MANIFEST-* backup/raft-engine/*.raftlog; do
+			echo started >$f
+		done
+		tikv-repair undo --yes store1`, nil)
+}
