@@ -132,8 +132,7 @@ func (r *run) isolateGivenPD(ctx context.Context) (*Result, error) {
 				"do not start PD, and add --%s", r.pd.URL(), location.Flag)
 			return nil, nil
 		}
-		r.Location = location.Fact{Kind: location.Moved, Dirs: r.Location.Dirs,
-			Basis: location.ByURL}
+		return nil, r.refuseNewURL()
 	}
 	input.Location, input.ReviveAt, input.URL = r.Location, input.PD.Newest.Dir, r.pd.URL()
 	if input.Repair == nil {
@@ -151,6 +150,15 @@ func (r *run) isolateGivenPD(ctx context.Context) (*Result, error) {
 	r.Say("PD is isolated. Start PD now on %s, with the client URL %s. Start no other member, "+
 		"and no TiKV", input.ReviveAt, r.pd.URL())
 	return nil, nil
+}
+
+// refuseNewURL is the error if only the URL suggests a move. A mistyped port looks the same, and
+// an isolation rewrites PD.
+func (r *run) refuseNewURL() error {
+	return &base.Error{Class: base.ErrDeclined, Op: "resume", Path: r.pd.URL(),
+		Reason: "no PD answers at this URL, and no PD member has had it; nothing was written",
+		Advice: advice.Say("if the cluster is in its old place, start PD, and check `--pd-url`; "+
+			"if it has moved, or is a copy, start no server, and add `--%s`", location.Flag)}
 }
 
 func (r *run) dropDirs(which func(location.Dir) bool) {

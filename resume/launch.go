@@ -2,15 +2,18 @@ package resume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
@@ -66,6 +69,26 @@ func (r *run) cleanStores(ctx context.Context, dryRun bool) error {
 		return nil
 	}
 	return r.Launcher.Clean(ctx, stale, dryRun)
+}
+
+// unshareLinkedFiles keeps the servers from writing into a linked copy of their directories, such as
+// one that was made after the repair. It skips a directory whose server runs already.
+func (r *run) unshareLinkedFiles(ctx context.Context) error {
+	linked := r.Location.Names(location.Dir.IsLinked)
+	if linked == nil {
+		return nil
+	}
+	dirs, err := r.Reach(linked)
+	if err != nil {
+		return err
+	}
+	return ask.Each(ctx, dirs.Stores, ask.InTurn, func(ctx context.Context, _ int, s ask.Store) error {
+		err := agent.Unshare.Do(ctx, s, ask.None{})
+		if errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun) {
+			return nil
+		}
+		return err
+	})
 }
 
 func (r *run) isBeforeStartOfTiKV() bool {
@@ -215,19 +238,16 @@ func (r *run) confirmAndStartPD(ctx context.Context) error {
 	if r.confirmed {
 		return nil
 	}
-	confirm := r.Confirm
-	if r.Location.Basis == location.ByURL && r.ConfirmMove != nil {
-		confirm = r.ConfirmMove
-	}
-	ok, err := confirm()
+	ok, err := r.Confirm()
 	switch {
 	case err != nil:
 		return err
 	case !ok:
 		return &base.Error{Class: base.ErrDeclined, Op: "resume",
 			Reason: "you did not answer yes; nothing was sent"}
-	case r.Launcher == nil:
-		return nil
+	}
+	if err := r.unshareLinkedFiles(ctx); err != nil || r.Launcher == nil {
+		return err
 	}
 	const dryRun = false
 	if err := r.cleanStores(ctx, dryRun); err != nil {

@@ -57,8 +57,6 @@ type Options struct {
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
 	Confirm func() (bool, error)
-	// ConfirmMove replaces Confirm if only URL suggests that the cluster has moved. It may be nil.
-	ConfirmMove func() (bool, error)
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
 	Launcher *Launcher

@@ -235,13 +235,20 @@ func TestUndoStatesAnUnknownLocation(t *testing.T) {
 	}
 }
 
-func TestQuestionSaysThatOnlyTheURLSuggestsAMove(t *testing.T) {
+func TestOnlyIsolateConfirmsANewURL(t *testing.T) {
 	playMachine(t, originalIP, "")
 	p, published := newPlaced(t, originalIP, false), httptest.NewServer(nil)
 	published.Close()
-	_, out := p.say("resume --pd-url " + published.URL + placedDirs)
-	inOrder(t, out, "Only the new URL suggests", "Isolate PD", "Only the URL "+published.URL,
-		"answer no. Isolate it? Type yes")
+	args := " --pd-url " + published.URL + placedDirs
+	for _, command := range []string{"resume", "resume --yes", "resume --dry-run"} {
+		status, out := p.say(command + args)
+		if status != 32 || strings.Contains(out, "Type yes") {
+			t.Errorf("%s: status %d: %s", command, status, out)
+		}
+		inOrder(t, out, "no PD member has had it", "add --isolate")
+	}
+	_, out := p.say("resume --isolate" + args)
+	inOrder(t, out, "Isolate PD", "Type yes")
 	if names := must(p.far.List("/pd")); slices.ContainsFunc(names,
 		func(name string) bool { return strings.HasPrefix(name, "before-resume") }) {
 		t.Errorf("PD has the files %q", names)

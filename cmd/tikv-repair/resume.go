@@ -120,10 +120,6 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
 	}
-	o.ConfirmMove = func() (bool, error) {
-		return a.Ask("Only the URL "+o.URL+" suggests that this cluster has moved: no PD member "+
-			"has had it. If the cluster is in its old place, answer no. Isolate it?", yes)
-	}
 	var res *resume.Result
 	if launches {
 		res, err = a.resumeDeployment(cmd.Context(), o, yes)

@@ -20,7 +20,7 @@ import (
 // KeptPrefix begins the name of the directory in which resume keeps the old files of a PD member.
 const KeptPrefix = "before-resume-"
 
-var askLocation = ask.New("steps/location", local.describeLocation)
+var askLocation = ask.New("steps/location", local.describeDir)
 
 // Locate finds out whether some directories are where they last ran. deployed are the addresses
 // that a deployment gives its stores; nil without one. A directory that cannot be read is no
@@ -35,6 +35,13 @@ func Locate(ctx context.Context, dirs []ask.Store, deployed []string) location.F
 		return location.OfHosts(seen)
 	}
 	return location.OfDeployment(seen, deployed)
+}
+
+func (l local) describeDir(ctx context.Context, needsOwner bool) (location.Dir, error) {
+	d, err := l.describeLocation(ctx, needsOwner)
+	linked, _ := engine.FindLinked(l.fs, l.dir, nil) // the command meets the same error
+	d.Linked = linked != nil
+	return d, err
 }
 
 func (l local) describeLocation(ctx context.Context, needsOwner bool) (location.Dir, error) {

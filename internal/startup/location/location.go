@@ -29,6 +29,8 @@ type Dir struct {
 	Name   string
 	Store  *Store
 	Member *Member
+	// Linked: a linked copy shares files into which the server would write.
+	Linked bool
 }
 
 // Store compares the last_tikv.toml of a store with its host.
@@ -106,8 +108,6 @@ type Basis int
 // The bases.
 const (
 	ByDirs Basis = iota
-	// ByURL: the directories decide nothing, but resume has got a URL that no PD member had.
-	ByURL
 	// ByOperator: resume has got the Flag.
 	ByOperator
 )
@@ -282,6 +282,9 @@ func (f Fact) Names(passes func(Dir) bool) (names []string) {
 	}
 	return names
 }
+
+// IsLinked tells whether a start on the directory would change a linked copy of it.
+func (d Dir) IsLinked() bool { return d.Linked && !d.IsRunningMember() }
 
 // IsMember tells whether the directory belongs to PD.
 func (d Dir) IsMember() bool { return d.Member != nil }

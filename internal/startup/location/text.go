@@ -85,10 +85,7 @@ func (f Fact) Warnings() []string {
 		}
 	}
 	claim := "This cluster has MOVED, or is a COPY"
-	switch f.Basis {
-	case ByURL:
-		claim = "Only the new URL suggests that this cluster has MOVED, or is a COPY"
-	case ByOperator:
+	if f.Basis == ByOperator {
 		claim = "Because of --" + Flag + ", resume treats this cluster as a COPY"
 	}
 	lines := []string{claim + ". If the original still runs, block the network between the two: " +
