@@ -110,6 +110,10 @@ type Plan struct {
 	PD          *pdstate.Summary     `json:"pd,omitempty"`
 	AfterRepair *restart.AfterRepair `json:"after_repair,omitempty"`
 
+	// RowsIn is set only in a result of WithoutRows. It is the hash of the plan that has the rows.
+	// Older releases refuse a plan with this field.
+	RowsIn string `json:"rows_in_plan,omitempty"`
+
 	// Hash is the SHA-256, hex, of the plan's JSON with this field empty.
 	Hash string `json:"hash"`
 

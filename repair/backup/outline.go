@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"iter"
@@ -41,6 +42,7 @@ func ReadOutline(fs base.FS, path string) (*Outline, error) {
 	if err != nil || o.Plan == nil || o.Format != plan.PlanFormat || o.Hash != skimmed.hash {
 		return readEntirePlan(fs, path)
 	}
+	o.Hash = cmp.Or(o.RowsIn, o.Hash) // results refer to the plan with its rows
 	return o, o.loadRegionsOfRemovedPeers()
 }
 
