@@ -27,6 +27,8 @@ type age struct {
 	halfDestroyed bool
 	// hasLastID: even a young schema has TiDB's counter of ids, without which no table is garbage.
 	hasLastID bool
+	// hasLedger: the hot rows are those of ledger.go.
+	hasLedger bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.
 	valuesFirst bool
 	// ddl is what has happened to the table of the first hot row.

@@ -10,6 +10,8 @@
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	operator.go  a person who types a repair, and then does what the program prints
 //	returns.go   a lost host comes back after the repair
+//	reading.go   a person who only reads rows; ledger.go has tables for the formats of SQL
+//	tired.go     a person who pastes any printed command, in any order
 //	flaky.go     reads that fail once, and must not change the plan
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
 //	excuses.go   the keys and times for which a flag or a warning excuses a wrong row

@@ -23,6 +23,7 @@ type life struct {
 
 	logs    []*regionLog // of the regions that get new entries
 	hot     []string     // the rows that the transactions write
+	ledger  []int64      // the tables of ledger.go
 	history rows         // all commits, also those that GC has deleted
 	commits []mvcc.TS    // of the new transactions, ascending
 	now     mvcc.TS      // the last timestamp
@@ -81,9 +82,11 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	l := &life{origin: o, t: t, Rand: r, age: a, history: maps.Clone(o.rows), now: o.end,
 		safePoint: o.safePoint, oldPD: o.hasPD && oneIn(r, 5),
 		pace: choose(r, []time.Duration{20 * time.Millisecond, 20 * time.Second})}
-	l.chooseRows()
+	if !a.hasLedger || !l.chooseLedger() {
+		l.chooseRows()
+	}
 	drops := (oneIn(r, 3) || a.halfDestroyed) && a.ddl == noDDL
-	l.hasSchema = (drops || a.old) && l.createSchema()
+	l.hasSchema = (drops || a.old || a.hasLedger) && l.createSchema()
 	if a.old {
 		l.raiseCounters()
 		l.writeLongValues()
@@ -95,6 +98,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 		l.transact(l.drawWrites())
 		if drops && l.hasSchema && step == steps/4 {
 			l.dropTable()
+		}
+		if l.hasSchema && len(l.ledger) > 0 && step == steps/2 && oneIn(r, 3) {
+			l.renameColumn()
 		}
 		if a.old && step == steps/3 {
 			// GC needs its time, and a TiDB always writes something.
@@ -217,6 +223,7 @@ func (l *life) transact(writes []rowWrite) {
 	primary, _, err := mvcc.DecodeBytes([]byte(writes[0].row))
 	must(l.t, err)
 	records := make([]mvcc.Write, len(writes))
+	writes = l.encodeLedgerRows(writes)
 	for i, w := range writes {
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 3000}
 		record := mvcc.Write{Type: mvcc.WritePut, StartTS: start}

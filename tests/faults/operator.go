@@ -183,7 +183,7 @@ func (p *person) repairOnce() bool {
 		if p.way == byReset && len(p.failed)+len(p.winners)+len(p.moreArgs) > 0 {
 			p.way = byRecover // reset lacks these flags
 		}
-		if p.flaky {
+		if p.variant == flaky {
 			p.judgeFlakyReads()
 		}
 		var s screen

@@ -12,19 +12,15 @@ import (
 
 // outage is all that a seed decides.
 type outage struct {
-	seed   uint64
-	life   *life
-	blows  []blow
-	repair firstRepair
-	flaky  bool // reads fail, see flaky.go
-	pastes bool // the operator is that of paste.go
+	seed    uint64
+	life    *life
+	blows   []blow
+	repair  firstRepair
+	variant Variant
+	pastes  bool // the operator is that of paste.go
 	// withTiup: that operator has the cluster of hosts.go. pdURL is then the address of its PD.
 	withTiup bool
 	pdURL    string
-	// hasBadLinks is Seeds.Links.
-	hasBadLinks bool
-	// keepsServing is Seeds.Serving.
-	keepsServing bool
 }
 
 // blow is one fault of an outage.
@@ -151,6 +147,9 @@ const (
 	ofDDL
 	ofDDLBlows
 	ofPartialOutage
+	ofReads
+	ofPower
+	ofSteps
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

@@ -19,7 +19,7 @@ const mostRepairs = 2
 // pasting returns the outage with an operator who pastes. PD is lost if that one would not give it.
 // Each odd seed has a cluster of tiup.
 func (o outage) pasting(pdURL string) *outage {
-	o.pastes, o.withTiup, o.pdURL = true, o.seed%2 == 1 || o.hasBadLinks, pdURL
+	o.pastes, o.withTiup, o.pdURL = true, o.seed%2 == 1 || o.variant == badLinks, pdURL
 	o.repair = firstRepair{way: byRecover, withPD: o.repair.withPD,
 		prefersWinner: o.repair.prefersWinner}
 	return &o
@@ -33,7 +33,7 @@ func (p *person) paste() bool {
 	if len(p.network.Refusing) > 0 {
 		p.installKey(p.check())
 	}
-	if p.hasBadLinks && len(p.given) > 0 {
+	if p.variant == badLinks && len(p.given) > 0 {
 		r := stream(p.seed, ofLinks)
 		p.cutLinksOfCheck(r)
 		p.letHostComeBack(r)
@@ -63,7 +63,8 @@ func (p *person) paste() bool {
 	return false
 }
 
-func (p *person) check() screen {
+// cluster returns the arguments that name all stores, and PD.
+func (p *person) cluster() []string {
 	args := p.dirs()
 	if p.withTiup {
 		args = []string{"--tiup", clusterName}
@@ -73,6 +74,11 @@ func (p *person) check() screen {
 	} else if p.withPD {
 		args = append([]string{pdDir}, args...)
 	}
+	return args
+}
+
+func (p *person) check() screen {
+	args := p.cluster()
 	if p.statesSafePoint {
 		args = append(args, "--safe-point", p.life.safePoint.String())
 	}
@@ -142,31 +148,41 @@ var unusableDir = regexp.MustCompile(
 // startCluster ends an outage after a check without a repair. It returns false if the stores must
 // not start.
 func (p *person) startCluster(checked screen) bool {
-	next := checked.next()
-	allowed := checked.status == 0 || strings.Contains(next, "nothing to repair") ||
-		strings.Contains(next, "the stores need no repair") ||
-		strings.Contains(next, "the stores are repaired") ||
-		strings.Contains(next, "let resume restore PD's quorum")
-	if strings.Contains(next, "next step of each error") {
-		allowed = p.hasAcceptedErrors(checked)
-	}
-	if !allowed {
+	if !p.allowsStart(checked) {
 		if len(p.repairs) > 0 || slices.ContainsFunc(p.given, p.isReadable) {
-			p.find(noEnd, "check ends with %d, and without a repair: %.300s", checked.status, next)
+			p.find(noEnd, "check ends with %d, and without a repair: %.300s", checked.status,
+				checked.next())
 		}
 		return false
 	}
 	p.tryStart(checked)
 	p.deployCopy(checked)
+	p.giveUpMissing(checked)
+	return true
+}
+
+// allowsStart tells whether a check of all stores lets the cluster start.
+func (p *person) allowsStart(checked screen) bool {
+	next := checked.next()
+	if strings.Contains(next, "next step of each error") {
+		return p.hasAcceptedErrors(checked)
+	}
+	return checked.status == 0 || strings.Contains(next, "nothing to repair") ||
+		strings.Contains(next, "the stores need no repair") ||
+		strings.Contains(next, "the stores are repaired") ||
+		strings.Contains(next, "let resume restore PD's quorum")
+}
+
+// giveUpMissing gives up the stores without which check lets the cluster start.
+func (p *person) giveUpMissing(checked screen) {
 	for _, found := range unusableDir.FindAllStringSubmatch(checked.stdout, -1) {
 		p.giveUp(slices.Index(p.life.dirs, found[1]))
 	}
 	for _, i := range slices.Clone(p.given) {
-		if strings.Contains(next, nodeOf(i)) { // it is named as missing
+		if strings.Contains(checked.next(), nodeOf(i)) { // it is named as missing
 			p.giveUp(i)
 		}
 	}
-	return true
 }
 
 var errorName = regexp.MustCompile(`(?m)^(?:error|fatal) ([a-z-]+)`)

@@ -179,7 +179,7 @@ func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 // one must meet all demands, with its new offer.
 func (v *verdict) playOffer(t mvcc.TS) {
 	o, s := *v.outage, *v.site
-	o.pastes, o.withTiup, o.hasBadLinks, o.flaky = false, false, false, false
+	o.pastes, o.withTiup, o.variant = false, false, ""
 	o.repair = firstRepair{way: byRecover, toTS: t, withPD: v.withPD,
 		statesSafePoint: v.statesSafePoint, prefersWinner: v.prefersWinner}
 	s.outage, s.mem = &o, clone(v.t, v.struck)

@@ -54,7 +54,10 @@ func (l *life) createSchema() bool {
 				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
 			table, partitioning, strings.Join(indexes[id], ","))})
 	}
-	if l.age.old || l.age.hasLastID {
+	for _, id := range l.ledger {
+		writes = append(writes, defineLedgerTable(id, "note"))
+	}
+	if l.age.old || l.age.hasLastID || l.age.hasLedger {
 		writes = append(writes, lastIDWrite())
 	}
 	l.transact(writes)

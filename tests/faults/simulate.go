@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -41,6 +42,14 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 			p.find(crash, "%v\n%s", failure, debug.Stack())
 		}
 	}()
+	switch o.variant {
+	case reading:
+		out.ending = p.readRows(stream(o.seed, ofReads))
+		return out
+	case tired:
+		out.ending = p.workTired(stream(o.seed, ofSteps))
+		return out
+	}
 	if len(p.landed) == 0 {
 		p.judgeCheck()
 	}
@@ -90,14 +99,8 @@ type Seeds struct {
 	First, Last uint64
 	// Without are the numbers of faults to leave out.
 	Without []int
-	// Pastes: the operator only types check, and pastes its last command.
-	Pastes bool
-	// Links is Pastes with tiup, in which links also break, and silent hosts come back.
-	Links bool
-	// Serving is Pastes after a partial outage: see serving.go.
-	Serving bool
-	// Flaky: each repair is first planned on a disk whose reads can fail. It excludes Pastes.
-	Flaky bool
+	// Variant is the kind of operator, or of outage.
+	Variant Variant
 	// NoLull: no life ends with a lull, or with a quietEnd.
 	NoLull bool
 	// Young: no cluster is old.
@@ -108,15 +111,29 @@ type Seeds struct {
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
+// Variant is the prefix of the seeds whose outages have another operator, or more kinds of events.
+type Variant string
+
+const (
+	// pasting: the operator only types check, and pastes its last command.
+	pasting Variant = "paste:"
+	// badLinks is pasting with tiup, in which links also break, and silent hosts come back.
+	badLinks Variant = "links:"
+	// serving is pasting after a partial outage: see serving.go.
+	serving Variant = "serving:"
+	// flaky: each repair is first planned on a disk whose reads can fail.
+	flaky Variant = "flaky:"
+	// reading: the operator repairs nothing, and reads the rows. See reading.go.
+	reading Variant = "reading:"
+	// tired: the operator pastes any printed command, in any order. See tired.go.
+	tired Variant = "tired:"
+)
+
 // These prefixes begin the text of Seeds that have the field of the same name set.
 const (
-	noDDLPrefix   = "noddl:"
-	youngPrefix   = "young:"
-	noLullPrefix  = "nolull:"
-	pastePrefix   = "paste:"
-	linksPrefix   = "links:"
-	servingPrefix = "serving:"
-	flakyPrefix   = "flaky:"
+	noDDLPrefix  = "noddl:"
+	youngPrefix  = "young:"
+	noLullPrefix = "nolull:"
 )
 
 // ageOf returns the age of the cluster of one of the seeds.
@@ -125,7 +142,7 @@ func (s Seeds) ageOf(seed uint64) age {
 		return age{}
 	}
 	a := drawAge(stream(seed, ofAge))
-	if s.NoDDL {
+	if s.NoDDL || s.Variant == reading {
 		return a
 	}
 	return a.withDDL(stream(seed, ofDDL))
@@ -133,46 +150,39 @@ func (s Seeds) ageOf(seed uint64) age {
 
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
-	if s.Serving {
-		a := s.ageOf(seed)
-		a.hasLastID = true
-		o := drawOutage(t, seed, a, []string{wideFixture})
-		o.keepsServing = true
+	a, from := s.ageOf(seed), origins
+	a.hasLedger = s.Variant == reading
+	if s.Variant == serving {
+		a.hasLastID, from = true, []string{wideFixture}
+	}
+	o := drawOutage(t, seed, a, from)
+	o.variant = s.Variant
+	if s.Variant == serving {
 		var quiet quietEnd
 		if !s.NoLull {
 			quiet = drawQuietEnd(stream(seed, ofLull))
 		}
 		o.addPartialOutage(stream(seed, ofPartialOutage), quiet)
-		return o.without(s.Without).pasting(s.pdURL)
+	} else {
+		if !s.NoLull {
+			o.addLull(stream(seed, ofLull))
+		}
+		o.aimAtAge(stream(seed, ofAgedBlows))
+		o.aimAtDDL(stream(seed, ofDDLBlows))
 	}
-	o := drawOutage(t, seed, s.ageOf(seed), origins)
-	if !s.NoLull {
-		o.addLull(stream(seed, ofLull))
+	if s.Variant == tired {
+		o.cutPower(stream(seed, ofPower))
 	}
-	o.aimAtAge(stream(seed, ofAgedBlows))
-	o.aimAtDDL(stream(seed, ofDDLBlows))
 	o = o.without(s.Without)
-	o.hasBadLinks = s.Links
-	if s.Pastes || s.Links {
-		return o.pasting(s.pdURL)
+	if s.Variant == "" || s.Variant == flaky {
+		return o
 	}
-	o.flaky = s.Flaky
-	return o
+	return o.pasting(s.pdURL)
 }
 
 // String is the inverse of ParseSeeds.
 func (s Seeds) String() string {
-	text := fmt.Sprint(s.First)
-	if s.Links {
-		text = linksPrefix + text
-	} else if s.Serving {
-		text = servingPrefix + text
-	} else if s.Pastes {
-		text = pastePrefix + text
-	}
-	if s.Flaky {
-		text = flakyPrefix + text
-	}
+	text := fmt.Sprint(s.Variant, s.First)
 	if s.NoLull {
 		text = noLullPrefix + text
 	}
@@ -193,19 +203,18 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow "paste:", "links:", "serving:" or "flaky:", that may follow "nolull:", and all
-// that "young:" or "noddl:".
+// Each may follow a Variant, that may follow "nolull:", and all that "young:" or "noddl:".
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	if !s.Young {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
 	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
-	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
-	text, s.Links = strings.CutPrefix(text, linksPrefix)
-	text, s.Serving = strings.CutPrefix(text, servingPrefix)
-	if !s.Pastes && !s.Links && !s.Serving {
-		text, s.Flaky = strings.CutPrefix(text, flakyPrefix)
+	for _, v := range []Variant{pasting, badLinks, serving, flaky, reading, tired} {
+		if rest, ok := strings.CutPrefix(text, string(v)); ok {
+			text, s.Variant = rest, v
+			break
+		}
 	}
 	seeds, without, _ := strings.Cut(text, "/")
 	first, last, many := strings.Cut(seeds, "-")
@@ -258,8 +267,12 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 		endings[run.ending]++
 		failed += min(len(run.findings), 1)
 	})
-	t.Logf("seeds %d to %d: %d repaired, %d flagged, %d refused; %d with a finding", seeds.First,
-		seeds.Last, endings[repaired], endings[flagged], endings[refused], failed)
+	var counts []string
+	for _, e := range slices.Sorted(maps.Keys(endings)) {
+		counts = append(counts, fmt.Sprint(endings[e], " ", e))
+	}
+	t.Logf("seeds %d to %d: %s; %d with a finding", seeds.First, seeds.Last,
+		strings.Join(counts, ", "), failed)
 }
 
 // each calls fn for all seeds, on all cores. The caps hold for the entire process, so only seeds
@@ -305,9 +318,8 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		}
 		told[f.kind] = true
 	}
-	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes,
-		Links: o.hasBadLinks, Flaky: o.flaky, NoLull: !o.life.endsWithLull(),
-		Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL, Serving: o.keepsServing}
+	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
+		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
