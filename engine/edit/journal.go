@@ -139,8 +139,11 @@ type Saved struct {
 // its memory.
 const maxIndented = 4 << 20
 
-// writeJSON replaces a file atomically and durably.
-func writeJSON(fs base.FS, path string, v any) error {
+// private is the argument of writeJSON for a file whose texts can quote values.
+const private = ""
+
+// writeJSON replaces a file atomically and durably. The file gets the attributes of like.
+func writeJSON(fs base.FS, path string, v any, like string) error {
 	var text bytes.Buffer
 	if err := json.NewEncoder(&text).Encode(v); err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
@@ -149,7 +152,6 @@ func writeJSON(fs base.FS, path string, v any) error {
 		text = bytes.Buffer{}
 		_ = json.Indent(&text, line, "", "  ") // it is valid JSON
 	}
-	like := base.ModelDir(fs, fs.PathDir(path))
 	return base.ReplaceFile(fs, path, ".tmp", text.Bytes(), like)
 }
 

@@ -27,7 +27,7 @@ func (t *Tx) Note(why error) {
 	progress.Unwind(t.fs)
 	b, err := json.Marshal(stopNote{t.J.State, why.Error()})
 	if err == nil {
-		_ = base.WriteFileSync(t.fs, t.fs.PathJoin(t.backup, stopFile), append(b, '\n'), t.backup)
+		_ = base.WriteFileSync(t.fs, t.fs.PathJoin(t.backup, stopFile), append(b, '\n'), private)
 	}
 }
 

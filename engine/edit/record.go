@@ -35,7 +35,9 @@ func (t *Tx) Reduce(plan, result any, keep ...func() error) error {
 			func() error { return t.empty(t.backup, "journal.json", "plan.json", "result.json") },
 			func() error { return mkdirDurable(t.fs, t.dir, record) },
 			func() error { return writeLine(t.fs, t.fs.PathJoin(record, "plan.json"), plan) },
-			func() error { return writeJSON(t.fs, t.fs.PathJoin(record, "result.json"), result) })
+			func() error {
+				return writeJSON(t.fs, t.fs.PathJoin(record, "result.json"), result, private)
+			})
 		if err != nil {
 			return err
 		}

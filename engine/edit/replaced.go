@@ -36,7 +36,8 @@ func (t *Tx) keepReplaced() error {
 	if len(left) == 0 {
 		return nil
 	}
-	return writeJSON(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced)
+	return writeJSON(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced,
+		base.ModelDir(t.fs, t.dir))
 }
 
 // Replaced returns the files of the key-value database that finished edits have replaced. They stay

@@ -184,7 +184,11 @@ func (t *Tx) saveJournal() error {
 	if j.Discarded && j.State == Done {
 		j.State = Discarding
 	}
-	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j)
+	like := t.backup
+	if j.Rejected != "" {
+		like = private
+	}
+	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j, like)
 }
 
 // Restart deletes the files of an interrupted staging, so that staging can begin anew. The state
