@@ -53,7 +53,10 @@ func TestServersShareNoFileAfterARepair(t *testing.T) {
 				t.Errorf("a copy by cp -as shares %q", shared)
 			}
 		}
-		for i, script := range []string{command + " --yes"} {
+		for i, script := range []string{command + " --yes", undo(command, stores)} {
+			if i > 0 && strings.Contains(command, " clean ") {
+				parts = parts[:1] // PD has needed no other change, so it has no undo
+			}
 			backup := filepath.Join(dir, fmt.Sprint("backup", i))
 			shell(t, repaired, "cp -al . "+backup+"; "+script, nil)
 			if shared := sharedFiles(t, repaired, backup, parts); shared != nil {

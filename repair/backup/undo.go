@@ -290,7 +290,12 @@ var askRelease = ask.New("backups/release", (*directory).release).Checked(ask.No
 
 func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error) {
 	if !stayFenced {
-		if err := l.tx.EndUndo(); err != nil {
+		// The undo has put old files back, which a linked copy may share.
+		err := engine.Unshare(l.fs, l.dir, l.layout)
+		if err == nil {
+			err = l.tx.EndUndo()
+		}
+		if err != nil {
 			return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 		}
 	}
