@@ -58,6 +58,9 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	r.Replicas = compared
 	r.Ingests, r.Forks = compared.LostIngests, compared.Forks
 	r.Differences = findDifferences(c.Members, compared)
+	if err := hideEncryptedValues(ctx, c, r.Differences); err != nil {
+		return nil, err
+	}
 	r.Unfounded = findFalseAppliedIndexes(compared)
 	r.InPart = findLaggingReplicas(compared)
 	r.Rewind = findPartialRewind(c.Members, compared)

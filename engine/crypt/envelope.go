@@ -17,10 +17,10 @@ type Envelope struct {
 }
 
 // NewEnvelope returns an envelope with the current data key of the store in dir. If encryption has
-// been switched off, it takes another data key. It returns nil if the store has none.
+// been switched off, it takes another data key.
 func NewEnvelope(fs base.FS, dir string) (*Envelope, error) {
 	s, err := storeOf(fs, dir)
-	if err != nil || s == nil {
+	if err != nil {
 		return nil, err
 	}
 	keys, err := s.unlock()
@@ -34,6 +34,9 @@ func NewEnvelope(fs base.FS, dir string) (*Envelope, error) {
 			_, err = rand.Read(e.IV)
 		}
 	}
+	if e == nil {
+		return nil, base.Unsupportedf(fs.PathJoin(dir, KeyDict), "it has no data key")
+	}
 	return e, err
 }
 
@@ -43,11 +46,6 @@ func (e *Envelope) Stream(fs base.FS, dir string) (cipher.Stream, error) {
 	s, err := storeOf(fs, dir)
 	if err != nil {
 		return nil, err
-	}
-	if s == nil {
-		return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt a file in", Path: dir,
-			Reason: "it is encrypted with a key of the store that it comes from",
-			Advice: advice.Words("pass the file at its place in that store")}
 	}
 	key, err := s.dataKey(e.KeyID)
 	if err != nil {
@@ -60,14 +58,16 @@ func (e *Envelope) Stream(fs base.FS, dir string) (cipher.Stream, error) {
 	return cipher.NewCTR(block, e.IV), nil
 }
 
-// storeOf returns the encrypted store that dir belongs to, or nil.
+// storeOf returns the encrypted store that dir belongs to.
 func storeOf(fs base.FS, dir string) (*store, error) {
-	layer := findLayer(fs)
-	if layer == nil {
-		return nil, nil
+	if layer := findLayer(fs); layer != nil {
+		layer.mu.Lock()
+		defer layer.mu.Unlock()
+		if p, err := layer.locateDir(dir); err != nil || p.store != nil {
+			return p.store, err
+		}
 	}
-	layer.mu.Lock()
-	defer layer.mu.Unlock()
-	p, err := layer.locateDir(dir)
-	return p.store, err
+	return nil, &base.Error{Class: base.ErrUnsupported, Op: "find the data key for", Path: dir,
+		Reason: "the file is encrypted, and this is not the store that it comes from",
+		Advice: advice.Words("pass the file at its place in that store")}
 }

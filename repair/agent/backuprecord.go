@@ -17,19 +17,24 @@ import (
 type backupRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
-	// Cluster is the entire plan with its hash. A command for several stores continues with it.
+	// Cluster is the plan with its hash. A command for several stores continues with it. In an
+	// encrypted store, its rows are in an encryptedPlan.
 	Cluster json.RawMessage `json:"cluster_plan"`
 	Preview *Result         `json:"preview"`
 }
 
-// decodeClusterPlan returns the entire plan. Older releases have indented the record, but the hash
-// of the plan is that of one line.
+// decodeClusterPlan returns the plan, perhaps without its rows: see withRows. Older releases have
+// indented the record, but the hash of the plan is that of one line.
 func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 	var line bytes.Buffer
 	if err := json.Compact(&line, p.Cluster); err != nil {
 		return nil, err
 	}
-	return plan.DecodePlan(line.Bytes())
+	decoded, err := plan.DecodePlan(line.Bytes())
+	if err == nil && decoded.RowsIn != "" {
+		decoded.Hash = decoded.RowsIn // results refer to the plan with its rows
+	}
+	return decoded, err
 }
 
 // encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as an
@@ -46,17 +51,23 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	open, writeEncrypted, err := sc.protectRows()
+	if err != nil {
+		return nil, err
+	}
 	const planKey, linesKey = `"cluster_plan":`, `"regions":`
 	before, rest, _ := bytes.Cut(rest, []byte(planKey+"null"))
 	between, after, _ := bytes.Cut(rest, []byte(linesKey+"null"))
 	return edit.Streamed(func(file io.Writer) error {
 		w := bufio.NewWriter(LimitPlanFile(file)) // Flush returns the error of any write
 		fmt.Fprintf(w, "%s%s", before, planKey)
-		planErr := sc.plan.WriteValue(w)
+		planErr := open.WriteValue(w)
 		fmt.Fprintf(w, "%s%s", between, linesKey)
 		linesErr := writeLines(w, sc.Result.Lines)
-		fmt.Fprintf(w, "%s", after)
-		return cmp.Or(planErr, linesErr, w.Flush())
+		fmt.Fprintf(w, "%s", bytes.TrimSuffix(after, []byte("}")))
+		encryptedErr := writeEncrypted(w)
+		fmt.Fprint(w, "}")
+		return cmp.Or(planErr, linesErr, encryptedErr, w.Flush())
 	}), nil
 }
 

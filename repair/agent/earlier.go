@@ -94,7 +94,7 @@ func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
 	if err != nil {
 		return f, err
 	}
-	f.Plan, err = PlanOf(tx)
+	f.Plan, err = entirePlanOf(a.fs, tx)
 	return f, err
 }
 

@@ -62,7 +62,9 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read plan", Path: path,
 			Err: base.WithLine(b, err), Advice: advice.Words(next)}
 	}
-	return p, nil
+	return withRows(fs, fs.PathDir(path), p, func(v any) error {
+		return base.IO("read", path, json.Unmarshal(b, v))
+	})
 }
 
 // limitOfPlan returns the most that ReadPlan reads of a file with a size. Only a file that begins
@@ -132,6 +134,7 @@ func OneCommand(planID string) bool {
 var ErrNoPlan = errors.New("the repair has no plan")
 
 // PlanOf returns the plan in the backup of a repair. The error for a damaged one is ErrCorrupt.
+// It needs no master key, so the plan may lack its rows.
 func PlanOf(tx *edit.Tx) (*plan.Plan, error) {
 	var r backupRecord
 	if err := tx.Plan(&r); err != nil {
