@@ -132,15 +132,21 @@ var (
 	// dataDirFlag finds the data directory in a start script, with or without quotes.
 	dataDirFlag  = regexp.MustCompile(`--data-dir[\s=\\]+(?:"([^"]*)"|'([^']*)'|([^\s\\]+))`)
 	shellComment = regexp.MustCompile(`(?m)(^|\s)#.*`)
+	// shellConstant is a line that only assigns a plain path. An indented one may be conditional.
+	shellConstant = regexp.MustCompile(`(?m)^(?:export )?(\w+)="?([\w/.+-]+)"?\s*$`)
 )
 
 // DeployedData returns the data directory that belongs to a deploy directory of tiup. It returns ""
 // if dir is none, or if only a shell could tell the directory. server is tikv or pd.
 func DeployedData(fs base.FS, dir, server string) string {
 	script, _ := base.ReadText(fs, fs.PathJoin(dir, "scripts", "run_"+server+".sh"), MaxConfig)
+	script = shellComment.ReplaceAll(script, nil)
 	var data string
-	for _, m := range dataDirFlag.FindAllSubmatch(shellComment.ReplaceAll(script, nil), -1) {
+	for _, m := range dataDirFlag.FindAllSubmatch(script, -1) {
 		value := string(bytes.Join(m[1:], nil)) // only one of the three groups has matched
+		if isSingleQuoted := m[2] != nil; !isSingleQuoted {
+			value = os.Expand(value, func(name string) string { return constantOf(script, name) })
+		}
 		if data != "" && value != data {
 			return ""
 		}
@@ -153,6 +159,17 @@ func DeployedData(fs base.FS, dir, server string) string {
 		return fs.PathJoin(dir, data)
 	}
 	return data
+}
+
+// constantOf returns the value of a variable that a script assigns once, and to a plain path. For
+// any other variable it returns "$", which stays unclear.
+func constantOf(script []byte, name string) string {
+	for _, m := range shellConstant.FindAllSubmatch(script, -1) {
+		if string(m[1]) == name && bytes.Count(script, []byte(name+"=")) == 1 {
+			return string(m[2])
+		}
+	}
+	return "$"
 }
 
 // checkKV returns nil if dir/db is a RocksDB database.
