@@ -30,6 +30,8 @@ type ClusterOptions struct {
 	Given  *plan.Plan
 	PD     []*plan.PDReport
 	PDDirs []ask.Store // the repair sets their region-meta aside
+	// Others is set for the mend of one store of a deployment.
+	Others Others
 	DryRun bool
 	Quick  bool // skip old data: look for no damage there, and do not read the values at T
 	// DeletedRows says where a rewind saves the rows that it deletes.

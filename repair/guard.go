@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -24,7 +25,7 @@ func (d *driver) runGuard(ctx context.Context) error {
 	}
 	input := guard.Repair{Plan: d.plan, Stores: d.storesToGuard(), Equal: d.equalReplicas,
 		Quick: d.options.Quick, SafePoint: guardSafePoint(d.plan, d.options.Plan, d.options.PD)}
-	problemsByStore, err := guardRows(ctx, input, d.members)
+	problemsByStore, err := guardRows(ctx, input, d.members, d.options.Others)
 	if awaitsAnswerFiles(err) {
 		// The command `plan` reaches no store: the operator carries questions and answers as
 		// files. A later run of `plan` has the answers, and runs the guard.
@@ -63,12 +64,8 @@ func (d *driver) storesToGuard() (stores []guard.Member) {
 // may have taken the raft logs of these replicas, too. The rows of a replica without a record lie
 // outside of all regions, and TiKV deletes them. So the guard must look for them.
 func (d *driver) findLostRecords(store uint64) (recordsLost, logsLost bool) {
-	if d.mode.isMend {
-		// The plan of a mend says itself whether it gives up replicas with lost records.
-		return d.plan.Mend.Forgets, false
-	}
 	if d.reports == nil {
-		return false, false
+		return d.mode.isMend && d.plan.Mend.Forgets, false
 	}
 	for _, s := range d.reports.Stores {
 		if s.StoreID != store {
@@ -86,8 +83,23 @@ func (d *driver) findLostRecords(store uint64) (recordsLost, logsLost bool) {
 // guardRows runs the guard, and returns its problems by store id. Each problem is about rows that a
 // store deletes, and that were found on no remaining replica. guardRows also adds the problems to
 // the members, and the deleted rows to the losses of the plan, if there is a plan.
-func guardRows(ctx context.Context, r guard.Repair,
-	members []*Member) (map[uint64][]problem.Problem, error) {
+//
+// Every command that deletes a replica comes through here. others is nil unless the command changes
+// one store of a deployment.
+func guardRows(ctx context.Context, r guard.Repair, members []*Member,
+	others Others) (map[uint64][]problem.Problem, error) {
+	if others != nil && r.DeletesReplicas() {
+		own := members[0].Result
+		w, err := openWitnesses(ctx, others, own.ClusterID, own.StoreID, r.Stores)
+		defer w.close()
+		if err != nil {
+			return nil, err
+		}
+		r.Stores, r.OthersAsked = append(r.Stores, w.members()...), true
+		if r.SafePoint == unknownSafePoint {
+			r.SafePoint = cmp.Or(others.ReadPD(ctx).GCSafePoint, unknownSafePoint)
+		}
+	}
 	if r.Plan != nil {
 		r.Problems = slices.Clone(r.Plan.Problems)
 	}
@@ -95,6 +107,13 @@ func guardRows(ctx context.Context, r guard.Repair,
 		r.Problems = append(r.Problems, m.Result.Problems...)
 	}
 	found, err := guard.Check(ctx, r)
+	// Only members have a result, so the command's store reports the rows of evicted replicas.
+	for _, e := range r.Evicted {
+		if own := members[0].Result.StoreID; len(found[e.Store]) > 0 {
+			found[own] = append(found[own], found[e.Store]...)
+			delete(found, e.Store)
+		}
+	}
 	for _, m := range members {
 		m.guardProblems = problem.Describe(found[m.Result.StoreID])
 		m.addGuardProblems()

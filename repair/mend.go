@@ -24,8 +24,11 @@ import (
 // The result is nil after an error, unless the error is a refusal.
 func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	o ClusterOptions) (*agent.Result, error) {
-	m.Alone = len(others) == 0
-	o.Command, o.Plan.Mend, o.reportFiles = agent.CommandMend, &m, &plan.Input{}
+	m.Alone, m.Compares = len(others) == 0, o.Others != nil
+	o.Command, o.Plan.Mend = agent.CommandMend, &m
+	if !m.Alone {
+		o.reportFiles = &plan.Input{}
+	}
 	for _, p := range o.PD {
 		o.ClusterID = cmp.Or(p.ClusterID, o.ClusterID)
 	}

@@ -32,14 +32,30 @@ func onlyResult(all *ClusterResult, err error) (*agent.Result, error) {
 	return all.Stores[0], err
 }
 
+// Edit is the planned change of One.
+type Edit struct {
+	*agent.Prepared
+	// Actions are the replicas that the change writes or deletes. Evicted are those on other stores
+	// that it takes out of their regions.
+	Actions []plan.Action
+	Evicted []plan.RegionStore
+}
+
+// Locate implements ask.Located.
+func (e *Edit) Locate(h ask.Host) {
+	if e.Prepared != nil {
+		e.Prepared.Locate(h)
+	}
+}
+
 // One changes a single store without a plan for the cluster, for example to edit a region. It calls
 // prepare, runs the guard, and lets Run confirm, write and verify the change.
 //
-// prepare plans the change, and returns an action for each replica that it writes or deletes.
-// preview shows the change to the operator, and may be nil. The result is nil after an error other
-// than a refusal.
-func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Result),
-	prepare func(context.Context) (*agent.Prepared, []plan.Action, error)) (*agent.Result, error) {
+// prepare plans the change. preview shows it to the operator. preview and others may be nil. The
+// result is nil after an error other than a refusal.
+func One(ctx context.Context, store ask.Store, others Others, o Options,
+	preview func(*agent.Result),
+	prepare func(context.Context) (Edit, error)) (*agent.Result, error) {
 	m := &Member{Store: store}
 	o.Preview = func() {
 		// An interrupted run that has nothing left to write needs no preview.
@@ -48,17 +64,18 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 		}
 	}
 	state, err := Run(ctx, o, func(ctx context.Context, o *Options) ([]*Member, error) {
-		prepared, actions, err := prepare(ctx)
+		edit, err := prepare(ctx)
 		if err != nil {
 			return nil, err
 		}
 		// If this run continues an interrupted one (Begun), the problems that the operator has
 		// accepted then stay accepted.
-		m.Prepared, o.Force = *prepared, acceptedProblems(prepared.Accepted, nil)
+		m.Prepared, o.Force = *edit.Prepared, acceptedProblems(edit.Accepted, nil)
 		// An interrupted run has passed the guard already.
 		if !m.Begun {
-			_, err = guardRows(ctx, guard.Repair{SafePoint: unknownSafePoint,
-				Stores: []guard.Member{{Store: store, Actions: actions}}}, []*Member{m})
+			r := guard.Repair{SafePoint: unknownSafePoint, Evicted: edit.Evicted,
+				Stores: []guard.Member{{Store: store, Actions: edit.Actions}}}
+			_, err = guardRows(ctx, r, []*Member{m}, others)
 		}
 		return []*Member{m}, err
 	})

@@ -34,6 +34,9 @@ func (d *driver) makePlan(ctx context.Context) error {
 	if err := d.decide(ctx, d.options.Plan); err != nil {
 		return err
 	}
+	if err := d.findForgottenPeers(ctx); err != nil {
+		return err
+	}
 	if d.hasFoundTLate() {
 		if err := d.takeConsistentT(ctx); err != nil {
 			return err

@@ -65,7 +65,7 @@ func (r rehearser) reportPD(args verdict.RecoverArgs) []*plan.PDReport {
 
 func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 	o := r.newOptions(agent.CommandMend, &out, nil)
-	o.RaftLost = raftLost
+	o.RaftLost, o.Others = raftLost, r.Nodes.Cluster.OtherStores()
 	if r.run.Stores[0].StoreID == 0 {
 		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
 	}
@@ -81,7 +81,7 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 
 func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
 	o := region.Options{Command: region.Tombstone, Args: region.Args{Regions: regions},
-		DryRun: true, Now: r.Now(), Version: r.Version,
+		DryRun: true, Now: r.Now(), Version: r.Version, Others: r.Nodes.Cluster.OtherStores(),
 		Preview: func(res *agent.Result) {
 			out.StoreLoss = summarize.Store(res, nil, nil)
 			setRefusals(&out, res.Problems, nil)
@@ -91,6 +91,10 @@ func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
 		return err
 	})
 	return out
+}
+
+func (r rehearser) FindStoppedOthers() []string {
+	return r.Nodes.Cluster.FindStoppedOthers(r.ctx).IDs()
 }
 
 // tryOn makes a dry run on some stores.

@@ -89,7 +89,7 @@ func (a *App) newLocal(dir string) *ask.Local {
 func (a *App) HostOf(dir string) agent.Host {
 	cache := a.cacheOf(dir)
 	return agent.Host{FS: a.StoreFS(dir), Scan: cache.addTo(a.ScanOptions()), Logs: &cache.logs,
-		Threads: a.Threads}
+		Threads: a.Threads, Running: a.allowRunning(scan.Options{}).Running}
 }
 
 // storeCache has what check has read of a local store, so that its comparison and its rehearsals

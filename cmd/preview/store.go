@@ -109,13 +109,6 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 				regionCount(res.Raft.Regions))
 		}
 		s.addSection("Changes", &changes)
-		// Unseen are other stores that mend has not read. It has only the operator's word that
-		// their replicas are intact.
-		if len(res.Unseen) > 0 {
-			checks.Item(console.Warning,
-				"%s not checked: if a replica there is damaged, too, its rows are lost. To "+
-					"check: `--other-store DIR`", someStores(res.Unseen))
-		}
 		s.addNotes(&checks, problems.notes)
 		s.addSection("Checks", &checks)
 		s.addErrors(problems.blocking)

@@ -51,7 +51,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		"0 mend -n --other-store h2:/store1" + pd + " h1:/store0",
 		"0 apply-tail -n --from h4:/store3 h2:/store1",
 		"0 cut-tail -n --regions 61 --force=multi-store,raft-tail h2:/store1",
-		"0 tombstone -n --regions 61 h2:/store1",
+		"0 tombstone -n --regions 61 --force=rows-not-compared h2:/store1",
 		"1 set-peers -n --regions 61 --peer 7@8 h2:/store1",
 		"0 clean -n h3:/pd" + both,
 		"0 collect -o /report" + pd + both,

@@ -86,7 +86,8 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	}
 	options := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
-		Others: o.consulted, Typed: backup.Repeatable(a.Typed())}
+		Consulted: o.consulted, Others: a.deployed.OtherStores(),
+		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
 	// can name all of them if the edit is refused.

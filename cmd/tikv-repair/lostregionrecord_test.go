@@ -15,7 +15,7 @@ func TestLostRegionRecord(t *testing.T) {
 	want := read(t, fixtures.Mem(t, "v857-power3"), dumpAll+threeStores).out
 	for _, lost := range many.LostRecords {
 		for _, repair := range []string{"recover --yes --pd /pd" + threeStores,
-			"mend --yes --other-replicas=whole /store0"} {
+			"mend --yes --other-replicas=whole /store0 " + unverified} {
 			t.Run(lost.Name+" "+repair, func(t *testing.T) {
 				mem := fixtures.Mem(t, "v857-power3", fixtures.WithPD())
 				if err := lost.Make(base.NewMem(mem), "/store0"); err != nil {

@@ -138,7 +138,7 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	options := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
 		Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID,
-		Typed: backup.Repeatable(a.Typed())}
+		Others: a.deployed.OtherStores(), Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
 	// Keep the problems of the preview, so that the error of a refusal can cover all of them.
 	var shown []problem.JSON

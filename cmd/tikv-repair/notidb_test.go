@@ -98,7 +98,7 @@ func TestLostRegionWithoutTiDB(t *testing.T) {
 	t.Parallel()
 	const lost = `keys from "r\x00\x00\x00" to "r\x00\x00\x01"`
 	mem := fixtures.Mem(t, "juicefs-catching-up")
-	terminal(t, mem, 0, "tombstone --yes --regions 10 /store0")
+	terminal(t, mem, 0, "tombstone --yes --regions 10 /store0 "+unverified)
 	inOrder(t, terminal(t, mem, 1, "recover -n --failed-stores 1,7 /store0"), "empty-region, "+lost)
 	var out bytes.Buffer
 	newApp(memEnv(mem, io.Discard, &out)).Run(t.Context(), strings.Fields("dump --at 1 /store0"))

@@ -177,7 +177,7 @@ func TestUndecodableRegionRecords(t *testing.T) {
 		string(raftstate.SnapshotRaftStateKey(8)): "mend /store0",
 	}
 	commands := [][]string{{"recover", "--yes", "/store0", "/store1", "/store2"},
-		{"mend", "--yes", "--other-replicas=whole", "/store0"}}
+		{"mend", "--yes", "--other-replicas=whole", unverified, "/store0"}}
 	for key, mend := range advised {
 		for _, command := range commands {
 			mem := withRecords(t, "multi3-lost2", "/store0",

@@ -82,7 +82,9 @@ func TestCheckGivesTheCasesOfOneStore(t *testing.T) {
 	if n := strings.Count(string(screen), "error wal-damage"); n != 1 {
 		t.Errorf("%d times the same problem:\n%s", n, screen)
 	}
-	w.paste(1, "check /store0", "mend --other-replicas=whole /store0\n")
+	screen = w.run(1, "check /store0", "the command will refuse: rows-not-compared",
+		"mend --other-replicas=whole /store0\n")
+	w.run(0, lastCommand(t, string(screen))+" --yes "+unverified, "Done")
 }
 
 func TestCheckAsksAboutALostRaftVolume(t *testing.T) {

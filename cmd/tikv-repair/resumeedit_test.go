@@ -14,7 +14,7 @@ func TestResumeAfterTombstone(t *testing.T) {
 	t.Parallel()
 	const removal = `POST /pd/api/v1/operators {"name":"remove-peer","region_id":61,"store_id":8}`
 	dir := filepath.Join(fixtures.Dir(t, "multi5-lost3"), "store1")
-	status, out := runApp(t, "tombstone", "--regions=61", "--yes", dir)
+	status, out := runApp(t, "tombstone", "--regions=61", unverified, "--yes", dir)
 	if status != 0 || !strings.Contains(out,
 		"for r in 61; do pd-ctl -u \"${PD_URL:?}\" operator add "+
 			"remove-peer $r 8; done") ||

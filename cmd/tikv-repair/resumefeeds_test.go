@@ -188,11 +188,12 @@ func TestResumeLeavesFeedsAloneWithoutALoss(t *testing.T) {
 	feeds := pd.withFeeds()
 	before := feeds.all()
 	dir := filepath.Join(fixtures.Dir(t, "multi5-lost3"), "store1")
-	if status, out := runApp(t, "tombstone", "--regions=61", "--yes", dir); status != 0 {
+	status, out := runApp(t, "tombstone", "--regions=61", unverified, "--yes", dir)
+	if status != 0 {
 		t.Fatal(status, out)
 	}
 	pd.answer("region/id/61", `{"id":61,"peers":[{"id":999,"store_id":8}]}`)
-	status, out := runApp(t, "resume", "--yes", "--pd-url", pd.URL, "--state",
+	status, out = runApp(t, "resume", "--yes", "--pd-url", pd.URL, "--state",
 		filepath.Join(t.TempDir(), "state"), dir)
 	if status != 0 || !maps.Equal(before, feeds.all()) || strings.Contains(out, "changefeed") {
 		t.Error(status, out)
@@ -260,7 +261,7 @@ func TestResumeDemandsAFullBackupIfAnEditLosesRows(t *testing.T) {
 	}{{"multi5-lost3", "store1", "61", false}, {"single-titan", "data", "4", true}} {
 		dir := filepath.Join(fixtures.Dir(t, c.fixture), c.store)
 		status, out := runApp(t, "tombstone", "--regions", c.region, "--force=last-replica",
-			"--yes", dir)
+			unverified, "--yes", dir)
 		if status != 0 {
 			t.Fatal(status, out)
 		}

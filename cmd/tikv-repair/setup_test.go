@@ -97,7 +97,7 @@ func TestCheckAdvisesATombstoneForALostIngest(t *testing.T) {
 	}
 	const tombstone = "tombstone --regions 10 /store0"
 	w.run(1, "check /store0", "error ingest-file", tombstone)
-	w.run(0, tombstone+" --yes")
+	w.run(0, tombstone+" --yes "+unverified)
 	w.run(0, "check /store0", "!ingest-file")
 }
 

@@ -189,7 +189,8 @@ var patchedLines = []string{
 	"history --since 2020-01-01T00:00:00Z --until 2030-01-01T00:00:00Z h1:/store0",
 	"scan --cf lock h1:/store0", "verify --to-ts 2030-01-01T00:00:00Z --html /page h1:/store0",
 	"verify --plan /plan -o /proof h1:/store0", "apply --plan /plan -o /result h1:/store0",
-	"tombstone --regions 61 h1:/store1", "apply-tail --from h3:/store3 h1:/store1",
+	"tombstone --regions 61 --force=rows-not-compared h1:/store1",
+	"apply-tail --from h3:/store3 h1:/store1",
 	"apply-tail --from h1:/store3 h2:/store1", "collect -o /report h1:/store0",
 	"recover" + patchedLost + patchedStores, "status" + patchedStores,
 	"recover -n --to-ts consistent" + patchedLost + patchedStores, "clean -n h1:/pd",
@@ -365,7 +366,8 @@ func TestRepairsRefuseAMalformedStatus(t *testing.T) {
 	defer pd.Close()
 	for _, line := range []string{"apply --plan /plan -o /result h1:/store0", "clean h1:/pd",
 		"resume --pd-url " + pd.URL + patchedStores,
-		"tombstone --regions 61 h1:/store1", "recover" + patchedLost + patchedStores} {
+		"tombstone --regions 61 --force=rows-not-compared h1:/store1",
+		"recover" + patchedLost + patchedStores} {
 		r := fresh().runPatched(t, line, func(r *response) {
 			if r.question == "backups/status" {
 				r.answer = []byte("{")

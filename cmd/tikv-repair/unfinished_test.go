@@ -105,8 +105,8 @@ func (w withPDs) cutBehindFence(line string) {
 }
 
 func TestStatusRepeatsACommandForOneStore(t *testing.T) {
-	for _, line := range []string{"mend --other-replicas whole /store1",
-		"tombstone --regions 564 /store1"} {
+	for _, line := range []string{"mend --other-replicas whole --force rows-not-compared /store1",
+		"tombstone --regions 564 --force rows-not-compared /store1"} {
 		t.Run(line, func(t *testing.T) {
 			w := newPower3(t)
 			if strings.HasPrefix(line, "mend") {
@@ -122,7 +122,8 @@ func TestStatusRepeatsACommandForOneStore(t *testing.T) {
 // A backup is on a host, which is not trusted, and which must not learn a secret.
 func TestStatusRepeatsNoProgram(t *testing.T) {
 	w := newPower3(t)
-	w.cutBehindFence("tombstone --regions 564 --threads 1 --master-key-command secret -y /store1")
+	w.cutBehindFence("tombstone --regions 564 --threads 1 --master-key-command secret -y " +
+		unverified + " /store1")
 	backups := "/store1/tikv-repair/"
 	ids := must(w.mem.List(backups))
 	hurt(t, w.mem, backups+slices.Max(ids)+"/plan.json", func(b []byte) []byte {
@@ -131,13 +132,14 @@ func TestStatusRepeatsNoProgram(t *testing.T) {
 		}
 		return bytes.ReplaceAll(b, []byte(`"threads"`), []byte(`"rsh"`))
 	})
-	w.run(0, "status /store1", "tombstone --regions 564 --master-key-command … /store1\n")
+	w.run(0, "status /store1", "tombstone --regions 564 --master-key-command … "+
+		"--force rows-not-compared /store1\n")
 }
 
 func TestUndoNamesTheRepairThatStays(t *testing.T) {
 	w := newPower3(t)
 	w.flip("/store1/db/000024.sst", 5000)
-	w.run(0, "mend --yes --other-replicas=whole /store1")
+	w.run(0, "mend --yes --other-replicas=whole /store1 "+unverified)
 	w.flip("/store0/db/000024.sst", 5000)
 	w.run(0, "recover --yes"+threeStores)
 	w.run(0, "undo --yes"+threeStores, " is undone, and the earlier mend-", "!stores is done")

@@ -87,6 +87,9 @@ func (c *decision) explainFailedRecover() advice.Text {
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
 func (c *decision) nextOfSingleStore(errors []problem.Problem) Step {
+	if wider := c.nextIfOthersAreDown(errors); wider.Text != nil {
+		return wider
+	}
 	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Text != nil {
 		return rehearsed
 	}

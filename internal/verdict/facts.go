@@ -92,6 +92,8 @@ type Rehearser interface {
 	// Mend and Tombstone are for the only store of a Request.
 	Mend(how plan.Mend, raftLost bool) choice.Rehearsal
 	Tombstone(regions []uint64) choice.Rehearsal
+	// FindStoppedOthers names the other stores of the deployment that do not run.
+	FindStoppedOthers() []string
 }
 
 // RecoverArgs is a command line of recover.

@@ -80,6 +80,29 @@ func (c *decision) diagnoseStore() (err error) {
 	return err
 }
 
+// nextIfOthersAreDown sends the operator to the check of the entire deployment, if the repair of
+// the only store needs other stores that do not run. They may have the same errors, and the same
+// advice on each node would delete every replica. Otherwise the result has no text.
+func (c *decision) nextIfOthersAreDown(errors []problem.Problem) Step {
+	deletesReplica := func(p problem.Problem) bool {
+		return problem.Advice(p).Suggests("tombstone")
+	}
+	m := c.rehearsedMend
+	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, deletesReplica) ||
+		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
+	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
+		return Step{}
+	}
+	down := c.rehearser.FindStoppedOthers()
+	if len(down) == 0 {
+		return Step{}
+	}
+	return Step{Text: advice.Say("TiKV does not run on %s either, so do not repair this store "+
+		"alone. Check all stores, for the command that repairs them: %s", SomeDirs(down),
+		c.checkOfAll()),
+		covers: func(p problem.Problem) bool { return isCuredByRecover(p) || deletesReplica(p) }}
+}
+
 // nextFromStoreRehearsal suggests the mend or the tombstone that diagnoseStore has rehearsed,
 // unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
 // must settle, and becomes a part of the advice. The text of the result is nil if there is no

@@ -146,7 +146,7 @@ func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []loss.F
 	// A mend that was given no other store (Alone) deletes a replica without having seen the other
 	// replicas of the region. Unseen lists the stores of those.
 	for replica := range e.destroyed {
-		if m.Alone {
+		if m.Alone && !m.Compares {
 			p.Mend.Unseen = append(p.Mend.Unseen, replica.Region.OtherStores(m.Store)...)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // mend writes only one store. This file chooses what happens to each replica of that store. Raft
@@ -58,10 +59,49 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		}
 	}
 	cp.reportUndecidedReplicas(undecided)
-	if !isVouched(cp.opt.Mend) {
+	if isVouched(cp.opt.Mend) {
+		cp.blockForgottenPeers()
+	} else {
 		cp.reportLostRecords()
 	}
 	return cp.changes, cp.effects
+}
+
+// blockForgottenPeers writes a tombstone for each peer that the other stores list on the mended
+// store, and whose region record is lost. Otherwise TiKV would create an empty replica with the
+// same peer id, which has forgotten its log, and votes for any candidate.
+//
+// It skips a region that overlaps a replica which stays, because a split may yet create it.
+func (cp *changePlanner) blockForgottenPeers() {
+	m := cp.opt.Mend
+	recorded := map[uint64]bool{}
+	var kept []plan.Span
+	for _, t := range cp.reports.Tombs {
+		recorded[t.RegionID] = true
+	}
+	for _, p := range cp.reports.Peers {
+		recorded[p.RegionID] = p.Live()
+		if p.Live() && !cp.effects.destroyed[p] {
+			kept = append(kept, spanOf(p.Region))
+		}
+	}
+	for _, r := range m.Known {
+		overlaps := func(s plan.Span) bool {
+			return plan.Overlaps(s.Start, s.End, r.StartKey, r.EndKey)
+		}
+		_, isListed := r.PeerOn(m.Store)
+		stays := slices.ContainsFunc(kept, overlaps) || len(cp.reports.Packed.In(spanOf(&r))) > 0
+		if !isListed || recorded[r.ID] || stays {
+			continue
+		}
+		a := plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID,
+			Reason: "its region record is lost",
+			New:    plan.NewState{State: raftstate.Tombstone, Region: r}}
+		for _, barePeer := range cp.replicas.bare[r.ID] {
+			a.Old = barePeer.Fingerprint
+		}
+		cp.addAction(m.Store, a)
+	}
 }
 
 // chooseMend decides on one replica of the mended store.

@@ -118,16 +118,25 @@ func (*OutdatedRows) Severity() Severity { return Warning }
 func (*OutdatedRows) Where() string      { return "" }
 
 // RowsNotCompared: the repair deletes rows from a store. The stores in Others should have the same
-// rows, but this command cannot read them there to make sure.
+// rows, but this command cannot read them there, or their replicas are damaged, too.
 type RowsNotCompared struct {
 	Store  uint64   `json:"store_id"`
 	Rows   Rows     `json:"rows"`
 	Others []uint64 `json:"other_stores"`
+	// Planned: a plan for all stores has chosen the replicas that stay, from their reports.
+	Planned bool `json:"planned_for_all_stores,omitempty"`
+	// Asked: the command has tried to read the other stores of a deployment.
+	Asked bool `json:"other_stores_asked,omitempty"`
 }
 
-func (*RowsNotCompared) Name() string       { return "rows-not-compared" }
-func (*RowsNotCompared) Severity() Severity { return Info }
-func (p *RowsNotCompared) Where() string    { return atStore(p.Store) }
+func (*RowsNotCompared) Name() string    { return "rows-not-compared" }
+func (p *RowsNotCompared) Where() string { return atStore(p.Store) }
+func (p *RowsNotCompared) Severity() Severity {
+	if p.Planned {
+		return Info
+	}
+	return Error
+}
 
 // RecreatedRegion: an earlier recovery has created an empty region for keys that seemed lost, but
 // an old replica with their rows still exists. The plan can keep only one side: the new region

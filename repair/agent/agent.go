@@ -32,6 +32,8 @@ import (
 type Host struct {
 	FS   base.FS
 	Scan scan.Options
+	// Running lets a witness open while TiKV runs on it; may be nil.
+	Running *scan.Running
 	// Logs is for report.Options, if check has enabled it.
 	Logs *report.LogCache
 	// Threads is shared by the stores that work side by side, unless Job.Threads is set.

@@ -58,6 +58,12 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 		if !c.hasSuccessor() && !unread {
 			partly = t.rows[partlyLost]
 		}
+		// The primary key of a lock may be on an unread store, too, so its commit is unknown.
+		if unread && g.isForOneStore() && !c.hasSuccessor() && old.Rows+t.rows[lost].Rows == 0 {
+			for _, locked := range t.locks {
+				partly.add(locked)
+			}
+		}
 		dropped := false
 		if old.Rows+partly.Rows+t.rows[lost].Rows > 0 {
 			written := cmp.Or(max(old.Newest, partly.Newest), t.rows[lost].Newest)

@@ -121,7 +121,7 @@ func (g *guard) findKeepers(c *comparison) (found []*keeper) {
 		return nil
 	}
 	for _, r := range c.serving {
-		if g.memberByID[r.store] != nil {
+		if g.memberByID[r.store] != nil && !r.isStuck() {
 			found = append(found, newKeeper(r, c.replicas))
 		}
 	}

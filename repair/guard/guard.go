@@ -32,9 +32,15 @@ type Member struct {
 
 // Repair is what Check judges.
 type Repair struct {
+	// Stores begin with the changed one, if the command changes only one.
 	Stores []Member
 	// Plan tells what happens on the other stores; nil for a command without a plan.
 	Plan *plan.Plan
+	// OthersAsked: Stores has all other stores of a deployment that can be read.
+	OthersAsked bool
+	// Evicted are the replicas on other stores that the repair takes out of their regions. TiKV
+	// deletes them later.
+	Evicted []plan.RegionStore
 	// Problems are those that the command has found itself.
 	Problems []problem.JSON
 	// SafePoint: GC may have deleted versions up to here. It is mvcc.MaxTS if nobody knows.
@@ -48,11 +54,18 @@ type Repair struct {
 
 // Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.
 func (r Repair) Idle() bool {
-	if r.Plan != nil && len(r.Plan.Regions)+len(leftToTiKV(r.Plan)) > 0 {
+	if len(r.Evicted) > 0 || r.Plan != nil && len(r.Plan.Regions)+len(leftToTiKV(r.Plan)) > 0 {
 		return false
 	}
 	return !slices.ContainsFunc(r.Stores,
 		func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
+}
+
+// DeletesReplicas tells whether a repair of one store relies on the other stores to have its rows.
+func (r Repair) DeletesReplicas() bool {
+	isTombstone := func(a plan.Action) bool { return a.Kind == plan.ActionTombstone }
+	return len(r.Evicted) > 0 || slices.ContainsFunc(r.Stores,
+		func(s Member) bool { return s.Forgets || slices.ContainsFunc(s.Actions, isTombstone) })
 }
 
 // Check returns the problems of each store, by store id. It reads only spans in which the repair
@@ -160,6 +173,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	if err := g.describe(ctx, nil); err != nil {
 		return nil, err
 	}
+	first := g.members[0]
 	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Compare(a.StoreID, b.StoreID) })
 	for _, s := range g.members {
 		g.memberByID[s.StoreID], g.actions[s.StoreID] = s, s.Actions
@@ -168,6 +182,11 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	// TiKV itself deletes the old replicas of a returned store. Treat them as if the repair did.
 	for store, more := range leftToTiKV(r.Plan) {
 		g.actions[store] = slices.Concat(g.actions[store], more)
+	}
+	if g.isForOneStore() {
+		g.addEvictions()
+		g.forgetRemovedReplicas(first)
+		g.includeUndecidedEntries(first)
 	}
 	g.findReplicas()
 	g.findKnownLosses()

@@ -39,6 +39,8 @@ type Local struct {
 	Erased map[uint64]Erased
 	// Schema returns the tables in the schema that the store has.
 	Schema func(context.Context) (Schema, error)
+	// IsStuck tells whether TiKV cannot run a replica; nil: the command has judged that itself.
+	IsStuck func(scan.Region) (bool, error)
 	// Failed wraps an error with the state of the store; may be nil.
 	Failed func(error) error
 }
@@ -73,8 +75,14 @@ func (l Local) Describe(context.Context) (d Description, err error) {
 			return d, err
 		}
 		n := raftstate.Derive(raft, r.Apply)
-		d.Replicas = append(d.Replicas, Replica{Region: &r.State.Region, Applied: n.Applied,
-			Commit: n.Commit, Last: n.Last, Applying: r.State.State == raftstate.Applying})
+		replica := Replica{Region: &r.State.Region, Applied: n.Applied, Commit: n.Commit,
+			Last: n.Last, Term: n.Term, Applying: r.State.State == raftstate.Applying}
+		if l.IsStuck != nil {
+			if replica.Stuck, err = l.IsStuck(*r); err != nil {
+				return d, err
+			}
+		}
+		d.Replicas = append(d.Replicas, replica)
 	}
 	return d, nil
 }

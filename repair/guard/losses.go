@@ -63,6 +63,11 @@ func (g *guard) hasUnreadKeepers(c *comparison) bool {
 // unreadStores returns the stores that may keep the rows of a span, unseen by the guard.
 func (g *guard) unreadStores(c *comparison) []uint64 {
 	stores := append(c.waitingStores(), g.onlyUnreadable(g.possibleHolders(c))...)
+	for _, r := range c.serving {
+		if r.isStuck() {
+			stores = append(stores, r.store)
+		}
+	}
 	if len(stores) > 0 || len(c.serving) > 0 {
 		return stores
 	}
@@ -125,7 +130,7 @@ func (g *guard) onlyUnreadable(stores []uint64) (unreadable []uint64) {
 // isStoreLost tells whether a plan for the entire cluster lacks a store. Without a plan, or with a
 // plan for one store (Alone), all stores are taken to exist.
 func (g *guard) isStoreLost(store uint64) bool {
-	return g.Plan != nil && !g.Plan.Alone && g.Plan.Store(store) == nil
+	return !g.isForOneStore() && g.Plan.Store(store) == nil
 }
 
 // isKnownLoss tells whether the operator has asked for the loss of the rows of c, or must already

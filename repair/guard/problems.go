@@ -104,7 +104,8 @@ func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem,
 		}
 		if f := &s.notCompared; f.rows != nil {
 			out[id] = append(out[id], &problem.RowsNotCompared{Store: id, Rows: rows(f),
-				Others: slices.Sorted(maps.Keys(f.ids))})
+				Others: slices.Sorted(maps.Keys(f.ids)), Planned: !g.isForOneStore(),
+				Asked: g.OthersAsked})
 		}
 	}
 	return out, namesErr

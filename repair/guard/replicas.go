@@ -53,6 +53,8 @@ func (r *replica) serves() bool {
 	return r.after && ok && !own.IsWitness && (r.action == nil || own.Role != raftstate.Learner)
 }
 
+func (r *replica) isStuck() bool { return r.described != nil && r.described.Stuck }
+
 func (r *replica) appliedIndex() uint64 {
 	if r.described == nil {
 		return 0

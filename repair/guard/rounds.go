@@ -172,10 +172,11 @@ func (c *comparison) noteKeeperFacts(k *keeper, answer *plan.RowDigest) {
 }
 
 // needsLocks tells whether the third round must fetch the locks of a digest, which has only their
-// number. If a store that the guard cannot read may have the rows, decideLocks ignores the locks.
-// The missing rows are then reported as "not compared", and their counts are enough.
+// number. If a store that the guard cannot read may have the rows, they are reported as "not
+// compared", and their counts are enough. But these counts miss a row that has only its lock.
 func (g *guard) needsLocks(s *rowSet, d plan.RowDigest) bool {
-	return d.Locks > 0 && !g.hasUnreadKeepers(s.comparison)
+	hasOnlyLocks := g.isForOneStore() && d.Lost.Rows+d.Gone.Rows == 0
+	return d.Locks > 0 && (hasOnlyLocks || !g.hasUnreadKeepers(s.comparison))
 }
 
 // countAllAsMissing counts all rows of a digest as missing. The store has classified them for this

@@ -116,6 +116,9 @@ type Replica struct {
 	Commit   uint64            `json:"commit"`
 	Last     uint64            `json:"last"`
 	Applying bool              `json:"applying_snapshot,omitempty"`
+	Term     uint64            `json:"term,omitempty"` // 0 in an answer from a report
+	// Stuck: TiKV cannot run the replica. Its own repair may delete it, so it keeps no row safe.
+	Stuck bool `json:"stuck,omitempty"`
 }
 
 // Locate implements ask.Located.

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -207,6 +208,12 @@ func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 		return nil, terms.Err
 	}
 	h.Put(raftstate.RegionStateKey(r.ID), newRecord.Raw)
+	for _, old := range r.State.Region.Peers {
+		stays, _ := newRecord.Region.PeerOn(old.StoreID)
+		if stays.ID != old.ID && old.StoreID != h.Store.Ident.StoreID {
+			h.evicted = append(h.evicted, plan.RegionStore{Region: r.ID, Store: old.StoreID})
+		}
+	}
 	// Add the problem multi-store if the old or the new list has peers on other stores. These still
 	// have the old list, and may form a majority with it.
 	h.MultiStore(append(slices.Clone(h.args.Peers), r.State.Region.Peers...))

@@ -13,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
@@ -36,8 +35,10 @@ type Options struct {
 	Say     func(format string, args ...any)
 	// Sources are the stores from which apply-tail --from takes log entries.
 	Sources []ask.Store
-	// Others are further stores for a Consulter. They answer the questions of package cluster.
-	Others []ask.Store
+	// Consulted are further stores for a Consulter. They answer the questions of package cluster.
+	Consulted []ask.Store
+	// Others show whether the rows of a deleted replica survive; nil without a deployment.
+	Others repair.Others
 }
 
 // Command is the name of a command that changes regions of one store.
@@ -56,7 +57,7 @@ type Arguments interface {
 // Consulter is implemented by Arguments whose plan depends on other stores.
 type Consulter interface {
 	// Consult runs on the control host, before Plan. stores are the opened store, and then
-	// Options.Others.
+	// Options.Consulted.
 	Consult(ctx context.Context, stores []ask.Store) error
 }
 
@@ -92,27 +93,26 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 		Options: agent.Options{Command: string(o.Command), DryRun: o.DryRun, Say: o.Say}}
 	// repair.One shows, confirms and writes the change. The function below only plans it: it opens
 	// the store, sends it the log entries that it wants from the sources, and asks for its plan.
-	return repair.One(ctx, store, runOptions, o.Preview,
-		func(ctx context.Context) (*agent.Prepared, []plan.Action, error) {
+	return repair.One(ctx, store, o.Others, runOptions, o.Preview,
+		func(ctx context.Context) (repair.Edit, error) {
 			start, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
 				o.Threads, o.Now, o.Version, o.Typed})
 			if err != nil {
-				return nil, nil, err
+				return repair.Edit{}, err
 			}
 			// Published: an interrupted run has put the new files in place, and no entries are
 			// needed.
 			if len(o.Sources) > 0 && !start.Published {
 				if err := forwardLogs(ctx, store, start, o.Sources); err != nil {
-					return nil, nil, start.explainSourceError(store, err)
+					return repair.Edit{}, start.explainSourceError(store, err)
 				}
 			}
 			if c, ok := o.Args.(Consulter); ok && !start.Published {
-				if err := c.Consult(ctx, append([]ask.Store{store}, o.Others...)); err != nil {
-					return nil, nil, start.explainSourceError(store, err)
+				if err := c.Consult(ctx, append([]ask.Store{store}, o.Consulted...)); err != nil {
+					return repair.Edit{}, start.explainSourceError(store, err)
 				}
 			}
-			planned, err := askPlan.Of(ctx, store, ask.None{})
-			return planned.Prepared, planned.Actions, err
+			return askPlan.Of(ctx, store, ask.None{})
 		})
 }
 

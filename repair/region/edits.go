@@ -32,6 +32,9 @@ type Edits struct {
 	// Verdicts are the outcomes of transactions that a Consulter has found.
 	Verdicts []txn.TxnVerdict
 
+	// evicted are the replicas on other stores that the change takes out of their regions.
+	evicted []plan.RegionStore
+
 	command   Command
 	arguments Arguments
 	threads   int

@@ -16,8 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -39,7 +39,7 @@ import (
 //   - regionPlanner computes these changes, and receives the log entries of the sources.
 var (
 	askBegin = ask.New("region/begin", (*directory).begin)
-	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p plannedEdit) bool {
+	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p repair.Edit) bool {
 		return p.Prepared != nil && p.Result != nil
 	})
 	askClose = ask.New("region/close", (*directory).close)
@@ -169,27 +169,14 @@ func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error)
 	return e.planner.choose()
 }
 
-// plannedEdit is the planned change, with the replicas that it writes or deletes.
-type plannedEdit struct {
-	*agent.Prepared
-	Actions []plan.Action
-}
-
-// Locate implements ask.Located.
-func (p *plannedEdit) Locate(h ask.Host) {
-	if p.Prepared != nil {
-		p.Prepared.Locate(h)
-	}
-}
-
 // plan completes the change. It writes nothing.
-func (e *Edits) plan(context.Context, ask.None) (plannedEdit, error) {
+func (e *Edits) plan(context.Context, ask.None) (repair.Edit, error) {
 	if e.Change != nil { // nil: an earlier run has published the change
 		if err := e.buildChange(); err != nil {
-			return plannedEdit{}, e.planning.Stopped(err)
+			return repair.Edit{}, e.planning.Stopped(err)
 		}
 	}
-	return plannedEdit{e.planning.Prepared(), e.Actions}, nil
+	return repair.Edit{Prepared: e.planning.Prepared(), Actions: e.Actions, Evicted: e.evicted}, nil
 }
 
 // buildChange lets the command plan its edits, and builds e.Change from them. It sets e.Change to

@@ -269,7 +269,7 @@ func TestCrashByHand(t *testing.T) {
 		}{
 			{region.CutTail, region.Args{Regions: regions, KeepHistory: true},
 				[]string{"raft-tail", "multi-store"}, true},
-			{region.Tombstone, region.Args{Regions: regions}, nil, false},
+			{region.Tombstone, region.Args{Regions: regions}, []string{"rows-not-compared"}, false},
 			{region.SetPeers, region.Args{Regions: regions,
 				Peers: []raftstate.Peer{own, {ID: 9001, StoreID: 9000, Role: raftstate.Learner}}},
 				[]string{"multi-store"}, false},

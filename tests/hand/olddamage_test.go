@@ -32,5 +32,5 @@ func TestEditBesideOldDamage(t *testing.T) {
 	must(t, err)
 	b[20] ^= 1
 	must(t, base.WriteFileSync(memFS(mem), table, b, ""))
-	do(t, mem, dir, region.Tombstone, args)
+	do(t, mem, dir, region.Tombstone, args, "rows-not-compared")
 }

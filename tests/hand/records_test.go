@@ -65,7 +65,7 @@ func TestTombstone(t *testing.T) {
 			}
 			s.Close()
 			args := region.Args{Regions: []uint64{r.ID}}
-			var force []string
+			force := []string{"rows-not-compared"}
 			if c.last {
 				refused(t, mem, c.dir, "last-replica", region.Tombstone, args)
 				force = []string{"last-replica"}
@@ -155,7 +155,7 @@ func TestTombstoneOfNamedRegions(t *testing.T) {
 	}
 	s.Close()
 	want := []uint64{live[1], live[4]}
-	do(t, mem, "/store1", region.Tombstone, region.Args{Regions: want})
+	do(t, mem, "/store1", region.Tombstone, region.Args{Regions: want}, "rows-not-compared")
 	s = open(t, mem, "/store1")
 	var gone []uint64
 	for _, r := range s.Regions {

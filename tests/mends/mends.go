@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -34,6 +35,9 @@ func Run(ctx context.Context, fs base.FS, dir string, o Options) (*agent.Result,
 		ClusterID: o.ClusterID, Plan: plan.Options{PlanID: fmt.Sprintf("mend-%06d", len(before))}}
 	if o.Threads == 0 {
 		to.Threads = 2
+	}
+	if o.Others == plan.OthersWhole && len(o.Stores) == 0 { // the operator vouches for the rows
+		to.Plan.Forced = []string{new(problem.RowsNotCompared).Name()}
 	}
 	if o.PD != "" {
 		e, err := show.ReadPD(fs, []string{o.PD})

@@ -30,6 +30,9 @@ const (
 	notAStore = "tests/cli/not-a-store.txtar"
 	usage     = "tests/cli/usage.txtar"
 	byHand    = "docs/runbooks/by-hand.md"
+	noStart   = "docs/runbooks/store-does-not-start.md"
+
+	unverified = " --force=rows-not-compared"
 
 	quorumT = "470610676202602500"
 	// emptyFor61 asserts that plan.json replaces region 61 with an empty region.
@@ -59,6 +62,25 @@ var exceptions = []exception{
 			"status 0 dump --at " + quorumT + " n/store0 n/store3\nstderr '^417 rows'"},
 	{"54c56aa", quorum, "status 0 dump --at " + quorumT + " n/store3",
 		"status 0 dump --at " + quorumT + " n/store3\nstderr '^417 rows'"},
+
+	// Deletions that nothing has verified.
+
+	// tombstone deleted rows without having seen another replica of them.
+	{"03d74b8 3f4d539 54c56aa 61652ed 94962ab da38d77 f488a93 f79e18b fcf0c3f",
+		byHand, "tombstone --regions 61 --yes",
+		"tombstone --regions 61 --yes" + unverified},
+	{"03d74b8 3f4d539 54c56aa 61652ed 94962ab da38d77 f488a93 f79e18b fcf0c3f",
+		noStart, "tombstone --regions 10,36,48,56,60 --yes",
+		"tombstone --regions 10,36,48,56,60 --yes" + unverified},
+	{"54c56aa",
+		noStart, "tombstone --regions 10,36,48,56,60 --dry-run",
+		"tombstone --regions 10,36,48,56,60 --dry-run" + unverified},
+	{"03d74b8 3f4d539 61652ed 94962ab da38d77 f488a93 f79e18b fcf0c3f",
+		noStart, "tombstone --regions 37 --yes",
+		"tombstone --regions 37 --yes" + unverified},
+	{"3f4d539 94962ab da38d77 f488a93 f79e18b fcf0c3f",
+		"tests/cli/check-gaps.txtar", "tombstone --regions 6,12 --yes",
+		"tombstone --regions 6,12 --yes" + unverified},
 
 	// Refusals of a release, of commands that the tool now understands.
 

@@ -403,7 +403,7 @@ func TestTombstoneCountsRows(t *testing.T) {
 			Command: region.Tombstone, Args: region.Args{Regions: []uint64{id}}, DryRun: true})
 	}
 	res, err := drop("/store1", 61)
-	must(t, err)
+	wantRefusal(t, err, "rows-not-compared")
 	if p := details[problem.RowsNotCompared](t, res.Problems); len(p) != 1 ||
 		p[0].Rows.Total() != 98 || len(p[0].Others) != 2 {
 		t.Errorf("%+v", p)

@@ -193,7 +193,8 @@ func TestLocksOutsideRegionsAreReported(t *testing.T) {
 		t.Fatalf("locks in the regions %v", regions)
 	}
 	_, err := edits.Regions(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now,
-		Threads: 1, Command: region.Tombstone, Args: region.Args{Regions: regions}})
+		Threads: 1, Command: region.Tombstone, Args: region.Args{Regions: regions},
+		Force: map[string]bool{"rows-not-compared": true}})
 	must(t, err)
 	_, err = backup.Discard(fs, dir, backup.Options{})
 	must(t, err)

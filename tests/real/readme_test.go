@@ -145,7 +145,8 @@ func TestOneStorePanics(t *testing.T) {
 	c.crash()
 	c.forget(1)
 	advised := c.ending(c.run(1, c.readme("One store does not start", "store1")...))
-	c.run(0, append(advised, "--yes")...)
+	c.run(1, append(advised, "--yes")...) // one directory cannot show the other replicas
+	c.run(0, append(advised, "--yes", "--force=rows-not-compared")...)
 	c.resume()
 	c.nothingLost()
 }
@@ -154,7 +155,8 @@ func TestReplicasDiffer(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.eraseRows(2, idle[1])
 	c.crash()
-	c.follow(c.run(1, c.readme("Replicas of a running")...), "tombstone")
+	advised := c.printed(c.run(1, c.readme("Replicas of a running")...), "tombstone")
+	c.run(0, append(advised, "--yes", "--force=rows-not-compared")...)
 	c.resume()
 	c.nothingLost()
 }

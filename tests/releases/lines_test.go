@@ -61,7 +61,8 @@ func editRegions(t testing.TB, fs vfs.FS) {
 		{Command: region.Tombstone, Args: region.Args{Regions: []uint64{second.ID}}},
 	} {
 		o.Now, o.Threads = now, 2
-		o.Force = map[string]bool{(&problem.LastReplica{}).Name(): true, "multi-store": true}
+		o.Force = map[string]bool{(&problem.LastReplica{}).Name(): true, "multi-store": true,
+			"rows-not-compared": true}
 		res, err := edits.Regions(context.Background(), base.NewMem(fs), dataDir, scan.Options{}, o)
 		if err != nil || res.State != commit.StateDone {
 			t.Fatalf("%s: %+v, %v\nnext: %s", o.Command, res, err, base.Next(err))

@@ -26,7 +26,8 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *summary.Summary {
 		price := plan.Price{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
 		s.Deleted = Rewind(t.ToTS, &price, t.NewestCommitTS)
 	}
-	if s.IsEmpty() && len(accepted) == 0 {
+	onlyVouches := slices.Equal(accepted, []string{new(problem.RowsNotCompared).Name()})
+	if s.IsEmpty() && (len(accepted) == 0 || onlyVouches) {
 		return nil // one store cannot prove that the cluster loses nothing
 	}
 	return s.Accept(accepted...)

@@ -1,0 +1,57 @@
+package target
+
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/nodestate"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// A command for one store depends on the rest of the cluster. This file leads to that rest.
+
+// OtherStores returns the stores beside the only one of a command. It is nil if c is nil, or if the
+// command's directory is no node of the cluster.
+func (c *Cluster) OtherStores() repair.Others {
+	if c == nil || len(c.ArgNodes) != 1 {
+		return nil
+	}
+	return otherStores{c}
+}
+
+// listOtherStores includes the stores outside of a hold: they serve while one pod is repaired.
+func (c *Cluster) listOtherStores() deploy.Nodes {
+	leftOut := c.LeftOut.Without(c.States.In(nodestate.OutsideRepair).Without(c.lostAtLastRepair()))
+	return c.Nodes.Of(deploy.TiKV).Without(c.ArgNodes).Without(leftOut)
+}
+
+// FindStoppedOthers returns the other stores on which TiKV is not known to run.
+func (c *Cluster) FindStoppedOthers(ctx context.Context) deploy.Nodes {
+	others := c.listOtherStores().Where(func(n deploy.Node) bool { return !n.New })
+	if c.systemd == nil {
+		return others.Without(c.State().Running)
+	}
+	// The lock of a store also shows a TiKV that was started by hand.
+	c.systemd.AskUnits(ctx, others)
+	others = others.Without(c.State().Running)
+	c.look(ctx, others, openStore)
+	return others.Where(func(n deploy.Node) bool { return !c.Sight(n).Runs })
+}
+
+// otherStores implements repair.Others.
+type otherStores struct{ c *Cluster }
+
+func (o otherStores) Connect() []ask.Store {
+	stores, _ := o.c.env.Connect(o.c.listOtherStores().Dirs())
+	return stores
+}
+
+func (o otherStores) ReadPD(ctx context.Context) pdstate.Summary {
+	if c := o.c; c.systemd != nil { // a command for one store has not asked whether PD runs
+		c.systemd.AskUnits(ctx, c.Remaining(deploy.PD))
+		c.livePD = nil
+	}
+	return o.c.ReadPDSummary(ctx)
+}
