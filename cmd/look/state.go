@@ -91,4 +91,10 @@ func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
 }
 
 // ClosingNotes returns the notes of the steps that resume has left.
-func (a *App) ClosingNotes() closing.Notes { return closing.Notes{FS: a.FS, Dir: a.CacheDir} }
+func (a *App) ClosingNotes() closing.Notes {
+	notes := closing.Notes{FS: a.FS, Dir: a.CacheDir}
+	if t := a.Nodes.Cluster; t != nil {
+		notes.Deployment = t.Source + " " + t.Flag.Value
+	}
+	return notes
+}

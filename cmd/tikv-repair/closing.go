@@ -2,13 +2,13 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/startup/location"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -26,7 +26,7 @@ func (a *app) closingSubject(repair backup.State, dirs []string) (s closing.Subj
 	d closing.Deployment, nodes deploy.Nodes) {
 	s = closing.Subject{RepairID: repair.RepairID, Dirs: dirs}
 	if t := a.deployed; t != nil {
-		s.Deployment, d, nodes = fmt.Sprint(t.Source, " ", t.Flag.Value), t, t.Nodes
+		s.Deployment, d, nodes = a.ClosingNotes().Deployment, t, t.Nodes
 	}
 	return s, d, nodes
 }
@@ -43,13 +43,17 @@ func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 
 // findOpenSteps returns the closing steps that the cluster of some directories still needs. They
 // wait while another repair is under way.
-func (a *app) findOpenSteps(ctx context.Context, s backup.State, dirs []string) []restart.Step {
+func (a *app) findOpenSteps(ctx context.Context, s backup.State, place location.Fact,
+	dirs []string) []restart.Step {
 	if s.Mixed() || s.Resuming {
 		return nil
 	}
 	var open []restart.Step
 	notes := a.ClosingNotes()
 	subject, deployment, nodes := a.closingSubject(s, dirs)
+	if place.HasMoved() { // a copy has the repairs of its original
+		subject.RepairID = ""
+	}
 	for _, note := range notes.Find(subject) {
 		if s.Phase == backup.Done && s.RepairID != note.RepairID {
 			continue
@@ -57,7 +61,7 @@ func (a *app) findOpenSteps(ctx context.Context, s backup.State, dirs []string) 
 		steps, err := notes.FindOpen(ctx, note, deployment, nodes)
 		if err != nil {
 			a.Warn("the steps that resume has left in %s may still be open. Cannot ask PD: %s",
-				notes.Path(note.ClusterID), base.Reason(err))
+				note.File, base.Reason(err))
 		}
 		open = append(open, steps...)
 	}

@@ -2,6 +2,7 @@ package closing
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"path"
@@ -16,8 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// Note is a file in the user's cache with the closing steps of a cluster. It outlives discard and
-// the scale-in. It says only what to look for: PD and the topology tell whether a step is open.
+// Note is a file in the user's cache with the closing steps of one deployment. It outlives discard
+// and the scale-in. It says only what to look for: PD and the topology tell whether a step is open.
 type Note struct {
 	ClusterID uint64 `json:"cluster_id"`
 	Subject
@@ -29,6 +30,8 @@ type Note struct {
 	// Counts has the number of nodes of each role before the loss.
 	Counts map[deploy.Role]int `json:"counts,omitempty"`
 	Steps  []restart.Step      `json:"steps"`
+	// File is the path of a note that was read.
+	File string `json:"-"`
 }
 
 // Subject is what a command knows of its cluster while TiKV runs.
@@ -38,49 +41,69 @@ type Subject struct {
 	Dirs       []string `json:"dirs,omitempty"`
 }
 
+func (s Subject) isOtherDeployment(other Subject) bool {
+	return s.Deployment != "" && other.Deployment != "" && s.Deployment != other.Deployment
+}
+
+// is compares no ids: a restored copy has those of its original, for the cluster and its repairs.
 func (s Subject) is(other Subject) bool {
 	if s.Deployment != "" && other.Deployment != "" {
 		return s.Deployment == other.Deployment
 	}
-	isShared := func(dir string) bool { return slices.Contains(other.Dirs, dir) }
-	return s.RepairID != "" && s.RepairID == other.RepairID || slices.ContainsFunc(s.Dirs, isShared)
+	return slices.ContainsFunc(s.Dirs, func(d string) bool { return slices.Contains(other.Dirs, d) })
 }
 
-// Notes is the directory with the notes. Dir is "" if there is none.
+// Notes is the directory with the notes. Dir is "" if there is none. Deployment is that of the
+// present command, as in Subject.
 type Notes struct {
-	FS  base.FS
-	Dir string
+	FS              base.FS
+	Dir, Deployment string
 }
 
-const noteName = "closing-%d.json"
+// notePattern also matches closing-CLUSTER.json, the name up to release 0.9.
+const notePattern = "closing-*.json"
 
-// Path returns the file for the note of a cluster.
-func (ns Notes) Path(cluster uint64) string {
-	return path.Join(ns.Dir, fmt.Sprintf(noteName, cluster))
+// newPath returns the file for the first note of a deployment.
+func (ns Notes) newPath(n Note) string {
+	owner := sha256.Sum256(fmt.Append(nil, n.Deployment, n.URL, n.Dirs))
+	return path.Join(ns.Dir, fmt.Sprintf("closing-%d-%x.json", n.ClusterID, owner[:6]))
 }
 
-// read returns the note of a cluster. It has no steps if there is none that can be read.
-func (ns Notes) read(cluster uint64) (n Note) {
-	const maxSize = 64 << 20
-	b, err := base.ReadText(ns.FS, ns.Path(cluster), maxSize)
-	if ns.Dir == "" || err != nil || json.Unmarshal(b, &n) != nil {
-		return Note{}
+// list returns the notes that can be read.
+func (ns Notes) list() (all []Note) {
+	if ns.Dir == "" {
+		return nil
 	}
-	return n
-}
-
-// Find returns the notes that may be about a subject. Only PD can confirm their cluster.
-func (ns Notes) Find(s Subject) (found []Note) {
+	const maxSize = 64 << 20
 	names, _ := ns.FS.List(ns.Dir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		var cluster uint64
-		if _, err := fmt.Sscanf(name, noteName, &cluster); err == nil && path.Ext(name) == ".json" {
-			if n := ns.read(cluster); n.is(s) {
-				found = append(found, n)
-			}
+		if isNote, _ := path.Match(notePattern, name); !isNote {
+			continue
+		}
+		n := Note{File: path.Join(ns.Dir, name)}
+		if b, err := base.ReadText(ns.FS, n.File, maxSize); err == nil && json.Unmarshal(b, &n) == nil {
+			all = append(all, n)
 		}
 	}
-	return found
+	return all
+}
+
+// Find returns the notes with steps that may be about a subject. Only PD can confirm their cluster.
+// If no note has its deployment or its directories, these may have other names now. The id of the
+// repair then decides.
+func (ns Notes) Find(s Subject) []Note {
+	var own, ofRepair []Note
+	for _, n := range ns.list() {
+		if n.is(s) {
+			own = append(own, n)
+		} else if s.RepairID != "" && s.RepairID == n.RepairID && !n.isOtherDeployment(s) {
+			ofRepair = append(ofRepair, n)
+		}
+	}
+	if own == nil && len(ofRepair) == 1 {
+		own = ofRepair
+	}
+	return slices.DeleteFunc(own, func(n Note) bool { return len(n.Steps) == 0 })
 }
 
 // Save notes those steps of n whose end a look can show, and keeps those of an earlier repair.
@@ -93,8 +116,13 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 		})
 	hasFeeds := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Feeds) > 0 })
 	n.Counts = countRoles(nodes)
-	old := ns.read(n.ClusterID)
-	if old.is(n.Subject) { // a clone has the same id
+	n.File = ns.newPath(n)
+	for _, old := range ns.list() {
+		hasSamePD := old.URL == n.URL && !old.isOtherDeployment(n.Subject)
+		if old.ClusterID != n.ClusterID || !old.is(n.Subject) && !hasSamePD {
+			continue
+		}
+		n.File = old.File
 		for _, s := range old.Steps {
 			// A later repair has read the old rows, or has steps of its own for them.
 			isOutdated := s.Reread != nil && old.RepairID != n.RepairID ||
@@ -108,8 +136,9 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 		for role, count := range old.Counts {
 			n.Counts[role] = max(n.Counts[role], count)
 		}
+		break
 	}
-	if ns.Dir == "" || len(n.Steps) == 0 && !old.is(n.Subject) {
+	if ns.Dir == "" {
 		return nil
 	}
 	for _, s := range n.Steps {
@@ -124,10 +153,10 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	return ns.write(n)
 }
 
-// write replaces the note of a cluster. It deletes one without steps.
+// write replaces a note. One without steps stays, so that Find takes no note of a copy for it.
 func (ns Notes) write(n Note) error {
 	if len(n.Steps) == 0 {
-		return ns.FS.Remove(ns.Path(n.ClusterID))
+		n.Counts = nil
 	}
 	b, err := json.Marshal(n)
 	if err != nil {
@@ -136,7 +165,7 @@ func (ns Notes) write(n Note) error {
 	if err := ns.FS.MkdirAll(ns.Dir, 0o700); err != nil {
 		return err
 	}
-	return base.ReplacePrivate(ns.FS, ns.Path(n.ClusterID), ".tmp", b)
+	return base.ReplacePrivate(ns.FS, n.File, ".tmp", b)
 }
 
 func countRoles(nodes deploy.Nodes) map[deploy.Role]int {
@@ -159,7 +188,7 @@ type Deployment interface {
 }
 
 // FindOpen returns the steps of a note that are still open. d and nodes are nil without a
-// deployment. It deletes a note that is done, so that no later change looks like an open step.
+// deployment. It empties a note that is done, so that no later change looks like an open step.
 func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy.Nodes) (
 	open []restart.Step, _ error) {
 	pd, err := ns.askPD(ctx, n, d)
@@ -195,7 +224,8 @@ func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy
 		}
 	}
 	if sawAll := d != nil || n.Deployment == ""; sawAll && len(open) == 0 {
-		_ = ns.FS.Remove(ns.Path(n.ClusterID)) // the next look tries again
+		n.Steps = nil
+		_ = ns.write(n) // the next look tries again
 	}
 	return open, nil
 }
@@ -231,9 +261,15 @@ func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.Summa
 // a note, it finds only the worst case: one replica, although the cluster has had more stores.
 func (ns Notes) DescribeRelaxed(pd *pdstate.Summary) string {
 	var effects []string
-	for _, s := range ns.read(pd.ClusterID).Steps {
-		for _, r := range s.OpenIn(pd).Relaxed {
-			effects = append(effects, r.Effect)
+	for _, n := range ns.list() {
+		if n.ClusterID != pd.ClusterID || n.isOtherDeployment(Subject{Deployment: ns.Deployment}) ||
+			effects != nil {
+			continue
+		}
+		for _, s := range n.Steps {
+			for _, r := range s.OpenIn(pd).Relaxed {
+				effects = append(effects, r.Effect)
+			}
 		}
 	}
 	if len(effects) > 1 {

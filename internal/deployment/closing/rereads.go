@@ -14,7 +14,7 @@ import (
 // CloseReread notes that a command has read the old rows of some stores, and has found them sound.
 // A comparison counts only if it has had all stores.
 func (ns Notes) CloseReread(command restart.RereadCommand, dirs []string) (err error) {
-	for _, n := range ns.Find(Subject{Dirs: dirs}) {
+	for _, n := range ns.Find(Subject{Deployment: ns.Deployment, Dirs: dirs}) {
 		i := slices.IndexFunc(n.Steps, func(s restart.Step) bool {
 			return s.Reread != nil && s.Reread.Command == command
 		})
