@@ -59,9 +59,13 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	place := a.findLocationOrWarn(args)
-	state := a.withResume(a.AdviseOnStart(ctx, backup.StateAt(dirs, place)), dirs)
+	state := a.AdviseOnStart(ctx, backup.StateAt(dirs, place))
+	if state.Phase == backup.InService && a.deployed.HasOnlyStoppedStores(ctx) {
+		state.AdviseOnStop(args)
+	}
+	state = a.withResume(state, dirs)
 	var startSQL []restart.Step
-	if state.Phase == backup.InService && !state.Resuming {
+	if state.Phase == backup.InService && !state.Resuming && !state.Stopped {
 		startSQL = a.deployed.FindSQLOutage(ctx)
 		state.NoSQL = startSQL != nil
 	}
@@ -88,7 +92,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	if len(errs) < len(args) {
-		open := append(startSQL, a.findOpenSteps(ctx, state, args)...)
+		open := append(startSQL, a.findOpenSteps(ctx, state, place, args)...)
 		d := warnOfMove(place, statusDoc(dirs, state, open...))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
@@ -216,6 +220,9 @@ func verdictOf(s backup.State) (console.Mark, string) {
 	if s.NoSQL {
 		mark, verdict = console.Warning, "TiKV has started, but SQL is NOT available: "+
 			"no TiDB is running"
+	}
+	if s.Stopped {
+		mark, verdict = console.Warning, "TiKV has run since the repair, but is STOPPED now"
 	}
 	if s.Resuming {
 		mark, verdict = console.Warning, "the stores are ready, but resume is unfinished"

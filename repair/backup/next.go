@@ -62,6 +62,14 @@ func (s *State) AdviseForDeployment() {
 	}
 }
 
+// AdviseOnStop adapts a repair in service to a deployment in which no store runs any more. The
+// caller must then add the advice of a hold.
+func (s *State) AdviseOnStop(dirs []string) {
+	s.Stopped = true
+	s.Advise("all stores are stopped. Find out whether they can start",
+		advice.Say("`check %D`", dirs))
+}
+
 const resumeStartsAll = "do not start any server yourself. Bring the cluster back to service"
 
 // nextStep returns the advice for a repair in state s. It never says that TiKV can start while a

@@ -65,6 +65,8 @@ type State struct {
 	Resuming bool `json:"resume_unfinished,omitempty"`
 	// NoSQL: TiKV has started, but no TiDB of the deployment runs. Only status sets it, too.
 	NoSQL bool `json:"sql_unavailable,omitempty"`
+	// Stopped: TiKV has run since the repair, but no store of the deployment runs now.
+	Stopped bool `json:"stores_stopped,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
 	// Steps is the same advice for a screen, where each command follows its caption. Advise sets

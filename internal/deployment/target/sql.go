@@ -28,3 +28,19 @@ func (c *Cluster) FindSQLOutage(ctx context.Context) []restart.Step {
 	}
 	return []restart.Step{c.StartSQL(tidb)}
 }
+
+// HasOnlyStoppedStores tells whether each TiKV of the cluster is known not to run. c may be nil.
+func (c *Cluster) HasOnlyStoppedStores(ctx context.Context) bool {
+	if c == nil || !c.IsEntire() {
+		return false
+	}
+	stores := c.Remaining(deploy.TiKV)
+	if c.systemd != nil {
+		c.systemd.AskUnits(ctx, stores)
+		isUnknown := func(n deploy.Node) bool { return c.systemd.Unit(n) == deploy.Unit{} }
+		if len(stores.Where(isUnknown)) > 0 {
+			return false
+		}
+	}
+	return len(stores.Among(c.State().Running)) == 0
+}
