@@ -190,6 +190,9 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 		if err := d.makePlan(ctx); err != nil {
 			return err
 		}
+		if err := RefuseFutureT(d.plan.ToTS, d.options.Now, d.reports); err != nil {
+			return err
+		}
 	}
 	d.result.PlanID, d.result.Plan = d.plan.PlanID, d.plan
 	if r := d.options.Rehearsal; r != nil && r.OnlyPlan {

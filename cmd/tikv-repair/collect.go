@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -274,8 +275,14 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	s, err := agent.Collect(ctx, out, openOptions, o,
 		func(openOptions scan.Options) (*scan.Store, error) {
 			s, err := scan.Open(a.FS, a.Dir, openOptions)
-			if err != nil || c.PD == nil {
+			if err != nil {
 				return s, err
+			}
+			if err := repair.RefuseFutureTOn(s, c.ToTS, c.Now, c.PD); err != nil {
+				return nil, errors.Join(err, s.Close())
+			}
+			if c.PD == nil {
+				return s, nil
 			}
 			// PD is given. Refuse a store of another cluster, and one of TiFlash.
 			pd := c.PD[0]

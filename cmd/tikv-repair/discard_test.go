@@ -90,7 +90,7 @@ func TestEarlyDiscardChangesNoDuty(t *testing.T) {
 		"repeated": {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + " /store1",
 			discard + twoStores, discard + " /pd" + twoStores}},
 		"second repair": {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + twoStores,
-			"reset --yes --quick --to-ts 470610676202602500 --pd /pd" + twoStores,
+			"reset --yes --quick --to-ts 2026-11-21T04:58:57Z --pd /pd" + twoStores,
 			discard + twoStores, discard + twoStores}},
 		"lost schema": {"multi5-lost3", lostSchema, []string{"recover --yes --failed-stores 5,8,9 " +
 			"--force=empty-region,lost-schema --pd /pd" + lostSchema, discard + lostSchema}},
@@ -191,7 +191,7 @@ func TestUndoAfterDiscardOnAnIdleStore(t *testing.T) {
 
 func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
-		recoverSurvivors+" --to-ts 470610676202602500", "discard --yes"+twoStores)
+		recoverSurvivors+" --to-ts 2026-11-21T04:58:57Z", "discard --yes"+twoStores)
 	fs := base.NewMem(disk)
 	file := must(edit.List(fs, "/store0"))[0].Backup() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)

@@ -200,6 +200,9 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 			return err
 		}
 	}
+	if err := repair.RefuseFutureT(po.ToTS, a.Now(), &in); err != nil {
+		return err
+	}
 	var sum *repair.Summary
 	err = a.Compute("deciding for all regions", func() (err error) {
 		sum, err = repair.PlanReports(ask.WithSay(ctx, a.Say), &in, po)

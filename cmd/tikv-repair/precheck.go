@@ -2,14 +2,19 @@ package main
 
 import (
 	"cmp"
+	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
@@ -30,8 +35,8 @@ func (a *app) checkRepairFlags(cmd *cobra.Command, o *planOptions) error {
 	return cmp.Or(err, deletedRows.Check())
 }
 
-// checkRunningCluster returns the refusal with which a repair is certain to end; nil if it finds
-// none.
+// checkRunningCluster returns the refusal with which a repair is certain to end. If it finds none,
+// it shows what a rewind will delete.
 func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 	deletedRows receipt.Options) error {
 	ctx, t := cmd.Context(), a.deployed
@@ -43,29 +48,77 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 			return base.IO("create", page, err)
 		}
 	}
-	var reports repair.Reports
-	if t.MayServe(ctx) { // otherwise the stop costs nothing, and reading twice would cost time
+	run := repair.Running{PD: t.ReadPDSummary(ctx), Plan: planner, Now: a.Now(),
+		LosesStores: t.DeclaresLosses(), MayServe: t.MayServe(ctx)}
+	if run.MayServe {
 		if err := deletedRows.CheckUnused(); err != nil {
 			return err
 		}
+	}
+	// Otherwise the stop costs nothing, no T can be mistyped, and reading twice would cost time.
+	if run.MayServe || planner.ToTS != 0 {
 		var closeStores func()
-		reports, closeStores = a.OpenReports(ctx, t.ArgNodes.Dirs())
+		run.Reports, closeStores = a.OpenReports(ctx, t.ArgNodes.Dirs())
 		defer closeStores()
 	}
-	found, err := repair.Precheck(ctx, reports, t.ReadPDSummary(ctx), planner, t.DeclaresLosses())
+	outlook, err := repair.Precheck(ctx, run)
 	if err != nil {
 		return err
 	}
+	const untouched = "; no server was stopped"
 	screen := a.screen(cmd.Name(), planner.Forced)
-	if found = screen.Blocking(found); len(found) == 0 {
-		return nil
+	if found := screen.Blocking(outlook.Problems); len(found) > 0 {
+		var d console.Doc
+		d.Problems(preview.FirstOfEachName(found), nil)
+		a.ShowDoc(&d)
+		reason, next := screen.Refusal(found)
+		return &base.Error{Class: base.ErrProblems, Op: cmd.Name(), Reason: reason + untouched,
+			Advice: next}
 	}
-	var d console.Doc
-	d.Problems(preview.FirstOfEachName(found), nil)
-	a.ShowDoc(&d)
-	reason, next := screen.Refusal(found)
-	return &base.Error{Class: base.ErrProblems, Op: cmd.Name(),
-		Reason: reason + "; no server was stopped", Advice: next}
+	if run.MakesStopNeedless(cmd.Name(), outlook) {
+		return &base.Error{Class: base.ErrUsage, Op: cmd.Name(),
+			Reason: "the rewind would delete nothing: no store has a commit after T, " +
+				outlook.T.RFC3339() + untouched,
+			Advice: advice.Say("check T and its zone. To find the time of a change: `history %D`",
+				t.ArgNodes.Dirs())}
+	}
+	if cmd.Flag("to-ts").Changed {
+		a.ShowDoc(describeOutlook(run, outlook))
+	}
+	return nil
+}
+
+// describeOutlook says what a rewind will delete, before the question whether to stop.
+func describeOutlook(run repair.Running, o repair.Outlook) *console.Doc {
+	at := "is chosen when the servers have stopped"
+	if o.T != 0 {
+		age := run.Now.Sub(o.T.Time()).Round(time.Second)
+		at = fmt.Sprintf("%s (%s), %s ago", o.T.RFC3339(), o.T, age)
+		if age < 0 {
+			at = fmt.Sprintf("%s (%s). The cluster is ahead of this host's clock, and T by %s",
+				o.T.RFC3339(), o.T, -age)
+		}
+		if run.Plan.Consistent {
+			at = "about " + at + ". It can change with the stop"
+		}
+	}
+	deletes := "unknown so far. The preview counts the commits after the stop"
+	if p := o.Price; p != nil {
+		deletes = text.Plural(p.Commits, "commit", "commits")
+		if p.Estimated {
+			deletes = "about " + deletes
+		}
+		if p.Newest > o.T {
+			deletes += ", up to " + p.Newest.RFC3339()
+		}
+		if run.MayServe {
+			deletes += ", and all further commits until the stop"
+		}
+	}
+	d := new(console.Doc)
+	losstext.AddLines(d.Section("Rewind"),
+		[]losstext.Line{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}})
+	return d
 }
 
 // checkPlanFile fails unless --plan names a plan. It spares a pipe, which can be read only once.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -79,6 +81,7 @@ func (v *verifyAnswer) Locate(h ask.Host) {
 type verifyArgs struct {
 	T    mvcc.TS // 0: that of the newest rewind
 	Full bool
+	Now  time.Time // of the control host
 }
 
 var askVerify = ask.New("verify", verifyStore)
@@ -97,6 +100,9 @@ func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer,
 		return v, err
 	}
 	defer s.Close()
+	if err := repair.RefuseFutureTOn(s, o.T, o.Now, nil); err != nil {
+		return v, err
+	}
 	if err := j.EchoT(s, t); err != nil {
 		return v, err
 	}
@@ -142,7 +148,7 @@ func newestRewind(fs base.FS, dir string) (mvcc.TS, error) {
 }
 
 func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err error) {
-	args := verifyArgs{Full: !o.quick}
+	args := verifyArgs{Full: !o.quick, Now: a.Now()}
 	if o.toTS != "" {
 		if args.T, err = look.ParseT("to-ts", o.toTS); err != nil {
 			return err
