@@ -404,8 +404,9 @@ func TestTombstoneCountsRows(t *testing.T) {
 	}
 	res, err := drop("/store1", 61)
 	wantRefusal(t, err, "rows-not-compared")
+	// 98 rows are in the data. One more is in entry 584, which may be committed.
 	if p := details[problem.RowsNotCompared](t, res.Problems); len(p) != 1 ||
-		p[0].Rows.Total() != 98 || len(p[0].Others) != 2 {
+		p[0].Rows.Total() != 99 || len(p[0].Others) != 2 {
 		t.Errorf("%+v", p)
 	}
 	r := regionOn(t, mem, "/store1", 61)
