@@ -60,6 +60,7 @@ func TestKubernetes(t *testing.T) {
 	}{
 		{"refusals", one, refusalsChangeNothing},
 		{"one pod", one, onePodCrashes},
+		{"tombstone", one, tombstoneReadsRunningPods},
 		{"lost stores", kubesim.TiDB{Operator: 1, TLS: true}, storesAreLost},
 		{"operator 2", kubesim.TiDB{Operator: 2, ReadOnlyRoot: true, Components: withCDC},
 			underOperator2},
@@ -171,6 +172,16 @@ func onePodCrashes(s *site) {
 	s.Want(0, mended.Command("resume")+" --yes")
 	s.awaitRunning(pod)
 	s.isUntouched(pod)
+}
+
+// The other pods are outside of the hold, and show their rows while they run.
+func tombstoneReadsRunningPods(s *site) {
+	const pod, line = "basic-tikv-1", "tombstone --yes --regions 61 basic-tikv-1"
+	s.Want(1, line+" --without basic-tikv-3,basic-tikv-4"+s.kube, "rows-not-compared")
+	s.Want(0, line+s.kube, "Done and verified")
+	if s.runs(pod) || !s.runs("basic-tikv-3") {
+		s.Error("tombstone must stop its own pod, and no other")
+	}
 }
 
 // One node is dead, one is deleted, and one claim is new. The user has only the least Role.

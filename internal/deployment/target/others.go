@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
@@ -21,15 +22,20 @@ func (c *Cluster) OtherStores() repair.Others {
 	return otherStores{c}
 }
 
-// listOtherStores includes the stores outside of a hold: they serve while one pod is repaired.
+// listOtherStores includes the stores outside of a hold: they serve while one pod is repaired. It
+// omits those that have yet to join the cluster.
 func (c *Cluster) listOtherStores() deploy.Nodes {
 	leftOut := c.LeftOut.Without(c.States.In(nodestate.OutsideRepair).Without(c.lostAtLastRepair()))
-	return c.Nodes.Of(deploy.TiKV).Without(c.ArgNodes).Without(leftOut)
+	knowsIDs := slices.ContainsFunc(c.Nodes, func(n deploy.Node) bool { return n.StoreID != 0 })
+	unjoined := c.Nodes.Without(c.State().Running).Where(
+		func(n deploy.Node) bool { return n.New || knowsIDs && n.StoreID == 0 })
+	return c.Nodes.Of(deploy.TiKV).Without(slices.Concat(c.ArgNodes, leftOut, unjoined))
 }
 
-// FindStoppedOthers returns the other stores on which TiKV is not known to run.
+// FindStoppedOthers returns the other stores on which TiKV is not known to run. It omits
+// those that are leaving the cluster.
 func (c *Cluster) FindStoppedOthers(ctx context.Context) deploy.Nodes {
-	others := c.listOtherStores().Where(func(n deploy.Node) bool { return !n.New })
+	others := c.listOtherStores().Where(func(n deploy.Node) bool { return !n.Offline })
 	if c.systemd == nil {
 		return others.Without(c.State().Running)
 	}
