@@ -87,6 +87,11 @@ func (s lossSteps) addFollowUpsInService() {
 		What: "Empty the tables that were imported or restored after the recovery point, and " +
 			"load them again",
 		Why: "the rewind has kept their ingested rows"})
+	if loss != nil && len(loss.MayBeImported) > 0 {
+		s.add(Step{Kind: KindAfter, Tables: loss.MayBeImported,
+			What: "If a restore or an import has run after the recovery point, load this data again",
+			Why:  "its SSTs came after that time, and the rewind has kept their older rows"})
+	}
 	s.addFollowUp(summary.CheckRawKeys, Step{Kind: KindAfter,
 		What: "Let your RawKV applications check their keys",
 		Why:  "the rewind can keep raw writes from after the recovery point"})

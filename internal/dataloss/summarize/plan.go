@@ -4,6 +4,7 @@ package summarize
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
@@ -50,6 +51,13 @@ func New(p *plan.Plan, e Evidence) *summary.Summary {
 	s.Tables, s.Missing = orLossesOfProblems(s.Tables, problems), findPeriod(p)
 	if c := p.Verdict(); c != nil {
 		s.PartialTxns, s.MayBePartial, s.MayBeCollected = c.Torn, !c.HoldsWithoutGC(), c.Collected
+	}
+	for _, found := range p.Problems {
+		var ingested problem.IngestedAfterT
+		if found.Name == ingested.Name() && json.Unmarshal(found.Details, &ingested) == nil &&
+			!ingested.Logged {
+			s.MayBeImported = append(s.MayBeImported, ingested.Data)
+		}
 	}
 	for _, check := range p.OpenChecks() {
 		s.Unchecked = append(s.Unchecked, string(check))

@@ -29,6 +29,7 @@ func Merge(a, b *Summary) *Summary {
 		PartialTxns:    max(a.PartialTxns, b.PartialTxns),
 		MayBePartial:   a.MayBePartial || b.MayBePartial,
 		MayBeCollected: a.MayBeCollected || b.MayBeCollected,
+		MayBeImported:  union(a.MayBeImported, b.MayBeImported),
 		Unchecked:      union(a.Unchecked, b.Unchecked),
 	}
 }

@@ -33,6 +33,9 @@ type Summary struct {
 	MayBePartial bool `json:"may_have_partial_transactions,omitempty"`
 	// MayBeCollected: GC may have deleted versions that were visible at the recovery point.
 	MayBeCollected bool `json:"maybe_collected,omitempty"`
+	// MayBeImported names the data whose SSTs came after the recovery point, with older rows. A
+	// restore or an import leaves such SSTs, but so does a raft snapshot. The rewind keeps them.
+	MayBeImported []string `json:"maybe_imported,omitempty"`
 	// Unchecked has the values of plan.Check for the checks that can still find a loss.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
