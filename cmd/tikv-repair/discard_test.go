@@ -206,6 +206,20 @@ func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	wantOn(t, other, 12, "apply --yes --plan /plan /store0")
 }
 
+// The search finds the values that TestNoFileHasPlaintextOfAnEncryptedStore finds in the plans.
+func TestRecordHasNoValues(t *testing.T) {
+	for _, damage := range []func(*testing.T, base.FS){loseRows, flipValue} {
+		w := newSecretCluster(t, "v857-power3", false, damage)
+		w.want(0, "recover --yes"+withKey+secretStores)
+		w.want(0, "discard --yes"+withKey+secretStores)
+		leaks := w.leaks()
+		isRecord := func(name string) bool { return strings.Contains(name, edit.RecordPrefix) }
+		if leaks == nil || slices.ContainsFunc(leaks, isRecord) {
+			t.Errorf("these files have values: %q", leaks)
+		}
+	}
+}
+
 // A discard stops at each write, with a power failure and without one.
 func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 	repaired := repairedDisk(t, "multi5-lost3", recoverSurvivors)

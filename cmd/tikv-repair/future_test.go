@@ -103,6 +103,16 @@ topology:
 	p.wantKilled()
 }
 
+func TestNoServerIsStoppedForDeletedCommits(t *testing.T) {
+	p := newProd(t, "")
+	p.down = nil
+	p.want(0, "reset --quick --to-ts 2026-11-21T04:58:57Z")
+	p.runUnits()
+	wantAt(t, afterOutage, p.declining, 1, "reset --tiup prod --to-ts 2026-11-21T04:58:59Z",
+		"rewound-before", "no server was stopped")
+	p.wantKilled()
+}
+
 func TestStatusOfAStoppedCluster(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.want(0, recoverSite)

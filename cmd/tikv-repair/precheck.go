@@ -65,6 +65,10 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 	if err != nil {
 		return err
 	}
+	if planner.ToTS != 0 {
+		outlook.Problems = append(outlook.Problems,
+			a.FindEarlierRewinds(ctx, t.ArgNodes.Dirs(), planner.ToTS)...)
+	}
 	const untouched = "; no server was stopped"
 	screen := a.screen(cmd.Name(), planner.Forced)
 	if found := screen.Blocking(outlook.Problems); len(found) > 0 {
