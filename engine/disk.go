@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
@@ -14,6 +15,8 @@ type Disk struct {
 	// ID differs from that of every other file system, also on other machines.
 	ID         string
 	Size, Free uint64
+	// Dir is a directory on it.
+	Dir string
 	// Placeholder is the size of the file by which TiKV reserves space.
 	Placeholder uint64
 }
@@ -21,17 +24,38 @@ type Disk struct {
 // Disk describes the file system of the key-value database. ok is false if it does not report its
 // space.
 func (l *Layout) Disk(fs base.FS) (d Disk, ok bool) {
-	u, err := fs.GetDiskUsage(l.KVDir)
-	if err != nil || u.TotalBytes == 0 {
+	disks := FindDisks(fs, l.KVDir)
+	if len(disks) == 0 {
 		return d, false
 	}
-	st, err := fs.Stat(l.KVDir)
-	if err != nil {
-		return d, false
-	}
-	d = Disk{ID: fmt.Sprint(base.Machine(), st.DeviceID()), Size: u.TotalBytes, Free: u.AvailBytes}
+	d = disks[0]
 	if st, err := fs.Stat(fs.PathJoin(l.Dir, "space_placeholder_file")); err == nil {
 		d.Placeholder = uint64(st.Size())
 	}
 	return d, true
+}
+
+// WrittenDirs returns the directories to which TiKV writes. Some may be "", or not exist.
+func (l *Layout) WrittenDirs() []string {
+	return []string{l.Dir, l.KVDir, l.RaftDir, l.KVWALDir, l.RaftWALDir, l.TitanDir, l.SpillDir,
+		l.SnapDir, l.ImportDir}
+}
+
+// FindDisks returns the file systems of some directories, each once. It leaves out those that do
+// not report their space. It writes nothing, so it works on a read-only disk.
+func FindDisks(fs base.FS, dirs ...string) (disks []Disk) {
+	for _, dir := range dirs {
+		st, err := fs.Stat(dir)
+		if dir == "" || err != nil {
+			continue
+		}
+		id := fmt.Sprint(base.Machine(), st.DeviceID())
+		if slices.ContainsFunc(disks, func(d Disk) bool { return d.ID == id }) {
+			continue
+		}
+		if u, err := fs.GetDiskUsage(dir); err == nil && u.TotalBytes > 0 {
+			disks = append(disks, Disk{ID: id, Dir: dir, Size: u.TotalBytes, Free: u.AvailBytes})
+		}
+	}
+	return disks
 }

@@ -83,6 +83,8 @@ type Summary struct {
 	Voters int      `json:"voters"`
 	Others []string `json:"others,omitempty"`
 	Lost   []string `json:"lost,omitempty"`
+	// Split is set if the members have different histories. Only Newest may then continue.
+	Split *Split `json:"split,omitempty"`
 	// Etcd34 is set in plans of older releases only. Their hash covers it.
 	Etcd34 bool `json:"etcd_3_4,omitempty"`
 	// MemberIDs are etcd's ids of all members.
@@ -144,9 +146,9 @@ type Summary struct {
 	New bool `json:"new,omitempty"`
 }
 
-// Majority tells that more than half of the voting members have a directory. Then no committed
-// entry is missing.
-func (p *Summary) Majority() bool { return p.Given > p.Voters/2 }
+// Majority tells that more than half of the voting members have a directory, and share a
+// history. Then no committed entry is missing.
+func (p *Summary) Majority() bool { return p.Given > p.Voters/2 && p.Split == nil }
 
 // Unknown returns the ids of stores that PD does not know.
 func (p *Summary) Unknown(ids []uint64) []uint64 {

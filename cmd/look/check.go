@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -94,6 +95,9 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 	}
 	for _, command := range v.Rereads {
 		a.closeReread(command, a.names(c.StoreDirs))
+	}
+	if len(v.Objection.Names) > 0 {
+		a.Nodes.Cluster.ForbidStart(target.NoServerYet)
 	}
 	v.Next.Text = a.Fit(v.Next.Text) // suggest no flag that the command lacks
 	a.SpellSteps(v.Next.Steps)

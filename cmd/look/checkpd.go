@@ -6,7 +6,9 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -16,6 +18,16 @@ import (
 var askIsPD = ask.New("is-pd", func(j Job, _ context.Context, _ ask.None) (bool, error) {
 	return show.IsPD(j.FS, j.Dir), nil
 })
+
+// askDisksOfPD works while PD runs, too.
+var askDisksOfPD = ask.New("pd/disks",
+	func(j Job, _ context.Context, _ ask.None) ([]engine.Disk, error) {
+		disks := engine.FindDisks(j.FS, pd.WrittenDirs(j.FS, j.Dir)...)
+		for i := range disks {
+			disks[i].Dir = j.Locate(disks[i].Dir)
+		}
+		return disks, nil
+	})
 
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached
 // counts as a store, and fails when it is read.
@@ -35,12 +47,18 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 	for _, dir := range a.TryReach(c.PDDirs) {
 		member, readErr := show.AskPDMember(ctx, a.At(dir))
 		// OfPD decides whether readErr fails the check.
-		switch r, err := check.OfPD(dir.Name, member, readErr); {
+		r, err := check.OfPD(dir.Name, member, readErr)
+		var disks []engine.Disk
+		if err == nil && !c.Checksums {
+			disks, err = askDisksOfPD.Of(ctx, a.At(dir), ask.None{})
+		}
+		switch {
 		case errors.Is(err, base.ErrInterrupted):
 			return err
 		case err != nil:
 			a.noteFailure(c, dir.Name, err)
 		default:
+			r.Problems = append(check.FindFullDisks(dir.Name, disks), r.Problems...)
 			c.PD = append(c.PD, r)
 		}
 	}

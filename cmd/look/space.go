@@ -24,9 +24,10 @@ func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*space.Report, err
 // files that can be deleted now, the backups of repairs, and estimates of what TiKV frees later.
 //
 // dirs may include directories of PD. They give the GC safe point, and show whether GC has stalled.
+// Their disks are listed after those of the stores.
 func (a *App) printSpace(dirs []string) error {
-	stores, pdDirs, err := a.storesAndPD(dirs, "--space")
-	if err != nil {
+	stores, pdDirs := a.splitPD(dirs)
+	if err := a.OneStore(stores); err != nil {
 		return err
 	}
 	var safePoint mvcc.TS
@@ -83,12 +84,37 @@ func (a *App) printSpace(dirs []string) error {
 				console.Bytes(uint64(c.Kept)))
 		}
 	}
+	for _, r := range a.findSpaceOfPD(pdDirs) {
+		reports = append(reports, r)
+		d.Append(SpaceDoc(r))
+	}
 	if showStalledGC {
 		d.Problems(stalled, nil)
 	}
 	d.Result(console.Unmarked, "Result: %s can be deleted without harm.",
 		console.Bytes(uint64(total)))
 	return a.OutputDoc(space.Reports(reports), &d)
+}
+
+// findSpaceOfPD returns the disks of some members. The entire cluster of a deployment has no
+// arguments for them, because PD may run.
+func (a *App) findSpaceOfPD(dirs []string) (reports []*space.Report) {
+	if t := a.Nodes.Cluster; t != nil && t.IsEntire() {
+		dirs = a.Nodes.PDs
+	}
+	for _, o := range askDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.None{}) {
+		if o.Err != nil {
+			a.Warn("the free space of %s is unknown: %v", o.Dir(), o.Err)
+			continue
+		}
+		r := &space.Report{Dir: o.Dir(), Disks: []*space.Disk{}, Groups: []*space.Group{},
+			Backups: []space.Backup{}}
+		for _, disk := range o.Answer {
+			r.Disks = append(r.Disks, &space.Disk{Dir: disk.Dir, Free: disk.Free})
+		}
+		reports = append(reports, r)
+	}
+	return reports
 }
 
 // SpaceDoc lists the files that can be deleted.

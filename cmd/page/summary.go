@@ -118,6 +118,8 @@ func lossTiles(s *summary.Summary, rewinds bool) (out []tile) {
 	switch {
 	case out != nil:
 		return out
+	case s.ForbidsTiDB():
+		return []tile{{name, "The schema", "", "error"}}
 	case has(losstext.Unlikely), has(losstext.Period):
 		return []tile{{name, "Unlikely", "", ""}}
 	}

@@ -88,6 +88,12 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	return d
 }
 
+func addUnreadSSTs(d *console.Doc, res *repair.ClusterResult) {
+	if res.Unread {
+		d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
+	}
+}
+
 // ClusterEnd returns the closing lines of recover and reset. next returns the operator's next
 // steps, and is called only if this run has repaired stores.
 func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
@@ -100,6 +106,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 		return addDryRunVerdict(d)
 	case unchanged && len(res.PDCleaned) > 0:
 		// The command has only set aside damaged LevelDBs in PD's directories.
+		addUnreadSSTs(d, res)
 		d.Verdict(console.OK, "The stores need no repair.")
 		return d
 	case unchanged && res.DoneBefore:
@@ -109,9 +116,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	case unchanged && p.ToTS != 0:
 		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
 	case unchanged:
-		if res.Unread {
-			d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
-		}
+		addUnreadSSTs(d, res)
 		return addNothingToDo(d, "all regions are healthy")
 	}
 	// The repair is done.

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -27,6 +25,9 @@ type Comparison struct {
 	Given    int  `json:"given"`
 	Voters   int  `json:"voters"`
 	Majority bool `json:"majority"`
+	// Split is set if the members have different histories. Newest is then the member that has
+	// served last, and there is no Majority.
+	Split *pdstate.Split `json:"split,omitempty"`
 	// Order lists the directories, the newest first, then as given.
 	Order       []string     `json:"order"`
 	Differences []Difference `json:"differences"`
@@ -40,11 +41,11 @@ type Difference struct {
 }
 
 // Compare finds the newest of several members' directories, and whether they are a majority of PD.
-// ks has the content of each directory, and must not be empty. The error has class ErrUsage if they
-// belong to different etcd clusters. An id of 0 is unknown, and causes no error or warning.
-func Compare(ks []*Knowledge) (Comparison, error) {
-	c := Comparison{Differences: []Difference{}, Warnings: []string{}}
-	newest := slices.MaxFunc(ks, byIndex)
+// ks has the content of each directory, and must not be empty. An id of 0 is unknown, and causes no
+// warning.
+func Compare(ks []*Knowledge) Comparison {
+	c := Comparison{Differences: []Difference{}, Warnings: []string{}, Split: findSplit(ks)}
+	newest := c.findNewest(ks)
 	order := []*Knowledge{newest}
 	for _, k := range ks {
 		if k != newest {
@@ -54,11 +55,6 @@ func Compare(ks []*Knowledge) (Comparison, error) {
 	dirs := map[uint64]string{} // by member
 	var ends []string
 	for _, k := range order {
-		if a, b := k.Etcd.ClusterID, newest.Etcd.ClusterID; a != b && a != 0 && b != 0 {
-			return c, &base.Error{Class: base.ErrUsage, Op: "compare PD members", Path: k.Dir,
-				Reason: fmt.Sprintf("it belongs to etcd cluster %x, %s to %x", a, newest.Dir, b),
-				Advice: advice.Words("name directories of one PD cluster")}
-		}
 		if other, twice := dirs[k.Etcd.MemberID]; twice && k.Etcd.MemberID != 0 {
 			c.warn("%s and %s are the same member %x, one of them is a copy: never start both",
 				other, k.Dir, k.Etcd.MemberID)
@@ -72,7 +68,14 @@ func Compare(ks []*Knowledge) (Comparison, error) {
 	c.Newest, c.Why = newest.Dir, strings.Join(ends, "; ")
 	c.countVoters(newest, dirs)
 	c.findDifferences(order)
-	return c, nil
+	return c
+}
+
+func (c *Comparison) findNewest(ks []*Knowledge) *Knowledge {
+	if c.Split != nil {
+		return slices.MaxFunc(ks, byLastService)
+	}
+	return slices.MaxFunc(ks, byIndex)
 }
 
 func byIndex(a, b *Knowledge) int { return cmp.Compare(a.Etcd.Index, b.Etcd.Index) }
@@ -101,8 +104,10 @@ func (c *Comparison) countVoters(newest *Knowledge, dirs map[uint64]string) {
 			c.Given++
 		}
 	}
-	c.Majority = c.Given > c.Voters/2
-	if !c.Majority && len(dirs) > 0 {
+	c.Majority = c.Given > c.Voters/2 && c.Split == nil
+	if c.Split != nil {
+		c.warn("%s. Never start them together", c.Split)
+	} else if !c.Majority && len(dirs) > 0 {
 		c.warn("there are directories of %d of %d voting members, no majority: writes that PD "+
 			"acknowledged may be missing", c.Given, c.Voters)
 	}

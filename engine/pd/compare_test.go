@@ -1,12 +1,9 @@
 package pd
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 // member is one of three members, whose database ends at an entry.
@@ -27,30 +24,24 @@ func TestCompare(t *testing.T) {
 		newest   string
 		given    int
 		warnings string // parts, separated by |
-		class    error
 	}{
 		{"three killed together: the one that has applied the most",
-			[]*Knowledge{member(1, 99), member(2, 101), member(3, 100)}, "/pd2", 3, "", nil},
+			[]*Knowledge{member(1, 99), member(2, 101), member(3, 100)}, "/pd2", 3, ""},
 		{"one of three", []*Knowledge{member(1, 100)}, "/pd1", 1,
-			"1 of 3 voting members, no majority", nil},
+			"1 of 3 voting members, no majority"},
 		{"the same member twice", []*Knowledge{member(1, 90), member(1, 100)}, "/pd1", 1,
-			"the same member 1|no majority", nil},
+			"the same member 1|no majority"},
 		{"nothing tells whose directory it is", []*Knowledge{member(1, 100), unknown}, "/pd1", 1,
-			"no majority", nil},
+			"no majority"},
 		{"a learner may be a voter by now", []*Knowledge{learner, member(1, 90)}, "/pd2", 1,
-			"1 of 3 voting members", nil},
-		{"another cluster's", []*Knowledge{member(1, 100), stranger}, "", 0, "", base.ErrUsage},
+			"1 of 3 voting members"},
+		{"another cluster's", []*Knowledge{member(1, 100), stranger}, "/pd1", 2,
+			"different etcd clusters"},
 	} {
-		got, err := Compare(c.members)
-		if c.class != nil {
-			if !errors.Is(err, c.class) {
-				t.Errorf("%s: %v", c.story, err)
-			}
-			continue
-		}
-		if err != nil || got.Newest != c.newest || got.Order[0] != c.newest ||
+		got := Compare(c.members)
+		if got.Newest != c.newest || got.Order[0] != c.newest ||
 			got.Given != c.given || !strings.HasPrefix(got.Why, c.newest+" ends at entry 10") {
-			t.Errorf("%s: %+v, %v", c.story, got, err)
+			t.Errorf("%s: %+v", c.story, got)
 		}
 		text := strings.Join(got.Warnings, "\n")
 		if c.warnings == "" && text != "" {

@@ -77,10 +77,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 				Advice: advice.Words("pass directories of one cluster")}
 		}
 	}
-	c, err := Compare(ks)
-	if err != nil {
-		return c, nil, err
-	}
+	c := Compare(ks)
 	newest := c.newestOf(ks)
 	e := &Evidence{Summary: c.summary(ks), SafePoint: newest.GC.SafePoint,
 		SafePointKnown: newest.GC.Known, SafePointWhy: newest.GC.Reason,
@@ -145,7 +142,9 @@ func (e *Evidence) Reserve() string {
 		parts = append(parts, "the newest record is the file DR_STATE, which PD writes without "+
 			"fsync and as best effort")
 	}
-	if !e.Majority() {
+	if e.Split != nil {
+		parts = append(parts, e.Split.String())
+	} else if !e.Majority() {
 		parts = append(parts, fmt.Sprintf("%d of %d voting PD members were specified: a later "+
 			"switch may not have reached them", e.Given, e.Voters))
 	}

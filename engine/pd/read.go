@@ -141,7 +141,7 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 // joined later: PD's own record of the leader has both.
 func (k *Knowledge) etcdOf(s *etcd.State) Etcd {
 	e := Etcd{Line: s.ClusterVersion, Backend: s.Backend, MemberID: s.MemberID,
-		ClusterID: s.ClusterID, Index: s.Index, Revision: s.Revision,
+		ClusterID: s.ClusterID, Index: s.Index, Revision: s.Revision, Removed: s.Removed,
 		Members: []EtcdMember{}, Damage: []string{}}
 	for _, m := range s.Members {
 		x := EtcdMember{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.Learner}

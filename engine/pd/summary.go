@@ -19,11 +19,11 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	k := c.newestOf(ks)
 	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).isLost)
 	if k.isLost() && len(usable) > 0 {
-		k = slices.MaxFunc(usable, byIndex)
+		k = c.findNewest(usable)
 	}
 	p := pdstate.Summary{Dead: len(usable) == 0, New: !k.Bootstrapped,
 		ClusterID: k.ClusterID.Value, Newest: pdstate.Member{Dir: k.Dir},
-		Why: c.Why, Given: c.Given, Voters: c.Voters,
+		Why: c.Why, Given: c.Given, Voters: c.Voters, Split: c.Split,
 		Backend: k.Etcd.Backend, Index: k.Etcd.Index, Markers: k.Markers, Dirs: c.Order,
 		Stores: []pdstate.Store{}}
 	if len(k.Etcd.Damage) > 0 {

@@ -112,6 +112,7 @@ type Etcd struct {
 	Index    uint64       `json:"consistent_index"`
 	Revision int64        `json:"revision"`
 	Members  []EtcdMember `json:"members"`
+	Removed  []uint64     `json:"removed_member_ids,omitempty"`
 	Damage   []string     `json:"damage"`
 }
 

@@ -3,6 +3,7 @@ package verdict
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -61,6 +62,23 @@ func (c *decision) checkAdmission() {
 	}
 }
 
+// findStoresOlderThanGC reports stores that only TiDB's GC shows to be older than PD, because no
+// region has changed since. TiDB commits each safe point to mysql.tidb before it tells PD, and it
+// commits its lease every minute. PD's disk is often the later one in a copy, so copies are exempt.
+func (c *decision) findStoresOlderThanGC() {
+	if c.pdEvidence == nil || !c.hasRecoverPlan() || c.needsRecover() || c.needsIsolation() ||
+		c.admission.Older != nil || len(c.missing)+len(c.errorsOfStores()) > 0 {
+		return
+	}
+	p, safePoint := c.recovery.Plan, c.pdEvidence.SafePoint.TS
+	hasTiDB := p.AfterRepair != nil && p.AfterRepair.Schema != nil
+	if v := p.Verdict(); hasTiDB && v != nil && v.Newest != 0 &&
+		safePoint.Time().Sub(v.Newest.Time()) > 2*time.Minute {
+		c.crossCheck.Add(&problem.StoresBehindPD{SafePoint: safePoint, Newest: v.Newest,
+			Until: c.pdSummary.Window.Value})
+	}
+}
+
 // nodesAt returns the nodes that have some directories; none without a deployment.
 func (c *decision) nodesAt(dirs ...string) deploy.Nodes {
 	if c.Nodes.Cluster == nil {
@@ -73,7 +91,7 @@ func (c *decision) nodesAt(dirs ...string) deploy.Nodes {
 // canPDStart tells whether PD can be started for some requests. Without a deployment, members that
 // were not given count as sound, unless a majority of the stores is missing, too.
 func (c *decision) canPDStart() bool {
-	return !c.hasLostPDQuorum() && !(c.noQuorum && c.lacksMajorityOfPDDirs()) &&
+	return !c.hasLostPDQuorum() && !c.hasSplitPD() && !(c.noQuorum && c.lacksMajorityOfPDDirs()) &&
 		!slices.ContainsFunc(c.errors(), hasType[*problem.PDStart])
 }
 
@@ -217,6 +235,6 @@ func (c *decision) nextWithoutRemoved() Step {
 		return Step{}
 	}
 	return Step{Kind: Start, Steps: steps, Text: joinAdvice(c.describeMissing(),
-		advice.Words("nothing to repair, but PD refuses "+strings.Join(names, ", ")+
+		c.sayNothingToRepair(", but PD refuses "+strings.Join(names, ", ")+
 			": start only the other servers"))}
 }

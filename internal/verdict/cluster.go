@@ -141,9 +141,22 @@ func (c *decision) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit
 	unfit := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
 		Repaired: c.LastRepair.Phase == backup.Done && !wasCleanCommand}
 	if rewinds {
-		unfit.Since = p.Consistency.Time
+		unfit.Since, unfit.Partial = p.Consistency.Time, c.countPartialTxns()
 	}
 	return unfit
+}
+
+// countPartialTxns returns how many transactions are known to be partially committed.
+func (c *decision) countPartialTxns() int {
+	if r := c.recovery; r != nil && r.planWithoutRewind != nil {
+		if v := r.planWithoutRewind.Verdict(); v != nil {
+			return int(v.Torn)
+		}
+	}
+	if past := c.LastRepair.LossSummary; past != nil && c.awaitsResume() {
+		return past.PartialTxns
+	}
+	return 0
 }
 
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.

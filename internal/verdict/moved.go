@@ -15,7 +15,7 @@ func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMove
 
 // adviseIsolation returns the next step of moved stores that need no repair.
 func (c *decision) adviseIsolation() advice.Text {
-	const sound = "the stores need no repair"
+	sound := c.describeSoundStores()
 	if c.hasDeployment() {
 		return advice.Say("%s; do not start any server yourself. This isolates the cluster, and "+
 			"starts it: %s", sound, c.addIsolateFlag(c.resumeCommand()))

@@ -74,7 +74,8 @@ func (c *decision) next() Step {
 // nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
 // before the stores, because their repair reads PD.
 func (c *decision) nextForPD() Step {
-	errors := c.errors()
+	// Different histories need no step before a repair. chooseStart has theirs.
+	errors := slices.DeleteFunc(c.errors(), hasType[*problem.PDHistories])
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
 	// no advice, because resume raises the ids.
 	if c.needsRecover() || c.awaitsResume() || c.needsIsolation() {
@@ -83,7 +84,7 @@ func (c *decision) nextForPD() Step {
 	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.GivenDirs),
 		func(dir string) bool { return slices.Contains(c.setup.otherPDs, dir) }))
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
-		next = joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
+		next = joinAdvice(advice.Words(c.describeSoundStores()+", but PD does"), next)
 	}
 	step := Step{Kind: Prepare, Text: next}
 	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
@@ -143,10 +144,11 @@ func PDNext(problems []problem.Problem, dirs []string) advice.Text {
 }
 
 // needsPDSteps tells whether no single command cures an error of PD: a member cannot start, PD
-// knows no cluster, or it would give out ids that the stores use.
+// knows no cluster, has two histories, or would give out ids that the stores use.
 func needsPDSteps(p problem.Problem) bool {
 	if start, ok := p.(*problem.PDStart); ok {
 		return len(start.Command) == 0
 	}
-	return hasType[*problem.PDNew](p) || hasType[*problem.PDIDs](p)
+	return hasType[*problem.PDNew](p) || hasType[*problem.PDIDs](p) ||
+		hasType[*problem.PDHistories](p)
 }

@@ -56,7 +56,7 @@ func (c *decision) nextForSilentPD() Step {
 	}
 	return Step{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
 		Text: joinAdvice(c.describeMissing(),
-			advice.Words("the stores need no repair, but PD does not answer"),
+			advice.Words(c.describeSoundStores()+", but PD does not answer"),
 			advice.Words("if it has just started, wait a minute, and check again. Otherwise, let "+
 				"check read its files:"))}
 }
@@ -69,7 +69,7 @@ func (c *decision) lacksMajorityOfPDDirs() bool {
 
 // advisePDMajority returns the way to a majority of PD; nil if it has one.
 func (c *decision) advisePDMajority() advice.Text {
-	if !c.lacksMajorityOfPDDirs() {
+	if !c.lacksMajorityOfPDDirs() || c.hasSplitPD() {
 		return nil
 	}
 	missing := advice.Say("missing: %s (%s); if they still exist, PD can start. To check "+
@@ -80,7 +80,21 @@ func (c *decision) advisePDMajority() advice.Text {
 		return advice.Say("%s; if they are permanently lost, add the directories of all stores, "+
 			"and check again", missing)
 	}
-	return advice.Say("%s; the stores need no repair; ONLY if those members are permanently "+
-		"lost, restore PD's majority with these steps: %s", missing,
+	return advice.Say("%s; %s; ONLY if those members are permanently lost, restore PD's majority "+
+		"with these steps: %s", missing, c.describeSoundStores(),
 		c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs())))
+}
+
+// hasSplitPD tells whether the given members of PD have different histories.
+func (c *decision) hasSplitPD() bool { return c.pdSummary != nil && c.pdSummary.Split != nil }
+
+// adviseOneHistory returns the way to a PD that continues only the history of one member.
+func (c *decision) adviseOneHistory() advice.Text {
+	how, command := "These steps keep", c.command("inspect", literal("--pd-steps"),
+		slices.Concat(c.PDDirs, c.usableDirs()))
+	if c.hasDeployment() {
+		how, command = "resume starts the cluster, and keeps", c.resumeCommand()
+	}
+	return advice.Say("%s, but PD does; %s. %s only the member in %s, which has served last: %s",
+		c.describeSoundStores(), StartNoServer, how, c.pdSummary.Newest.Dir, command)
 }

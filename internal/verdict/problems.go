@@ -22,11 +22,12 @@ func (c *decision) errors() []problem.Problem {
 	return slices.DeleteFunc(c.allProblems(), func(p problem.Problem) bool { return !isError(p) })
 }
 
-// errorsOfStores leaves out the errors that only PD has.
+// errorsOfStores leaves out the errors that only PD has, and its full disks.
 func (c *decision) errorsOfStores() []problem.Problem {
 	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
 		return hasType[*problem.PDStart](p) || hasType[*problem.PDNew](p) ||
-			hasType[*problem.PDIDs](p)
+			hasType[*problem.PDIDs](p) || hasType[*problem.PDHistories](p) ||
+			hasType[*problem.DiskFull](p)
 	})
 }
 
@@ -44,6 +45,7 @@ func isCuredByRecover(p problem.Problem) bool {
 	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) ||
 		hasType[*problem.StaleLock](p) || hasType[*problem.StoresUnfit](p) ||
 		hasType[*problem.LogConflict](p) || hasType[*problem.PDIDs](p) ||
+		hasType[*problem.PDHistories](p) ||
 		hasType[*problem.PDRecovering](p) || hasType[*problem.StoresBehindPD](p)
 }
 

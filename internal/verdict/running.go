@@ -44,7 +44,7 @@ func (c *decision) nextWhileRunning() Step {
 	kind, text := c.adviseUndamaged(down)
 	if kind == Serving && c.lacksSQL() {
 		return Step{Kind: Prepare, Text: joinAdvice(c.describeMissing(), c.adviseReplacement(),
-			advice.Words("the stores need no repair, but SQL is not available:")),
+			advice.Words(c.describeSoundStores()+", but SQL is not available:")),
 			Steps: slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
 			covers: func(p problem.Problem) bool {
 				return isAboutMissing(p) || hasType[*problem.NoSQL](p)
@@ -83,8 +83,9 @@ func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
 	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
 	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {
-		return Serving, joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region "+
-			"run; check --checksums and compare also read the files of running stores"), notes)
+		return Serving, joinAdvice(c.sayNothingToRepair(": PD and a quorum of each region run"),
+			advice.Words("check has not read the rows of running stores. check --checksums and "+
+				"compare do that"), notes)
 	}
 	if len(down) > 0 && !isHeld {
 		notes = joinAdvice(notes, advice.Words("TiKV does not run on "+SomeDirs(down)+

@@ -44,7 +44,8 @@ func (c *decision) takeSetupProblems(r *check.CheckResult) {
 		c.setup.ofStores = map[string][]problem.Problem{}
 	}
 	r.Problems = slices.DeleteFunc(r.Problems, func(p problem.Problem) bool {
-		isOfSetup := hasType[*problem.RefusedSetting](p) || hasType[*problem.UnknownFormat](p)
+		isOfSetup := hasType[*problem.RefusedSetting](p) || hasType[*problem.UnknownFormat](p) ||
+			hasType[*problem.DiskFull](p)
 		if isOfSetup {
 			c.setup.ofStores[r.Dir] = append(c.setup.ofStores[r.Dir], p)
 		}
@@ -171,9 +172,14 @@ func (c *decision) describeOtherPDs() advice.Text {
 // nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
 // a server down. Otherwise its text is nil.
 func (c *decision) nextForSetup() Step {
-	const sound = "the stores need no repair, but not all servers can start"
+	sound := c.describeSoundStores() + ", but not all servers can start"
 	next := Step{Kind: Prepare, Steps: c.setup.steps}
-	switch {
+	switch full := c.listFullDirs(); {
+	case len(full) > 0:
+		next.Steps, next.Text = nil, advice.Say("%s, because a disk is full: %s; free space, or "+
+			"enlarge the disk. This lists the files that you can delete: %s; then check again: %s",
+			StartNoServer, SomeDirs(full), c.command("inspect", literal("--space"), full),
+			c.stepThatChecksAgain().Run)
 	case c.hasSetupErrorWithOwnStep():
 		next.Text = advice.Words(sound + ": follow the next step of each error, and check again")
 	case len(next.Steps) > 0:
@@ -187,15 +193,36 @@ func (c *decision) nextForSetup() Step {
 
 // hasSetupErrorWithOwnStep tells whether a server stays down until the operator follows the advice
 // of an error, for example in its configuration. resume has no cure for that either.
-func (c *decision) hasSetupErrorWithOwnStep() bool {
-	return slices.ContainsFunc(c.admission.Problems, hasType[*problem.AddressTaken]) ||
-		c.admission.AcceptAnyLabels || slices.ContainsFunc(c.setup.all(),
-		func(p problem.Problem) bool { return isError(p) && !c.isCuredBySetupSteps(p) })
+func (c *decision) hasSetupErrorWithOwnStep() bool { return len(c.listErrorsWithOwnStep()) > 0 }
+
+func (c *decision) listErrorsWithOwnStep() (errors []problem.Problem) {
+	for _, p := range c.admission.Problems {
+		if hasType[*problem.AddressTaken](p) {
+			errors = append(errors, p)
+		}
+	}
+	if c.admission.AcceptAnyLabels {
+		errors = append(errors, new(problem.StoreLabels))
+	}
+	return append(errors, slices.DeleteFunc(c.setup.all(),
+		func(p problem.Problem) bool { return !isError(p) || c.isCuredBySetupSteps(p) })...)
+}
+
+// listFullDirs returns the directories of PD and of the stores that have a full disk.
+func (c *decision) listFullDirs() (dirs []string) {
+	for _, d := range c.checkedDirs() {
+		if slices.ContainsFunc(slices.Concat(d.Problems, c.setup.ofStores[d.Path]),
+			hasType[*problem.DiskFull]) {
+			dirs = append(dirs, d.Path)
+		}
+	}
+	return dirs
 }
 
 // isCuredBySetupSteps tells whether the advice for a start deals with a problem.
 func (c *decision) isCuredBySetupSteps(p problem.Problem) bool {
-	return isOfMovedStore(p) || isError(p) && slices.Contains(c.setup.ofCluster, p)
+	return isOfMovedStore(p) || hasType[*problem.DiskFull](p) ||
+		isError(p) && slices.Contains(c.setup.ofCluster, p)
 }
 
 func isOfMovedStore(p problem.Problem) bool {

@@ -21,7 +21,8 @@ func (c *decision) nextStart(covers func(problem.Problem) bool) Step {
 	next := c.chooseStart()
 	next.covers = func(p problem.Problem) bool {
 		hasNoStep := hasType[*problem.ClusterVersion](p) && next.Steps == nil
-		return covers(p) || c.isCuredBySetupSteps(p) && !hasNoStep && !c.awaitsResume()
+		return covers(p) || next.Kind == Prepare && hasType[*problem.PDHistories](p) ||
+			c.isCuredBySetupSteps(p) && !hasNoStep && !c.awaitsResume()
 	}
 	return next
 }
@@ -33,6 +34,8 @@ func (c *decision) chooseStart() Step {
 	switch forSetup := c.nextForSetup(); {
 	case c.isNarrowCheck(): // it has checked too little to advise a start
 		return Step{}
+	case len(c.listFullDirs()) > 0:
+		return forSetup
 	case len(c.Stores) == 0: // check has read no store
 		return say(Other, c.advisePDMajority())
 	case c.hasSetupErrorWithOwnStep() && (c.awaitsResume() || c.hasRecoverPlan() && !c.noQuorum):
@@ -44,9 +47,11 @@ func (c *decision) chooseStart() Step {
 		return Step{}
 	case c.needsIsolation():
 		return say(Resume, c.describeMissing(), c.adviseLateStart(), c.adviseIsolation())
+	case c.hasSplitPD():
+		return say(Prepare, c.describeMissing(), c.adviseOneHistory())
 	case c.setup.members.Moved:
-		return say(Resume, c.describeMissing(), advice.Say("the stores need no repair, but the "+
-			"PD disks come from %s; give PD its new address, and start the cluster: %s",
+		return say(Resume, c.describeMissing(), advice.Say("%s, but the PD disks come from %s; "+
+			"give PD its new address, and start the cluster: %s", c.describeSoundStores(),
 			strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
 	case c.joined && c.hasLostPDQuorum():
 		return say(Resume, c.adviseRevival())
@@ -71,24 +76,47 @@ func (c *decision) chooseStart() Step {
 	return next
 }
 
+// describeSoundStores says that check has found nothing to repair, and claims no more than it has
+// read.
+func (c *decision) describeSoundStores() string {
+	switch {
+	case c.HasRunningStore():
+		return "the region records need no repair (the rows of running stores were not read)"
+	case c.Quick:
+		return "as far as a quick check shows, the stores need no repair"
+	}
+	return "the stores need no repair"
+}
+
+// sayNothingToRepair continues with rest. It claims no more than check has read.
+func (c *decision) sayNothingToRepair(rest string) advice.Text {
+	switch {
+	case c.HasRunningStore():
+		return advice.Words("the region records show nothing to repair" + rest)
+	case c.Quick:
+		return advice.Words("a quick check finds nothing to repair" + rest)
+	}
+	return advice.Words("nothing to repair" + rest)
+}
+
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
 func (c *decision) advisePlainStart() advice.Text {
 	if c.LastRepair.LossSummary.ForbidsTiDB() {
-		return joinAdvice(c.describeMissing(), c.describeUnusable(), advice.Words("nothing to "+
-			"repair. PD and TiKV can start, but TiDB must not. status says how to export the rows"))
+		return joinAdvice(c.describeMissing(), c.describeUnusable(), c.sayNothingToRepair(". PD "+
+			"and TiKV can start, but TiDB must not. status says how to export the rows"))
 	}
 	if missing := c.describeMissing(); missing != nil {
-		return joinAdvice(missing, advice.Words("nothing to repair: all regions have a quorum "+
+		return joinAdvice(missing, c.sayNothingToRepair(": all regions have a quorum "+
 			"without them. Start the cluster"), c.adviseReplacement())
 	}
 	if len(c.unusable) > 0 {
-		return joinAdvice(c.describeUnusable(), advice.Words("nothing to repair: no region has a "+
+		return joinAdvice(c.describeUnusable(), c.sayNothingToRepair(": no region has a "+
 			"peer there. Start the cluster without that directory"))
 	}
 	if c.isUnlocated() { // people in a hurry read only the last line
-		return advice.Words("nothing to repair: start the cluster, unless it is a copy")
+		return c.sayNothingToRepair(": start the cluster, unless it is a copy")
 	}
-	return advice.Words("nothing to repair: start the cluster")
+	return c.sayNothingToRepair(": start the cluster")
 }
 
 // adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup

@@ -83,8 +83,8 @@ func (c *decision) notChecked() (out []string) {
 	return append(out, c.crossCheck.NotChecked...)
 }
 
-// sumUp sums up all directories in one sentence.
-func (c *decision) sumUp() (Grade, string) {
+// sumUp sums up all directories in one sentence. next is the recommended step.
+func (c *decision) sumUp(next Step) (Grade, string) {
 	var warnings uint64
 	var withErrors, fenced, problems int
 	for _, dir := range append(c.checkedDirs(), Dir{Problems: c.crossCheck.Problems}) {
@@ -124,8 +124,13 @@ func (c *decision) sumUp() (Grade, string) {
 		Share(len(cannotStart), len(c.PD), "this PD member", "PD members"))
 	say(c.Nodes.Live != nil && len(c.Nodes.Live.Pending) > 0, "pods with data cannot be scheduled")
 	say(c.lacksSQL(), "SQL is NOT available: no TiDB is running")
-	say(len(bad) == 0 && c.crossCheck.Worst() > problem.Warning,
+	say(c.hasSplitPD(), "the PD members have different histories")
+	isInconsistent := len(bad) == 0 && c.crossCheck.Worst() > problem.Warning
+	hasReadAll := !c.Quick && !c.HasRunningStore()
+	say(isInconsistent && hasReadAll,
 		"each directory is intact, but they are inconsistent with each other")
+	say(isInconsistent && !hasReadAll, "the directories are inconsistent with each other")
+	say(len(c.listFullDirs()) > 0, "a disk is full")
 	say(c.waitsForSilentPD() && !c.noQuorum, "PD runs, but does not answer")
 	say(len(bad) == 0 && c.asksForUnknownLine(),
 		"this tool does not know TiKV %s, and cannot tell whether it opens %s", release,
@@ -139,14 +144,19 @@ func (c *decision) sumUp() (Grade, string) {
 	}
 	say(fenced > 0 && !c.LastRepair.Mixed(),
 		"TiKV cannot start on %s, because a repair is unfinished", stores(fenced))
+	say(len(bad) == 0 && c.noQuorum, "some regions have no quorum without the missing stores")
+	say(len(bad) == 0 && (next.Kind == Recover || next.Kind == RecoverOnline ||
+		next.Kind == RepairStore), "a repair is recommended")
+	// The operator may have chosen to keep them. The lack of a quorum is the more urgent news.
+	partial := c.countPartialTxns()
+	say(partial > 0 && !c.noQuorum, "at least %s partially committed",
+		text.Plural(partial, "transaction is", "transactions are"))
 	if len(bad) > 0 {
 		return grade, strings.Join(bad, "; ")
 	}
 	// No directory has an error. Say how far that result can be trusted.
 	good := "no errors"
 	switch {
-	case c.noQuorum:
-		return Doubtful, "some regions have no quorum without the missing stores"
 	case len(c.missing) > 0 || c.Nodes.Gone.Members > 0 || c.lacksMajorityOfPDDirs():
 		return Doubtful, "no errors, but not all servers were checked"
 	case release != "":
@@ -156,11 +166,11 @@ func (c *decision) sumUp() (Grade, string) {
 	case problems == 0:
 		good = "no errors were found"
 	}
-	switch {
-	case warnings > 0:
-		return Doubtful, good + ", but read " + text.Plural(warnings, "warning", "warnings")
-	case release != "" || len(c.notChecked()) > 0:
+	if release != "" || len(c.notChecked()) > 0 {
 		good += ", as far as it was checked"
+	}
+	if warnings > 0 {
+		return Doubtful, good + ", but read " + text.Plural(warnings, "warning", "warnings")
 	}
 	return Sound, good
 }

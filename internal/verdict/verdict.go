@@ -11,6 +11,7 @@
 //	unlocated.go  both ways, if check cannot tell that
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
+//	objection.go  what keeps resume from starting the servers
 //	loss.go       the loss summary above that step
 //	summary.go    the last line
 //
@@ -48,6 +49,8 @@ type Verdict struct {
 	Fails bool
 	Next  Step
 	Loss  Loss
+	// Objection says what speaks against a start.
+	Objection Objection
 	// Ways are parts of Next.Text.
 	Ways Ways
 	// Rereads are the steps after a repair with --quick that this check has done.
@@ -155,7 +158,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
 		v.Next = c.next()
 	}
-	v.Loss = c.findLoss(v.Next)
+	v.Loss, v.Objection = c.findLoss(v.Next), c.findObjection(v.Next)
 	switch {
 	case v.Next.Text == nil:
 	case c.isUnlocated():
@@ -167,7 +170,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	c.addSetupProblems()
 	c.addServiceProblems()
 	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()
-	v.Grade, v.Summary = c.sumUp()
+	v.Grade, v.Summary = c.sumUp(v.Next)
 	// A silent or empty node fails the check, even if all others are sound. A lost quorum does so
 	// only with a deployment: without one, the operator may have given only some directories.
 	v.Fails = v.Grade == Broken || c.Nodes.Gone.Class != nil ||
@@ -183,6 +186,10 @@ func (c *decision) examine() error {
 	switch {
 	case len(c.Stores) == 0:
 		c.joinPD()
+		if c.hasSplitPD() {
+			c.compareDirs()
+			c.crossCheck.Add(restart.IDProblems(c.pdSummary, 0)...)
+		}
 		c.findNoData()
 		return nil
 	case len(c.GivenDirs) == 1 && !c.joined:
@@ -204,6 +211,7 @@ func (c *decision) examine() error {
 		}
 	}
 	c.checkAdmission()
+	c.findStoresOlderThanGC()
 	// The planner gives up the stores that PD has removed. That is no reason for a repair while
 	// they can return.
 	if c.unfit != nil && len(c.admission.Returning) == 0 {

@@ -64,6 +64,8 @@ func (p *StoreLabels) Where() string    { return atStore(p.Store) + ", " + p.Dir
 type StoresBehindPD struct {
 	Regions int    `json:"regions"`
 	First   uint64 `json:"first_region_id"`
+	// SafePoint is set instead of these two if only PD's GC safe point shows the age of the disks.
+	SafePoint mvcc.TS `json:"safe_point,omitempty"`
 	// The commits after Newest, the last one of the stores, are missing, and so may be those that
 	// were not yet acknowledged then. They may reach up to Until, the last timestamp of PD. Each
 	// is 0 if it is unknown.

@@ -48,15 +48,17 @@ func (p *ClusterStart) Where() string    { return text.Stores(p.Stores) }
 type StoresUnfit struct {
 	Regions int `json:"regions"` // that recover would change
 	// Since is the time after which transactions may be torn; "": they are whole.
-	Since string   `json:"consistent_time,omitempty"`
-	Dirs  []string `json:"dirs"`
+	Since string `json:"consistent_time,omitempty"`
+	// Partial counts the transactions that are proven to be partially committed.
+	Partial int      `json:"partial_transactions,omitempty"`
+	Dirs    []string `json:"dirs"`
 	// Repaired: a repair of single stores is in place. It has left the rest to TiKV and PD.
 	Repaired bool `json:"repaired,omitempty"`
 }
 
 func (*StoresUnfit) Name() string { return "stores-unfit" }
 func (p *StoresUnfit) Severity() Severity {
-	if p.Regions > 0 && !p.Repaired {
+	if p.Since != "" || p.Regions > 0 && !p.Repaired {
 		return Error
 	}
 	return Warning

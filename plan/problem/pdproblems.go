@@ -86,6 +86,17 @@ func (*PDIDs) Name() string       { return "pd-ids" }
 func (*PDIDs) Severity() Severity { return Error }
 func (p *PDIDs) Where() string    { return p.Dir }
 
+// PDHistories: the members of PD would answer differently, or expel each other. Keep is the
+// directory of the member that should continue.
+type PDHistories struct {
+	Split pdstate.Split `json:"split"`
+	Keep  string        `json:"keep_dir"`
+}
+
+func (*PDHistories) Name() string       { return "pd-histories" }
+func (*PDHistories) Severity() Severity { return Error }
+func (*PDHistories) Where() string      { return "" }
+
 // TiFlashStore: the operator has given a directory as a TiKV store, but PD knows that store as
 // TiFlash.
 type TiFlashStore struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/schema/pdschema"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -102,6 +103,12 @@ func examples() []Problem {
 			Dirs: []string{"a", "b", "c"}},
 		&StoreAbsent{Stores: []uint64{4, 5}, Regions: 7},
 		&StoresUnfit{Regions: 2, Since: "2026-01-02T15:04:05Z", Dirs: []string{"a", "b"}},
+		&StoresUnfit{Regions: 2, Repaired: true, Dirs: []string{"a", "b"}},
+		&StoresUnfit{Since: "2026-01-02T15:04:05Z", Partial: 3, Dirs: []string{"a", "b"}},
+		&StoresBehindPD{SafePoint: 9, Newest: 7},
+		&DiskFull{Dir: "a", Path: "a/raft-engine", Needed: 256 << 20},
+		&PDHistories{Split: pdstate.Split{Sign: pdstate.SplitBehind, Dir: "a", Other: "b"},
+			Keep: "a"},
 		&StoreAbsent{Stores: []uint64{4}, Regions: 1},
 		&ClusterGap{Start: "74", End: "75", After: 2, Before: 3},
 		&ClusterGap{Start: "75", After: 3}, &ClusterGap{End: "74", Before: 2, Unseen: true},

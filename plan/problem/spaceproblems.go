@@ -40,3 +40,16 @@ func (p *LowSpace) Missing() uint64 {
 
 // DiscardHelps tells whether the space suffices without the backup.
 func (p *LowSpace) DiscardHelps() bool { return p.Written <= p.Free && p.Pinned >= p.Missing() }
+
+// DiskFull: the server of the data directory Dir writes to Path, whose file system has less than
+// Needed free. The server would exit at its start, or soon after it.
+type DiskFull struct {
+	Dir    string `json:"dir"`
+	Path   string `json:"path"`
+	Free   uint64 `json:"bytes_free"`
+	Needed uint64 `json:"bytes_needed"`
+}
+
+func (*DiskFull) Name() string       { return "disk-full" }
+func (*DiskFull) Severity() Severity { return Error }
+func (p *DiskFull) Where() string    { return p.Path }

@@ -40,7 +40,11 @@ func FaultProblems(faults []pdstate.Fault) []problem.Problem {
 
 // IDProblems returns a problem if PD would give out an id that the stores use. maxID is their
 // largest one. A minority of PD's members proves nothing: the others may have a later bound.
+// Members with different histories have no common bound.
 func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
+	if p.Split != nil {
+		return []problem.Problem{&problem.PDHistories{Split: *p.Split, Keep: p.Newest.Dir}}
+	}
 	if p.Dead || !p.Majority() || p.AllocID.Value >= maxID {
 		return nil
 	}

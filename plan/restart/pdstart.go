@@ -78,7 +78,7 @@ func (s *stepBuilder) addAskForMembers() {
 	missing := p.Lost // members that were not given, or cannot start
 	unstartable := s.faultsCuredBy(pdstate.CureReplace)
 	allWereGiven := len(unstartable) > 0 && len(unstartable) >= len(missing)
-	if allWereGiven {
+	if allWereGiven || p.Split != nil {
 		return
 	}
 	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
@@ -110,12 +110,22 @@ func (s *stepBuilder) addForceNewCluster() {
 		"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
 		advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, peerURL, clientURL, clientURL)
 	restoreOwner := fmt.Sprintf("chown -R --reference=%s %s", d, d)
-	s.add(s.warnIfUnlocated(Step{What: "Only if the other members are permanently lost: let " +
-		memberLabel(p.Newest) + " forget them. After that, start it as usual",
-		Why:      s.whyThisMember() + ". Alone, it cannot get a majority",
+	what := "Only if the other members are permanently lost: let " + memberLabel(p.Newest) +
+		" forget them. After that, start it as usual"
+	why := s.whyThisMember() + ". Alone, it cannot get a majority"
+	if p.Split != nil {
+		what = "Let " + memberLabel(p.Newest) + " forget the other members. After that, start " +
+			"only this member"
+		why = explainSplit(p)
+	}
+	s.add(s.warnIfUnlocated(Step{What: what, Why: why,
 		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
 		Done:     s.curlGet("members") + " shows one member, which is the leader",
 		Warnings: s.forceWarnings()}))
+}
+
+func explainSplit(p *pdstate.Summary) string {
+	return p.Split.String() + ". This member has served last"
 }
 
 // whyThisMember returns the reason for the choice of the member that goes on alone.
@@ -201,10 +211,15 @@ func (s *stepBuilder) addRecoverPD() {
 func (s *stepBuilder) forceWarnings() []string {
 	p := s.pd
 	out := []string{"PD can lose its last change. The next steps keep ids and timestamps unique"}
-	if len(p.Others) > 0 {
+	others := p.Others
+	if p.Split != nil { // the member may have removed the others from its list
+		others = slices.DeleteFunc(slices.Concat(p.Dirs, p.Lost),
+			func(dir string) bool { return dir == p.Newest.Dir })
+	}
+	if len(others) > 0 {
 		out = append(out, fmt.Sprintf("never start %s on the old directories: they would be a "+
 			"second cluster. Wipe these, then let new members join (pd-server --join=%s)",
-			strings.Join(p.Others, ", "), s.quoteURL("")))
+			strings.Join(others, ", "), s.quoteURL("")))
 	}
 	return out
 }

@@ -92,8 +92,13 @@ func (s *stepBuilder) addRevive() {
 				"network between the two. They have the same ids, and would damage each other"}})
 		return
 	}
-	s.add(Step{
-		What: "Let " + memberLabel(p.Newest) + " forget the other PD members, and start it",
+	what := "Let " + memberLabel(p.Newest) + " forget the other PD members, and start it"
+	if p.Split != nil {
+		s.add(Step{What: what, Why: explainSplit(p), Warnings: []string{"resume moves the files " +
+			"of the other members aside. Settings and rules that only they have are lost"}})
+		return
+	}
+	s.add(Step{What: what,
 		Why: fmt.Sprintf("only %d of %d members can start, and this is the newest", p.Given,
 			p.Voters),
 		Warnings: []string{

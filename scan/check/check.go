@@ -237,7 +237,7 @@ func (c *checker) chooseSteps() []checkStep {
 	}
 	if c.result.Running {
 		c.noteUnchecked("files, rows and raft logs: TiKV runs")
-		return []checkStep{c.checkIdentity, c.checkRegions}
+		return []checkStep{c.checkIdentity, c.checkRegions, c.checkSpace}
 	}
 	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
 		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
@@ -245,7 +245,7 @@ func (c *checker) chooseSteps() []checkStep {
 	if c.options.For != nil || c.options.Installed != (Installed{}) {
 		steps = append(steps, c.checkRelease)
 	}
-	return append(steps, c.checkFileOwner)
+	return append(steps, c.checkFileOwner, c.checkSpace)
 }
 
 // checker is the state of one Check, whose steps run one after the other. Records and Sums use a

@@ -49,7 +49,7 @@ const Heading = "Data loss"
 
 // Add adds the short form under a heading. It returns that section, for details.
 func Add(d *console.Doc, heading string, s *summary.Summary) *console.Doc {
-	if s.IsEmpty() {
+	if s.IsEmpty() && !s.ForbidsTiDB() { // a lost schema outlasts the rest of its summary
 		heading += ": none"
 	}
 	section := d.Section("%s", heading)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd/bolt"
@@ -93,6 +94,10 @@ func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) er
 			return base.Corruptf(r.Backend, at, "bucket members: %q: %v", key, err)
 		}
 		r.Members = append(r.Members, m)
+	case "members_removed":
+		if id, err := strconv.ParseUint(string(key), 16, 64); err == nil {
+			r.Removed = append(r.Removed, id)
+		}
 	case "alarm":
 		a, err := decodeAlarm(key)
 		if err != nil {

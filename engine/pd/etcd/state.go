@@ -59,6 +59,7 @@ type State struct {
 	// hourly in PD, removes those that were replaced more than an hour ago.
 	History []KV
 	Members []Member // ascending by id
+	Removed []uint64 // the ids of former members
 
 	// Damage lists the read errors after which the other data was still usable. Each is of
 	// class base.ErrCorrupt.

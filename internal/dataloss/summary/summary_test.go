@@ -22,7 +22,7 @@ var refusesNoRepair = strings.Fields(`
 	region-transition relaxed-replicas removed-store repeated-sequence report-mismatch
 	sql-unavailable store-absent store-labels store-twice stores-behind-pd
 	stores-unfit stray-keys tail-stops tiflash-store tombstone-store unknown-format unusable-peer
-	no-data other-directory unsupported-feature unsupported-format`)
+	disk-full pd-histories no-data other-directory unsupported-feature unsupported-format`)
 
 func TestEachProblemDeclaresItsFollowUp(t *testing.T) {
 	for _, name := range problem.Names() {

@@ -1,0 +1,62 @@
+package verdict
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// No command starts a server, or advises a start, against the verdict of check. This file says what
+// speaks against a start by resume, which cures some errors of PD by itself.
+
+// Objection says why the servers must not start. Its zero value lets them start.
+type Objection struct {
+	// Names are the problems that the operator must cure, or accept.
+	Names []string
+	// OfEntireCluster are more such names. They count only if the checked stores are all that the
+	// cluster has, and nobody has repaired it. For example, other stores may complete a quorum.
+	OfEntireCluster []string
+}
+
+// findObjection must run before addSetupProblems. next is the step that check recommends.
+func (c *decision) findObjection(next Step) (o Objection) {
+	add := func(names *[]string, p problem.Problem) {
+		if !slices.Contains(*names, p.Name()) {
+			*names = append(*names, p.Name())
+		}
+	}
+	if c.hasSplitPD() {
+		add(&o.Names, new(problem.PDHistories))
+	}
+	if len(c.listFullDirs()) > 0 {
+		add(&o.Names, new(problem.DiskFull))
+	}
+	if next.Kind == Start || next.Kind == Resume || next.Kind == Serving {
+		return o
+	}
+	for _, p := range c.listErrorsWithOwnStep() {
+		add(&o.Names, p)
+	}
+	// A finished repair has left the errors that another one would not cure.
+	if c.awaitsResume() && c.hasRecoverPlan() && !c.needsRecover() {
+		return o
+	}
+	for _, p := range c.errorsOfStores() {
+		if !isAboutMissing(p) {
+			add(&o.Names, p)
+		}
+	}
+	unfit := new(problem.StoresUnfit)
+	isUnproven := c.joined && !c.awaitsResume() && !c.hasRecoverPlan()
+	switch {
+	case c.hasUncheckedData(), c.needsRecover() && c.LastRepair.Next.Suggests("recover"):
+		add(&o.Names, unfit)
+	case c.noQuorum:
+		add(&o.OfEntireCluster, new(problem.StoreAbsent))
+	case c.needsRecover() && c.recovery.rewinds(): // other errors must not hide this
+		add(&o.Names, unfit)
+	case len(o.Names) == 0 && (c.needsRecover() || isUnproven):
+		add(&o.OfEntireCluster, unfit)
+	}
+	return o
+}
