@@ -101,13 +101,16 @@ func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Resu
 	if input.PD != nil && input.Location.HasMoved() {
 		r.feedsBeforeStart, r.isolatesStoppedPD = input.PD.Feeds, true
 	}
+	if err := r.clearStart(ctx); err != nil {
+		return nil, err
+	}
 	steps := r.stepsWhilePDIsStopped(input)
 	if err := r.preview(ctx, steps); err != nil {
 		return nil, err
 	}
 	if r.DryRun {
 		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: input.Stores[0].ClusterID,
-			Steps: steps, Left: []restart.Step{}, LossSummary: input.Loss}, nil
+			Steps: steps, Left: []restart.Step{}, LossSummary: r.summarizeLoss(input)}, nil
 	}
 	if err := r.confirmAndStartPD(ctx); err != nil {
 		return nil, err
@@ -130,7 +133,7 @@ func (r *run) prepareLaunch(ctx context.Context) (restart.Input, error) {
 		input, outline = r.withOnlyPD(input)
 	}
 	if outline == nil {
-		return input, r.refuseNoRepair()
+		return input, r.refuseNoRepair(ctx)
 	}
 	if isOfOtherCluster(input.PD, outline.ClusterID) {
 		return input, r.otherClusterError(input.PD.ClusterID, "the plan", outline.ClusterID)

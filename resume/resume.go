@@ -56,6 +56,8 @@ type Options struct {
 	Sleep   func(context.Context, time.Duration) error
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
+	// Clear refuses a start that check would reject; it may be nil.
+	Clear   func(context.Context, Start) (Clearance, error)
 	Confirm func() (bool, error)
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
@@ -125,6 +127,10 @@ type run struct {
 	// confirmed is set by launch when the operator has said yes before the start of PD. The run
 	// does not ask again.
 	confirmed bool
+	// clearance is set by clearStart. continues is set by prepare if it keeps the steps of an
+	// unfinished run.
+	clearance *Clearance
+	continues bool
 	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
 	// sets it.
 	onlyPD *plan.Plan
@@ -165,6 +171,13 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	r := &run{Options: o, fs: fs, pd: pd}
 	if dryRunResult, err := r.launch(ctx); dryRunResult != nil || err != nil {
 		return dryRunResult, err
+	}
+	// The wait for a PD that is still stopped tells the operator to start it.
+	if o.Launcher == nil && !r.Location.HasMoved() &&
+		r.Location.Names(location.Dir.IsStoppedMember) != nil {
+		if err := r.clearStart(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if err := r.awaitPDLeader(ctx); err != nil {
 		return nil, err
@@ -263,7 +276,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		planUndone := r.Plan != "" && outline != nil && outline.PlanID == c.RepairID
 		runUndone := unfinished && r.saved.PlanID == c.RepairID
 		if planUndone || runUndone {
-			return r.refuseNoRepair()
+			return r.refuseNoRepair(ctx)
 		}
 	}
 	if unfinished {
@@ -277,6 +290,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	}
 	if canContinue && (outline == nil || outline.PlanID == r.saved.PlanID) {
 		r.Say("continuing from %s", r.State)
+		r.continues = true
 		if r.saved.Done < indexOfStart(r.saved.Steps) {
 			return r.checkTiKVStopped(ctx, r.saved.Steps)
 		}
@@ -294,7 +308,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		in, outline = r.withOnlyPD(in)
 	}
 	if outline == nil {
-		return r.refuseNoRepair()
+		return r.refuseNoRepair(ctx)
 	}
 	if r.saved != nil && r.saved.Finished != "" && r.saved.PlanID == outline.PlanID &&
 		!r.lacksIsolation(r.saved) {
@@ -338,11 +352,14 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
+	if err := r.clearStart(ctx); err != nil {
+		return err
+	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Flags: r.flagsForPD(), Dirs: r.Dirs, PausesFeeds: true,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
-		Loss: cmp.Or(in.Loss, new(summary.Summary)), ReplacedLimits: replacedLimits}
+		Loss: r.summarizeLoss(in), ReplacedLimits: replacedLimits}
 	if in.Location.HasMoved() {
 		r.saved.OldStores = in.Location.OldStores()
 	}
@@ -381,13 +398,19 @@ func (r *run) explainRunningStores(err error, live *pdstate.Summary) error {
 }
 
 // refuseNoRepair returns the error for stores on which no repair waits for resume.
-func (r *run) refuseNoRepair() error {
+func (r *run) refuseNoRepair(ctx context.Context) error {
+	if err := r.clearStart(ctx); err != nil {
+		return err
+	}
 	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
 	next := advice.Say("start TiKV as usual. To resume after a repair, pass the plan with " +
 		"`--plan`, or the data directories of the repaired stores")
 	if r.Launcher != nil {
 		next = advice.Words("start the cluster as usual. If resume was interrupted, start PD, " +
 			"and run the same command again")
+	}
+	if r.clearance != nil && !r.clearance.AllowsPlainStart {
+		next = advice.Say("before you start a server: `check %D`", NewStart(r.Dirs, r.Location).Dirs)
 	}
 	if doubt := r.Location.Doubt; doubt.Exists() {
 		next = advice.Say("%s. If it is one, start no server, and follow %s; otherwise, %s",

@@ -191,7 +191,7 @@ func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restar
 		case t.IsCheck():
 			return true
 		}
-		return !a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).NeedsPreparation()
+		return a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).AllowsStartAsItIs()
 	})
 }
 

@@ -204,7 +204,7 @@ func (p placed) previewResume(args string) string {
 	defer silent.Close()
 	go func() {
 		defer cancel()
-		for range 2 { // the first request only asks whether PD runs
+		for range 4 { // the first request, which is sent three times, only asks whether PD runs
 			if c, err := silent.Accept(); err == nil {
 				c.Close()
 			}

@@ -59,7 +59,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
 	f.Bool(location.Flag, false, "treat the cluster as a copy, and isolate it")
-	f.Var(new(console.List), "force", "accept this `problem`: living-store")
+	f.Var(new(console.List), "force", "accept this `problem`, and start anyway")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "show the steps, and send nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)
@@ -116,6 +116,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
 	}
+	o.Clear = a.newClear(*listFlag(cmd, "force"), o.Cluster)
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)

@@ -43,7 +43,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 				cluster.Command("resume"))}
 	}
 	if cluster.IsResumeDoneWithPD() || a.isUnrepairedPart(state, o.Cluster.Phase) {
-		return a.endHold(ctx, o.DryRun, yes)
+		return a.endHold(ctx, o, yes)
 	}
 
 	l := a.newLaunch(ctx)
@@ -62,7 +62,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 		meansNoRepair(err, state, o.Cluster.Phase)
 	switch {
 	case state.Holds && (resumedEarlier || nothingToResume):
-		return a.endHold(ctx, o.DryRun, yes)
+		return a.endHold(ctx, o, yes)
 	case err != nil:
 		return res, err
 	case res.State == resume.StateDone:
@@ -92,7 +92,8 @@ func meansNoRepair(err error, state deploy.State, phase backup.Phase) bool {
 	if resume.FoundNoRepair(err) {
 		return true
 	}
-	// A hold without a repair must be able to end, even if a store is damaged.
+	// A hold without a repair must be able to end, even if a store is damaged. endHold then
+	// names the problem that --force has to accept.
 	return isHeldWithoutRepair(state, phase) && cannotReadStore(err)
 }
 

@@ -24,14 +24,21 @@ type holdEnding struct {
 	result *resume.Result // its Left are the manual steps to print after the change
 }
 
-// endHold lets held servers start, after a confirmation. It sends no request to PD.
-func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, error) {
+// endHold lets held servers start, after a confirmation. It sends no request to PD. It refuses like
+// any other start, unless an earlier resume has passed that check.
+func (a *app) endHold(ctx context.Context, o resume.Options, yes bool) (*resume.Result, error) {
+	s := resume.NewStart(o.Dirs, o.Location)
+	if a.deployed.State().Resume == nil && len(s.Dirs) > 0 {
+		if _, err := o.Clear(ctx, s); err != nil {
+			return nil, err
+		}
+	}
 	ending := a.prepareHoldEnding()
 	if a.deployed.HasBan(target.NoTiDB) && ending.change.Do == nil { // only clients are held
 		return ending.result, nil
 	}
 	a.showChanges(ending.title, ending.change)
-	if dryRun {
+	if o.DryRun {
 		ending.result.State = resume.StateDryRun
 		return ending.result, nil
 	}

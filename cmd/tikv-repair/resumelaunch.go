@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/resume"
@@ -96,7 +95,7 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 }
 
 // cleanStores sets last_tikv.toml aside. That file also keeps TiKV from starting with a wrong
-// configuration, so the dry run refuses if anything but the path differs.
+// configuration, but ClearStart has refused if anything but the path differs.
 func (l *launch) cleanStores(ctx context.Context, dirs []string, dryRun bool) error {
 	if !dryRun {
 		o := cleanOptions(l.App, dryRun)
@@ -104,15 +103,11 @@ func (l *launch) cleanStores(ctx context.Context, dirs []string, dryRun bool) er
 		_, err := l.cleanAll(ctx, dirs, o)
 		return err
 	}
-	if p := l.JudgeQuickly(ctx, dirs).FindRefusedSetting(); p != nil {
-		return &base.Error{Class: base.ErrProblems, Op: "resume", Path: p.Where(),
-			Reason: problem.What(p) + "; nothing was started", Advice: problem.Advice(p)}
-	}
 	var d console.Doc
 	d.Line("The stores have new paths, so resume sets last_tikv.toml aside. To list its settings: "+
 		"`clean --dry-run %D`", dirs)
 	l.ShowDoc(&d)
-	return l.Disconnect() // the check has left the stores locked
+	return nil
 }
 
 // stopClients also stops the lost servers that answer, because these could serve old data.

@@ -22,6 +22,11 @@ func (v *Verdict) NeedsPreparation() bool {
 	return v != nil && (v.Next.Kind == Prepare || v.needsIsolation)
 }
 
+// AllowsStartAsItIs tells whether the operator may try a start, although stores may be missing.
+func (v *Verdict) AllowsStartAsItIs() bool {
+	return v == nil || !v.NeedsPreparation() && len(v.Objection.Names) == 0
+}
+
 // StartNoServer begins the advice against a start.
 const StartNoServer = "do not start any server yet"
 
@@ -35,17 +40,6 @@ func (v *Verdict) Obstacles() (found []problem.Problem) {
 	}
 	return slices.DeleteFunc(append(found, v.Between.Problems...),
 		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
-}
-
-// FindRefusedSetting returns a setting other than its path with which a store must not start; nil
-// if there is none.
-func (v *Verdict) FindRefusedSetting() problem.Problem {
-	for _, p := range v.Obstacles() {
-		if hasType[*problem.RefusedSetting](p) && !isOfMovedStore(p) {
-			return p
-		}
-	}
-	return nil
 }
 
 // AdviseAfterUndo sets the next step of an undone repair, and tells whether it forbids a start. The

@@ -35,13 +35,8 @@ const isolation = "erase the old store addresses, and pause all log backups and 
 
 // addIsolateByResume announces the isolation that resume is about to do.
 func (s movedSteps) addIsolateByResume() {
-	step := Step{What: "Isolate PD: make " + memberLabel(s.pd.Newest) + " its only member, " +
-		isolation, Why: "the servers would otherwise call the original, and write to its backups"}
-	if s.input.Repair != nil && s.input.PlanID == "" {
-		step.Warnings = []string{"the stores were not repaired: continue only if check has found " +
-			"nothing to repair"}
-	}
-	s.add(step)
+	s.add(Step{What: "Isolate PD: make " + memberLabel(s.pd.Newest) + " its only member, " +
+		isolation, Why: "the servers would otherwise call the original, and write to its backups"})
 }
 
 // addIsolateByHand is for people who type each step. Even they need resume for this one.

@@ -1,0 +1,82 @@
+package look
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// ClearStart refuses a start that a quick check rejects, and then prints the screen of that check.
+// forced are the problems that the operator accepts. It leaves no directory locked.
+func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (resume.Clearance,
+	error) {
+	c := a.prepareCheck(s.Dirs, checkArgs{Quick: true})
+	c.silent = true
+	// The suggested repair must not inherit flags such as --yes.
+	c.FlagsSharedWith = func(string) []advice.Arg { return a.TypedFor("check") }
+	if c.IsCluster() {
+		a.Patience = math.MaxInt64 // without a plan, the stores would count as unfit
+	}
+	v, err := a.judge(ctx, c)
+	closeLocal(c.stores)
+	if err != nil {
+		return resume.Clearance{}, err
+	}
+	var cleared resume.Clearance
+	// A server that runs has started already. resume has its own rules for that.
+	if !errors.Is(c.failures.firstErr, base.ErrInUse) {
+		cleared.AllowsPlainStart = v.AllowsStart()
+		var refused []string
+		for _, name := range listObjections(v.Objection, s) {
+			if slices.Contains(forced, name) {
+				cleared.Accepted = append(cleared.Accepted, name)
+			} else {
+				refused = append(refused, name)
+			}
+		}
+		if refused != nil {
+			return cleared, a.refuseStart(c, v, refused)
+		}
+	}
+	return cleared, a.Disconnect() // the far ends keep their stores locked
+}
+
+// listObjections returns the names of the problems that speak against one kind of start.
+func listObjections(o verdict.Objection, s resume.Start) []string {
+	names := slices.Clone(o.Names)
+	if s.IsEntireAndUnrepaired {
+		names = append(names, o.OfEntireCluster...)
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		return s.RevivesPD && name == new(problem.PDHistories).Name()
+	})
+}
+
+// refuseStart prints the screen of the check. Its error repeats the recommended repair, unless that
+// declares stores lost: the screen has the condition for such a command.
+func (a *App) refuseStart(c *checkRun, v *verdict.Verdict, names []string) error {
+	a.SpellSteps(v.Next.Steps)
+	a.ShowDoc(c.doc(v))
+	next := advice.Say("follow the steps above, or print them again: `check %D`", c.GivenDirs)
+	if n := len(v.Next.Choices); n > 0 {
+		if repair := v.Next.Choices[n-1].Advice; repair != nil && !repair.HasFlag("failed-stores") {
+			next = advice.Say("repair the stores first: %s", repair)
+		}
+	}
+	reason := "check rejects this start: " + strings.Join(names, ", ")
+	if err := c.failures.firstErr; err != nil {
+		reason += "; " + err.Error()
+	}
+	return &base.Error{Class: base.ErrProblems, Op: "resume",
+		Reason: reason + "; nothing was changed or started",
+		Advice: advice.Say("%s; ONLY to start in spite of that: `--force=%s`", next,
+			strings.Join(names, ","))}
+}
