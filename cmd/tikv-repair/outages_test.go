@@ -43,6 +43,18 @@ func TestFlakyOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("flaky:1-", fixtures.Sample(10, 100)))
 }
 
+// TestReadOutages lets all readers print the rows of a cluster that nobody has repaired.
+func TestReadOutages(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("reading:1-", fixtures.Sample(24, 200)))
+}
+
+// TestTiredOutages plays the outages with an operator who skips, repeats and reorders the steps.
+func TestTiredOutages(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("tired:1-", fixtures.Sample(24, 200)))
+}
+
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
 func simulate(t *testing.T, text string) { faults.Simulate(t, parseSeeds(t, text), runInMemory) }
 
