@@ -57,8 +57,8 @@ func (t *Tx) IsOnlyRecord() bool {
 	if !t.IsRecord() {
 		return false
 	}
-	there, err := base.Exists(t.fs, t.undoDir())
-	return err == nil && !there
+	backups, err := t.fs.List(t.fs.PathJoin(t.dir, BackupRoot)) // an empty one is still to be deleted
+	return isNotExist(err) || len(backups) > 0 && !slices.Contains(backups, t.J.PlanID)
 }
 
 // locate returns an edit without its journal. Its files are those of the record, if that is

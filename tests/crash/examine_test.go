@@ -241,7 +241,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 		ps, lerr := plans(mem)
 		whole := lerr == nil
 		for _, p := range ps {
-			whole = whole && (p.J.State == "" || p.J.State == edit.Discarding)
+			whole = whole && (p.J.State == "" || p.J.State == edit.Discarding || p.LacksUndoFiles())
 		}
 		if !whole || s.fenced || !errors.Is(err, base.ErrPlanMismatch) {
 			w.fail(label, "%v", err)

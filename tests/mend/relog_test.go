@@ -202,8 +202,10 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 		SafePoint: &never, Options: rewrite.Options{T: mvcc.TS(to), Threads: 2, Now: now}})
 	must(t, err)
 	if discard {
-		_, err = backup.Discard(fs, w.dir, backup.Options{})
+		b, err := backup.Discard(fs, w.dir, backup.Options{})
 		must(t, err)
+		// As after a second discard, only the marks are left.
+		must(t, w.mem.RemoveAll(w.path(edit.RecordPrefix+b.RepairID)))
 	}
 	return w
 }
