@@ -43,6 +43,18 @@ func (*OtherDirectory) Name() string       { return "other-directory" }
 func (*OtherDirectory) Severity() Severity { return Fatal }
 func (p *OtherDirectory) Where() string    { return p.Node }
 
+// UnknownDirectory: only a shell could tell on which directory a server starts.
+type UnknownDirectory struct {
+	Node   string `json:"node"`
+	Script string `json:"file"`
+	// Used is the directory of the command.
+	Used string `json:"used"`
+}
+
+func (*UnknownDirectory) Name() string       { return "unknown-directory" }
+func (*UnknownDirectory) Severity() Severity { return Error }
+func (p *UnknownDirectory) Where() string    { return p.Node }
+
 // PendingPod: the pod of a TiKV or PD has its data, and the scheduler gives it no node.
 type PendingPod struct {
 	Pod    string `json:"pod"`

@@ -32,6 +32,7 @@ func examples() []Problem {
 		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
 		&NewStore{Store: 1, Dir: "d"}, &LivingStore{Node: "h:1"},
 		&RunningServers{Nodes: []string{"h:1"}}, &NoData{},
+		&UnknownDirectory{Node: "h:1", Script: "f", Used: "/b"},
 		&OtherDirectory{Node: "h:1", File: "f", Setting: "--data-dir", StartsOn: "/a", Used: "/b"},
 		&PendingPod{Pod: "p", Reason: "full", Cure: "free the node", Command: "kubectl"}, &NoSQL{},
 		&PDRecovering{}, &RemovedStore{Store: 1, Dir: "d", Needed: 2},

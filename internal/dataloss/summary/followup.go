@@ -47,8 +47,8 @@ var problemsByFollowUp = map[FollowUp][]problem.Problem{
 		new(problem.MostRowsLost), new(problem.NothingLeft),
 		// resume raises PD's timestamps, and enables the servers.
 		new(problem.PDBehindStore), new(problem.RunningServers),
-		// The operator has stated that the cluster serves these rows.
-		new(problem.RowsNotCompared),
+		// The operator has checked what the tool could not.
+		new(problem.RowsNotCompared), new(problem.UnknownDirectory),
 		// The repair restores the content of these files.
 		new(problem.FoundFile), new(problem.UnlistedSST)},
 	KeepTiDBStopped: {new(problem.LostSchema)},

@@ -155,15 +155,9 @@ func (r Request) leadsToStart() bool {
 // refuseOtherDirectories fails if a server starts on another directory than the command would use.
 // A command that only reads rows or files gets a warning instead.
 func (c *Cluster) refuseOtherDirectories() error {
-	for _, n := range c.Nodes {
-		if script := c.startFiles[n].Unclear; script != "" && c.request.leadsToStart() {
-			c.env.Warn("cannot tell from %s whether %s starts on %s: check its %s yourself",
-				script, n.ID(), n.Data.Dir, dataDirFlag)
-		}
-	}
 	differing := c.Nodes.Where(func(n deploy.Node) bool { return c.startFiles[n].Other != nil })
 	if len(differing) == 0 {
-		return nil
+		return c.refuseUnknownDirectories()
 	}
 	p := *c.startFiles[differing[0]].Other
 	p.Node = differing[0].ID()
@@ -184,6 +178,27 @@ func (c *Cluster) refuseOtherDirectories() error {
 	return &base.Error{Class: base.ErrProblems, Op: c.request.Command,
 		Reason: what + "; nothing was stopped or changed",
 		Advice: advice.Words(next + ":\n    " + strings.Join(c.systemd.Reload(), "\n    "))}
+}
+
+// refuseUnknownDirectories keeps a repair from changing a directory on which no server may start.
+// The commands before and after a repair only warn: they must stay usable.
+func (c *Cluster) refuseUnknownDirectories() error {
+	r := c.request
+	repairs := r.Writes && !slices.Contains(afterRepair, r.Command) && r.Command != "release"
+	for _, n := range c.Nodes {
+		p := &problem.UnknownDirectory{Node: n.ID(), Script: c.startFiles[n].Unclear,
+			Used: n.Data.Dir}
+		what := p.Name() + ": " + problem.What(p)
+		switch {
+		case p.Script == "" || !r.leadsToStart():
+		case repairs && !slices.Contains(r.Force, p.Name()):
+			return &base.Error{Class: base.ErrProblems, Op: r.Command,
+				Reason: what + "; nothing was stopped or changed", Advice: problem.Advice(p)}
+		default:
+			c.env.Warn("%s: check its %s yourself", what, dataDirFlag)
+		}
+	}
+	return nil
 }
 
 // InstallSteps returns the steps after which the nodes of the run have their start files again.
