@@ -89,3 +89,44 @@ func TestUndoFilesShareNoLog(t *testing.T) {
 		done
 		tikv-repair undo --yes store1`, nil)
 }
+
+func TestResumeUnsharesACopyFromAfterTheRepair(t *testing.T) {
+	t.Parallel()
+	dirs := lost3(t)
+	root, backup := filepath.Dir(dirs[0]), filepath.Join(t.TempDir(), "backup")
+	shell(t, root, "cp -al . "+backup, nil)
+	state, parts := filepath.Join(root, "state"), []string{"store0", "store1"}
+	args := append([]string{"resume", "--yes", "--pd-url", playPD(t).URL, "--state", state}, dirs...)
+	if status, out := runApp(t, args...); status != 0 {
+		t.Fatal(status, out)
+	}
+	if shared := sharedFiles(t, root, backup, parts); shared != nil {
+		t.Errorf("the backup shares %q", shared)
+	}
+	if mode := must(os.Stat(state)).Mode(); mode != 0o600 {
+		t.Errorf("the state has mode %v", mode)
+	}
+}
+
+// The cluster needs no repair, so clean must change nothing but the links.
+func TestCheckAdvisesNoStartOnLinkedFiles(t *testing.T) {
+	t.Parallel()
+	dir, backup := fixtures.Dir(t, "v857-power3", fixtures.WithPD()), t.TempDir()+"/backup"
+	const dirs, sums = " pd store0 store1 store2", "find . -type f -exec cksum {} + | sort"
+	shell(t, dir, `sed -i "s#/tmp/fx857/w/power3/tikv#$PWD/store#" */last_tikv.toml; cp -al . `+
+		backup, nil)
+	before := shell(t, dir, sums, nil)
+	screen := shell(t, dir, "COLUMNS=10000 tikv-repair check --quick"+dirs, nil)
+	inOrder(t, screen, "a linked copy shares", "tikv-repair clean", "start the cluster")
+	shell(t, dir, regexp.MustCompile(`tikv-repair clean .*`).FindString(screen)+" --yes", nil)
+	if shared := sharedFiles(t, dir, backup, strings.Fields(dirs)); shared != nil {
+		t.Errorf("the backup shares %q", shared)
+	}
+	if after := shell(t, dir, sums, nil); after != before {
+		t.Errorf("the files were\n%s, and are\n%s", before, after)
+	}
+	if screen = shell(t, dir, "tikv-repair check --quick"+dirs, nil); strings.Contains(screen,
+		"linked copy") {
+		t.Error(screen)
+	}
+}

@@ -271,3 +271,18 @@ func TestEncryptedPlanIsContinued(t *testing.T) {
 		})
 	}
 }
+
+func TestResumeWritesNoPlaintext(t *testing.T) {
+	t.Parallel()
+	const stores = withKey + " /store0 /store1"
+	w := newSecretCluster(t, "multi5-lost3", true, func(*testing.T, base.FS) {})
+	if err := fixtures.ClonePath(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()), w.mem,
+		"/pd"); err != nil {
+		t.Fatal(err)
+	}
+	w.want(0, "recover --yes --failed-stores=1,5,9 --pd /pd"+stores)
+	w.want(0, "resume --yes --state /state --pd-url "+playPD(t).URL+stores)
+	if leaks := w.leaks(); leaks != nil || w.disk.written["/state.tmp"] == nil {
+		t.Errorf("the state was not written, or these files have values: %q", leaks)
+	}
+}

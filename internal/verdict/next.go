@@ -14,10 +14,13 @@ import (
 //
 // In advice.Say, backquotes enclose a command, and %D stands for directories.
 
-// next returns what to do about all directories. The first rule that has an answer wins: an
-// unfinished repair, an unknown format, unseen parts of the cluster, no data, PD, running stores,
-// recover, a start without a repair, and finally the advice of the errors themselves.
-func (c *decision) next() Step {
+// next returns what to do about all directories.
+func (c *decision) next() Step { return c.unshareFirst(c.chooseNext()) }
+
+// chooseNext returns the step of the first rule that has an answer: an unfinished repair, an unknown
+// format, unseen parts of the cluster, no data, PD, running stores, recover, a start without a
+// repair, and finally the advice of the errors themselves.
+func (c *decision) chooseNext() Step {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
