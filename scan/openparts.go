@@ -57,8 +57,8 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 			failed = append(failed, PartError{part.name, part.without, err})
 		}
 	}
-	// Look for signs of a missing write-ahead log that RocksDB's own files do not show.
-	if err := s.findLostLog(); err != nil {
+	// Look for signs of missing files that RocksDB's own files do not show.
+	if err := s.findLostFiles(); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
 	return s, failed, nil

@@ -269,11 +269,11 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
-	// Look for two losses that RocksDB's own files may not show: the newest write-ahead log was
-	// emptied, or a log is missing.
+	// Look for losses that RocksDB's own files may not show: the newest write-ahead log was emptied,
+	// or a file is missing.
 	newestLogErr := s.checkNewestLog()
-	lostLogErr := s.findLostLog()
-	if err := cmp.Or(newestLogErr, lostLogErr); err != nil {
+	lostFilesErr := s.findLostFiles()
+	if err := cmp.Or(newestLogErr, lostFilesErr); err != nil {
 		return err
 	}
 	// Sums caches the checksums of replicas until their rows change. Track changes from here on,

@@ -5,14 +5,18 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // An unlisted SST lies in the database directory, but the MANIFEST does not list it as live.
@@ -55,20 +59,23 @@ func (s *Store) FindUnlisted() error {
 	}
 	s.unlistedRead = true
 	var log *infolog.Log
-	return s.eachUnlisted(func(u *rocks.Unlisted) error {
+	findIngesting := sync.OnceValues(s.findIngestingRegions)
+	return s.eachUnlisted(func(u *rocks.Unlisted) (err error) {
 		if u.Removed {
 			return nil // findRemovedSSTs handles it
-		}
-		// TiKV repeats an ingest that the MANIFEST does not have yet. That argument fails if ldb
-		// has written the MANIFEST (Tampered).
-		if u.Ingested && !db.State.Tampered() {
-			return nil
 		}
 		// The column families lock and raft have no rows.
 		if u.CF != CFWrite && u.CF != CFDefault {
 			return nil
 		}
 		rows := &neededRecords{s: s, cf: u.CF}
+		// TiKV repeats an ingest that it has not finished. If no region waits for one, the MANIFEST
+		// has lost the record of the SST.
+		if u.Ingested && !db.State.Tampered() {
+			if rows.ingesting, err = findIngesting(); err != nil {
+				return err
+			}
+		}
 		infoLogChecked := false
 		return s.addUnlistedIfNeeded(u, func(r rocks.Record) (bool, error) {
 			needed, err := rows.isNeeded(r)
@@ -85,6 +92,31 @@ func (s *Store) FindUnlisted() error {
 				}
 			}
 			return needed, err
+		})
+	})
+}
+
+// findIngestingRegions returns the regions for which TiKV may still ingest SSTs: those that are
+// applying a snapshot, or whose unapplied entries have an ingest, or cannot be read.
+func (s *Store) findIngestingRegions() (map[uint64]bool, error) {
+	ingesting := map[uint64]bool{}
+	return ingesting, s.withRaft(func(raft raftlog.Store) error {
+		return s.EachRegion(func(r Region) error {
+			_, last, hasLog, err := raft.Bounds(r.ID)
+			ingesting[r.ID] = r.State.State == raftstate.Applying || r.Apply == nil || err != nil
+			if !hasLog || ingesting[r.ID] {
+				return nil
+			}
+			mayIngest := func(error) { ingesting[r.ID] = true }
+			return raftlog.Readable(raft, r.ID, r.Apply.AppliedIndex+1, last+1, mayIngest,
+				func(e raftstate.Entry) error {
+					isIngest := func(q raftstate.Request) bool { return q.Op == raftstate.OpIngest }
+					cmd, err := raftstate.Decode(e)
+					if err != nil || slices.ContainsFunc(cmd.Requests, isIngest) {
+						mayIngest(err)
+					}
+					return nil
+				})
 		})
 	})
 }
@@ -106,6 +138,9 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	if err != nil {
 		return err
 	}
+	// A long value is needed only if the view has its version, so the values come last.
+	hasValues := func(u *rocks.Unlisted) int { return plan.Btoi(u.CF == CFDefault) }
+	slices.SortStableFunc(all, func(a, b *rocks.Unlisted) int { return hasValues(a) - hasValues(b) })
 	for _, u := range all {
 		if slices.Contains(s.Found.Surplus, u.Path) {
 			continue
@@ -184,6 +219,8 @@ type neededRecords struct {
 	cf string
 	// regions finds the live regions. isNeeded loads it on first use.
 	regions *RegionFinder
+	// ingesting are the regions that get the records of the SST again from TiKV.
+	ingesting map[uint64]bool
 	// decided is the last row of which isNeeded has seen a Put or Delete. It skips the older
 	// versions of that row.
 	decided []byte
@@ -213,8 +250,8 @@ func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 		}
 		j.regions = &f
 	}
-	if j.regions.ID(r.Key.User) == 0 {
-		return false, nil // TiKV has given the region away
+	if id := j.regions.ID(r.Key.User); id == 0 || j.ingesting[id] {
+		return false, nil // TiKV has given the region away, or will write the record
 	}
 	row, ts, ok := mvcc.SplitKey(r.Key.User)
 	if !ok {

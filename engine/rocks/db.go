@@ -57,6 +57,8 @@ type DB struct {
 	stagedPath func(number uint64) string
 	// walOnlyCFs are the families into which no table is ingested (rebuild.Options.Written).
 	walOnlyCFs []string
+	// familyOf is rebuild.Options.Family; it may be nil.
+	familyOf func(user, value []byte) string
 	// joinedPaths has the path of table n at index n-1. It is nil unless the view combines several
 	// databases (join.go).
 	joinedPaths []string

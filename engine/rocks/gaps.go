@@ -168,6 +168,17 @@ func (db *DB) addGapsOfLostTables() {
 	}
 }
 
+// MayLackTables tells whether a rebuilt version may lack records, or show deleted ones, at keys
+// without a gap. The directory does not show a table that is missing, and the tables do not always
+// show which of them are live. Neither matters if the write-ahead logs have all records.
+func (db *DB) MayLackTables() bool {
+	if db.Rebuilt == nil || db.Rebuilt.IsProven() || len(db.Rebuilt.Unreadable) > 0 {
+		return false
+	}
+	everything := &manifest.FileMeta{SmallestSeq: 1, LargestSeq: max(db.LastSeq, 1)}
+	return !db.isCoveredByWALs("", everything)
+}
+
 // GapAt returns the error of a gap that may have hidden a user key; nil if there is none. A reader
 // that finds no record must ask it.
 func (cf *CF) GapAt(user []byte) error { return cf.GapIn(user, user) }

@@ -82,7 +82,7 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
 		joinedPaths: o.joinedPaths,
 		// These families ingest no SSTs, so the logs may still have all records of a lost table.
-		walOnlyCFs: o.Rebuild.Written}
+		walOnlyCFs: o.Rebuild.Written, familyOf: o.Rebuild.Family}
 	if o.Before != nil {
 		db.earlierHeads = o.Before.heads()
 	}

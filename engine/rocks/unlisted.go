@@ -69,7 +69,14 @@ func (db *DB) Unlisted() (out []*Unlisted, err error) {
 			}
 		}
 		if cf := db.State.CFByID(f.CF); cf != nil {
-			u.CF, out = cf.Name, append(out, u)
+			u.CF = cf.Name
+		} else if u.Ingested && f.CF == sst.NoCF {
+			if u.CF, err = u.findFamily(); err != nil {
+				return nil, err
+			}
+		}
+		if db.cfs[u.CF] != nil {
+			out = append(out, u)
 		}
 	}
 	slices.SortFunc(out, func(a, b *Unlisted) int {
@@ -103,6 +110,25 @@ func (u *Unlisted) open() (*sst.Reader, error) {
 		return nil, nil
 	}
 	return r, err
+}
+
+// findFamily returns the column family that the first put of the SST shows; "" if it is unknown.
+func (u *Unlisted) findFamily() (name string, err error) {
+	if u.db.familyOf == nil {
+		return "", nil
+	}
+	r, err := u.open()
+	if r == nil {
+		return "", err
+	}
+	it := r.NewIter()
+	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		if it.Key().Kind == ikey.KindPut {
+			return u.db.familyOf(it.Key().User, it.Value()), nil
+		}
+	}
+	return "", it.Err()
 }
 
 // hasRecordBetween tells whether the SST has a record between two sequence numbers.

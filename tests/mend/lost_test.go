@@ -136,13 +136,14 @@ func TestOldVersionsWithoutValues(t *testing.T) {
 // Nor are they a loss if other damage makes mend look for missing values.
 func TestCollectedValuesAreNoLoss(t *testing.T) {
 	w := collecting(t)
-	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("db/900001.sst"), nil, ""))
+	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.options(t)[0], nil, ""))
 	if res := w.mend(t, plan.OthersLost); res.MayLack != "" || len(res.Gaps) > 0 {
 		t.Errorf("%+v", res)
 	}
 }
 
 // collecting returns a store without a MANIFEST, in which the value of an old version is deleted.
+// Its info log shows that no SST is missing.
 func collecting(t *testing.T) *world {
 	w := &world{store{"multi3-lost2", "/store1"}, fixtures.Mem(t, "multi3-lost2")}
 	s := w.open(t)
@@ -168,6 +169,9 @@ func collecting(t *testing.T) *world {
 	_, err = out.Finish()
 	must(t, err)
 	must(t, f.Close())
+	const flush = `EVENT_LOG_v1 {"cf_name": "default", "job": 1, "event": "table_file_creation", ` +
+		`"file_number": 900000}` + "\n"
+	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("rocksdb.info"), []byte(flush), ""))
 	remove("db", "MANIFEST")(t, w)
 	return w
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -34,9 +35,10 @@ func TestLostManifestAfterARewind(t *testing.T) {
 				}
 			}
 			res := w.mend(t, "")
-			if len(res.Lost) != 1 || res.Lost[0].Name != (*problem.DamagedFile)(nil).Name() ||
-				res.MayLack != "" {
-				t.Errorf("rows of %q may be lost; %+v", res.MayLack, res.Lost)
+			// The info log of this store ends early, so nothing shows that no SST is missing.
+			if res.Lost[0].Name != (*problem.DamagedFile)(nil).Name() || res.MayLack == "" ||
+				len(res.Losses.Of(plan.FateLost)) > 0 {
+				t.Errorf("the loss is not a possible one: %+v; %+v", res.Losses, res.Lost)
 			}
 			sameRowsAs(t, w.records(t), want)
 		})

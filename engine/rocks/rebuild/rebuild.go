@@ -72,6 +72,14 @@ type Report struct {
 	Lost []Lost
 	// Torn are live tables without their end. Smallest is the last key that is still there.
 	Torn []Lost
+	// Logged: the info log has the creation of each live table that the MANIFEST does not name, and
+	// agrees with the directory. Only then would a missing table be in Lost.
+	Logged bool
+}
+
+// IsProven tells whether no live table can be missing unnoticed, and none may be replaced.
+func (r *Report) IsProven() bool {
+	return r.Logged && len(r.Ranges)+len(r.Unfinished)+len(r.Unsure) == 0
 }
 
 // Doubt is a table of which it is not sure whether it is live, or whether another one replaced it.

@@ -46,12 +46,17 @@ func (b *builder) applyInfoLog() error {
 		}
 	}
 	fromLog := log.Version(families)
+	b.report.Logged = true
 	b.tables = slices.DeleteFunc(b.tables, func(t *table) bool {
 		if fromLog.Fates[t.Number] == infolog.Replaced {
 			b.report.Replaced = append(b.report.Replaced, t.path)
 			return true
 		}
 		t.knownLive = fromLog.Fates[t.Number] == infolog.Live
+		_, created := log.Seqs(t.Number)
+		accounted := t.knownLive && (created || t.inManifest) ||
+			slices.Contains(b.options.Replaced.Added, t.Number)
+		b.report.Logged = b.report.Logged && accounted
 		// seqGuessed marks an ingested SST whose true sequence number is still unknown.
 		if seqs, ok := log.Seqs(t.Number); ok && t.seqGuessed && seqs.Last > 0 {
 			t.seqGuessed = false
