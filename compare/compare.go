@@ -6,7 +6,7 @@
 //  2. Align each group: lagging replicas apply log entries in memory, up to a common index. A
 //     replica that cannot get there is "apart", and is compared only in part.
 //  3. Compare checksums, and narrow a mismatch down to keys. The replicas vote on each such key,
-//     and those that contradict the majority are "odd".
+//     and those that contradict the raft logs, or else the majority, are "odd".
 package compare
 
 import (
@@ -128,6 +128,13 @@ type Region struct {
 	// only the region record differs. Undecided counts the keys without a majority.
 	Odd       []Odd `json:"against_majority,omitempty"`
 	Undecided int64 `json:"keys_without_majority,omitempty"`
+	// ByLog counts the keys that the raft logs have decided, against the majority or without one.
+	// Odd then has the stores that contradict the logs.
+	ByLog int64 `json:"keys_decided_by_log,omitempty"`
+	// UnconfirmedKeys counts the keys whose winning value may be wrong, because the raft logs do
+	// not confirm it. Unconfirmed covers them, as possible losses.
+	UnconfirmedKeys int64            `json:"keys_unconfirmed,omitempty"`
+	Unconfirmed     []plan.LossRange `json:"-"`
 	// NoMajority: intact replicas differ, and none is right by the majority.
 	NoMajority bool `json:"no_majority,omitempty"`
 	// Rivals: the replicas differ, and do not have the same raft log.
@@ -191,6 +198,8 @@ type comparison struct {
 	// unfoundedResults has the first result of each region in which a replica's applied index is
 	// beyond all raft logs. compareAll sets it, and compares again without that replica.
 	unfoundedResults map[uint64]Region
+	// appliedOnDisk has the applied indexes from before the comparison has applied any entry.
+	appliedOnDisk map[plan.RegionStore]uint64
 	// forks has the results of keepForks, by the replica that has yet to receive the entry.
 	forks map[plan.RegionStore]*cluster.Fork
 	// schema tells which tables are dropped. readSchema sets it when keys may differ; it stays nil
@@ -225,10 +234,14 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	out := &Result{Regions: []Region{}}
 	c := &comparison{options: o, cluster: stores, out: out,
 		damaged:          map[*cluster.Member][]cluster.Span{},
+		appliedOnDisk:    map[plan.RegionStore]uint64{},
 		forks:            map[plan.RegionStore]*cluster.Fork{},
 		unfoundedResults: map[uint64]Region{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
+		for _, r := range m.Replicas {
+			c.appliedOnDisk[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] = r.Index
+		}
 		if o.Clock != 0 && m.Newest >= o.Clock && m.Newest != mvcc.MaxTS {
 			c.options.Stale = true
 			out.OldPD = &problem.PDBehindStore{Store: m.StoreID, Newest: m.Newest,
@@ -348,10 +361,10 @@ func (c *comparison) compareAtLogEnd(ctx context.Context, all []*group) error {
 		// An entry has split the region in memory, and the replicas of the new region differ. Keep
 		// the first result then. It covers the keys of both regions, and names replicas that exist
 		// on disk.
-		// Clearing doubted leaves confirmFromLogs no versions to look up for this region.
+		// That leaves confirmFromLogs nothing to look up for this region.
 		for _, g := range unfinished {
 			if parents[g.id] {
-				again[g], g.doubted = false, nil
+				again[g], g.doubted, g.contested = false, nil, nil
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file finds the records of one key about which the replicas of a region disagree. For
@@ -28,7 +29,8 @@ import (
 
 // dispute is a record of one key about which the replicas do not agree.
 type dispute struct {
-	aboutLock bool // false: about a version
+	aboutLock bool   // false: about a version
+	aspect    aspect // of that version
 	// shownTS has, for each replica, the version to show to the operator. That is the disputed one,
 	// or the next older readable Put or Delete if the replica lacks it; 0: none.
 	shownTS []mvcc.TS
@@ -36,6 +38,16 @@ type dispute struct {
 	// strings are equal. words.go has the special ones, such as abstains.
 	answers []string
 }
+
+// aspect is one of the four questions about a version. See ballot.disputes.
+type aspect int
+
+const (
+	aspectPresence aspect = iota
+	aspectHead
+	aspectValue
+	aspectRecord
+)
 
 // newDispute returns a dispute in which all replicas still abstain.
 func newDispute(replicas int) *dispute {
@@ -60,6 +72,7 @@ func (d *dispute) hasConflict() bool {
 type ballot struct {
 	dispute  *dispute // voteOnKey sets it for each vote
 	key      []byte   // of the database, without a timestamp
+	raw      scan.RawMode
 	replicas []*replica
 	// records has the records of each replica.
 	records []*keyRecords
@@ -85,6 +98,9 @@ type ballot struct {
 	// outvoted marks the replicas that have lost a vote at ts. They take part in no further vote
 	// there. voteOnKey sets it, and disputes clears it for the next timestamp.
 	outvoted []bool
+	// overruled: a raft log has decided a dispute, against the majority or without one.
+	// unconfirmed: the winner of a dispute may be wrong. voteOnRecord sets both.
+	overruled, unconfirmed bool
 }
 
 // disputes yields the disputes about the key: those about its versions, the newest first, and then
@@ -95,18 +111,19 @@ type ballot struct {
 // with its flags? A question is a dispute if two replicas that do not abstain answer differently.
 func (b *ballot) disputes() iter.Seq[*dispute] {
 	// Each vote is among the winners of the one before, so that the last winners agree in all.
-	aspects := []func(replica int) string{b.presenceAnswer, b.headAnswer, b.valueAnswer,
-		b.recordAnswer}
+	aspects := []func(replica int) string{aspectPresence: b.presenceAnswer,
+		aspectHead: b.headAnswer, aspectValue: b.valueAnswer, aspectRecord: b.recordAnswer}
 	return func(yield func(*dispute) bool) {
 		b.mayBeAbsent, b.outvoted = b.onlyShared, make([]bool, len(b.records))
 		for _, ts := range b.timestamps() {
 			b.ts = ts
 			clear(b.outvoted)
-			for _, aspect := range aspects {
+			for asked, answer := range aspects {
 				if b.isUndisputed() {
 					break
 				}
-				d := b.collectAnswers(aspect)
+				d := b.collectAnswers(answer)
+				d.aspect = aspect(asked)
 				if !d.hasConflict() {
 					continue
 				}

@@ -42,6 +42,12 @@ type replica struct {
 	outsideRange bool
 	// sum has the checksums of the rows. fetchSums sets it for replicas at the index of the group.
 	sum scan.Sum
+	// logged has what its raft log says about the contested rows. readContested sets it.
+	logged loggedRows
+}
+
+func (p *replica) id() plan.RegionStore {
+	return plan.RegionStore{Region: p.Region.ID, Store: p.store.StoreID}
 }
 
 // exclude takes the replica out of the comparison.
@@ -74,6 +80,8 @@ type group struct {
 	// doubted are the versions that would be lost by following the majority of the replicas, by
 	// encoded key. confirmFromLogs looks for them in the raft logs.
 	doubted map[string]*doubtedVersion
+	// contested has the form of the rows whose content differs, by their keys in a raft log.
+	contested map[string]scan.RawMode
 }
 
 // isSingle tells whether only one store has the rows of a region.
@@ -92,7 +100,7 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 			if c.hasFalseIndex(r.Region.ID, m.StoreID) {
 				p.exclude("its applied index is beyond all raft logs")
 			}
-			if c.options.Deleted[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] {
+			if c.options.Deleted[p.id()] {
 				p.exclude("the repair deletes it")
 			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)

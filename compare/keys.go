@@ -89,26 +89,28 @@ func (k *keyRecords) addValue(c *scan.Cursor, start mvcc.TS) error {
 // addPair adds a raw pair in the form of a write record, with a hash for the value, so that one set
 // of rules fits both.
 func (k *keyRecords) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now uint64) error {
-	w := mvcc.Write{Type: mvcc.WritePut, StartTS: pair.TS, HasShortValue: true}
 	v, err := c.RawValue(pair)
 	if base.Unreadable(err) { // like a long value that cannot be read
-		w.HasShortValue = false
+		w := mvcc.Write{Type: mvcc.WritePut, StartTS: pair.TS}
 		k.data, k.values = w.Append(k.data), append(k.values, value{start: pair.TS})
 		return nil
 	}
-	value, expire, deleted, parseErr := raw.Parse(v)
+	k.data = recordOfPair(pair.TS, v, raw, now).Append(k.data)
+	return err
+}
+
+// recordOfPair returns the write record that stands for the stored value of a raw pair.
+func recordOfPair(ts mvcc.TS, stored []byte, raw scan.RawMode, now uint64) mvcc.Write {
+	value, expire, deleted, parseErr := raw.Parse(stored)
 	expired := expire != 0 && expire <= now
 	switch {
 	case parseErr != nil: // the bytes are compared
-		sum := xxh3.Hash128(v).Bytes()
-		w.ShortValue = sum[:]
+		sum := xxh3.Hash128(stored).Bytes()
+		return mvcc.Write{Type: mvcc.WritePut, StartTS: ts, HasShortValue: true, ShortValue: sum[:]}
 	case deleted || expired: // each store deletes expired pairs by itself
-		w = mvcc.Write{Type: mvcc.WriteDelete, StartTS: pair.TS}
-	default:
-		w = pairRecord(pair.TS, xxh3.Hash128(value).Bytes(), expire)
+		return mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts}
 	}
-	k.data = w.Append(k.data)
-	return err
+	return pairRecord(ts, xxh3.Hash128(value).Bytes(), expire)
 }
 
 // until returns the records that are left after a rewind to t, before it decides the locks.

@@ -46,9 +46,12 @@ const (
 	entriesAtOnce = 1024
 )
 
-// confirmFromLogs looks for the doubted versions of a region in the logs of its replicas. It
-// returns true if it has confirmed any.
+// confirmFromLogs looks for the contested rows and the doubted versions of a region in the logs of
+// its replicas. It returns true if it has found any.
 func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, err error) {
+	if some, err = c.readContested(ctx, g); err != nil {
+		return false, err
+	}
 	logs, err := c.scanLogs(ctx, g)
 	if err != nil {
 		return false, err
@@ -76,14 +79,14 @@ func (c *comparison) scanLogs(ctx context.Context, g *group) ([]*logScan, error)
 			continue
 		}
 		for _, log := range g.newScans(p, c.options.until()) {
-			err := log.read(ctx, p, g)
+			last, err := p.readLog(ctx, log.first, g.index, log.add)
 			if base.Unreadable(err) {
 				continue
 			}
 			if err != nil {
 				return nil, err
 			}
-			if log.last == g.index {
+			if last == g.index {
 				logs = append(logs, log)
 			}
 		}
@@ -103,10 +106,13 @@ func isDenied(logs []*logScan, row string, index uint64) bool {
 
 // isRewound tells whether an earlier repair has deleted the versions with a timestamp on any store.
 func (c *comparison) isRewound(ts mvcc.TS) bool {
-	return slices.ContainsFunc(c.cluster.Members, func(m *cluster.Member) bool {
-		return slices.ContainsFunc(m.Rewinds,
-			func(r scan.Rewind) bool { return r.T < ts && ts <= r.Until })
-	})
+	return c.hasRewind(func(r scan.Rewind) bool { return r.T < ts && ts <= r.Until })
+}
+
+// hasRewind tells whether any store has had a rewind that matches.
+func (c *comparison) hasRewind(matches func(scan.Rewind) bool) bool {
+	return slices.ContainsFunc(c.cluster.Members,
+		func(m *cluster.Member) bool { return slices.ContainsFunc(m.Rewinds, matches) })
 }
 
 // noteDoubted adds the disputed version of a ballot to g.doubted. holder is the position in the

@@ -23,8 +23,7 @@ import (
 type logScan struct {
 	doubted map[string]*doubtedVersion // by encoded key
 	until   mvcc.TS                    // later versions do not count
-	// first and last are the entries that were read, without a hole.
-	first, last uint64
+	first   uint64                     // the index at which the scan begins
 	// supportedFrom has the doubted versions that the entries so far support, by encoded key. The
 	// value is the index from which the version counts. An entry that may delete the row takes it
 	// out.
@@ -40,7 +39,7 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 		if s == nil {
 			after := cmp.Or(v.laggingIndex, p.Truncated)
 			s = &logScan{doubted: map[string]*doubtedVersion{}, until: until, first: after + 1,
-				last: after, supportedFrom: map[string]uint64{}}
+				supportedFrom: map[string]uint64{}}
 			byIndex[v.laggingIndex] = s
 		}
 		s.doubted[row] = v
@@ -52,27 +51,30 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 	return slices.Collect(maps.Values(byIndex))
 }
 
-// read reads the log of a replica up to the index of its region, or up to its first hole.
-func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
-	for from := s.first; from <= g.index && s.last == from-1; from += entriesAtOnce {
-		entries, err := p.store.Entries(ctx, cluster.LogRange{Region: g.id, First: from,
-			Last: min(g.index, from+entriesAtOnce-1), Truncated: true})
+// readLog calls add for the entries of a replica from first to last, or up to the first hole. It
+// returns the index that it has reached.
+func (p *replica) readLog(ctx context.Context, first, last uint64,
+	add func(raftstate.Entry)) (reached uint64, err error) {
+	reached = first - 1
+	for from := first; from <= last && reached == from-1; from += entriesAtOnce {
+		entries, err := p.store.Entries(ctx, cluster.LogRange{Region: p.Region.ID, First: from,
+			Last: min(last, from+entriesAtOnce-1), Truncated: true})
 		if err != nil {
-			return err
+			return reached, err
 		}
 		for _, e := range entries {
-			if e.Index == s.last+1 {
-				s.add(e)
+			if e.Index == reached+1 {
+				reached++
+				add(e)
 			}
 		}
 	}
-	return nil
+	return reached, nil
 }
 
 // add takes the next entry. An entry that does not decode, or that changes keys which it does not
 // list, may have changed any row. So after it, no version that was found so far counts.
 func (s *logScan) add(e raftstate.Entry) {
-	s.last = e.Index
 	cmd, err := raftstate.Decode(e)
 	if err != nil || cmd.Effect().Has(raftstate.ChangesOtherKeys) {
 		clear(s.supportedFrom)

@@ -103,7 +103,7 @@ func smallestKey(readers []*keyReader) (key []byte) {
 func (j *job) compareKey(key []byte, records []*keyRecords) {
 	// A store may also send a key outside of the wanted buckets, because it has old versions that
 	// the hashes leave out. Other stores may not send it, so only shared versions can be compared.
-	b := &ballot{key: key, replicas: j.all(), numAtIndex: len(j.atIndex),
+	b := &ballot{key: key, raw: j.Raw, replicas: j.all(), numAtIndex: len(j.atIndex),
 		safePoint: j.c.gcHorizon(), onlyShared: !j.wants(key)}
 	for _, k := range records {
 		b.records = append(b.records, k.until(j.c.options.until()))

@@ -25,7 +25,7 @@ import (
 // tells whether a loser lacks the record, or holds a wrong one.
 //
 // The first vote is on whether the record exists. The next ones are on its content, each among the
-// winners of the vote before.
+// winners of the vote before. On the content, a raft log outranks the majority: see contest.go.
 
 // voteOnKey holds a vote on each dispute about one key, and blames the replicas that lose. Each
 // vote can have different losers.
@@ -35,7 +35,7 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	undecided := false
 	for d := range disputes {
 		b.dispute = d
-		odd, hasMajority := t.vote(b.dispute, func(i int) bool { return t.hasVote(b, i) })
+		odd, hasMajority := t.voteOnRecord(b)
 		// A version is given up if a replica holds it, but no winner of the vote does.
 		// confirmFromLogs may still find it in the raft logs.
 		holder := b.holder()
@@ -55,6 +55,8 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 		}
 	}
 	t.out.Undecided += int64(plan.Btoi(undecided))
+	t.out.ByLog += int64(plan.Btoi(b.overruled))
+	t.out.UnconfirmedKeys += int64(plan.Btoi(b.unconfirmed))
 	t.blameForKey(b, faults)
 }
 
@@ -170,11 +172,16 @@ func (t *tally) blame(p *replica, explained bool) *Odd {
 // mostSpans bounds a list of rows. Its last span grows over all further ones.
 const mostSpans = 256
 
-// addRow adds the row of a database key to a list.
-func addRow(rows []plan.Span, key []byte) []plan.Span {
+// rowSpan returns the keys of all records of the row of a database key.
+func rowSpan(key []byte) plan.Span {
 	// Nine bytes 0xFF sort after each timestamp of eight bytes. A span has keys without the 'z'.
 	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
-	row := plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
+	return plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
+}
+
+// addRow adds the row of a database key to a list.
+func addRow(rows []plan.Span, key []byte) []plan.Span {
+	row := rowSpan(key)
 	if len(rows) < caps.Of(mostSpans) {
 		return append(rows, row)
 	}

@@ -15,8 +15,8 @@ import (
 // tallyOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
 // damaged place. One that begins with "<" is on a replica that lags; these come last.
 func tallyOf(o Options, rows ...string) *Region {
-	t := &tally{c: &comparison{options: o}, group: new(group), out: new(Region),
-		odd: map[*replica]*Odd{}}
+	t := &tally{c: &comparison{options: o, cluster: new(cluster.Cluster)}, group: new(group),
+		out: new(Region), odd: map[*replica]*Odd{}}
 	var items []*keyRecords
 	for i, row := range rows {
 		p := &replica{Replica: new(cluster.Replica),

@@ -13,7 +13,8 @@ import (
 // takes. dirs are the directories of all stores.
 func differenceOf(g *compare.Region, dirs []string) plan.Difference {
 	d := plan.Difference{NoMajority: g.NoMajority, Rivals: g.Rivals, Unsplit: g.Unsplit,
-		Disputed: plan.Union(g.Disputed), Faults: map[uint64]plan.ReplicaFault{},
+		Disputed: plan.Union(g.Disputed), Unconfirmed: g.Unconfirmed,
+		Faults: map[uint64]plan.ReplicaFault{},
 		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
 			Record: g.Record, Keys: g.Keys, Dirs: dirs}}
 	// d.Stores names all compared replicas. So add those at an earlier log index (Apart), unless

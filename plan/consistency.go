@@ -118,8 +118,8 @@ type Consistency struct {
 	// Incomplete are the tables that lack rows whichever T is chosen: they have no replica, or only
 	// damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
-	// GivenUp are the tables in which replicas have different rows, and no majority shows that the
-	// plan keeps the right ones. The operator has accepted that, or has to.
+	// GivenUp are the tables in which replicas have different rows, and nothing proves that the
+	// plan keeps the right ones.
 	GivenUp Tables `json:"given_up,omitzero"`
 	// Collected: GC may have deleted versions that were visible at the T of the rewind.
 	Collected bool `json:"maybe_collected,omitempty"`

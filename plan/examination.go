@@ -67,6 +67,22 @@ func (e Examination) Before(t mvcc.TS) Examination {
 	return e
 }
 
+// Outvoted returns the keys at which each store has records that have lost a vote, by store id.
+func (e Examination) Outvoted() map[uint64][]Span {
+	keys := map[uint64][]Span{}
+	for _, d := range e.Differences {
+		for store, fault := range d.Faults {
+			if fault.Wrong && !d.NoMajority && !d.Rivals {
+				keys[store] = append(keys[store], d.Disputed...)
+			}
+		}
+	}
+	for store, spans := range keys {
+		keys[store] = Union(spans)
+	}
+	return keys
+}
+
 // Fork is a committed log entry that differs between the logs of two replicas, although their rows
 // are equal. A third replica has yet to receive the entry. Its rows would depend on which of the
 // two becomes the leader.
@@ -78,13 +94,16 @@ type Fork struct {
 // Difference is a region whose replicas differ at the same log index.
 type Difference struct {
 	problem.Replicas
-	// Odd are the stores whose replicas contradict the majority. Damaged are the stores whose
-	// difference has a known cause: damage, or GC after the time of the comparison.
+	// Odd are the stores whose replicas contradict the raft logs, or else the majority. Damaged are
+	// the stores whose difference has a known cause: damage, or GC after the time of the comparison.
 	Odd, Damaged []uint64
 	// Faults says how each of these replicas differs, by store id.
 	Faults map[uint64]ReplicaFault
 	// Disputed covers the keys that differ, if they were read.
 	Disputed []Span
+	// Unconfirmed are the possible losses among these keys: a replica with another value has lost
+	// the vote, and the raft logs do not confirm the winner.
+	Unconfirmed []LossRange
 	// NoMajority: intact replicas differ, and none is right by the majority.
 	NoMajority bool
 	// Rivals: the replicas do not have the same raft log, so that the majority means nothing.

@@ -41,6 +41,7 @@ const (
 	LossDeleted     LossCause = "deleted-replica"
 	LossDisputed    LossCause = "replicas-differ"
 	LossChosen      LossCause = "chosen-replica"
+	LossUnconfirmed LossCause = "unconfirmed-value"
 	LossEarlier     LossCause = "earlier-repair"
 	LossSkewed      LossCause = "stores-of-different-times"
 	LossTorn        LossCause = "torn-transaction"
@@ -63,6 +64,7 @@ var lossCauses = map[LossCause]string{
 	LossDeleted:     "a deleted replica has writes of its own",
 	LossDisputed:    "replicas differ, and no majority shows which one is right",
 	LossChosen:      "replicas differ, and only your --winner says which one is right",
+	LossUnconfirmed: "replicas differ, and the raft logs do not confirm the kept value",
 	LossEarlier:     "an earlier repair has continued with one replica",
 	LossSkewed:      "the stores stopped at different times",
 	LossTorn:        "committed transactions are missing these keys",

@@ -24,7 +24,8 @@ func (d *driver) runGuard(ctx context.Context) error {
 		return nil // `plan` has run the guard, and has put the results into the plan file
 	}
 	input := guard.Repair{Plan: d.plan, Stores: d.storesToGuard(), Equal: d.equalReplicas,
-		Quick: d.options.Quick, SafePoint: guardSafePoint(d.plan, d.options.Plan, d.options.PD)}
+		Outvoted: d.options.Plan.Examination.Outvoted(), Quick: d.options.Quick,
+		SafePoint: guardSafePoint(d.plan, d.options.Plan, d.options.PD)}
 	problemsByStore, err := guardRows(ctx, input, d.members, d.options.Others)
 	if awaitsAnswerFiles(err) {
 		// The command `plan` reaches no store: the operator carries questions and answers as

@@ -155,15 +155,19 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 //
 // dirs has the directory of each store by its id, and names lists the same directories.
 func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
-	wrong, decided := map[uint64][]uint64{}, true // regions by store
+	wrong, decided, confirmed := map[uint64][]uint64{}, true, true // regions by store
 	for _, d := range r.Differences {
 		// Odd replicas contradict the majority. Damaged ones differ for a known cause. Rivals means
 		// that the replicas have different raft logs, so that a majority proves nothing. Alone
-		// counts the committed keys that only the wrong replica has.
+		// counts the committed keys that only the wrong replica has. At Unconfirmed keys, the odd
+		// replica may be the right one.
 		odd := slices.Concat(d.Odd, d.Damaged)
-		if d.NoMajority || d.Rivals || len(odd) != 1 {
+		switch {
+		case d.NoMajority || d.Rivals || len(odd) == 0:
 			decided = false
-		} else if d.Alone() == 0 { // otherwise that replica has the only copy of some rows
+		case len(d.Unconfirmed) > 0:
+			confirmed = false
+		case len(odd) == 1 && d.Alone() == 0:
 			wrong[odd[0]] = append(wrong[odd[0]], d.On(odd[0]).Region)
 		}
 	}
@@ -176,6 +180,10 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 			step = advice.Say("otherwise: %s", step)
 		}
 		next = advice.Say("%s; %s", next, step)
+	}
+	if !confirmed {
+		next = advice.Say("%s; delete no replica by hand before you know which of the unconfirmed "+
+			"values is right", next)
 	}
 	if !decided {
 		next = advice.Say("%s; where no majority shows the wrong replica, pass the directory of "+
@@ -246,9 +254,17 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rowsFlagSet bool) {
 			", and no majority shows which replica is right"
 	default:
 		var odd []string
+		winner := "the majority"
+		if g.ByLog > 0 {
+			winner = "the raft logs"
+		}
 		for _, o := range g.Odd {
-			odd = append(odd, fmt.Sprintf("store %d differs from the majority in %s", o.StoreID,
+			odd = append(odd, fmt.Sprintf("store %d differs from %s in %s", o.StoreID, winner,
 				text.Plural(o.Keys, "key", "keys")))
+		}
+		if g.UnconfirmedKeys > 0 {
+			odd = append(odd, "the raft logs do not confirm the winning value of "+
+				text.Plural(g.UnconfirmedKeys, "key", "keys"))
 		}
 		if g.Undecided > 0 {
 			odd = append(odd, text.Plural(g.Undecided, "key has", "keys have")+" no majority")

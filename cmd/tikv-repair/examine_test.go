@@ -117,7 +117,6 @@ func TestMajorityDecides(t *testing.T) {
 		do   fault
 	}{
 		{"a row is dropped", dropRow},
-		{"a value is changed", changeValue},
 		{"a border is higher", changeRecord(func(r *raftstate.Region) { r.EndKey[8] ^= 0x40 })},
 		{"a border is lower", changeRecord(func(r *raftstate.Region) { r.EndKey[17]-- })},
 		{"the version is higher",
@@ -145,6 +144,25 @@ func TestMajorityDecides(t *testing.T) {
 					t.Error("the rows have changed")
 				}
 			})
+		}
+	}
+}
+
+// One store has another value, and no raft log of the region has the entry any more. The majority
+// wins, and the row is a possible loss.
+func TestMajorityWithoutLog(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	want := read(t, fixtures.Mem(t, oddFixture), dumpAll+threeStores).out
+	for _, dir := range fixtures.Some(1, strings.Fields(threeStores)) {
+		mem := fixtures.Mem(t, oddFixture, fixtures.WithPD())
+		harm(t, mem, dir, 0, changeValue)
+		says(t, mem, 1, "check /pd"+threeStores, "odd-replica")
+		says(t, mem, 0, "recover --yes --pd /pd"+threeStores, "odd-replica",
+			"possible  table 83 (part of index 1): about 1 index entry", "Done in")
+		says(t, mem, 0, "compare --pd /pd"+threeStores)
+		if says(t, mem, 0, dumpAll+threeStores) != want {
+			t.Errorf("%s: the rows have changed", dir)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func describeObstacles(c *plan.Consistency) (out []string) {
 		c.TornSinceTime, text.Plural(c.Torn, "transaction is", "transactions are"),
 		tableNames(c.TornIn))
 	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
-	sayIf(c.GivenUp.Regions > 0, "rows are discarded, or chosen without a majority, in: %s",
+	sayIf(c.GivenUp.Regions > 0, "rows are discarded, or chosen without proof, in: %s",
 		tableNames(c.GivenUp))
 	// Behind tables show a sign of lag.
 	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas stopped at different times. "+

@@ -88,12 +88,12 @@ func (rv *review) lastKeptTS() mvcc.TS { return cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1
 // the evidence to tell.
 func (rv *review) oldReportMayHideLag() bool { return !rv.HasActivity() && rv.ends.mayLag() }
 
-// disputedKeys returns the keys at which replicas differ or may differ, and no majority has
-// decided. The plan keeps the rows of one replica there, and gives up those of the others.
+// disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
+// one right. The plan keeps the rows of one replica there, and gives up those of the others.
 func (rv *review) disputedKeys() (keys []plan.Span) {
 	for _, f := range rv.notes.losses {
 		switch f.Cause {
-		case plan.LossDisputed, plan.LossChosen, plan.LossDeleted:
+		case plan.LossDisputed, plan.LossChosen, plan.LossUnconfirmed, plan.LossDeleted:
 			keys = append(keys, f.Span)
 		}
 	}

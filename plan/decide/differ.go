@@ -24,8 +24,8 @@ import (
 // voteNotes is what a vote between replicas adds to the plan, besides the gaps of the losers.
 type voteNotes struct {
 	problems []problem.Problem
-	// undecidedKeys are the keys at which the operator, or chance, decides between replicas that
-	// differ.
+	// undecidedKeys are the keys at which the operator, chance, or an unconfirmed vote decides
+	// between replicas that differ.
 	undecidedKeys []loss.Finding
 }
 
@@ -139,11 +139,14 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 	return opt.Winners[d.Region]
 }
 
-// settleByMajority gives gaps to the replicas that differ from the majority. Those without a known
-// cause for it (d.Odd) are a problem.
+// settleByMajority gives gaps to the replicas that have lost the vote. Those without a known cause
+// for it (d.Odd) are a problem. A winning value that no raft log confirms is a possible loss.
 func (vn *voteNotes) settleByMajority(d plan.Difference, peers []*plan.PeerReport) {
 	const noWinner = 0
 	markFaults(d, peers, d.Faults, trustedReplica(d, peers, noWinner))
+	for _, r := range d.Unconfirmed {
+		vn.undecidedKeys = append(vn.undecidedKeys, loss.Finding{Span: r.Span, Missing: r.Missing})
+	}
 	if len(d.Odd) > 0 {
 		keysOnlyOnLosers := d.Alone() // how many keys have a version that the majority lacks
 		vn.problems = append(vn.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,

@@ -247,7 +247,8 @@ func (g *guard) countMissingRows(streams map[*member]*stream, s *rowSet) {
 	// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
 	// another value there is no conflict (replaced).
 	rule := rowRule{raw: s.rowRange.Raw, safePoint: g.SafePoint,
-		replaced: unversioned && s.lagExplainsMissing(s.rowRange.Raw)}
+		replaced: unversioned && s.lagExplainsMissing(s.rowRange.Raw),
+		mayBeOld: unversioned && g.isDamaged(s.from), outvoted: g.Outvoted[s.from.StoreID]}
 	own := streams[s.from]
 	for own.seek(s.fromIndex, nil); own.ok && own.row.Range == s.fromIndex; own.next() {
 		row := &own.row

@@ -27,7 +27,7 @@ import (
 //	the keepers have                                         the row is
 //	it with its value, or its lock                           kept
 //	a newer version below the safe point                     kept
-//	another record or value at its timestamp                 kept if most replicas have that one
+//	another record or value at its timestamp                 kept if this one has lost the vote
 //	only an older version, or this one without its value     lost
 //	nothing, and a replica has a later deletion              deleted by a client
 //	nothing, and it is a raw pair that has expired           deleted by a client
@@ -68,7 +68,7 @@ const (
 	partlyLost
 	// maybeCollected: all versions are missing, and they are so old that GC can have removed them.
 	maybeCollected
-	// disputed: a keeper has another record at the same timestamp, and no majority has that.
+	// disputed: a keeper has another record at the same timestamp, and no vote has chosen it.
 	disputed
 	// lost: the newest version is missing, and no deletion explains that.
 	lost
@@ -81,6 +81,10 @@ type rowRule struct {
 	safePoint mvcc.TS
 	// replaced: log entries that only the keepers have may have replaced the value of a raw pair.
 	replaced bool
+	// mayBeOld: damage may have brought back an earlier value of a raw pair.
+	mayBeOld bool
+	// outvoted is Repair.Outvoted for the store that loses the rows.
+	outvoted []plan.Span
 }
 
 // otherRows are what the other stores have of a row.
@@ -102,6 +106,9 @@ func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc
 		for _, k := range others.ofKeepers {
 			best = max(best, r.findVersion(k, v))
 		}
+		if best == conflicting && r.isWrong(row, v, others) {
+			best = covered
+		}
 		shared = shared || best == same
 		isGarbage := collectable && best == absent
 		if f := r.fateOf(v, i == 0, best, others); f != kept && !isGarbage {
@@ -110,6 +117,12 @@ func (r rowRule) judge(row *plan.Row, others otherRows) (worst fate, newest mvcc
 		collectable = collectable || r.isOldDeletion(v)
 	}
 	return worst, newest, shared
+}
+
+// isWrong tells whether the version v of a row is known to be wrong, where a keeper has another
+// record at its timestamp.
+func (r rowRule) isWrong(row *plan.Row, v plan.RowVersion, others otherRows) bool {
+	return plan.HasKey(r.outvoted, row.Key) || r.mayBeOld && others.confirmKeeper(v)
 }
 
 // isCollected tells whether GC may have taken the commit of a lock from the keepers, because the
@@ -157,8 +170,7 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, others o
 	switch {
 	case best == same, best == covered:
 		return kept
-	// v itself is faulty: it has no value, or a majority has another record in its place.
-	case v.NoValue, best == conflicting && others.outvote(v):
+	case v.NoValue: // v itself is faulty
 		return kept
 	case best == conflicting:
 		return disputed
@@ -177,10 +189,9 @@ func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, others o
 	return lost
 }
 
-// outvote tells whether a majority confirms a keeper's record against v. Each replica with a record
-// at the commit timestamp of v votes for the checksum of that record. The deleted replica votes for
-// v. A checksum of 0 is no vote.
-func (c otherRows) outvote(v plan.RowVersion) bool {
+// confirmKeeper tells whether a second replica has the record that a keeper has in the place of v.
+// A keeper may have taken its record from a bystander in a join, so such a pair counts once.
+func (c otherRows) confirmKeeper(v plan.RowVersion) bool {
 	sumOf := func(x *plan.Row) uint64 {
 		i := slices.IndexFunc(x.Versions,
 			func(o plan.RowVersion) bool { return o.Commit == v.Commit })
@@ -189,24 +200,17 @@ func (c otherRows) outvote(v plan.RowVersion) bool {
 		}
 		return x.Versions[i].Sum
 	}
-	votes := map[uint64]int{}
+	copies := map[uint64]int{}
 	for _, x := range c.ofBystanders {
-		votes[sumOf(x)]++
+		copies[sumOf(x)]++
 	}
 	for _, x := range c.ofKeepers {
-		// A record that a keeper may have taken from a bystander is no second vote.
-		if sum := sumOf(x); votes[sum] == 0 || !slices.Contains(c.joined, x) {
-			votes[sum]++
+		if sum := sumOf(x); copies[sum] == 0 || !slices.Contains(c.joined, x) {
+			copies[sum]++
 		}
 	}
-	delete(votes, 0)
-	all := 1 // v itself
-	for _, n := range votes {
-		all += n
-	}
-	return slices.ContainsFunc(c.ofKeepers, func(x *plan.Row) bool {
-		return 2*votes[sumOf(x)] > all
-	})
+	return slices.ContainsFunc(c.ofKeepers,
+		func(x *plan.Row) bool { return sumOf(x) != 0 && copies[sumOf(x)] > 1 })
 }
 
 // showDeleted tells whether a bystander has a deletion of the row that is newer than v.

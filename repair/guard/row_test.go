@@ -54,8 +54,8 @@ func TestFates(t *testing.T) {
 		{"15=a", "18=b", "", partlyLost},
 		{"18=b 15=a", "18=b", "", partlyLost},
 		{"15=a", "15=b", "", disputed},
-		{"15=a", "15=b; 15=b", "", kept},
-		{"15=a", "15=b", "15=b", kept},
+		{"15=a", "15=b; 15=b", "", disputed},
+		{"15=a", "15=b", "15=b", disputed},
 		{"15=a", "15=b", "15=a", disputed},
 		{"15=a", "15=b", "15=c", disputed},
 		{"15=a", "15=b; 15=b", "15=a", disputed},
@@ -65,11 +65,28 @@ func TestFates(t *testing.T) {
 			t.Errorf("%+v: fate %d", c, got)
 		}
 	}
-	// The keeper may have taken its record from the witness.
-	others := otherRows{ofKeepers: rowsOfText("15=b"), ofBystanders: rowsOfText("15=b")}
-	others.joined = others.ofKeepers
-	if got, _, _ := rule.judge(rowsOfText("15=a")[0], others); got != disputed {
-		t.Errorf("after a join: fate %d", got)
+}
+
+// Another value is given up only if an examination has decided so, or if damage explains it.
+func TestOtherValue(t *testing.T) {
+	one := otherRows{ofKeepers: rowsOfText("15=b")}
+	two := otherRows{ofKeepers: one.ofKeepers, ofBystanders: rowsOfText("15=b")}
+	joined := two
+	joined.joined = two.ofKeepers // the keeper may have taken its record from the bystander
+	for name, c := range map[string]struct {
+		rule   rowRule
+		others otherRows
+		want   fate
+	}{
+		"outvoted":            {rowRule{outvoted: []plan.Span{{}}}, one, kept},
+		"outvoted elsewhere":  {rowRule{outvoted: []plan.Span{{Start: []byte("z")}}}, two, disputed},
+		"old, against two":    {rowRule{mayBeOld: true}, two, kept},
+		"old, against one":    {rowRule{mayBeOld: true}, one, disputed},
+		"old, against a join": {rowRule{mayBeOld: true}, joined, disputed},
+	} {
+		if got, _, _ := c.rule.judge(rowsOfText("15=a")[0], c.others); got != c.want {
+			t.Errorf("%s: fate %d", name, got)
+		}
 	}
 }
 
@@ -86,7 +103,7 @@ func TestLockBeforeADeletion(t *testing.T) {
 }
 
 // In all small cases, a row counts as kept only if a reader of the result gets its newest version
-// or a later one, if it is deleted anyway, or if two replicas contradict its value.
+// or a later one, or if it is deleted anyway.
 func TestKeptMeansKept(t *testing.T) {
 	var all []string
 	for _, newer := range []string{"", "15=a", "15=b", "15=-", "15=?"} {
@@ -109,10 +126,8 @@ func TestKeptMeansKept(t *testing.T) {
 					continue
 				}
 				own, served := newest(x), newest(others.ofKeepers)
-				same := fmt.Sprintf("%d=%c", served.Commit, rune(served.Sum))
 				switch {
 				case own.NoValue, own == served, served.Commit > own.Commit:
-				case served.Commit == own.Commit && strings.Contains(" "+witness, " "+same):
 				case own.Deleted && served.Deleted:
 				case served.Commit == 0 && (own.Deleted || others.showDeleted(own)):
 				default:
