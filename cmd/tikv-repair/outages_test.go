@@ -55,6 +55,12 @@ func TestTiredOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("tired:1-", fixtures.Sample(24, 200)))
 }
 
+// TestSharedFaults plays outages in which most replicas have the same fault.
+func TestSharedFaults(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("shared:1-", fixtures.Sample(12, 60)))
+}
+
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
 func simulate(t *testing.T, text string) { faults.Simulate(t, parseSeeds(t, text), runInMemory) }
 

@@ -242,7 +242,7 @@ func (v *verdict) judgeRow(row string, want, got version) {
 		return
 	}
 	held := len(v.holders(row, want)) > 0 && !v.mayBeDeleted(row, want, got)
-	if held && !v.isGivenUp(row) {
+	if held && !v.isGivenUp(row) && !v.followsMajority(row, want, got) {
 		tell(commitGone, "")
 	}
 	fate := v.namedFate(row, want, held)
@@ -345,8 +345,8 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 			return own.commit >= got.commit && !own.readsAs(got) && !own.broken && !outvoted &&
 				!mayBeDeleted && !superseded
 		})
-	case got.commit == want.commit: // a majority has another record at the same timestamp
-		return v.countVotes(row, got) > len(right)
+	case got.commit == want.commit: // a disk has the right record, even if a majority has another
+		return false
 	}
 	return v.mayBeDeleted(row, want, got)
 }

@@ -150,6 +150,7 @@ const (
 	ofReads
 	ofPower
 	ofSteps
+	ofShared
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

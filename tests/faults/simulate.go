@@ -127,6 +127,8 @@ const (
 	reading Variant = "reading:"
 	// tired: the operator pastes any printed command, in any order. See tired.go.
 	tired Variant = "tired:"
+	// shared: most replicas have the same fault. See shared.go.
+	shared Variant = "shared:"
 )
 
 // These prefixes begin the text of Seeds that have the field of the same name set.
@@ -173,8 +175,11 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if s.Variant == tired {
 		o.cutPower(stream(seed, ofPower))
 	}
+	if s.Variant == shared {
+		o.shareFault(stream(seed, ofShared))
+	}
 	o = o.without(s.Without)
-	if s.Variant == "" || s.Variant == flaky {
+	if s.Variant == "" || s.Variant == flaky || s.Variant == shared {
 		return o
 	}
 	return o.pasting(s.pdURL)
@@ -210,7 +215,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
 	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
-	for _, v := range []Variant{pasting, badLinks, serving, flaky, reading, tired} {
+	for _, v := range []Variant{pasting, badLinks, serving, flaky, reading, tired, shared} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break

@@ -1,0 +1,87 @@
+package faults
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Some faults hit a majority of the replicas in the same way, so that a count of replicas favors the
+// damage. This file has the outages of the variant shared, and the judge's demands on a vote.
+
+// shareFault replaces the faults of an outage by one such fault. Every third outage keeps its first
+// fault, too.
+func (o *outage) shareFault(r *rand.Rand) {
+	l := o.life
+	log := l.logOf(l.hot[0])
+	members := l.membersOf(log, r)
+	o.blows = o.blows[:min(len(o.blows), plan.Btoi(oneIn(r, 3)))]
+	if oneIn(r, 2) {
+		// The raft logs mostly have the entry of a hot row, and often none of an old one.
+		row := choose(r, choose(r, [][]string{l.hot[:1], log.rows}))
+		o.addBlow(choose(r, []string{"write/wrong", "value/wrong"}), members[0], row)
+		o.blows[len(o.blows)-1].copyTo = members[len(members)-1]
+		return
+	}
+	lost := lostWithManifest(choose(r, dataFamilies), choose(r, []string{"emptied", "missing"}))
+	seed := r.Uint64()
+	for _, store := range members[:1+r.IntN(len(members))] {
+		o.blows = append(o.blows, blow{number: len(o.blows) + 1, fault: lost, stage: file,
+			store: store, copyTo: -1, seed: seed})
+	}
+}
+
+// lostWithManifest returns a fault that hurts an SST, and empties the files that name it: the
+// MANIFEST, and RocksDB's info log. A power failure soon after a copy does that.
+func lostWithManifest(cf, hurt string) fault {
+	return fault{name: "sst-" + cf + "/" + hurt + "-with-manifest", do: func(v victim) bool {
+		var files []string
+		v.look(func(s *scan.Store) { files = ssts(cf)(v, s) })
+		if len(files) == 0 {
+			return false
+		}
+		lost := pick(v, files)
+		v.t.Log(lost)
+		anyFile[hurt](v, lost)
+		for _, file := range slices.Concat(named("db/MANIFEST-*")(v, nil),
+			named("rocksdb.info")(v, nil)) {
+			anyFile["emptied"](v, file)
+		}
+		return true
+	}}
+}
+
+// followsMajority tells whether the repairs may serve another record in the place of a version that
+// a disk has. Most disks must have that record, and a repair must name the row as unconfirmed. If a
+// copied value is the only fault, the raft logs must not have the version either.
+func (v *verdict) followsMajority(row string, want, got version) bool {
+	isUnconfirmed := func(r *plan.LossRange) bool { return r.Cause == plan.LossUnconfirmed }
+	if got.commit != want.commit || v.countVotes(row, got) <= len(v.holders(row, want)) ||
+		!slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed) {
+		return false
+	}
+	return v.variant != shared || len(v.landed) > 1 || v.countLogs(row, want) < 2
+}
+
+// countLogs counts the given stores whose raft log of a row's region has a version with its value.
+func (v *verdict) countLogs(row string, x version) (n int) {
+	for _, i := range v.given {
+		records := map[slot]string{}
+		s := store{v.t, v.readable, v.life.dirs[i]}
+		s.look(func(o *scan.Store) {
+			r, found := o.RegionFinder().Find([]byte("z" + row))
+			if !found {
+				return
+			}
+			for _, e := range s.entries(o, r.ID) {
+				if e.Index > r.Apply.TruncatedState.Index {
+					addPuts(records, e)
+				}
+			}
+		})
+		n += plan.Btoi(slices.Contains(rowsOf(records)[row], x))
+	}
+	return n
+}
