@@ -54,6 +54,20 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 	return a, nil
 }
 
+// FindDisputed returns the parts of some spans in which the replicas may differ in the versions
+// after the time, or in those that these have replaced. It reads no older SSTs to find that out.
+func (n Newer) FindDisputed(ctx context.Context, spans []Span) (out []Span, _ error) {
+	a, err := n.FindAgreement(ctx, NewerOptions{Rows: true, Previous: true})
+	for _, s := range spans {
+		for _, r := range overlapping(n.ranges, s) {
+			if len(r.holders) > 1 && !a.covers(r) {
+				out = append(out, r.Within(s))
+			}
+		}
+	}
+	return out, err
+}
+
 // mayAgree tells whether one replica of a range can stand for others. A replica with gaps cannot,
 // because it may be missing a previous version that the checksums do not cover.
 func (r rankedRange) mayAgree() bool {

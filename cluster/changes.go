@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -17,7 +18,8 @@ import (
 type ChangeQuery struct {
 	Query
 	From mvcc.TS
-	// Strict makes a value that cannot be read an error. Otherwise, the value counts as empty.
+	// Strict makes a value that cannot be read an error. Otherwise, the value counts as empty,
+	// and is among the Faults of its store.
 	Strict bool
 }
 
@@ -70,6 +72,8 @@ type rowsAtTime struct {
 	// more tells that Row is valid. next clears it at the end.
 	more   bool
 	strict bool
+	// unread counts the values that cannot be read.
+	unread *atomic.Int64
 }
 
 func (s *rowsAtTime) next() (err error) {
@@ -78,6 +82,7 @@ func (s *rowsAtTime) next() (err error) {
 	}
 	s.Key = s.rows.UserKey()
 	if s.Value, err = s.rows.Value(); base.Unreadable(err) && !s.strict {
+		s.unread.Add(1)
 		return nil
 	}
 	return err
@@ -105,7 +110,7 @@ func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *
 		}
 		defer func() { err = cmp.Or(err, rows.Close()) }()
 		rows.Watch(ctx, nil)
-		sides[i] = rowsAtTime{rows: rows, strict: q.Strict}
+		sides[i] = rowsAtTime{rows: rows, strict: q.Strict, unread: &l.unreadValues}
 		if err := sides[i].next(); err != nil {
 			return err
 		}

@@ -33,10 +33,7 @@ type Cluster struct {
 	avoided []plan.RegionStore
 	// readTS is the argument of ForReaderAt; 0: all gaps count.
 	readTS mvcc.TS
-	// lags are the ranges of Options.Lags, as flaws of the kind Unreached. hasLags is false if
-	// that option is nil.
-	lags    []Flaw
-	hasLags bool
+	lags   lagLists
 	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
 	regions map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
@@ -90,6 +87,10 @@ type Options struct {
 	// at a later time has the flaw Unreached there, and nowhere else. If Lags is nil, because there
 	// is no plan, only a read after the newest commit of a minority has that flaw.
 	Lags *plan.Losses `json:"-"`
+	// Unproven is for a reader that promises all rows. It has the ranges that the planner cannot
+	// prove complete after their Since. If it is set and Lags is nil, each range without a majority
+	// of its voters is unproven.
+	Unproven *plan.Losses `json:"-"`
 }
 
 // Suspect says why the rows of a replica may be wrong.
@@ -102,7 +103,9 @@ type Suspect struct {
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
 // applies its entire log in memory, as a repair does with the replica that it keeps.
 func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
-	c := &Cluster{perHost: len(stores), lags: flawsOfLags(o.Lags), hasLags: o.Lags != nil}
+	c := &Cluster{perHost: len(stores), lags: lagLists{isPlanned: o.Lags != nil,
+		suspected: flawsOfLags(o.Lags, Unreached), unproven: flawsOfLags(o.Unproven, Unproven),
+		wantsProof: o.Unproven != nil}}
 	if o.InTurn {
 		c.perHost = ask.InTurn
 	}
@@ -161,7 +164,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 		return c
 	}
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: replicas, lags: c.lags, hasLags: c.hasLags}
+		avoided: replicas, lags: c.lags}
 	view.rankReplicas()
 	return view
 }
@@ -170,7 +173,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 // Otherwise an outdated replica would rank above a current one in which GC is half done.
 func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: c.avoided, readTS: t, lags: c.lags, hasLags: c.hasLags}
+		avoided: c.avoided, readTS: t, lags: c.lags}
 	for _, m := range c.Members {
 		if slices.ContainsFunc(m.Replicas, view.ignoresGapsOf) {
 			view.rankReplicas()

@@ -16,12 +16,12 @@ import (
 type Flaw struct {
 	Span
 	Kind FlawKind
-	// Store is the store from which the rows are read; 0 for Absent and Unreached.
+	// Store is the store from which the rows are read; 0 for Absent, Unreached and Unproven.
 	Store uint64
 	// Reason belongs to Gaps and Lagging.
 	Reason string
-	// Reached belongs to Unreached: writes after this time may be missing. If it is 0, they may
-	// have any age.
+	// Reached belongs to Unreached and Unproven: writes after this time may be missing. If it is
+	// 0, they may have any age.
 	Reached mvcc.TS
 }
 
@@ -47,10 +47,13 @@ const (
 	Unreached
 	// Spare: the best replica is damaged, and the rows are from another one, which may be older.
 	Spare
+	// Unproven: the replicas show no sign of lag, but only missing ones could rule it out. See
+	// Options.Unproven.
+	Unproven
 )
 
 // Flaws returns the flaws of the spans, by key within each kind. Unreadable and Spare are known
-// only after the rows have been read. A read at mvcc.MaxTS has no flaw Unreached.
+// only after the rows have been read.
 func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	s.mu.Lock()
 	met := slices.Clone(s.foundFlaws)
@@ -62,7 +65,7 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 				f.Span = r.Within(span)
 				all = append(all, f)
 			} else {
-				all = append(all, s.unreachedFlaws(r, r.Within(span))...)
+				all = append(all, s.lagFlaws(r, r.Within(span))...)
 			}
 		}
 		for _, f := range met {
@@ -115,7 +118,8 @@ func (f Flaw) isContinuedBy(next Flaw) bool {
 }
 
 // knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a
-// read of rows. It returns false if there is none, or only Unreached. The caller sets the Span.
+// read of rows. It returns false if there is none, or only one of lagFlaws. The caller sets the
+// Span.
 func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
@@ -148,31 +152,44 @@ func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
 	return f, true
 }
 
-// flawsOfLags converts Options.Lags, which may be nil.
-func flawsOfLags(lags *plan.Losses) (flaws []Flaw) {
+// lagLists has the fields of Options about lags.
+type lagLists struct {
+	suspected, unproven   []Flaw
+	isPlanned, wantsProof bool
+}
+
+// flawsOfLags converts a list of Options, which may be nil.
+func flawsOfLags(lags *plan.Losses, kind FlawKind) (flaws []Flaw) {
 	if lags == nil {
 		return nil
 	}
 	for _, r := range lags.Ranges {
-		flaws = append(flaws, Flaw{Span: spanOf(r.Start, r.End), Kind: Unreached, Reached: r.Since})
+		flaws = append(flaws, Flaw{Span: spanOf(r.Start, r.End), Kind: kind, Reached: r.Since})
 	}
 	return flaws
 }
 
-// unreachedFlaws returns the flaws of the kind Unreached in a part of the range r.
-func (s *Snapshot) unreachedFlaws(r rankedRange, part Span) (flaws []Flaw) {
-	// A read at MaxTS wants the newest data, and raw data of API V1 have no timestamps.
-	if s.T == mvcc.MaxTS || !s.Raw.Versioned() {
-		return nil
+// lagFlaws returns the flaws Unreached and Unproven in a part of the range r. A key has only one.
+func (s *Snapshot) lagFlaws(r rankedRange, part Span) (flaws []Flaw) {
+	suspected, unproven := s.lags.suspected, s.lags.unproven
+	if !s.lags.isPlanned && r.lacksMajority() {
+		if s.T != mvcc.MaxTS {
+			suspected = []Flaw{r.guessLag()}
+		}
+		if s.lags.wantsProof {
+			unproven = []Flaw{{Span: r.Span, Kind: Unproven}}
+		}
 	}
-	lags := s.lags
-	if !s.hasLags {
-		lags = r.guessLag()
+	if !s.Raw.Versioned() { // raw data of API V1 have no timestamps, and so no signs of lag
+		suspected = nil
 	}
-	for _, f := range overlapping(lags, part) {
-		if f.Reached = max(f.Reached, r.lastRewind()); f.Reached < s.T {
-			f.Span = f.Within(part)
-			flaws = append(flaws, f)
+	for _, candidates := range [][]Flaw{suspected, unproven} {
+		worse := flaws
+		for _, f := range overlapping(candidates, part) {
+			f.Span, f.Reached = f.Within(part), max(f.Reached, r.lastRewind())
+			if f.Reached < s.T && len(overlapping(worse, f.Span)) == 0 {
+				flaws = append(flaws, f)
+			}
 		}
 	}
 	return flaws
@@ -193,21 +210,22 @@ func (r rankedRange) lastRewind() (t mvcc.TS) {
 // committed more than the newest commit on the stores that have the range.
 //
 // The newest commit of the entire store counts, and not that of the region. A region without recent
-// writes would otherwise always seem to lag. So a single region that lags goes unnoticed.
-func (r rankedRange) guessLag() []Flaw {
+// writes would otherwise always seem to lag.
+func (r rankedRange) guessLag() Flaw {
 	f := Flaw{Span: r.Span, Kind: Unreached}
 	for _, p := range r.replicas {
 		f.Reached = max(f.Reached, p.on.Newest)
 	}
-	missing := func(peer raftstate.Peer) bool {
+	return f
+}
+
+// lacksMajority tells whether the voters without a replica here could have committed a write.
+func (r rankedRange) lacksMajority() bool {
+	return plan.Quorum(&r.replicas[0].Region, func(peer raftstate.Peer) bool {
 		return !slices.ContainsFunc(r.replicas, func(p storeReplica) bool {
 			return p.on.StoreID == peer.StoreID
 		})
-	}
-	if majorityIsMissing := plan.Quorum(&r.replicas[0].Region, missing); !majorityIsMissing {
-		return nil
-	}
-	return []Flaw{f}
+	})
 }
 
 // findDestroyed notes the flaw Destroyed for keys that a store may have deleted with all their
@@ -215,7 +233,7 @@ func (r rankedRange) guessLag() []Flaw {
 // keys; only the deletions of that store count.
 //
 // A store without a commit after s.T is not asked, because it has seen no later DROP. If that is
-// because the store lags, unreachedFlaws deals with its ranges.
+// because the store lags, lagFlaws deals with its ranges.
 func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 	return s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		if s.T >= m.Newest || !s.Raw.Versioned() {

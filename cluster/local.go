@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
 
@@ -56,6 +57,9 @@ type Local struct {
 	// ownLog reads the store's raft logs. describe sets it. reset clears it, or it would keep the
 	// old regions of a reopened store in memory.
 	ownLog replay.Source
+
+	// unreadValues is Faults.UnreadValues.
+	unreadValues atomic.Int64
 
 	mu sync.Mutex
 	// views has one view for each time of a read. resolve and view add them.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -16,7 +17,8 @@ import (
 )
 
 // Comparable returns the tables whose rows can be compared with those of from, an earlier view of
-// the cluster. altered has a line for each table whose schema has changed since.
+// the cluster. altered has a line for each table whose schema has changed since. If changed rows
+// are left out, that is a doubt in the Verdict.
 //
 // needSameSchema demands that a table has the same schema at both times, as an Undo needs it. All
 // altered tables are then left out, and it is an error if that leaves no table.
@@ -39,6 +41,7 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 		keep := c.tables[t.Info.ID] != nil
 		if len(how) > 0 {
 			line := t.Name() + ": the schema has changed: " + strings.Join(how, "; ")
+			all := c.rowIDsAtBothTimes(from, t.Info.ID)
 			if needSameSchema {
 				keep = false
 			} else if keep {
@@ -49,6 +52,12 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 				line += ". Its rows are left out"
 			}
 			altered = append(altered, line)
+			if keep {
+				all.shared = nil
+			}
+			if err := c.noteOmitted(ctx, from, t, all); err != nil {
+				return nil, nil, err
+			}
 		}
 		if keep {
 			out = append(out, t)
@@ -61,6 +70,67 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 				"`dump --format sql --at %s --table DB.TABLE DIR…`", from.T)}
 	}
 	return out, altered, nil
+}
+
+// rowIDSets are the ids under which a table has its rows: only at the earlier or the later time, or
+// at both.
+type rowIDSets struct {
+	only   [2][]int64
+	shared []int64
+}
+
+func (c *Cluster) rowIDsAtBothTimes(from *Cluster, id int64) (sets rowIDSets) {
+	var ids [2][]int64
+	for side, view := range [...]*Cluster{earlier: from, later: c} {
+		if t := view.tables[id]; t != nil {
+			ids[side] = t.Info.RowIDs()
+		}
+	}
+	for side := range ids {
+		for _, id := range ids[side] {
+			if !slices.Contains(ids[1-side], id) {
+				sets.only[side] = append(sets.only[side], id)
+			} else if side == later {
+				sets.shared = append(sets.shared, id)
+			}
+		}
+	}
+	return sets
+}
+
+// noteOmitted notes a doubt, unless the omitted ids of a table are known to have no changed row. If
+// the table has an id at only one time, each row under that id is added or deleted.
+func (c *Cluster) noteOmitted(ctx context.Context, from *Cluster, t *Table, ids rowIDSets) error {
+	spansOf := func(ids []int64) (spans []cluster.Span) {
+		for _, id := range ids {
+			spans = append(spans, c.span(tidb.RowRange(id)))
+		}
+		c.omitted = append(c.omitted, spans...)
+		return spans
+	}
+	shared := spansOf(ids.shared)
+	mayDiffer := len(c.Flaws(shared...)) > 0
+	err := c.Snapshot.Changes(ctx, from.Snapshot, shared, tolerateDamage,
+		func(_, _ *cluster.Row) error { mayDiffer = true; return nil })
+	if err != nil {
+		return err
+	}
+	for side, view := range [...]*Cluster{earlier: from, later: c} {
+		for _, span := range spansOf(ids.only[side]) {
+			hasRows, err := view.findAnyRow(ctx, span)
+			if err != nil {
+				return err
+			}
+			mayDiffer = mayDiffer || hasRows || len(view.Flaws(span)) > 0
+		}
+	}
+	if mayDiffer {
+		d := doubtOf(t, omittedTable, "changed rows are left out, because the schema has changed")
+		d.Next = advice.Say("the old rows: `dump --format sql --at %s --table DB.TABLE DIR…`",
+			from.T)
+		c.note(d)
+	}
+	return nil
 }
 
 // schemaChanges says how the schema of a table has changed since an earlier view of the cluster,

@@ -82,9 +82,8 @@ func TestSafePointOfMySQL(t *testing.T) {
 		"cols":[` + column(2, 0, "a", intType, "") + `]}`), shop.Begin})
 	c, err := openAt(t, shop.Begin-1, s)
 	must(t, err)
-	_, _, err = c.Tables(t.Context())
-	must(t, err)
-	if c.Collected != shop.Begin || c.Blind {
-		t.Errorf("Collected %s, Blind %v", c.Collected, c.Blind)
+	got, err := c.SafePoint(t.Context())
+	if err != nil || got != (SafePoint{TS: shop.Begin, Found: true, Certain: true}) {
+		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -45,7 +45,8 @@ func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
 	if x.mentions, err = c.readMentions(ctx); err != nil {
 		return nil, err
 	}
-	x.savedSafePoint, err = c.readSafePoint(ctx)
+	saved, err := c.SafePoint(ctx)
+	x.savedSafePoint = saved.TS
 	return x, base.IgnoreUnreadable(err)
 }
 

@@ -66,7 +66,8 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 	switch caveat.Kind {
 	case tidb.ByZone:
 		return "a load computes it again, in the time zone " + zoneName(c.Zone) + ". If the " +
-			"application wrote in another zone, dump again with --time-zone ZONE"
+			"application wrote in another zone, dump again with --time-zone ZONE. The load fails " +
+			"if a stored value differs"
 	case tidb.ByMode:
 		return "a load computes it again. Zero or invalid dates, weeks, divisions, negative " +
 			"unsigned numbers and AES depend on the session. If it has such values, check them"

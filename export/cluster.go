@@ -28,12 +28,6 @@ type Cluster struct {
 
 	// Lower and Upper bound the user keys of the rows; nil: no bound.
 	Lower, Upper []byte
-	// Collected is the GC safe point if the cluster is read at an earlier time; else 0. Then rows
-	// that changed before the safe point may be missing. Tables sets it.
-	Collected mvcc.TS
-	// Blind is true if no store has the GC safe point, so that nobody can tell whether GC has
-	// deleted rows.
-	Blind bool
 	// Zone is the time zone in which the applications have written; nil: UTC. See UseZone.
 	Zone *time.Location
 
@@ -56,15 +50,80 @@ type Cluster struct {
 	only *One
 	// otherKeys are the ranges that AddOtherKeys has added.
 	otherKeys []cluster.Span
+
+	// Judge takes the remaining fields into account. since is the beginning of the period that
+	// Since has set; 0: only the rows at T are read.
+	known Known
+	since mvcc.TS
+	// savedSafePoint is that of mysql.tidb; nil until SafePoint has read it.
+	savedSafePoint *SafePoint
+	// unread names the parts of the schema that do not decode.
+	unread []string
+	// mayLackTables: Given has found no rows for a partition.
+	mayLackTables bool
+	// omitted has the rows of the tables and partitions that Comparable has left out.
+	omitted []cluster.Span
+	// noted has the doubts that reads have found, and isNoted their sentences.
+	noted   []Doubt
+	isNoted map[string]bool
+}
+
+// Known is what a command has found out before it reads rows.
+type Known struct {
+	// SafePoint is from PD, or from the operator.
+	SafePoint SafePoint
+	Doubts    []Doubt
+}
+
+// Stores are the opened stores of a cluster.
+type Stores struct {
+	*cluster.Cluster
+	Known Known
+}
+
+// Since tells Judge that the output depends on the versions from t on, and not only on those at T.
+// Call it before Tables.
+func (c *Cluster) Since(t mvcc.TS) { c.since = t }
+
+// Follows is Since for a comparison with an earlier view, whose schema counts too.
+func (c *Cluster) Follows(from *Cluster) {
+	c.since, c.savedSafePoint = from.T, from.savedSafePoint
+	c.unread = slices.Compact(slices.Sorted(slices.Values(slices.Concat(from.unread, c.unread))))
 }
 
 // Open prepares to read a cluster at t.
-func Open(ctx context.Context, c *cluster.Cluster, t mvcc.TS) (*Cluster, error) {
-	s, err := c.At(ctx, t)
+func Open(ctx context.Context, stores Stores, t mvcc.TS) (*Cluster, error) {
+	s, err := stores.At(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{Snapshot: s}, nil
+	return &Cluster{Snapshot: s, known: stores.Known}, nil
+}
+
+// NarrowToDisputed returns the parts of some spans in which the replicas must be compared for a
+// read of the changes after since; nil spans are all keys. Such a read skips old SSTs, and so does
+// this search. The result always has the schemas, because their old versions name the tables.
+func NarrowToDisputed(ctx context.Context, c *cluster.Cluster, since mvcc.TS,
+	spans []cluster.Span) ([]cluster.Span, error) {
+	if spans == nil {
+		spans = []cluster.Span{c.Span(nil, nil)}
+	}
+	newer, err := c.NewerThan(ctx, since)
+	if err != nil {
+		return spans, base.IgnoreUnreadable(err)
+	}
+	disputed, err := newer.FindDisputed(ctx, spans)
+	if err != nil {
+		return spans, base.IgnoreUnreadable(err)
+	}
+	view := &Cluster{Snapshot: newer.Snapshot}
+	disputed = append(disputed, view.schemaSpans()...)
+	keyspaces, err := view.Keyspaces(ctx)
+	for _, id := range keyspaces {
+		view.Keyspace(uint32(id))
+		disputed = append(disputed, view.schemaSpans()...)
+	}
+	return disputed, base.IgnoreUnreadable(err)
 }
 
 // Where limits the rows by their integer handle, or by the first column of a clustered primary key.

@@ -105,6 +105,7 @@ func newDecoders(from, to *Cluster, t *Table,
 func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, decoders [2]*tidb.Rows,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	n := &Changes{Table: t}
+	defer func() { to.noteUnfit(t, n.Unfit) }()
 	return n, to.eachChange(ctx, from, []*Table{t}, strict, n, func(what Change,
 		was, now *cluster.Row) error {
 		var values [2][]tidb.Value

@@ -30,7 +30,8 @@ type changedRow struct {
 }
 
 // PrintChangesJSON prints the rows that differ as one JSON document, a row a line. If tables is
-// nil, it prints keys and values. After AddOtherKeys, those follow the tables.
+// nil, it prints keys and values. After AddOtherKeys, those follow the tables. The document ends
+// with the Verdict.
 func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	w io.Writer) (all []*Changes, err error) {
 	out := bufio.NewWriter(w)
@@ -38,10 +39,20 @@ func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 		from.T.RFC3339(), to.T, to.T.RFC3339())
 	all, err = diffAsJSON(ctx, from, to, tables, &changeList{out: out, separator: "\n"})
 	if err == nil { // after an error, the output must not look complete
-		out.WriteString("\n]}\n")
+		err = endChanges(ctx, to, tables, out)
 	}
 	flushErr := base.IO("write", "the output", out.Flush())
 	return all, errors.Join(err, flushErr)
+}
+
+func endChanges(ctx context.Context, c *Cluster, tables []*Table, out *bufio.Writer) error {
+	v, err := c.Judge(ctx, tables)
+	if err != nil {
+		return err
+	}
+	doubts, err := json.Marshal(v.Doubts)
+	fmt.Fprintf(out, "\n],\"incomplete\":%s}\n", doubts)
+	return err
 }
 
 // diffAsJSON adds the rows that differ to list, and returns the counts of each table. After an

@@ -28,6 +28,46 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]
 	return s.found, errors.Join(schemasErr, historyErr)
 }
 
+// Former returns the tables and partitions that existed at some time after since, and do not exist
+// at c.T. They keep their last names. existing has the tables that exist at c.T.
+func (c *Cluster) Former(ctx context.Context, since mvcc.TS,
+	existing []*Table) (found []*Table, _ error) {
+	known := rowIDs(slices.Values(existing))
+	var schema catalog.Catalog
+	schema.OnTable = func(t catalog.Table) error {
+		info, err := t.Info()
+		if err != nil || info.State != tidb.Public || !info.HasRows() ||
+			!info.Only(func(id int64) bool { return !known[id] }) {
+			return nil
+		}
+		for _, id := range info.RowIDs() {
+			known[id] = true
+		}
+		found = append(found, &Table{DB: schema.Databases[t.DBID], Info: info})
+		return nil
+	}
+	databasesErr := c.eachVersion(ctx, c.T, tidb.DatabaseRange, func(key, value []byte) error {
+		_ = schema.Add(catalog.ParseKey(key), value) // Tables reports one that does not decode
+		return nil
+	})
+	var lastKey catalog.Key
+	var replacedAt mvcc.TS // the commit of the next newer version of that key
+	tablesErr := c.Versions(ctx, []cluster.Span{c.span(tidb.TableRange())},
+		cluster.Window{Until: c.T}, func(r *cluster.Row) (err error) {
+			k := catalog.ParseKey(r.Key[len(c.prefix):])
+			if k != lastKey {
+				lastKey, replacedAt = k, mvcc.MaxTS
+			}
+			if k.Kind == catalog.KindTable && replacedAt > since && !r.Deleted && r.Err == nil {
+				err = schema.Add(k, r.Value)
+			}
+			replacedAt = r.CommitTS
+			return err
+		})
+	slices.SortFunc(found, compareNames)
+	return found, errors.Join(databasesErr, tablesErr)
+}
+
 // droppedSearch is the state of one call of Cluster.Dropped.
 type droppedSearch struct {
 	c *Cluster

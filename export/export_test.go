@@ -44,7 +44,7 @@ func openAt(t testing.TB, at mvcc.TS, stores ...*scan.Store) (*Cluster, error) {
 	}
 	c, err := cluster.Open(t.Context(), all, cluster.Options{})
 	must(t, err)
-	return Open(t.Context(), c, at)
+	return Open(t.Context(), Stores{Cluster: c}, at)
 }
 
 // open returns the tables both, items, orders and tickets.
@@ -140,6 +140,12 @@ func TestDiff(t *testing.T) {
 	if !strings.Contains(text.String(), "~ Shop.orders, id=1: plain 70000 -> 5\n") {
 		t.Error(text.String())
 	}
+	// No statement can revert the row that does not decode, so its transaction would stay in part.
+	if sql := undoText(t, from, to, tables[2]); strings.Contains(sql, "UPDATE") ||
+		!strings.Contains(sql, "-- INCOMPLETE: Shop.orders: 1 row does not match the schema\n") {
+		t.Error(sql)
+	}
+	to, tables = open(t, shop.T2, s)
 	sql := undoText(t, from, to, tables[2])
 	comments, statements, ok := strings.Cut(sql, sqlHead)
 	if !ok || !strings.Contains(comments, "-- Shop.orders: 1 row is deleted, ") {
@@ -162,8 +168,16 @@ func TestSafePoint(t *testing.T) {
 		shop.T3: 0} {
 		c, err := openAt(t, at, openShop(t))
 		must(t, err)
-		if _, _, err := c.Tables(t.Context()); err != nil || c.Collected != want {
-			t.Errorf("at %s: %s, %v", at, c.Collected, err)
+		v, err := c.Judge(t.Context(), nil)
+		must(t, err)
+		var got mvcc.TS
+		for _, d := range v.Doubts {
+			if d.Reason == beforeSafePoint {
+				got = d.TS
+			}
+		}
+		if got != want {
+			t.Errorf("at %s: %+v", at, v)
 		}
 	}
 }

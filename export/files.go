@@ -1,16 +1,13 @@
 package export
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -62,6 +60,8 @@ type Done struct {
 
 	// caveats are those that the rows have shown.
 	caveats caveats
+	// resultSum adds up the tidb.ResultSum of all rows.
+	resultSum uint64
 	// minHandle and maxHandle bound the integer handles that add has seen, with the sign bit
 	// flipped as in a key. They are 0 if the rows have no such handles.
 	minHandle, maxHandle uint64
@@ -71,6 +71,7 @@ type Done struct {
 type job struct {
 	done *Done // of the table
 	name string
+	keys cluster.Span
 }
 
 // Write writes the tables into a folder in the layout of Dumpling, which mysql, TiDB Lightning and
@@ -78,10 +79,13 @@ type job struct {
 //
 //	metadata                  identifies the dump
 //	db-schema-create.sql      CREATE DATABASE
-//	db.t-schema.sql           CREATE TABLE, with comments on the flaws of the rows
+//	db.t-schema.sql           CREATE TABLE, with comments on the doubts about the rows
 //	db.t.000000000.sql        the rows of the first chunk of keys
 //	db.t.000000000.unfit.tsv  the rows of that chunk that do not fit the columns
 //	db.t.000000000.note.json  the caveats of that chunk, for a rerun
+//	db.t.000000000.sum.txt    the checksum of that chunk's generated columns, for a rerun
+//	db.t.000000000.retry.txt  tells a rerun to read that chunk again, because it has met damage
+//	db.t-check.txt            makes load.sh compare the generated columns with the stored ones
 //	db.t-client.txt           tells load.sh that only the client loads this table exactly
 //	warnings.txt              the lines of Warnings, which load.sh shows first
 //	db.t-later.txt            statements for after the load, such as placement policies
@@ -110,7 +114,7 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 	fileCount := map[*Table]int{}
 	for _, chunk := range all {
 		t := selected.tables[chunk.Of] // Of is the index of the span that the chunk was cut from
-		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), fileCount[t])}
+		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), fileCount[t]), chunk.Span}
 		fileCount[t]++
 		kept, err := f.keepIfFinished(j, o.Format)
 		if err != nil {
@@ -133,21 +137,24 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		defer mu.Unlock()
 		jobs[i].done.add(w.written, w.unfitRows)
 		jobs[i].done.caveats.add(w.caveats...)
+		jobs[i].done.resultSum += w.resultSum
 		return nil
 	})
-	if err == nil {
-		// Two flaws show only while the rows are read: damaged blocks without a substitute
-		// (Unreadable), and rows taken from a replica that may be older (Spare). Add them to the
-		// comments in the schema files.
-		err = f.writeDefinitions(c, tables, cluster.Unreadable, cluster.Spare)
-	}
 	// Sync also after an error: the next run keeps the finished files.
 	syncErr := base.SyncDir(fs, dir)
 	if err := errors.Join(err, syncErr); err != nil {
 		return nil, err
 	}
 	results := c.finishResults(ctx, tables, done)
-	return results, f.writeWarnings(c, results, o.Format)
+	if err := f.writeChecks(c, results); err != nil {
+		return nil, err
+	}
+	if err := f.writeWarnings(c, results, o.Format); err != nil {
+		return nil, err
+	}
+	// Some doubts show only while the rows are read. And without the definitions, nobody can load
+	// an unfinished folder by mistake.
+	return results, f.writeDefinitions(ctx, c, tables)
 }
 
 // Count counts the rows of the tables.
@@ -187,6 +194,16 @@ func (c *Cluster) finishResults(ctx context.Context, tables []*Table,
 		out = append(out, done[t])
 	}
 	c.estimateMissing(ctx, out)
+	for _, d := range out {
+		if n := d.Missing.Rows; n > 0 {
+			estimate := doubtOf(d.Table, absentRange, fmt.Sprintf(
+				"about %s missing, to judge by %s",
+				text.Plural(n, "row may be", "rows may be"), d.Missing.By))
+			estimate.Rows = n
+			c.note(estimate)
+		}
+		c.noteUnfit(d.Table, d.Unfit)
+	}
 	return out
 }
 
@@ -295,7 +312,7 @@ func (f *folder) put(name, content string) error {
 	return base.RenameSync(f.fs, path+partSuffix, path)
 }
 
-// writeSchemas writes the statements that make databases, tables, views and sequences. Lightning
+// writeSchemas writes the statements that make databases, views and sequences. Lightning
 // would take other files for rows if their names ended with .sql.
 func (f *folder) writeSchemas(c *Cluster, tables []*Table, o Options) error {
 	files := map[string]string{"load.sh": c.loadScript(tables)}
@@ -341,21 +358,21 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table, o Options) error {
 			return err
 		}
 	}
-	return f.writeDefinitions(c, tables)
+	return nil
 }
 
-// writeDefinitions writes the CREATE TABLE of each table, after comments that name its flaws. If
-// kinds are given, it writes only the tables with such a flaw.
-func (f *folder) writeDefinitions(c *Cluster, tables []*Table, kinds ...cluster.FlawKind) error {
+// writeDefinitions writes the CREATE TABLE of each table, after comments with its verdict.
+func (f *folder) writeDefinitions(ctx context.Context, c *Cluster, tables []*Table) error {
+	verdict, err := c.Judge(ctx, tables)
+	if err != nil {
+		return err
+	}
 	for _, t := range tables {
-		in := c.Incomplete([]*Table{t})
-		isTable := t.Info.View == nil && t.Info.Sequence == nil
-		wanted := len(kinds) == 0 || in.Has(kinds...)
-		if !isTable || !wanted {
+		if t.Info.View != nil || t.Info.Sequence != nil {
 			continue
 		}
-		err := f.put(t.fileName()+"-schema.sql", sqlHead+incompleteComments(in.Lines())+t.Create())
-		if err != nil {
+		comments := strings.Join(verdict.Of(t).comments(), "")
+		if err := f.put(t.fileName()+"-schema.sql", sqlHead+comments+t.Create()); err != nil {
 			return err
 		}
 	}
@@ -374,61 +391,19 @@ func (f *folder) writeWarnings(c *Cluster, done []*Done, format Format) error {
 			return err
 		}
 	}
-	var text strings.Builder
+	var all strings.Builder
 	for _, line := range c.Warnings(done, format) {
-		text.WriteString(tidb.Comment(line))
+		all.WriteString(tidb.Comment(line))
 	}
-	if text.Len() == 0 {
+	if all.Len() == 0 {
 		return nil
 	}
-	return f.put("warnings.txt", text.String())
-}
-
-// noteSuffix ends the name of the file with the caveats of a job's rows. Most jobs have none.
-const noteSuffix = ".note.json"
-
-func (f *folder) saveCaveats(j job, all caveats) error {
-	text, err := json.Marshal(all)
-	if err != nil || len(all) == 0 {
-		return err
-	}
-	return f.put(j.name+noteSuffix, string(text))
-}
-
-// loadCaveats adds the caveats that an earlier run has saved to those of the job's table.
-func (f *folder) loadCaveats(j job) error {
-	path := f.path(j.name + noteSuffix)
-	text, err := base.ReadFile(f.fs, path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	var all caveats
-	err = json.Unmarshal(text, &all)
-	j.done.caveats.add(all...)
-	return base.IO("read", path, err)
+	return f.put("warnings.txt", all.String())
 }
 
 // paths returns the file of a job, and the one for its rows that do not fit.
 func (f *folder) paths(j job, format Format) (rows, unfit string) {
 	return f.path(j.name + "." + string(format)), f.path(j.name + ".unfit.tsv")
-}
-
-// keepIfFinished tells whether an earlier run has finished the file of a job, and counts it.
-func (f *folder) keepIfFinished(j job, format Format) (bool, error) {
-	final, unfit := f.paths(j, format)
-	if ok, err := base.Exists(f.fs, final); !ok || err != nil {
-		return false, err
-	}
-	lines, err := base.ReadFile(f.fs, unfit)
-	if errors.Is(err, os.ErrNotExist) {
-		err = nil
-	}
-	j.done.Kept++
-	j.done.Unfit += int64(bytes.Count(lines, []byte("\n")))
-	return true, errors.Join(err, f.loadCaveats(j))
 }
 
 // write writes the file of a job, and beside it one with the rows that do not fit.
@@ -452,7 +427,7 @@ func (f *folder) write(c *Cluster, j job, o Options, r *cluster.Reader) (*writer
 		return nil, base.IO("write", final, closeErr)
 	}
 	// The file of the rows comes last, because it marks the job as finished.
-	if err := f.saveCaveats(j, out.caveats); err != nil {
+	if err := f.saveFindings(c, j, out); err != nil {
 		return nil, err
 	}
 	if err := f.publish(unfit, out.unfitRows); err != nil {

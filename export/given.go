@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tidb"
 	"github.com/tikv-repair/tikv-repair/tidb/ddl"
@@ -48,8 +47,10 @@ type match struct {
 // Matched is the result of Given.
 type Matched struct {
 	Tables []*Table
-	Empty  []string // names of tables that no rows fit
-	Unused []int64  // ids of tables and partitions whose rows fit no statement
+	// Unmatched are the tables that no rows fit, unless the operator has declared them empty. They
+	// have only their names.
+	Unmatched []*Table
+	Unused    []int64 // ids of tables and partitions whose rows fit no statement
 }
 
 // Given loads the schema from the operator's CREATE TABLE statements. Call it instead of Tables if
@@ -94,7 +95,10 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	for i, t := range given {
 		switch ms := matches[i]; {
 		case len(ms) == 0:
-			out.Empty = append(out.Empty, t.Name())
+			if !slices.Equal(known[strings.ToLower(t.Name())], []int64{0}) {
+				out.Unmatched = append(out.Unmatched,
+					&Table{DB: tidb.Database{Name: t.Database}, Info: t.Forms[0]})
+			}
 		case len(ms) > 1:
 			unclear = append(unclear, t.Name()+" can be "+oneOf(ms))
 		case len(candidates[ms[0].samples[0].id]) > 1:
@@ -102,6 +106,7 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 				ms[0].String()+" can be "+oneOf(candidates[ms[0].samples[0].id]))
 		default:
 			out.Tables = append(out.Tables, ms[0].table(t))
+			c.mayLackTables = c.mayLackTables || len(ms[0].samples) < len(ms[0].info.RowIDs())
 		}
 	}
 	if len(unclear) > 0 {
@@ -111,10 +116,7 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			Advice: advice.Say("specify the right ids: `--table-id db.table=ID`, where 0 is a " +
 				"table without rows, and ID,ID are partitions")}
 	}
-	// Without the stored schema, the GC safe point is unknown (Blind). That matters only for a read
-	// of the past.
-	c.Blind, c.schemaGiven = c.T != mvcc.MaxTS, true
-	c.tables = map[int64]*Table{}
+	c.schemaGiven, c.tables = true, map[int64]*Table{}
 	for _, t := range out.Tables {
 		c.tables[t.Info.ID] = t
 	}
@@ -125,6 +127,17 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	}
 	slices.SortFunc(out.Tables, compareNames)
 	return out, nil
+}
+
+// NoteUnmatched tells Judge that the operator has asked for tables of Matched.Unmatched. Their rows
+// may be lost, or have other columns than the statement.
+func (c *Cluster) NoteUnmatched(tables []*Table) {
+	for _, t := range tables {
+		d := doubtOf(t, unmatchedTable, "no rows on the disks match this table. If columns were "+
+			"added or dropped, pass its first CREATE TABLE and these ALTER TABLE statements")
+		d.table, d.Next = nil, advice.Say("if the table has no rows, add `--table-id DB.TABLE=0`")
+		c.note(d)
+	}
 }
 
 // oneOf lists the first alternatives. A cluster can have thousands of tables of one shape.

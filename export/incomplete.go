@@ -8,7 +8,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -20,12 +19,10 @@ import (
 //   - cluster.Gaps is the kind for keys whose best replica is there, but may lack records.
 //   - The type Gap is just a range of user keys. Flaws of any kind use it.
 
-// Incomplete lists the reasons why the rows read at T may differ from the rows that clients saw.
+// Incomplete lists the flaws of the ranges that are read at T. They are a part of the Verdict.
 type Incomplete struct {
 	T     mvcc.TS
 	Flaws []Flaw
-	// Locks are those whose outcome no store knows; nil if there are none.
-	Locks *problem.UnresolvedLocks
 }
 
 // Flaw is a range whose rows may be missing or old, with the cause, its user keys and its table.
@@ -47,16 +44,14 @@ func (c *Cluster) Incomplete(tables []*Table) Incomplete {
 		return c.IncompleteKeys(in.spans...)
 	}
 	out := Incomplete{T: c.T}
-	schema := c.schemaSpans()
-	for _, f := range c.Flaws(schema...) {
-		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Schema: true})
+	for _, f := range c.Flaws(c.schemaSpans()...) {
+		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span), Schema: !c.schemaGiven})
 	}
 	for i, s := range in.spans {
 		for _, f := range c.Flaws(s) {
 			out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span), Table: in.tables[i]})
 		}
 	}
-	out.Locks = c.Undecided(append(schema, in.spans...))
 	return out
 }
 
@@ -66,16 +61,24 @@ func (c *Cluster) Spans(tables []*Table) []cluster.Span {
 	return append(c.schemaSpans(), in.spans...)
 }
 
+// schemaSpans returns the keys that tell which tables exist. If Given has missed the rows of a
+// partition, they can be under any id.
 func (c *Cluster) schemaSpans() []cluster.Span {
+	if c.mayLackTables {
+		return []cluster.Span{c.tableKeys()}
+	}
 	if c.schemaGiven {
 		return nil
 	}
 	return []cluster.Span{c.span(tidb.DatabaseRange()), c.span(tidb.TableRange())}
 }
 
+// tableKeys returns the keys of all tables and indexes.
+func (c *Cluster) tableKeys() cluster.Span { return c.span([]byte("t\x80"), []byte("t\x81")) }
+
 // IncompleteKeys returns the flaws of keys that are read without tables.
 func (c *Cluster) IncompleteKeys(spans ...cluster.Span) Incomplete {
-	out := Incomplete{T: c.T, Locks: c.Undecided(spans)}
+	out := Incomplete{T: c.T}
 	for _, f := range c.Flaws(spans...) {
 		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span),
 			keyspaces: c.Raw == scan.RawV2})
@@ -138,9 +141,6 @@ func (in Incomplete) Lines() (lines []string) {
 			lines = append(lines, namesOf(flaws[c])+": "+in.explain(flaws[c]))
 		}
 	}
-	if in.Locks != nil {
-		lines = append(lines, in.Locks.Name()+": "+problem.What(in.Locks))
-	}
 	return slices.Compact(lines)
 }
 
@@ -180,7 +180,7 @@ func (in Incomplete) explain(flaws []Flaw) string {
 		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
 			"be older", f.Store)
 	}
-	// One kind remains: the replicas may end before T.
+	// Two kinds remain, in which the replicas may end before T.
 	writes := "writes of any age"
 	earliest := slices.MinFunc(flaws, func(a, b Flaw) int {
 		return cmp.Compare(a.Reached, b.Reached)
@@ -188,17 +188,15 @@ func (in Incomplete) explain(flaws []Flaw) string {
 	if t := earliest.Reached; t > 0 {
 		writes = fmt.Sprintf("the writes after %s = %s", t, t.RFC3339())
 	}
-	return fmt.Sprintf("not known to have reached %s. The replicas may be missing %s",
-		in.T.RFC3339(), writes)
-}
-
-// incompleteComments returns lines of Lines as comments of SQL.
-func incompleteComments(lines []string) string {
-	var b strings.Builder
-	for _, line := range lines {
-		b.WriteString(tidb.Comment("INCOMPLETE: " + line))
+	if earliest.Kind == cluster.Unproven {
+		return "no sign of lag, but too few intact replicas to rule out that they are missing " +
+			writes
 	}
-	return b.String()
+	at := "the newest commit"
+	if in.T != mvcc.MaxTS {
+		at = in.T.RFC3339()
+	}
+	return fmt.Sprintf("not known to have reached %s. The replicas may be missing %s", at, writes)
 }
 
 // namesOf lists the tables, the schema, or the keys of some flaws.

@@ -124,6 +124,13 @@ run_lightning() {
   done
 }
 
+# The server has computed the generated columns again, perhaps in another zone than their writers.
+check_generated() {
+  for check in ./*-check.txt; do
+    [ ! -f "$check" ] || send "$check" "$@" < "$check" || failed "$check"
+  done
+}
+
 # A view fails until the views that it reads exist. So this tries the failed ones again, as long as
 # a round creates any. The file of a view drops its placeholder table. Creating that table first
 # makes sure that no other table is dropped.
@@ -167,5 +174,6 @@ check_cluster "$@"
 create_tables "$@"
 load_rows "$@"
 run_lightning
+check_generated "$@"
 create_views "$@"
 finish

@@ -96,7 +96,10 @@ func TestLoadScript(t *testing.T) {
 		sent, _ := d.load("import", 0, "FOLDER=/it's/[x]")
 		all, _, err := parser.New().ParseSQL(sent)
 		must(t, err)
-		into, ok := all[len(all)-1].(*ast.ImportIntoStmt)
+		at := slices.IndexFunc(all, func(s ast.StmtNode) bool {
+			return strings.Contains(s.Text(), "IMPORT INTO")
+		})
+		into, ok := all[at].(*ast.ImportIntoStmt)
 		if !ok || len(into.ColumnsAndUserVars) != 2 || into.Format == nil ||
 			*into.Format != string(f) || len(into.Options) != strings.Count(string(f), "csv") ||
 			into.Path != "/it's/[[]x]/shop.days.*."+string(f) {

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -19,9 +20,8 @@ var tidbKeys = [][2]string{{"mA", "m["}, {"mmetadata\xFFLock", "mmetadata\xFFLoc
 	{"t\x80", "t\x81"}}
 
 // AddOtherKeys makes History and Find read the other keys beside their tables. Calls without
-// tables, such as PrintKeys, then read only the other keys. It returns their ranges, and tells
-// whether those have rows.
-func (c *Cluster) AddOtherKeys(ctx context.Context) (spans []cluster.Span, exist bool, err error) {
+// tables, such as PrintKeys, then read only the other keys. It tells whether there are any.
+func (c *Cluster) AddOtherKeys(ctx context.Context) (exist bool, err error) {
 	c.otherKeys = nil
 	for _, rest := range c.PairSpans() {
 		for _, keys := range tidbKeys {
@@ -38,7 +38,15 @@ func (c *Cluster) AddOtherKeys(ctx context.Context) (spans []cluster.Span, exist
 			break
 		}
 	}
-	return c.otherKeys, exist, err
+	return exist, err
+}
+
+// hasOtherKeys tells whether a span reaches beyond the keys of TiDB.
+func (c *Cluster) hasOtherKeys(s cluster.Span) bool {
+	return !slices.ContainsFunc(tidbKeys, func(keys [2]string) bool {
+		own := c.span([]byte(keys[0]), []byte(keys[1]))
+		return own.Has(s.Lower) && bytes.Compare(s.Upper, own.Upper) <= 0
+	})
 }
 
 // selectWrites is selectRows with the other keys, if AddOtherKeys has added them.

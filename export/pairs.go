@@ -113,6 +113,11 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 		return base.Interrupted(ctx)
 	})
 	err = g.Wait()
+	if all.Bad > 0 {
+		c.note(Doubt{Reason: unreadableRows, Rows: all.Bad,
+			What: text.Plural(all.Bad, "row is", "rows are") +
+				" not in the output, because the value could not be read"})
+	}
 	return all, err
 }
 

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -34,8 +33,7 @@ func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 // Tables reads TiDB's schema at the time c.T, and returns its tables, sorted by name. unread has a
 // message for each database, table or counter that cannot be read or decoded.
 //
-// It also fills c.tables, c.policies and c.statistics for later calls. If GC has passed c.T, rows
-// may be missing, and Tables sets c.Collected to the safe point.
+// It also fills c.tables, c.policies and c.statistics for later calls.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
 	type counter struct {
 		kind string
@@ -105,17 +103,11 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		}
 	}
 	slices.SortFunc(out, compareNames)
-	if policiesErr != nil {
+	c.unread = append(c.unread, unread...)
+	if policiesErr != nil || c.T == mvcc.MaxTS {
 		return out, unread, policiesErr
 	}
-	if c.T == mvcc.MaxTS {
-		return out, unread, nil
-	}
-	// For a read of the past, find out whether GC has passed that time.
-	sp, err := c.readSafePoint(ctx)
-	if sp > c.T {
-		c.Collected = sp
-	}
+	_, err = c.SafePoint(ctx) // sets c.collations
 	return out, unread, err
 }
 
@@ -181,56 +173,4 @@ func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 		fn(r.Key[min(len(c.prefix), len(r.Key)):], r.Value, r.Err)
 		return nil
 	})
-}
-
-// findVariablesTable returns the schema of mysql.tidb, whose rows have the names and values of
-// variables; nil if no version of the schema has that table.
-func (c *Cluster) findVariablesTable(ctx context.Context) (*tidb.TableInfo, error) {
-	var found *tidb.TableInfo
-	var schema catalog.Catalog
-	schema.OnTable = func(t catalog.Table) error {
-		// Users may have a table tidb, too.
-		isOfSystem := strings.EqualFold(schema.Databases[t.DBID].Name, "mysql")
-		if found == nil && isOfSystem && bytes.Contains(t.JSON, []byte(`"tidb"`)) {
-			if info, err := t.Info(); err == nil && info.Name == tidb.VariablesTable {
-				found = info
-			}
-		}
-		return nil
-	}
-	err := c.readAllVersions(ctx, mvcc.MaxTS, &schema)
-	return found, err
-}
-
-// readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb; 0: none is
-// known. It reads all versions, so the table need not have existed at c.T. It sets c.Blind if the
-// table or some of its rows are missing. It also sets c.collations.
-func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
-	found, err := c.findVariablesTable(ctx)
-	if err != nil || found == nil {
-		c.Blind = true
-		return 0, err
-	}
-	rows := tidb.NewRows(found)
-	lower, upper := tidb.RowRange(found.ID)
-	bounds := func() ([]byte, []byte) { return lower, upper }
-	c.Blind = c.hasAbsentKeys(c.span(lower, upper))
-	err = c.eachVersion(ctx, mvcc.MaxTS, bounds, func(key, value []byte) error {
-		// Find the row of the variable tikv_gc_safe_point, and in it the column that is a time.
-		// Decoding errors are ignored: only the columns that were decoded count.
-		values, _ := rows.Decode(key, value)
-		c.noteCollation(values)
-		if !slices.ContainsFunc(values, func(v tidb.Value) bool {
-			return string(v.Data) == tidb.SafePointVariable
-		}) {
-			return nil
-		}
-		for _, v := range values {
-			if at, err := tidb.ParseSafePoint(string(v.Data)); err == nil {
-				sp = max(sp, at)
-			}
-		}
-		return nil
-	})
-	return sp, err
 }

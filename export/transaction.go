@@ -111,17 +111,26 @@ func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
 // the transaction may have written in ranges that are absent.
 func (c *Cluster) Only(one *One) { c.only = one }
 
-// countTransactions counts the transactions that committed in (since, T] and wrote rows of the
-// tables.
-func (c *Cluster) countTransactions(ctx context.Context, since mvcc.TS, tables []*Table) (int,
-	error) {
+// findWriters returns the start_ts of the transactions that committed in (since, T], and wrote rows
+// of the tables. After Only, that is at most one.
+func (c *Cluster) findWriters(ctx context.Context, since mvcc.TS,
+	tables []*Table) (map[mvcc.TS]bool, error) {
 	in, err := c.selectRows(tables)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	all := map[mvcc.TS]bool{}
-	err = c.Versions(ctx, in.spans,
+	return all, c.eachWrite(ctx, since, in.spans, func(r *cluster.Row) {
+		if c.only == nil || r.StartTS == c.only.Start {
+			all[r.StartTS] = true
+		}
+	})
+}
+
+// eachWrite calls fn for the versions in some spans that committed in (since, T], without values.
+func (c *Cluster) eachWrite(ctx context.Context, since mvcc.TS, spans []cluster.Span,
+	fn func(*cluster.Row)) error {
+	return c.Versions(ctx, spans,
 		cluster.Window{After: since, Until: c.T, Locks: true, NoValues: true},
-		func(r *cluster.Row) error { all[r.StartTS] = true; return nil })
-	return len(all), err
+		func(r *cluster.Row) error { fn(r); return nil })
 }

@@ -22,6 +22,8 @@ import (
 // If one is missing, it rolls back. So a single row that somebody has written since stops the
 // entire script, and a second run changes nothing.
 //
+// The script reverts entire transactions. If that is not certain, it has no statements that write.
+//
 // With KeepNewer, values that somebody has written since stay, and all others come back, column by
 // column. Only rows whose change touches a unique key must still exist.
 type Undo struct {
@@ -30,9 +32,8 @@ type Undo struct {
 	One      *One     // the only transaction between the two times; nil: all of them
 	About    []string // more lines for the top of the file
 	Warn     func(line string)
-	// Whole lets the caller refuse rows that may be incomplete. If it is set, Print calls it after
-	// reading the changes. If it returns an error, Print writes nothing.
-	Whole func() error
+	// Selected tells that the operator has chosen the tables, and wants no others reverted.
+	Selected bool
 
 	KeepNewer bool
 
@@ -64,20 +65,21 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 			tables = append(tables, x)
 		}
 	}
-	scope, err := u.describeScope(ctx)
+	writers, err := u.To.findWriters(ctx, u.From.T, u.Tables)
 	if err != nil {
 		return nil, err
 	}
-	if u.Whole != nil {
-		if err := u.Whole(); err != nil {
-			return nil, err
-		}
+	verdict, err := u.judge(ctx, writers)
+	if err != nil {
+		return nil, err
 	}
-	if lines := u.To.Incomplete(u.Tables).Lines(); len(lines) > 0 {
-		u.out.WriteString(incompleteComments(append(lines,
-			"these statements may revert only a part.")))
+	u.out.WriteString(strings.Join(verdict.comments(), ""))
+	if slices.ContainsFunc(verdict.Doubts, Doubt.maySplitTransactions) {
+		u.writeRefusal()
+		return done, base.IO("write", "the output", u.out.Flush())
 	}
-	u.writeHeader(slices.Concat(scope, u.About, u.describeCaveats(tables)), tables)
+	u.writeHeader(slices.Concat(u.describeScope(len(writers)), u.About, u.describeCaveats(tables)),
+		tables)
 	if len(tables) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
 	}
@@ -177,21 +179,17 @@ func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 
 // describeScope returns the first lines of the script: which transactions it takes back, and which
 // cascaded changes it does not. It also passes warnings to u.Warn.
-func (u *Undo) describeScope(ctx context.Context) (lines []string, err error) {
+func (u *Undo) describeScope(transactions int) (lines []string) {
 	if o := u.One; o != nil {
 		lines = append(lines,
 			fmt.Sprintf("This reverts 1 transaction: it committed at %s = %s, and began at %s.",
 				o.Commit, o.Commit.RFC3339(), o.Start))
 	} else {
-		n, err := u.To.countTransactions(ctx, u.From.T, u.Tables)
-		if err != nil {
-			return nil, err
-		}
 		line := fmt.Sprintf("This reverts %s: all that committed after %s and until %s.",
-			text.Plural(int64(n), "transaction", "transactions"), u.From.T.RFC3339(),
+			text.Plural(transactions, "transaction", "transactions"), u.From.T.RFC3339(),
 			u.To.T.RFC3339())
 		lines = append(lines, line)
-		if n > 1 {
+		if transactions > 1 {
 			u.Warn(line + " --transaction reverts a single one.")
 		}
 	}
@@ -201,7 +199,7 @@ func (u *Undo) describeScope(ctx context.Context) (lines []string, err error) {
 		lines = append(lines, line)
 		u.Warn(line)
 	}
-	return lines, nil
+	return lines
 }
 
 // writeHeader writes what the statements do, and prepares the session.
@@ -226,10 +224,6 @@ func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 			}
 		}
 		say("%s: %s", x.Name(), strings.Join(parts, ", "))
-		if x.count.Unfit > 0 {
-			say("%s: %s not decode, and left alone", x.Name(),
-				text.Plural(x.count.Unfit, "row does", "rows do"))
-		}
 		if x.Info.AutoRandomBits > 0 {
 			random = "/*T! SET @@allow_auto_random_explicit_insert=1 */;\n"
 		}

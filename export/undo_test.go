@@ -34,7 +34,7 @@ func undoText(t testing.TB, old, now *Cluster, tables ...*Table) string {
 func printed(t testing.TB, u *Undo) string {
 	t.Helper()
 	var b bytes.Buffer
-	u.Warn = func(string) {}
+	u.Warn, u.Selected = func(string) {}, true
 	_, err := u.Print(t.Context(), &b)
 	must(t, err)
 	return b.String()

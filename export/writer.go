@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -61,6 +62,9 @@ type writer struct {
 	written   cluster.Tally
 	unfitRows int64
 	caveats   caveats
+	// results is nil if the table has no generated columns to check. resultSum is of all rows.
+	results   *tidb.ResultSum
+	resultSum uint64
 }
 
 func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
@@ -69,6 +73,7 @@ func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer 
 	rows.ForSQL, rows.Today, rows.Zone = f == SQL, c.today(), c.zoneFor(t)
 	result := &writer{out: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
 		rows: rows, meter: opts.Meter, zone: zoneName(rows.Zone), sessionZone: utcOffset}
+	result.results, _ = tidb.NewResultSum(t.Info)
 	var names, quoted []string
 	for _, c := range result.rows.Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
@@ -110,6 +115,9 @@ func (w *writer) writeRow(r *cluster.Row) error {
 	}
 	w.written.Add(r)
 	w.caveats.add(w.rows.Caveats...)
+	if w.results != nil {
+		w.resultSum += w.results.Of(r.Key, r.Value)
+	}
 	if w.written.Rows%meterStep == 0 {
 		w.meter.Rows.Add(meterStep)
 	}
@@ -170,7 +178,7 @@ func (w *writer) finish() error {
 
 // Print writes the rows of one table to w, and rows that do not fit its schema to unfit. In SQL,
 // comments at the top say why rows may be missing. Damage that is found while reading is named at
-// the end.
+// the end, before the check of generated columns.
 func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io.Writer) (*Done,
 	error) {
 	tables := []*Table{t}
@@ -182,9 +190,22 @@ func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io
 	if err != nil {
 		return nil, err
 	}
-	out, known := c.newWriter(t, opts, w, unfit), c.Incomplete(tables).Lines()
+	out := c.newWriter(t, opts, w, unfit)
+	var commented []string
+	// writeSQL writes the comments of the verdict that are new, and then statements.
+	writeSQL := func(statements string) error {
+		verdict, err := c.Judge(ctx, tables)
+		if err != nil {
+			return err
+		}
+		comments := slices.DeleteFunc(verdict.comments(),
+			func(comment string) bool { return slices.Contains(commented, comment) })
+		commented = append(commented, comments...)
+		_, err = io.WriteString(w, strings.Join(comments, "")+statements)
+		return err
+	}
 	if opts.Format == SQL {
-		if _, err := io.WriteString(w, incompleteComments(known)+out.head+t.Create()); err != nil {
+		if err := writeSQL(out.head + t.Create()); err != nil {
 			return nil, err
 		}
 		out.head = ""
@@ -201,15 +222,18 @@ func (c *Cluster) Print(ctx context.Context, t *Table, opts Options, w, unfit io
 	if err != nil {
 		return nil, err
 	}
-	err = out.finish()
-	if err == nil && opts.Format == SQL {
-		isKnown := func(line string) bool { return slices.Contains(known, line) }
-		newFlaws := slices.DeleteFunc(c.Incomplete(tables).Lines(), isKnown)
-		_, err = io.WriteString(w, incompleteComments(newFlaws))
+	if err := out.finish(); err != nil {
+		return nil, err
 	}
 	done[t].add(out.written, out.unfitRows)
-	done[t].caveats = out.caveats
-	return c.finishResults(ctx, tables, done)[0], err
+	done[t].caveats, done[t].resultSum = out.caveats, out.resultSum
+	result := c.finishResults(ctx, tables, done)[0]
+	if opts.Format != SQL {
+		c.noteUnchecked(result, tidb.NewProbe(t.Info).Stored,
+			advice.Say("add `-o FOLDER`: its load.sh compares the values"))
+		return result, nil
+	}
+	return result, writeSQL(c.resultCheck(result))
 }
 
 // Create returns the statement that makes the table, the view or the sequence.

@@ -6,7 +6,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -14,10 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/internal/forensics"
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -32,16 +28,9 @@ type openMode struct {
 	NeedsLog, LogOptional bool
 	// Checked: check has read the stores and reported their problems, so opening prints nothing.
 	Checked bool
-	// Compared: all replicas are read before the best one is chosen. So a damaged block of data
-	// does not fail the run by itself; reportIncomplete decides that.
-	Compared bool
-	// FindsLags is for a command that reads at a time. The planner first looks for lags.
-	FindsLags bool `json:"-"`
+	// Judged: export.Verdict decides whether damage or a lost raft log fails the run.
+	Judged bool
 }
-
-// allRowsAt reads as much as the stores have at t. A read at mvcc.MaxTS promises no particular
-// time, so it cannot lag.
-func allRowsAt(t mvcc.TS) openMode { return openMode{Strays: true, FindsLags: t != mvcc.MaxTS} }
 
 // askOpen makes a store answer the questions of the packages cluster, compare and forensics.
 var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
@@ -79,10 +68,8 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
 func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	do func(*cluster.Cluster) error) error {
-	lags := a.surveyLags(ctx, dirs, how)
-	defer lags.close()
 	return a.withStores(ctx, dirs, how, func(stores []ask.Store) error {
-		c, err := a.openWithLags(ctx, stores, how.Options, lags)
+		c, err := cluster.Open(ctx, stores, how.Options)
 		if err != nil {
 			return err
 		}
@@ -144,15 +131,7 @@ func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err 
 		s, err = scan.Open(a.StoreFS(dir), dir, o)
 		return s, func() { s.Close() }, err
 	}
-	if how.Compared {
-		// Known damage does not fail the run. Unreadable rows count as known, because another
-		// replica may have them. Unreadable keys of the raft column family, which has the region
-		// records, do not.
-		a.Known = func(p problem.Problem) bool {
-			keys, ok := p.(*problem.UnreadableKeys)
-			return ok && keys.CF != scan.CFRaft
-		}
-	}
+	a.isJudged = how.Judged
 	s, err = a.openWithLog(dir, how)
 	return s, func() { a.closeStore(s) }, err
 }
@@ -172,6 +151,9 @@ func (a *App) openWithLog(dir string, mode openMode) (*scan.Store, error) {
 	if s, err = a.OpenStore(dir, o); err != nil {
 		return nil, err
 	}
+	if mode.Judged {
+		return s, nil
+	}
 	next := advice.Say("`check %D`", dir)
 	if s.Layout.NoRaft {
 		next = advice.Say("if the raft directory still exists, mount it; " +
@@ -184,73 +166,4 @@ func (a *App) openWithLog(dir string, mode openMode) (*scan.Store, error) {
 			Reason: "the newest writes may be missing", Advice: next})
 	}
 	return s, nil
-}
-
-// settleTime is how long after a commit all of its rows are surely on a replica that keeps up.
-const settleTime = 10 * time.Second
-
-// failAtEndIfTooRecent makes the run fail at its end, if a running store was read less than
-// settleTime after t. Rows of t may not have reached that store yet.
-func (a *App) failAtEndIfTooRecent(c *cluster.Cluster, t mvcc.TS) {
-	for _, m := range c.Members {
-		// AsOf is the time at which a running store was read; it is zero for a stopped store. MaxTS
-		// asks for the newest rows, and promises no particular time.
-		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settleTime {
-			continue
-		}
-		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir(),
-			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
-			Advice: advice.Say("run the command again after %s, or choose an earlier time",
-				t.Time().Add(settleTime).Format(time.RFC3339))})
-	}
-}
-
-// checkNoHiddenRows returns an error if damage that was met so far may hide rows.
-func checkNoHiddenRows(ctx context.Context, c *cluster.Cluster) error {
-	d, err := c.Damage(ctx)
-	if err != nil {
-		return err
-	}
-	return d.HidesRows.Unpack()
-}
-
-// reportIncomplete warns of each flaw of the output. It returns an error if a range has no replica,
-// or if its replica is known to be incomplete or unreliable.
-//
-// Unreached is a weaker flaw: the replica is suspected of lagging at the time of the output. That
-// is an error only if exact is true, which says that the output claims to have all rows of that
-// time.
-func (a *App) reportIncomplete(incomplete export.Incomplete, exact bool) error {
-	for _, line := range incomplete.Lines() {
-		a.Warn("%s", line)
-	}
-	err := &base.Error{Class: base.ErrCorrupt, Op: "read the rows"}
-	switch {
-	case incomplete.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable,
-		cluster.Lagging,
-		cluster.Destroyed):
-		err.Reason = "the output is incomplete: see the warnings"
-		err.Advice = advice.Words(moreStores)
-	case exact && incomplete.Has(cluster.Unreached):
-		err.Reason = "the last writes before " + incomplete.T.RFC3339() + " may be missing"
-		err.Advice = advice.Words(moreStores + ", or choose an earlier time")
-	default:
-		return nil
-	}
-	return err
-}
-
-const moreStores = "pass the directories of more stores, if there are any"
-
-// warnOfRawKeys says that raw data of API V1 beside transactional data is not printed.
-func (a *App) warnOfRawKeys(c *cluster.Cluster) {
-	var most uint64
-	for _, m := range c.Members {
-		most = max(most, m.BareKeys)
-	}
-	if most > 0 {
-		a.Warn("the default column family also holds keys that are not transactional (%d seen in "+
-			"the logs and at table borders): raw data of API V1 beside transactional data is not "+
-			"printed", most)
-	}
 }

@@ -5,11 +5,9 @@ import (
 	"io"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -17,23 +15,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// readT returns the timestamp at which a command reads rows. text is the value of --at.
+// readT returns the request with the time at which a command reads rows. text is the value of --at.
 //
 // The value "consistent" is for surviving replicas that lag. If one region has the writes up to
 // 12:00, and another only those up to 11:58, a read at 12:00 can show torn transactions. So the
 // planner finds the newest time at which no replica in dirs shows a lag, and readT explains that
-// choice. If some regions lack data even then, the command still prints its rows, and fails at its
-// end.
-func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS, err error) {
+// choice. If some regions lack data even then, the request has that as a doubt.
+func (a *App) readT(ctx context.Context, text string, dirs []string) (r rowRequest, err error) {
 	if text != console.Consistent {
-		return ParseT("at", text)
+		r.at, err = ParseT("at", text)
+		return r, err
 	}
-	c, err := a.findConsistent(ctx, dirs)
+	stores, _ := a.splitReadDirs(dirs)
+	c, err := a.findConsistent(ctx, stores)
 	if err != nil {
-		return 0, err
+		return r, err
 	}
 	// c.TS is 0 if no commit is later than the consistent time. c.At is then the newest commit.
-	t = c.At()
+	r.at = c.At()
 	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")
 	} else {
@@ -41,11 +40,9 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	}
 	a.Say("transactions: %s", strings.Join(consistent.Verdict(c), "; "))
 	if c.Incomplete.Regions > 0 {
-		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read at the consistent time",
-			Reason: consistent.Lost(c),
-			Advice: advice.Words("pass the directories of all surviving stores")})
+		r.known.Doubts = []export.Doubt{{Reason: export.NoConsistentTime, What: consistent.Lost(c)}}
 	}
-	return t, nil
+	return r, nil
 }
 
 // reporter writes the reports of a store, from which the planner finds the consistent time. It

@@ -1,15 +1,14 @@
 package look
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // diffOptions are the parsed flags of diff.
@@ -70,10 +68,8 @@ func (a *App) diffCmd() *cobra.Command {
 		if o.sql {
 			a.warnJSONIgnored(format)
 		}
-		// The text output also shows rows whose region records are lost (Strays). SQL statements
-		// will change a running cluster, so they must not rely on such rows, and need the raft log.
-		how := openMode{Strays: !o.sql, NeedsLog: o.sql, FindsLags: true}
-		err := a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
+		request := a.requestOfDiff(cmd, &o)
+		err := a.withRows(cmd.Context(), args, request, func(stores export.Stores) error {
 			if err := refuseIfUnversioned("compare the rows", stores, args); err != nil {
 				return err
 			}
@@ -103,10 +99,24 @@ func (a *App) diffCmd() *cobra.Command {
 	return cmd
 }
 
+// requestOfDiff returns the rows that diff will read. The commit of --transaction is not known yet.
+func (a *App) requestOfDiff(cmd *cobra.Command, o *diffOptions) rowRequest {
+	r := rowRequest{since: o.from, at: o.to, reverts: o.sql}
+	if o.transaction > 0 {
+		r.since, r.at = max(o.transaction-1, 1), mvcc.MaxTS
+	}
+	if o.safePoint > 0 {
+		r.known.SafePoint = export.SafePoint{TS: o.safePoint, Found: true, Certain: true}
+	}
+	query := tableQuery{readTS: cmp.Or(o.transaction, o.to), since: r.since, patterns: o.tables}
+	r.findSpans = a.spanFinderOfWrites(cmd, query, o.keys)
+	return r
+}
+
 // diff prints the rows that have changed between o.from and o.to, or the SQL statements that take
 // these changes back. It reads the same stores as two MVCC snapshots, old and later, each with the
 // schema of its time. With --transaction, it sets o.from and o.to itself.
-func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) error {
+func (a *App) diff(cmd *cobra.Command, stores export.Stores, o *diffOptions) error {
 	ctx := cmd.Context()
 	// --transaction stands for the two times just before and at its commit.
 	var onlyTxn *export.One
@@ -121,23 +131,12 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		}
 		o.from, o.to = onlyTxn.Commit-1, onlyTxn.Commit
 	}
-	a.failAtEndIfTooRecent(stores, o.to)
-	// Open the cluster at the earlier time. A range of keys needs no schema. But without one, the
-	// GC safe point in mysql.tidb is unknown (Blind).
-	old, _, _, err := a.readSchema(cmd, stores, o.from)
-	if o.keys.isGiven() && errors.Is(err, export.ErrNoSchema) {
-		old.Blind, err = true, nil
-	}
-	if err != nil {
+	// Open the cluster at the earlier time. A range of keys needs no schema.
+	old, _, _, err := a.readSchema(cmd, stores, tableQuery{readTS: o.from, patterns: o.tables})
+	if err != nil && !(o.keys.isGiven() && errors.Is(err, export.ErrNoSchema)) {
 		return err
 	}
-	if o.sql {
-		// A row that damage hides would look added or deleted, and would get a wrong statement.
-		if err := checkNoHiddenRows(ctx, stores); err != nil {
-			return err
-		}
-	}
-	if err := a.refuseIfCollected(old, o); err != nil {
+	if err := refuseIfCollected(ctx, old, o); err != nil {
 		return err
 	}
 	// Open the cluster at the later time. tables is nil if the output has plain keys.
@@ -146,6 +145,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	later, tables := scope.Cluster, scope.tables
+	later.Follows(old)
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
 	// tables that a change of the schema has made incomparable. This step is skipped if the
 	// operator has given the schema with --schema (hasSchemaFlag).
@@ -182,21 +182,17 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		changes, err = export.PrintChangesJSON(ctx, old, later, tables, a.Stdout)
 	case o.sql:
 		u := &export.Undo{From: old, To: later, Tables: tables, One: onlyTxn, About: schemaNotes,
-			KeepNewer: o.keepNewer, Whole: func() error { return checkNoHiddenRows(ctx, stores) },
+			KeepNewer: o.keepNewer, Selected: len(o.tables) > 0,
 			Warn: func(line string) { a.Warn("%s", line) }}
-		if changes, err = u.Print(ctx, a.Stdout); err == nil && scope.others != nil {
-			err = a.warnOfUnrevertedKeys(ctx, old, later)
-		}
+		changes, err = u.Print(ctx, a.Stdout)
 	default:
 		changes, err = printChanges(ctx, old, scope, tables, a.Stdout)
 	}
 	if err != nil {
 		return err
 	}
-	if o.safePoint > 0 { // refuseIfCollected has judged by that one
-		later.Blind = false
-	}
-	return a.reportChanges(scope, tables, changes)
+	a.sayChanges(scope, changes)
+	return a.conclude(ctx, later, tables)
 }
 
 // printChanges prints the changed rows of the tables, and then the changed plain keys of the scope.
@@ -209,42 +205,26 @@ func printChanges(ctx context.Context, old *export.Cluster, later writeScope,
 		}
 		out = append(out, c)
 	}
-	if tables != nil && later.others == nil {
+	if tables != nil && !later.withOthers {
 		return out, nil
 	}
 	c, err := export.PrintKeys(ctx, old, later.Cluster, w)
 	return append(out, c), err
 }
 
-// warnOfUnrevertedKeys counts the changed keys of other applications, which no SQL can revert.
-func (a *App) warnOfUnrevertedKeys(ctx context.Context, old, later *export.Cluster) error {
-	c, err := export.PrintKeys(ctx, old, later, io.Discard)
-	if n := c.Added + c.Changed + c.Deleted; n > 0 {
-		a.Warn("%s changed outside of TiDB's tables, and the statements do not revert that. To "+
-			"see the keys, omit --format sql", text.Plural(n, "key has", "keys have"))
-	}
-	return err
-}
-
-// minGCLifeTime is how long TiDB keeps old versions at least: it takes no smaller
-// tidb_gc_life_time.
-const minGCLifeTime = 10 * time.Minute
-
 // refuseIfCollected refuses the earlier time of a diff, old.T, if it is before the GC safe point.
 // GC may have deleted the versions of that time, so a row that was only changed would look new.
 //
-// If the safe point is unknown, it warns. With --format sql it refuses then too, because the
-// statements would delete such a row.
-func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
-	// laterSafePoint is the GC safe point if that is after old.T, and otherwise 0. If no store has
-	// the safe point (Blind), --safe-point takes its place.
-	laterSafePoint := old.Collected
-	if old.Blind && o.safePoint > old.T {
-		laterSafePoint = o.safePoint
+// With --format sql it also asks for an unknown safe point, because the statements would delete
+// such a row.
+func refuseIfCollected(ctx context.Context, old *export.Cluster, o *diffOptions) error {
+	safePoint, err := old.SafePoint(ctx)
+	if err = base.IgnoreUnreadable(err); err != nil {
+		return err
 	}
-	if laterSafePoint > 0 {
+	if safePoint.TS > old.T {
 		next := fmt.Sprintf("choose a time from the GC safe point on: --from %s, that is %s",
-			laterSafePoint, laterSafePoint.RFC3339())
+			safePoint.TS, safePoint.TS.RFC3339())
 		if o.transaction > 0 {
 			next = "restore these rows from a backup"
 		}
@@ -253,47 +233,25 @@ func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 				"garbage collection has deleted old rows of the time %s: rows that "+
 					"were there would look new", old.T.RFC3339()), Advice: advice.Words(next)}
 	}
-	// TiDB keeps old rows for at least minGCLifeTime. They are surely there if all stores run, and
-	// were read less than that after old.T. AsOf is zero for a stopped store.
-	tooRecentForGC := len(old.All()) > 0 &&
-		!slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
-			return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= minGCLifeTime
-		})
-	if !old.Blind || o.safePoint > 0 || tooRecentForGC {
+	if !o.sql || safePoint.Found || old.IsTooRecentForGC(old.T) {
 		return nil
 	}
-	const why = "no directory has the GC safe point, a row of mysql.tidb: rows whose old versions " +
-		"garbage collection has deleted would look new"
-	if o.sql {
-		return &base.Error{Class: base.ErrUsage, Op: "make the statements", Reason: why,
-			Advice: advice.Words("add --safe-point with what TiDB answers to: SELECT " +
-				"variable_value FROM mysql.tidb WHERE variable_name='tikv_gc_safe_point'")}
-	}
-	a.Warn(why)
-	return nil
+	return &base.Error{Class: base.ErrUsage, Op: "make the statements",
+		Reason: "no directory has the GC safe point, a row of mysql.tidb: rows whose old " +
+			"versions garbage collection has deleted would look new",
+		Advice: advice.Words("add --safe-point with what TiDB answers to: SELECT " +
+			"variable_value FROM mysql.tidb WHERE variable_name='tikv_gc_safe_point'")}
 }
 
-// reportChanges prints the sums, and says what is missing.
-func (a *App) reportChanges(later writeScope, tables []*export.Table,
-	changes []*export.Changes) error {
+// sayChanges prints the sums.
+func (a *App) sayChanges(later writeScope, changes []*export.Changes) {
 	var sum export.Changes
 	for _, c := range changes {
 		sum.Added, sum.Changed = sum.Added+c.Added, sum.Changed+c.Changed
-		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
+		sum.Deleted += c.Deleted
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
 	a.sayUncounted(later, sum.Added+sum.Changed+sum.Deleted == 0)
-	const exact = true // the output claims to have all changes up to the later time
-	if err := a.reportMissing(later.Cluster, tables, nil, later.unread, exact); err != nil {
-		return err
-	}
-	if sum.Unfit > 0 {
-		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",
-			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not match the schema: diff " +
-				"cannot compare their columns",
-			Advice: advice.Say("`dump --format sql --at T -o FOLDER DIR…` writes them as they are")}
-	}
-	return nil
 }
 
 func parseTimeRange(flag1, text1, flag2, text2 string) (t1, t2 mvcc.TS, err error) {

@@ -2,8 +2,8 @@ package look
 
 import (
 	"context"
+	"encoding/json"
 
-	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -34,7 +33,9 @@ func (a *App) dumpCmd() *cobra.Command {
 	cmd := console.Command("dump", func(cmd *cobra.Command, args []string) error {
 		switch export.Format(o.format) {
 		case export.SQL, export.CSV:
-			a.warnJSONIgnored(o.format)
+			if o.out == "" {
+				a.warnJSONIgnored(o.format)
+			}
 			return a.dumpTables(cmd, args, &o)
 		}
 		if o.out != "" || len(o.tables) > 0 || o.dropped || o.handles != "" {
@@ -91,29 +92,21 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	if err != nil {
 		return err
 	}
-	t := mvcc.MaxTS
+	request := rowRequest{at: mvcc.MaxTS}
 	if o.at != "" {
-		if t, err = a.readT(cmd.Context(), o.at, dirs); err != nil {
+		if request, err = a.readT(cmd.Context(), o.at, dirs); err != nil {
 			return err
 		}
 	}
-	// withCompared first compares the replicas, and then avoids those that the majority
-	// contradicts. wanted limits the comparison to the keys between --from and --to; nil means all
-	// keys.
-	var wanted func(*cluster.Cluster) []cluster.Span
-	if lower != nil || upper != nil {
-		wanted = func(c *cluster.Cluster) []cluster.Span {
-			return []cluster.Span{c.Span(lower, upper)}
-		}
-	}
-	return a.withCompared(cmd.Context(), dirs, t, wanted, func(stores *cluster.Cluster) error {
+	request.findSpans = spanFinderOfKeys(lower, upper)
+	return a.withRows(cmd.Context(), dirs, request, func(stores export.Stores) error {
 		if space != nil && stores.Raw != scan.RawV2 {
 			return console.Usagef("--keyspace is for stores of API V2: leave it out")
 		}
-		if err := a.checkDump(stores, t, o.at != ""); err != nil {
+		if err := a.checkDump(stores.Cluster, request.at, o.at != ""); err != nil {
 			return err
 		}
-		c, err := openCluster(cmd, stores, t)
+		c, err := openCluster(cmd, stores, request.at)
 		if err != nil {
 			return err
 		}
@@ -141,12 +134,11 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	default:
 		a.announceReadTime(c, t)
 	}
-	a.warnOfRawKeys(c)
 	return nil
 }
 
-// dumpPairs prints all readable pairs. It then returns an error if rows may be missing, or if the
-// outcome of a transaction is unknown.
+// dumpPairs prints all readable pairs. If they may be incomplete, JSONL ends with a line that has
+// the verdict.
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format) error {
 	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
@@ -160,23 +152,12 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format)
 		return err
 	}
 	a.Say("%s, %s", text.Plural(done.Rows, "row", "rows"), console.Bytes(uint64(done.Bytes)))
-	in := c.IncompleteKeys(c.PairSpans()...)
-	const exact = true // the output claims to have all rows of its time
-	incompleteErr := a.reportIncomplete(in, exact)
-	switch {
-	case done.Bad > 0:
-		return &base.Error{Class: base.ErrCorrupt, Op: "dump",
-			Reason: text.Plural(done.Bad, "row is", "rows are") +
-				" not in the output, because the value could not be read",
-			Advice: advice.Words("pass the directories of more stores: " +
-				"another replica may have the value")}
-	case incompleteErr != nil:
-		return incompleteErr
-	case in.Locks == nil: // the outcome of each transaction is known
-		return nil
+	verdict, err := c.Judge(ctx, nil)
+	if err == nil && f == export.JSONL && verdict.Err() != nil {
+		err = base.IO("write", "the output", json.NewEncoder(a.Stdout).Encode(verdict))
 	}
-	return &base.Error{Class: base.ErrProblems, Op: "dump",
-		Reason: "the outcome of some transactions is not in these stores: their rows are printed " +
-			"as if they had not committed",
-		Advice: problem.Advice(in.Locks)}
+	if err != nil {
+		return err
+	}
+	return a.reportVerdict(verdict)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -21,7 +20,7 @@ const chunkSize = 64 << 20
 
 // dumpTables prints one table, or writes several into a folder.
 func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
-	t, err := a.readT(cmd.Context(), o.at, dirs)
+	request, err := a.readT(cmd.Context(), o.at, dirs)
 	if err != nil {
 		return err
 	}
@@ -29,10 +28,10 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	query := tableQuery{readTS: t, patterns: o.tables, withDropped: o.dropped}
-	findSpans := a.spanFinderOf(cmd, query)
-	return a.withCompared(cmd.Context(), dirs, t, findSpans, func(stores *cluster.Cluster) error {
-		c, tables, unread, err := a.openTables(cmd, stores, query)
+	query := tableQuery{readTS: request.at, patterns: o.tables, withDropped: o.dropped}
+	request.findSpans = a.spanFinderOf(cmd, query)
+	return a.withRows(cmd.Context(), dirs, request, func(stores export.Stores) error {
+		c, tables, err := a.openTables(cmd, stores, query)
 		if err != nil {
 			return err
 		}
@@ -51,26 +50,15 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		for _, line := range c.Warnings(counts, export.Format(o.format)) {
 			a.Warn("%s", line)
 		}
-		const exact = true // the output claims to have all rows of t
-		return a.reportMissing(c, tables, counts, unread, exact)
-	})
-}
-
-// spanFinderOf limits the comparison of replicas, which precedes the dump, to the tables of
-// --table. Without that flag it returns nil, for no limit.
-func (a *App) spanFinderOf(cmd *cobra.Command, query tableQuery) spanFinder {
-	if len(query.patterns) == 0 {
-		return nil
-	}
-	return func(stores *cluster.Cluster) []cluster.Span {
-		c, tables, _, err := a.selectTables(cmd, stores, query)
-		if err != nil {
-			// The schema may have come from a wrong replica, so compare all rows. The dump then
-			// reads the schema again, and reports the error if it remains.
-			return nil
+		verdict, err := c.Judge(cmd.Context(), tables)
+		if err == nil && a.JSON && o.out != "" {
+			err = a.PrintJSON(verdict)
 		}
-		return c.Spans(tables)
-	}
+		if err != nil {
+			return err
+		}
+		return a.reportVerdict(verdict)
+	})
 }
 
 // exportTables sends the rows to the folder of -o, or else to standard output. It returns the

@@ -88,11 +88,11 @@ var hasID = regexp.MustCompile(`(?s)\..*=[0-9]+$`)
 
 // readGivenSchema reads the CREATE TABLE statements of --schema, and returns the tables whose rows
 // are in the cluster. A statement has no table id, so c.Given looks for rows that fit its columns.
-// ids has the ids that the operator has fixed with --table-id.
+// ids has the ids that the operator has fixed with --table-id. patterns are those of --table.
 //
-// The first call also warns of statements and rows that have found no match.
+// The first call also warns of the rows that have found no match.
 func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
-	ids map[string][]int64) (_ []*export.Table, err error) {
+	ids map[string][]int64, patterns []string) (_ []*export.Table, err error) {
 	firstCall := a.statements == nil // diff asks twice, and a pipe can be read only once
 	if firstCall {
 		a.statements, err = export.ReadStatements(a.FS, flagValues(cmd, "schema"), int64(a.Memory))
@@ -101,6 +101,8 @@ func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 		}
 	}
 	matched, err := c.Given(cmd.Context(), a.statements, ids)
+	unmatched, _ := matchingTables(matched.Unmatched, patterns) // the error says that none matches
+	c.NoteUnmatched(unmatched)
 	if err != nil || !firstCall {
 		return matched.Tables, err
 	}
@@ -108,10 +110,6 @@ func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 		a.Warn("--schema has %s: load them from there, sequences before the tables",
 			text.Plural(n, "view, sequence or stored program",
 				"views, sequences or stored programs"))
-	}
-	for _, name := range matched.Empty {
-		a.Warn("%s: no rows on the disks match this table. If columns were added or dropped, "+
-			"pass its first CREATE TABLE and these ALTER TABLE statements", name)
 	}
 	if n := len(matched.Unused); n > 0 { // TiDB's own tables have the lowest ids
 		a.Warn("the rows of %s match no table of --schema, the highest: %s. Dropped tables and "+

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/internal/forensics"
 )
 
@@ -24,12 +25,12 @@ func (a *App) historyCmd() *cobra.Command {
 		if err := errors.Join(timeErr, keysErr); err != nil {
 			return err
 		}
-		how := allRowsAt(t2)
-		return a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
+		query := tableQuery{readTS: t2, since: t1, patterns: patterns, withNameless: true}
+		request := rowRequest{since: t1, at: t2, findSpans: a.spanFinderOfWrites(cmd, query, keys)}
+		return a.withRows(cmd.Context(), args, request, func(stores export.Stores) error {
 			if err := refuseIfUnversioned("count the writes", stores, args); err != nil {
 				return err
 			}
-			query := tableQuery{readTS: t2, patterns: patterns, withNameless: true}
 			scope, err := a.selectWrites(cmd, stores, query, keys)
 			if err != nil {
 				return err
@@ -50,12 +51,12 @@ func (a *App) historyCmd() *cobra.Command {
 				}
 				tables = append(tables, out.Related...)
 			}
+			if out.Verdict, err = c.Judge(cmd.Context(), tables); err != nil {
+				return err
+			}
 			printErr := a.OutputDoc(out, historyDoc(out, tables, cmd.Flags(), args))
 			a.sayUncounted(scope, len(h.Largest) == 0)
-			// After the output, report the data that the given stores lack.
-			const exact = false // a replica that may lag is only a warning
-			missingErr := a.reportMissing(c, tables, nil, scope.unread, exact)
-			return errors.Join(printErr, missingErr)
+			return errors.Join(printErr, a.reportVerdict(out.Verdict))
 		})
 	})
 	f := cmd.Flags()
@@ -72,6 +73,7 @@ func (a *App) historyCmd() *cobra.Command {
 type historyOutput struct {
 	*cluster.History
 	*forensics.Period // nil without --verbose
+	export.Verdict
 }
 
 const (

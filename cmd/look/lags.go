@@ -1,6 +1,7 @@
 package look
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,13 +15,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// The commands that read at a time warn about the ranges that check suspects of lagging. They get
+// The commands that read rows name the ranges that check suspects of lagging. They get
 // these ranges as check does: from a plan that keeps all commits.
 
-// lagSurvey is the planner's answer. It is zero if the command has not asked.
+// lagSurvey is the planner's answer.
 type lagSurvey struct {
-	lags *plan.Losses
-	err  error // why the planner cannot tell
+	lags, unproven *plan.Losses
+	err            error // why the planner cannot tell
 	// stores keep the logs that the survey has read, until close.
 	stores []ask.Store
 }
@@ -45,12 +46,9 @@ var askBeginSurvey = ask.New("read/begin-survey",
 		return err == nil && !r.s.AsOf.IsZero(), err
 	})
 
-// surveyLags asks the planner, if how.FindsLags is set. Call it before the stores are opened for
-// reading, so that no store is in memory twice.
-func (a *App) surveyLags(ctx context.Context, dirs []string, how openMode) lagSurvey {
-	if !how.FindsLags {
-		return lagSurvey{}
-	}
+// surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
+// is in memory twice.
+func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return lagSurvey{err: err}
@@ -69,14 +67,15 @@ func (a *App) surveyLags(ctx context.Context, dirs []string, how openMode) lagSu
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
 	}
-	return lagSurvey{lags: choice.SuspectedLags(p), stores: stores}
+	return lagSurvey{lags: choice.SuspectedLags(p), unproven: choice.UnprovenRanges(p),
+		stores: stores}
 }
 
 // openWithLags is cluster.Open with the result of a survey. A failed survey is no error, because
 // the rows must be readable even if the stores allow no plan.
 func (a *App) openWithLags(ctx context.Context, stores []ask.Store, o cluster.Options,
 	survey lagSurvey) (*cluster.Cluster, error) {
-	o.Lags = survey.lags
+	o.Lags, o.Unproven = survey.lags, cmp.Or(survey.unproven, new(plan.Losses))
 	c, err := cluster.Open(ctx, stores, o)
 	if err == nil && survey.err != nil && c.Raw.Versioned() && lacksMajority(c) {
 		a.Warn("cannot tell whether single regions lag: %s", base.Reason(survey.err))

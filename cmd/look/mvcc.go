@@ -67,8 +67,9 @@ func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) erro
 	if in := newest.IncompleteKeys(onlyThisKey); in.Has(cluster.Absent) {
 		a.Warn("no live region of these directories holds the key: clients do not see these records")
 	} else {
-		const exact = false
-		_ = a.reportIncomplete(in, exact) // called only for its warnings
+		for _, line := range in.Lines() {
+			a.Warn("%s", line)
+		}
 	}
 	if hasUnreadableRecord(r.KeyReport) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: r.Replicas[0].Dir,

@@ -52,6 +52,8 @@ type App struct {
 	Page *page.Page
 	// Known is true for damage that does not make the output incomplete: the run does not fail.
 	Known func(problem.Problem) bool
+	// isJudged leaves it to the verdict on the output whether damage fails the run.
+	isJudged bool
 }
 
 // New returns an App that can open stores.
@@ -202,9 +204,6 @@ func (a *App) tellStrays(s *scan.Store) {
 	a.Warn("%s: region records are lost. Rows without a region are read, too, if no other "+
 		"directory has them: some may belong to regions that had moved to other stores",
 		s.Layout.Dir)
-	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the region records",
-		Path: s.Layout.Dir, Reason: "some rows may be too many, or old",
-		Advice: advice.Words(moreStores)})
 }
 
 // TellDamage prints each problem that was met while reading the store, once. Unless the
@@ -223,7 +222,7 @@ func (a *App) TellDamage(s *scan.Store) {
 		}
 		a.SayDamage(j)
 		a.Log.Error(p.Name()+": "+problem.What(p), "where", p.Where(), "next", problem.Next(p))
-		if a.Known(p) {
+		if a.Known(p) || a.isJudged {
 			continue
 		}
 		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read", Path: s.Layout.Dir,

@@ -11,47 +11,35 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// This file keeps dump from printing the rows of a wrong replica. It compares the replicas first,
-// and marks as suspects those that may have wrong or missing rows. The reader of the cluster then
-// prefers other replicas.
+// This file keeps the readers from printing the rows of a wrong replica. It compares the replicas
+// first, and marks as suspects those that may have wrong or missing rows. The reader of the cluster
+// then prefers other replicas.
 
 // spanFinder returns the spans of the rows that a command prints. A nil spanFinder means all rows.
 type spanFinder func(*cluster.Cluster) []cluster.Span
 
-// withCompared opens the stores as a cluster that knows its suspects at t, and calls do.
-func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS, findSpans spanFinder,
-	do func(*cluster.Cluster) error) error {
-	mode := allRowsAt(t)
-	mode.Compared = len(dirs) > 1
-	lags := a.surveyLags(ctx, dirs, mode)
-	defer lags.close()
-	return a.withStores(ctx, dirs, mode, func(stores []ask.Store) (err error) {
-		if mode.Compared {
-			if mode.Suspects, err = a.findSuspects(ctx, stores, t, findSpans); err != nil {
-				return err
-			}
-		}
-		c, err := a.openWithLags(ctx, stores, mode.Options, lags)
-		if err != nil {
-			return err
-		}
-		return do(c)
-	})
+// spanFinderOfKeys returns the spanFinder of a range of user keys. A nil key is no bound.
+func spanFinderOfKeys(lower, upper []byte) spanFinder {
+	if lower == nil && upper == nil {
+		return nil
+	}
+	return func(c *cluster.Cluster) []cluster.Span { return []cluster.Span{c.Span(lower, upper)} }
 }
 
-// findSuspects compares the replicas at t, warns of the differences, and returns the suspects.
-func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
-	findSpans spanFinder) (map[plan.RegionStore]cluster.Suspect, error) {
-	options := a.compareOptionsAt(t)
-	spans, err := findSpansToCompare(ctx, stores, findSpans)
+// findSuspects compares the replicas that r needs, warns of the differences, and returns the
+// suspects. If no replica can be preferred, it adds a doubt to known.
+func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest,
+	known *export.Known) (map[plan.RegionStore]cluster.Suspect, error) {
+	options := a.compareOptionsFor(r)
+	spans, err := findSpansToCompare(ctx, stores, r)
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +48,12 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	if err != nil {
 		return nil, err
 	}
-	relevant := examination.Before(t) // without the differences that begin after t
-	if relevant.Rewind != nil {
-		a.reportPartialRewind(relevant.Rewind)
+	relevant := examination.Before(r.at) // without the differences that begin later
+	if p := relevant.Rewind; p != nil {
+		known.Doubts = append(known.Doubts, export.Doubt{Reason: export.PartialRewind, TS: p.T,
+			What: p.Name() + ": " + problem.What(p),
+			Next: advice.Say("pass only the directories of %s, or read at %s",
+				text.Stores(p.Others), p.T)})
 		return nil, nil
 	}
 	// Rivals are replicas with different raft logs, so their majority means nothing. The reader
@@ -73,45 +64,46 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	return suspectsOf(differences), nil
 }
 
-// compareOptionsAt returns options with which only the versions that are visible at t must be
-// equal. A GC safe point has just that effect, so t serves as one.
-func (a *App) compareOptionsAt(t mvcc.TS) compare.Options {
+// compareOptionsFor returns options with which only the versions that r reads must be equal: those
+// that are visible at its earliest time, and the later ones of a period. A GC safe point has just
+// that effect, so that time serves as one.
+func (a *App) compareOptionsFor(r rowRequest) compare.Options {
 	o := compare.Options{
-		SafePoint:    min(t, mvcc.MaxTS-1), // MaxTS would mean "unknown"
-		Stale:        true,                 // the real GC may have gone beyond t
-		NoStrayPairs: true,                 // ignore raw pairs beside transactional data
+		SafePoint: min(cmp.Or(r.since, r.at), mvcc.MaxTS-1), // MaxTS would mean "unknown"
+		// Without a period, only the newest version of a row counts.
+		Stale:        r.since == 0,
+		NoStrayPairs: true, // ignore raw pairs beside transactional data
 		Now:          a.Now(),
 		Threads:      a.threads(),
 	}
-	if t != mvcc.MaxTS {
-		o.At = t
+	if r.at != mvcc.MaxTS {
+		o.At = r.at
 	}
 	return o
 }
 
-// findSpansToCompare calls findSpans on the cluster as it is, with no replica compared yet.
+// findSpansToCompare looks at the cluster as it is, with no replica compared yet. It returns nil
+// for all keys.
 func findSpansToCompare(ctx context.Context, stores []ask.Store,
-	findSpans spanFinder) ([]cluster.Span, error) {
-	if findSpans == nil {
+	r rowRequest) ([]cluster.Span, error) {
+	if r.findSpans == nil && r.since == 0 {
 		return nil, nil
 	}
 	c, err := cluster.Open(ctx, stores, cluster.Options{})
 	if err != nil {
 		return nil, err
 	}
-	spans := cluster.Union(findSpans(c))
+	var spans []cluster.Span
+	if r.findSpans != nil {
+		spans = r.findSpans(c)
+	}
+	if r.since != 0 && c.Raw.Versioned() {
+		if spans, err = export.NarrowToDisputed(ctx, c, r.since, spans); err != nil {
+			return nil, err
+		}
+	}
 	// Open has applied log entries in memory. Take them back, so that it can be called again.
-	return spans, cluster.Reset(ctx, stores)
-}
-
-// reportPartialRewind warns that an earlier rewind seems to have reached only some stores, and
-// makes the run fail at its end.
-func (a *App) reportPartialRewind(p *problem.PartialRewind) {
-	a.Warn("%s: %s", p.Name(), problem.What(p))
-	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the rows",
-		Reason: "the stores have different rows after " + p.T.RFC3339(),
-		Advice: advice.Say("pass only the directories of %s, or read at %s",
-			text.Stores(p.Others), p.T)})
+	return cluster.Union(spans), cluster.Reset(ctx, stores)
 }
 
 // warnOfOddStores warns of each store that contradicts a trusted majority.

@@ -1,12 +1,11 @@
 package look
 
 import (
-	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -21,16 +20,17 @@ func (a *App) tablesCmd() *cobra.Command {
 	var patterns []string
 	var dropped bool
 	cmd := console.Command("tables", func(cmd *cobra.Command, args []string) error {
-		t := mvcc.MaxTS
+		request := rowRequest{at: mvcc.MaxTS}
 		if at != "" {
 			var err error
-			if t, err = a.readT(cmd.Context(), at, args); err != nil {
+			if request, err = a.readT(cmd.Context(), at, args); err != nil {
 				return err
 			}
 		}
-		query := tableQuery{readTS: t, patterns: patterns, withDropped: dropped, withNameless: true}
-		how := allRowsAt(t)
-		return a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
+		query := tableQuery{readTS: request.at, patterns: patterns, withDropped: dropped,
+			withNameless: true}
+		request.findSpans = a.spanFinderOf(cmd, query)
+		return a.withRows(cmd.Context(), args, request, func(stores export.Stores) error {
 			return a.listTables(cmd, stores, query)
 		})
 	})
@@ -43,29 +43,24 @@ func (a *App) tablesCmd() *cobra.Command {
 	return cmd
 }
 
-// listTables prints the selected tables, and then reports the rows that the stores lack.
-func (a *App) listTables(cmd *cobra.Command, stores *cluster.Cluster, query tableQuery) error {
-	c, tables, unread, err := a.openTables(cmd, stores, query)
+// listTables prints the selected tables, and then the verdict on their counts.
+func (a *App) listTables(cmd *cobra.Command, stores export.Stores, query tableQuery) error {
+	c, tables, err := a.openTables(cmd, stores, query)
 	if err != nil {
 		return err
 	}
 	stopProgress := console.Watch(a.FS, cmd.Name(), new(scan.Meter))
-	counts, err := a.countAndPrint(cmd.Context(), c, tables)
+	counts, err := c.Count(cmd.Context(), tables)
 	stopProgress()
 	if err != nil {
 		return err
 	}
-	const exact = false // a replica that may lag is only a warning
-	return a.reportMissing(c, tables, counts, unread, exact)
-}
-
-func (a *App) countAndPrint(ctx context.Context, c *export.Cluster,
-	tables []*export.Table) ([]*export.Done, error) {
-	counts, err := c.Count(ctx, tables)
+	verdict, err := c.Judge(cmd.Context(), tables)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return counts, a.OutputDoc(tableLines(counts), tablesDoc(counts))
+	lines := tableLines(counts, verdict)
+	return errors.Join(a.OutputDoc(lines, tablesDoc(lines)), a.reportVerdict(verdict))
 }
 
 // tableLine is the JSON form of a table.
@@ -81,9 +76,11 @@ type tableLine struct {
 	Unfit        int64   `json:"unreadable_rows,omitempty"`
 	Gaps         int     `json:"missing_ranges,omitempty"`
 	Missing      int64   `json:"missing_rows_estimate,omitempty"`
+	// Incomplete has the doubts about this table, and those about all tables.
+	Incomplete []export.Doubt `json:"incomplete,omitempty"`
 }
 
-func tableLines(done []*export.Done) []tableLine {
+func tableLines(done []*export.Done, verdict export.Verdict) []tableLine {
 	out := []tableLine{}
 	for _, d := range done {
 		if !d.Table.Info.HasRows() {
@@ -91,7 +88,7 @@ func tableLines(done []*export.Done) []tableLine {
 		}
 		l := tableLine{Database: d.Table.DB.Name, Table: string(d.Table.Info.Name), Rows: d.Rows,
 			Bytes: d.Bytes, NewestTS: d.Newest, Unfit: d.Unfit, Gaps: len(d.Gaps),
-			Missing: d.Missing.Rows, ID: d.Table.Info.ID}
+			Missing: d.Missing.Rows, ID: d.Table.Info.ID, Incomplete: verdict.Of(d.Table).Doubts}
 		if d.Table.Info.Partition != nil {
 			l.PartitionIDs = d.Table.Info.RowIDs()
 		}
@@ -103,10 +100,10 @@ func tableLines(done []*export.Done) []tableLine {
 	return out
 }
 
-func tablesDoc(done []*export.Done) *console.Doc {
+func tablesDoc(lines []tableLine) *console.Doc {
 	d := &console.Doc{Data: true}
 	t := d.Table("table", "rows", "size", "newest change", "id", "").Right(1, 2)
-	for _, l := range tableLines(done) {
+	for _, l := range lines {
 		missing := ""
 		switch {
 		case l.Missing > 0:

@@ -20,7 +20,9 @@ import (
 
 // tableQuery says which tables a command wants.
 type tableQuery struct {
-	readTS   mvcc.TS  // the time of the schema and of the rows
+	readTS mvcc.TS // the time of the schema and of the rows
+	// since adds the tables that have existed after this time, and are gone at readTS; 0: none.
+	since    mvcc.TS
 	patterns []string // the values of --table; none: all tables
 	// withDropped adds the dropped tables whose rows are still there.
 	withDropped bool
@@ -31,52 +33,70 @@ type tableQuery struct {
 }
 
 // openTables is selectTables, but also announces the time, and requires a match for each pattern.
-func (a *App) openTables(cmd *cobra.Command, stores *cluster.Cluster,
-	query tableQuery) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
+func (a *App) openTables(cmd *cobra.Command, stores export.Stores,
+	query tableQuery) (c *export.Cluster, tables []*export.Table, err error) {
 	if query.readTS != mvcc.MaxTS {
-		a.announceReadTime(stores, query.readTS)
+		a.announceReadTime(stores.Cluster, query.readTS)
 	}
-	c, tables, unread, err = a.selectTables(cmd, stores, query)
-	if err != nil {
-		return nil, nil, nil, err
+	if c, tables, err = a.selectTables(cmd, stores, query); err != nil {
+		return nil, nil, err
 	}
-	return c, tables, unread, checkAllPatternsMatch(tables, query.patterns)
+	return c, tables, checkAllPatternsMatch(tables, query.patterns)
 }
 
-// selectTables returns the cluster at the time of the query, and the tables that match. unread
-// names the parts of the schema that do not decode. If no table matches, selectTables returns c and
-// unread beside the error.
-func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster,
-	query tableQuery) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
-	c, inSchema, unread, err := a.readSchema(cmd, stores, query.readTS)
+// spanFinderOf limits the comparison of replicas, which precedes the read, to the tables of
+// --table. Without that flag it returns nil, for no limit.
+func (a *App) spanFinderOf(cmd *cobra.Command, query tableQuery) spanFinder {
+	if len(query.patterns) == 0 {
+		return nil
+	}
+	return func(stores *cluster.Cluster) []cluster.Span {
+		c, tables, err := a.selectTables(cmd, export.Stores{Cluster: stores}, query)
+		if err != nil {
+			// The schema may have come from a wrong replica, so compare all rows. The command then
+			// reads the schema again, and reports the error if it remains.
+			return nil
+		}
+		return c.Spans(tables)
+	}
+}
+
+// selectTables returns the cluster at the time of the query, and the tables that match. If no table
+// matches, it returns c beside the error.
+func (a *App) selectTables(cmd *cobra.Command, stores export.Stores,
+	query tableQuery) (c *export.Cluster, tables []*export.Table, err error) {
+	c, inSchema, unread, err := a.readSchema(cmd, stores, query)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	if len(inSchema) == 0 {
 		if err := query.explainEmptySchema(cmd.Context(), c, unread); err != nil {
-			return nil, nil, nil, err
+			return nil, nil, err
 		}
+	}
+	if hasSchemaFlag(cmd) {
+		query.since = 0 // the statements have no history
 	}
 	candidates, err := query.appendExtraTables(cmd.Context(), c, inSchema)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	tables, err = matchingTables(candidates, query.patterns)
 	if err != nil {
-		return c, nil, unread, explainNoMatch(cmd.Context(), stores, unread, err)
+		return c, nil, explainNoMatch(cmd.Context(), stores.Cluster, unread, err)
 	}
-	return c, tables, unread, nil
+	return c, tables, nil
 }
 
-// explainEmptySchema returns an error if the time is before the GC safe point (Collected), or if
-// the tables are in another keyspace.
+// explainEmptySchema returns an error if the time is before the GC safe point, or if the tables
+// are in another keyspace.
 func (q tableQuery) explainEmptySchema(ctx context.Context, c *export.Cluster,
 	unread []string) error {
-	if c.Collected > 0 {
+	if safePoint := c.SafePointOfTiDB(); safePoint > q.readTS {
 		return &base.Error{Class: base.ErrUsage, Op: "read the schema",
 			Reason: "garbage collection has deleted the schema of this time",
 			Advice: advice.Say("choose a time from the GC safe point on: %s = %s",
-				c.Collected, c.Collected.RFC3339())}
+				safePoint, safePoint.RFC3339())}
 	}
 	hasUndecodableSchema := len(unread) > 0
 	if hasUndecodableSchema || q.mayHaveNoTables {
@@ -93,7 +113,7 @@ func (q tableQuery) explainEmptySchema(ctx context.Context, c *export.Cluster,
 	return nil
 }
 
-// appendExtraTables appends the dropped and the nameless tables, as far as q asks for them.
+// appendExtraTables appends the dropped, former and nameless tables, as far as q asks for them.
 func (q tableQuery) appendExtraTables(ctx context.Context, c *export.Cluster,
 	tables []*export.Table) ([]*export.Table, error) {
 	if q.withDropped {
@@ -102,6 +122,13 @@ func (q tableQuery) appendExtraTables(ctx context.Context, c *export.Cluster,
 			return nil, err
 		}
 		tables = append(tables, dropped...)
+	}
+	if q.since != 0 {
+		former, err := c.Former(ctx, q.since, tables)
+		if err != nil {
+			return nil, err
+		}
+		tables = append(tables, former...)
 	}
 	if q.withNameless && len(q.patterns) == 0 {
 		nameless, err := c.Nameless(ctx, tables)
@@ -131,19 +158,20 @@ func explainNoMatch(ctx context.Context, stores *cluster.Cluster, unread []strin
 			"--format jsonl --at T DIR`")}
 }
 
-// readSchema returns the cluster at t with all its tables: those of its schema, or of --schema.
-// unread are those whose schema does not decode.
-func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
-	all []*export.Table, unread []string, err error) {
+// readSchema returns the cluster at the time of the query with all its tables: those of its schema,
+// or of --schema. unread are those whose schema does not decode.
+func (a *App) readSchema(cmd *cobra.Command, stores export.Stores,
+	query tableQuery) (c *export.Cluster, all []*export.Table, unread []string, err error) {
 	ids, err := tableIDs(cmd)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if c, err = openCluster(cmd, stores, t); err != nil {
+	if c, err = openCluster(cmd, stores, query.readTS); err != nil {
 		return nil, nil, nil, err
 	}
+	c.Since(query.since)
 	if hasSchemaFlag(cmd) {
-		all, err = a.readGivenSchema(cmd, c, ids)
+		all, err = a.readGivenSchema(cmd, c, ids, query.patterns)
 	} else {
 		all, unread, err = c.Tables(cmd.Context())
 	}
@@ -151,7 +179,7 @@ func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS)
 }
 
 // openCluster returns the cluster at t, in the keyspace of --keyspace.
-func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*export.Cluster, error) {
+func openCluster(cmd *cobra.Command, stores export.Stores, t mvcc.TS) (*export.Cluster, error) {
 	space, err := keyspace(cmd)
 	if err != nil {
 		return nil, err

@@ -68,12 +68,10 @@ func (a *App) echoT(t, newest mvcc.TS, known bool) {
 	}
 }
 
-// announceReadTime prints the time at which a cluster is read. It fails the run if that time is too
-// recent for a running store.
+// announceReadTime prints the time at which a cluster is read.
 func (a *App) announceReadTime(c *cluster.Cluster, t mvcc.TS) {
 	newest, known := c.Newest()
 	a.echoT(t, newest, known)
-	a.failAtEndIfTooRecent(c, t)
 }
 
 // Distance says where t is, seen from the newest commit.

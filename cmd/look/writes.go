@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
@@ -16,7 +15,7 @@ import (
 // This file chooses the keys in which history and diff look for writes.
 
 // refuseIfUnversioned refuses the data of RawKV with API V1, in which no time is stored.
-func refuseIfUnversioned(op string, stores *cluster.Cluster, dirs []string) error {
+func refuseIfUnversioned(op string, stores export.Stores, dirs []string) error {
 	if stores.Raw.Versioned() {
 		return nil
 	}
@@ -29,25 +28,21 @@ func refuseIfUnversioned(op string, stores *cluster.Cluster, dirs []string) erro
 // writeScope is the keys in which a command looks for writes.
 type writeScope struct {
 	*export.Cluster
-	// tables is nil if the command works on plain keys. unread names the parts of the schema that
-	// do not decode.
+	// tables is nil if the command works on plain keys.
 	tables []*export.Table
-	unread []string
-	// others are the ranges in which other applications can have keys beside the tables; nil if the
-	// operator has selected tables or keys. hasOthers tells that there are such keys.
-	others    []cluster.Span
-	hasOthers bool
+	// withOthers tells that the keys of other applications count beside the tables.
+	withOthers bool
 }
 
 // selectWrites is selectTables for commands that can also work on plain keys. They do so if k has a
 // range, or if there is no readable schema and no --table.
-func (a *App) selectWrites(cmd *cobra.Command, stores *cluster.Cluster, query tableQuery,
+func (a *App) selectWrites(cmd *cobra.Command, stores export.Stores, query tableQuery,
 	k *keyRange) (s writeScope, err error) {
 	if k.isGiven() {
 		if len(query.patterns) > 0 {
 			return s, console.Usagef("--table and --key-from or --key-to exclude each other")
 		}
-		s.Cluster, _, _, err = a.readSchema(cmd, stores, query.readTS)
+		s.Cluster, _, _, err = a.readSchema(cmd, stores, query)
 		if err != nil && !errors.Is(err, export.ErrNoSchema) { // keys need no schema
 			return s, err
 		}
@@ -57,13 +52,12 @@ func (a *App) selectWrites(cmd *cobra.Command, stores *cluster.Cluster, query ta
 	}
 	query.mayHaveNoTables = len(query.patterns) == 0 && cmd.Flags().Changed("keyspace")
 	// selectTables returns a cluster beside an error only if it could select no table.
-	s.Cluster, s.tables, s.unread, err = a.selectTables(cmd, stores, query)
+	s.Cluster, s.tables, err = a.selectTables(cmd, stores, query)
 	switch {
 	case s.Cluster == nil || len(query.patterns) > 0:
 		return s, err
 	case errors.Is(err, base.ErrCorrupt):
 		a.Warn("the schema cannot be read: the output has keys instead of tables")
-		a.FailWith(err)
 		return writeScope{Cluster: s.Cluster}, nil
 	case errors.Is(err, errNoTables):
 		return writeScope{Cluster: s.Cluster}, nil
@@ -71,35 +65,30 @@ func (a *App) selectWrites(cmd *cobra.Command, stores *cluster.Cluster, query ta
 		return s, err
 	}
 	onlySystemTables := err
-	if s.others, s.hasOthers, err = s.AddOtherKeys(cmd.Context()); err != nil {
+	hasOthers, err := s.AddOtherKeys(cmd.Context())
+	if err != nil {
 		return s, err
 	}
-	if onlySystemTables != nil && !s.hasOthers {
+	s.withOthers = true
+	if onlySystemTables != nil && !hasOthers {
 		return s, onlySystemTables
 	}
 	s.tables = append([]*export.Table{}, s.tables...) // never nil
 	return s, nil
 }
 
-// sayUncounted names the writes that a result leaves out. Some are left out always, so it names
-// those only if the result is empty.
+// sayUncounted explains an empty result with the writes that the command has not looked for.
 func (a *App) sayUncounted(s writeScope, isEmpty bool) {
-	if s.tables == nil || s.others != nil {
-		a.warnOfRawKeys(s.Cluster.Cluster)
+	if isEmpty && s.withOthers {
+		a.Say("not counted: TiDB's schema, its own tables, and rows that are left from an " +
+			"earlier DROP or TRUNCATE. For all keys, use --key-from 00")
 	}
-	// Missing ranges of other keys are only warnings: the rows of the tables are complete. In most
-	// clusters of TiDB, these ranges are empty.
-	if s.hasOthers || isEmpty {
-		for _, line := range s.IncompleteKeys(s.others...).Lines() {
-			a.Warn("outside of TiDB's tables, %s", line)
-		}
+}
+
+// spanFinderOfWrites is spanFinderOf for a command that also takes a range of keys.
+func (a *App) spanFinderOfWrites(cmd *cobra.Command, query tableQuery, k *keyRange) spanFinder {
+	if k.isGiven() {
+		return spanFinderOfKeys(k.lower, k.upper)
 	}
-	if !isEmpty || s.tables == nil {
-		return
-	}
-	uncounted := "the rows from before a DROP or TRUNCATE"
-	if s.others != nil {
-		uncounted = "TiDB's schema, its own tables, and " + uncounted
-	}
-	a.Say("not counted: %s. For all keys, use --key-from 00", uncounted)
+	return a.spanFinderOf(cmd, query)
 }

@@ -166,7 +166,9 @@ func TestBankIsTornWithoutT(t *testing.T) {
 
 func TestBankBalancesAtTheConsistentT(t *testing.T) {
 	eachBank(t, func(s *site) {
-		before := s.books("consistent")
+		rows, talk := s.run(2, "dump --at consistent", s.dirs...)
+		s.wantTexts(talk, onlyUnproven)
+		before := must(bank.Read(rows))
 		blind := s.recover(0, "--to-ts consistent --dry-run")
 		s.balance(before, blind.ToTS) // dump has no PD either
 		p := s.recover(0, "--to-ts consistent --pd /pd")

@@ -17,7 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-const lagWarning = "not known to have reached"
+const (
+	lagWarning = "not known to have reached"
+	// onlyUnproven ends a read of a minority that shows no sign of lag.
+	onlyUnproven = "the output may be incomplete (unproven)"
+)
 
 // In tidb-served-on, the last replica of transfers0 ends at 16:34:29. Its store, and the tables of
 // most tenants, get writes until 16:39:33.
@@ -86,8 +90,8 @@ func TestDumpWarnsOfMissingCommits(t *testing.T) {
 		}
 		_, talk := s.run(2, fmt.Sprint("dump --at ", first), s.dirs...)
 		s.wantTexts(talk, lagWarning, "!all keys")
-		_, talk = s.run(0, "dump --at consistent", s.dirs...)
-		s.wantTexts(talk, "!"+lagWarning)
+		_, talk = s.run(2, "dump --at consistent", s.dirs...)
+		s.wantTexts(talk, "!"+lagWarning, onlyUnproven)
 	})
 }
 
@@ -156,7 +160,7 @@ func TestHistoryCountsTheRowsThatItDoesNotList(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	const history = "history --verbose --since 2026-12-30T13:14:28.501Z --until " + farAhead
 	defer caps.Shrink(3)()
-	out, _ := s.run(0, history+" --json", s.dirs...)
+	out, _ := s.run(2, history+" --json", s.dirs...)
 	var listed struct {
 		Transactions []cluster.Transaction
 		UnlistedRows int64
@@ -171,6 +175,6 @@ func TestHistoryCountsTheRowsThatItDoesNotList(t *testing.T) {
 	if listed.UnlistedRows == 0 || rows != 25 {
 		t.Errorf("want 25 rows, of which some are not listed: %+v", listed)
 	}
-	out, _ = s.run(0, history, s.dirs...)
+	out, _ = s.run(2, history, s.dirs...)
 	s.wantTexts(out, fmt.Sprintf("smallest transactions, with %d rows", listed.UnlistedRows))
 }

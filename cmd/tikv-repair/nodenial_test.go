@@ -104,7 +104,7 @@ func TestReadersDenyNoWrite(t *testing.T) {
 	noTiDB := answers{"tables": {16, "there are no tables of TiDB"},
 		"diff --format sql": {16, "needs tables of TiDB"}}
 	besideTiDB := answers{"tables": {0, `(?m)^Shop.orders +3 `},
-		"diff --format sql": {0, "1 key has changed outside of TiDB's tables"}}
+		"diff --format sql": {2, "1 key has changed outside of TiDB's tables"}}
 	noTransaction := answer{16, "no transaction .* has written rows of these tables or keys"}
 	uncounted := with(with(besideTiDB, noTransaction, "diff --transaction"),
 		answer{0, "not counted: TiDB's schema, its own tables, and .* DROP .* --key-from 00"},
@@ -112,8 +112,9 @@ func TestReadersDenyNoWrite(t *testing.T) {
 	rawV1 := with(with(noTiDB, answer{0, "raw data V1"}, "inspect"),
 		answer{16, "raw data of API V1(TTL)? has no versions"},
 		slices.Concat(byDefault, byKey, []string{"diff --transaction"})...)
-	rawBesideTiDB := with(uncounted, answer{0, "raw data of API V1 beside transactional data"},
+	rawBesideTiDB := with(uncounted, answer{2, "raw data of API V1 beside transactional data"},
 		slices.Concat(byDefault, byKey, []string{"dump"})...)
+	rawBesideTiDB["diff --format sql"] = uncounted["diff --format sql"] // only for TiDB's tables
 	rawBesideTiDB["inspect"] = answer{0, "API version +V1"}
 	rawBesideTiDB["scan"] = answer{2, "800000000000.*the key is not a transactional one"}
 	inSpace := func(key []byte) []byte { return append(mvcc.KeyspacePrefix(shop.Keyspace), key...) }

@@ -58,6 +58,9 @@ func TestRowsWithoutRaftLog(t *testing.T) {
 			}
 			for i, line := range commands {
 				got := w.run(strings.Fields(line)[1:])
+				// The SQL begins with the verdict.
+				got.out = strings.TrimPrefix(got.out, "-- INCOMPLETE: /data: the raft log cannot "+
+					"be read: the newest writes may be missing\n")
 				if got.out != whole[i].out || got.status != int(line[0]-'0') ||
 					strings.Count(got.talk, note) != 1 ||
 					strings.Contains(got.talk, "--raft-lost") {

@@ -49,8 +49,12 @@ func followAdvice(t *testing.T, mem *vfs.MemFS, output string) string {
 
 func rowsOf(t *testing.T, mem *vfs.MemFS) string {
 	t.Helper()
-	out, _ := runOn(t, mem, 0, "dump", "--at", oddT.String(), "/data")
-	return out
+	// An SST that a repair has rewritten looks like the work of GC, and there is no PD to ask.
+	got := read(t, mem, "dump --at "+oddT.String(), "/data")
+	if got.status != 0 && !strings.Contains(got.talk, "incomplete (unknown-safe-point)") {
+		t.Fatalf("dump: exit status %d\n%s", got.status, got.talk)
+	}
+	return got.out
 }
 
 // A record with a good checksum does not decode. check and reset name the mend that deletes it.

@@ -272,7 +272,8 @@ func TestOneFollower(t *testing.T) {
 	const dump = "dump --at 2026-11-21T04:53:38Z"
 	want := read(t, mem, dump, "/store0")
 	// store2 shows signs of lag before T, and store0 only after it.
-	if got := read(t, mem, dump, "/store2"); got.status != 2 || want.status != 0 ||
+	if got := read(t, mem, dump, "/store2"); got.status != 2 ||
+		!strings.Contains(want.talk, onlyUnproven) ||
 		!strings.Contains(got.talk, "not known to have reached 2026-11-21T04:53:") {
 		t.Errorf("exit status %d and %d\n%s%s", got.status, want.status, got.talk, want.talk)
 	}

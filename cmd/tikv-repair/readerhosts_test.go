@@ -139,7 +139,8 @@ func TestReadersWorkBesideTheData(t *testing.T) {
 			args = append(args, fmt.Sprintf("h%d:%s%s", i, root, dir))
 		}
 		shop.ChangeRow(t, base.NewOS(), root+dirs[0])
-		for status, line := range lines {
+		for i, line := range lines {
+			status := []int{2, 1}[i] // no majority tells which of the two rows is right
 			var out bytes.Buffer
 			var sessions sync.Map
 			env := memEnv(vfs.NewMem(), &out, &out)

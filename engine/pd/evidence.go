@@ -104,7 +104,8 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 		}
 		records = append(records, k.Regions()...)
 	}
-	e.Regions, e.GCSafePoint = newestRegions(records), e.SafePoint.TS
+	e.Regions = newestRegions(records)
+	e.GCSafePoint, e.GCSafePointKnown = e.SafePoint.TS, e.SafePointKnown
 	return c, e, nil
 }
 

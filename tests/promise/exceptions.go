@@ -29,8 +29,11 @@ const (
 	quorum    = "tests/cli/quorum.txtar"
 	notAStore = "tests/cli/not-a-store.txtar"
 	usage     = "tests/cli/usage.txtar"
+	tables    = "tests/cli/tables.txtar"
 	byHand    = "docs/runbooks/by-hand.md"
-	noStart   = "docs/runbooks/store-does-not-start.md"
+
+	sinceTables = "03d74b8 3f4d539 94962ab da38d77 f488a93 f79e18b fcf0c3f"
+	noStart     = "docs/runbooks/store-does-not-start.md"
 
 	unverified = " --force=rows-not-compared"
 
@@ -81,6 +84,17 @@ var exceptions = []exception{
 	{"3f4d539 94962ab da38d77 f488a93 f79e18b fcf0c3f",
 		"tests/cli/check-gaps.txtar", "tombstone --regions 6,12 --yes",
 		"tombstone --regions 6,12 --yes" + unverified},
+
+	// dump promised the newest rows of a minority, although other stores could have newer ones.
+	{"61652ed " + sinceTables, quorum, "status 0 dump --at 18446744073709551615 n/store3",
+		"status 2 dump --at 18446744073709551615 n/store3"},
+	// The script reverted a part of a transaction, whose other tables have changed their schema.
+	{"61652ed " + sinceTables, tables,
+		"status 0 diff --from 470608773120000000 --to 470609716838400000 --format sql s",
+		"status 2 diff --from 470608773120000000 --to 470609716838400000 --format sql s"},
+	// diff ended with 0, although no store has a range in which it looks for other keys.
+	{sinceTables, tables, "status 0 diff --transaction 470609874124800000 blind",
+		"status 2 diff --transaction 470609874124800000 blind"},
 
 	// Refusals of a release, of commands that the tool now understands.
 

@@ -29,8 +29,8 @@ func (c *cluster) dumpBefore(at mvcc.TS) {
 		cmp.Or(at, mvcc.MaxTS>>1).String()}, c.dirs()...)
 	stdout, stderr, status := c.execute(*tool, args...)
 	c.tell("$ tikv-repair %s   (exit status %d)\n%s", strings.Join(args, " "), status, stderr)
-	if status > 2 || bytes.Contains(stderr, []byte("the output is incomplete")) ||
-		bytes.Contains(stderr, []byte("could not be read")) {
+	// An unproven range has lost its majority. In these scenarios, it has missed no write.
+	if status != 0 && !bytes.Contains(stderr, []byte("incomplete (unproven)")) {
 		c.Log("dump says that it is incomplete")
 		return
 	}
@@ -38,7 +38,9 @@ func (c *cluster) dumpBefore(at mvcc.TS) {
 	for line := range bytes.Lines(stdout) {
 		var r dumpedRow
 		check(c.T, json.Unmarshal(line, &r))
-		c.dumped.rows[r.Key] = r
+		if r.Key != "" { // the last line can be the verdict
+			c.dumped.rows[r.Key] = r
+		}
 	}
 }
 

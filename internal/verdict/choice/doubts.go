@@ -56,12 +56,29 @@ var lagCauses = []plan.LossCause{plan.LossStores, plan.LossEntries, plan.LossRaf
 
 // SuspectedLags returns the ranges that check suspects of missing the writes after their Since. p
 // must keep all commits. The result is nil if p has no loss statement, or no verdict.
-func SuspectedLags(p *plan.Plan) *plan.Losses {
-	lags := findLags(p)
+func SuspectedLags(p *plan.Plan) *plan.Losses { return withoutAccepted(p, findLags(p)) }
+
+// UnprovenRanges returns the ranges that may be missing the writes after their Since, with or
+// without a sign of that. p must keep all commits.
+func UnprovenRanges(p *plan.Plan) *plan.Losses {
+	if p.Loss() == nil {
+		return nil
+	}
+	unproven := new(plan.Losses)
+	for _, r := range p.Loss().Ranges {
+		if slices.Contains(lagCauses, r.Cause) {
+			unproven.Ranges = append(unproven.Ranges, r)
+		}
+	}
+	return withoutAccepted(p, unproven)
+}
+
+// withoutAccepted removes the lags that the operator has accepted in an earlier repair, with the
+// locks and partial transactions that they leave. The cluster continues with these rows, so check
+// names no lag either. lags may be nil.
+func withoutAccepted(p *plan.Plan, lags *plan.Losses) *plan.Losses {
 	isOfEarlierRepair := func(r plan.LossRange) bool { return r.Cause == plan.LossEarlier }
 	if lags != nil && slices.ContainsFunc(p.Loss().Ranges, isOfEarlierRepair) {
-		// The operator has accepted these lags, with the locks and partial transactions that they
-		// leave. The cluster continues with these rows, so check names no lag either.
 		lags.Ranges = slices.DeleteFunc(lags.Ranges, func(r plan.LossRange) bool {
 			return isOfEarlierRepair(r) || r.Cause == plan.LossOutcome || r.Cause == plan.LossTorn
 		})
