@@ -71,8 +71,8 @@ func (r *run) cleanStores(ctx context.Context, dryRun bool) error {
 	return r.Launcher.Clean(ctx, stale, dryRun)
 }
 
-// unshareLinkedFiles keeps the servers from writing into a linked copy of their directories, such as
-// one that was made after the repair. It skips a directory whose server runs already.
+// unshareLinkedFiles keeps the servers from writing into a linked copy of their directories, such
+// as one that was made after the repair. It skips a directory whose server runs already.
 func (r *run) unshareLinkedFiles(ctx context.Context) error {
 	linked := r.Location.Names(location.Dir.IsLinked)
 	if linked == nil {
@@ -82,13 +82,14 @@ func (r *run) unshareLinkedFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return ask.Each(ctx, dirs.Stores, ask.InTurn, func(ctx context.Context, _ int, s ask.Store) error {
-		err := agent.Unshare.Do(ctx, s, ask.None{})
-		if errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun) {
-			return nil
-		}
-		return err
-	})
+	return ask.Each(ctx, dirs.Stores, ask.InTurn,
+		func(ctx context.Context, _ int, s ask.Store) error {
+			err := agent.Unshare.Do(ctx, s, ask.None{})
+			if errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun) {
+				return nil
+			}
+			return err
+		})
 }
 
 func (r *run) isBeforeStartOfTiKV() bool {

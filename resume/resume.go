@@ -410,7 +410,8 @@ func (r *run) refuseNoRepair(ctx context.Context) error {
 			"and run the same command again")
 	}
 	if r.clearance != nil && !r.clearance.AllowsPlainStart {
-		next = advice.Say("before you start a server: `check %D`", NewStart(r.Dirs, r.Location).Dirs)
+		next = advice.Say("before you start a server: `check %D`",
+			NewStart(r.Dirs, r.Location).Dirs)
 	}
 	if doubt := r.Location.Doubt; doubt.Exists() {
 		next = advice.Say("%s. If it is one, start no server, and follow %s; otherwise, %s",

@@ -6,9 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -21,8 +19,8 @@ var askIsPD = ask.New("is-pd", func(j Job, _ context.Context, _ ask.None) (bool,
 
 // askDisksOfPD works while PD runs, too.
 var askDisksOfPD = ask.New("pd/disks",
-	func(j Job, _ context.Context, _ ask.None) ([]engine.Disk, error) {
-		disks := engine.FindDisks(j.FS, pd.WrittenDirs(j.FS, j.Dir)...)
+	func(j Job, _ context.Context, _ ask.None) ([]check.Disk, error) {
+		disks := check.FindDisksOfPD(j.FS, j.Dir)
 		for i := range disks {
 			disks[i].Dir = j.Locate(disks[i].Dir)
 		}
@@ -48,7 +46,7 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 		member, readErr := show.AskPDMember(ctx, a.At(dir))
 		// OfPD decides whether readErr fails the check.
 		r, err := check.OfPD(dir.Name, member, readErr)
-		var disks []engine.Disk
+		var disks []check.Disk
 		if err == nil && !c.Checksums {
 			disks, err = askDisksOfPD.Of(ctx, a.At(dir), ask.None{})
 		}

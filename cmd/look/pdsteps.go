@@ -54,6 +54,7 @@ func (a *App) printPDSteps(dirs []string) error {
 	if err != nil {
 		return err
 	}
+	s.Steps = a.withoutRejectedStart(a.Root.Context(), s.Steps, dirs)
 	a.SpellSteps(s.Steps)
 	var d console.Doc
 	t := d.IfRoom(console.Roomy - 1).Table()

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
@@ -47,6 +48,29 @@ func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (
 		}
 	}
 	return cleared, a.Disconnect() // the far ends keep their stores locked
+}
+
+// withoutRejectedStart takes the start of TiKV and its clients out of some manual steps, if a quick
+// check rejects it. The earlier steps cure PD, which a repair of the stores may need first.
+func (a *App) withoutRejectedStart(ctx context.Context, steps []restart.Step,
+	dirs []string) []restart.Step {
+	start := slices.IndexFunc(steps,
+		func(s restart.Step) bool { return s.Kind == restart.KindStart })
+	if start < 0 {
+		return steps
+	}
+	why := "the check was interrupted"
+	if v := a.JudgeQuickly(ctx, dirs); v != nil {
+		names := listObjections(v.Objection, resume.Start{RevivesPD: true})
+		if len(names) == 0 {
+			return steps
+		}
+		why = "a quick check reports: " + strings.Join(names, ", ")
+	}
+	steps[start] = restart.Step{Run: advice.Say("`check %D`", dirs), What: "Do not start TiKV, " +
+		"because " + why + ". Stop PD, and follow check before any step below"}
+	return slices.DeleteFunc(steps,
+		func(s restart.Step) bool { return s.Kind == restart.KindStartClients })
 }
 
 // listObjections returns the names of the problems that speak against one kind of start.

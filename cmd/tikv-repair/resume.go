@@ -116,7 +116,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
 	}
-	o.Clear = a.newClear(*listFlag(cmd, "force"), o.Cluster)
+	o.Clear = a.newClear(*listFlag(cmd, "force"))
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)

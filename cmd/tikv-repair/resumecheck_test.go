@@ -33,10 +33,13 @@ func TestResumeRefusesSnapshotsOfDifferentMoments(t *testing.T) {
 		"!--yes /")
 	w.run(1, resume+" --yes --json", "stores-unfit", repair)
 	w.run(1, resume+" --yes --force=disk-full", "stores-unfit")
+	w.run(0, "inspect --pd-steps /pd"+threeStores, "quick check reports: stores-unfit",
+		"!Start TiKV")
 	fixtures.SameTree(t, "PD", fixtures.Tree(t, fs, "/pd", ""), before)
 	w.run(0, resume+" -n --force=stores-unfit", "Isolate PD", "unchecked", "!loss: none")
 	w.run(0, repair+" --yes --deleted-rows none")
 	w.run(0, resume+" -n", "Isolate PD", "deleted", "!unchecked")
+	w.run(0, "inspect --pd-steps /pd"+threeStores, "Start TiKV")
 	w.run(0, "undo --yes /pd"+threeStores)
 	w.run(1, resume+" --yes", "stores-unfit")
 }

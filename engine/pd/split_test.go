@@ -65,7 +65,8 @@ func TestMembersWithTwoHistories(t *testing.T) {
 			sign = e.Split.Sign
 		}
 		if sign != c.sign || e.Newest.Dir != c.keep || e.Majority() != (sign == "") {
-			t.Errorf("%s: sign %q, keeps %s, majority %t", c.story, sign, e.Newest.Dir, e.Majority())
+			t.Errorf("%s: sign %q, keeps %s, majority %t", c.story, sign, e.Newest.Dir,
+				e.Majority())
 		}
 	}
 }

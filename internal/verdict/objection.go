@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // No command starts a server, or advises a start, against the verdict of check. This file says what
@@ -21,7 +22,7 @@ type Objection struct {
 // findObjection must run before addSetupProblems. next is the step that check recommends.
 func (c *decision) findObjection(next Step) (o Objection) {
 	add := func(names *[]string, p problem.Problem) {
-		if !slices.Contains(*names, p.Name()) {
+		if !slices.Contains(*names, p.Name()) && !c.hasRepairAccepted(p) {
 			*names = append(*names, p.Name())
 		}
 	}
@@ -37,6 +38,11 @@ func (c *decision) findObjection(next Step) (o Objection) {
 	for _, p := range c.listErrorsWithOwnStep() {
 		add(&o.Names, p)
 	}
+	for _, p := range c.admission.Problems {
+		if isError(p) && !hasType[*problem.PDRecovering](p) { // resume deletes that marker
+			add(&o.Names, p)
+		}
+	}
 	// A finished repair has left the errors that another one would not cure.
 	if c.awaitsResume() && c.hasRecoverPlan() && !c.needsRecover() {
 		return o
@@ -47,6 +53,8 @@ func (c *decision) findObjection(next Step) (o Objection) {
 		}
 	}
 	unfit := new(problem.StoresUnfit)
+	hasErrors := slices.ContainsFunc(c.errorsOfStores(),
+		func(p problem.Problem) bool { return !isAboutMissing(p) })
 	isUnproven := c.joined && !c.awaitsResume() && !c.hasRecoverPlan()
 	switch {
 	case c.hasUncheckedData(), c.needsRecover() && c.LastRepair.Next.Suggests("recover"):
@@ -55,8 +63,15 @@ func (c *decision) findObjection(next Step) (o Objection) {
 		add(&o.OfEntireCluster, new(problem.StoreAbsent))
 	case c.needsRecover() && c.recovery.rewinds(): // other errors must not hide this
 		add(&o.Names, unfit)
-	case len(o.Names) == 0 && (c.needsRecover() || isUnproven):
+	case !hasErrors && (c.needsRecover() || isUnproven):
 		add(&o.OfEntireCluster, unfit)
 	}
 	return o
+}
+
+// hasRepairAccepted tells whether --force has accepted a problem since TiKV last ran.
+func (c *decision) hasRepairAccepted(p problem.Problem) bool {
+	last := c.LastRepair
+	return last.Phase == backup.Done && last.LossSummary != nil &&
+		slices.Contains(last.LossSummary.Accepted, p.Name())
 }

@@ -37,7 +37,7 @@ const (
 var sectionTitles = [...]string{
 	acceptable: "Errors that you can accept",
 	fatal:      "Fatal problems: you cannot accept them",
-	readOnly:   "Errors of `check` and `compare`: there is nothing to accept",
+	readOnly:   "Errors of `check` and `compare`: only `resume` can accept them",
 	warning:    "Warnings: the repair continues",
 	note:       "Notes",
 }

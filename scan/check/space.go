@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -12,9 +14,17 @@ import (
 // TiKV writes last_tikv.toml before it deletes that file.
 const roomToStart = 256 << 20
 
+// Disk is a file system to which a server writes.
+type Disk = engine.Disk
+
+// FindDisksOfPD returns the disks of a member. It takes no lock.
+func FindDisksOfPD(fs base.FS, dir string) []Disk {
+	return engine.FindDisks(fs, pd.WrittenDirs(fs, dir)...)
+}
+
 // FindFullDisks returns a problem for each full disk of the server in dir. A small disk is full if
 // less than a twentieth is free.
-func FindFullDisks(dir string, disks []engine.Disk) (full []problem.Problem) {
+func FindFullDisks(dir string, disks []Disk) (full []problem.Problem) {
 	for _, d := range disks {
 		if needed := min(roomToStart, d.Size/20); d.Free < needed {
 			full = append(full,
