@@ -52,6 +52,9 @@ type Options struct {
 	OnlyPeers bool
 	// NoStrayPairs leaves out raw pairs beside transactional data.
 	NoStrayPairs bool
+	// Logs lets different committed log entries count as a difference, even if no row shows one.
+	// A repair does not need that, because its planner compares the logs itself.
+	Logs bool
 	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
 	// can decide between other replicas.
 	SkipDamaged bool
@@ -272,7 +275,13 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	}
 	c.listForks(all)
 	c.restoreUnfounded()
-	return out, c.findLostIngests(ctx, all)
+	if err := c.findLostIngests(ctx, all); err != nil {
+		return nil, err
+	}
+	if o.Logs {
+		return out, c.markDifferentCommits(ctx, all)
+	}
+	return out, nil
 }
 
 // findLostIngests lets the replicas take the entries that they have yet to receive, up to the end

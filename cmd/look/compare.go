@@ -31,7 +31,7 @@ import (
 func (a *App) compareCmd() *cobra.Command {
 	var pd []string
 	var safePoint string
-	o := compare.Options{SafePoint: mvcc.MaxTS}
+	o := compare.Options{SafePoint: mvcc.MaxTS, Logs: true}
 	cmd := console.Command("compare", func(cmd *cobra.Command, args []string) error {
 		if len(args) < 2 {
 			return console.Usagef("missing argument: compare needs the data directories of at " +
@@ -247,6 +247,8 @@ func addRegionDifference(d *console.Doc, g *compare.Region, rowsFlagSet bool) {
 		found = "equal"
 	case g.Verdict == compare.Unclear:
 		found = "no other replica is at this index"
+	case g.Keys == 0 && g.Rivals:
+		found = "the replicas have committed different log entries"
 	case g.Keys == 0:
 		found = "the data is equal"
 	case len(g.Odd) == 0:

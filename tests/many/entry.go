@@ -14,7 +14,8 @@ import (
 )
 
 // AppendEntry adds a committed entry to the log of a region on the store in dir, and does not apply
-// it. compose gets the region's descriptor, and need not set the index and the term.
+// it. compose gets the region's descriptor, and need not set the index. It may set a later
+// term.
 func AppendEntry(fs base.FS, dir string, region uint64,
 	compose func(raftstate.Region) eraftpb.Entry) (err error) {
 	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
@@ -28,6 +29,7 @@ func AppendEntry(fs base.FS, dir string, region uint64,
 		return fmt.Errorf("%s has no log of region %d: %v", dir, region, err)
 	}
 	e, hard := compose(r.State.Region), state.HardState
+	hard.Term = max(hard.Term, e.Term)
 	e.Index, e.Term, hard.Commit = state.LastIndex+1, hard.Term, state.LastIndex+1
 	raw, marshalErr := e.Marshal()
 	entry, parseErr := raftstate.ParseEntry(raw)
