@@ -165,7 +165,7 @@ func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
 		"after the store":      {lags, 101, 0, all, "c-f since 50"},
 		"a part of the range":  {lags, 51, 0, spanOf([]byte("e"), nil), "e-f since 50"},
 		"other keys":           {lags, 51, 0, spanOf([]byte("f"), nil), ""},
-		"the newest rows":      {lags, mvcc.MaxTS, 0, all, ""},
+		"the newest rows":      {lags, mvcc.MaxTS, 0, all, "c-f since 50"},
 		"the time of a rewind": {lags, 60, 60, all, ""},
 		"nothing is suspected": {new(plan.Losses), 101, 0, all, ""},
 	} {

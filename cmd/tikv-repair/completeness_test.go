@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -220,11 +223,16 @@ func TestHistoryCountsDroppedTables(t *testing.T) {
 func TestRerunOfADumpKnowsTheDamage(t *testing.T) {
 	t.Parallel()
 	s := &site{T: t, mem: shop.Mem(t)}
-	hurt(t, s.mem, "/data/db/000016.sst", func(b []byte) []byte { b[10] ^= 1; return b })
-	line := "dump --format sql -o /out --at " + shop.T1.String()
-	first := read(t, s.mem, line, "/data")
-	if again := read(t, s.mem, line, "/data"); again.status != first.status {
-		t.Errorf("status %d, then %d\n%s%s", first.status, again.status, first.talk, again.talk)
+	fs := base.NewMem(s.mem)
+	addRows(t, fs, "/data", 3000)
+	store := must(scan.Open(fs, "/data", scan.Options{}))
+	sst := store.DB.TablePath(slices.MaxFunc(store.DB.CF(scan.CFWrite).Files(),
+		func(a, b rocks.LevelFile) int { return cmp.Compare(a.Size, b.Size) }).Number)
+	store.Close()
+	hurt(t, s.mem, sst, func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
+	for range 2 {
+		_, talk := s.run(2, "dump --format sql -o /out --at "+shop.T2.String(), "/data")
+		s.wantTexts(talk, "damaged-replica")
 	}
 }
 

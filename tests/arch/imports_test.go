@@ -104,7 +104,7 @@ var mayImport = map[string][]string{
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"cluster":        {"scan", "plan", "engine", "mvcc", "raftstate", "internal/schema/keyprefix"},
 	"compare":        {"cluster", "scan", "plan", "engine", "mvcc", "raftstate"},
-	"export": {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate",
+	"export": {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate", "pdstate",
 		"internal/schema/rowjson", "internal/schema/catalog"},
 	"scan": {"internal/startup/admission", "plan", "engine", "mvcc",
 		"pdstate", "raftstate"},

@@ -61,11 +61,12 @@ func TestGCDeletesFiles(t *testing.T) {
 	// The tables of the bank, which have lower ids, may lag at that time.
 	dump := []string{"dump", "--at", at.String(), "--from", fmt.Sprintf("%X", row(130, 0)),
 		"store0"}
-	if n := count(tool(t, dir, 0, dump...), 130); n != 500 {
+	if n := count(tool(t, dir, 2, dump...), 130); n != 500 {
 		t.Fatalf("the table has %d rows", n)
 	}
+	want(t, dir, 2, strings.Join(dump, " "), "incomplete (unproven)") // the site is a minority
 	deleteSSTs(t, dir+"/store0", func(name string) bool { return name == path })
-	tool(t, dir, 2, dump...)
+	want(t, dir, 2, strings.Join(dump, " "), "incomplete (destroyed")
 
 	repair := []string{"recover", "--failed-stores", "4,8", "--to-ts", "consistent", "--yes",
 		"store0"}
