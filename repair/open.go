@@ -74,6 +74,7 @@ func (d *driver) setUpForNewPlan(ctx context.Context) error {
 		return err
 	}
 	if d.mode.reading == agent.ReadStrict {
+		d.result.Unread = true
 		return nil // this attempt fails at damage instead of healing it
 	}
 	return d.salvage(ctx)
@@ -100,9 +101,7 @@ func (d *driver) salvage(ctx context.Context) error {
 			}
 			return err
 		})
-	// All commands but `reset` tell the operator if SSTs were not searched for damage.
-	skippedSSTs := func(s *clusterStore) bool { return s.Unread }
-	d.result.Unread = !d.mode.isReset && slices.ContainsFunc(d.stores, skippedSSTs)
+	d.result.Unread = slices.ContainsFunc(d.stores, d.skippedSearch)
 	return err
 }
 

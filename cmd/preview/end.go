@@ -34,9 +34,12 @@ func addDone(d *console.Doc, verified bool, seconds float64, what string) {
 
 // isVerified tells whether a repair may end with "Done and verified", instead of only "Done". Its
 // transactions must be verified as whole, and no id counter of TiDB may be behind the data. The
-// plan must also delete no rows that a store still had (p.Deleted), and cut no job that ingests.
+// plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests, and
+// leave no record that is known to be wrong.
 func isVerified(p *plan.Plan) bool {
-	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0
+	staysWrong := func(j problem.JSON) bool { return j.Name == new(problem.TimestampOrder).Name() }
+	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&
+		!slices.ContainsFunc(p.Problems, staysWrong)
 }
 
 // givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
@@ -90,7 +93,7 @@ func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 
 func addUnreadSSTs(d *console.Doc, res *repair.ClusterResult) {
 	if res.Unread {
-		d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
+		d.Line("Old data was not read, and may be damaged. To read it: `check %D`", res.Dirs)
 	}
 }
 
@@ -114,9 +117,12 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 		return addNothingToDo(d, "plan %s has already made this repair, and the stores have not "+
 			"changed since", res.PlanID)
 	case unchanged && p.ToTS != 0:
-		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
-	case unchanged:
 		addUnreadSSTs(d, res)
+		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
+	case unchanged && res.Unread:
+		addUnreadSSTs(d, res)
+		return addNothingToDo(d, "the states and raft logs of all regions are healthy")
+	case unchanged:
 		return addNothingToDo(d, "all regions are healthy")
 	}
 	// The repair is done.
@@ -175,6 +181,8 @@ func addCoverage(d *console.Doc, res *repair.ClusterResult) {
 	if c.Unread > 0 {
 		d.Line("The stores agree on all region ranges and peers. "+
 			"To also compare the rows: `check %D`", res.Dirs)
+	} else {
+		addUnreadSSTs(d, res)
 	}
 }
 
