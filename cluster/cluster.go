@@ -34,6 +34,8 @@ type Cluster struct {
 	// readTS is the argument of ForReaderAt; 0: all gaps count.
 	readTS mvcc.TS
 	lags   lagLists
+	// unconfirmed are the flaws of Options.Unconfirmed.
+	unconfirmed []Flaw
 	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
 	regions map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
@@ -91,6 +93,8 @@ type Options struct {
 	// prove complete after their Since. If it is set and Lags is nil, each range without a majority
 	// of its voters is unproven.
 	Unproven *plan.Losses `json:"-"`
+	// Unconfirmed are the rows in which replicas differ, and whose winning value may be wrong.
+	Unconfirmed []plan.LossRange `json:"-"`
 }
 
 // Suspect says why the rows of a replica may be wrong.
@@ -105,7 +109,8 @@ type Suspect struct {
 func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
 	c := &Cluster{perHost: len(stores), lags: lagLists{isPlanned: o.Lags != nil,
 		suspected: flawsOfLags(o.Lags, Unreached), unproven: flawsOfLags(o.Unproven, Unproven),
-		wantsProof: o.Unproven != nil}}
+		wantsProof: o.Unproven != nil},
+		unconfirmed: flawsOfLags(&plan.Losses{Ranges: o.Unconfirmed}, Unconfirmed)}
 	if o.InTurn {
 		c.perHost = ask.InTurn
 	}
@@ -164,7 +169,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 		return c
 	}
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: replicas, lags: c.lags}
+		avoided: replicas, lags: c.lags, unconfirmed: c.unconfirmed}
 	view.rankReplicas()
 	return view
 }
@@ -173,7 +178,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 // Otherwise an outdated replica would rank above a current one in which GC is half done.
 func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: c.avoided, readTS: t, lags: c.lags}
+		avoided: c.avoided, readTS: t, lags: c.lags, unconfirmed: c.unconfirmed}
 	for _, m := range c.Members {
 		if slices.ContainsFunc(m.Replicas, view.ignoresGapsOf) {
 			view.rankReplicas()

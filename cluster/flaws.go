@@ -16,7 +16,7 @@ import (
 type Flaw struct {
 	Span
 	Kind FlawKind
-	// Store is the store from which the rows are read; 0 for Absent, Unreached and Unproven.
+	// Store is the store from which the rows are read; 0 if the flaw is not that of one store.
 	Store uint64
 	// Reason belongs to Gaps and Lagging.
 	Reason string
@@ -50,13 +50,16 @@ const (
 	// Unproven: the replicas show no sign of lag, but only missing ones could rule it out. See
 	// Options.Unproven.
 	Unproven
+	// Unconfirmed: the replicas have different values, and the raft logs do not confirm the one that
+	// is read.
+	Unconfirmed
 )
 
 // Flaws returns the flaws of the spans, by key within each kind. Unreadable and Spare are known
 // only after the rows have been read.
 func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	s.mu.Lock()
-	met := slices.Clone(s.foundFlaws)
+	met := slices.Concat(s.foundFlaws, s.unconfirmed)
 	s.mu.Unlock()
 	var all []Flaw
 	for _, span := range Union(spans) {

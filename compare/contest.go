@@ -1,6 +1,8 @@
 package compare
 
 import (
+	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/process/caps"
@@ -119,10 +121,26 @@ func (g *group) noteContested(b *ballot) {
 	}
 }
 
+// onlyRow returns the keys from the row of a ballot to the next one. For an integer row id of
+// TiDB, that is the next id, so that screens can name both ends.
+func (b *ballot) onlyRow() plan.Span {
+	user := userKey(b.raw, b.key)
+	next := append(slices.Clone(user), 0)
+	if id := mvcc.DescribeUserKey(user).Handle; id != nil && *id < math.MaxInt64 {
+		next = next[:len(user)]
+		stored := next[len(next)-8:]
+		binary.BigEndian.PutUint64(stored, binary.BigEndian.Uint64(stored)+1)
+	}
+	if b.raw.Versioned() {
+		next = mvcc.EncodeBytes(nil, next)
+	}
+	return plan.Span{Start: slices.Clone(b.logKey()), End: next}
+}
+
 // noteUnconfirmed adds the disputed record to the possible losses of the region. If their list is
 // full, its last element grows.
 func (t *tally) noteUnconfirmed(b *ballot) {
-	loss := plan.LossRange{Span: rowSpan(b.key),
+	loss := plan.LossRange{Span: b.onlyRow(),
 		Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossUnconfirmed, Rows: 1}}
 	if !b.dispute.aboutLock && b.ts != 0 { // a lock and a raw pair have no time of commit
 		loss.Since, loss.Until = b.ts-1, b.ts

@@ -172,16 +172,11 @@ func (t *tally) blame(p *replica, explained bool) *Odd {
 // mostSpans bounds a list of rows. Its last span grows over all further ones.
 const mostSpans = 256
 
-// rowSpan returns the keys of all records of the row of a database key.
-func rowSpan(key []byte) plan.Span {
-	// Nine bytes 0xFF sort after each timestamp of eight bytes. A span has keys without the 'z'.
-	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
-	return plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
-}
-
 // addRow adds the row of a database key to a list.
 func addRow(rows []plan.Span, key []byte) []plan.Span {
-	row := rowSpan(key)
+	// Nine bytes 0xFF sort after each timestamp of eight bytes. A span has keys without the 'z'.
+	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
+	row := plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
 	if len(rows) < caps.Of(mostSpans) {
 		return append(rows, row)
 	}

@@ -19,12 +19,14 @@ const (
 	destroyedRange   Reason = "destroyed"
 	laggingRange     Reason = "lagging"
 	unprovenRange    Reason = "unproven"
+	unconfirmedValue Reason = "unconfirmed-value"
 )
 
 var flawReasons = [...]Reason{cluster.Absent: absentRange, cluster.Gaps: damagedReplica,
 	cluster.Stray: lostRegionRecord, cluster.Unreadable: damagedReplica,
 	cluster.Destroyed: destroyedRange, cluster.Lagging: laggingRange,
-	cluster.Unreached: laggingRange, cluster.Spare: damagedReplica, cluster.Unproven: unprovenRange}
+	cluster.Unreached: laggingRange, cluster.Spare: damagedReplica, cluster.Unproven: unprovenRange,
+	cluster.Unconfirmed: unconfirmedValue}
 
 // The reasons that concern a store, or the time of the read.
 const (
@@ -104,6 +106,9 @@ func (in Incomplete) asDoubts(isOutside bool) (all []Doubt) {
 		}
 		if f.Kind == cluster.Unreached && in.T != mvcc.MaxTS {
 			d.Next = advice.Words(moreStores + ", or choose an earlier time")
+		}
+		if f.Kind == cluster.Unconfirmed {
+			d.Next = advice.Say("`compare DIR…` shows the value of each replica")
 		}
 		all = append(all, d)
 	}

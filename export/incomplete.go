@@ -176,6 +176,8 @@ func (in Incomplete) explain(flaws []Flaw) string {
 	case cluster.Lagging:
 		return fmt.Sprintf("the best replica, on store %d, is missing the last writes: %s", f.Store,
 			f.Reason)
+	case cluster.Unconfirmed:
+		return "the replicas have different values, and the raft logs do not confirm this one"
 	case cluster.Spare:
 		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
 			"be older", f.Store)

@@ -40,7 +40,7 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	return a.withStores(ctx, dirs, mode, func(stores []ask.Store) (err error) {
 		known := r.known
 		if len(stores) > 1 {
-			if mode.Suspects, err = a.findSuspects(ctx, stores, r, &known); err != nil {
+			if err := a.findSuspects(ctx, stores, r, &mode.Options, &known); err != nil {
 				return err
 			}
 		}

@@ -34,19 +34,19 @@ func spanFinderOfKeys(lower, upper []byte) spanFinder {
 	return func(c *cluster.Cluster) []cluster.Span { return []cluster.Span{c.Span(lower, upper)} }
 }
 
-// findSuspects compares the replicas that r needs, warns of the differences, and returns the
-// suspects. If no replica can be preferred, it adds a doubt to known.
+// findSuspects compares the replicas that r needs, warns of the differences, and adds the
+// suspects to o. If no replica can be preferred, it adds a doubt to known.
 func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest,
-	known *export.Known) (map[plan.RegionStore]cluster.Suspect, error) {
+	o *cluster.Options, known *export.Known) error {
 	options := a.compareOptionsFor(r)
 	spans, err := findSpansToCompare(ctx, stores, r)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	options.Spans = spans
 	examination, err := examine.Stores(ctx, stores, options)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	relevant := examination.Before(r.at) // without the differences that begin later
 	if p := relevant.Rewind; p != nil {
@@ -54,14 +54,18 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest
 			What: p.Name() + ": " + problem.What(p),
 			Next: advice.Say("pass only the directories of %s, or read at %s",
 				text.Stores(p.Others), p.T)})
-		return nil, nil
+		return nil
 	}
 	// Rivals are replicas with different raft logs, so their majority means nothing. The reader
 	// ranks them by their logs instead.
 	differences := slices.DeleteFunc(slices.Clone(relevant.Differences),
 		func(d plan.Difference) bool { return d.Rivals })
 	a.warnOfOddStores(differences)
-	return suspectsOf(differences), nil
+	o.Suspects = suspectsOf(differences)
+	for _, d := range differences {
+		o.Unconfirmed = append(o.Unconfirmed, d.Unconfirmed...)
+	}
+	return nil
 }
 
 // compareOptionsFor returns options with which only the versions that r reads must be equal: those
@@ -110,7 +114,7 @@ func findSpansToCompare(ctx context.Context, stores []ask.Store,
 func (a *App) warnOfOddStores(differences []plan.Difference) {
 	oddRegions := map[uint64]int{} // by store id
 	for _, d := range differences {
-		if whyDistrustMajority(d) != "" {
+		if whyDistrustMajority(d) != "" || len(d.Unconfirmed) > 0 {
 			continue
 		}
 		for _, id := range d.Stores {

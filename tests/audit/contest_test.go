@@ -93,6 +93,9 @@ func TestUnconfirmedValueIsAPossibleLoss(t *testing.T) {
 			if strings.Contains(out, "tombstone") {
 				t.Error("compare advises to delete a replica that may be right")
 			}
+			wantValue(t, dir, 2, winner)
+			want(t, dir, 2, "dump --json --at "+later+" s1 s2 s3", `"unconfirmed-value"`)
+			want(t, dir, 0, "dump --table mysql.tidb --format csv --at "+later+" s1 s2 s3")
 			const loss = "(row 4294967303): about 1 row"
 			want(t, dir, 1, "check s1 s2 s3", loss)
 			wantNoClaim(t, want(t, dir, 0, recoverAll, loss, plan.LossUnconfirmed.String()))
@@ -107,6 +110,7 @@ func TestLogConfirmsMajority(t *testing.T) {
 	dir := contested(t, forms["long"], 3)
 	put(t, []string{dir + "/s2"}, forms["long"]("right")...)
 	wantValue(t, dir, 0, "right")
+	want(t, dir, 1, "compare s1 s2 s3", "otherwise: tikv-repair tombstone --regions")
 	want(t, dir, 0, recoverAll, "store 1 differs from stores 2, 3", "Data loss: none")
 	wantValue(t, dir, 0, "right")
 }
