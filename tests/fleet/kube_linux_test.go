@@ -60,6 +60,7 @@ func TestKubernetes(t *testing.T) {
 	}{
 		{"refusals", one, refusalsChangeNothing},
 		{"one pod", one, onePodCrashes},
+		{"rejected start", one, holdOutlastsARejectedStart},
 		{"tombstone", one, tombstoneReadsRunningPods},
 		{"lost stores", kubesim.TiDB{Operator: 1, TLS: true}, storesAreLost},
 		{"operator 2", kubesim.TiDB{Operator: 2, ReadOnlyRoot: true, Components: withCDC},
