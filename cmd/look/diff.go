@@ -73,7 +73,13 @@ func (a *App) diffCmd() *cobra.Command {
 			if err := refuseIfUnversioned("compare the rows", stores, args); err != nil {
 				return err
 			}
-			return a.diff(cmd, stores, &o)
+			err := a.diff(cmd, stores, &o)
+			if o.sql && errors.Is(err, base.ErrUsage) {
+				// The tables or the safe point may only seem to be missing.
+				damage, damageErr := stores.Damage(cmd.Context())
+				err = cmp.Or(damageErr, damage.HidesRows.Unpack(), err)
+			}
+			return err
 		})
 		if o.sql && errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
 			return &base.Error{Class: base.ErrCorrupt, Op: "make the statements", Err: err,

@@ -236,7 +236,7 @@ func TestEncryptedPlanIsContinued(t *testing.T) {
 	t.Parallel()
 	const repair, id = "recover --yes" + withKey + secretStores, "recover-20260102T150405Z-000000"
 	sound := newSecretCluster(t, "v857-power3", true, func(*testing.T, base.FS) {})
-	rows := sound.want(0, "dump --at 471206264797134849"+withKey+secretStores)
+	rows := sound.want(0, "dump --at 471206272451739649"+withKey+secretStores)
 	for _, way := range []string{"recover", "apply", "undo"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
@@ -262,7 +262,7 @@ func TestEncryptedPlanIsContinued(t *testing.T) {
 			default:
 				w.want(0, repair)
 			}
-			if got := w.want(0, "dump --at 471206264797134849"+withKey+secretStores); got != rows {
+			if got := w.want(0, "dump --at 471206272451739649"+withKey+secretStores); got != rows {
 				t.Error("the rows differ from those before the damage")
 			}
 			if leaks := w.leaks(); leaks != nil {
