@@ -3,8 +3,8 @@ package plan
 import "slices"
 
 // WithoutRows returns a copy of the plan without the rows and log entries that it carries from one
-// store to another; nil if it has none. The copy still has keys, and all decisions. It can be shown,
-// but never applied: see RowsIn.
+// store to another; nil if it has none. The copy still has keys, and all decisions. It can be
+// shown, but never applied: see RowsIn.
 func (p *Plan) WithoutRows() *Plan {
 	out := *p
 	hasRows := slices.ContainsFunc(p.AllQuestions(), AskRowsAfter.Is)

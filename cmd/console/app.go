@@ -156,7 +156,8 @@ func (a *App) wrapOutput() {
 func (a *App) keepDataExact(cmd *cobra.Command) {
 	format := cmd.Flags().Lookup("format")
 	isLoaded := cmd.Name() == "dump" || format != nil && format.Value.String() == "sql"
-	if out, ok := a.Stdout.(screenWriter); ok && isLoaded && !a.OutTerminal && !a.Format().Terminal {
+	isTerminal := a.OutTerminal || a.Format().Terminal
+	if out, ok := a.Stdout.(screenWriter); ok && isLoaded && !isTerminal {
 		out.escaper = nil
 		a.Stdout = out
 	}

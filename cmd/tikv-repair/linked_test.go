@@ -96,7 +96,8 @@ func TestResumeUnsharesACopyFromAfterTheRepair(t *testing.T) {
 	root, backup := filepath.Dir(dirs[0]), filepath.Join(t.TempDir(), "backup")
 	shell(t, root, "cp -al . "+backup, nil)
 	state, parts := filepath.Join(root, "state"), []string{"store0", "store1"}
-	args := append([]string{"resume", "--yes", "--pd-url", playPD(t).URL, "--state", state}, dirs...)
+	args := append([]string{"resume", "--yes", "--pd-url", playPD(t).URL, "--state", state},
+		dirs...)
 	if status, out := runApp(t, args...); status != 0 {
 		t.Fatal(status, out)
 	}

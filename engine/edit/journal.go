@@ -135,6 +135,21 @@ type Saved struct {
 	Bytes  int64  `json:"bytes"`
 }
 
+func (t *Tx) saveJournal() error {
+	j := t.J
+	if j.State == Begun {
+		j = j.withoutStaging() // the journal lists staged files only when all of them exist
+	}
+	if j.Discarded && j.State == Done {
+		j.State = Discarding
+	}
+	like := t.backup
+	if j.Rejected != "" {
+		like = private
+	}
+	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j, like)
+}
+
 // maxIndented is the size up to which a file is indented for people. Indenting takes three times
 // its memory.
 const maxIndented = 4 << 20

@@ -176,21 +176,6 @@ func (t *Tx) Result(v any) error {
 	return readJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), v)
 }
 
-func (t *Tx) saveJournal() error {
-	j := t.J
-	if j.State == Begun {
-		j = j.withoutStaging() // the journal lists staged files only when all of them exist
-	}
-	if j.Discarded && j.State == Done {
-		j.State = Discarding
-	}
-	like := t.backup
-	if j.Rejected != "" {
-		like = private
-	}
-	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j, like)
-}
-
 // Restart deletes the files of an interrupted staging, so that staging can begin anew. The state
 // must be begun.
 func (t *Tx) Restart() error {

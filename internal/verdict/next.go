@@ -17,9 +17,9 @@ import (
 // next returns what to do about all directories.
 func (c *decision) next() Step { return c.unshareFirst(c.chooseNext()) }
 
-// chooseNext returns the step of the first rule that has an answer: an unfinished repair, an unknown
-// format, unseen parts of the cluster, no data, PD, running stores, recover, a start without a
-// repair, and finally the advice of the errors themselves.
+// chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
+// unknown format, unseen parts of the cluster, no data, PD, running stores, recover, a start
+// without a repair, and finally the advice of the errors themselves.
 func (c *decision) chooseNext() Step {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {

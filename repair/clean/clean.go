@@ -163,7 +163,8 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		if err := c.apply(); err != nil {
 			return res, commit.Stopped(fs, c.dir, Command, begun, err)
 		}
-		if err := engine.Unshare(fs, c.dir, c.store); err != nil { // last, because it ends the locks
+		// This comes last, because the copy of a lock file is not locked.
+		if err := engine.Unshare(fs, c.dir, c.store); err != nil {
 			return res, commit.Stopped(fs, c.dir, Command, begun, err)
 		}
 	}
