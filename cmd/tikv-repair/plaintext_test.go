@@ -155,7 +155,7 @@ func (c *secretCluster) leaks() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// changeRow calls change for the nth row of a store that has one version, with a short value.
+// changeRow calls change for the nth row of a store whose newest version has a short value.
 func changeRow(t *testing.T, fs base.FS, dir string, n int, change func(*mvcc.Write) ikey.Kind) {
 	shop.Write(t, fs, dir, func(s *scan.Store, ov *rocks.Overlay) {
 		in := must(s.DB.CF(scan.CFWrite).NewStream([]byte("zt"), []byte("zu"), nil))
@@ -165,7 +165,8 @@ func changeRow(t *testing.T, fs base.FS, dir string, n int, change func(*mvcc.Wr
 			key := bytes.Clone(in.User())
 			row, w := key[:len(key)-8], must(mvcc.ParseWrite(bytes.Clone(in.Value())))
 			isNewest := !bytes.Equal(row, previous)
-			if previous = row; !isNewest || len(w.ShortValue) <= secretBytes {
+			previous = row
+			if !isNewest || len(w.ShortValue) <= secretBytes {
 				continue
 			}
 			if n--; n < 0 {
@@ -223,7 +224,8 @@ func TestNoFileHasPlaintextOfAnEncryptedStore(t *testing.T) {
 				w.want(0, "discard --yes"+withKey+secretStores)
 				leaks := w.leaks()
 				isExposed := func(name string) bool { return strings.HasSuffix(name, c.exposed) }
-				if isEncrypted && leaks != nil || !isEncrypted && !slices.ContainsFunc(leaks, isExposed) {
+				if isEncrypted && leaks != nil ||
+					!isEncrypted && !slices.ContainsFunc(leaks, isExposed) {
 					t.Errorf("these files have values: %q", leaks)
 				}
 			})
