@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Some faults hit a majority of the replicas in the same way, so that a count of replicas favors the
+// Some faults hit a majority of the replicas in the same way, so that their count favors the
 // damage. This file has the outages of the variant shared, and the judge's demands on a vote.
 
 // shareFault replaces the faults of an outage by one such fault. Every third outage keeps its first
