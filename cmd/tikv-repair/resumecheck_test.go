@@ -42,6 +42,9 @@ func TestResumeRefusesSnapshotsOfDifferentMoments(t *testing.T) {
 	w.run(0, "inspect --pd-steps /pd"+threeStores, "Start TiKV")
 	w.run(0, "undo --yes /pd"+threeStores)
 	w.run(1, resume+" --yes", "stores-unfit")
+	// The edit of one store is no repair of the cluster.
+	w.run(0, "tombstone --yes --regions 2 --force=rows-not-compared /store0")
+	w.run(1, resume+" --yes", "stores-unfit")
 }
 
 func TestTiupStartsNoUnfitCopy(t *testing.T) {

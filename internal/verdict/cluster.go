@@ -142,6 +142,7 @@ func (c *decision) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit
 		Repaired: c.LastRepair.Phase == backup.Done && !wasCleanCommand}
 	if rewinds {
 		unfit.Since, unfit.Partial = p.Consistency.Time, c.countPartialTxns()
+		unfit.Kept = c.LastRepair.HasClusterRepair
 	}
 	return unfit
 }

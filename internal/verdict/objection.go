@@ -61,8 +61,8 @@ func (c *decision) findObjection(next Step) (o Objection) {
 		add(&o.Names, unfit)
 	case c.noQuorum:
 		add(&o.OfEntireCluster, new(problem.StoreAbsent))
-	case c.needsRecover() && c.recovery.rewinds(): // other errors must not hide this
-		add(&o.Names, unfit)
+	case c.needsRecover() && c.recovery.rewinds() && !c.LastRepair.HasClusterRepair:
+		add(&o.Names, unfit) // other errors must not hide this
 	case !hasErrors && (c.needsRecover() || isUnproven):
 		add(&o.OfEntireCluster, unfit)
 	}

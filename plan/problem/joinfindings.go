@@ -54,11 +54,13 @@ type StoresUnfit struct {
 	Dirs    []string `json:"dirs"`
 	// Repaired: a repair of single stores is in place. It has left the rest to TiKV and PD.
 	Repaired bool `json:"repaired,omitempty"`
+	// Kept: a repair of the cluster has just kept the commits after Since.
+	Kept bool `json:"commits_kept,omitempty"`
 }
 
 func (*StoresUnfit) Name() string { return "stores-unfit" }
 func (p *StoresUnfit) Severity() Severity {
-	if p.Since != "" || p.Regions > 0 && !p.Repaired {
+	if p.Since != "" && !p.Kept || p.Regions > 0 && !p.Repaired {
 		return Error
 	}
 	return Warning

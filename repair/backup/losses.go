@@ -55,6 +55,15 @@ func forgetOldLosses(repairs []*Backup) {
 	}
 }
 
+// hasFreshClusterRepair relies on forgetOldLosses, which leaves older repairs no summary of their
+// own.
+func hasFreshClusterRepair(d *DirStatus) bool {
+	commands := []string{agent.CommandApply, agent.CommandReset, agent.CommandRecover}
+	return slices.ContainsFunc(d.Journals, func(j Journal) bool {
+		return j.changesData() && j.LossSummary != nil && slices.Contains(commands, j.Command)
+	})
+}
+
 // directlyFollows tells whether a repair has found the store as an earlier one had left it.
 func (b *Backup) directlyFollows(earlier *Backup) bool {
 	if earlier.Result == nil {

@@ -59,6 +59,9 @@ type State struct {
 	Rejected string `json:"failed_examination,omitempty"`
 	// LossSummary sums up this repair, and the others after which TiKV has not run.
 	LossSummary *summary.Summary `json:"loss_summary,omitempty"`
+	// HasClusterRepair: this repair, or another one after which TiKV has not run, is a finished
+	// repair of the cluster. The operator has then chosen whether to rewind.
+	HasClusterRepair bool `json:"-"`
 	// OldPD: the repair is done, and has found the directory of PD older than a store.
 	OldPD bool `json:"-"`
 	// Resuming: resume has begun, and has not ended. Only the command status sets it.
@@ -170,6 +173,7 @@ func StateAt(dirs []*DirStatus, place location.Fact) State {
 	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
+	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
 	s.Undo = r.undoCommand()
 	next := r.nextStep(&s)
 	s.Advise(next.caption, next.command, next.later...)
