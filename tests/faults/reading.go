@@ -40,10 +40,10 @@ func (p *person) readRows(r *rand.Rand) ending {
 		r.Shuffle(len(p.given), func(i, j int) { p.given[i], p.given[j] = p.given[j], p.given[i] })
 		p.given = p.given[:1+r.IntN(len(p.given)-1)]
 	}
+	rd := &reader{person: p, stores: p.nameReadStores()}
 	if len(p.given) == 0 {
 		return readNone
 	}
-	rd := &reader{person: p, stores: p.nameReadStores()}
 	times := []mvcc.TS{choose(r, p.life.commits), choose(r, p.life.commits), p.life.newestCommit()}
 	slices.Sort(times)
 	var states []state
@@ -71,15 +71,16 @@ func (p *person) readRows(r *rand.Rand) ending {
 	return readPart
 }
 
-// nameReadStores returns the arguments for the given stores. Under tiup, they leave out lost nodes.
+// nameReadStores returns the arguments for the given stores, and PD. They leave out the stores
+// without a database, which would only fail each command.
 func (p *person) nameReadStores() []string {
-	if !p.withTiup {
-		return p.dirs()
+	if p.withTiup {
+		p.deploy(stream(p.seed, ofHosts))
+		p.network.Refusing = nil
 	}
-	p.deploy(stream(p.seed, ofHosts))
-	p.network.Refusing = nil
+	p.given = slices.DeleteFunc(p.given, func(i int) bool { return !p.isReadable(i) })
 	for i := range p.life.dirs {
-		if p.has(i, lostStore) {
+		if !slices.Contains(p.given, i) {
 			p.leftOut = append(p.leftOut, nodeOf(i))
 		}
 	}
