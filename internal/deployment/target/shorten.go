@@ -31,10 +31,12 @@ func (c *Cluster) Shorten(command []advice.Arg) []advice.Arg {
 // needsDirs tells whether a command would select other nodes if it had no directories.
 func (c *Cluster) needsDirs(command []advice.Arg) bool {
 	unnamedStores := c.Remaining(deploy.TiKV)
+	// Only this run leaves out the members that its resume would retire.
+	selected := slices.Concat(unnamedStores, c.Nodes.Of(deploy.PD).Without(c.States.LeftOut()))
 	for _, arg := range command {
 		switch {
 		case arg.Kind == advice.Dir:
-			owners := c.Remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
+			owners := selected.Named(arg.Text)
 			if len(owners) == 0 {
 				return true
 			}
