@@ -21,6 +21,8 @@ const (
 	CheckRewind       Check = "rewind"
 	CheckCounters     Check = "counters"
 	CheckOther        Check = "other"
+	// CheckOldData is open after --quick.
+	CheckOldData Check = "old-data"
 	// CheckCluster is open if resume starts stores without a plan.
 	CheckCluster Check = "cluster"
 )
@@ -35,6 +37,7 @@ var checkTexts = map[Check]string{
 	CheckRewind:   "which rows the rewind deletes; apply can still refuse a store",
 	CheckCounters: "whether TiDB's counters are above the ids of all rows",
 	CheckOther:    "which rows and log entries the stores can give each other",
+	CheckOldData:  "whether old data is damaged: --quick does not read it",
 	CheckCluster: "whether commits are missing, as on an older copy: no repair of the cluster " +
 		"has looked for a loss",
 }

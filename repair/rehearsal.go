@@ -18,6 +18,8 @@ type Rehearsal struct {
 	// OnlyPlan ends the rehearsal as soon as the plan exists. The stores then do not prepare their
 	// parts, and the guard reads no rows.
 	OnlyPlan bool
+	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
+	HasReadOldData bool
 }
 
 // ErrTooLong ends a rehearsal that would read for longer than its Patience.

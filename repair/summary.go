@@ -74,7 +74,12 @@ func (d *driver) summarizeLoss() {
 	for _, m := range d.members {
 		e.Problems = append(e.Problems, m.Result.Problems...)
 	}
-	d.plan.LossSummary = summarize.New(d.plan, e)
+	s := summarize.New(d.plan, e)
+	isChecked := d.options.Rehearsal != nil && d.options.Rehearsal.HasReadOldData
+	if d.options.Quick && !isChecked && s.IsEmpty() { // "none" would claim more than was read
+		s.Unchecked = []string{string(plan.CheckOldData)}
+	}
+	d.plan.LossSummary = s
 }
 
 // sealPlan renews the hash of the plan, and arranges that all stores get this form of it.

@@ -31,6 +31,7 @@ type rehearser struct {
 func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
 	o := r.newOptions(agent.CommandRecover, &out, args.Forced())
 	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
+	o.Rehearsal.HasReadOldData = !r.run.Quick && !r.run.HasRunningStore()
 	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
 	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
 	o.PD = r.reportPD(args)
