@@ -50,8 +50,8 @@ const (
 	// Unproven: the replicas show no sign of lag, but only missing ones could rule it out. See
 	// Options.Unproven.
 	Unproven
-	// Unconfirmed: the replicas have different values, and the raft logs do not confirm the one that
-	// is read.
+	// Unconfirmed: the replicas have different values, and the raft logs do not confirm the one
+	// that is read.
 	Unconfirmed
 )
 

@@ -95,7 +95,8 @@ type Fork struct {
 type Difference struct {
 	problem.Replicas
 	// Odd are the stores whose replicas contradict the raft logs, or else the majority. Damaged are
-	// the stores whose difference has a known cause: damage, or GC after the time of the comparison.
+	// the stores whose difference has a known cause: damage, or GC after the time of the
+	// comparison.
 	Odd, Damaged []uint64
 	// Faults says how each of these replicas differs, by store id.
 	Faults map[uint64]ReplicaFault

@@ -114,7 +114,8 @@ func (r Running) findUnfitStores(ctx context.Context, in *plan.Input) []problem.
 
 func selectProblems(all []problem.JSON, kinds ...problem.Problem) []problem.JSON {
 	return slices.DeleteFunc(all, func(p problem.JSON) bool {
-		return !slices.ContainsFunc(kinds, func(k problem.Problem) bool { return k.Name() == p.Name })
+		return !slices.ContainsFunc(kinds,
+			func(k problem.Problem) bool { return k.Name() == p.Name })
 	})
 }
 

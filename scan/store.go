@@ -269,8 +269,8 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
-	// Look for losses that RocksDB's own files may not show: the newest write-ahead log was emptied,
-	// or a file is missing.
+	// Look for losses that RocksDB's own files may not show: the newest write-ahead log was
+	// emptied, or a file is missing.
 	newestLogErr := s.checkNewestLog()
 	lostFilesErr := s.findLostFiles()
 	if err := cmp.Or(newestLogErr, lostFilesErr); err != nil {

@@ -140,7 +140,8 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	}
 	// A long value is needed only if the view has its version, so the values come last.
 	hasValues := func(u *rocks.Unlisted) int { return plan.Btoi(u.CF == CFDefault) }
-	slices.SortStableFunc(all, func(a, b *rocks.Unlisted) int { return hasValues(a) - hasValues(b) })
+	slices.SortStableFunc(all,
+		func(a, b *rocks.Unlisted) int { return hasValues(a) - hasValues(b) })
 	for _, u := range all {
 		if slices.Contains(s.Found.Surplus, u.Path) {
 			continue

@@ -92,8 +92,9 @@ func TestEarlyDiscardChangesNoDuty(t *testing.T) {
 		"second repair": {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + twoStores,
 			"reset --yes --quick --to-ts 2026-11-21T04:58:57Z --pd /pd" + twoStores,
 			discard + twoStores, discard + twoStores}},
-		"lost schema": {"multi5-lost3", lostSchema, []string{"recover --yes --failed-stores 5,8,9 " +
-			"--force=empty-region,lost-schema --pd /pd" + lostSchema, discard + lostSchema}},
+		"lost schema": {"multi5-lost3", lostSchema,
+			[]string{"recover --yes --failed-stores 5,8,9 " +
+				"--force=empty-region,lost-schema --pd /pd" + lostSchema, discard + lostSchema}},
 		"edit": {"multi5-lost3", " /store0", []string{
 			"tombstone --yes --regions 6 /store0", discard + " /store0"}},
 	} {
@@ -151,7 +152,8 @@ func TestDiscardInServiceClosesTheRepair(t *testing.T) {
 		wantOn(t, disk, 0, "status"+twoStores, "Data loss", "tikv-repair discard", "in service")
 		wantOn(t, disk, 0, "discard --yes"+twoStores)
 		out := wantOn(t, disk, 0, "status"+twoStores, "Data loss of the closed repair", "possible")
-		if strings.Contains(out, "tikv-repair resume") || strings.Contains(out, "tikv-repair discard") {
+		if strings.Contains(out, "tikv-repair resume") ||
+			strings.Contains(out, "tikv-repair discard") {
 			t.Error(out)
 		}
 		if left, err := edit.List(base.NewMem(disk), "/store0"); err != nil || len(left) > 0 {

@@ -97,7 +97,8 @@ topology:
 	p.runUnits()
 	const reset = "reset --tiup prod --to-ts "
 	now := time.Date(2026, 12, 30, 13, 0, 0, 0, time.UTC)
-	wantAt(t, now, p.declining, 1, reset+"2026-12-30T12:51:00Z", "job-at-t", "no server was stopped")
+	wantAt(t, now, p.declining, 1, reset+"2026-12-30T12:51:00Z", "job-at-t",
+		"no server was stopped")
 	wantAt(t, now, p.declining, 32, reset+"471501350278791169", "ago deletes about",
 		"Stop these servers?")
 	p.wantKilled()

@@ -57,7 +57,8 @@ func (t *Tx) IsOnlyRecord() bool {
 	if !t.IsRecord() {
 		return false
 	}
-	backups, err := t.fs.List(t.fs.PathJoin(t.dir, BackupRoot)) // an empty one is still to be deleted
+	// an empty one is still to be deleted
+	backups, err := t.fs.List(t.fs.PathJoin(t.dir, BackupRoot))
 	return isNotExist(err) || len(backups) > 0 && !slices.Contains(backups, t.J.PlanID)
 }
 

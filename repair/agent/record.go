@@ -95,7 +95,8 @@ func shortenResult(r *Result, loss *summary.Summary) *Result {
 	for _, p := range r.Problems { // their texts can quote values
 		if !seen[p.Name] {
 			seen[p.Name] = true
-			short.Problems = append(short.Problems, problem.JSON{Name: p.Name, Severity: p.Severity})
+			short.Problems = append(short.Problems, problem.JSON{Name: p.Name,
+				Severity: p.Severity})
 		}
 	}
 	return short

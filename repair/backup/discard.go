@@ -139,7 +139,8 @@ func readClosed(fs base.FS, dir string) (all []ClosedRepair) {
 	for _, name := range names {
 		var c ClosedRepair
 		if strings.HasPrefix(name, closedPrefix) && strings.HasSuffix(name, ".json") &&
-			commit.ReadJSON(fs, fs.PathJoin(dir, name), "result", &c) == nil && c.LossSummary != nil {
+			commit.ReadJSON(fs, fs.PathJoin(dir, name), "result", &c) == nil &&
+			c.LossSummary != nil {
 			all = append(all, c)
 		}
 	}
@@ -151,7 +152,8 @@ func ListClosed(dirs []*DirStatus) (all []ClosedRepair) {
 	for _, d := range dirs {
 		for _, c := range d.Closed {
 			isSame := func(known ClosedRepair) bool { return known.RepairID == c.RepairID }
-			if open, _ := findBackup(dirs, c.RepairID); open < 0 && !slices.ContainsFunc(all, isSame) {
+			if open, _ := findBackup(dirs, c.RepairID); open < 0 &&
+				!slices.ContainsFunc(all, isSame) {
 				all = append(all, c)
 			}
 		}

@@ -49,7 +49,8 @@ type Repair struct {
 	// must not have assumed a later safe point than SafePoint.
 	Equal map[uint64]plan.EqualReplicas
 	// Outvoted are the keys at which an examination has decided against the records of a store, by
-	// store id. The guard holds no vote of its own: any other value that differs may be the right one.
+	// store id. The guard holds no vote of its own: any other value that differs may be the right
+	// one.
 	Outvoted map[uint64][]plan.Span
 	// Quick skips the replicas that stay as learners, with all entries of their leader.
 	Quick bool

@@ -78,8 +78,9 @@ func TestOtherValue(t *testing.T) {
 		others otherRows
 		want   fate
 	}{
-		"outvoted":            {rowRule{outvoted: []plan.Span{{}}}, one, kept},
-		"outvoted elsewhere":  {rowRule{outvoted: []plan.Span{{Start: []byte("z")}}}, two, disputed},
+		"outvoted": {rowRule{outvoted: []plan.Span{{}}}, one, kept},
+		"outvoted elsewhere": {rowRule{outvoted: []plan.Span{{Start: []byte("z")}}}, two,
+			disputed},
 		"old, against two":    {rowRule{mayBeOld: true}, two, kept},
 		"old, against one":    {rowRule{mayBeOld: true}, one, disputed},
 		"old, against a join": {rowRule{mayBeOld: true}, joined, disputed},

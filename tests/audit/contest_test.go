@@ -28,7 +28,8 @@ var forms = map[string]func(value string) command{
 			{CF: scan.CFWrite, Key: mvcc.DataKey(row(114, 7), contestedAt), Value: w.Append(nil)}}
 	},
 	"lock": func(value string) command { // its transaction has committed the primary key
-		l := mvcc.Lock{Type: mvcc.LockPut, Primary: row(114, 6), StartTS: contestedAt - 1, TTL: 3000,
+		l := mvcc.Lock{Type: mvcc.LockPut, Primary: row(114, 6), StartTS: contestedAt - 1,
+			TTL:           3000,
 			HasShortValue: true, ShortValue: []byte(value)}
 		return command{valued(row(114, 6), contestedAt, "primary"),
 			{CF: scan.CFLock, Key: mvcc.LockKey(row(114, 7)), Value: l.Append(nil)}}
@@ -75,7 +76,8 @@ func TestLogOutranksMajorityOfRawPairs(t *testing.T) {
 	dir, stores := copies(t, "raw-v1")
 	key := string(mvcc.LockKey(row(114, 0))[1:]) // in the region that receive finds
 	for _, store := range stores {
-		receive(t, store, true, map[int64][]command{114: {{pair(key, "old")}, {pair(key, "right")}}})
+		receive(t, store, true, map[int64][]command{114: {{pair(key, "old")},
+			{pair(key, "right")}}})
 	}
 	put(t, stores[:2], pair(key, "old"))
 	want(t, dir, 0, "recover --yes s1 s2 s3", "Data loss: none")

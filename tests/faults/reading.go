@@ -125,7 +125,8 @@ func (rd *reader) expect(want map[string]string, parse func(string) map[string]s
 	slices.Sort(names)
 	for _, name := range names {
 		if got[name] != want[name] {
-			rd.find(wrongRead, "%s: %s is %.40q, and should be %.40q", strings.Join(args, " "), name,
+			rd.find(wrongRead, "%s: %s is %.40q, and should be %.40q", strings.Join(args, " "),
+				name,
 				got[name], want[name])
 			return
 		}
@@ -219,9 +220,10 @@ func (rd *reader) legibleTables(states ...state) []int64 {
 	}
 	return slices.DeleteFunc(slices.Clone(rd.life.ledger), func(table int64) bool {
 		return slices.ContainsFunc(rd.life.hot, func(row string) bool {
-			return describe(row).TableID == table && slices.ContainsFunc(states, func(s state) bool {
-				return rd.falsified[row] && !s.rows[row].readsAs(rd.life.history.at(row, s.at))
-			})
+			return describe(row).TableID == table &&
+				slices.ContainsFunc(states, func(s state) bool {
+					return rd.falsified[row] && !s.rows[row].readsAs(rd.life.history.at(row, s.at))
+				})
 		})
 	})
 }
@@ -282,7 +284,8 @@ func (rd *reader) diff(a, b state) {
 		must(rd.t, json.Unmarshal([]byte(out), &doc))
 		items := map[string]string{}
 		for _, c := range doc.Changes {
-			if slices.ContainsFunc(rd.life.hot, func(row string) bool { return hexKey(row) == c.Key }) {
+			if slices.ContainsFunc(rd.life.hot,
+				func(row string) bool { return hexKey(row) == c.Key }) {
 				items[c.Key] = "changed"
 			}
 		}
@@ -325,7 +328,8 @@ func (rd *reader) history(a, b state) {
 		puts, deletes, isKnown := 0, 0, true
 		for id := range int64(ledgerRows) {
 			row := ledgerRow(table, id)
-			isKnown = isKnown && !rd.falsified[row] && b.rows[row].readsAs(rd.life.history.at(row, b.at))
+			isKnown = isKnown && !rd.falsified[row] &&
+				b.rows[row].readsAs(rd.life.history.at(row, b.at))
 			for _, x := range rd.life.history[row] {
 				if a.at < x.commit && x.commit < b.at && x.deleted {
 					deletes++

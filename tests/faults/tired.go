@@ -237,8 +237,10 @@ func (t *tiredPerson) judgeStart(adviser string, checked screen) {
 			continue
 		}
 		if !v.isRight(row, want, got) && len(v.holders(row, want)) > 0 &&
-			!v.mayBeDeleted(row, want, got) && !v.isUnknowable(row, want, got) && !v.isGivenUp(row) {
-			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describe(row), row,
+			!v.mayBeDeleted(row, want, got) && !v.isUnknowable(row, want, got) &&
+			!v.isGivenUp(row) {
+			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describe(row),
+				row,
 				got, want)
 			return
 		}

@@ -50,7 +50,10 @@ func (s Subject) is(other Subject) bool {
 	if s.Deployment != "" && other.Deployment != "" {
 		return s.Deployment == other.Deployment
 	}
-	return slices.ContainsFunc(s.Dirs, func(d string) bool { return slices.Contains(other.Dirs, d) })
+	return slices.ContainsFunc(s.Dirs, func(d string) bool {
+		return slices.Contains(other.Dirs,
+			d)
+	})
 }
 
 // Notes is the directory with the notes. Dir is "" if there is none. Deployment is that of the
@@ -81,7 +84,8 @@ func (ns Notes) list() (all []Note) {
 			continue
 		}
 		n := Note{File: path.Join(ns.Dir, name)}
-		if b, err := base.ReadText(ns.FS, n.File, maxSize); err == nil && json.Unmarshal(b, &n) == nil {
+		if b, err := base.ReadText(ns.FS, n.File, maxSize); err == nil &&
+			json.Unmarshal(b, &n) == nil {
 			all = append(all, n)
 		}
 	}
