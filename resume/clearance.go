@@ -21,6 +21,8 @@ type Start struct {
 	// IsEntireAndUnrepaired: these stores are to serve as a cluster, and no repair has compared
 	// them.
 	IsEntireAndUnrepaired bool
+	// HasClusterRepair: a repair has examined all stores together since TiKV last ran.
+	HasClusterRepair bool
 	// RevivesPD: Run keeps only one member of PD if that is necessary.
 	RevivesPD bool
 }
@@ -51,6 +53,7 @@ func (r *run) clearStart(ctx context.Context) error {
 	}
 	s := NewStart(r.Dirs, r.Location)
 	s.IsEntireAndUnrepaired, s.RevivesPD = r.onlyPD != nil, r.Launcher != nil || r.isolatesStoppedPD
+	s.HasClusterRepair = r.Cluster.HasClusterRepair
 	if len(s.Dirs) == 0 {
 		return nil
 	}

@@ -15,11 +15,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// ClearStart refuses a start that a quick check rejects, and then prints the screen of that check.
+// ClearStart refuses a start that check rejects, and then prints the screen of that check.
 // forced are the problems that the operator accepts. It leaves no directory locked.
 func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (resume.Clearance,
 	error) {
-	c := a.prepareCheck(s.Dirs, checkArgs{Quick: true})
+	c := a.prepareCheck(s.Dirs, checkArgs{})
+	a.estimateReading(ctx, c)
+	// A repair has examined the stores itself. Hours of reading would cost more than they can find.
+	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > c.LongRead
+	c.options.Quick, c.ReadTime, c.LongRead = c.Quick, 0, 0
 	c.silent = true
 	// The suggested repair must not inherit flags such as --yes.
 	c.FlagsSharedWith = func(string) []advice.Arg { return a.TypedFor("check") }

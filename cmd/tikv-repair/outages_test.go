@@ -324,3 +324,11 @@ func TestSeedsOfRewoundRowsWithoutRegion(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfTiredOperators(t *testing.T) {
+	for name, seed := range map[string]string{
+		"resume starts replicas that differ in old rows": "tired:175",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

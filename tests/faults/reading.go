@@ -162,7 +162,8 @@ func (rd *reader) dump(t mvcc.TS) state {
 		if read := got.at(row, t); !read.readsAs(x) && v.mayRead(row, x, read) {
 			x = read
 		}
-		if s.rows[row] = x; x.exists() {
+		s.rows[row] = x
+		if x.exists() {
 			want[hexKey(row)] = fmt.Sprintf("%X.", x.value)
 		}
 	}

@@ -238,7 +238,8 @@ func (t *tiredPerson) judgeStart(adviser string, checked screen) {
 		}
 		if !v.isRight(row, want, got) && len(v.holders(row, want)) > 0 &&
 			!v.mayBeDeleted(row, want, got) && !v.isUnknowable(row, want, got) &&
-			!v.isGivenUp(row) {
+			!v.isGivenUp(row) &&
+			!v.followsMajority(row, want, got) {
 			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describe(row),
 				row,
 				got, want)
