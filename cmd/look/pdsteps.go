@@ -55,6 +55,11 @@ func (a *App) printPDSteps(dirs []string) error {
 		return err
 	}
 	s.Steps = a.withoutRejectedStart(a.Root.Context(), s.Steps, dirs)
+	for _, dir := range given { // a check goes on without a host whose link has failed
+		if dir.Session != nil && dir.Session.LinkError() != nil {
+			return dir.Session.LinkError()
+		}
+	}
 	a.SpellSteps(s.Steps)
 	var d console.Doc
 	t := d.IfRoom(console.Roomy - 1).Table()
