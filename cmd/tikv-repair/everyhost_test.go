@@ -45,7 +45,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		"0 compare" + pd + both,
 		"2 dump --at" + t2 + both,
 		"16 tables" + both,
-		"0 history --since" + t1 + " --until" + t2 + both,
+		"2 history --since" + t1 + " --until" + t2 + both,
 		"2 diff --safe-point 1 --from" + t1 + " --to" + t2 + both,
 		"1 reset -n --to-ts consistent" + pd + both,
 		"0 mend -n --other-store h2:/store1" + pd + " h1:/store0",

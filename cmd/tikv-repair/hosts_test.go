@@ -115,7 +115,7 @@ func TestOneStoreCommandsOnAHost(t *testing.T) {
 		"1 tombstone --regions 4 h1:/data",
 		"32 tombstone --regions 4 --force=last-replica h1:/data",
 		"0 set-peers --regions 4 --peer 5@1 --peer 900@77:learner --force=multi-store h1:/data",
-		"0 tombstone --regions 4 --force=last-replica h1:/data",
+		"0 tombstone --regions 4 --force=last-replica,rows-not-compared h1:/data",
 		"0 cut-tail --all -n h1:/data",
 		"0 apply-tail -y h1:/data",
 		"0 mend h1:/data",

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -29,8 +31,14 @@ func TestMendRaw(t *testing.T) {
 			if err := base.SyncDir(base.NewMem(mem), "/data/db"); err != nil {
 				t.Fatal(err)
 			}
-			if status, said, errs := runWithKey(t, mem, "mend --yes /data"); status != 0 {
-				t.Fatalf("%s, round %d: mend: %d\n%s%s", archive, round, status, said, errs)
+			// The id of a plan is its time, and discard keeps a record under that id.
+			var said strings.Builder
+			env := memEnv(mem, &said, &said)
+			now := env.Now().Add(time.Duration(round) * time.Second)
+			env.Now = func() time.Time { return now }
+			status := newApp(env).Run(t.Context(), strings.Fields("mend --yes /data"))
+			if status != 0 {
+				t.Fatalf("%s, round %d: mend: %d\n%s", archive, round, status, &said)
 			}
 			if _, got, _ := runWithKey(t, mem, rows); got != want || got == "" {
 				t.Errorf("%s, round %d: the rows differ", archive, round)

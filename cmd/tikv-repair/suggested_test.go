@@ -429,7 +429,7 @@ func TestOddDirectoryIsQuoted(t *testing.T) {
 func TestAdviceKnowsItsCommand(t *testing.T) {
 	t.Parallel()
 	s := newOddStore(t, "multi3-merging-late", "/store0")
-	out := s.run("reset", "--to-ts", "2026-12-24T00:00:00Z", "--safe-point", "0", "--dry-run")
+	out := s.run("reset", "--to-ts", "2026-11-21T05:57:20Z", "--safe-point", "0", "--dry-run")
 	if n := strings.Count(out, "--failed-stores"); n == 0 ||
 		n != strings.Count(out, "tikv-repair recover --to-ts T --failed-stores") {
 		t.Errorf("reset:\n%s", out)

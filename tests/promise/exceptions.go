@@ -88,6 +88,11 @@ var exceptions = []exception{
 	// dump promised the newest rows of a minority, although other stores could have newer ones.
 	{"61652ed " + sinceTables, quorum, "status 0 dump --at 18446744073709551615 n/store3",
 		"status 2 dump --at 18446744073709551615 n/store3"},
+	// dump promised all rows without the MANIFEST, although the info log cannot rule out that an
+	// SST is missing.
+	{"61652ed " + sinceTables, "tests/cli/mend.txtar",
+		"status 0 dump --without-manifest --at 470610469876137985 data",
+		"status 2 dump --without-manifest --at 470610469876137985 data\nstderr '^624 rows'"},
 	// The script reverted a part of a transaction, whose other tables have changed their schema.
 	{"61652ed " + sinceTables, tables,
 		"status 0 diff --from 470608773120000000 --to 470609716838400000 --format sql s",

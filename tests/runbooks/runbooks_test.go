@@ -235,6 +235,10 @@ func newWorld(t *testing.T, where string, words []string, moved bool) *world {
 	return w
 }
 
+// ofMinority matches the only doubts that dump may have about an intact store: it cannot know what
+// the other stores of its cluster have written.
+var ofMinority = regexp.MustCompile(`may be incomplete \((lagging, )?unproven\)`)
+
 // rows compares what a client would read of a store now with what the live cluster had answered at
 // a timestamp.
 func (w *world) rows(t *testing.T, where string, words []string) {
@@ -247,7 +251,11 @@ func (w *world) rows(t *testing.T, where string, words []string) {
 		t.Fatalf("%s: %v", where, err)
 	}
 	out, status := w.shell(t, "tikv-repair dump --quiet --at 18446744073709551615 "+words[1]+
-		" 2>/dev/null")
+		" 2>dump.stderr")
+	said, _ := os.ReadFile(w.path("/repair/dump.stderr"))
+	if status == 2 && ofMinority.Match(said) {
+		status = 0
+	}
 	want := strings.Split(strings.TrimRight(string(fixtures.RowsAt(t, w.fixture, ts)), "\n"), "\n")
 	if status != 0 || !slices.Equal(out, want) {
 		t.Errorf("%s: status %d, %d rows, the cluster had answered with %d others", where, status,
