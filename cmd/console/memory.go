@@ -5,7 +5,20 @@ import (
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
 )
+
+// watchCode starts keepReleasingCode once in a process.
+var watchCode sync.Once
+
+// keepReleasingCode drops the pages of code that earlier phases have used. Together, they take more
+// than half of a small --memory. The program maps no other file, so no mapping changes meanwhile.
+func keepReleasingCode() {
+	for range time.Tick(time.Second) {
+		base.ReleaseCode()
+	}
+}
 
 // watchMemory starts growMemoryLimit once in a process.
 var watchMemory sync.Once

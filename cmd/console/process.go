@@ -95,6 +95,7 @@ func limitProcess(threads int, memory int64) {
 	watchMemory.Do(func() { go growMemoryLimit() })
 	if memory <= 128<<20 {
 		base.ReleaseCode()
+		watchCode.Do(func() { go keepReleasingCode() })
 	}
 }
 
