@@ -11,7 +11,7 @@ func (s *Store) findLostFiles() error {
 		return err
 	}
 	unknown := base.Corruptf(s.DB.Dir, 0,
-		"without the MANIFEST, RocksDB's info log must show that no SST is missing, and it does not")
+		"without the MANIFEST, only RocksDB's info log can rule out a lost SST, and it does not")
 	for _, name := range []string{CFDefault, CFLock, CFWrite} {
 		if cf := s.DB.CF(name); cf != nil {
 			cf.NoteGaps(nil, []byte{0xFF}, unknown)
