@@ -270,7 +270,13 @@ func TestWideBanks(t *testing.T) {
 		s := newSite(t, name)
 		s.facts.WholeUntil = whole
 		p := s.recover(0, "--to-ts consistent --pd /pd --dry-run")
-		s.balance(s.books(p.ToTS), p.ToTS)
+		// The survivors are a minority, and nothing is repaired yet.
+		dump := read(t, s.mem, "dump --at "+p.ToTS.String(), s.dirs...)
+		books, err := bank.Read(dump.out)
+		if err != nil || dump.status != 2 || !strings.Contains(dump.talk, "unproven") {
+			t.Fatalf("%s: dump: %v, status %d\n%s", name, err, dump.status, dump.talk)
+		}
+		s.balance(books, p.ToTS)
 		if c := p.Consistency; !c.Holds() || c.Verified() ||
 			!slices.Equal(c.Idle.IDs, s.facts.Idle) {
 			t.Errorf("%s: %+v", name, c)

@@ -187,7 +187,7 @@ func TestAnswersNameTables(t *testing.T) {
 		{0, "region|--key|t_121_r_7", "shop.items"},
 		{0, "scan|--cf|write|--from|t_121_r_7|--limit|1", "shop.items"},
 		{0, "raft-log|--region|1261", "shop.items"},
-		{0, "tables|--table|119,121", "shop.items"},
+		{2, "tables|--table|119,121", "shop.items"}, // one store of three may be missing rows
 	} {
 		out, said := runOn(t, mem, c.status, append(strings.Split(c.args, "|"), "/store0")...)
 		contains(t, out+said, c.want)

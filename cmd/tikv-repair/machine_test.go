@@ -216,7 +216,9 @@ func TestFewFileDescriptors(t *testing.T) {
 		}
 		fixtures.CopyToDisk(t, mem, "/"+s, filepath.Join(dir, s))
 	}
+	// The new SSTs look like the work of GC, so read after the newest commit.
+	at := mvcc.FromTime(ts.Time().Add(time.Minute), false)
 	script := readers + "tikv-repair compare $S; tikv-repair recover --yes $S"
 	shell(t, dir, fmt.Sprintf("ulimit -n %d; S='%s' T=%d OUT=report\n%s", limit,
-		strings.Join(stores, " "), ts, script), nil)
+		strings.Join(stores, " "), at, script), nil)
 }

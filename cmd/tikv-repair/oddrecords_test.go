@@ -221,9 +221,8 @@ func TestStrayRawKey(t *testing.T) {
 	if there(mem) {
 		t.Error("the raw key is still there")
 	}
-	// The clock stands still, so the id would repeat.
-	runOn(t, mem, 0, "discard", "--yes", "--plan-id", "reset-20260102T150405Z-000000", "/data")
-	runOn(t, mem, 0, resetOdd...)
+	later := site{T: t, mem: mem, runs: 1} // at the same time, the id would repeat
+	later.run(0, strings.Join(resetOdd, " "))
 
 	mem = withRecords(t, "v857-levels", "/data", raw)
 	runOn(t, mem, 0, "mend", "--yes", "--key", "636667", "/data")

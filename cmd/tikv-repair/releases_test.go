@@ -41,7 +41,7 @@ region /data
 raft-log --region 2 /data
 mvcc --key 7480000000000000465F728000000000000064 /data
 scan --cf raft /data
-dump --at T2 /data
+dump --at 2027-01-15T00:00:00Z /data
 +reset --yes --safe-point 1 --force=most-rows-lost --force=raw-data --to-ts T2 /data
 verify --to-ts T2 /data
 status /data

@@ -195,8 +195,8 @@ func TestRewindOverRestore(t *testing.T) {
 	args := []string{"reset", "--to-ts", at.String(), "--safe-point", "1", "--yes", "data"}
 	contains(t, tool(t, dir, refused, args...), "reused-ids",
 		"table 177, index 3 of shop.truncated", "NextGlobalID is 176")
-	contains(t, tool(t, dir, 0, append(args, "--force=reused-ids")...), "reused-ids, accepted",
-		"it is 176, but id 177 is in use")
+	args = append(args, "--force=reused-ids", "--verbose") // a full screen omits the reasons
+	contains(t, tool(t, dir, 0, args...), "reused-ids, accepted", "it is 176, but id 177 is in use")
 }
 
 // Tables 90 and 91 were ingested 10 s after the last commit, with older timestamps. No store has

@@ -24,7 +24,7 @@ func TestLaterTWantsUndo(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, name))
 	reset(t, fs, dataDir, to(ts[0]))
 	// the last one is above every commit
-	for _, later := range []mvcc.TS{ts[0] + 1, ts[2], mvcc.MaxTS} {
+	for _, later := range []mvcc.TS{ts[0] + 1, ts[2], mvcc.FromTime(now, false)} {
 		res, err := tryReset(fs, dataDir, to(later))
 		if !errors.Is(err, base.ErrProblems) || res.State != commit.StateRefused ||
 			!slices.Equal(problemNames(res.Problems), []string{"rewound-before"}) {
