@@ -12,7 +12,7 @@ import (
 )
 
 // The files that a rewind has replaced stay until TiKV starts. If the MANIFEST is lost meanwhile,
-// mend takes none of them back, and names no loss.
+// mend takes none of them back, and names no certain loss.
 func TestLostManifestAfterARewind(t *testing.T) {
 	facts := fixtures.Facts(t, "v857-levels")
 	for i, c := range []struct {
@@ -36,9 +36,10 @@ func TestLostManifestAfterARewind(t *testing.T) {
 			}
 			res := w.mend(t, "")
 			// The info log of this store ends early, so nothing shows that no SST is missing.
-			if res.Lost[0].Name != (*problem.DamagedFile)(nil).Name() || res.MayLack == "" ||
-				len(res.Losses.Of(plan.FateLost)) > 0 {
-				t.Errorf("the loss is not a possible one: %+v; %+v", res.Losses, res.Lost)
+			// Its raft logs have all writes, which clears that doubt once the old files are gone.
+			if res.Lost[0].Name != (*problem.DamagedFile)(nil).Name() ||
+				(res.MayLack == "") != c.discard || len(res.Losses.Of(plan.FateLost)) > 0 {
+				t.Errorf("rows of %q may be lost: %+v; %+v", res.MayLack, res.Losses, res.Lost)
 			}
 			sameRowsAs(t, w.records(t), want)
 		})
