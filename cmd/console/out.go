@@ -169,9 +169,9 @@ func (a *App) flush(free int) error {
 }
 
 // limitToScreen limits f to the unused lines of the screen, less free lines. However many messages
-// were printed, f gets at least half a screen.
+// were printed, f and the free lines get at least half a screen.
 func (a *App) limitToScreen(f Format, free int) Format {
-	f.Lines = max(Lines-int(a.printed.Load())-free, Lines/2)
+	f.Lines = max(Lines-int(a.printed.Load()), Lines/2) - free
 	return f
 }
 

@@ -51,8 +51,8 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 		d.Verdict(console.Note, "Result: %s.", result)
 		return d
 	}
-	d.Section("Rows by time").Fit(func(d *console.Doc, room int) {
-		bucketsPerBar := 1 + (console.Roomy-room+1)/2 // from 1 to 4, as the screen gets fuller
+	d.IfRoom(1).Section("Rows by time").Fit(func(d *console.Doc, room int) {
+		bucketsPerBar := 1 + (console.Roomy-room+1)/2 // from 1 to 3, as the screen gets fuller
 		addHistogram(d, mergeBuckets(h.Buckets, bucketsPerBar))
 	})
 	if len(h.Largest) > 0 {

@@ -188,7 +188,11 @@ func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 		ok = append(ok, "there is enough space")
 	}
 	if len(ok) > 0 {
-		d.Item(console.OK, "%s", strings.Join(ok, "; "))
+		passed := &d
+		if d.String() != "" { // on a full screen, the other checks matter more
+			passed = d.IfRoom(1)
+		}
+		passed.Item(console.OK, "%s", strings.Join(ok, "; "))
 	}
 	s.addSection("Checks", &d)
 }

@@ -92,17 +92,17 @@ func DiscardEnd(all []Undone) *console.Doc {
 				without = append(without, u.Dir)
 			}
 		}
+		open := slices.DeleteFunc(slices.Clone(g), func(u Undone) bool { return !u.Discarded })
+		if len(open) > 0 {
+			d.Line("The loss summary and the open steps are kept: %s",
+				advice.Say("`status %D`", mapSlice(open, func(u Undone) string { return u.Dir })))
+		}
 		if len(without) == len(g) {
 			d.Line("Nothing to do: %s has no undo files of %s.", joinFirst(without, maxDirsNamed),
 				g[0].RepairID)
 		} else {
 			d.Line("Deleted the undo files of %s: %s, %s.", g[0].RepairID,
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
-		}
-		open := slices.DeleteFunc(slices.Clone(g), func(u Undone) bool { return !u.Discarded })
-		if len(open) > 0 {
-			d.Line("The loss summary and the open steps are kept: %s",
-				advice.Say("`status %D`", mapSlice(open, func(u Undone) string { return u.Dir })))
 		}
 		for _, u := range g {
 			u.printNotes(d)

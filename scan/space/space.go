@@ -319,8 +319,8 @@ func (f *finder) addDataFiles(o Options) error {
 
 // damageReason returns why the database may lack data; "" if it does not.
 func damageReason(s *scan.Store) string {
-	if err := s.DB.Log.Err(); err != nil {
-		return err.Error()
+	if s.DB.Log.Err() != nil {
+		return "a write-ahead log in " + s.DB.Dir + " is damaged"
 	}
 	if s.DB.State.TornTail {
 		return "the end of " + s.DB.State.Path + " is missing"
