@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -95,8 +96,12 @@ func (b *ballot) valueAnswer(replica int) string {
 func (b *ballot) recordAnswer(replica int) string {
 	k := b.records[replica]
 	switch i := k.find(b.ts); {
-	case b.mayBeAbsent || b.lags(replica):
+	case b.lags(replica), b.mayBeAbsent && !k.hasGCFence(i):
 		return abstains
+	case b.mayBeAbsent:
+		// GC can uncover an earlier form of a record, but that has no gc_fence yet.
+		w, _ := mvcc.PeekWrite(k.record(i))
+		return fmt.Sprint("gc_fence ", uint64(w.GCFence))
 	case b.isInvisible(replica):
 		return invisible
 	case i < 0:
@@ -104,6 +109,15 @@ func (b *ballot) recordAnswer(replica int) string {
 	default:
 		return string(k.record(i))
 	}
+}
+
+// hasGCFence tells whether the version with an index, which may be -1, names its successor.
+func (k *keyRecords) hasGCFence(i int) bool {
+	if i < 0 {
+		return false
+	}
+	w, err := mvcc.PeekWrite(k.record(i))
+	return err == nil && w.GCFence != 0
 }
 
 // isInvisible tells whether the record at b.ts gives no row to any reader at the safe point or

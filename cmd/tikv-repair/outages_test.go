@@ -328,6 +328,7 @@ func TestSeedsOfRewoundRowsWithoutRegion(t *testing.T) {
 func TestSeedsOfTiredOperators(t *testing.T) {
 	for name, seed := range map[string]string{
 		"resume starts replicas that differ in old rows": "tired:175",
+		"an old version has a wrong gc_fence":            "young:nolull:tired:12220246/1,2,4",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
