@@ -66,7 +66,9 @@ func (c *Cluster) SafePointOfTiDB() mvcc.TS { return cmp.Or(c.savedSafePoint, ne
 // doubtsOfGC covers the earliest time of the read, in some spans.
 func (c *Cluster) doubtsOfGC(ctx context.Context, spans []cluster.Span) (all []Doubt, _ error) {
 	t := cmp.Or(c.since, c.T)
-	if t == mvcc.MaxTS || !c.Raw.Versioned() {
+	// GC deletes only the versions that a later commit has replaced.
+	newest, isKnown := c.Newest()
+	if t == mvcc.MaxTS || isKnown && t >= newest || !c.Raw.Versioned() {
 		return nil, nil
 	}
 	sp, err := c.SafePoint(ctx)

@@ -32,7 +32,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (r rowReque
 		return r, err
 	}
 	// c.TS is 0 if no commit is later than the consistent time. c.At is then the newest commit.
-	r.at = c.At()
+	r.at, r.isNewest = c.At(), c.TS == 0
 	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")
 	} else {

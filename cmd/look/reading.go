@@ -20,6 +20,8 @@ type rowRequest struct {
 	// at is the time of the rows, or the end of the period that begins after since. since is 0 if
 	// the command reads no period.
 	since, at mvcc.TS
+	// isNewest tells that no commit is after at, so that GC has deleted no row of that time.
+	isNewest bool
 	// findSpans limits the comparison of the replicas; nil: all keys.
 	findSpans spanFinder
 	// reverts tells that the output will change a running cluster. It must then not rely on rows

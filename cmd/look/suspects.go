@@ -72,6 +72,9 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest
 // that are visible at its earliest time, and the later ones of a period. A GC safe point has just
 // that effect, so that time serves as one.
 func (a *App) compareOptionsFor(r rowRequest) compare.Options {
+	if r.isNewest {
+		r.at = mvcc.MaxTS
+	}
 	o := compare.Options{
 		SafePoint: min(cmp.Or(r.since, r.at), mvcc.MaxTS-1), // MaxTS would mean "unknown"
 		// Without a period, only the newest version of a row counts.

@@ -333,3 +333,12 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfReaders(t *testing.T) {
+	for name, seed := range map[string]string{
+		"an idle cluster has no commit after its safe point": "young:nolull:reading:12210029",
+		"only an outdated replica has a dropped table":       "young:nolull:reading:12210399",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

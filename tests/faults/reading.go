@@ -57,7 +57,8 @@ func (p *person) readRows(r *rand.Rand) ending {
 		}
 		states = append(states, s)
 	}
-	if len(p.landed) == 0 && hasAll {
+	// The plain keys include a dropped table, whose rows are unreadable while GC is half done.
+	if len(p.landed) == 0 && hasAll && !p.life.age.halfDestroyed {
 		if s := rd.read("dump", "--at", "consistent"); s.status != 0 {
 			p.find(falseAlarm, "dump ends with %d: %.300s", s.status, s.lastError())
 		}
