@@ -113,10 +113,9 @@ RUN      ?= .
 test: ## run the quick tests of the program, its docs and its promises (needs only Go); or all tests of PACKAGES; RUN=regexp selects tests
 	$(TEST) -run '$(value RUN)' $(or $(PACKAGES),$(QUICK))
 
-# A released script is skipped if today's version has all its commands. So today's scripts run, too.
 .PHONY: promises
-promises: ## play the pages and scripts of all releases, and look for their flags and fields (needs only Go)
-	$(TEST) -count=1 -run '^Test(Released|Scripts$$)' ./cmd/tikv-repair ./tests/runbooks
+promises: ## look for the commands, flags and fields of all releases, and play all scripts (needs only Go)
+	$(TEST) -count=1 -run '^Test(Released|Scripts$$)' ./cmd/tikv-repair
 
 # tests/real/README.md explains the variables.
 SEEDS ?= 1-4
