@@ -152,8 +152,3 @@ type Resolution struct {
 	T         mvcc.TS
 	Committed []txn.TxnVerdict
 }
-
-// AskKeys returns all records of user keys.
-//
-// Deprecated: use Cluster.Records.
-var AskKeys = askKeys

@@ -43,10 +43,6 @@ type Options struct {
 	// may have passed At, it may have deleted a version of that time on some replicas. These are
 	// reported as lacking the version, but not as wrong.
 	At mvcc.TS
-	// Reader: SafePoint is only the time of a reader, and GC may have gone further.
-	//
-	// Deprecated: use At and Stale.
-	Reader bool
 	// OnlyPeers leaves out the rows that a store has before a split, if the new region has no peer
 	// there. They can no longer reach a client, although they may show what is right.
 	OnlyPeers bool
@@ -166,10 +162,6 @@ type Apart struct {
 	NoData bool `json:"not_compared,omitempty"`
 	// Replaced: TiKV deletes it when it starts, or sends it a snapshot.
 	Replaced bool `json:"replaced_by_tikv,omitempty"`
-	// Ingest is the entry at which TiKV will panic; nil: there is none.
-	//
-	// Deprecated: use Result.LostIngests.
-	Ingest *problem.IngestFile `json:"-"`
 }
 
 // Odd is a store that contradicts the majority.
@@ -231,9 +223,6 @@ func (c *comparison) isReadBelowGC() bool {
 // opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
-	if o.Reader {
-		o.At, o.Stale = o.SafePoint, true
-	}
 	out := &Result{Regions: []Region{}}
 	c := &comparison{options: o, cluster: stores, out: out,
 		damaged:          map[*cluster.Member][]cluster.Span{},

@@ -89,7 +89,6 @@ func (t *tally) addReplica(p *replica) {
 	out.Verdict = Unclear
 	out.Apart = append(out.Apart, Apart{StoreID: store, Index: p.appliedIndex(),
 		Reason:   p.whyApart,
-		Ingest:   p.ingest,
 		NoData:   p.excluded, // its rows are not compared
 		Replaced: p.replaced, // TiKV will delete it, or send it a snapshot
 	})

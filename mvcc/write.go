@@ -126,9 +126,6 @@ type Peeked struct {
 	StartTS       TS
 	GCFence       TS  // gc_fence; 0 when absent or zero
 	GCFenceAt     int // offset of the 8 bytes of gc_fence in the record; 0 when absent
-
-	Fence   TS  // Deprecated: use GCFence.
-	FenceAt int // Deprecated: use GCFenceAt.
 }
 
 // NeedsDefault is Write.NeedsDefault.
@@ -174,7 +171,6 @@ func (p *Peeked) Read(b []byte) error {
 			}
 			p.GCFenceAt = off + 1
 			p.GCFence = TS(binary.BigEndian.Uint64(b[off+1:]))
-			p.Fence, p.FenceAt = p.GCFence, p.GCFenceAt
 			off += 9
 		case 'l': // last change: a timestamp of 8 bytes, and a number of versions as a varint
 			if left < 8 {

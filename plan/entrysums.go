@@ -9,13 +9,7 @@ import (
 // The writes of these entries are not in the data yet, so only the logs can be compared.
 type EntrySums string
 
-const (
-	sumDigits = 8
-	// MaxEntrySums is how many entries EntrySums has at most in the reports of older releases.
-	//
-	// Deprecated: a report has the checksums of all unapplied entries.
-	MaxEntrySums = 32
-)
+const sumDigits = 8
 
 // With appends the checksum of the next entry, and returns the result.
 func (s EntrySums) With(data []byte) EntrySums {

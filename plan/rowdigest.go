@@ -34,7 +34,7 @@ type RowDigest struct {
 	// is true if that search was complete: each entry is still in the log, and lists the deleted
 	// keys.
 	Traced bool `json:"traced,omitempty"`
-	// Deprecated: only the answers of release 0.4.0 set Damaged. Use StoreReport.Damaged.
+	// Damaged is set only in the stored answers of release 0.4.0. See StoreReport.Damaged.
 	Damaged bool `json:"damaged,omitempty"`
 }
 

@@ -51,9 +51,6 @@ func (ls *Logins) Close() {
 // host runs ssh, and all others share its connection or its error. A failed login is not tried
 // again.
 func (s *Session) connectRelay(ctx context.Context) (*Session, error) {
-	if s.options.SSHFlags != nil {
-		s.route.SSHFlags = s.options.SSHFlags(s.Address)
-	}
 	if s.options.Route != nil {
 		var err error
 		if s.route, err = s.options.Route(ctx, s.Address); err != nil {

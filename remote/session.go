@@ -25,10 +25,6 @@ type Options struct {
 	Rsh string
 	// Route returns the way to a directory; it may be nil. It is called for several at once.
 	Route func(context.Context, Address) (Route, error)
-	// SSHFlags returns more arguments for ssh; it may be nil.
-	//
-	// Deprecated: use Route, which takes precedence.
-	SSHFlags func(Address) []string
 	// Program is an installed tikv-repair on the hosts. Without it, this program is copied there.
 	Program string
 	// Folders returns more directories to search for lost files, for base.RetainLostFiles; it may

@@ -26,8 +26,6 @@ type Sum struct {
 	Kept    uint64
 	Garbage uint64 `json:",omitempty"`
 	Keys    int64  `json:",omitempty"`
-	// Deprecated: Newest is always 0. Use Store.NewestCommit.
-	Newest mvcc.TS `json:"-"`
 }
 
 // Add adds the sum of other keys.
@@ -145,8 +143,3 @@ func (s *Store) Savepoint() (rollBack func() error) {
 		return undo()
 	}
 }
-
-// Rewound forgets all sums, and so those that a rewind changes.
-//
-// Deprecated: Store.Reopen forgets the sums of rewritten files by itself.
-func (m *Sums) Rewound(mvcc.TS) { m.forget(func(replicaAt) bool { return true }) }

@@ -19,10 +19,6 @@ import (
 type Hosts struct {
 	// Stores lets a far end open the data directory that it serves.
 	Stores FarStores
-	// SSHFlags returns more arguments for ssh; it may be nil.
-	//
-	// Deprecated: use Route, which takes precedence.
-	SSHFlags func(remote.Address) []string
 
 	// A deployment (--tiup or --kube) sets the next four hooks. Otherwise they are nil.
 

@@ -110,8 +110,3 @@ func findFlag(flags *pflag.FlagSet, word string) *pflag.Flag {
 }
 
 func isSwitch(flag *pflag.Flag) bool { return flag != nil && flag.Value.Type() == "bool" }
-
-// ToConsistent returns a command line with --to-ts consistent instead of its own T.
-//
-// Deprecated: use WithT.
-func ToConsistent(args []string) advice.Text { return WithT(args, Consistent) }

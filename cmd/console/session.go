@@ -50,8 +50,6 @@ func (a *App) newBeginRequest(s *remote.Session, storesOnHost int) beginRequest 
 func (a *App) remoteOptions() remote.Options {
 	o := a.Remote
 	o.Version, o.Route = a.Version, a.Hosts.Route
-	//lint:ignore SA1019 one deprecated field is passed to the other
-	o.SSHFlags = a.Hosts.SSHFlags
 	flag := func(name, variable string) string {
 		return cmp.Or(a.Hosts.globalFlags.Lookup(name).Value.String(), os.Getenv(variable))
 	}

@@ -17,20 +17,6 @@ import (
 
 // This file describes the cluster of --tiup or --kube to the commands that look.
 
-// The types that describe a deployment.
-type (
-	Nodes        = verdict.Nodes
-	Gone         = verdict.Gone
-	MissingStore = verdict.MissingStore
-	Live         = verdict.Live
-)
-
-// The reasons why a node is gone.
-const (
-	NoData   = nodestate.NoData
-	NoAnswer = nodestate.NoAnswer
-)
-
 // init makes each directory answer the questions of package target.
 func init() {
 	Attach(func(a *App, l *ask.Local) {
@@ -51,7 +37,7 @@ func init() {
 // UseDeployment sets a.Nodes from the nodes that t has selected.
 func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	stores := t.Remaining(deploy.TiKV)
-	a.Nodes = Nodes{Cluster: t, Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
+	a.Nodes = verdict.Nodes{Cluster: t, Stores: stores.Dirs(), PDs: t.Remaining(deploy.PD).Dirs(),
 		IDs: map[string]string{}, Gone: describeGone(ctx, t),
 		Excluded:     len(t.States.In(nodestate.Excluded).Of(deploy.TiKV)) > 0,
 		TiFlashNodes: len(t.Nodes.Of(deploy.TiFlash))}
@@ -60,7 +46,7 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 	}
 	if t.IsCheck() && t.MayRun() {
 		state := t.State()
-		live := &Live{Running: state.Running.Dirs(), Holds: state.Holds,
+		live := &verdict.Live{Running: state.Running.Dirs(), Holds: state.Holds,
 			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}
 		live.PD, live.PDRuns = t.UseRunningPD(ctx)
 		if live.PD != nil && !live.PD.New {
@@ -76,12 +62,12 @@ func (a *App) UseDeployment(ctx context.Context, t *target.Cluster) {
 }
 
 // describeGone returns the nodes that check goes on without, and the flags that declare them lost.
-func describeGone(ctx context.Context, t *target.Cluster) Gone {
+func describeGone(ctx context.Context, t *target.Cluster) verdict.Gone {
 	nodes := t.Nodes.Among(t.States.In(nodestate.Gone...)).Among(t.LeftOut)
 	if len(nodes) == 0 {
-		return Gone{}
+		return verdict.Gone{}
 	}
-	gone := Gone{Members: len(nodes.Of(deploy.PD)), Class: base.ErrIO}
+	gone := verdict.Gone{Members: len(nodes.Of(deploy.PD)), Class: base.ErrIO}
 	if len(nodes.Without(t.States.In(nodestate.Empty))) == 0 {
 		gone.Class = base.ErrNotStore
 	}
@@ -93,7 +79,7 @@ func describeGone(ctx context.Context, t *target.Cluster) Gone {
 		Without(stores.Among(t.States.In(nodestate.Silent)))
 	var silentHosts []string
 	for _, n := range stores {
-		m := MissingStore{Address: n.AddressIn(known), Node: n.ID(), Why: t.States.Of(n).Evidence}
+		m := verdict.MissingStore{Address: n.AddressIn(known), Node: n.ID(), Why: t.States.Of(n).Evidence}
 		if len(notSilent.Named(n.Host)) == 0 {
 			m.Host, silentHosts = n.Host, append(silentHosts, n.Host)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/verdict"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/masterkey"
@@ -35,7 +36,7 @@ type App struct {
 	noManifest                            bool
 	Keys                                  masterkey.Keys
 	// Nodes are empty without a deployment.
-	Nodes Nodes
+	Nodes verdict.Nodes
 	// rescue is a layer of the file system. It records the sectors that the disk cannot read, and
 	// lets readers treat them as damage.
 	rescue base.Rescue

@@ -27,8 +27,6 @@ type Run struct {
 	// History returns the command history for the same stores, with some flags. It is nil if the
 	// command does not reach all stores.
 	History func(flags []advice.Arg) advice.Text
-	// Deprecated: no screen prints diff. Set History.
-	Diff func(flags []advice.Arg) advice.Text
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
 	// OneOutput: an error is printed directly below the preview.

@@ -9,8 +9,6 @@ import "github.com/tikv-repair/tikv-repair/pdstate"
 type LateClients struct {
 	// EmptyTiFlash are the commands after which TiFlash starts without data.
 	EmptyTiFlash []string
-	// Deprecated: HasTiCDC has no effect. The steps take the changefeeds from PD.
-	HasTiCDC bool
 }
 
 // addReplaceTiFlash adds the steps that give TiFlash new stores. PD accepts a new store at an old

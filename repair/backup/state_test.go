@@ -181,26 +181,6 @@ func TestAdvise(t *testing.T) {
 	want(advice.Say("wait; then: `check /1`"), advice.Say("wait; then: `check /1`"))
 }
 
-func TestSetSteps(t *testing.T) {
-	for _, c := range []struct {
-		steps advice.Text
-		next  string
-	}{
-		{advice.Say("revert: `undo /1`"), "tikv-repair undo /1; revert"},
-		{advice.Say("revert %s: `undo /1`; then: `check /1`", "a; `b`"),
-			"tikv-repair undo /1; revert a; `b`; then: tikv-repair check /1"},
-		{advice.Say("undo the others; then: `discard /1`"),
-			"undo the others; then: tikv-repair discard /1"},
-		{advice.Say("restore the journal"), "restore the journal"},
-	} {
-		var s State
-		s.SetSteps(c.steps)
-		if s.Next.String() != c.next || s.Steps.String() != c.steps.String() {
-			t.Errorf("%s: Next is %q, and Steps %q", c.steps, s.Next, s.Steps)
-		}
-	}
-}
-
 // The order of the journals in a directory decides which repair is the newest.
 func TestStateIgnoresClocks(t *testing.T) {
 	dirs := journals("mend-1:done+done done . .", nil)

@@ -125,10 +125,6 @@ type Decisions struct {
 	ByHand []plan.ByHand
 	Forced []string
 	PDURL  string // a client URL, if the plan has seen PD
-	// Heals: the plan salvages damaged files.
-	//
-	// Deprecated: use plan.Plan.Heals.
-	Heals bool
 }
 
 func decisionsOf(p *plan.Plan) *Decisions {
@@ -140,7 +136,6 @@ func decisionsOf(p *plan.Plan) *Decisions {
 			d.Changes = append(d.Changes, s.StoreID)
 		}
 	}
-	d.Heals = p.Heals()
 	d.Quick = p.AfterRepair != nil && p.AfterRepair.Quick
 	if p.PD != nil && len(p.PD.Newest.ClientURLs) > 0 {
 		d.PDURL = p.PD.Newest.ClientURLs[0]

@@ -37,21 +37,6 @@ func (c *collector) writeSchema(ctx context.Context) error {
 	return c.writeLine(&out)
 }
 
-// EachTable calls fn for the tables and partitions that one store can name by itself. partial says
-// that fn may have missed some: because of damage, or because the schema spans several regions.
-//
-// Deprecated: use ReadSchema, and join the results of all stores.
-func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
-	fn func(plan.TableName) error) (partial bool, err error) {
-	partial, split, err := ReadSchema(ctx, s, finder, func(t plan.TableName) error {
-		if t.DBID != 0 {
-			return nil
-		}
-		return fn(t)
-	})
-	return partial || split != nil, err
-}
-
 // ReadSchema calls fn for all tables and partitions that a store has definitions of. TiDB keeps
 // them in ordinary rows. ReadSchema skips the rows that it cannot read or decode, and then sets
 // partial. split is nil if one replica has the entire schema, or if the store has none of it.
