@@ -222,3 +222,10 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	d.Append(a.afterRepairDoc(plan.RestartOf(p), summarize.Plan(p), names, "--plan", planFile))
 	return a.PrintDoc(d)
 }
+
+// releasedStores is the JSON result of the command release. The fields of the first store also
+// stand at the top level, where scripts for a single store read them.
+type releasedStores struct {
+	*backup.Released
+	Stores []*backup.Released `json:"stores"`
+}

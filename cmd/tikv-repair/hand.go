@@ -105,14 +105,10 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 
-// parseForce returns the set of problems that --force accepts. An unknown name is an error. The
-// names in retiredProblems, which only older releases report, are ignored.
+// parseForce returns the set of problems that --force accepts. An unknown name is an error.
 func parseForce(list []string) (map[string]bool, error) {
 	force := map[string]bool{}
 	for _, n := range list {
-		if slices.Contains(retiredProblems, n) {
-			continue
-		}
 		if !slices.Contains(problem.Names(), n) {
 			return nil, console.Usagef("--force=%s: there is no such problem; known are %s", n,
 				strings.Join(problem.Names(), ", "))

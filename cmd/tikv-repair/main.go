@@ -2,7 +2,7 @@
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
 // and discard in backup.go. deployment.go wraps them for --tiup and --kube, state.go refuses
-// commands during an unfinished repair, and released.go keeps the names of earlier versions.
+// commands during an unfinished repair.
 // Package look has the commands that read.
 package main
 

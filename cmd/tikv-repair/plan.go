@@ -40,7 +40,7 @@ type planOptions struct {
 	quick              bool
 	raftLost           bool   // recover
 	storeID, clusterID uint64 // recover
-	released           releasedFlags
+	recreate           console.IDs
 }
 
 func (o *planOptions) add(f *pflag.FlagSet) {
@@ -58,7 +58,9 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	o.addForce(f)
-	o.released.add(f)
+	// Only a problem and the rerun of a stored repair name --recreate.
+	f.Var(&o.recreate, "recreate", "")
+	f.Lookup("recreate").Hidden = true
 }
 
 // buildPlanOptions turns the flags into the options of the planner. The plan id begins with
@@ -91,9 +93,7 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 func (o *planOptions) parse() (out plan.Options, err error) {
 	out = plan.Options{AllocID: o.allocID, Winners: map[uint64]uint64{},
 		Consistent: o.toTS == console.Consistent}
-	if err := o.released.applyTo(&out); err != nil {
-		return out, err
-	}
+	out.Recreate = o.recreate
 	if o.toTS != "" && !out.Consistent && o.toTS != look.MinResolvedTS {
 		if out.ToTS, err = look.ParseT("to-ts", o.toTS); err != nil {
 			return out, err

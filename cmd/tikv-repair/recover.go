@@ -35,7 +35,6 @@ func (a *app) recoverCmd() *cobra.Command {
 		}
 		return a.checkRepairFlags(cmd, &o)
 	}
-	cmd.Aliases = []string{dropPeers}
 	f := cmd.Flags()
 	o.add(f)
 	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)

@@ -4,38 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"reflect"
-	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// The released flags keep their meaning, or say what to type instead.
-func TestReleasedFlags(t *testing.T) {
-	for _, c := range []struct {
-		flags, want string
-	}{
-		{"--keep all --hole-fill empty --force=pd-newer,stale-copy", ""},
-		{"--keep winner", "--tombstone REGION@STORE"},
-		{"--keep some", "--keep is all"},
-		{"--hole-fill stale", "--force=stale-copy"},
-		{"--hole-fill some", "--hole-fill is empty"},
-	} {
-		a, _, _, stderr := inMemory(t, "multi5-lost3")
-		got := a.Run(context.Background(), append([]string{"drop-peers", "--dry-run",
-			"--failed-stores=1,5,9", "/store0", "/store1"}, strings.Fields(c.flags)...))
-		if want := map[bool]int{true: 0, false: 16}[c.want == ""]; got != want ||
-			!strings.Contains(stderr.String(), c.want) {
-			t.Errorf("%s: status %d\n%s", c.flags, got, stderr)
-		}
-	}
-}
-
 // --recreate destroys every copy of a region: the plan is the one of --tombstone.
 func TestReleasedRecreate(t *testing.T) {
 	summary := func(flags ...string) plan.Summary {
 		a, _, stdout, stderr := inMemory(t, "multi5-lost3")
-		if status := a.Run(context.Background(), append(flags, "drop-peers", "--dry-run", "--json",
+		if status := a.Run(context.Background(), append(flags, "recover", "--dry-run", "--json",
 			"--failed-stores=1,5,9", "--force=empty-region", "/store0", "/store1")); status != 0 {
 			t.Fatalf("%s: status %d\n%s", flags, status, stderr)
 		}

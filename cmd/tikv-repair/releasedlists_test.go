@@ -100,7 +100,7 @@ func today(t *testing.T) map[string]bool {
 			flags(name+" ", cmd.LocalNonPersistentFlags())
 		}
 	}
-	for _, name := range append(problem.Names(), retiredProblems...) {
+	for _, name := range problem.Names() {
 		if _, err := parseForce([]string{name}); err == nil {
 			have["problem "+name] = true
 		}
@@ -158,7 +158,7 @@ func play(t *testing.T, session []string) map[string]bool {
 			} else if err != nil {
 				t.Fatalf("%s: %v", line, err)
 			}
-			types("json "+strings.Replace(args[0], dropPeers, "recover", 1), doc, have)
+			types("json "+args[0], doc, have)
 		}
 	}
 	return have

@@ -65,7 +65,7 @@ func TestTiupRefusesBeforeItStops(t *testing.T) {
 	const reset = "reset --without h2,h3 --to-ts 2020-01-01T00:00:00Z "
 	for _, line := range []string{reset + "--safe-point soon", reset + "--deleted-rows -",
 		reset + "--deleted-rows /absent/rows", reset + "--deleted-rows " + prodDir + "meta.yaml",
-		reset + "--tail none", reset + "--raft-dir /raft", recoverSite + " --winner 7",
+		reset + "--raft-dir /raft", recoverSite + " --winner 7",
 		recoverSite + " --tombstone 7", recoverSite + " -o plan", recoverSite + ",10.9.9.9",
 		recoverSite + " --tiflash-stores h9"} {
 		p.want(16, line)
