@@ -18,19 +18,14 @@ import (
 )
 
 // OpenText opens a text that a person has supplied: a file or a pipe, optionally gzipped. The
-// reader gives UTF-8 without a byte order mark if the file has UTF-16 or such a mark. It passes all
+// reader gives UTF-8 without a byte order mark if the file begins with such a mark. It passes all
 // other bytes on as they are, so that a parser can name the line of a wrong one.
 func OpenText(fs FS, name string) (io.ReadCloser, error) {
-	return openDecoded(fs, name, DecodeText)
-}
-
-func openDecoded(fs FS, name string, decode func(io.Reader) (io.Reader, error)) (io.ReadCloser,
-	error) {
 	f, err := fs.Open(name)
 	if err != nil {
 		return nil, IO("open", name, err)
 	}
-	r, err := decode(f)
+	r, err := DecodeText(f)
 	if err != nil {
 		f.Close()
 		return nil, IO("read", name, err)
@@ -43,13 +38,13 @@ type readCloser struct {
 	io.Closer
 }
 
-// OpenLimited opens a file of at most limit bytes for DecodeJSON. It refuses a larger file at
+// OpenLimited is OpenText for a file of at most limit bytes. It refuses a larger file at
 // once. The reader fails if a pipe or a compressed file gives more.
 func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
 	if _, err := statSupplied(fs, name, limit); err != nil {
 		return nil, err
 	}
-	f, err := openDecoded(fs, name, DecodeJSON)
+	f, err := OpenText(fs, name)
 	if err != nil {
 		return nil, err
 	}
@@ -58,46 +53,17 @@ func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
 
 const gzipMagic = "\x1f\x8b\x08"
 
-// unzip returns the bytes of from, which gzip may have compressed, and the first four of them.
-func unzip(from io.Reader) (r *bufio.Reader, head []byte, err error) {
-	r = bufio.NewReader(from)
-	head, err = r.Peek(4)
-	if bytes.HasPrefix(head, []byte(gzipMagic)) {
-		var z *gzip.Reader
-		if z, err = gzip.NewReader(r); err != nil {
-			return nil, nil, err
-		}
-		r = bufio.NewReader(z)
-		head, err = r.Peek(4)
-	}
-	if err == io.EOF {
+// DecodeText returns the text in from as OpenText does.
+func DecodeText(from io.Reader) (text io.Reader, err error) {
+	r := bufio.NewReader(from)
+	text = r
+	head, err := r.Peek(len(gzipMagic))
+	if string(head) == gzipMagic {
+		text, err = gzip.NewReader(r)
+	} else if err == io.EOF {
 		err = nil
 	}
-	return r, head, err
-}
-
-// DecodeText returns the text in from as OpenText does.
-func DecodeText(from io.Reader) (io.Reader, error) {
-	r, head, err := unzip(from)
-	if err != nil {
-		return nil, err
-	}
-	utf16 := func(order unicode.Endianness) (io.Reader, error) {
-		return transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), nil
-	}
-	// Without a byte order mark, two ASCII characters show UTF-16: each has one zero byte.
-	littleEndian := len(head) == 4 && head[0] != 0 && head[1] == 0 && head[2] != 0 && head[3] == 0
-	bigEndian := len(head) == 4 && head[0] == 0 && head[1] != 0 && head[2] == 0 && head[3] != 0
-	switch {
-	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
-		_, err := r.Discard(3)
-		return r, err
-	case bytes.HasPrefix(head, []byte("\xff\xfe")) || littleEndian:
-		return utf16(unicode.LittleEndian)
-	case bytes.HasPrefix(head, []byte("\xfe\xff")) || bigEndian:
-		return utf16(unicode.BigEndian)
-	}
-	return r, nil
+	return transform.NewReader(text, unicode.BOMOverride(transform.Nop)), err
 }
 
 // ReadText returns the text of OpenText. It refuses a file or a text of more than limit bytes, and

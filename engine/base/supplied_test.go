@@ -20,13 +20,11 @@ func TestReadText(t *testing.T) {
 	const text = "a = '姓名'\r\n"
 	forms := map[string][]byte{"plain": []byte(text), "mark": []byte("\uFEFF" + text)}
 	for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
-		for _, mark := range []unicode.BOMPolicy{unicode.UseBOM, unicode.IgnoreBOM} {
-			b, err := unicode.UTF16(order, mark).NewEncoder().Bytes([]byte(text))
-			if err != nil {
-				t.Fatal(err)
-			}
-			forms[fmt.Sprint("utf16-", order, mark)] = b
+		b, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().Bytes([]byte(text))
+		if err != nil {
+			t.Fatal(err)
 		}
+		forms[fmt.Sprint("utf16-", order)] = b
 	}
 	fs := NewMem(vfs.NewMem())
 	for name, plain := range forms {

@@ -149,7 +149,7 @@ func plainReader(r io.Reader, z *zstd.Decoder) (io.Reader, error) {
 		return nil, err
 	}
 	if string(head) != zstdMagic {
-		return base.DecodeJSON(b)
+		return base.DecodeText(b)
 	}
 	return z, z.Reset(b)
 }

@@ -119,28 +119,15 @@ func (s *Schema) Tables() ([]*Table, error) {
 	return out, nil
 }
 
-// checkEncoding refuses a statement that is not in UTF-8. In GBK, each byte above 127 begins a
-// pair; in Latin-1, such bytes mostly stand alone.
+// checkEncoding refuses a statement that is not in UTF-8.
 func (st statement) checkEncoding() error {
-	if utf8.ValidString(st.text) {
-		return nil
-	}
-	encoding, line := "GBK", 0
 	for n, text := range strings.Split(st.text, "\n") {
-		if line == 0 && !utf8.ValidString(text) {
-			line = st.line + n
-		}
-		for i := 0; i < len(text); i++ {
-			if text[i] >= 0x80 {
-				i++ // to the second byte of the pair
-				if i == len(text) || text[i] < 0x80 {
-					encoding = "LATIN1"
-				}
-			}
+		if !utf8.ValidString(text) {
+			return &Error{st.line + n, errors.New("the text is not UTF-8: convert the file, " +
+				"for example with iconv -f GBK -t UTF-8")}
 		}
 	}
-	return &Error{line, fmt.Errorf("the text is not UTF-8, it looks like %s: convert the file "+
-		"with iconv -f %[1]s -t UTF-8", encoding)}
+	return nil
 }
 
 var syntaxErrorPosition = regexp.MustCompile(`(?s)^line (\d+) column \d+ near "([^\r\n]{0,40})`)
