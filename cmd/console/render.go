@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
+
+	"golang.org/x/text/width"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/internal/startup/location"
@@ -156,7 +157,17 @@ func (r *renderer) paint(st style, s string) string {
 	return string(st) + s + "\x1b[0m"
 }
 
-func columnsOf(s string) int { return utf8.RuneCountInString(s) }
+// columnsOf returns the width of s on a terminal, where a Chinese character takes two columns.
+func columnsOf(s string) (n int) {
+	for _, r := range s {
+		n++
+		if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide ||
+			kind == width.EastAsianFullwidth {
+			n++
+		}
+	}
+	return n
+}
 
 // splitWords cuts t into words, which no line break divides. A command counts as one word.
 func (r *renderer) splitWords(t advice.Text) []word {

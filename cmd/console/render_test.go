@@ -160,3 +160,11 @@ func TestControlCharacters(t *testing.T) {
 		}
 	}
 }
+
+func TestColumnsOfWideCharacters(t *testing.T) {
+	for s, want := range map[string]int{"shop.t": 6, "商店.订单": 9, "café…": 5, "ＡＢ": 4} {
+		if got := columnsOf(s); got != want {
+			t.Errorf("%s takes %d columns, want %d", s, got, want)
+		}
+	}
+}
