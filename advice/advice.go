@@ -12,8 +12,8 @@ import (
 // Program is the first word of every command.
 const Program = "tikv-repair"
 
-// Text is a sentence that may suggest commands. Say makes one.
-type Text []Part
+// Message is a sentence that may suggest commands. Say makes one.
+type Message []Part
 
 // Part is a part of a Text. Exactly one field is set.
 type Part struct {
@@ -89,7 +89,7 @@ func (p Part) String() string {
 }
 
 // String returns the sentence, with each command as a shell reads it.
-func (t Text) String() string {
+func (t Message) String() string {
 	var b strings.Builder
 	for _, p := range t {
 		b.WriteString(p.String())
@@ -98,11 +98,11 @@ func (t Text) String() string {
 }
 
 // Words returns a text without commands. It interprets nothing in s.
-func Words(s string) Text {
+func Words(s string) Message {
 	if s == "" {
 		return nil
 	}
-	return Text{{Words: s}}
+	return Message{{Words: s}}
 }
 
 // Say formats like fmt.Sprintf. The format is a constant, and has each command between backticks,
@@ -112,7 +112,7 @@ func Words(s string) Text {
 //
 // In a command, %D is a data directory, %F a file, and every other verb a value. All are quoted for
 // a shell, and a []string gives one word for each element. Outside a command, %s also takes a Text.
-func Say(format string, args ...any) Text {
+func Say(format string, args ...any) Message {
 	var b Builder
 	for {
 		literal, rest, found := strings.Cut(format, "%")
@@ -142,7 +142,7 @@ func Say(format string, args ...any) Text {
 			kind, verb = File, "%s"
 		}
 		switch v := arg.(type) {
-		case Text:
+		case Message:
 			b.Append(v)
 		case []string:
 			for i, s := range v {
@@ -163,7 +163,7 @@ const Or = "; "
 // Builder makes a Text out of our own words, in the notation of Say, and values of any origin.
 type Builder struct {
 	// text has the finished parts.
-	text Text
+	text Message
 	// inCommand is true between an opening and a closing backtick.
 	inCommand bool
 	// args are the words since the opening backtick. The closing one makes a Part of them.
@@ -239,7 +239,7 @@ func (b *Builder) add(parts ...Part) {
 }
 
 // Append adds a text. It is not for the inside of a command.
-func (b *Builder) Append(t Text) { b.add(t...) }
+func (b *Builder) Append(t Message) { b.add(t...) }
 
 // Text returns what has been added.
-func (b *Builder) Text() Text { return b.text }
+func (b *Builder) Text() Message { return b.text }

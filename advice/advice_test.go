@@ -12,7 +12,7 @@ import (
 func TestSay(t *testing.T) {
 	undo := Say("`undo %D`", "/a b")
 	for _, c := range []struct {
-		got  Text
+		got  Message
 		want string
 	}{
 		{Say("100%% of %3d, %q", 7, "x"), `100% of   7, "x"`},
@@ -31,7 +31,7 @@ func TestSay(t *testing.T) {
 		if c.got.String() != c.want {
 			t.Errorf("%s, want %s", c.got, c.want)
 		}
-		var back Text
+		var back Message
 		b, err := json.Marshal(c.got)
 		if err != nil || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back, c.got) {
 			t.Errorf("%s comes back as %#v: %v", b, back, err)

@@ -16,7 +16,7 @@ import (
 
 // IfTyped returns t if it has something for the operator to type: a command or a flag. Otherwise it
 // returns nil, because the plain string of t is then all that a caller needs to keep.
-func (t Text) IfTyped() Text {
+func (t Message) IfTyped() Message {
 	if slices.ContainsFunc(t, func(p Part) bool { return p.Words == "" }) {
 		return t
 	}
@@ -24,14 +24,14 @@ func (t Text) IfTyped() Text {
 }
 
 // Suggests tells whether the text has a command with this name.
-func (t Text) Suggests(name string) bool {
+func (t Message) Suggests(name string) bool {
 	return slices.ContainsFunc(t, func(p Part) bool {
 		return len(p.Command) > 0 && p.Command[0].Text == name
 	})
 }
 
 // HasFlag tells whether the text suggests a flag, alone or in a command.
-func (t Text) HasFlag(name string) bool {
+func (t Message) HasFlag(name string) bool {
 	return slices.ContainsFunc(t, func(p Part) bool {
 		return slices.Contains(FlagNames(slices.Concat(p.Command, p.Flags)), name)
 	})
@@ -49,12 +49,12 @@ func FlagNames(args []Arg) (names []string) {
 }
 
 // Speller returns a text as the operator must type it, for example with the flag --rsh.
-type Speller func(Text) Text
+type Speller func(Message) Message
 
 // Respell is for a caller that keeps the same advice twice, as a Text and as its string. It
 // replaces *value by spell(*value), and updates *sentence to match. If *value is nil, it does
 // nothing.
-func (spell Speller) Respell(value *Text, sentence *string) {
+func (spell Speller) Respell(value *Message, sentence *string) {
 	if *value != nil {
 		*value = spell(*value)
 		*sentence = value.String()
@@ -62,7 +62,7 @@ func (spell Speller) Respell(value *Text, sentence *string) {
 }
 
 // Dirs returns the data directories in the commands of the text.
-func (t Text) Dirs() (dirs []string) {
+func (t Message) Dirs() (dirs []string) {
 	for _, p := range t {
 		for _, a := range p.Command {
 			if a.Kind == Dir {
@@ -74,7 +74,7 @@ func (t Text) Dirs() (dirs []string) {
 }
 
 // MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
-func (t Text) MapDirs(to func(dir string) string) Text {
+func (t Message) MapDirs(to func(dir string) string) Message {
 	mapped := func(args []Arg) []Arg {
 		args = slices.Clone(args)
 		for i, a := range args {
@@ -93,7 +93,7 @@ func (t Text) MapDirs(to func(dir string) string) Text {
 
 // In returns the text with dir in place of DIR, where that placeholder ends a command: `undo DIR`
 // becomes `undo /data`. If names of commands are given, it changes only those commands.
-func (t Text) In(dir string, commands ...string) Text {
+func (t Message) In(dir string, commands ...string) Message {
 	out := slices.Clone(t)
 	for i, p := range out {
 		last := len(p.Command) - 1
@@ -110,7 +110,7 @@ func (t Text) In(dir string, commands ...string) Text {
 
 // InCluster returns the text with the directories of a cluster in place of DIR… and --pd PD-DIR in
 // its commands. If pds is empty, they lose that flag.
-func (t Text) InCluster(stores, pds []string) Text {
+func (t Message) InCluster(stores, pds []string) Message {
 	out := slices.Clone(t)
 	for i, p := range out {
 		var args []Arg
@@ -137,7 +137,7 @@ func (t Text) InCluster(stores, pds []string) Text {
 
 // WithFlagsAsWords returns the text with its Flags turned into plain words. Use it if the flags
 // are meant for a later command, and not for the running one.
-func (t Text) WithFlagsAsWords() Text {
+func (t Message) WithFlagsAsWords() Message {
 	var b Builder
 	for _, p := range t {
 		if p.Flags != nil {
@@ -150,20 +150,20 @@ func (t Text) WithFlagsAsWords() Text {
 
 // For returns the text without the alternatives that need a flag which the running command lacks.
 // has gets the name of a flag without dashes.
-func (t Text) For(has func(flag string) bool) Text {
+func (t Message) For(has func(flag string) bool) Message {
 	return t.without(func(p Part) bool {
 		return slices.ContainsFunc(FlagNames(p.Flags), func(name string) bool { return !has(name) })
 	})
 }
 
 // WithoutCommands returns the text without the alternatives that have a command.
-func (t Text) WithoutCommands() Text {
+func (t Message) WithoutCommands() Message {
 	return t.without(func(p Part) bool { return p.Command != nil })
 }
 
 // without returns the text without the alternatives that have an unwanted part.
-func (t Text) without(unwanted func(Part) bool) Text {
-	var out Text
+func (t Message) without(unwanted func(Part) bool) Message {
+	var out Message
 	for len(t) > 0 {
 		n := slices.IndexFunc(t, func(p Part) bool { return p.Words == Or })
 		if n < 0 {

@@ -9,7 +9,7 @@ import (
 
 // All asks all stores: those of this machine one after the other, and the others in parallel. The
 // answers, and the bytes in out, have the order of the stores.
-func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.Writer) ([]R,
+func (q Question[A, R]) All(ctx context.Context, stores []Client, arg A, out io.Writer) ([]R,
 	error) {
 	all := make([]R, len(stores))
 	// turns[i] is closed when store i may write to out.
@@ -18,7 +18,7 @@ func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.W
 		turns[i] = make(chan struct{})
 	}
 	close(turns[0])
-	err := Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) (err error) {
+	err := Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Client) (err error) {
 		w := orderedWriter{ctx, turns[i], out}
 		if all[i], err = q.To(ctx, s, arg, w); err != nil {
 			return err
@@ -62,16 +62,16 @@ func (t orderedWriter) Write(p []byte) (int, error) {
 
 // Outcome is the answer or the error of one store.
 type Outcome[R any] struct {
-	Store
+	Client
 	Answer R
 	Err    error
 }
 
 // Try asks all stores as All does, but a failure of one store does not stop the others. It discards
 // any output.
-func (q Question[A, R]) Try(ctx context.Context, stores []Store, arg A) []Outcome[R] {
+func (q Question[A, R]) Try(ctx context.Context, stores []Client, arg A) []Outcome[R] {
 	all := make([]Outcome[R], len(stores))
-	_ = Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) error {
+	_ = Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Client) error {
 		answer, err := q.Of(ctx, s, arg)
 		all[i] = Outcome[R]{s, answer, err}
 		return nil

@@ -31,9 +31,9 @@ var speak = NewOutput("test/speak", func(s *speaker, _ context.Context, fails st
 }).Checked(func(_, name string) bool { return name != "" })
 
 // speakers are two stores of one host. The first one waits for the second one.
-func speakers(t *testing.T, second string) []Store {
+func speakers(t *testing.T, second string) []Client {
 	begun := make(chan struct{})
-	return []Store{overLink(t, NewLocal("/data", &speaker{name: "a", waits: begun})),
+	return []Client{overLink(t, NewLocal("/data", &speaker{name: "a", waits: begun})),
 		overLink(t, NewLocal("/data", &speaker{name: second, done: begun})),
 		NewLocal("/data", &speaker{name: "c"})}
 }

@@ -23,8 +23,9 @@ import (
 	"io"
 )
 
-// Store is a data directory of TiKV or PD. It may use the context of a question until it is closed.
-type Store interface {
+// Client is a data directory of TiKV or PD. It may use the context of a question until it is
+// closed.
+type Client interface {
 	// Dir names the directory for the operator: DIR, or HOST:DIR.
 	Dir() string
 	// Host is "" for this machine. The directories of one host share its threads and memory.
@@ -50,8 +51,8 @@ type Call struct {
 	direct func(context.Context, *Local, io.Writer) error
 }
 
-// None is the argument or the answer of a question that has none.
-type None struct{}
+// Empty is the argument or the answer of a question that has none.
+type Empty struct{}
 
 // Question has an argument A and an answer R.
 type Question[A, R any] struct {
@@ -124,9 +125,9 @@ func NewStream[S, A, R any](name string,
 
 // Writes fits a function that has an output, and no answer, to NewOutput and NewStream.
 func Writes[S, A any](f func(S, context.Context, A, io.Writer) error) func(S, context.Context, A,
-	io.Writer) (None, error) {
-	return func(s S, ctx context.Context, arg A, out io.Writer) (None, error) {
-		return None{}, f(s, ctx, arg, out)
+	io.Writer) (Empty, error) {
+	return func(s S, ctx context.Context, arg A, out io.Writer) (Empty, error) {
+		return Empty{}, f(s, ctx, arg, out)
 	}
 }
 
@@ -153,13 +154,13 @@ func NotNil[A, R any](_ A, answer *R) bool { return answer != nil }
 func (q Question[A, R]) Name() string { return q.name }
 
 // Of asks a store. If the function returns both an answer and an error, Of does so, too.
-func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
+func (q Question[A, R]) Of(ctx context.Context, s Client, arg A) (R, error) {
 	return q.To(ctx, s, arg, io.Discard)
 }
 
 // To asks a store, and writes the output of the question to out. It returns only after the
 // question's function has ended.
-func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
+func (q Question[A, R]) To(ctx context.Context, s Client, arg A, out io.Writer) (r R, err error) {
 	if !questions[q.name].hasOutput {
 		out = nil
 	}
@@ -174,13 +175,13 @@ func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (
 }
 
 // Copy is To for a question whose answer nobody needs.
-func (q Question[A, R]) Copy(ctx context.Context, s Store, arg A, out io.Writer) error {
+func (q Question[A, R]) Copy(ctx context.Context, s Client, arg A, out io.Writer) error {
 	_, err := q.To(ctx, s, arg, out)
 	return err
 }
 
 // Do is Of for a question whose answer nobody needs.
-func (q Question[A, R]) Do(ctx context.Context, s Store, arg A) error {
+func (q Question[A, R]) Do(ctx context.Context, s Client, arg A) error {
 	_, err := q.Of(ctx, s, arg)
 	return err
 }

@@ -39,8 +39,8 @@ var (
 		func(_ *shelf, _ context.Context, s *Shared[string]) (int, error) {
 			return len(s.Value), nil
 		})
-	unready = New("test/unready", func(*book, context.Context, None) (None, error) {
-		return None{}, nil
+	unready = New("test/unready", func(*book, context.Context, Empty) (Empty, error) {
+		return Empty{}, nil
 	})
 )
 
@@ -55,7 +55,7 @@ func (s *shelf) recite(_ context.Context, n int, out io.Writer) (i int, err erro
 }
 
 // overLink returns the directory /data of a host, at which l answers.
-func overLink(t *testing.T, l *Local) Store {
+func overLink(t *testing.T, l *Local) Client {
 	near, far := net.Pipe()
 	go Serve(remote.NewServer(t.Context()), far, func() *Local { return l })
 	s := remote.NewSession(remote.Parse("tikv1:/data"), remote.Options{
@@ -74,7 +74,7 @@ func (full) Write([]byte) (int, error) { return 0, io.ErrShortWrite }
 func TestLocalAndRemoteAgree(t *testing.T) {
 	books := &shelf{books: []string{"Raft"}}
 	l := NewLocal("/data", books)
-	for host, s := range map[string]Store{"": l,
+	for host, s := range map[string]Client{"": l,
 		"tikv1:": overLink(t, l)} {
 		var said []string
 		ctx := WithSay(t.Context(), func(format string, args ...any) {
@@ -100,7 +100,7 @@ func TestLocalAndRemoteAgree(t *testing.T) {
 		if n, err := measure.Of(ctx, s, &Shared[string]{Value: "plan"}); n != 4 || err != nil {
 			t.Errorf("%s: %d, %v", s.Dir(), n, err)
 		}
-		if err := unready.Do(ctx, s, None{}); err == nil {
+		if err := unready.Do(ctx, s, Empty{}); err == nil {
 			t.Errorf("%s answers without the state", s.Dir())
 		}
 	}

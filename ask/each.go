@@ -26,7 +26,7 @@ var ErrUnanswered = errors.New("a store has yet to answer")
 // Each runs one step on all stores: on all hosts in parallel, and on at most perHost stores of a
 // host at a time, in their order. Messages and error are those of a run in that order: a failure
 // cancels the later stores, and their messages are dropped. ErrUnanswered cancels none.
-func Each[S Store](ctx context.Context, stores []S, perHost int,
+func Each[S Client](ctx context.Context, stores []S, perHost int,
 	step func(ctx context.Context, i int, s S) error) error {
 	f := &fanOut{say: SayOf(ctx), steps: make([]fanStep, len(stores))}
 	// Each host has a queue with the indexes of its stores. The host "" is this machine.

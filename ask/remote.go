@@ -43,7 +43,7 @@ type Host struct {
 }
 
 // HostOf returns the Host of a store on another machine.
-func HostOf(s Store) Host {
+func HostOf(s Client) Host {
 	at := remote.Parse(s.Dir())
 	return Host{at, at.Namer()}
 }
@@ -53,7 +53,7 @@ type Located interface{ Locate(Host) }
 
 // Remote returns the Store that sends its questions through a session. On the host, Serve answers
 // them.
-func Remote(s *remote.Session) Store { return remoteStore{s, Host{s.Address, s.Namer()}} }
+func Remote(s *remote.Session) Client { return remoteStore{s, Host{s.Address, s.Namer()}} }
 
 // remoteStore is a Store on another host. It does not trust the answers, and checks their size and
 // form.

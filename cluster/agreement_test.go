@@ -66,7 +66,7 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 			t.Run(fmt.Sprint(name, " on ", faulty), func(t *testing.T) {
 				t.Parallel()
 				fs := base.NewMem(fixtures.Mem(t, "tidb-mistakes"))
-				var stores []ask.Store
+				var stores []ask.Client
 				for i := range 3 {
 					dir := fmt.Sprint("/store", i)
 					must(t, many.Put(fs, dir, threeRows...))
@@ -121,7 +121,7 @@ func TestVersionsOfLastResort(t *testing.T) {
 
 // listNewer lists the versions after afterFixtures, in the form of threeRowsListed. compared are
 // the options of FindAgreement.
-func listNewer(t *testing.T, stores []ask.Store, compared NewerOptions) string {
+func listNewer(t *testing.T, stores []ask.Client, compared NewerOptions) string {
 	c, err := Open(t.Context(), stores, Options{})
 	must(t, err)
 	newer, err := c.NewerThan(t.Context(), afterFixtures)

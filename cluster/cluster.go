@@ -49,7 +49,7 @@ const bestLayer = 0
 
 // Member is a store of a Cluster.
 type Member struct {
-	ask.Store
+	ask.Client
 	*Info
 }
 
@@ -106,7 +106,7 @@ type Suspect struct {
 
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
 // applies its entire log in memory, as a repair does with the replica that it keeps.
-func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
+func Open(ctx context.Context, stores []ask.Client, o Options) (*Cluster, error) {
 	c := &Cluster{perHost: len(stores), lags: lagLists{isPlanned: o.Lags != nil,
 		suspected: flawsOfLags(o.Lags, Unreached), unproven: flawsOfLags(o.Unproven, Unproven),
 		wantsProof: o.Unproven != nil},
@@ -115,7 +115,7 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		c.perHost = ask.InTurn
 	}
 	for _, s := range stores {
-		c.Members = append(c.Members, &Member{Store: s})
+		c.Members = append(c.Members, &Member{Client: s})
 	}
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
 		q := describeQuery{ApplyLog: !o.Applied, FindBlank: len(stores) > 1}
@@ -195,8 +195,8 @@ func (c *Cluster) ignoresGapsOf(p Replica) bool {
 
 // Reset takes back all that was applied to some stores in memory, so that they can be opened again.
 // It goes on if ctx is cancelled: a repair must never write these entries.
-func Reset(ctx context.Context, stores []ask.Store) error {
-	for _, o := range askReset.Try(context.WithoutCancel(ctx), stores, ask.None{}) {
+func Reset(ctx context.Context, stores []ask.Client) error {
+	for _, o := range askReset.Try(context.WithoutCancel(ctx), stores, ask.Empty{}) {
 		if o.Err != nil {
 			return o.Err
 		}
@@ -409,7 +409,7 @@ func (c *Cluster) Source() uint64 {
 func (c *Cluster) Damage(ctx context.Context) (all Damage, err error) {
 	each := make([]Damage, len(c.Members))
 	err = c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
-		each[i], err = askDamage.Of(ctx, m, ask.None{})
+		each[i], err = askDamage.Of(ctx, m, ask.Empty{})
 		return err
 	})
 	for _, d := range each {

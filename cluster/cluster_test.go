@@ -108,7 +108,7 @@ func TestBestReplicaAndFlaws(t *testing.T) {
 		{"a majority before T", []Replica{{Region: all}, {Region: all}}, 101, "-:1"},
 	} {
 		for _, reversed := range []bool{false, true} {
-			var stores []ask.Store
+			var stores []ask.Client
 			for i, r := range c.replicas {
 				stores = append(stores, &described{info: Info{StoreID: uint64(i + 1), Newest: 100,
 					Replicas: []Replica{r}}})
@@ -132,7 +132,7 @@ func TestBestReplicaAndFlaws(t *testing.T) {
 	}
 }
 
-func snapshot(t testing.TB, at mvcc.TS, stores ...ask.Store) *Snapshot {
+func snapshot(t testing.TB, at mvcc.TS, stores ...ask.Client) *Snapshot {
 	t.Helper()
 	c, err := Open(t.Context(), stores, Options{})
 	must(t, err)
@@ -142,7 +142,7 @@ func snapshot(t testing.TB, at mvcc.TS, stores ...ask.Store) *Snapshot {
 }
 
 func TestStoresOfTwoClusters(t *testing.T) {
-	_, err := Open(t.Context(), []ask.Store{&described{"/a", Info{ClusterID: 1}},
+	_, err := Open(t.Context(), []ask.Client{&described{"/a", Info{ClusterID: 1}},
 		&described{dir: "/unknown"}, &described{"/b", Info{ClusterID: 2}}}, Options{})
 	if err == nil || !strings.Contains(err.Error(), "/a and /b belong to different clusters") {
 		t.Error(err)
@@ -151,7 +151,7 @@ func TestStoresOfTwoClusters(t *testing.T) {
 
 // The store has its newest commit at 100, and is a minority.
 func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
-	lags := &plan.Losses{Ranges: []plan.LossRange{{Missing: plan.Missing{Since: 50},
+	lags := &plan.Losses{Ranges: []plan.LossRange{{MissingWrites: plan.MissingWrites{Since: 50},
 		Span: plan.Span{Start: []byte("c"), End: []byte("f")}}}}
 	all := spanOf(nil, nil)
 	for name, c := range map[string]struct {
@@ -172,7 +172,7 @@ func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
 		store := &described{info: Info{StoreID: 1, Newest: 100,
 			Rewinds:  []scan.Rewind{{T: c.rewound}},
 			Replicas: []Replica{{Region: region(7, "", "", 5)}}}}
-		opened, err := Open(t.Context(), []ask.Store{store}, Options{Lags: c.lags})
+		opened, err := Open(t.Context(), []ask.Client{store}, Options{Lags: c.lags})
 		must(t, err)
 		s, err := opened.Avoiding([]plan.RegionStore{{Region: 8}}).At(t.Context(), c.at)
 		must(t, err)

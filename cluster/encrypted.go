@@ -9,7 +9,7 @@ import (
 
 var askEncrypted = ask.New("read/encrypted", (*Local).isEncrypted)
 
-func (l *Local) isEncrypted(context.Context, ask.None) (bool, error) {
+func (l *Local) isEncrypted(context.Context, ask.Empty) (bool, error) {
 	return l.store.Layout.Encrypted, nil
 }
 
@@ -17,7 +17,7 @@ func (l *Local) isEncrypted(context.Context, ask.None) (bool, error) {
 func (c *Cluster) HasEncryptedStore(ctx context.Context) (bool, error) {
 	var found atomic.Bool
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
-		isEncrypted, err := askEncrypted.Of(ctx, m, ask.None{})
+		isEncrypted, err := askEncrypted.Of(ctx, m, ask.Empty{})
 		if isEncrypted {
 			found.Store(true)
 		}

@@ -46,7 +46,7 @@ type FileFault struct {
 func (c *Cluster) Faults(ctx context.Context, spans ...Span) ([]Faults, error) {
 	served, all := c.chunks(bestLayer, spans...), make([]Faults, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
-		f, err := askFaults.Of(ctx, m, ask.None{})
+		f, err := askFaults.Of(ctx, m, ask.Empty{})
 		own, _ := spansOn(m, served)
 		damaged := Union(f.Damaged)
 		isDamaged := func(s Span) bool { return Overlap(damaged, s) }
@@ -60,7 +60,7 @@ func (c *Cluster) Faults(ctx context.Context, spans ...Span) ([]Faults, error) {
 	return all, err
 }
 
-func (l *Local) findFaults(context.Context, ask.None) (Faults, error) {
+func (l *Local) findFaults(context.Context, ask.Empty) (Faults, error) {
 	// An unreadable SST outside of the MANIFEST is the output of an unfinished flush or compaction.
 	if err := base.IgnoreUnreadable(l.store.FindUnlisted()); err != nil {
 		return Faults{}, err

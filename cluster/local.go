@@ -147,14 +147,14 @@ func saveApplyStates(regions []scan.Region) (restore func()) {
 }
 
 // reset takes back all log entries that were applied in memory. describe must come next.
-func (l *Local) reset(context.Context, ask.None) (_ ask.None, err error) {
+func (l *Local) reset(context.Context, ask.Empty) (_ ask.Empty, err error) {
 	if l.rollBack != nil {
 		err = l.rollBack()
 	}
 	l.rollBack, l.counted, l.ownLog = nil, nil, nil
 	clear(l.changed)
 	clear(l.views)
-	return ask.None{}, err
+	return ask.Empty{}, err
 }
 
 // Region returns a live replica, with the log entries that were applied to it in memory.
@@ -321,7 +321,7 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 }
 
 // describeDamage sums up the damage that the store has found so far.
-func (l *Local) describeDamage(context.Context, ask.None) (Damage, error) {
+func (l *Local) describeDamage(context.Context, ask.Empty) (Damage, error) {
 	d := Damage{Any: len(l.store.Damage()) > 0}
 	if p := l.store.HidesRows(); p != nil {
 		d.HidesRows = base.Pack(&base.Error{Class: base.ErrCorrupt, Op: "read",
@@ -356,12 +356,12 @@ func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*show.Ke
 }
 
 // resolve makes all later reads at a time see the locks of committed transactions as versions.
-func (l *Local) resolve(_ context.Context, r Resolution) (ask.None, error) {
+func (l *Local) resolve(_ context.Context, r Resolution) (ask.Empty, error) {
 	v, err := l.store.NewViewBy(r.T, r.Committed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.views[r.T] = v
-	return ask.None{}, err
+	return ask.Empty{}, err
 }
 
 // view returns the rows at t. Without a call of resolve, it ignores all locks.

@@ -16,13 +16,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-func attachStore(t *testing.T, fs base.FS, dir string) (*scan.Store, []ask.Store) {
+func attachStore(t *testing.T, fs base.FS, dir string) (*scan.Store, []ask.Client) {
 	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockShared})
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	l := ask.NewLocal(dir)
 	Attach(l, s, 1)
-	return s, []ask.Store{l}
+	return s, []ask.Client{l}
 }
 
 // A rewind opens the cluster for its price, while the entire plan is in memory.

@@ -124,7 +124,7 @@ type newerReader struct {
 	span    int         // the first one of Spans that the reader has not passed
 	values  versionValues
 	rowsAtT *scan.RowProbe
-	prefix  keyprefix.Cache
+	prefix  keyprefix.PrefixCache
 
 	// row is that of the last version that was visited, and lastCommit is its commit_ts.
 	row        newerRow

@@ -107,7 +107,7 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 		for _, l := range locked[i] {
 			if v, ok := verdicts[l.Txn]; ok && v.Outcome == txn.OutcomeCommitted &&
 				v.CommitTS <= t {
-				r.Committed = append(r.Committed, txn.TxnVerdict{Txn: l.Txn, Verdict: v})
+				r.Committed = append(r.Committed, txn.TxnVerdict{Txn: l.Txn, Status: v})
 			}
 		}
 		if len(r.Committed) == 0 {
@@ -145,10 +145,10 @@ const batchSize = 2048
 // It first judges by lookups of single keys, such as the primary key. If that leaves transactions
 // open, it searches all keys for their commit records. That search is expensive, so it runs once
 // for all of them. The transactions with such a record are then judged again.
-func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey]txn.Verdict,
+func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey]txn.Status,
 	error) {
 	slices.SortFunc(locked, func(a, b *Locked) int { return a.Txn.Compare(b.Txn) })
-	verdicts := map[mvcc.TxnKey]txn.Verdict{}
+	verdicts := map[mvcc.TxnKey]txn.Status{}
 	open, err := s.judgeBatches(ctx, locked, nil, verdicts)
 	if err != nil || len(open) == 0 {
 		return verdicts, err
@@ -167,7 +167,7 @@ func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey
 // the result of searchCommits, or nil before that search. open has the start_ts of the transactions
 // for which txn.Judge has asked for such a result.
 func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits map[mvcc.TS]mvcc.TS,
-	verdicts map[mvcc.TxnKey]txn.Verdict) (open []mvcc.TS, _ error) {
+	verdicts map[mvcc.TxnKey]txn.Status) (open []mvcc.TS, _ error) {
 	for len(locked) > 0 {
 		n := min(batchSize, len(locked))
 		for n < len(locked) && locked[n].Txn == locked[n-1].Txn { // the same one on another store
@@ -185,7 +185,7 @@ func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits m
 // judge runs txn.Judge until it asks for no new key. After each run, it sends all new questions to
 // the stores at once.
 func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
-	verdicts map[mvcc.TxnKey]txn.Verdict) error {
+	verdicts map[mvcc.TxnKey]txn.Status) error {
 	for {
 		e.openStarts = nil
 		j := txn.NewJudge(t, e)

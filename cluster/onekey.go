@@ -51,14 +51,14 @@ func (c *Cluster) ReadReplicas(ctx context.Context, user []byte) ([]KeyReplica, 
 // Any replica can prove a commit or a rollback by its record. To prove that there is no such
 // record takes a stopped majority of the voters. Without one, the outcome is unknown, and needed
 // has the stores of the other voters, as far as they are known.
-func (c *Cluster) JudgeTxn(ctx context.Context, k mvcc.TxnKey) (v txn.Verdict, needed []uint64,
+func (c *Cluster) JudgeTxn(ctx context.Context, k mvcc.TxnKey) (v txn.Status, needed []uint64,
 	err error) {
 	return c.judgeTxn(ctx, k, false)
 }
 
 // ObserveTxn is JudgeTxn for people, and also counts running stores towards a majority. A
 // transaction that is open there can commit a moment later, so no repair may rely on the result.
-func ObserveTxn(ctx context.Context, c *Cluster, k mvcc.TxnKey) (txn.Verdict, error) {
+func ObserveTxn(ctx context.Context, c *Cluster, k mvcc.TxnKey) (txn.Status, error) {
 	v, needed, err := c.JudgeTxn(ctx, k)
 	if err != nil || needed == nil {
 		return v, err
@@ -71,12 +71,12 @@ func ObserveTxn(ctx context.Context, c *Cluster, k mvcc.TxnKey) (txn.Verdict, er
 		v.Reason = "its primary key was locked when the stores were read"
 	default:
 		// A missing lock proves no rollback: it may be only in memory, or still on its way.
-		v = txn.Verdict{Reason: "TiKV is running, and its files do not show the outcome yet"}
+		v = txn.Status{Reason: "TiKV is running, and its files do not show the outcome yet"}
 	}
 	return v, nil
 }
 
-func (c *Cluster) judgeTxn(ctx context.Context, k mvcc.TxnKey, countsRunning bool) (v txn.Verdict,
+func (c *Cluster) judgeTxn(ctx context.Context, k mvcc.TxnKey, countsRunning bool) (v txn.Status,
 	needed []uint64, err error) {
 	e := &quorumEvidence{evidence: evidence{c: c, lookups: map[*Member]*txn.Lookups{}},
 		countsRunning: countsRunning}
@@ -101,7 +101,7 @@ func (c *Cluster) judgeTxn(ctx context.Context, k mvcc.TxnKey, countsRunning boo
 	}
 	slices.Sort(e.needed)
 	needed = slices.Compact(e.needed)
-	return txn.Verdict{Reason: "it may have committed on " + text.Stores(needed)}, needed, nil
+	return txn.Status{Reason: "it may have committed on " + text.Stores(needed)}, needed, nil
 }
 
 // quorumEvidence notes the stores that are missing for a majority at any key that the judge reads.

@@ -19,7 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-func openFixture(t testing.TB, name string, dirs ...string) (out []ask.Store) {
+func openFixture(t testing.TB, name string, dirs ...string) (out []ask.Client) {
 	t.Helper()
 	fs := base.NewMem(fixtures.Mem(t, name))
 	if dirs == nil {
@@ -38,12 +38,12 @@ func openFixture(t testing.TB, name string, dirs ...string) (out []ask.Store) {
 
 // edited is a store whose description a test changes.
 type edited struct {
-	ask.Store
+	ask.Client
 	edit func(*Info)
 }
 
 func (e edited) Ask(ctx context.Context, c ask.Call) error {
-	err := e.Store.Ask(ctx, c)
+	err := e.Client.Ask(ctx, c)
 	if info, ok := c.Answer.(**Info); ok && err == nil {
 		e.edit(*info)
 	}
@@ -51,7 +51,7 @@ func (e edited) Ask(ctx context.Context, c ask.Call) error {
 }
 
 // dealt deals the regions of a store to three stores, in turn.
-func dealt(t testing.TB, name string) (out []ask.Store) {
+func dealt(t testing.TB, name string) (out []ask.Client) {
 	for n, l := range openFixture(t, name, "/data", "/data", "/data") {
 		out = append(out, edited{l, func(info *Info) {
 			var mine []Replica
@@ -137,7 +137,7 @@ func TestHistoryDoesNotDependOnWhereRegionsAre(t *testing.T) {
 	facts := fixtures.Facts(t, name)
 	w := Window{After: mvcc.TS(facts.T1), Until: mvcc.TS(facts.END), Locks: true}
 	var got [2]*History
-	for i, stores := range [][]ask.Store{{openFixture(t, name)[0]}, dealt(t, name)} {
+	for i, stores := range [][]ask.Client{{openFixture(t, name)[0]}, dealt(t, name)} {
 		s := snapshot(t, w.Until, stores...)
 		h, err := s.History(t.Context(), []Span{s.Span(nil, nil)}, []int64{0}, w, 7, 20)
 		must(t, err)
@@ -250,7 +250,7 @@ func TestDamagedRowsComeFromTheNextReplica(t *testing.T) {
 		{[]string{"a(bd)cd"}, "a1 c1 d1 unreadable"},
 		{[]string{"a(bd)d", "ab?"}, "a1 the disk is gone spare"},
 	} {
-		var stores []ask.Store
+		var stores []ask.Client
 		for i, rows := range c.stores {
 			stores = append(stores, &scripted{rows: rows, described: described{info: Info{
 				StoreID: uint64(i + 1), Replicas: []Replica{{Region: region(7, "", "", 5)}}}}})

@@ -3,7 +3,7 @@
 // incomplete. It changes nothing on disk.
 //
 // A Snapshot reads the rows at one timestamp. Its Cluster ranks the replicas, and sends questions
-// to their stores (ask.Store). On the host of each store, a Local answers them from the opened
+// to their stores (ask.Client). On the host of each store, a Local answers them from the opened
 // files (scan.Store).
 package cluster
 

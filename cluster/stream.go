@@ -93,13 +93,13 @@ type Stream struct {
 }
 
 // NewStream starts a call to a store. A read returns the error of the call in place of io.EOF.
-func NewStream(ctx context.Context, from ask.Store,
+func NewStream(ctx context.Context, from ask.Client,
 	call func(context.Context, io.Writer) error) *Stream {
 	return newStream(ctx, from, 0, call)
 }
 
 // newStream is NewStream for a call that may be some buffers ahead of the reader.
-func newStream(ctx context.Context, from ask.Store, ahead int,
+func newStream(ctx context.Context, from ask.Client, ahead int,
 	call func(context.Context, io.Writer) error) *Stream {
 	ctx, cancel := context.WithCancel(ctx)
 	closed, done := make(chan struct{}), make(chan struct{})

@@ -74,15 +74,15 @@ func (o Options) Rule() scan.SumRule {
 // until returns the newest timestamp that counts.
 func (o Options) until() mvcc.TS { return cmp.Or(o.At, mvcc.MaxTS) }
 
-// Verdict of a region.
-type Verdict string
+// Outcome of a region.
+type Outcome string
 
 // The verdicts.
 const (
-	Equal   Verdict = "equal"
-	Differs Verdict = "differs"
+	Equal   Outcome = "equal"
+	Differs Outcome = "differs"
 	// Unclear: some replicas could not be compared at the same index, and no difference was found.
-	Unclear Verdict = "unclear"
+	Unclear Outcome = "unclear"
 )
 
 // Result of Run.
@@ -113,7 +113,7 @@ type Compared struct {
 // Region is the result for one region.
 type Region struct {
 	RegionID uint64   `json:"region_id"`
-	Verdict  Verdict  `json:"verdict"`
+	Verdict  Outcome  `json:"verdict"`
 	Index    uint64   `json:"index"`     // the log index at which the replicas were compared
 	StoreIDs []uint64 `json:"store_ids"` // the replicas at this index
 	// Apart are the replicas that cannot be brought to this index.

@@ -49,7 +49,7 @@ func copies(t *testing.T, fs base.FS, n int) []*scan.Store {
 	return all
 }
 
-func attached(s *scan.Store) ask.Store {
+func attached(s *scan.Store) ask.Client {
 	l := ask.NewLocal(s.Layout.Dir)
 	Attach(l, s, 2)
 	return l
@@ -61,7 +61,7 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 	if o.Now.IsZero() {
 		o.Now = time.Unix(1_800_000_000, 0)
 	}
-	var all []ask.Store
+	var all []ask.Client
 	for _, s := range stores {
 		all = append(all, attached(s))
 	}
@@ -100,7 +100,7 @@ func TestUntouchedReplicasAreEqual(t *testing.T) {
 		want := wants[name]
 		fs := base.NewMem(fixtures.Mem(t, name))
 		r := run(t, openAll(t, fs, fixtures.Stores(t, name)...), Options{SafePoint: 1})
-		count := map[Verdict]int{}
+		count := map[Outcome]int{}
 		for _, g := range r.Regions {
 			count[g.Verdict]++
 			if g.Verdict == Differs {
@@ -383,17 +383,17 @@ func TestRegionRecords(t *testing.T) {
 
 // counting counts the bytes of the records that a store sends.
 type counting struct {
-	ask.Store
+	ask.Client
 	sent *atomic.Int64
 }
 
 func (c counting) Ask(ctx context.Context, call ask.Call) error {
 	if q, ok := call.Arg.(Query); ok && call.Name == "compare/records" {
 		var b bytes.Buffer
-		_ = askRecords.Copy(ctx, c.Store, q, &b)
+		_ = askRecords.Copy(ctx, c.Client, q, &b)
 		c.sent.Add(int64(b.Len()))
 	}
-	return c.Store.Ask(ctx, call)
+	return c.Client.Ask(ctx, call)
 }
 
 // One store has collected all its garbage. That is no difference. With a safe point, no records
@@ -418,7 +418,7 @@ func TestGarbageDoesNotTravel(t *testing.T) {
 	}
 	ov.Close()
 	var sent atomic.Int64
-	c, err := cluster.Open(t.Context(), []ask.Store{counting{attached(stores[0]), &sent},
+	c, err := cluster.Open(t.Context(), []ask.Client{counting{attached(stores[0]), &sent},
 		counting{attached(stores[1]), &sent}}, cluster.Options{Applied: true})
 	if err != nil {
 		t.Fatal(err)

@@ -141,7 +141,8 @@ func (b *ballot) onlyRow() plan.Span {
 // full, its last element grows.
 func (t *tally) noteUnconfirmed(b *ballot) {
 	loss := plan.LossRange{Span: b.onlyRow(),
-		Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossUnconfirmed, Rows: 1}}
+		MissingWrites: plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossUnconfirmed,
+			Rows: 1}}
 	if !b.dispute.aboutLock && b.ts != 0 { // a lock and a raw pair have no time of commit
 		loss.Since, loss.Until = b.ts-1, b.ts
 	}

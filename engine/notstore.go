@@ -231,7 +231,7 @@ func parentDir(dir string) string {
 }
 
 // withAdvice gives an error a next step with commands.
-func withAdvice(e *base.Error, next advice.Text) error {
+func withAdvice(e *base.Error, next advice.Message) error {
 	e.Advice = next
 	return e
 }

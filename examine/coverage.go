@@ -19,7 +19,7 @@ type Coverage struct {
 
 // Coverage counts the regions by how far their rows were compared. A region whose rows were read,
 // and whose replicas differ, is in no count.
-func (r *Result) Coverage() (c Coverage) {
+func (r *Examination) Coverage() (c Coverage) {
 	if r.Replicas == nil {
 		return c
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Result of an examination.
-type Result struct {
+// Examination of an examination.
+type Examination struct {
 	plan.Examination
 	// Replicas has the comparison of each region.
 	Replicas *compare.Result
@@ -29,21 +29,23 @@ type Result struct {
 	members []*cluster.Member
 }
 
-// Stores opens some stores as a cluster, examines it, and leaves the stores as they were. Each
-// store must be set up with compare.Attach, so that it answers the calls of the comparison.
-func Stores(ctx context.Context, stores []ask.Store, o compare.Options) (r *Result, err error) {
+// ExamineStores opens some stores as a cluster, examines it, and leaves the stores as they were.
+// Each store must be set up with compare.Attach, so that it answers the calls of the comparison.
+func ExamineStores(ctx context.Context, stores []ask.Client, o compare.Options) (r *Examination,
+	err error) {
 	defer func() { err = cmp.Or(err, cluster.Reset(ctx, stores)) }()
 	c, err := cluster.Open(ctx, stores, cluster.Options{Applied: true, InTurn: o.Threads == 1})
 	if err != nil {
 		return nil, err
 	}
-	return Cluster(ctx, c, o)
+	return Examine(ctx, c, o)
 }
 
-// Cluster compares the replicas of all regions. The cluster must be opened without its unapplied
+// Examine compares the replicas of all regions. The cluster must be opened without its unapplied
 // entries (cluster.Options.Applied). The caller need not set o.Schema.
-func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Result, err error) {
-	r := &Result{members: c.Members, Examination: plan.Examination{At: o.At}}
+func Examine(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Examination,
+	err error) {
+	r := &Examination{members: c.Members, Examination: plan.Examination{At: o.At}}
 	if hasDuplicateStore(c.Members) {
 		return r, nil // Result.Regions reports this problem
 	}
@@ -68,7 +70,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 }
 
 // EqualReplicas returns the replicas with equal checksums, by region id.
-func (r *Result) EqualReplicas() map[uint64]plan.EqualReplicas {
+func (r *Examination) EqualReplicas() map[uint64]plan.EqualReplicas {
 	out := map[uint64]plan.EqualReplicas{}
 	if r.Replicas == nil {
 		return out

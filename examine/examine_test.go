@@ -16,9 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-func examined(t *testing.T, fs base.FS) *Result {
+func examined(t *testing.T, fs base.FS) *Examination {
 	t.Helper()
-	var stores []ask.Store
+	var stores []ask.Client
 	for _, dir := range []string{"/store0", "/store1", "/store2"} {
 		s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockShared})
 		if err != nil {
@@ -29,7 +29,7 @@ func examined(t *testing.T, fs base.FS) *Result {
 		compare.Attach(at, s, 1)
 		stores = append(stores, at)
 	}
-	r, err := Stores(t.Context(), stores,
+	r, err := ExamineStores(t.Context(), stores,
 		compare.Options{SafePoint: mvcc.MaxTS, Threads: 1, Rows: 1})
 	if err != nil {
 		t.Fatal(err)

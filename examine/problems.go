@@ -14,7 +14,7 @@ import (
 //   - Rewind: only some stores were rewound. That explains differences, so the list ends here.
 //   - Forks: two logs differ in an entry that a third replica has yet to receive.
 //   - Differences: replicas differ, and known damage does not explain that.
-func (r *Result) Problems() (out []problem.Problem) {
+func (r *Examination) Problems() (out []problem.Problem) {
 	if r.Replicas != nil && r.Replicas.OldPD != nil {
 		out = append(out, r.Replicas.OldPD)
 	}
@@ -37,7 +37,7 @@ func (r *Result) Problems() (out []problem.Problem) {
 
 // Regions returns the problems of the regions' ranges and peers, as check finds them: on each
 // store, and on all stores together.
-func (r *Result) Regions() []problem.Problem {
+func (r *Examination) Regions() []problem.Problem {
 	var stores []*check.CheckResult
 	var out []problem.Problem
 	for _, m := range r.members {

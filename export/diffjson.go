@@ -63,8 +63,8 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	for _, t := range tables {
 		columns := tidb.NewRows(t.Info).Columns
 		add := func(what Change, values [2][]tidb.Value, key []byte) error {
-			return list.add(what, t, key, rowjson.New(columns, values[earlier]),
-				rowjson.New(columns, values[later]))
+			return list.add(what, t, key, rowjson.NewJSONRow(columns, values[earlier]),
+				rowjson.NewJSONRow(columns, values[later]))
 		}
 		counts, err := Diff(ctx, from, to, t, tolerateDamage, add)
 		all = append(all, counts)

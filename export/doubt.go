@@ -74,7 +74,7 @@ type Doubt struct {
 	// Rows counts or estimates the affected rows; 0: unknown.
 	Rows int64 `json:"rows,omitempty"`
 	// Next is the step that may give a complete output; nil: pass more stores.
-	Next advice.Text `json:"-"`
+	Next advice.Message `json:"-"`
 
 	table *Table // nil: the doubt concerns all tables, or none
 	flaw  *Flaw

@@ -36,7 +36,7 @@ func openShop(t testing.TB) *scan.Store {
 
 func openAt(t testing.TB, at mvcc.TS, stores ...*scan.Store) (*Cluster, error) {
 	t.Helper()
-	var all []ask.Store
+	var all []ask.Client
 	for _, s := range stores {
 		l := ask.NewLocal(s.Layout.Dir)
 		cluster.Attach(l, s, 2)

@@ -32,7 +32,7 @@ func (c *Cluster) resultCheck(d *Done) string {
 }
 
 // noteUnchecked notes a doubt for each generated column that no load will compare.
-func (c *Cluster) noteUnchecked(d *Done, columns []*tidb.Column, next advice.Text) {
+func (c *Cluster) noteUnchecked(d *Done, columns []*tidb.Column, next advice.Message) {
 	if d.Rows == 0 && d.Kept == 0 {
 		return
 	}

@@ -239,7 +239,7 @@ func TestCatalogDoubtsGapsOfTheSchema(t *testing.T) {
 		cluster.Attach(store, openShop(t), 1).Gaps = func(scan.Region) (string, []plan.Span) {
 			return "an SST is missing", c.gaps
 		}
-		stores, err := cluster.Open(t.Context(), []ask.Store{store}, cluster.Options{})
+		stores, err := cluster.Open(t.Context(), []ask.Client{store}, cluster.Options{})
 		must(t, err)
 		catalog, err := (&Cluster{Snapshot: stores.Unresolved()}).Catalog(t.Context())
 		must(t, err)

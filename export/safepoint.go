@@ -39,7 +39,7 @@ func (s SafePoint) And(o SafePoint) SafePoint {
 
 // SafePointOfPD returns what PD knows of GC on some stores. A directory of PD can be older than the
 // stores. Then they have commits after its last timestamp.
-func SafePointOfPD(pd pdstate.Summary, stores *cluster.Cluster) SafePoint {
+func SafePointOfPD(pd pdstate.ClusterState, stores *cluster.Cluster) SafePoint {
 	if pd.ClusterID == 0 || pd.ClusterID != stores.ID {
 		return SafePoint{}
 	}

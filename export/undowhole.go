@@ -16,12 +16,12 @@ import (
 // This file keeps an Undo from reverting a part of a transaction.
 
 // judge returns the verdict on the script. writers has the transactions that it reverts.
-func (u *Undo) judge(ctx context.Context, writers map[mvcc.TS]bool) (Verdict, error) {
+func (u *Undo) judge(ctx context.Context, writers map[mvcc.TS]bool) (Completeness, error) {
 	if err := u.noteOtherKeys(ctx); err != nil {
-		return Verdict{}, err
+		return Completeness{}, err
 	}
 	if err := u.noteSplit(ctx, writers); err != nil {
-		return Verdict{}, err
+		return Completeness{}, err
 	}
 	return u.To.Judge(ctx, u.Tables)
 }

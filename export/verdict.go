@@ -19,8 +19,8 @@ import (
 // This file decides whether the output of dump, diff, history or tables is complete. The exit
 // status, the warnings, the JSON and the comments in SQL all come from one Verdict.
 
-// Verdict has all reasons why an output may be incomplete. Without any, it is complete.
-type Verdict struct {
+// Completeness has all reasons why an output may be incomplete. Without any, it is complete.
+type Completeness struct {
 	Doubts []Doubt `json:"incomplete"`
 
 	t mvcc.TS // of the read
@@ -28,12 +28,12 @@ type Verdict struct {
 
 // Judge returns the verdict on the rows of some tables, or on the plain keys if tables is nil. Some
 // doubts show only while rows are read, so the final verdict is the one after the last read.
-func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Verdict, error) {
+func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Completeness, error) {
 	in, err := c.selectWrites(tables)
 	if err != nil {
-		return Verdict{}, err
+		return Completeness{}, err
 	}
-	v, spans := Verdict{Doubts: []Doubt{}, t: c.T}, in.spans
+	v, spans := Completeness{Doubts: []Doubt{}, t: c.T}, in.spans
 	const isOutside = true
 	v.add(c.Incomplete(tables).asDoubts(!isOutside)...)
 	if tables != nil {
@@ -47,11 +47,11 @@ func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Verdict, error) {
 	// The search for the safe point reads rows, and can meet damage. So the faults come after it.
 	ofGC, err := c.doubtsOfGC(ctx, spans)
 	if err != nil {
-		return Verdict{}, err
+		return Completeness{}, err
 	}
 	faults, err := c.Faults(ctx, spans...)
 	if err != nil {
-		return Verdict{}, err
+		return Completeness{}, err
 	}
 	v.add(ofGC...)
 	for _, f := range faults {
@@ -67,7 +67,7 @@ func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Verdict, error) {
 	return v, nil
 }
 
-func (v *Verdict) add(doubts ...Doubt) {
+func (v *Completeness) add(doubts ...Doubt) {
 	for _, d := range doubts {
 		if d.TS != 0 {
 			d.Time = d.TS.RFC3339()
@@ -127,8 +127,8 @@ func (c *Cluster) doubtsOfRawKeys(spans []cluster.Span) []Doubt {
 }
 
 // Of returns the part of a verdict that concerns one table.
-func (v Verdict) Of(t *Table) Verdict {
-	own := Verdict{t: v.t}
+func (v Completeness) Of(t *Table) Completeness {
+	own := Completeness{t: v.t}
 	for _, d := range v.Doubts {
 		if d.table == nil || d.table == t {
 			own.Doubts = append(own.Doubts, d)
@@ -138,7 +138,7 @@ func (v Verdict) Of(t *Table) Verdict {
 }
 
 // Lines describes the doubts for people. Flaws with one cause share a line.
-func (v Verdict) Lines() []string {
+func (v Completeness) Lines() []string {
 	inside, outside := Incomplete{T: v.t}, Incomplete{T: v.t}
 	var others []string
 	for _, d := range v.Doubts {
@@ -160,7 +160,7 @@ func (v Verdict) Lines() []string {
 
 // comments returns the Lines as comments of SQL. After the loss of a majority, each idle table is
 // unproven. Those get a mark of their own, so that a search finds the tables with a sign of a loss.
-func (v Verdict) comments() (all []string) {
+func (v Completeness) comments() (all []string) {
 	marked := map[string][]Doubt{}
 	for _, d := range v.Doubts {
 		mark := "INCOMPLETE: "
@@ -170,7 +170,7 @@ func (v Verdict) comments() (all []string) {
 		marked[mark] = append(marked[mark], d)
 	}
 	for _, mark := range []string{"INCOMPLETE: ", "UNPROVEN: "} {
-		for _, line := range (Verdict{marked[mark], v.t}).Lines() {
+		for _, line := range (Completeness{marked[mark], v.t}).Lines() {
 			all = append(all, tidb.Comment(mark+line))
 		}
 	}
@@ -178,7 +178,7 @@ func (v Verdict) comments() (all []string) {
 }
 
 // Err returns nil for a complete output, and otherwise the error with which the command ends.
-func (v Verdict) Err() error {
+func (v Completeness) Err() error {
 	if len(v.Doubts) == 0 {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (v Verdict) Err() error {
 	}
 	// The first doubt with a step of its own often causes the others, as damage does. But the way
 	// to a script matters more than the tables that it has left out.
-	var next advice.Text
+	var next advice.Message
 	for _, d := range v.Doubts {
 		if next == nil || d.Reason == splitTransactions {
 			next = d.Next

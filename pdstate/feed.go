@@ -61,7 +61,7 @@ func (f Feed) Same(other Feed) bool {
 // LastCheckpoint returns the newest time that a feed has reached; 0 if none has advanced. A
 // checkpoint advances only while the stores work, but begins at a start that the operator chooses.
 // p may be nil.
-func (p *Summary) LastCheckpoint() (ts mvcc.TS) {
+func (p *ClusterState) LastCheckpoint() (ts mvcc.TS) {
 	if p == nil {
 		return 0
 	}
@@ -75,4 +75,4 @@ func (p *Summary) LastCheckpoint() (ts mvcc.TS) {
 
 // KnowsFeeds is false if the cluster may have had more feeds than p.Feeds. That is so if PD was not
 // read (nil), is damaged, or knows no store because it replaces a lost PD.
-func (p *Summary) KnowsFeeds() bool { return p != nil && p.Damaged == "" && len(p.Stores) > 0 }
+func (p *ClusterState) KnowsFeeds() bool { return p != nil && p.Damaged == "" && len(p.Stores) > 0 }

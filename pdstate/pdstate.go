@@ -70,8 +70,8 @@ type TSFound struct {
 	Where string  `json:"where"`
 }
 
-// Summary is the knowledge in the directories of PD's members, put together.
-type Summary struct {
+// ClusterState is the knowledge in the directories of PD's members, put together.
+type ClusterState struct {
 	ClusterID uint64 `json:"cluster_id"`
 	// Newest is the member whose database goes furthest, and Why says how that is known.
 	Newest Member `json:"newest"`
@@ -150,10 +150,10 @@ type Summary struct {
 
 // Majority tells that more than half of the voting members have a directory, and share a
 // history. Then no committed entry is missing.
-func (p *Summary) Majority() bool { return p.Given > p.Voters/2 && p.Split == nil }
+func (p *ClusterState) Majority() bool { return p.Given > p.Voters/2 && p.Split == nil }
 
 // Unknown returns the ids of stores that PD does not know.
-func (p *Summary) Unknown(ids []uint64) []uint64 {
+func (p *ClusterState) Unknown(ids []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
 		return slices.ContainsFunc(p.Stores, func(s Store) bool { return s.ID == id })
 	})
@@ -197,7 +197,7 @@ type Sites struct {
 const NoAddress = ".invalid:0"
 
 // IsIsolated tells whether resume has erased the addresses of all stores, and none has started.
-func (p *Summary) IsIsolated() bool {
+func (p *ClusterState) IsIsolated() bool {
 	return len(p.Stores) > 0 && !slices.ContainsFunc(p.Stores,
 		func(s Store) bool { return !strings.HasSuffix(s.Address, NoAddress) })
 }

@@ -149,8 +149,8 @@ func sqlName(name string) string { return "`" + strings.ReplaceAll(name, "`", "`
 // JoinPDSummaries joins the reports of a PD's members, which may have been made on different
 // machines. The result is the summary of the newest member, with the highest ids and timestamps of
 // all members. It is nil if no report has a summary.
-func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
-	var members []*pdstate.Summary
+func JoinPDSummaries(pds []*PDReport) *pdstate.ClusterState {
+	var members []*pdstate.ClusterState
 	for _, pd := range pds {
 		if pd.Left != nil { // the summary; reports of older versions have none
 			members = append(members, pd.Left)

@@ -44,7 +44,7 @@ func TestAfterRepair(t *testing.T) {
 
 // A failed store that PD does not know is a mistake; a report of an older version cannot tell.
 func TestUnknownStores(t *testing.T) {
-	pds := []*PDReport{{Left: &pdstate.Summary{Stores: []pdstate.Store{{ID: 2},
+	pds := []*PDReport{{Left: &pdstate.ClusterState{Stores: []pdstate.Store{{ID: 2},
 		{ID: 40, State: pdstate.StoreTombstone}}}}}
 	if u := UnknownStores([]uint64{2, 88, 40}, pds); !slices.Equal(u, []uint64{88}) {
 		t.Errorf("unknown stores %v", u)
@@ -93,7 +93,7 @@ func TestFindStores(t *testing.T) {
 // directories says.
 func TestJoinPDSummaries(t *testing.T) {
 	member := func(name string, index, alloc uint64, others ...string) *PDReport {
-		return &PDReport{Left: &pdstate.Summary{Newest: pdstate.Member{Name: name}, Given: 1,
+		return &PDReport{Left: &pdstate.ClusterState{Newest: pdstate.Member{Name: name}, Given: 1,
 			Voters: 3,
 			Others: others, Lost: others, Index: index,
 			AllocID: pdstate.IDFound{Value: alloc}, Dirs: []string{"/" + name}}}
@@ -121,7 +121,7 @@ func TestRestartCountsRegions(t *testing.T) {
 	regions := []RegionPlan{healthy, healthy, {ID: 5, Decision: DecisionSuperseded},
 		{ID: 6, Decision: DecisionRewrite, New: raftstate.Region{ID: 6}},
 		{ID: 7, Decision: DecisionCreate, New: raftstate.Region{ID: 7}}}
-	for _, s := range []Summary{{Healthy: 10, Rewritten: 1, Created: 1},
+	for _, s := range []Totals{{Healthy: 10, Rewritten: 1, Created: 1},
 		{Rewound: 10, Rewritten: 1, Created: 1}} {
 		if n := RestartOf(&Plan{Regions: regions, Summary: s}).Regions; n != 12 {
 			t.Errorf("%+v: %d regions, want 12", s, n)

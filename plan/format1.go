@@ -23,7 +23,7 @@ type plan1 struct {
 	Stores  []storePlan1  `json:"stores"`
 	Regions []regionPlan1 `json:"regions"`
 	Summary struct {
-		Summary
+		Totals
 		MetaRegions []uint64 `json:"affected_meta_regions"` // with TiDB's schema
 	} `json:"summary"`
 	// Carried are log entries that one store takes from another.
@@ -70,7 +70,7 @@ const neutralise1 UnappliedStrategy = "neutralise"
 // Plan.Outdated says why.
 func (old *plan1) toPlan() *Plan {
 	p := &old.Plan
-	p.Format, p.Summary = PlanFormat, old.Summary.Summary
+	p.Format, p.Summary = PlanFormat, old.Summary.Totals
 	p.Summary.Data, p.Summary.DataGone = old.affectedData()
 	for _, s := range old.Stores {
 		for _, a := range s.Actions {

@@ -91,8 +91,8 @@ type Losses struct {
 	Layout
 }
 
-// Missing says which writes some keys lack.
-type Missing struct {
+// MissingWrites says which writes some keys lack.
+type MissingWrites struct {
 	Fate  Fate      `json:"fate"`
 	Cause LossCause `json:"cause,omitempty"`
 	// Rows estimates how many rows are lost or out of date; 0: unknown. A row counts once, however
@@ -118,7 +118,7 @@ type LossRange struct {
 	Tables []int64 `json:"table_ids,omitempty"`
 	// Name is that of the tables, or SchemaName; "" for keys that are not TiDB's.
 	Name string `json:"table,omitempty"`
-	Missing
+	MissingWrites
 }
 
 // SchemaName is the name of the keys that hold the schema, in a cluster of TiDB.
@@ -137,7 +137,7 @@ type TableLoss struct {
 	// include index entries, too.
 	IndexEntries int64 `json:"about_index_entries,omitempty"`
 	Mixed        bool  `json:"rows_and_index_entries,omitempty"`
-	Missing
+	MissingWrites
 }
 
 // Label names the data for people: "shop.orders (rows 41000..58999)".

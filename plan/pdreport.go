@@ -52,7 +52,7 @@ type PDReport struct {
 	LowSpaceRatio float64 `json:"low_space_ratio,omitempty"`
 
 	// Left holds what the steps after a repair need; nil in reports of older versions.
-	Left *pdstate.Summary `json:"left,omitempty"`
+	Left *pdstate.ClusterState `json:"left,omitempty"`
 }
 
 // ServiceSafePoint is one entry of PD's list.

@@ -64,7 +64,7 @@ type Plan struct {
 	// Unchecked lists the checks whose missing answers can still change an action or the loss
 	// statement. It is for the readers of the file. Plans of older versions lack it.
 	Unchecked []Check `json:"unchecked,omitempty"`
-	Summary   Summary `json:"summary"`
+	Summary   Totals  `json:"summary"`
 	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
 	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
 	Losses *Losses `json:"losses,omitempty"`
@@ -96,7 +96,7 @@ type Plan struct {
 	SchemaChanges []SchemaChange `json:"schema_changes_reverted,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
-	Problems []problem.JSON    `json:"problems"` // sorted; accepted ones included
+	Problems []problem.Record  `json:"problems"` // sorted; accepted ones included
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
@@ -107,8 +107,8 @@ type Plan struct {
 
 	// PD is nil when the plan was made without PD. restart.Steps(RestartOf(plan)) lists the steps
 	// after the repair.
-	PD          *pdstate.Summary     `json:"pd,omitempty"`
-	AfterRepair *restart.AfterRepair `json:"after_repair,omitempty"`
+	PD          *pdstate.ClusterState `json:"pd,omitempty"`
+	AfterRepair *restart.AfterRepair  `json:"after_repair,omitempty"`
 
 	// RowsIn is set only in a result of WithoutRows. It is the hash of the plan that has the rows.
 	// Older releases refuse a plan with this field.
@@ -374,8 +374,8 @@ type Range struct {
 	EndText   string        `json:"end,omitempty"`
 }
 
-// Summary counts the decisions, and sums up the losses.
-type Summary struct {
+// Totals counts the decisions, and sums up the losses.
+type Totals struct {
 	Healthy     int `json:"healthy_regions"` // not changed
 	Rewound     int `json:"rewound_regions"`
 	Rewritten   int `json:"rewritten_regions"`

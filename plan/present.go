@@ -217,7 +217,7 @@ func (p *Plan) Busy() int {
 func (p *Plan) KnowsSafePoint() bool { return p.SafePoint != 0 || p.GCNeverRan }
 
 // Blocking returns the problems that keep apply from executing the plan.
-func (p *Plan) Blocking() (out []problem.JSON) {
+func (p *Plan) Blocking() (out []problem.Record) {
 	for _, f := range p.Problems {
 		unacceptedError := f.Severity == problem.Error && !slices.Contains(p.Forced, f.Name)
 		if f.Severity == problem.Fatal || unacceptedError {

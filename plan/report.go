@@ -129,8 +129,8 @@ type StoreReport struct {
 	// peers.
 	Earlier *Consistency `json:"earlier_repair,omitempty"`
 	// MendDeleted: a mend that can be undone has deleted replicas from the store.
-	MendDeleted bool           `json:"mend_deleted,omitempty"`
-	Problems    []problem.JSON `json:"problems,omitempty"`
+	MendDeleted bool             `json:"mend_deleted,omitempty"`
+	Problems    []problem.Record `json:"problems,omitempty"`
 }
 
 // HasActivity tells whether the format of the report has "activity" and "txn" lines. The planner
@@ -139,7 +139,7 @@ func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
 
 // HasLogDamage tells whether the files of the raft store are damaged.
 func (s *StoreReport) HasLogDamage() bool {
-	return slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
+	return slices.ContainsFunc(s.Problems, func(p problem.Record) bool {
 		return p.Name == (*problem.RaftLogDamage)(nil).Name()
 	})
 }

@@ -34,7 +34,7 @@ func (p *PDReport) IsBehind(s *StoreReport) bool {
 // HasOldPD tells whether a plan was made with a directory of PD that is behind a store.
 func (p *Plan) HasOldPD() bool {
 	return slices.ContainsFunc(p.Problems,
-		func(j problem.JSON) bool { return j.Name == new(problem.PDBehindStore).Name() })
+		func(j problem.Record) bool { return j.Name == new(problem.PDBehindStore).Name() })
 }
 
 // MayBeCollected tells whether the GC safe point may be above the T of a plan.

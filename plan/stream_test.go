@@ -27,7 +27,7 @@ func exampleLines() []any {
 		&StoreReport{Tool: "t", ClusterID: 7, StoreID: 1, APIVersion: "V1", Engine: EngineV1,
 			RaftStore: "raftdb", Fingerprint: FingerprintOf([]byte("x")),
 			NewestCommit: 1<<63 + 1, MaxID: 6, ToTS: 9,
-			Problems: []problem.JSON{{Name: "panic-mark", Severity: problem.Error, What: "w",
+			Problems: []problem.Record{{Name: "panic-mark", Severity: problem.Error, What: "w",
 				Details: []byte(`{"store_id":9007199254740993}`)}}},
 		&PeerReport{StoreID: 1, Fingerprint: RegionFingerprint([]byte("r"), nil,
 			[]byte("a"), 6, 9), PeerRecords: &PeerRecords{RegionID: 4,

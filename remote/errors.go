@@ -79,7 +79,7 @@ func (a Address) Locate(name string) string {
 }
 
 // Advice returns a next step of the far end as the operator types it on the control host.
-func (a Address) Advice(t advice.Text) advice.Text { return t.MapDirs(a.Locate) }
+func (a Address) Advice(t advice.Message) advice.Message { return t.MapDirs(a.Locate) }
 
 // ErrUnreachable is the cause of every error of the link. It says nothing about the store, and a
 // call that fails with it may have been carried out.

@@ -20,7 +20,7 @@ type Route struct {
 	// sets it only for a host that it knows to be up. So a failed login counts as refused, not as
 	// unreachable. IfRefused is the advice for that error.
 	Rsh       string
-	IfRefused advice.Text
+	IfRefused advice.Message
 }
 
 // Logins has one login for each host and user. The zero value has none yet.

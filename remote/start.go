@@ -256,7 +256,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 
 // adviseBuild returns the command that makes the build for a kind of host, in dir. If controlOS is
 // not Linux, it makes both builds for Linux, because the next host may need the other one.
-func adviseBuild(controlOS, version, kind, dir string) advice.Text {
+func adviseBuild(controlOS, version, kind, dir string) advice.Message {
 	kinds := []string{kind}
 	if controlOS != "linux" && (kind == "linux-amd64" || kind == "linux-arm64") {
 		kinds = []string{"linux-amd64", "linux-arm64"}
@@ -295,7 +295,7 @@ func (s *Session) upload(c *child, b build) error {
 	return nil
 }
 
-func (s *Session) startError(class error, reason string, next advice.Text) error {
+func (s *Session) startError(class error, reason string, next advice.Message) error {
 	return &base.Error{Class: class, Op: "start tikv-repair on", Path: s.Login(), Reason: reason,
 		Advice: next}
 }

@@ -29,7 +29,7 @@ type ClusterOptions struct {
 	// the operator runs `release`. If Given is nil, Cluster makes the plan.
 	Given  *plan.Plan
 	PD     []*plan.PDReport
-	PDDirs []ask.Store // the repair sets their region-meta aside
+	PDDirs []ask.Client // the repair sets their region-meta aside
 	// Others is set for the mend of one store of a deployment.
 	Others Others
 	DryRun bool
@@ -58,9 +58,9 @@ type ClusterOptions struct {
 	// and never with Quick. It may be nil.
 	Foresee func(Forecast)
 	// Show shows the preview. It is called once, before anything is written.
-	Show func(*Summary)
+	Show func(*Overview)
 	// Confirm asks the operator, after Show. If it is nil, nobody is asked.
-	Confirm func(*Summary) (bool, error)
+	Confirm func(*Overview) (bool, error)
 	// Say prints messages about the cluster. Step prints progress messages, which each store
 	// repeats. The default of Step is Say.
 	Say, Step func(format string, args ...any)
@@ -105,11 +105,11 @@ type ClusterResult struct {
 	*agent.Totals         // of a rewind of one store
 	// The caller sets the rest when it has finished with PD's directories: those whose damaged
 	// LevelDBs it has set aside, the problems that are left, and the input of the next steps.
-	PDCleaned  []string       `json:"pd_cleaned,omitempty"`
-	PDProblems []problem.JSON `json:"pd_problems,omitempty"`
-	Restart    restart.Input  `json:"-"`
+	PDCleaned  []string         `json:"pd_cleaned,omitempty"`
+	PDProblems []problem.Record `json:"pd_problems,omitempty"`
+	Restart    restart.Input    `json:"-"`
 	// StartObstacles keep stores from serving that need no repair. The caller sets them, too.
-	StartObstacles []problem.JSON `json:"start_obstacles,omitempty"`
+	StartObstacles []problem.Record `json:"start_obstacles,omitempty"`
 
 	dirsInPlanOrder []string // of the stores, for UndoDirs
 }

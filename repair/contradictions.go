@@ -32,7 +32,8 @@ func (d *driver) examineResult(ctx context.Context) error {
 	if len(found) > 0 {
 		failure = fmt.Sprintf("%s (%s)", found[0], text.Plural(len(found), "problem", "problems"))
 	}
-	err = ask.Each(ctx, d.members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+	err = ask.Each(ctx, d.members, ask.InTurn, func(ctx context.Context, _ int,
+		m *Participant) error {
 		return agent.RecordExamination.Do(ctx, m, failure)
 	})
 	if failure == "" {
@@ -88,7 +89,7 @@ func (d *driver) compareOptionsAfterRepair() compare.Options {
 
 // otherProblems returns the problems with region records, lost ingest files and conflicting log
 // entries. It adds a rewind of only some stores, unless the operator has accepted that.
-func (d *driver) otherProblems(r *examine.Result) []problem.Problem {
+func (d *driver) otherProblems(r *examine.Examination) []problem.Problem {
 	problems := r.Regions()
 	for _, lostFile := range r.Ingests {
 		problems = append(problems, lostFile)

@@ -43,7 +43,7 @@ type driver struct {
 	attempt
 
 	// summary is the preview for the operator. It is nil until show has run.
-	summary *Summary
+	summary *Overview
 	// warnedOfMemory keeps a second attempt from repeating that warning.
 	warnedOfMemory bool
 }
@@ -74,9 +74,9 @@ type attempt struct {
 	plan *plan.Plan
 	// members are the stores that have prepared their parts, in the order of the plan. They include
 	// stores that do not change. prepareMembers sets them.
-	members []*Member
+	members []*Participant
 	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
-	pdsWithMeta []ask.Store
+	pdsWithMeta []ask.Client
 	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
 	guardFinished bool
 	// receipt is the file for the rows that the rewind deletes; nil: they are not saved.
@@ -85,7 +85,7 @@ type attempt struct {
 
 // clusterStore is a store with its latest answers. driver.close clears the answers.
 type clusterStore struct {
-	ask.Store
+	ask.Client
 	// earlier is the run of the same command that the store remembers. findPlanToContinue sets it.
 	earlier agent.Earlier
 	// notStore is the error of openStore if the directory holds no store.
@@ -98,7 +98,7 @@ type clusterStore struct {
 	agent.Opened
 }
 
-func newDriver(stores []ask.Store, o ClusterOptions) *driver {
+func newDriver(stores []ask.Client, o ClusterOptions) *driver {
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
@@ -107,7 +107,7 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 	}
 	d := &driver{options: o, began: time.Now()}
 	for _, s := range stores {
-		d.stores = append(d.stores, &clusterStore{Store: s})
+		d.stores = append(d.stores, &clusterStore{Client: s})
 	}
 	return d
 }
@@ -115,7 +115,7 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 // Cluster repairs the stores of a cluster. It combines the commands `collect`, `plan`, `apply`,
 // `verify` and `release`. After a crash or a cut link, the same call continues, on any machine:
 // every store that it has begun to change has the plan in its backup.
-func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
+func Cluster(ctx context.Context, stores []ask.Client, o ClusterOptions) (*ClusterResult, error) {
 	if err := o.DeletedRows.Check(); err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ var errAgain = errors.New("the repair begins again")
 
 // planAll is the Planner of a cluster. It makes another attempt, and opens the stores again, in
 // rare cases: after unexpected damage, or if a step returns errAgain.
-func (d *driver) planAll(ctx context.Context, run *Options) ([]*Member, error) {
+func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, error) {
 	asked := d.options.Plan
 	for {
 		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
@@ -212,7 +212,7 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 func (d *driver) examineAndResetPD(ctx context.Context) error {
 	// If one store has no fence, an earlier run has done this. That store and PD may have been
 	// started since, so that only the other fences have to be removed.
-	if d.mode.isMend || slices.ContainsFunc(d.members, (*Member).isReleased) {
+	if d.mode.isMend || slices.ContainsFunc(d.members, (*Participant).isReleased) {
 		return nil
 	}
 	if err := d.examineResult(ctx); err != nil {
@@ -253,7 +253,7 @@ func (d *driver) dirs() (dirs []string) {
 }
 
 // Local returns the stores in directories of this machine. It opens none.
-func Local(fs base.FS, dirs []string, so scan.Options) (stores []ask.Store) {
+func Local(fs base.FS, dirs []string, so scan.Options) (stores []ask.Client) {
 	for _, dir := range dirs {
 		at := ask.NewLocal(dir)
 		agent.Attach(at, agent.Host{FS: fs, Scan: so})

@@ -78,7 +78,7 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 				// An idle store may have no backup. It must then be as it was before the plan.
 				e = agent.Earlier{PlanID: p.PlanID, After: part.Fingerprint}
 			}
-			current, err := agent.Fingerprint.Of(ctx, s, ask.None{})
+			current, err := agent.Fingerprint.Of(ctx, s, ask.Empty{})
 			changed[i] = s.ClusterID != p.ClusterID || e.PlanID != p.PlanID || current != e.After
 			return err
 		})

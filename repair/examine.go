@@ -113,24 +113,25 @@ func (d *driver) updatePlannerInput(ctx context.Context, o compare.Options) erro
 
 // compareStores compares the stores as they are now. If it compares all regions, the result of the
 // command records how much was covered.
-func (d *driver) compareStores(ctx context.Context, o compare.Options) (*examine.Result, error) {
-	var stores []ask.Store
+func (d *driver) compareStores(ctx context.Context, o compare.Options) (*examine.Examination,
+	error) {
+	var stores []ask.Client
 	for _, s := range d.stores {
 		stores = append(stores, s)
 	}
 	if err := ask.Each(ctx, stores, d.options.Threads, enableComparison); err != nil {
 		return nil, err
 	}
-	r, err := examine.Stores(ctx, stores, o)
+	r, err := examine.ExamineStores(ctx, stores, o)
 	if err == nil && o.Regions == nil {
 		d.result.Coverage = r.Coverage()
 	}
 	return r, err
 }
 
-// enableComparison sets a store up to answer the questions of examine.Stores.
-func enableComparison(ctx context.Context, _ int, s ask.Store) error {
-	return agent.Examine.Do(ctx, s, ask.None{})
+// enableComparison sets a store up to answer the questions of examine.ExamineStores.
+func enableComparison(ctx context.Context, _ int, s ask.Client) error {
+	return agent.Examine.Do(ctx, s, ask.Empty{})
 }
 
 // rowsShown is how many rows a problem lists of a region whose replicas differ.

@@ -16,7 +16,7 @@ import (
 
 // PlanReports makes a plan from files of reports and answers. The plan lists the questions that the
 // stores have yet to answer. For a rewind, Summary.Loss is nil until all stores have answered.
-func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
+func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Overview, error) {
 	offline := newOfflineCluster(in)
 	summary, err := offline.runDriver(ctx, o)
 	if errors.Is(err, ask.ErrUnanswered) {
@@ -31,13 +31,13 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 // It first tries a plan that gives up the replicas whose records are lost. If that plan can be
 // applied, the new reports are optional. Otherwise the returned plan only asks for the new reports.
 func planWithOutdatedReports(ctx context.Context, reports *plan.Input, o plan.Options,
-	outdated []*reportedStore) *Summary {
+	outdated []*reportedStore) *Overview {
 	offline := newOfflineCluster(reports)
 	offline.ignoresRecalls = true
 	summary, err := offline.runDriver(ask.WithSay(ctx, nil), o)
 	canBeApplied := err == nil && summary.Plan.Final && len(summary.Plan.Blocking()) == 0
 	if !canBeApplied {
-		return &Summary{Reports: reports, Plan: planForNewReports(outdated, o)}
+		return &Overview{Reports: reports, Plan: planForNewReports(outdated, o)}
 	}
 	// Ask only for the new reports. Answers to other questions would not hold for them.
 	p := summary.Plan
@@ -53,7 +53,7 @@ func planWithOutdatedReports(ctx context.Context, reports *plan.Input, o plan.Op
 // runDriver runs the driver as a dry run. The driver tolerates missing answers, but needs a
 // report of each store. So ask.ErrUnanswered means that reports are outdated, and outdatedStores
 // then tells whose.
-func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Summary, error) {
+func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Overview, error) {
 	o.Unexamined = true // the examination needs the stores themselves
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: f.reports.PD,
 		DryRun: true, Threads: 1, Say: ask.SayOf(ctx), reports: f.reports})
@@ -68,9 +68,9 @@ func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Summar
 
 // finishPlanFile adds the results of the guard and of the previews to the plan, and renews its
 // hash. It returns the summary for the operator.
-func (d *driver) finishPlanFile(reports *plan.Input) *Summary {
+func (d *driver) finishPlanFile(reports *plan.Input) *Overview {
 	p := d.plan
-	sum := &Summary{Plan: p, Reports: reports, Loss: d.result.Loss,
+	sum := &Overview{Plan: p, Reports: reports, Loss: d.result.Loss,
 		DeletedRows: d.result.DeletedRows}
 	for _, m := range d.members {
 		addProblems(p, m.Result.Problems)

@@ -49,7 +49,7 @@ func TestWarningOfMemory(t *testing.T) {
 		o := ClusterOptions{Memory: 512 << 20,
 			Say: func(format string, args ...any) { fmt.Fprintf(&said, format, args...) }}
 		o.Plan.Consistent = c.rewinds
-		d := newDriver([]ask.Store{ask.NewLocal("/data")}, o)
+		d := newDriver([]ask.Client{ask.NewLocal("/data")}, o)
 		d.stores[0].load = agent.Load{Replicas: c.replicas, WithoutQuorum: c.withoutQuorum}
 		d.warnOfMemory()
 		d.warnOfMemory() // a second attempt

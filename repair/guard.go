@@ -87,7 +87,7 @@ func (d *driver) findLostRecords(store uint64) (recordsLost, logsLost bool) {
 //
 // Every command that deletes a replica comes through here. others is nil unless the command changes
 // one store of a deployment.
-func guardRows(ctx context.Context, r guard.Repair, members []*Member,
+func guardRows(ctx context.Context, r guard.Repair, members []*Participant,
 	others Others) (map[uint64][]problem.Problem, error) {
 	if others != nil && r.DeletesReplicas() {
 		own := members[0].Result

@@ -35,7 +35,7 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 	live := make([][]raftstate.Region, len(stores))
 	if err := ask.Each(ctx, stores, ask.InTurn,
 		func(ctx context.Context, i int, s *clusterStore) (err error) {
-			live[i], err = agent.Regions.Of(ctx, s, ask.None{})
+			live[i], err = agent.Regions.Of(ctx, s, ask.Empty{})
 			return err
 		}); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		live[i], err = agent.Regions.Of(ctx, s, ask.None{})
+		live[i], err = agent.Regions.Of(ctx, s, ask.Empty{})
 		if err != nil {
 			return err
 		}

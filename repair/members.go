@@ -36,7 +36,7 @@ func (d *driver) prepareMembers(ctx context.Context, run *Options) error {
 		return errAgain
 	}
 	// Keep the stores that have answered, also after an error: they may be fenced already.
-	d.members = slices.DeleteFunc(members, func(m *Member) bool { return m.Result == nil })
+	d.members = slices.DeleteFunc(members, func(m *Participant) bool { return m.Result == nil })
 	// Problems that the operator has accepted in an interrupted run stay accepted.
 	for _, m := range d.members {
 		for _, name := range m.Accepted {
@@ -47,16 +47,16 @@ func (d *driver) prepareMembers(ctx context.Context, run *Options) error {
 }
 
 // newMembers returns the stores that take part, in the order of the plan.
-func (d *driver) newMembers() ([]*Member, error) {
+func (d *driver) newMembers() ([]*Participant, error) {
 	if d.mode.onePart { // `apply` on one store
-		return []*Member{{Store: d.stores[0]}}, nil
+		return []*Participant{{Client: d.stores[0]}}, nil
 	}
 	if err := d.checkAllStoresGiven(nil); err != nil {
 		return nil, err // a host may have reported another store
 	}
-	var members []*Member
+	var members []*Participant
 	for _, part := range d.plan.Stores {
-		members = append(members, &Member{Store: d.store(part.StoreID)})
+		members = append(members, &Participant{Client: d.store(part.StoreID)})
 	}
 	return members, nil
 }
@@ -74,7 +74,7 @@ func (d *driver) preparation(force map[string]bool, pdDirs []string) agent.Prepa
 
 // prepareEach sends the plan and the request to each member. Also after an error, stuckRegions[i]
 // is the region at which members[i] is stuck, or 0.
-func (d *driver) prepareEach(ctx context.Context, members []*Member,
+func (d *driver) prepareEach(ctx context.Context, members []*Participant,
 	request agent.Preparation) (stuckRegions []uint64, err error) {
 	storesPerHost := d.options.Threads
 	if d.mode.planIsFixed {
@@ -82,7 +82,8 @@ func (d *driver) prepareEach(ctx context.Context, members []*Member,
 	}
 	sentPlan := agent.Send(d.plan)
 	stuckRegions = make([]uint64, len(members))
-	err = ask.Each(ctx, members, storesPerHost, func(ctx context.Context, i int, m *Member) error {
+	err = ask.Each(ctx, members, storesPerHost, func(ctx context.Context, i int,
+		m *Participant) error {
 		if err := agent.TakePlan.Do(ctx, m, sentPlan); err != nil {
 			return err
 		}
@@ -136,7 +137,7 @@ func (d *driver) excludeStuck(stuck []plan.RegionStore) {
 }
 
 // memberStores returns the members as stores.
-func (d *driver) memberStores() (stores []ask.Store) {
+func (d *driver) memberStores() (stores []ask.Client) {
 	for _, m := range d.members {
 		stores = append(stores, m)
 	}

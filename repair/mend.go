@@ -22,7 +22,7 @@ import (
 // or a file with reports from collect.
 //
 // The result is nil after an error, unless the error is a refusal.
-func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
+func Mend(ctx context.Context, store ask.Client, others []ask.Client, m plan.Mend,
 	o ClusterOptions) (*agent.Result, error) {
 	m.Alone, m.Compares = len(others) == 0, o.Others != nil
 	o.Command, o.Plan.Mend = agent.CommandMend, &m
@@ -33,11 +33,11 @@ func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 		o.ClusterID = cmp.Or(p.ClusterID, o.ClusterID)
 	}
 	m.ClusterID = o.ClusterID
-	stores := []ask.Store{store}
+	stores := []ask.Client{store}
 	for _, s := range others {
 		// If s is a report file, this reads its lines into o.reportFiles. A directory sends nothing
 		// here, and goes to the driver.
-		isFile, err := agent.ReportFile.To(ctx, s, ask.None{},
+		isFile, err := agent.ReportFile.To(ctx, s, ask.Empty{},
 			&plan.LineWriter{Add: o.reportFiles.Add})
 		if err != nil {
 			return nil, err
@@ -49,7 +49,7 @@ func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	all, err := Cluster(ctx, stores, o)
 	if early, ok := errors.AsType[*endOfMend](err); ok {
 		if early.err != nil && o.Show != nil {
-			o.Show(&Summary{Stores: []*agent.Result{early.result}})
+			o.Show(&Overview{Stores: []*agent.Result{early.result}})
 		}
 		return early.result, early.err
 	}
@@ -73,12 +73,13 @@ func (d *driver) lostIdentityRefusal() error {
 	return &endOfMend{err: commit.Refusal(d.options.Command, s.Dir(), p, nil),
 		result: &agent.Result{Command: d.options.Command, StoreID: d.options.StoreID,
 			ClusterID: d.options.ClusterID,
-			State:     commit.StateRefused, Lines: []agent.Line{}, Problems: problem.Describe(p)}}
+			State:     commit.StateRefused, Lines: []agent.RegionResult{},
+			Problems: problem.Describe(p)}}
 }
 
 // isReadOnly tells whether the command is mend, and s is a store that it must not write.
-func (d *driver) isReadOnly(s ask.Store) bool {
-	return d.options.Plan.Mend != nil && s != ask.Store(d.stores[0])
+func (d *driver) isReadOnly(s ask.Client) bool {
+	return d.options.Plan.Mend != nil && s != ask.Client(d.stores[0])
 }
 
 // setMendedStore tells the planner which store it may write. All reports must be of its cluster.

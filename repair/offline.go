@@ -52,7 +52,7 @@ func newOfflineCluster(in *plan.Input) *offlineCluster {
 
 // stores returns a stand-in for each reported store. Implied are the replies that follow from its
 // report. All other calls go to findAnswer.
-func (f *offlineCluster) stores() (out []ask.Store) {
+func (f *offlineCluster) stores() (out []ask.Client) {
 	for _, r := range f.reported {
 		out = append(out, &ask.Recorded{Name: r.dir, Implied: r.replies(f),
 			Find: func(name string, arg any) (json.RawMessage, error) {

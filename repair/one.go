@@ -15,10 +15,10 @@ import (
 // Apply carries out one store's part of the finished plan o.Given, without access to the other
 // stores. If the plan changes several stores, this store stays fenced until the operator runs
 // `release`. The result is nil after an error other than a refusal.
-func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Result, error) {
+func Apply(ctx context.Context, store ask.Client, o ClusterOptions) (*agent.Result, error) {
 	// If the plan heals damaged files on any store, accept a missing raft directory as lost.
 	o.Command, o.RaftLost, o.onePart = agent.CommandApply, o.Given.Heals(), true
-	return onlyResult(Cluster(ctx, []ask.Store{store}, o))
+	return onlyResult(Cluster(ctx, []ask.Client{store}, o))
 }
 
 // onlyResult returns the result of the one store that a repair may write.
@@ -53,17 +53,17 @@ func (e *Edit) Locate(h ask.Host) {
 //
 // prepare plans the change. preview shows it to the operator. preview and others may be nil. The
 // result is nil after an error other than a refusal.
-func One(ctx context.Context, store ask.Store, others Others, o Options,
+func One(ctx context.Context, store ask.Client, others Others, o Options,
 	preview func(*agent.Result),
 	prepare func(context.Context) (Edit, error)) (*agent.Result, error) {
-	m := &Member{Store: store}
+	m := &Participant{Client: store}
 	o.Preview = func() {
 		// An interrupted run that has nothing left to write needs no preview.
 		if preview != nil && (m.Changes || !m.Begun) {
 			preview(m.Result)
 		}
 	}
-	state, err := Run(ctx, o, func(ctx context.Context, o *Options) ([]*Member, error) {
+	state, err := Run(ctx, o, func(ctx context.Context, o *Options) ([]*Participant, error) {
 		edit, err := prepare(ctx)
 		if err != nil {
 			return nil, err
@@ -75,9 +75,9 @@ func One(ctx context.Context, store ask.Store, others Others, o Options,
 		if !m.Begun {
 			r := guard.Repair{SafePoint: unknownSafePoint, Evicted: edit.Evicted,
 				Stores: []guard.Member{{Store: store, Actions: edit.Actions}}}
-			_, err = guardRows(ctx, r, []*Member{m}, others)
+			_, err = guardRows(ctx, r, []*Participant{m}, others)
 		}
-		return []*Member{m}, err
+		return []*Participant{m}, err
 	})
 	switch {
 	case err == nil || state == commit.StateRefused:

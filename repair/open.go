@@ -95,7 +95,7 @@ func (d *driver) setUpForFixedPlan(ctx context.Context) error {
 func (d *driver) salvage(ctx context.Context) error {
 	err := ask.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
-			salvaged, err := agent.Salvage.Of(ctx, s, ask.None{})
+			salvaged, err := agent.Salvage.Of(ctx, s, ask.Empty{})
 			if err == nil {
 				s.Opened = *salvaged
 			}
@@ -149,14 +149,14 @@ func (d *driver) checkAllStoresGiven(cause error) error {
 // connection closes the store itself.
 func (d *driver) close() {
 	for _, s := range d.stores {
-		_ = agent.Close.Do(context.Background(), s, ask.None{})
-		*s = clusterStore{Store: s.Store}
+		_ = agent.Close.Do(context.Background(), s, ask.Empty{})
+		*s = clusterStore{Client: s.Client}
 	}
 }
 
 // job describes the command for one store, with that store's share of the threads and the memory of
 // its host.
-func (d *driver) job(s ask.Store) agent.Job {
+func (d *driver) job(s ask.Client) agent.Job {
 	storesOnHost := 0
 	for _, other := range d.stores {
 		storesOnHost += plan.Btoi(other.Host() == s.Host())

@@ -27,13 +27,13 @@ import (
 // be running. A run asks for them only if it deletes a replica, because hosts may be slow to reach.
 type Others interface {
 	// Connect returns the stores. Each question to a store fails if its host does not answer.
-	Connect() []ask.Store
+	Connect() []ask.Client
 	// ReadPD returns the state of the running or stopped PD; empty if it cannot be read.
-	ReadPD(context.Context) pdstate.Summary
+	ReadPD(context.Context) pdstate.ClusterState
 }
 
 // witnesses are the opened other stores.
-type witnesses []ask.Store
+type witnesses []ask.Client
 
 // openWitnesses opens the other stores of a cluster, except those that the command has
 // opened itself. The caller must close the result. It fails only if it is interrupted.
@@ -42,9 +42,9 @@ func openWitnesses(ctx context.Context, others Others, clusterID, ownID uint64,
 	stores, seen := others.Connect(), map[uint64]bool{ownID: true}
 	for _, s := range opened {
 		stores = slices.DeleteFunc(stores,
-			func(o ask.Store) bool { return o.Dir() == s.Store.Dir() })
+			func(o ask.Client) bool { return o.Dir() == s.Store.Dir() })
 	}
-	for _, o := range agent.OpenWitness.Try(ctx, stores, ask.None{}) {
+	for _, o := range agent.OpenWitness.Try(ctx, stores, ask.Empty{}) {
 		switch {
 		case o.Err != nil:
 		case o.Answer.ClusterID != clusterID:
@@ -52,17 +52,17 @@ func openWitnesses(ctx context.Context, others Others, clusterID, ownID uint64,
 		case seen[o.Answer.StoreID]:
 			o.Err = fmt.Errorf("it is a copy of store %d", o.Answer.StoreID)
 		default:
-			w, seen[o.Answer.StoreID] = append(w, o.Store), true
+			w, seen[o.Answer.StoreID] = append(w, o.Client), true
 			continue
 		}
-		witnesses{o.Store}.close()
+		witnesses{o.Client}.close()
 		ask.Say(ctx, "cannot compare rows with %s: %s", o.Dir(), base.Reason(o.Err))
 	}
 	return w, base.Interrupted(ctx)
 }
 
 // close ignores errors: the stores were only read.
-func (w witnesses) close() { agent.Close.Try(context.Background(), w, ask.None{}) }
+func (w witnesses) close() { agent.Close.Try(context.Background(), w, ask.Empty{}) }
 
 func (w witnesses) members() (all []guard.Member) {
 	for _, s := range w {
@@ -90,7 +90,7 @@ func (d *driver) findForgottenPeers(ctx context.Context) error {
 	}
 	live := make([][]raftstate.Region, len(w))
 	for i, s := range w {
-		if live[i], err = agent.Regions.Of(ctx, s, ask.None{}); err != nil {
+		if live[i], err = agent.Regions.Of(ctx, s, ask.Empty{}); err != nil {
 			return err
 		}
 	}

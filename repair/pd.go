@@ -23,7 +23,7 @@ import (
 func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 	has := make([]bool, len(d.options.PDDirs))
 	err = ask.Each(ctx, d.options.PDDirs, ask.InTurn,
-		func(ctx context.Context, i int, p ask.Store) (err error) {
+		func(ctx context.Context, i int, p ask.Client) (err error) {
 			has[i], err = agent.HasRegionMeta.Of(ctx, p, d.plan.PlanID)
 			return err
 		})
@@ -40,7 +40,7 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 // Before that, each directory of PD gets its own copies of the files that a linked copy shares.
 func (d *driver) setMetaAside(ctx context.Context) error {
 	for _, p := range d.options.PDDirs {
-		if err := agent.Unshare.Do(ctx, p, ask.None{}); err != nil {
+		if err := agent.Unshare.Do(ctx, p, ask.Empty{}); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ import (
 type Running struct {
 	// Reports is nil if the stores are not to be read. PD is empty if it cannot be asked.
 	Reports Reports
-	PD      pdstate.Summary
+	PD      pdstate.ClusterState
 	Plan    plan.Options
 	// LosesStores stands for Plan.FailedStores, whose ids may not be known yet.
 	LosesStores bool
@@ -34,7 +34,7 @@ type Running struct {
 // Outlook is the result of Precheck.
 type Outlook struct {
 	// Problems show while the servers run, and their stop cannot change them.
-	Problems []problem.JSON
+	Problems []problem.Record
 	// T is that of the rewind. For --to-ts consistent it is an estimate, or 0.
 	T mvcc.TS
 	// Price estimates the commits after T; nil if the stores have not counted them.
@@ -94,7 +94,7 @@ func Precheck(ctx context.Context, r Running) (Outlook, error) {
 }
 
 // findUnfitStores returns the problems of the stores themselves.
-func (r Running) findUnfitStores(ctx context.Context, in *plan.Input) []problem.JSON {
+func (r Running) findUnfitStores(ctx context.Context, in *plan.Input) []problem.Record {
 	sum, err := PlanReports(ctx, in, plan.Options{PlanID: "precheck", Running: true})
 	if err != nil {
 		return nil
@@ -112,8 +112,8 @@ func (r Running) findUnfitStores(ctx context.Context, in *plan.Input) []problem.
 	return found
 }
 
-func selectProblems(all []problem.JSON, kinds ...problem.Problem) []problem.JSON {
-	return slices.DeleteFunc(all, func(p problem.JSON) bool {
+func selectProblems(all []problem.Record, kinds ...problem.Problem) []problem.Record {
+	return slices.DeleteFunc(all, func(p problem.Record) bool {
 		return !slices.ContainsFunc(kinds,
 			func(k problem.Problem) bool { return k.Name() == p.Name })
 	})

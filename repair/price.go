@@ -23,7 +23,8 @@ import (
 func (d *driver) priceRewind(ctx context.Context) (err error) {
 	count := new(sumPreviews(d.members, (*agent.Preview).Estimate))
 	if !d.mode.fromFiles {
-		if count, err = price.Find(ctx, d.memberStores(), *count, d.priceOptions()); err != nil {
+		if count, err = price.CountRewind(ctx, d.memberStores(), *count,
+			d.priceOptions()); err != nil {
 			return err
 		}
 	}
@@ -42,9 +43,9 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 	return d.chooseReceipt(ctx, count)
 }
 
-func (d *driver) priceOptions() price.Options {
+func (d *driver) priceOptions() price.CountOptions {
 	wish := d.options.DeletedRows
-	o := price.Options{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
+	o := price.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
 	// A rehearsal writes no file, so an estimate is enough for a large rewind.
 	o.ListAll = wish.SavesAnyNumber(d.describeRewind()) && d.options.Rehearsal == nil
 	if wish.File != receipt.None {
@@ -71,7 +72,7 @@ func (d *driver) describeRewind() receipt.Rewind {
 func (d *driver) listSpaceNeeded() map[string]int64 {
 	needed := map[string]int64{}
 	for _, m := range rewoundMembers(d.members) {
-		path := strings.TrimPrefix(m.Store.Dir(), m.Store.Host()+":")
+		path := strings.TrimPrefix(m.Client.Dir(), m.Client.Host()+":")
 		needed[path] = max(needed[path], m.Preview.SpaceNeeded)
 	}
 	return needed
@@ -123,17 +124,18 @@ func (d *driver) describeContent(count *price.Count) *receipt.Content {
 // stores send as many lines as the preview has counted.
 func (d *driver) writeDeletedRows(ctx context.Context, content *receipt.Content, lines int64,
 	w io.Writer) error {
-	return price.Read(ctx, d.memberStores(), d.priceOptions(), func(newer cluster.Newer) error {
-		phase := progress.Begin(d.options.DeletedRows.FS, "saving the deleted rows").
-			Needs(progress.Items, lines, "versions")
-		defer phase.End()
-		err := content.WriteLines(ctx, newer, w, func(n int64) { phase.Done.Add(n) })
-		if sent := phase.Done.Load(); err == nil && sent != lines {
-			err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
-				lines, sent)
-		}
-		return err
-	})
+	return price.ReadNewer(ctx, d.memberStores(), d.priceOptions(),
+		func(newer cluster.Newer) error {
+			phase := progress.Begin(d.options.DeletedRows.FS, "saving the deleted rows").
+				Needs(progress.Items, lines, "versions")
+			defer phase.End()
+			err := content.WriteLines(ctx, newer, w, func(n int64) { phase.Done.Add(n) })
+			if sent := phase.Done.Load(); err == nil && sent != lines {
+				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
+					lines, sent)
+			}
+			return err
+		})
 }
 
 // noteReceipt puts the path of the file into the plan and the result, or the error that has

@@ -105,15 +105,18 @@ func (r *reportedStore) replies(f *offlineCluster) []ask.Reply {
 
 // openingReplies handle the calls that open and close the store, and restore its lost records.
 func (r *reportedStore) openingReplies(f *offlineCluster) []ask.Reply {
-	none := ask.None{}
+	none := ask.Empty{}
 	return []ask.Reply{
 		agent.FindEarlier.Always(agent.Earlier{}),
 		agent.Open.Always(&r.opened),
 		agent.Salvage.Always(&r.opened),
 		agent.Close.Always(none),
-		agent.Regions.Reply(func(ask.None) ([]raftstate.Region, error) { return r.regions(), nil }),
+		agent.Regions.Reply(func(ask.Empty) ([]raftstate.Region, error) {
+			return r.regions(),
+				nil
+		}),
 		agent.Identify.Reply(r.identify),
-		agent.RestoreRegions.Reply(func(known []raftstate.Region) (ask.None, error) {
+		agent.RestoreRegions.Reply(func(known []raftstate.Region) (ask.Empty, error) {
 			if !f.ignoresRecalls {
 				r.restoreRegions(known)
 			}
@@ -124,28 +127,28 @@ func (r *reportedStore) openingReplies(f *offlineCluster) []ask.Reply {
 
 // planningReplies handle the calls from the report to the preview.
 func (r *reportedStore) planningReplies(f *offlineCluster) []ask.Reply {
-	none := ask.None{}
+	none := ask.Empty{}
 	prepared := func() *agent.Prepared {
 		id := r.opened.StoreID
 		return &agent.Prepared{Result: &agent.Result{StoreID: id, Dir: r.dir},
 			Changes: !f.currentPlan().Store(id).Idle()}
 	}
 	return []ask.Reply{
-		agent.Report.Reply(func(o report.Options) (ask.None, error) {
+		agent.Report.Reply(func(o report.Options) (ask.Empty, error) {
 			f.setPlan(nil) // the driver plans anew: forget the last plan and its questions
 			if r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
 			}
 			return none, nil // the driver already has the report from the file
 		}),
-		agent.TakePlan.Reply(func(sent *agent.SentPlan) (ask.None, error) {
+		agent.TakePlan.Reply(func(sent *agent.SentPlan) (ask.Empty, error) {
 			f.setPlan(sent.Value.Plan)
 			return none, nil
 		}),
 		agent.Prepare.Reply(func(agent.Preparation) (*agent.Prepared, error) {
 			return prepared(), nil
 		}),
-		agent.MakePreview.Reply(func(ask.None) (*agent.Prepared, error) {
+		agent.MakePreview.Reply(func(ask.Empty) (*agent.Prepared, error) {
 			if f.currentPlan().ToTS != 0 {
 				return nil, ask.ErrUnanswered // only the store can count the loss of a rewind
 			}
@@ -161,7 +164,7 @@ func (r *reportedStore) guardReplies(f *offlineCluster) []ask.Reply {
 			peers := f.affectedPeers(keys)[r.opened.StoreID]
 			return guard.DescribeReport(r.report, peers, f.reports), nil
 		}),
-		guard.Tables.Reply(func(ask.None) (guard.Schema, error) {
+		guard.Tables.Reply(func(ask.Empty) (guard.Schema, error) {
 			schema := guard.Schema{Partial: f.reports.PartialSchemas[r.opened.StoreID],
 				Split: f.reports.SplitSchemas[r.opened.StoreID]}
 			for _, id := range f.reports.TablesOf[r.opened.StoreID] {

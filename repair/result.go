@@ -51,7 +51,7 @@ func withPDSummary(p *plan.Plan, pds []*plan.PDReport) *plan.Plan {
 }
 
 // belongsInResult tells whether the result lists a store. It leaves out most idle stores.
-func (d *driver) belongsInResult(m *Member, state string) bool {
+func (d *driver) belongsInResult(m *Participant, state string) bool {
 	refusedWithProblems := state == commit.StateRefused && len(m.Result.Problems) > 0
 	idle := d.plan.Store(m.Result.StoreID).Idle()
 	writesOneStore := d.mode.onePart || d.mode.isMend
@@ -83,10 +83,10 @@ func (d *driver) totals() *agent.Totals {
 	return (*agent.Totals)(&rewind)
 }
 
-func withoutDuplicates(problems []problem.JSON) []problem.JSON {
-	unique := []problem.JSON{}
+func withoutDuplicates(problems []problem.Record) []problem.Record {
+	unique := []problem.Record{}
 	for _, p := range problems {
-		if !slices.ContainsFunc(unique, func(q problem.JSON) bool {
+		if !slices.ContainsFunc(unique, func(q problem.Record) bool {
 			return q.Name == p.Name && q.Where == p.Where && q.What == p.What
 		}) {
 			unique = append(unique, p)

@@ -38,33 +38,33 @@ type Options struct {
 	atOnce    int // stores of a host that write side by side; 0: one
 }
 
-// Member is one store of a Run, with its planned change.
+// Participant is one store of a Run, with its planned change.
 // Three flags of Prepared steer the run:
 //   - Changes: the store has something left to write.
 //   - Begun: the store has the backup of this repair. Before the step "fence", that means that an
 //     earlier run has begun the repair, and this run continues it.
 //   - StayFenced: the operator repairs the stores one by one, and removes the fences later with the
 //     command release.
-type Member struct {
-	ask.Store
+type Participant struct {
+	ask.Client
 	agent.Prepared
 	// guardProblems are set by guardRows. The store's own answers lack them, so update adds them to
 	// each new result.
-	guardProblems []problem.JSON
+	guardProblems []problem.Record
 	// amendedPlan is set by driver.sealPlan if the plan has changed since the store got it. fence
 	// sends it to the store.
 	amendedPlan *agent.SentPlan
 }
 
 // addGuardProblems adds the problems of the guard to those that the store has found itself.
-func (m *Member) addGuardProblems() {
+func (m *Participant) addGuardProblems() {
 	m.Problems = problem.Merge(m.Problems, m.guardProblems)
 	m.Result.Problems = problem.Merge(m.Result.Problems, m.guardProblems)
 }
 
 // update takes a newer result from the store. It overwrites *m.Result in place, because the callers
 // of Run hold that pointer.
-func (m *Member) update(r *agent.Result) {
+func (m *Participant) update(r *agent.Result) {
 	if r != m.Result {
 		r.StoreID = m.Result.StoreID // it has been checked, and a host must not change it
 		*m.Result = *r
@@ -75,7 +75,7 @@ func (m *Member) update(r *agent.Result) {
 
 // Planner plans the change of one or more stores, and lets the guard judge it. It writes nothing.
 // It may change the options, if an interrupted repair continues.
-type Planner func(context.Context, *Options) ([]*Member, error)
+type Planner func(context.Context, *Options) ([]*Participant, error)
 
 // Run changes stores. It is the only way to do so:
 //
@@ -111,8 +111,8 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if err := checkMayWrite(ctx, &o, members); err != nil {
 		return endWith(commit.StateRefused, err)
 	}
-	anyMember := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
-	if !anyMember(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
+	anyMember := func(is func(*Participant) bool) bool { return slices.ContainsFunc(members, is) }
+	if !anyMember(func(m *Participant) bool { return m.Changes || m.Begun || m.StayFenced }) {
 		return endWith(commit.StateUnchanged, nil)
 	}
 	if o.rehearses {
@@ -120,19 +120,20 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	}
 	// If an earlier run has released a store, TiKV may be running. Older versions of the tool did
 	// not fence idle stores. It is too late to fence them now, so leave them out.
-	if anyMember((*Member).isReleased) {
+	if anyMember((*Participant).isReleased) {
 		members = slices.DeleteFunc(slices.Clone(members),
-			func(m *Member) bool { return !m.Changes && !m.Begun })
+			func(m *Participant) bool { return !m.Changes && !m.Begun })
 	}
 	// The operator has already confirmed a repair that has begun.
-	if !o.DryRun && !anyMember(func(m *Member) bool { return m.Begun }) {
+	if !o.DryRun && !anyMember(func(m *Participant) bool { return m.Begun }) {
 		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
 			return "", err
 		}
 	}
 	// The operator may have taken hours, and a disk or a link may be gone.
-	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
-		return agent.CheckSpace.Do(ctx, m, ask.None{})
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int,
+		m *Participant) error {
+		return agent.CheckSpace.Do(ctx, m, ask.Empty{})
 	}); err != nil {
 		return "", err
 	}
@@ -145,7 +146,8 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 			return "", err
 		}
 	}
-	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int,
+		m *Participant) error {
 		return m.fence(ctx, o.Force)
 	}); err != nil {
 		return "", err
@@ -161,12 +163,13 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 
 // checkMayWrite is the step "refuse". It checks the disks and the problems, and returns nil if the
 // repair may begin.
-func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
+func checkMayWrite(ctx context.Context, o *Options, members []*Participant) error {
 	if o.DryRun && o.Refused != nil {
 		return o.Refused // it comes first, because it may explain an incomplete preview
 	}
-	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
-		return agent.CheckDisk.Do(ctx, m, ask.None{})
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int,
+		m *Participant) error {
+		return agent.CheckDisk.Do(ctx, m, ask.Empty{})
 	}); err != nil {
 		return err
 	}
@@ -189,7 +192,7 @@ func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
 }
 
 // undescribe turns problems from their JSON form, in which a store sends them, back into Problems.
-func undescribe(described []problem.JSON) (out []problem.Problem) {
+func undescribe(described []problem.Record) (out []problem.Problem) {
 	const noStoreID = 0
 	for _, p := range described {
 		out = append(out, p.At(noStoreID))
@@ -198,12 +201,13 @@ func undescribe(described []problem.JSON) (out []problem.Problem) {
 }
 
 // commitAndVerify lets each fenced store write and verify its change. Then it calls o.Verified.
-func commitAndVerify(ctx context.Context, o *Options, members []*Member) error {
-	if err := ask.Each(ctx, members, o.atOnce, func(ctx context.Context, _ int, m *Member) error {
+func commitAndVerify(ctx context.Context, o *Options, members []*Participant) error {
+	if err := ask.Each(ctx, members, o.atOnce, func(ctx context.Context, _ int,
+		m *Participant) error {
 		if len(members) > 1 && m.Changes {
 			ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
 		}
-		r, err := agent.Commit.Of(ctx, m, ask.None{})
+		r, err := agent.Commit.Of(ctx, m, ask.Empty{})
 		if err == nil {
 			m.update(r)
 		}
@@ -218,7 +222,7 @@ func commitAndVerify(ctx context.Context, o *Options, members []*Member) error {
 }
 
 // fence fences the store. It sets Begun, also after an error that may have left a fence.
-func (m *Member) fence(ctx context.Context, force map[string]bool) error {
+func (m *Participant) fence(ctx context.Context, force map[string]bool) error {
 	if m.amendedPlan != nil {
 		if err := agent.TakePlan.Do(ctx, m, m.amendedPlan); err != nil {
 			return err
@@ -231,8 +235,8 @@ func (m *Member) fence(ctx context.Context, force map[string]bool) error {
 
 // measure ends a dry run for one store. The store plans its new files without writing them, and the
 // member takes the result.
-func measure(ctx context.Context, _ int, m *Member) error {
-	r, err := agent.Measure.Of(ctx, m, ask.None{})
+func measure(ctx context.Context, _ int, m *Participant) error {
+	r, err := agent.Measure.Of(ctx, m, ask.Empty{})
 	if err == nil {
 		m.update(r)
 	}
@@ -240,13 +244,13 @@ func measure(ctx context.Context, _ int, m *Member) error {
 }
 
 // releaseMember removes the fence of a store, unless the fence must stay or is gone already.
-func releaseMember(ctx context.Context, _ int, m *Member) error {
+func releaseMember(ctx context.Context, _ int, m *Participant) error {
 	if m.StayFenced || m.isReleased() { // TiKV may have written a panic_mark_file of its own since
 		return nil
 	}
 	m.Result.Fenced = false
-	return agent.Release.Do(ctx, m, ask.None{})
+	return agent.Release.Do(ctx, m, ask.Empty{})
 }
 
 // isReleased tells whether an earlier run has removed the fence. TiKV may have been started since.
-func (m *Member) isReleased() bool { return m.Result.DoneBefore && !m.Result.Fenced }
+func (m *Participant) isReleased() bool { return m.Result.DoneBefore && !m.Result.Fenced }

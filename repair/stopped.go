@@ -57,7 +57,7 @@ func (d *driver) explainFailure(err error) error {
 
 // hasBegun tells whether this run, or the one that it continues, has begun to change a store.
 func (d *driver) hasBegun() bool {
-	return slices.ContainsFunc(d.members, func(m *Member) bool { return m.Begun })
+	return slices.ContainsFunc(d.members, func(m *Participant) bool { return m.Begun })
 }
 
 // isAnyFenced asks the stores for their fences. ifUnknown is the answer of a store that fails.
@@ -66,7 +66,7 @@ func (d *driver) isAnyFenced(ctx context.Context, ifUnknown bool) bool {
 	// The callback returns no error.
 	_ = ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, i int, s *clusterStore) error {
-			hasFence, err := agent.Fenced.Of(ctx, s, ask.None{})
+			hasFence, err := agent.Fenced.Of(ctx, s, ask.Empty{})
 			assumed := err != nil && ifUnknown
 			fenced[i] = hasFence || assumed
 			return nil
@@ -76,7 +76,7 @@ func (d *driver) isAnyFenced(ctx context.Context, ifUnknown bool) bool {
 
 // undoCommand returns the command that takes the repair back.
 // %D formats data directories.
-func (d *driver) undoCommand() advice.Text {
+func (d *driver) undoCommand() advice.Message {
 	var pds []string
 	for _, p := range d.options.PDDirs {
 		pds = append(pds, p.Dir())

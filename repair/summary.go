@@ -13,9 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// Summary is all that the operator is told before a repair writes: its changes, losses, problems,
+// Overview is all that the operator is told before a repair writes: its changes, losses, problems,
 // space and time. It is plain data. The screen and the page are made from it.
-type Summary struct {
+type Overview struct {
 	// Plan has the changes, losses and problems of the cluster. It need not be final.
 	Plan *plan.Plan
 	// Reports are those of which the plan was made; nil if an interrupted repair continues.
@@ -43,7 +43,7 @@ func (d *driver) show() {
 	if d.summary != nil || d.result.Plan == nil || d.result.DoneBefore {
 		return
 	}
-	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
+	d.summary = &Overview{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
 		DeletedRows:  d.result.DeletedRows,
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	if saved := d.result.DeletedRows; saved != nil {
@@ -99,7 +99,7 @@ func (d *driver) sealPlan() {
 
 // checkSpace adds a warning to the plan for each disk that is too small. The caller must seal the
 // plan, also without a warning: the order of its problems may have changed.
-func (s *Summary) checkSpace() {
+func (s *Overview) checkSpace() {
 	if s.Reports == nil || !s.Plan.Final || s.Plan.Busy() == 0 {
 		return
 	}
@@ -115,7 +115,7 @@ func (s *Summary) checkSpace() {
 }
 
 // timeNeeded estimates how long the change of all members takes, at the speed of the run so far.
-func timeNeeded(members []*Member) time.Duration {
+func timeNeeded(members []*Participant) time.Duration {
 	hosts := map[string][]progress.Work{}
 	for _, m := range members {
 		// Work has the effort spent on the store so far, and in Left the forecast for its change.
@@ -131,6 +131,6 @@ func timeNeeded(members []*Member) time.Duration {
 }
 
 // addProblems adds the problems that a plan lacks.
-func addProblems(p *plan.Plan, found []problem.JSON) {
+func addProblems(p *plan.Plan, found []problem.Record) {
 	p.Problems = problem.Merge(p.Problems, found)
 }

@@ -37,7 +37,7 @@ type Clearance struct {
 
 // NewStart returns the start of some directories. It adds the members of PD that place has, unless
 // one of them runs.
-func NewStart(dirs []string, place location.Fact) Start {
+func NewStart(dirs []string, place location.Status) Start {
 	s := Start{Dirs: without(dirs, place.Names(location.Dir.IsMember))}
 	if place.Names(location.Dir.IsRunningMember) == nil {
 		s.Dirs = slices.Concat(place.Names(location.Dir.IsStoppedMember), s.Dirs)

@@ -81,7 +81,7 @@ func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *s
 
 // FindUnfinished returns the command that continues an unfinished resume of some stores; nil if
 // there is none.
-func FindUnfinished(fs base.FS, cache string, repair backup.State, stores []string) advice.Text {
+func FindUnfinished(fs base.FS, cache string, repair backup.State, stores []string) advice.Message {
 	m := readCopy(fs, cache, repair, stores)
 	if m == nil || m.Finished != "" {
 		return nil

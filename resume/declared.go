@@ -53,7 +53,7 @@ func (r *run) refuseWithoutPD(class error, reason string) error {
 //
 // A second isolation would replace the remaining steps of that run. The state alone is no proof:
 // the operator may have restored the snapshots again. But each isolation draws a new member id.
-func (r *run) settleIfIsolatedBefore(stopped *pdstate.Summary) bool {
+func (r *run) settleIfIsolatedBefore(stopped *pdstate.ClusterState) bool {
 	if !r.isDeclaredCopy() || stopped == nil || stopped.IsIsolated() {
 		return false
 	}
@@ -71,7 +71,7 @@ func (r *run) settleIfIsolatedBefore(stopped *pdstate.Summary) bool {
 	}) {
 		return false
 	}
-	r.Location = location.Fact{Kind: location.Same, Dirs: r.Location.Dirs}
+	r.Location = location.Status{Kind: location.Same, Dirs: r.Location.Dirs}
 	return true
 }
 

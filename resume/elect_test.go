@@ -72,9 +72,9 @@ func TestRaisesIDsOfOldPD(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	live := &pdstate.Summary{ClusterID: 7, ClusterVersion: "5.4.3", MemberIDs: []uint64{1},
+	live := &pdstate.ClusterState{ClusterID: 7, ClusterVersion: "5.4.3", MemberIDs: []uint64{1},
 		AllocID: pdstate.IDFound{Value: 5000}}
-	old := &pdstate.Summary{ClusterID: 7, Voters: 3, Given: 1, MemberIDs: []uint64{1, 2, 3},
+	old := &pdstate.ClusterState{ClusterID: 7, Voters: 3, Given: 1, MemberIDs: []uint64{1, 2, 3},
 		AllocID: pdstate.IDFound{Value: 5000}}
 	steps := restart.Steps(restart.Input{Live: live, PD: old, URL: s.URL})
 	r := &run{fs: fs, pd: client, saved: &savedState{ClusterID: 7, Steps: steps[:1]},

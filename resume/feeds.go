@@ -43,7 +43,7 @@ func (r *run) pauseFeeds(ctx context.Context, s restart.Step) error {
 // restoreEarlierStates corrects the states of the feeds in live that resume itself has paused: by
 // the isolation of a stopped PD, or in an unfinished run for an earlier repair. stopped is PD as
 // the repair has found it, and may be nil.
-func (r *run) restoreEarlierStates(live, stopped *pdstate.Summary) {
+func (r *run) restoreEarlierStates(live, stopped *pdstate.ClusterState) {
 	earlier := slices.Clone(r.feedsBeforeStart)
 	if stopped != nil && live.IsIsolated() && earlier == nil { // an interrupted run has isolated PD
 		earlier = slices.Clone(stopped.Feeds)
@@ -63,7 +63,7 @@ func (r *run) restoreEarlierStates(live, stopped *pdstate.Summary) {
 
 // dropClosedSteps removes the steps that the operator has done since resume has finished, as far as
 // the feeds and the safe points in PD show that.
-func dropClosedSteps(steps []restart.Step, live *pdstate.Summary) []restart.Step {
+func dropClosedSteps(steps []restart.Step, live *pdstate.ClusterState) []restart.Step {
 	open := []restart.Step{}
 	for _, s := range steps {
 		left, isOpen := s.WithPausedFeeds(live)
@@ -78,7 +78,7 @@ func dropClosedSteps(steps []restart.Step, live *pdstate.Summary) []restart.Step
 }
 
 // listRemaining returns the present records of those feeds that PD still has.
-func listRemaining(feeds []pdstate.Feed, live *pdstate.Summary) []pdstate.Feed {
+func listRemaining(feeds []pdstate.Feed, live *pdstate.ClusterState) []pdstate.Feed {
 	return slices.DeleteFunc(slices.Clone(live.Feeds),
 		func(f pdstate.Feed) bool { return !slices.ContainsFunc(feeds, f.Same) })
 }

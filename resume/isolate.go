@@ -191,7 +191,7 @@ func (r *run) rewriteMembers(ctx context.Context, members []string, sole pdstate
 // isURLOfMember tells whether the run talks to an address of any member that the stopped PD in dir
 // knows.
 func (r *run) isURLOfMember(ctx context.Context, dir string) (bool, error) {
-	i := slices.IndexFunc(r.dirs.Stores, func(s ask.Store) bool { return s.Dir() == dir })
+	i := slices.IndexFunc(r.dirs.Stores, func(s ask.Client) bool { return s.Dir() == dir })
 	if i < 0 { // the member is that of the plan, and no given directory
 		return false, nil
 	}
@@ -207,7 +207,7 @@ func (r *run) isURLOfMember(ctx context.Context, dir string) (bool, error) {
 // talksTo tells whether the URL of the run is a spelling of one of some URLs.
 func (r *run) talksTo(ctx context.Context, urls []string) bool {
 	return slices.ContainsFunc(urls,
-		func(url string) bool { return resolve.This.IsSameServer(ctx, r.pd.URL(), url) })
+		func(url string) bool { return resolve.ThisMachine.IsSameServer(ctx, r.pd.URL(), url) })
 }
 
 // checkPDOfMoved makes sure that moved stores change no PD of their original. If the stores have
@@ -228,14 +228,14 @@ func (r *run) checkPDOfMoved(ctx context.Context, in *restart.Input) error {
 	case serves && !in.Edited:
 		return r.refuseOriginal("these directories have moved, and this PD has running stores")
 	case serves, r.Launcher == nil && in.PD != nil && r.talksTo(ctx, in.PD.Newest.ClientURLs):
-		in.Location = location.Fact{}
+		in.Location = location.Status{}
 	}
 	return nil
 }
 
 // checkPDOfContinued refuses to continue the steps of a copy at the PD of its original. Heartbeats
 // cannot show that mistake, because TiKV may run in both clusters.
-func (r *run) checkPDOfContinued(live *pdstate.Summary) error {
+func (r *run) checkPDOfContinued(live *pdstate.ClusterState) error {
 	if slices.Contains(r.saved.Flags, advice.Flag{Name: "pd-url", Value: r.pd.URL()}) {
 		return nil
 	}

@@ -66,11 +66,11 @@ func TestIsolateMemberAfterEachFailure(t *testing.T) {
 
 		member, err := pd.Read(fs, dir)
 		must(err)
-		_, got, err := pd.Join([]*pd.Knowledge{member})
+		_, got, err := pd.Join([]*pd.MemberState{member})
 		must(err)
 		if !got.IsIsolated() || got.HasMeta || len(got.Faults) > 0 || got.Voters != 1 ||
 			got.Newest.PeerURLs[0] != peer || got.MemberIDs[0] == before.MemberID {
-			t.Fatalf("after %d writes: %+v", failAt, got.Summary)
+			t.Fatalf("after %d writes: %+v", failAt, got.ClusterState)
 		}
 		after, err := etcd.Open(fs, dir+"/member", etcd.Options{})
 		must(err)
@@ -187,7 +187,7 @@ func TestIsolatedBefore(t *testing.T) {
 		r := &run{fs: base.NewMem(vfs.NewMem())}
 		r.Location, r.Launcher = r.Location.DeclareCopy(), &Launcher{Kept: fmt.Appendf(nil,
 			`{"format":1,"steps":[{"kind":%q}],%s}`, restart.KindStart, c.state)}
-		got := r.settleIfIsolatedBefore(&pdstate.Summary{MemberIDs: []uint64{7},
+		got := r.settleIfIsolatedBefore(&pdstate.ClusterState{MemberIDs: []uint64{7},
 			Stores: []pdstate.Store{{Address: c.address}}})
 		if got != c.want || r.Location.HasMoved() == c.want {
 			t.Errorf("%s: %t, %s", c.name, got, r.Location.Kind)

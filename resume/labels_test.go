@@ -29,7 +29,8 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 		f := newFake(t)
 		f.regions, f.saved.Steps = cover(1), restart.Steps(restart.Input{NoRegions: true,
 			Stores: []restart.KeptStore{{StoreID: 1}},
-			Live:   &pdstate.Summary{MaxReplicas: 1, Stores: []pdstate.Store{{ID: 1}, {ID: 3}}}})
+			Live: &pdstate.ClusterState{MaxReplicas: 1, Stores: []pdstate.Store{{ID: 1},
+				{ID: 3}}}})
 		var labelled, strict, started bool
 		f.stores = store(3, "Offline", "0B")
 		check := func() {

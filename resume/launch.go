@@ -83,8 +83,8 @@ func (r *run) unshareLinkedFiles(ctx context.Context) error {
 		return err
 	}
 	return ask.Each(ctx, dirs.Stores, ask.InTurn,
-		func(ctx context.Context, _ int, s ask.Store) error {
-			err := agent.Unshare.Do(ctx, s, ask.None{})
+		func(ctx context.Context, _ int, s ask.Client) error {
+			err := agent.Unshare.Do(ctx, s, ask.Empty{})
 			if errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun) {
 				return nil
 			}
@@ -172,7 +172,7 @@ func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *backup.Ou
 }
 
 // isOfOtherCluster is false for a lost PD (nil), and for a new one, which has no cluster yet.
-func isOfOtherCluster(pd *pdstate.Summary, clusterID uint64) bool {
+func isOfOtherCluster(pd *pdstate.ClusterState, clusterID uint64) bool {
 	return pd != nil && !pd.New && pd.ClusterID != clusterID
 }
 

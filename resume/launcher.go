@@ -11,7 +11,7 @@ import (
 // after the loss of its majority, it needs a revival: one member becomes the only one.
 type Launcher struct {
 	// Stopped reads the directories of PD; nil if none is left. Run calls it if PD does not answer.
-	Stopped func() (*pdstate.Summary, error)
+	Stopped func() (*pdstate.ClusterState, error)
 	// Choose returns the directory and the client URL of the member for a revival.
 	Choose func(restart.Revival) (dir, url string, err error)
 	// Stores counts the stores of the cluster, also those that stay stopped.

@@ -62,7 +62,7 @@ func StateOf(fs base.FS, dir string) (MemberState, error) {
 	}
 	// Join evaluates the data of the members, here of only one. New means that no store has
 	// bootstrapped this PD.
-	_, evidence, err := pd.Join([]*pd.Knowledge{knowledge})
+	_, evidence, err := pd.Join([]*pd.MemberState{knowledge})
 	if err == nil && evidence.New {
 		return MemberEmpty, nil
 	}

@@ -54,8 +54,8 @@ type savedState struct {
 	// Runs has the command (Step.Run) of each step that has one, by Step.What. It is kept apart, so
 	// that each run can add its own flags. Older files have only Discard, the command that deletes
 	// the backups.
-	Runs    map[string]advice.Text `json:"runs,omitempty"`
-	Discard advice.Text            `json:"discard,omitempty"`
+	Runs    map[string]advice.Message `json:"runs,omitempty"`
+	Discard advice.Message            `json:"discard,omitempty"`
 
 	// Steps are all steps in their order. Done counts the completed ones. Finished is the time
 	// at which the last one was done; "" until then.
@@ -67,7 +67,7 @@ type savedState struct {
 // noteRuns keeps the suggested commands of some steps in m.Runs.
 func (m *savedState) noteRuns(steps []restart.Step) {
 	if m.Runs == nil {
-		m.Runs = map[string]advice.Text{}
+		m.Runs = map[string]advice.Message{}
 	}
 	for _, s := range steps {
 		if s.Run != nil {
@@ -77,8 +77,9 @@ func (m *savedState) noteRuns(steps []restart.Step) {
 }
 
 // oldSettings returns the settings that the last step restores.
-func (m *savedState) oldSettings() *pdstate.Summary {
-	return &pdstate.Summary{Limits: m.Limits, AddPeer: m.AddPeer, DefaultAddPeer: m.DefaultAddPeer}
+func (m *savedState) oldSettings() *pdstate.ClusterState {
+	return &pdstate.ClusterState{Limits: m.Limits, AddPeer: m.AddPeer,
+		DefaultAddPeer: m.DefaultAddPeer}
 }
 
 // keptStores returns the stores on which TiKV starts.

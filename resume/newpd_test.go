@@ -24,10 +24,10 @@ func TestNewPDBehindTheData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps := restart.Steps(restart.Input{URL: pd.URL, Live: &pdstate.Summary{},
+	steps := restart.Steps(restart.Input{URL: pd.URL, Live: &pdstate.ClusterState{},
 		Stores: []restart.KeptStore{{StoreID: 1}},
 		Repair: &restart.AfterRepair{FailedStores: []uint64{4}},
-		PD: &pdstate.Summary{Dead: true, Stores: []pdstate.Store{{ID: 1}, {ID: 4}},
+		PD: &pdstate.ClusterState{Dead: true, Stores: []pdstate.Store{{ID: 1}, {ID: 4}},
 			Window: pdstate.TSFound{Value: 1 << 60}}})
 	if slices.ContainsFunc(steps, func(s restart.Step) bool {
 		return strings.Contains(s.What, "lost stores")

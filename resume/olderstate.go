@@ -58,7 +58,7 @@ func isOlderFeedStep(s restart.Step) bool {
 
 // updateFeedsOfOlderRelease gives an unfinished run of an older release today's steps for the
 // feeds. If TiKV has started already, the pause comes next.
-func (r *run) updateFeedsOfOlderRelease(live *pdstate.Summary) {
+func (r *run) updateFeedsOfOlderRelease(live *pdstate.ClusterState) {
 	m := r.saved
 	if m.PausesFeeds || m.Finished != "" {
 		return
@@ -80,7 +80,7 @@ func (r *run) updateFeedsOfOlderRelease(live *pdstate.Summary) {
 	}
 	// Edited selects the short list of steps, which need no plan.
 	in := restart.Input{Edited: true, MayLose: mayLose, Live: &pd, URL: r.pd.URL(),
-		PD: &pdstate.Summary{Feeds: named}, Tools: r.findTools()}
+		PD: &pdstate.ClusterState{Feeds: named}, Tools: r.findTools()}
 	if isMoved {
 		in.Location.Kind = location.Moved
 	}

@@ -28,7 +28,7 @@ func (r *run) withOnlyPD(input restart.Input) (restart.Input, *backup.Outline) {
 
 // keepRegionMeta hides region-meta, PD's database of regions, from package restart. That package
 // would otherwise add a step that sets the database aside. pd is nil if PD is lost.
-func keepRegionMeta(pd *pdstate.Summary) {
+func keepRegionMeta(pd *pdstate.ClusterState) {
 	if pd != nil {
 		pd.HasMeta = false
 	}

@@ -37,7 +37,7 @@ func TestRestoresReplicasOnKubernetes(t *testing.T) {
 				c.inPD)
 		})
 		f.saved.Steps = restart.Steps(restart.Input{Tools: restart.Tools{StartsNewStores: true},
-			Live: &pdstate.Summary{MaxReplicas: 3}, Stores: []restart.KeptStore{{StoreID: 1}},
+			Live: &pdstate.ClusterState{MaxReplicas: 3}, Stores: []restart.KeptStore{{StoreID: 1}},
 			Repair: &restart.AfterRepair{FailedStores: []uint64{2, 3}}})
 		restores := func(s restart.Step) bool { return s.Kind == restart.KindRestore }
 		i := slices.IndexFunc(f.saved.Steps, restores)

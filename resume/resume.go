@@ -41,7 +41,7 @@ type Options struct {
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster backup.State
 	// Location says whether Dirs, and the PD of a Launcher, are where they last ran.
-	Location location.Fact
+	Location location.Status
 	// Reach connects to the hosts of Dirs.
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: backup.ReadResults.
@@ -211,7 +211,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 }
 
 // confirmAndDoSteps shows the steps that are left, asks, and does them.
-func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Result, error) {
+func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState) (*Result, error) {
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
@@ -251,7 +251,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.Summary) (*Re
 // prepare sets r.saved. It keeps the state of an earlier run for the same plan, or else computes
 // the steps from the plan and the live PD. It refuses if there is no repair, if PD is of another
 // cluster or remembers newer regions, or if TiKV has started too early.
-func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
+func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 	// in has the facts from which the steps are computed. outline is the plan of the repair without
 	// its long lists; nil if no repair was found.
 	in, outline, err := r.readRepair(ctx)
@@ -320,7 +320,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 // computeSteps sets r.saved to the new steps for the plan p. It refuses if TiKV has started too
 // early, or if PD remembers newer regions.
 func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outline,
-	live *pdstate.Summary) error {
+	live *pdstate.ClusterState) error {
 	// The steps must restore PD's own settings at the end, and not those with which an earlier run
 	// has halted the scheduling.
 	original, toRevert := live, []restart.Step(nil)
@@ -378,7 +378,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *backup.Outl
 // explainRunningStores handles the error of reading the stores beside a PD that has a leader. If
 // TiKV has locked them, and no repair waits, the cluster needs no resume. The result is nil if
 // r.saved shows that this resume was done before.
-func (r *run) explainRunningStores(err error, live *pdstate.Summary) error {
+func (r *run) explainRunningStores(err error, live *pdstate.ClusterState) error {
 	if !errors.Is(err, base.ErrInUse) || errors.Is(err, base.ErrOtherRun) || live.New {
 		return err
 	}

@@ -112,7 +112,7 @@ func (c *large) files(t *testing.T) (name string, size int64) {
 	one := []plan.Action{{}}
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: "recover-1", ClusterID: 7, Final: true,
 		Stores:  []plan.StorePlan{{StoreID: 1, Actions: one}, {StoreID: 2, Actions: one}},
-		Regions: []plan.RegionPlan{{}}, Summary: plan.Summary{Rewritten: c.n},
+		Regions: []plan.RegionPlan{{}}, Summary: plan.Totals{Rewritten: c.n},
 		AfterRepair: &restart.AfterRepair{FailedStores: []uint64{3}, Replicas: 2}}
 	for i := 0; i < c.n; i += 1000 {
 		p.AfterRepair.RemovePeers = append(p.AfterRepair.RemovePeers,
@@ -133,12 +133,12 @@ func (c *large) files(t *testing.T) (name string, size int64) {
 		p.Hash = fmt.Sprintf("%x", hash.Sum(nil))
 		_, _ = f.WriteAt([]byte(p.Hash+`"}`), n-2)
 	})
-	line := func(r raftstate.Region) any { return agent.Line{Region: r.ID} }
+	line := func(r raftstate.Region) any { return agent.RegionResult{Region: r.ID} }
 	for _, s := range p.Stores {
 		create(fmt.Sprint(s.StoreID, ".result"), func(w io.Writer) {
 			c.write(w, agent.Result{PlanID: p.PlanID, PlanHash: p.Hash, ClusterID: 7,
-				StoreID: s.StoreID, State: "done", Lines: []agent.Line{{}}},
-				map[string]func(raftstate.Region) any{jsonOf(agent.Line{}): line})
+				StoreID: s.StoreID, State: "done", Lines: []agent.RegionResult{{}}},
+				map[string]func(raftstate.Region) any{jsonOf(agent.RegionResult{}): line})
 		}, func(*os.File, int64) {})
 	}
 	return filepath.Join(dir, "plan.json"), size

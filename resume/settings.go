@@ -57,8 +57,8 @@ func (r *run) retryUntilTTLExpires(s restart.Step) waitCondition {
 // are older readings of PD, and may be nil. The first one that is not halted is the result. Without
 // any, findOriginalLimits warns, and returns live with PD's default limits. replaced are
 // then the limits of live, which the operator may have chosen.
-func (r *run) findOriginalLimits(live *pdstate.Summary,
-	earlier ...*pdstate.Summary) (original *pdstate.Summary, replaced []pdstate.Limit) {
+func (r *run) findOriginalLimits(live *pdstate.ClusterState,
+	earlier ...*pdstate.ClusterState) (original *pdstate.ClusterState, replaced []pdstate.Limit) {
 	for _, s := range earlier {
 		if s != nil && !restart.Halted(s) {
 			return s, nil

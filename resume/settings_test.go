@@ -10,7 +10,7 @@ import (
 )
 
 func TestHaltedLimitsAreNeverPDsOwn(t *testing.T) {
-	halted, own := &pdstate.Summary{Limits: restart.DefaultLimits()}, new(pdstate.Summary)
+	halted, own := &pdstate.ClusterState{Limits: restart.DefaultLimits()}, new(pdstate.ClusterState)
 	for i := range halted.Limits {
 		halted.Limits[i].Value = 0
 	}

@@ -61,7 +61,7 @@ func stepOf(kind restart.Kind, in restart.Input) restart.Step {
 // state file of 0.2.0 has no step for that, and begins with the start of TiKV.
 func TestSurvivorIsAccepted(t *testing.T) {
 	in := restart.Input{Stores: []restart.KeptStore{{StoreID: 1}, {StoreID: 2}},
-		Live: &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2, State: "Offline"}}}}
+		Live: &pdstate.ClusterState{Stores: []pdstate.Store{{ID: 1}, {ID: 2, State: "Offline"}}}}
 	for _, kind := range []restart.Kind{restart.KindCancelScaleIn, restart.KindStart} {
 		for _, c := range []struct {
 			state     string
@@ -82,7 +82,7 @@ func TestSurvivorIsAccepted(t *testing.T) {
 // After Ctrl-C, a lost store may be in any state when its step is repeated.
 func TestTombstoneAgain(t *testing.T) {
 	in := restart.Input{Stores: []restart.KeptStore{{StoreID: 1}},
-		Live: &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2}}}}
+		Live: &pdstate.ClusterState{Stores: []pdstate.Store{{ID: 1}, {ID: 2}}}}
 	for _, was := range []string{"Up", "Offline", "Tombstone", ""} {
 		f := newFake(t)
 		f.saved.Steps = []restart.Step{stepOf(restart.KindTombstone, in)}

@@ -69,7 +69,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
 		HeadProps: boundProps, Bound: boundOf,
-		Manifest: s.options.Manifest, Rebuild: kvtables.Options(families)})
+		Manifest: s.options.Manifest, Rebuild: kvtables.RebuildOptions(families)})
 	if err != nil {
 		return err
 	}

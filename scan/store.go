@@ -246,7 +246,8 @@ func (s *Store) open() error {
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
 		Bound: boundOf, Stop: s.options.Stop, SkipDamage: s.options.SkipDamage,
 		Logs:     s.options.Logs,
-		Manifest: s.options.Manifest, Rebuild: kvtables.Options(families), Before: s.dbBefore}
+		Manifest: s.options.Manifest, Rebuild: kvtables.RebuildOptions(families),
+		Before: s.dbBefore}
 	if err = s.openDB(o); err != nil {
 		return err
 	}

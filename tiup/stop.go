@@ -23,8 +23,8 @@ var (
 			return u.readState(ctx), nil
 		})
 	askKill = ask.New("tiup/kill",
-		func(_ *ask.Local, ctx context.Context, h hostUnits) (ask.None, error) {
-			return ask.None{}, h.kill(ctx)
+		func(_ *ask.Local, ctx context.Context, h hostUnits) (ask.Empty, error) {
+			return ask.Empty{}, h.kill(ctx)
 		})
 )
 
@@ -134,7 +134,7 @@ func (d deployment) groupByHost(nodes deploy.Nodes) (hosts deploy.Nodes, units [
 // AdviseStop returns the lines with which the operator stops the servers. If the command covers all
 // remaining stores (s.Whole), they kill all nodes but those in s.Out. Otherwise the cluster may
 // serve, and tiup stops only the named servers.
-func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
+func (d deployment) AdviseStop(s deploy.Scope) advice.Message {
 	lines := d.Kill(d.Nodes.Without(s.Out)).Commands
 	if !s.Whole {
 		lines = d.change(s.Named, "stop").Commands

@@ -38,7 +38,7 @@ type Options struct {
 // Find finds the timestamps to which the stores of one cluster can return. The host of each source
 // must have opened the store, and passed it to Attach. pd may be nil. An error of class ErrUsage
 // means that the stores, or PD, do not belong together.
-func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
+func Find(ctx context.Context, sources []ask.Client, pd *plan.PDReport,
 	o Options) (*limits.Limits, error) {
 	q := newInquiry(sources, o)
 	surveys, err := q.takeSurveys(ctx)
@@ -54,7 +54,7 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 		input.Stores = append(input.Stores, q.addStore(i, s))
 		input.LogFloor = max(input.LogFloor, s.LogFloor)
 	}
-	found, err := q.find(ctx, input) // runs limits.Find, and sends its lookups to the stores
+	found, err := q.find(ctx, input) // runs limits.Combine, and sends its lookups to the stores
 	if err != nil {
 		return found, err
 	}
@@ -71,7 +71,7 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 // takeSurveys returns the survey of each source. All get an equal share of the memory.
 func (q *inquiry) takeSurveys(ctx context.Context) ([]*Survey, error) {
 	surveys := make([]*Survey, len(q.sources))
-	err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
+	err := q.each(ctx, func(ctx context.Context, i int, s ask.Client) (err error) {
 		surveys[i], err = TakeSurvey.Of(ctx, s, SurveyRequest{NoLogs: q.options.NoLogs,
 			Memory: q.options.Memory / int64(len(q.sources))})
 		return err

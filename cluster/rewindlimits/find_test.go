@@ -347,7 +347,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := newInquiry([]ask.Store{ask.NewLocal("", Local{s})}, Options{})
+	q := newInquiry([]ask.Client{ask.NewLocal("", Local{s})}, Options{})
 	one := q.addStore(0, survey)
 	hide := behind{one.View, region, since}
 	one.View = hide
@@ -521,7 +521,7 @@ func TestNewestLogged(t *testing.T) {
 // findIn is Find for stores that this process has opened, with their raft stores.
 func findIn(ctx context.Context, stores []*scan.Store, pd *plan.PDReport,
 	o Options) (*limits.Limits, error) {
-	var sources []ask.Store
+	var sources []ask.Client
 	for _, s := range stores {
 		sources = append(sources, ask.NewLocal(s.Layout.Dir, Local{s}))
 	}

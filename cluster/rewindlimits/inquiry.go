@@ -15,13 +15,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// limits.Find works out to which timestamps a cluster can be rewound. As it runs, it looks up
+// limits.Combine works out to which timestamps a cluster can be rewound. As it runs, it looks up
 // single records, such as the state of a transaction at a key. The stores may be on other hosts,
 // and a round trip for each lookup would be slow.
 //
-// So inquiry.find runs limits.Find against caches. A lookup that misses gets a provisional answer,
-// and is noted as "open". After the run, each store answers all its open lookups in one call, and
-// limits.Find runs again. The first run without a miss gives the result.
+// So inquiry.find runs limits.Combine against caches. A lookup that misses gets a provisional
+// answer, and is noted as "open". After the run, each store answers all its open lookups in one
+// call, and limits.Combine runs again. The first run without a miss gives the result.
 
 // Questions are the lookups of one round on one store.
 type Questions struct {
@@ -57,9 +57,9 @@ type LogAnswer struct {
 	Whole  bool
 }
 
-// inquiry has the caches that last from one run of limits.Find to the next.
+// inquiry has the caches that last from one run of limits.Combine to the next.
 type inquiry struct {
-	sources []ask.Store
+	sources []ask.Client
 	options Options
 	// caches has the answers of each source, in the order of sources. addStore sets them.
 	caches []*answerCache
@@ -69,18 +69,18 @@ type inquiry struct {
 	openStarts map[mvcc.TS]bool
 }
 
-func newInquiry(sources []ask.Store, o Options) *inquiry {
+func newInquiry(sources []ask.Client, o Options) *inquiry {
 	return &inquiry{sources: sources, options: o, caches: make([]*answerCache, len(sources)),
 		commits: map[mvcc.TS]mvcc.TS{}}
 }
 
-func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.Store) error) error {
+func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.Client) error) error {
 	return ask.Each(ctx, q.sources, q.options.PerHost, do)
 }
 
 // addStore creates the empty cache for q.sources[source], and returns that store's input for
-// limits.Find. s is the store's first answer, with its replicas and locks. Call addStore for each
-// source before find.
+// limits.Combine. s is the store's first answer, with its replicas and locks. Call addStore for
+// each source before find.
 func (q *inquiry) addStore(source int, s *Survey) limits.Store {
 	v := &answerCache{replicas: s.Replicas, logs: map[LogRange]LogAnswer{}}
 	q.caches[source] = v
@@ -93,7 +93,7 @@ func (q *inquiry) addStore(source int, s *Survey) limits.Store {
 	return out
 }
 
-// find returns the result of the first run of limits.Find that leaves no lookup open.
+// find returns the result of the first run of limits.Combine that leaves no lookup open.
 func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, error) {
 	in.CommitOf = func(start mvcc.TS) (mvcc.TS, error) {
 		commit, known := q.commits[start]
@@ -105,11 +105,11 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 	for {
 		q.openStarts = map[mvcc.TS]bool{}
 		// While lookups are open, both results rest on provisional answers, and are dropped.
-		l, findErr := limits.Find(in)
+		l, findErr := limits.Combine(in)
 		var err error
 		switch {
 		case slices.ContainsFunc(q.caches, (*answerCache).hasOpenLookups):
-			err = q.each(ctx, func(ctx context.Context, i int, s ask.Store) error {
+			err = q.each(ctx, func(ctx context.Context, i int, s ask.Client) error {
 				return q.caches[i].sendOpenLookups(ctx, s)
 			})
 		case len(q.openStarts) > 0: // last, because this search reads entire SSTs
@@ -129,7 +129,7 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 	open := Questions{Starts: slices.Sorted(maps.Keys(q.openStarts)),
 		Until: cmp.Or(q.options.Until, mvcc.MaxTS)}
 	found := make([]*Answers, len(q.sources))
-	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
+	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Client) (err error) {
 		found[i], err = LookUp.Of(ctx, s, open)
 		return err
 	}); err != nil {
@@ -156,7 +156,7 @@ type answerCache struct {
 func (v *answerCache) hasOpenLookups() bool { return len(v.Open())+len(v.openLogs) > 0 }
 
 // sendOpenLookups asks the store for all open keys and log ranges, and keeps the answers.
-func (v *answerCache) sendOpenLookups(ctx context.Context, s ask.Store) error {
+func (v *answerCache) sendOpenLookups(ctx context.Context, s ask.Client) error {
 	if !v.hasOpenLookups() {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (v *answerCache) NewestLogged(region, from, to uint64) (mvcc.TS, bool, erro
 	a, known := v.logs[r]
 	if !known {
 		v.openLogs = append(v.openLogs, r)
-		// The provisional answer says that the log is complete. So limits.Find asks the other
+		// The provisional answer says that the log is complete. So limits.Combine asks the other
 		// replicas only if the real answer says that it is not.
 		return 0, true, nil
 	}

@@ -95,11 +95,11 @@ type App struct {
 	Hosts Hosts
 
 	// Next is the most recently printed advice on what to type next; see Doc.Next.
-	Next advice.Text
+	Next advice.Message
 	// Instead has substitutes for commands that lack some flags. For example, "reset" maps to
 	// `recover --to-ts T DIR…`. If advice needs a flag that only recover has, App.Fit suggests that
 	// line, with the flag before its last word.
-	Instead map[string]advice.Text
+	Instead map[string]advice.Message
 	// Judge is an optional hook that may replace the final error of a run. Package look uses it to
 	// blame a failing disk.
 	Judge func(error) error

@@ -28,7 +28,7 @@ type (
 	gap      struct{}
 	verbatim string
 	line     struct {
-		text  advice.Text
+		text  advice.Message
 		style style
 		next  bool // added by Doc.Next
 	}
@@ -38,7 +38,7 @@ type (
 	item struct {
 		label string
 		style style
-		text  advice.Text
+		text  advice.Message
 	}
 	section struct {
 		title  line
@@ -57,11 +57,11 @@ type (
 	}
 	// remark is another message of the run.
 	remark   string
-	nextStep advice.Text
+	nextStep advice.Message
 	// notedCommand prints nothing; see Doc.NoteCommand.
 	notedCommand string
 	problems     struct {
-		list     []problem.JSON
+		list     []problem.Record
 		accepted map[string]bool
 	}
 )
@@ -123,7 +123,7 @@ func (d *Doc) Next(format string, args ...any) {
 }
 
 // next returns the last text of Next.
-func (d *Doc) next() (text advice.Text) {
+func (d *Doc) next() (text advice.Message) {
 	for _, b := range d.blocks {
 		if l, ok := b.(line); ok && l.next {
 			text = l.text
@@ -137,7 +137,7 @@ func (d *Doc) Verbatim(text string) { d.add(verbatim(text)) }
 
 // NoteCommand records that the document suggests a command of another program, for
 // App.ResultSuggests. It prints nothing. Commands of tikv-repair need no note, because an
-// advice.Text has them as values.
+// advice.Message has them as values.
 func (d *Doc) NoteCommand(name string) { d.add(notedCommand(name)) }
 
 // suggests tells whether the operator finds a command in the document without --verbose.
@@ -188,7 +188,7 @@ func (d *Doc) Append(other *Doc) { d.blocks = append(d.blocks, other.blocks...) 
 // Problems adds problems in the order given. accepted has the names that --force has accepted.
 // Without --verbose, only the first problems of each name are shown. Advice to add a flag is left
 // out if the running command has no such flag.
-func (d *Doc) Problems(list []problem.JSON, accepted map[string]bool) {
+func (d *Doc) Problems(list []problem.Record, accepted map[string]bool) {
 	d.add(problems{list, accepted})
 }
 

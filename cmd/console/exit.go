@@ -96,7 +96,7 @@ func (a *App) errorLines(err error) int {
 // NextStep returns the advice of err. If an error about damaged files has none, it suggests check
 // on dirs, or on a placeholder if dirs is empty. Any code that reads can meet damage, and most of
 // it knows no repair.
-func NextStep(err error, dirs []string) advice.Text {
+func NextStep(err error, dirs []string) advice.Message {
 	if own := base.Advice(err); own != nil || ExitStatus(err) != exitDamaged {
 		return own
 	}
@@ -112,7 +112,7 @@ func NextStep(err error, dirs []string) advice.Text {
 }
 
 // NextStep returns what to type after err, with the directories of the running command.
-func (a *App) NextStep(err error) advice.Text {
+func (a *App) NextStep(err error) advice.Message {
 	var dirs []string
 	// The arguments are data directories if the usage line of the command ends with DIR or DIR….
 	if a.cmd != nil && strings.HasSuffix(strings.TrimSuffix(a.cmd.Use, "…"), " DIR") {

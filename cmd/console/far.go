@@ -69,7 +69,7 @@ func ServeFar(ctx context.Context, e Env, setUp func(*App), pipes io.ReadWriteCl
 // Questions need an App in the middle of App.Run, which parses the flags, sets the limits, and
 // cleans up afterwards. So begin runs a command in the background that lasts as long as the
 // session.
-func (f *farEnd) begin(_ context.Context, request beginRequest) (ask.None, error) {
+func (f *farEnd) begin(_ context.Context, request beginRequest) (ask.Empty, error) {
 	a := f.app
 	a.progress = "none" // the control host shows it
 	a.Hosts.notes, a.Hosts.origin = f.server.Notes(), &request
@@ -88,9 +88,9 @@ func (f *farEnd) begin(_ context.Context, request beginRequest) (ask.None, error
 	go func() { runResult <- f.run(request.Flags) }()
 	select {
 	case <-ready:
-		return ask.None{}, nil
+		return ask.Empty{}, nil
 	case err := <-runResult: // the run has ended before its command, as with a wrong flag
-		return ask.None{}, err
+		return ask.Empty{}, err
 	}
 }
 

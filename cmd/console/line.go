@@ -15,7 +15,7 @@ const secretFlag = "--" + advice.SecretFlag
 
 // Line returns the command line with these arguments. It hides the value of secretFlag, the command
 // that prints the master key.
-func Line(args []string) advice.Text {
+func Line(args []string) advice.Message {
 	words := []advice.Arg{}
 	for i, a := range args {
 		if i > 0 && args[i-1] == secretFlag {
@@ -25,7 +25,7 @@ func Line(args []string) advice.Text {
 		}
 		words = append(words, advice.Arg{Text: a, Kind: advice.Value})
 	}
-	return advice.Text{{Command: words}}
+	return advice.Message{{Command: words}}
 }
 
 // Consistent is the value of a timestamp flag that lets the tool find the time.
@@ -34,7 +34,7 @@ const Consistent = "consistent"
 // WithT returns a command line with another value of --to-ts; "": without that flag. It drops
 // --yes, so that the operator sees the preview. It also drops --force=torn-transactions, which the
 // operator has accepted only for the old T.
-func WithT(args []string, value string) advice.Text {
+func WithT(args []string, value string) advice.Message {
 	var flag []string
 	if value != "" {
 		flag = []string{"--to-ts", value}

@@ -16,10 +16,10 @@ import (
 // control host counts the last two for all stores together.
 type note struct {
 	Text    string
-	Kind    string        `json:",omitempty"`
-	Limit   int           `json:",omitempty"`
-	Warning bool          `json:",omitempty"`
-	Damage  *problem.JSON `json:",omitempty"`
+	Kind    string          `json:",omitempty"`
+	Limit   int             `json:",omitempty"`
+	Warning bool            `json:",omitempty"`
+	Damage  *problem.Record `json:",omitempty"`
 }
 
 // Repeat prints a message that every store may cause. Without --verbose, it prints only the first
@@ -63,7 +63,7 @@ type damageTally struct {
 
 // SayDamage prints damage that a command has met while it read a store. Without --verbose, it
 // prints the first problems, the first of each name, and each next step once. It counts the others.
-func (a *App) SayDamage(p problem.JSON) {
+func (a *App) SayDamage(p problem.Record) {
 	if a.Hosts.notes != nil {
 		if p.Advice != nil {
 			p.Advice = a.Spell(p.Advice) // only this end knows the host of its directories
@@ -76,7 +76,7 @@ func (a *App) SayDamage(p problem.JSON) {
 
 // sayDamage is the part of SayDamage that runs on the control host. It puts host before the place
 // of the problem.
-func (a *App) sayDamage(host string, p problem.JSON) {
+func (a *App) sayDamage(host string, p problem.Record) {
 	a.Hosts.mu.Lock()
 	t := &a.Hosts.damage
 	if t.names == nil {
@@ -101,7 +101,7 @@ func (a *App) sayDamage(host string, p problem.JSON) {
 	if host != "" {
 		p.Where = host + p.Where
 	}
-	a.printMessage(problems{list: []problem.JSON{p}})
+	a.printMessage(problems{list: []problem.Record{p}})
 }
 
 // printHiddenDamage prints how many problems of each name SayDamage has left out, and resets these

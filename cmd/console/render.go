@@ -28,9 +28,9 @@ type Format struct {
 	Colors   bool
 	Verbose  bool
 	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
-	Fit func(advice.Text) advice.Text
+	Fit func(advice.Message) advice.Message
 	// Spell adapts every command to the hosts of the run; it may be nil. See App.Spell.
-	Spell func(advice.Text) advice.Text
+	Spell func(advice.Message) advice.Message
 }
 
 // style is a sequence of ANSI attributes.
@@ -82,7 +82,7 @@ type renderer struct {
 
 // spell adapts the commands of a text to the hosts of the run, and notes their names. A resume
 // that is only for a copy does not count: the original still needs all its other steps.
-func (r *renderer) spell(t advice.Text) advice.Text {
+func (r *renderer) spell(t advice.Message) advice.Message {
 	for i, p := range t {
 		if len(p.Command) > 0 && !t[i:i+1].HasFlag(location.Flag) {
 			r.commands = append(r.commands, p.Command[0].Text)
@@ -170,7 +170,7 @@ func columnsOf(s string) (n int) {
 }
 
 // splitWords cuts t into words, which no line break divides. A command counts as one word.
-func (r *renderer) splitWords(t advice.Text) []word {
+func (r *renderer) splitWords(t advice.Message) []word {
 	// glue extends the last word, and split begins a new word at each space.
 	words := []word{{}}
 	glue := func(s string, st style) {
@@ -208,7 +208,7 @@ func (r *renderer) splitWords(t advice.Text) []word {
 // writeWrapped writes the prefix head, and then t in the style st. width is the visible width of
 // head, which may contain color codes. Lines break between words, but never inside a command.
 // Continuation lines are indented by hang columns.
-func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
+func (r *renderer) writeWrapped(head string, width, hang int, t advice.Message, st style) {
 	words := r.splitWords(t)
 	// In a file or a pipe, break between clauses, so that grep still finds a phrase.
 	if !r.Terminal && r.Width > 0 {
@@ -336,7 +336,7 @@ func (m message) render(r *renderer) {
 }
 
 func (n nextStep) render(r *renderer) {
-	t := advice.Text(n)
+	t := advice.Message(n)
 	if r.Fit != nil {
 		t = r.Fit(t)
 	}

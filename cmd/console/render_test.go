@@ -30,7 +30,7 @@ func sample(name string) *Doc {
 	s.Item(Changed, "2 regions")
 	d.Gap()
 	next := advice.Say("`mend %D`; or: `--force=empty-region`", name)
-	d.Problems(slices.Repeat([]problem.JSON{{Name: "empty-region", Severity: problem.Error,
+	d.Problems(slices.Repeat([]problem.Record{{Name: "empty-region", Severity: problem.Error,
 		Where: name, What: "no replica", Advice: next}}, 4), nil)
 	d.Verbatim(name)
 	d.Verdict(Failed, "Refused.")

@@ -112,7 +112,7 @@ func (a *App) absoluteValue(f typedFlag) string {
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
 // For example, in a run with --rsh myssh, "undo /data" for a store on host1 becomes "undo --rsh
 // myssh host1:/data".
-func (a *App) Spell(t advice.Text) advice.Text {
+func (a *App) Spell(t advice.Message) advice.Message {
 	t = t.MapDirs(a.Locate)
 	carried := a.Hosts.carriedFlags()
 	if len(carried) == 0 {

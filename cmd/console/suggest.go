@@ -26,7 +26,7 @@ var forTiKVCtl = map[string]string{
 }
 
 // nextCommand is what to type after a command line that cobra did not understand.
-func (a *App) nextCommand(err error) advice.Text {
+func (a *App) nextCommand(err error) advice.Message {
 	if m := unknownCommand.FindStringSubmatch(err.Error()); m != nil {
 		if ours := forTiKVCtl[m[1]]; ours != "" {
 			return advice.Say("%s is a command of tikv-ctl; for that task, see `%s --help`",
@@ -63,7 +63,7 @@ func flagError(cmd *cobra.Command, err error) error {
 // a.Instead may name an equivalent command with more flags. For reset, that is `recover --to-ts T
 // DIR…`. If the equivalent has the flag, Fit suggests it with the flag added. Otherwise Fit removes
 // the suggestion from t.
-func (a *App) Fit(t advice.Text) advice.Text {
+func (a *App) Fit(t advice.Message) advice.Message {
 	if a.cmd == nil {
 		return t
 	}

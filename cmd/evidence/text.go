@@ -35,9 +35,9 @@ func atMostText(atMost bool) string {
 	return ""
 }
 
-// All returns a document with all evidence: the newest commits of each store and region, replicas
-// with different applied indexes, TiDB's open jobs, and the locks.
-func All(l *limits.Limits) *console.Doc {
+// TimeBounds returns a document with all evidence: the newest commits of each store and region,
+// replicas with different applied indexes, TiDB's open jobs, and the locks.
+func TimeBounds(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
 	// A Doc lowers its level of detail, the "room", from console.Roomy to 0 until it fits the
 	// screen. The lists of regions need a room of at least forRegions. So they always appear for
@@ -63,7 +63,7 @@ func All(l *limits.Limits) *console.Doc {
 			l.Jobs)
 	}
 	d.Gap()
-	Locks(d, l)
+	LockEvidence(d, l)
 	return d
 }
 
@@ -120,8 +120,8 @@ func addReplicaGaps(t *console.Table, gs []limits.ReplicaGap) {
 	}
 }
 
-// Locks adds the oldest lock, the unfinished transactions and the conclusions.
-func Locks(d *console.Doc, l *limits.Limits) {
+// LockEvidence adds the oldest lock, the unfinished transactions and the conclusions.
+func LockEvidence(d *console.Doc, l *limits.Limits) {
 	const oldest = "oldest lock"
 	addField := d.Field
 	// LocksBelow is set if the memory was too small for all locks: only older ones were read.

@@ -17,7 +17,7 @@ func TestOldestLockOfTooMany(t *testing.T) {
 		{limits.Limits{}, true},
 		{limits.Limits{LocksBelow: 463875000000000000}, false},
 	} {
-		text := All(&c.limits).String()
+		text := TimeBounds(&c.limits).String()
 		if got := strings.Contains(text, "oldest lock   none\n"); got != c.says {
 			t.Errorf("locks below %s: %s", c.limits.LocksBelow, text)
 		}

@@ -58,7 +58,7 @@ func (a *App) checkCmd() *cobra.Command {
 type checkRun struct {
 	verdict.Facts
 	options        checkArgs
-	stores         []ask.Store      // of StoreDirs
+	stores         []ask.Client     // of StoreDirs
 	compareOptions compare.Options  // for replicas; they depend on PD
 	coverage       examine.Coverage // counts the compared regions
 	failures       failures

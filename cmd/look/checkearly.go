@@ -15,7 +15,8 @@ import (
 
 // This file has the silent, quick checks: before a long one, and at the end of other commands.
 
-var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (agent.Load, error) {
+var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.Empty) (agent.Load,
+	error) {
 	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
 })
 
@@ -25,7 +26,7 @@ func (a *App) estimateReading(ctx context.Context, c *checkRun) {
 		return
 	}
 	hosts := map[string][]agent.Load{}
-	for _, load := range askLoad.Try(ctx, c.stores, ask.None{}) {
+	for _, load := range askLoad.Try(ctx, c.stores, ask.Empty{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
 	c.ReadTime, c.LongRead = repair.ForecastOf(hosts).All, 5*a.patience()

@@ -19,20 +19,20 @@ import (
 // checkedStore is the JSON form of one result.
 type checkedStore struct {
 	*check.CheckResult
-	Worst    string         `json:"worst_severity,omitempty"` // absent without a problem
-	Findings []problem.JSON `json:"findings"`
+	Worst    string           `json:"worst_severity,omitempty"` // absent without a problem
+	Findings []problem.Record `json:"findings"`
 }
 
 // checkedPD is the JSON form of the result for one member of PD.
 type checkedPD struct {
 	*check.PDResult
-	Worst    string         `json:"worst_severity,omitempty"` // absent without a problem
-	Findings []problem.JSON `json:"findings"`
+	Worst    string           `json:"worst_severity,omitempty"` // absent without a problem
+	Findings []problem.Record `json:"findings"`
 }
 
 // checkedTogether is the JSON form of the problems that show when stores are compared.
 type checkedTogether struct {
-	Findings   []problem.JSON    `json:"findings"`
+	Findings   []problem.Record  `json:"findings"`
 	More       map[string]uint64 `json:"more_findings"`
 	NotChecked []string          `json:"not_checked"`
 	examine.Coverage

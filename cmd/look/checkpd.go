@@ -13,13 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-var askIsPD = ask.New("is-pd", func(j Job, _ context.Context, _ ask.None) (bool, error) {
+var askIsPD = ask.New("is-pd", func(j Job, _ context.Context, _ ask.Empty) (bool, error) {
 	return show.IsPD(j.FS, j.Dir), nil
 })
 
 // askDisksOfPD works while PD runs, too.
 var askDisksOfPD = ask.New("pd/disks",
-	func(j Job, _ context.Context, _ ask.None) ([]check.Disk, error) {
+	func(j Job, _ context.Context, _ ask.Empty) ([]check.Disk, error) {
 		disks := check.FindDisksOfPD(j.FS, j.Dir)
 		for i := range disks {
 			disks[i].Dir = j.Locate(disks[i].Dir)
@@ -30,7 +30,7 @@ var askDisksOfPD = ask.New("pd/disks",
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached
 // counts as a store, and fails when it is read.
 func (a *App) splitPD(dirs []string) (stores, pds []string) {
-	for _, o := range askIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.None{}) {
+	for _, o := range askIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.Empty{}) {
 		if o.Answer {
 			pds = append(pds, o.Dir())
 		} else {
@@ -48,7 +48,7 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 		r, err := check.OfPD(dir.Name, member, readErr)
 		var disks []check.Disk
 		if err == nil && !c.Checksums {
-			disks, err = askDisksOfPD.Of(ctx, a.At(dir), ask.None{})
+			disks, err = askDisksOfPD.Of(ctx, a.At(dir), ask.Empty{})
 		}
 		switch {
 		case errors.Is(err, base.ErrInterrupted):
@@ -65,6 +65,6 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 
 // PDNext returns the advice for the errors of PD among problems; nil if there are none. dirs are
 // all directories of PD and of the stores.
-func PDNext(problems []problem.Problem, dirs []string) advice.Text {
+func PDNext(problems []problem.Problem, dirs []string) advice.Message {
 	return verdict.PDNext(problems, dirs)
 }

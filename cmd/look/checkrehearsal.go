@@ -35,7 +35,7 @@ func (r rehearser) Recover(args verdict.RecoverArgs) (out choice.Rehearsal) {
 	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
 	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
 	o.PD = r.reportPD(args)
-	out.Err = r.tryOn(args.Dirs, func(stores []ask.Store) error {
+	out.Err = r.tryOn(args.Dirs, func(stores []ask.Client) error {
 		res, err := repair.Cluster(r.ctx, stores, o)
 		if res != nil && res.DoneBefore { // the driver then makes no plan
 			out.Plan = &plan.Plan{Final: true}
@@ -70,7 +70,7 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 	if r.run.Stores[0].StoreID == 0 {
 		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
 	}
-	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Client) error {
 		res, err := repair.Mend(r.ctx, stores[0], nil, how, o)
 		if res != nil {
 			out.StoreLoss = summarize.Store(res, nil, nil)
@@ -87,7 +87,7 @@ func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
 			out.StoreLoss = summarize.Store(res, nil, nil)
 			setRefusals(&out, res.Problems, nil)
 		}}
-	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Store) error {
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []ask.Client) error {
 		_, err := region.Edit(r.ctx, stores[0], o)
 		return err
 	})
@@ -99,7 +99,7 @@ func (r rehearser) FindStoppedOthers() []string {
 }
 
 // tryOn makes a dry run on some stores.
-func (r rehearser) tryOn(dirs []string, dryRun func([]ask.Store) error) error {
+func (r rehearser) tryOn(dirs []string, dryRun func([]ask.Client) error) error {
 	stores := r.AtAll(r.TryReach(dirs))
 	defer closeLocal(stores)
 	return retryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
@@ -124,15 +124,15 @@ func (r rehearser) newOptions(command string, out *choice.Rehearsal,
 		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
 		Version: r.Version, DeletedRows: receipt.Options{FS: r.FS, Dirs: r.OutputDirs},
 		Foresee: func(f repair.Forecast) { out.Forecast = f },
-		Show: func(s *repair.Summary) {
+		Show: func(s *repair.Overview) {
 			out.Plan = s.Plan
 			setRefusals(out, preview.Problems(s), planner.Forced)
 		}}
 }
 
 // setRefusals notes those of a preview's problems with which the command would refuse.
-func setRefusals(out *choice.Rehearsal, all []problem.JSON, forced []string) {
-	run := preview.Run{Accepted: map[string]bool{}}
+func setRefusals(out *choice.Rehearsal, all []problem.Record, forced []string) {
+	run := preview.CommandInfo{Accepted: map[string]bool{}}
 	for _, name := range forced {
 		run.Accepted[name] = true
 	}

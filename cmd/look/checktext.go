@@ -52,11 +52,11 @@ func (c *checkRun) doc(v *verdict.Verdict) *console.Doc {
 	c.addReadCounts(d)
 	d.Gap()
 	if v.Loss.Summary != nil {
-		heading := losstext.Heading + " of the recommended repair"
+		heading := losstext.LossHeading + " of the recommended repair"
 		if v.Loss.IsPast {
-			heading = losstext.Heading + " of the last repair"
+			heading = losstext.LossHeading + " of the last repair"
 		}
-		losstext.Add(d, heading, v.Loss.Summary)
+		losstext.AddLoss(d, heading, v.Loss.Summary)
 	}
 	if v.Next.Text != nil {
 		section := d.Section("Next")
@@ -113,7 +113,7 @@ func omitHarmless(dirs []verdict.Dir) (out []verdict.Dir) {
 func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 	// all is the list for --verbose. short lacks harmless problems, repetitions, and the advice
 	// that v.Next replaces. more counts the problems that are not listed, by name.
-	var all, short []problem.JSON
+	var all, short []problem.Record
 	more := map[string]uint64{}
 	between := verdict.Dir{Problems: v.Between.Problems, More: v.Between.More}
 	// The problems of the entire cluster come first, in case that only a few fit on the screen.
@@ -126,7 +126,7 @@ func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 				entry.Next, entry.Advice = "", nil
 			}
 			// Skip repetitions: two damaged places of one file can have the same short text.
-			if !slices.ContainsFunc(short, func(o problem.JSON) bool {
+			if !slices.ContainsFunc(short, func(o problem.Record) bool {
 				return o.Name == entry.Name && o.Where == entry.Where && o.Brief() == entry.Brief()
 			}) {
 				short = append(short, entry)
@@ -136,7 +136,7 @@ func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 			more[name] += n
 		}
 	}
-	worstFirst := func(a, b problem.JSON) int { return int(b.Severity) - int(a.Severity) }
+	worstFirst := func(a, b problem.Record) int { return int(b.Severity) - int(a.Severity) }
 	slices.SortStableFunc(all, worstFirst)
 	slices.SortStableFunc(short, worstFirst)
 	d.Verbose().Problems(all, nil)
@@ -156,7 +156,7 @@ func addCheckProblems(d *console.Doc, v *verdict.Verdict, lines int) {
 }
 
 // describeProblems returns the problems of a directory, with its path in their places and commands.
-func describeProblems(v *verdict.Verdict, dir verdict.Dir) []problem.JSON {
+func describeProblems(v *verdict.Verdict, dir verdict.Dir) []problem.Record {
 	all := problem.Describe(dir.Problems)
 	for i := range all {
 		entry := &all[i]
@@ -173,7 +173,7 @@ func describeProblems(v *verdict.Verdict, dir verdict.Dir) []problem.JSON {
 
 // pickProblems chooses the problems that fit into some lines. Errors come before warnings, and
 // the first problem of each name before a second one. A next step is kept only once.
-func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) {
+func pickProblems(all []problem.Record, lines int) (shown, hidden []problem.Record) {
 	// order has the indexes of all, the most important first. nth[i] counts the problems before
 	// all[i] that have its name.
 	order, nth := make([]int, len(all)), make([]int, len(all))
@@ -191,7 +191,7 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 		return nth[a] - nth[b]
 	})
 	// Pick until the lines are used up, but at least one problem.
-	picked, advised := map[int]problem.JSON{}, map[string]bool{}
+	picked, advised := map[int]problem.Record{}, map[string]bool{}
 	for _, i := range order {
 		entry := all[i]
 		if entry.Severity < problem.Error && nth[i] >= othersShown {
@@ -204,7 +204,7 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 			entry.Next, entry.Advice = "", nil
 		}
 		var one console.Doc
-		one.Problems([]problem.JSON{entry}, nil)
+		one.Problems([]problem.Record{entry}, nil)
 		lines -= lineCount(&one)
 		if lines < 0 && len(picked) > 0 {
 			break

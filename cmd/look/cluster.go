@@ -28,24 +28,24 @@ type openMode struct {
 	NeedsLog, LogOptional bool
 	// Checked: check has read the stores and reported their problems, so opening prints nothing.
 	Checked bool
-	// Judged: export.Verdict decides whether damage or a lost raft log fails the run.
+	// Judged: export.Completeness decides whether damage or a lost raft log fails the run.
 	Judged bool
 }
 
 // askOpen makes a store answer the questions of the packages cluster, compare and forensics.
-var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
+var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.Empty, error) {
 	// The search for the consistent time may have left the store open.
 	if before, ok := ask.State[*reporter](j.local); ok {
 		_ = before.close()
 	}
 	s, done, err := j.openAs(j.Dir, how)
 	if err != nil {
-		return ask.None{}, err
+		return ask.Empty{}, err
 	}
 	j.local.Defer(func() error { done(); return nil })
 	compare.Attach(j.local, s, j.threads())
 	forensics.Attach(j.local, s)
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 })
 
 func (a *App) threads() int {
@@ -68,7 +68,7 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
 func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	do func(*cluster.Cluster) error) error {
-	return a.withStores(ctx, dirs, how, func(stores []ask.Store) error {
+	return a.withStores(ctx, dirs, how, func(stores []ask.Client) error {
 		c, err := cluster.Open(ctx, stores, how.Options)
 		if err != nil {
 			return err
@@ -95,7 +95,7 @@ func (a *App) WithoutLinks(dirs []string) (distinct []string) {
 
 // withStores is withCluster for a caller that opens the cluster itself.
 func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
-	do func([]ask.Store) error) error {
+	do func([]ask.Client) error) error {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return err
@@ -106,12 +106,12 @@ func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 
 // Consult opens some stores for the questions of package cluster, and calls do.
 func (a *App) Consult(ctx context.Context, places []console.Store,
-	do func([]ask.Store) error) error {
+	do func([]ask.Client) error) error {
 	return a.withOpened(ctx, places, openMode{NeedsLog: true}, do)
 }
 
 func (a *App) withOpened(ctx context.Context, places []console.Store, how openMode,
-	do func([]ask.Store) error) error {
+	do func([]ask.Client) error) error {
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
 	if _, err := askOpen.All(ctx, stores, how, nil); err != nil {

@@ -112,7 +112,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		}
 		dirs[m.StoreID], names = m.Dir(), append(names, m.Dir())
 	}
-	found, err := examine.Cluster(ctx, c, o)
+	found, err := examine.Examine(ctx, c, o)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,8 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 // be lost with it.
 //
 // dirs has the directory of each store by its id, and names lists the same directories.
-func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
+func adviseOnWrongReplicas(r *examine.Examination, dirs map[uint64]string,
+	names []string) advice.Message {
 	wrong, decided, confirmed := map[uint64][]uint64{}, true, true // regions by store
 	for _, d := range r.Differences {
 		// Odd replicas contradict the majority. Damaged ones differ for a known cause. Rivals means
@@ -196,7 +197,7 @@ func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []st
 // the screen, unless the operator has typed --rows.
 func compareDoc(r *compare.Result, rowsFlagSet bool) *console.Doc {
 	d := &console.Doc{Data: rowsFlagSet}
-	byVerdict := map[compare.Verdict][]*compare.Region{}
+	byVerdict := map[compare.Outcome][]*compare.Region{}
 	for i := range r.Regions {
 		g := &r.Regions[i]
 		byVerdict[g.Verdict] = append(byVerdict[g.Verdict], g)

@@ -69,7 +69,7 @@ var askReport = ask.NewOutput("read/report", ask.Writes((*reporter).report))
 
 // askCloseReporter frees a store for other steps, also on another host.
 var askCloseReporter = ask.New("read/close-report",
-	func(r *reporter, _ context.Context, none ask.None) (ask.None, error) {
+	func(r *reporter, _ context.Context, none ask.Empty) (ask.Empty, error) {
 		return none, r.close()
 	})
 
@@ -110,7 +110,7 @@ func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consiste
 	return repair.FindConsistent(reportsOf(ctx, stores))
 }
 
-func reportsOf(ctx context.Context, stores []ask.Store) repair.Reports {
+func reportsOf(ctx context.Context, stores []ask.Client) repair.Reports {
 	return func(o report.Options, w io.Writer) error {
 		_, err := askReport.All(ctx, stores, o, w)
 		return err
@@ -121,7 +121,7 @@ func reportsOf(ctx context.Context, stores []ask.Store) repair.Reports {
 func (a *App) OpenReports(ctx context.Context, dirs []string) (_ repair.Reports, closeAll func()) {
 	stores := a.AtAll(a.TryReach(dirs))
 	return reportsOf(ctx, stores), func() {
-		askCloseReporter.Try(ctx, stores, ask.None{})
+		askCloseReporter.Try(ctx, stores, ask.Empty{})
 		closeLocal(stores)
 	}
 }

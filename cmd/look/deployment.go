@@ -79,7 +79,8 @@ func describeGone(ctx context.Context, t *target.Cluster) verdict.Gone {
 		Without(stores.Among(t.States.In(nodestate.Silent)))
 	var silentHosts []string
 	for _, n := range stores {
-		m := verdict.MissingStore{Address: n.AddressIn(known), Node: n.ID(), Why: t.States.Of(n).Evidence}
+		m := verdict.MissingStore{Address: n.AddressIn(known), Node: n.ID(),
+			Why: t.States.Of(n).Evidence}
 		if len(notSilent.Named(n.Host)) == 0 {
 			m.Host, silentHosts = n.Host, append(silentHosts, n.Host)
 		}
@@ -99,7 +100,7 @@ func describeGone(ctx context.Context, t *target.Cluster) verdict.Gone {
 //
 // After a cut link or a malformed answer it returns an error, with the location that the other
 // answers show. This can be the last question of a command, so no later call would report it.
-func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, error) {
+func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Status, error) {
 	var deployed []string
 	t := a.Nodes.Cluster
 	if t != nil {
@@ -112,7 +113,7 @@ func (a *App) FindLocation(ctx context.Context, dirs []string) (location.Fact, e
 	defer closeLocal(stores)
 	place := steps.Locate(ctx, stores, deployed)
 	if t != nil && !t.HasAllStores() && place.Kind != location.Same {
-		place = location.Fact{Dirs: place.Dirs}
+		place = location.Status{Dirs: place.Dirs}
 	}
 	for _, s := range given {
 		if s.Session != nil && s.Session.LinkError() != nil {

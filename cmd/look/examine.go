@@ -37,8 +37,8 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 		o.Unread = func(region uint64) bool { return true }
 	}
 	quietly := openMode{Checked: true} // check has reported the damage of each store already
-	err := a.withStores(ctx, dirs, quietly, func(stores []ask.Store) error {
-		r, err := examine.Stores(ctx, stores, o)
+	err := a.withStores(ctx, dirs, quietly, func(stores []ask.Client) error {
+		r, err := examine.ExamineStores(ctx, stores, o)
 		if err != nil {
 			return err
 		}

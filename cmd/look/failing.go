@@ -59,7 +59,7 @@ func (a *App) reportTransientError(err error) error {
 
 // failingDiskAdvice returns the next step if the disk fails: copy the store, and repair the copy.
 // For a store with a fence it suggests undo, because mend refuses an unfinished repair.
-func (a *App) failingDiskAdvice() advice.Text {
+func (a *App) failingDiskAdvice() advice.Message {
 	for _, h := range a.rescue.Holes() {
 		// The data directory is not known here, so look for a fence in each parent of the file.
 		for dir, previous := h.Path, ""; dir != previous; { // the root is its own parent

@@ -13,8 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file turns a directory into an ask.Store, which answers questions. A local directory answers
-// in this process. For HOST:DIR, a process of this program on that host answers: the far end.
+// This file turns a directory into an ask.Client, which answers questions. A local directory
+// answers in this process. For HOST:DIR, a process of this program on that host answers: the far
+// end.
 //
 // On either host, newLocal makes the ask.Local that runs the handlers of the questions. It attaches
 // "states" to it: values that the handlers need, one for each Go type. The type of a handler's
@@ -27,9 +28,9 @@ var attachHooks []func(*App, *ask.Local)
 // or to PD. At a far end, the App has the store flags that the operator gave on the control host.
 func Attach(attach func(*App, *ask.Local)) { attachHooks = append(attachHooks, attach) }
 
-// At returns the ask.Store for a directory of the command line. If its host was not reached, each
+// At returns the ask.Client for a directory of the command line. If its host was not reached, each
 // question fails with s.Err.
-func (a *App) At(s console.Store) ask.Store {
+func (a *App) At(s console.Store) ask.Client {
 	switch {
 	case s.Err != nil:
 		return unreachedStore{ask.Remote(s.Session), s.Err}
@@ -40,7 +41,7 @@ func (a *App) At(s console.Store) ask.Store {
 }
 
 // AtAll is At for several directories.
-func (a *App) AtAll(places []console.Store) (stores []ask.Store) {
+func (a *App) AtAll(places []console.Store) (stores []ask.Client) {
 	for _, p := range places {
 		stores = append(stores, a.At(p))
 	}
@@ -48,7 +49,7 @@ func (a *App) AtAll(places []console.Store) (stores []ask.Store) {
 }
 
 // closeLocal closes what questions have opened on this machine. A far end does so when it ends.
-func closeLocal(stores []ask.Store) {
+func closeLocal(stores []ask.Client) {
 	for _, s := range slices.Backward(stores) {
 		if l, ok := s.(*ask.Local); ok {
 			_ = l.Close() // they were only read
@@ -65,7 +66,7 @@ type Job struct {
 	local *ask.Local
 }
 
-// names returns the directories as ask.Store.Dir names them.
+// names returns the directories as ask.Client.Dir names them.
 func (a *App) names(dirs []string) (names []string) {
 	for _, s := range a.TryReach(dirs) {
 		names = append(names, s.Name)
@@ -112,7 +113,7 @@ func (c *storeCache) addTo(o scan.Options) scan.Options {
 
 // unreachedStore is a directory whose far end has not started.
 type unreachedStore struct {
-	ask.Store
+	ask.Client
 	err error
 }
 

@@ -51,12 +51,12 @@ func (a *App) historyCmd() *cobra.Command {
 				}
 				tables = append(tables, out.Related...)
 			}
-			if out.Verdict, err = c.Judge(cmd.Context(), tables); err != nil {
+			if out.Completeness, err = c.Judge(cmd.Context(), tables); err != nil {
 				return err
 			}
 			printErr := a.OutputDoc(out, historyDoc(out, tables, cmd.Flags(), args))
 			a.sayUncounted(scope, len(h.Largest) == 0)
-			return errors.Join(printErr, a.reportVerdict(out.Verdict))
+			return errors.Join(printErr, a.reportVerdict(out.Completeness))
 		})
 	})
 	f := cmd.Flags()
@@ -73,7 +73,7 @@ func (a *App) historyCmd() *cobra.Command {
 type historyOutput struct {
 	*cluster.History
 	*forensics.Period // nil without --verbose
-	export.Verdict
+	export.Completeness
 }
 
 const (

@@ -33,7 +33,7 @@ func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
 	if w := h.Wave(); w != nil {
 		s := d.Section("When most rows were deleted")
 		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(),
-			describe(w.Key, tables...))
+			describeKey(w.Key, tables...))
 		s.Field("the moment before", "%s", w.Commit-1)
 	}
 	var total cluster.Bucket
@@ -174,7 +174,7 @@ func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*e
 		}
 		where := strings.Join(slices.Compact(in), ", ")
 		if tables == nil || hasOnlyOtherKeys(t) {
-			ends := []string{describe(t.FirstKey), describe(t.LastKey)}
+			ends := []string{describeKey(t.FirstKey), describeKey(t.LastKey)}
 			where = strings.Join(slices.Compact(ends), " to ")
 		}
 		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
@@ -208,8 +208,8 @@ func flagsForDiff(flags *pflag.FlagSet) (out []advice.Arg) {
 	return out
 }
 
-// describe says in words what a key in hex is.
-func describe(key string, tables ...*export.Table) string {
+// describeKey says in words what a key in hex is.
+func describeKey(key string, tables ...*export.Table) string {
 	b, _ := hex.DecodeString(key)
 	k := mvcc.DescribeUserKey(b)
 	for _, t := range tables {
@@ -221,6 +221,6 @@ func describe(key string, tables ...*export.Table) string {
 }
 
 // withFlags puts flags after the name of a command. The text has that command only.
-func withFlags(command advice.Text, flags []advice.Arg) advice.Text {
-	return advice.Text{{Command: slices.Insert(command[0].Command, 1, flags...)}}
+func withFlags(command advice.Message, flags []advice.Arg) advice.Message {
+	return advice.Message{{Command: slices.Insert(command[0].Command, 1, flags...)}}
 }

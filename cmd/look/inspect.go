@@ -55,11 +55,11 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	}
 	out := &inspectResult{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
 	var members []*show.PDMember
-	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), ask.None{}) {
+	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), ask.Empty{}) {
 		in, err := o.Answer, o.Err
 		var m *show.PDMember
 		if in == nil && err == nil { // the directory is one of PD
-			m, err = show.AskPDMember(ctx, o.Store)
+			m, err = show.AskPDMember(ctx, o.Client)
 		}
 		switch {
 		case err != nil:
@@ -92,7 +92,7 @@ var askInspect = ask.New("inspect", inspectOne)
 
 // inspectOne shows one store, and returns nil for PD. If only the raft store is damaged, it shows
 // the rest.
-func inspectOne(a Job, _ context.Context, _ ask.None) (*show.Inspection, error) {
+func inspectOne(a Job, _ context.Context, _ ask.Empty) (*show.Inspection, error) {
 	if show.IsPD(a.FS, a.Dir) {
 		return nil, nil
 	}

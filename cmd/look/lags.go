@@ -23,7 +23,7 @@ type lagSurvey struct {
 	lags, unproven *plan.Losses
 	err            error // why the planner cannot tell
 	// stores keep the logs that the survey has read, until close.
-	stores []ask.Store
+	stores []ask.Client
 }
 
 // close must be called after the rows have been read.
@@ -57,7 +57,7 @@ func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 	for _, p := range places {
 		localStores += plan.Btoi(p.Session == nil)
 	}
-	defer askCloseReporter.Try(ctx, stores, ask.None{})
+	defer askCloseReporter.Try(ctx, stores, ask.Empty{})
 	running, err := askBeginSurvey.All(ctx, stores, localStores, nil)
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
@@ -73,7 +73,7 @@ func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 
 // openWithLags is cluster.Open with the result of a survey. A failed survey is no error, because
 // the rows must be readable even if the stores allow no plan.
-func (a *App) openWithLags(ctx context.Context, stores []ask.Store, o cluster.Options,
+func (a *App) openWithLags(ctx context.Context, stores []ask.Client, o cluster.Options,
 	survey lagSurvey) (*cluster.Cluster, error) {
 	o.Lags, o.Unproven = survey.lags, cmp.Or(survey.unproven, new(plan.Losses))
 	c, err := cluster.Open(ctx, stores, o)

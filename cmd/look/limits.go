@@ -46,7 +46,7 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	hasTiDB, err := askHasTiDB.All(ctx, stores, ask.None{}, nil)
+	hasTiDB, err := askHasTiDB.All(ctx, stores, ask.Empty{}, nil)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 				"DDL jobs and imports could not be looked at: "+err.Error())
 		}
 	}
-	return a.OutputDoc(limits, evidence.All(limits))
+	return a.OutputDoc(limits, evidence.TimeBounds(limits))
 }
 
 // askOpenReport streams the report of a store that is already open.
@@ -77,7 +77,7 @@ var askOpenReport = ask.NewOutput("limits/report",
 
 // askHasTiDB tells whether a store has the schema of a table.
 var askHasTiDB = ask.New("limits/has-tidb",
-	func(o openedStore, ctx context.Context, _ ask.None) (bool, error) {
+	func(o openedStore, ctx context.Context, _ ask.Empty) (bool, error) {
 		found := errors.New("found") // stops ReadSchema at the first table
 		_, _, err := report.ReadSchema(ctx, o.s, o.s.RegionFinder(),
 			func(plan.TableName) error { return found })

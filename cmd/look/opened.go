@@ -34,7 +34,7 @@ type openedStore struct {
 
 // askOpenFor opens a store. It is a question of its own, so that its warnings come before the
 // output of the next question.
-var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.None, error) {
+var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.Empty, error) {
 	o := j.ReadOptions().PastDamage()
 	switch p {
 	case forRaftLog:
@@ -44,20 +44,20 @@ var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.
 	}
 	s, err := j.OpenStore(j.Dir, o)
 	if err != nil {
-		return ask.None{}, err
+		return ask.Empty{}, err
 	}
 	// j.local holds the state of this directory between questions. Attach the store for the
 	// questions of this package and of rewindlimits, and close it together with j.local.
 	j.local.Defer(func() error { j.closeStore(s); return nil })
 	j.local.Attach(openedStore{j, s, forensics.Attach(j.local, s)})
 	rewindlimits.Attach(j.local, s)
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 })
 
 // printFrom opens the store in dir, asks it the question q with arg, and copies the text that q
 // writes to standard output.
 func printFrom[A any](ctx context.Context, a *App, dir string, p purpose,
-	q ask.Question[A, ask.None], arg A) error {
+	q ask.Question[A, ask.Empty], arg A) error {
 	places, err := a.Reach([]string{dir})
 	if err != nil {
 		return err

@@ -15,11 +15,11 @@ func (a *App) readPD(dirs []string) (*show.PD, error) {
 		return nil, err
 	}
 	members := make([]*show.PDMember, len(dirs))
-	readMember := func(ctx context.Context, i int, pdDir ask.Store) (err error) {
+	readMember := func(ctx context.Context, i int, pdDir ask.Client) (err error) {
 		members[i], err = show.AskPDMember(ctx, pdDir)
 		return err
 	}
-	pdDirs := a.AtAll(places) // an ask.Store stands for any data directory, also one of PD
+	pdDirs := a.AtAll(places) // an ask.Client stands for any data directory, also one of PD
 	if err := ask.Each(a.Root.Context(), pdDirs, ask.HereInTurn, readMember); err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	mode := openMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
 	lags := a.surveyLags(ctx, dirs)
 	defer lags.close()
-	return a.withStores(ctx, dirs, mode, func(stores []ask.Store) (err error) {
+	return a.withStores(ctx, dirs, mode, func(stores []ask.Client) (err error) {
 		known := r.known
 		if len(stores) > 1 {
 			if err := a.findSuspects(ctx, stores, r, &mode.Options, &known); err != nil {
@@ -92,7 +92,7 @@ func (a *App) askPDForSafePoint(ctx context.Context, c *cluster.Cluster,
 			"the stores belong to cluster %d, the PD directory to cluster %d",
 			c.ID, pd.Evidence.ClusterID)
 	}
-	return export.SafePointOfPD(pd.Evidence.Summary, c), nil
+	return export.SafePointOfPD(pd.Evidence.ClusterState, c), nil
 }
 
 // conclude ends a command that has printed the rows of some tables, or plain keys if tables is nil.
@@ -105,7 +105,7 @@ func (a *App) conclude(ctx context.Context, c *export.Cluster, tables []*export.
 }
 
 // reportVerdict warns of each doubt, and returns an error if there is any.
-func (a *App) reportVerdict(verdict export.Verdict) error {
+func (a *App) reportVerdict(verdict export.Completeness) error {
 	for _, line := range verdict.Lines() {
 		a.Warn("%s", line)
 	}

@@ -163,7 +163,8 @@ func describeKeyOf(q show.RegionQuery) string {
 }
 
 // collectRegions reads the regions of all stores, and names their tables.
-func collectRegions(ctx context.Context, stores []ask.Store, q regionQuery) ([]regionsRead, error) {
+func collectRegions(ctx context.Context, stores []ask.Client, q regionQuery) ([]regionsRead,
+	error) {
 	defer closeLocal(stores)
 	all, err := askRegions.All(ctx, stores, q, nil)
 	if err != nil {

@@ -181,7 +181,7 @@ func addRegionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *c
 	return d
 }
 
-func checkCommandFor(stores []storeRegions) advice.Text {
+func checkCommandFor(stores []storeRegions) advice.Message {
 	var dirs []string
 	for _, s := range stores {
 		dirs = append(dirs, s.Dir)

@@ -19,10 +19,10 @@ var askRewoundBefore = ask.New("read/rewound-before",
 
 // FindEarlierRewinds returns a problem for each store on which an earlier rewind has deleted the
 // commits at t. TiKV may run. It skips a store that fails to answer.
-func (a *App) FindEarlierRewinds(ctx context.Context, dirs []string, t mvcc.TS) []problem.JSON {
+func (a *App) FindEarlierRewinds(ctx context.Context, dirs []string, t mvcc.TS) []problem.Record {
 	stores := a.AtAll(a.TryReach(dirs))
 	defer closeLocal(stores)
-	defer askCloseReporter.Try(ctx, stores, ask.None{})
+	defer askCloseReporter.Try(ctx, stores, ask.Empty{})
 	var found []problem.Problem
 	for i, o := range askRewoundBefore.Try(ctx, stores, t) {
 		if o.Err == nil && o.Answer != nil {

@@ -42,7 +42,7 @@ func (a *App) printSpace(dirs []string) error {
 	if err != nil {
 		return err
 	}
-	var stalled []problem.JSON
+	var stalled []problem.Record
 	if pdReport != nil {
 		if p := check.StalledGC(pdReport); p != nil {
 			stalled = problem.Describe([]problem.Problem{p})
@@ -102,7 +102,7 @@ func (a *App) findSpaceOfPD(dirs []string) (reports []*space.Report) {
 	if t := a.Nodes.Cluster; t != nil && t.IsEntire() {
 		dirs = a.Nodes.PDs
 	}
-	for _, o := range askDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.None{}) {
+	for _, o := range askDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.Empty{}) {
 		if o.Err != nil {
 			a.Warn("the free space of %s is unknown: %v", o.Dir(), o.Err)
 			continue

@@ -52,7 +52,7 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 		}
 		return anyLocal // a local path is asked only if a given directory is local, too
 	}
-	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Store {
+	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Client {
 		places = slices.DeleteFunc(places, func(place string) bool { return !mayAsk(place) })
 		return a.AtAll(a.TryReach(places))
 	})

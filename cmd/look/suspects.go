@@ -36,7 +36,7 @@ func spanFinderOfKeys(lower, upper []byte) spanFinder {
 
 // findSuspects compares the replicas that r needs, warns of the differences, and adds the
 // suspects to o. If no replica can be preferred, it adds a doubt to known.
-func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest,
+func (a *App) findSuspects(ctx context.Context, stores []ask.Client, r rowRequest,
 	o *cluster.Options, known *export.Known) error {
 	options := a.compareOptionsFor(r)
 	spans, err := findSpansToCompare(ctx, stores, r)
@@ -44,7 +44,7 @@ func (a *App) findSuspects(ctx context.Context, stores []ask.Store, r rowRequest
 		return err
 	}
 	options.Spans = spans
-	examination, err := examine.Stores(ctx, stores, options)
+	examination, err := examine.ExamineStores(ctx, stores, options)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (a *App) compareOptionsFor(r rowRequest) compare.Options {
 
 // findSpansToCompare looks at the cluster as it is, with no replica compared yet. It returns nil
 // for all keys.
-func findSpansToCompare(ctx context.Context, stores []ask.Store,
+func findSpansToCompare(ctx context.Context, stores []ask.Client,
 	r rowRequest) ([]cluster.Span, error) {
 	if r.findSpans == nil && r.since == 0 {
 		return nil, nil

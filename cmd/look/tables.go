@@ -80,7 +80,7 @@ type tableLine struct {
 	Incomplete []export.Doubt `json:"incomplete,omitempty"`
 }
 
-func tableLines(done []*export.Done, verdict export.Verdict) []tableLine {
+func tableLines(done []*export.Done, verdict export.Completeness) []tableLine {
 	out := []tableLine{}
 	for _, d := range done {
 		if !d.Table.Info.HasRows() {

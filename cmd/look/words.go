@@ -14,7 +14,7 @@ import (
 
 // Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
 // gets a line of its own, so that it can be copied.
-func Steps(d *console.Doc, next advice.Text) {
+func Steps(d *console.Doc, next advice.Message) {
 	for len(next) > 0 {
 		n := slices.IndexFunc(next, func(p advice.Part) bool { return p.Words == advice.Or })
 		if n < 0 {

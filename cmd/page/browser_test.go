@@ -129,7 +129,7 @@ func (b tab) shot() []byte {
 // full is a page with every section.
 func full(t *testing.T) *Page {
 	p := recovered(t, 1, 5, 9)
-	p.Problems([]problem.JSON{
+	p.Problems([]problem.Record{
 		{Name: "certain-loss", Severity: problem.Error, Where: "region 41", Forceable: true,
 			What: "the kept log lacks 3 committed versions of shop.orders",
 			Advice: advice.Say("add the directory of store 9; to accept the loss: " +

@@ -35,18 +35,18 @@ type Page struct {
 	Made    time.Time
 	Missing []string // why the map lacks a store
 	Output  bytes.Buffer
-	Next    advice.Text // the next step that Output names
+	Next    advice.Message // the next step that Output names
 	// Fit adapts a next step to the command; it may be nil.
-	Fit func(advice.Text) advice.Text
+	Fit func(advice.Message) advice.Message
 
 	// reports, plan and problems are set by the methods Reports, Plan and Problems, while the
 	// command runs. Each may stay nil.
 	reports       *plan.Input
 	plan          *plan.Plan
-	problems      []problem.JSON
+	problems      []problem.Record
 	problemsKnown bool // the command has reported its problems, maybe none
 	// Choices are the lines in which check offers several commands.
-	Choices []advice.Text
+	Choices []advice.Message
 	// Lost are the versions that a rewind deletes, by table.
 	Lost []*rewrite.TableLoss
 	loss *repair.Loss
@@ -92,11 +92,11 @@ func (p *Page) summarizeLoss() *summary.Summary {
 }
 
 // Offer adds a next step with several commands. The page gives each alternative a line.
-func (p *Page) Offer(next advice.Text) {
+func (p *Page) Offer(next advice.Message) {
 	if p == nil {
 		return
 	}
-	p.Choices = []advice.Text{nil}
+	p.Choices = []advice.Message{nil}
 	for _, part := range next {
 		if last := len(p.Choices) - 1; part.Words == advice.Or {
 			p.Choices = append(p.Choices, nil)
@@ -107,13 +107,13 @@ func (p *Page) Offer(next advice.Text) {
 }
 
 // Problems adds problems. The same problem counts once.
-func (p *Page) Problems(more []problem.JSON) {
+func (p *Page) Problems(more []problem.Record) {
 	if p == nil {
 		return
 	}
 	p.problemsKnown = true
 	for _, m := range more {
-		if !slices.ContainsFunc(p.problems, func(q problem.JSON) bool {
+		if !slices.ContainsFunc(p.problems, func(q problem.Record) bool {
 			return q.Name == m.Name && q.Where == m.Where && q.What == m.What
 		}) {
 			p.problems = append(p.problems, m)
@@ -124,7 +124,7 @@ func (p *Page) Problems(more []problem.JSON) {
 // Violations adds the conditions that a verification found broken.
 func (p *Page) Violations(vs []verify.Violation) {
 	for _, v := range vs {
-		p.Problems([]problem.JSON{{Name: v.Truth, Severity: problem.Error, Where: v.Path,
+		p.Problems([]problem.Record{{Name: v.Truth, Severity: problem.Error, Where: v.Path,
 			What:    strings.TrimPrefix(v.String(), v.Truth+": "),
 			Details: fmt.Appendf(nil, `{"region_id":%d}`, v.Region)}})
 	}
@@ -176,7 +176,7 @@ func (p *Page) Write(fs base.FS, file string, failed error) error {
 }
 
 // command returns the command line, without the given arguments.
-func (p *Page) command(without ...string) advice.Text {
+func (p *Page) command(without ...string) advice.Message {
 	return console.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
 		return slices.Contains(without, a)
 	}))
@@ -186,7 +186,7 @@ func (p *Page) command(without ...string) advice.Text {
 // by dir, the directory of the store with the problem; "" if that is unknown. It expands a bare
 // --force=NAME to the command line of this run with that flag. That line lacks --yes, so that the
 // operator can still decline.
-func (p *Page) completeCommands(next advice.Text, dir string) advice.Text {
+func (p *Page) completeCommands(next advice.Message, dir string) advice.Message {
 	if p.Fit != nil {
 		next = p.Fit(next)
 	}

@@ -45,7 +45,7 @@ func recovered(t *testing.T, failed ...uint64) *Page {
 	_, err := repair.Cluster(t.Context(), repair.Local(fs, []string{"/store0", "/store1"},
 		scan.Options{Memory: 64 << 20}),
 		repair.ClusterOptions{Command: "recover", DryRun: true,
-			Threads: 1, Memory: 64 << 20, Show: func(s *repair.Summary) {
+			Threads: 1, Memory: 64 << 20, Show: func(s *repair.Overview) {
 				in := s.Reports
 				in.Tables = map[int64]plan.TableName{80: {ID: 80, DB: "shop", Name: "orders"},
 					83: {ID: 83, DB: "shop", Name: evil}, 84: {ID: 84, DB: "shop", Name: "small"},
@@ -208,7 +208,7 @@ func TestCommands(t *testing.T) {
 func TestNoPage(t *testing.T) {
 	var p *Page
 	p.Reports(nil)
-	p.Problems([]problem.JSON{{}})
+	p.Problems([]problem.Record{{}})
 	p.Violations([]verify.Violation{{}})
 	p.Loss(nil)
 }

@@ -403,7 +403,7 @@ func (m *mapper) fillColumns() {
 	m.nameBoundaries(bounds)
 }
 
-// pack returns the map as the script reads it: base64 of compressed JSON.
+// pack returns the map as the script reads it: base64 of compressed Record.
 func (m *regionMap) pack() (string, error) {
 	var b bytes.Buffer
 	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)

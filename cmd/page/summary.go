@@ -95,10 +95,10 @@ func deletedTile(r *summary.Rewind) tile {
 // or the plan has open checks, a single tile says so. deletedTile has the commits of a rewind.
 func lossTiles(s *summary.Summary, rewinds bool) (out []tile) {
 	has := func(label losstext.Label) bool {
-		return slices.ContainsFunc(losstext.Short(s),
-			func(l losstext.Line) bool { return l.Label == label })
+		return slices.ContainsFunc(losstext.ShortLoss(s),
+			func(l losstext.LabeledLine) bool { return l.Label == label })
 	}
-	name := losstext.Heading
+	name := losstext.LossHeading
 	if rewinds {
 		name = "Other data loss"
 	}
@@ -158,14 +158,14 @@ func (p *Page) facts(loss *summary.Summary) (out []fact) {
 			f.Rest = append(f.Rest, s)
 		}
 	}
-	for _, l := range losstext.Short(loss) {
+	for _, l := range losstext.ShortLoss(loss) {
 		add(lossNames[l.Label], l.Text)
 	}
 	made := p.plan
 	if made == nil {
 		return out
 	}
-	details := losstext.Details(made.Loss())
+	details := losstext.LossDetails(made.Loss())
 	if len(details) > 0 {
 		folded := fact{Name: "By table"}
 		for _, l := range details[:min(len(details), maxDetails)] {

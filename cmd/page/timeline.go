@@ -140,9 +140,9 @@ func sortByEnd(stores []mapStore) (ends storeEnds) {
 
 // timedLoss says when the data that a plan loses was written.
 type timedLoss struct {
-	rewound, inLostLogs rewrite.Histogram // numbers of versions
-	certain, possible   plan.Missing      // windows of missing writes
-	lastCommit          mvcc.TS           // no rewound version and no end of a store is newer
+	rewound, inLostLogs rewrite.Histogram  // numbers of versions
+	certain, possible   plan.MissingWrites // windows of missing writes
+	lastCommit          mvcc.TS            // no rewound version and no end of a store is newer
 }
 
 func (p *Page) lossOverTime(repairPlan *plan.Plan, newestEnd mvcc.TS) timedLoss {
@@ -219,10 +219,10 @@ func lostLogVersions(repairPlan *plan.Plan) rewrite.Histogram {
 
 // lossWindow returns the time that contains all missing writes of one fate. Its Fate is "" if no
 // keys have that fate. A Since or Until of 0 means that the window is open at that end.
-func lossWindow(repairPlan *plan.Plan, fate plan.Fate) (w plan.Missing) {
+func lossWindow(repairPlan *plan.Plan, fate plan.Fate) (w plan.MissingWrites) {
 	for i, t := range rangesOf(repairPlan, fate) {
 		if i == 0 {
-			w = t.Missing
+			w = t.MissingWrites
 		}
 		w.Since = min(w.Since, t.Since)
 		if w.Until == 0 || t.Until == 0 {
@@ -383,7 +383,7 @@ func (l *timeLine) addBars(name string, h rewrite.Histogram, from, to int64) {
 }
 
 // addWindow adds a lane with the time of missing writes. An unknown bound is the edge of the lane.
-func (l *timeLine) addWindow(name, class string, w plan.Missing) {
+func (l *timeLine) addWindow(name, class string, w plan.MissingWrites) {
 	if w.Fate == "" {
 		return
 	}

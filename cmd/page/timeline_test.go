@@ -49,14 +49,15 @@ func every(n int, from, step time.Duration) (ends []mvcc.TS) {
 func losing(ranges ...plan.LossRange) *plan.Losses {
 	l := &plan.Losses{Ranges: ranges}
 	for _, r := range ranges {
-		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Keys: r.Keys, Missing: r.Missing})
+		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Keys: r.Keys,
+			MissingWrites: r.MissingWrites})
 	}
 	return l
 }
 
 func lacks(table int64, fate plan.Fate, since, until mvcc.TS) plan.LossRange {
 	r := plan.LossRange{Table: table, Name: fmt.Sprint(evil, table),
-		Missing: plan.Missing{Fate: fate, Since: since, Until: until}}
+		MissingWrites: plan.MissingWrites{Fate: fate, Since: since, Until: until}}
 	if table == 0 {
 		r.Name, r.Keys = "", evil
 	}
@@ -82,7 +83,7 @@ func timeLines() map[string]timeCase {
 	torn := ending(&plan.Plan{Consistency: &plan.Consistency{State: plan.TxnsTorn, Torn: 1,
 		TS: noon(0)}, Losses: losing(lacks(80, plan.FateLost, noon(second), noon(4*second)),
 		lacks(82, plan.FateLost, noon(2*second), 0), lacks(0, plan.FatePossible, 0, 0)),
-		Problems: []problem.JSON{{Name: "missing-report", Details: []byte(`{"store_id":9}`)}},
+		Problems: []problem.Record{{Name: "missing-report", Details: []byte(`{"store_id":9}`)}},
 		Regions: []plan.RegionPlan{{Loss: plan.Loss{Entries: []plan.LostEntries{
 			{Versions: 10, MaxCommitTS: noon(3 * second)}}}}}},
 		noon(second), noon(4*second), 0)
@@ -280,7 +281,7 @@ func TestSentences(t *testing.T) {
 	p := timeLines()["rewound"].page
 	for i := range int64(7) {
 		p.plan.Losses.Tables = append(p.plan.Losses.Tables, plan.TableLoss{
-			Name: fmt.Sprint("shop.t", i), Missing: plan.Missing{Fate: plan.FateLost}})
+			Name: fmt.Sprint("shop.t", i), MissingWrites: plan.MissingWrites{Fate: plan.FateLost}})
 	}
 	page, _ := written(t, p)
 	for _, want := range []string{"<dd>the changes of 700 rows, the last 6s</dd>",

@@ -33,7 +33,7 @@ type view struct {
 	Output         string // the text that the command has printed
 	Mood           string // ok, warning, error
 	Verdict, Error string
-	Next           advice.Text
+	Next           advice.Message
 	Tiles          []tile
 	Facts          []fact
 	Problems       []*group
@@ -68,10 +68,10 @@ type group struct {
 
 // shownProblem is a problem with the region that it is about; 0: none.
 type shownProblem struct {
-	problem.JSON
+	problem.Record
 	Region   uint64
 	Accepted bool
-	Steps    advice.Text
+	Steps    advice.Message
 }
 
 // openAlike limits group.First, and maxAlike limits group.Rest.
@@ -212,7 +212,7 @@ type place struct {
 }
 
 // placeOf returns the region and the store that the details of a problem name.
-func placeOf(j problem.JSON) (at place) {
+func placeOf(j problem.Record) (at place) {
 	if json.Unmarshal(j.Details, &at) != nil {
 		return place{} // the details of this problem have other fields
 	}
@@ -223,8 +223,8 @@ func placeOf(j problem.JSON) (at place) {
 // regions.
 func (v *view) groupProblems(p *Page) {
 	problems := slices.Clone(p.problems)
-	hasRegion := func(j problem.JSON) int { return plan.Btoi(placeOf(j).Region != 0) }
-	slices.SortStableFunc(problems, func(a, b problem.JSON) int {
+	hasRegion := func(j problem.Record) int { return plan.Btoi(placeOf(j).Region != 0) }
+	slices.SortStableFunc(problems, func(a, b problem.Record) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity),
 			cmp.Compare(hasRegion(a), hasRegion(b)))
 	})
@@ -243,7 +243,8 @@ func (v *view) groupProblems(p *Page) {
 			}
 		}
 		j.What = sentence(j.What)
-		x := shownProblem{JSON: j, Region: at.Region, Steps: p.completeCommands(j.NextStep(), dir),
+		x := shownProblem{Record: j, Region: at.Region, Steps: p.completeCommands(j.NextStep(),
+			dir),
 			Accepted: p.plan != nil && j.Forceable && slices.Contains(p.plan.Forced, j.Name)}
 		switch {
 		case len(g.First) < openAlike:
@@ -304,7 +305,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 		reservation = "transactions may be inconsistent"
 	case len(p.Lost) > 0:
 		reservation = "versions newer than T are deleted"
-	case slices.ContainsFunc(p.problems, func(j problem.JSON) bool {
+	case slices.ContainsFunc(p.problems, func(j problem.Record) bool {
 		return j.Severity >= problem.Warning
 	}):
 		reservation = "there are warnings"
@@ -376,7 +377,7 @@ func outcome(r *plan.RegionPlan) state {
 }
 
 // adviseOtherChoice returns the recommended command; nil if the plan needs no such advice.
-func (p *Page) adviseOtherChoice(isPreview bool) advice.Text {
+func (p *Page) adviseOtherChoice(isPreview bool) advice.Message {
 	if p.plan == nil {
 		return nil
 	}

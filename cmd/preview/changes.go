@@ -127,15 +127,17 @@ func addRestoredRecords(d *console.Doc, rs ...*agent.Result) {
 }
 
 // addEdits adds the changes of the replicas of one store. Equal ones share an entry.
-func (s *screen) addEdits(d *console.Doc, lines []agent.Line, what func(agent.Line) string) {
-	addList(d, groupBy(lines, what), max(s.listLimit, 1), func(d *console.Doc, g []agent.Line) {
+func (s *screen) addEdits(d *console.Doc, lines []agent.RegionResult,
+	what func(agent.RegionResult) string) {
+	addList(d, groupBy(lines, what), max(s.listLimit, 1), func(d *console.Doc,
+		g []agent.RegionResult) {
 		mark := console.Changed
 		if g[0].Kind == plan.ActionCreate {
 			mark = console.Added
 		} else if g[0].Kind == plan.ActionTombstone || g[0].Replaced {
 			mark = console.Removed
 		}
-		ids := mapSlice(g, func(l agent.Line) uint64 { return l.Region })
+		ids := mapSlice(g, func(l agent.RegionResult) uint64 { return l.Region })
 		d.Item(mark, "%s: %s", nameRegions(ids), what(g[0]))
 		if len(lines) > 3 { // else the operator has named them, or can check them at a glance
 			d = d.Verbose()
@@ -143,7 +145,7 @@ func (s *screen) addEdits(d *console.Doc, lines []agent.Line, what func(agent.Li
 		for _, l := range g[:min(len(g), verboseLimit)] {
 			addEditDetails(d.Indent(), l, len(g) > 1)
 		}
-	}, func(d *console.Doc, rest [][]agent.Line) {
+	}, func(d *console.Doc, rest [][]agent.RegionResult) {
 		d.Item(console.Changed, "%s changed in other ways",
 			regionCount(len(slices.Concat(rest...))))
 	})
@@ -151,7 +153,7 @@ func (s *screen) addEdits(d *console.Doc, lines []agent.Line, what func(agent.Li
 
 // addEditDetails adds the state of one replica before and after its change. If named is set, it
 // begins with the id of the region.
-func addEditDetails(d *console.Doc, l agent.Line, named bool) {
+func addEditDetails(d *console.Doc, l agent.RegionResult, named bool) {
 	if named {
 		d.Field("region", "%d", l.Region)
 	}

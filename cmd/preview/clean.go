@@ -23,7 +23,7 @@ import (
 //   - If an encrypted store was moved, file.dict has its keys under the old path (Dir.KeysFrom).
 //     clean registers them under the new path.
 //   - It replaces the files that a linked copy shares by copies.
-func (r Run) Clean(res *clean.Result) *console.Doc {
+func (r CommandInfo) Clean(res *clean.Result) *console.Doc {
 	dirs := slices.DeleteFunc(slices.Clone(res.Dirs), func(d *clean.Dir) bool {
 		return d.State == commit.StateUnchanged
 	})

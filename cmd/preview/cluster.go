@@ -19,8 +19,8 @@ import (
 )
 
 // Problems returns all problems of a repair, each once, the worst first.
-func Problems(sum *repair.Summary) []problem.JSON {
-	var lists [][]problem.JSON
+func Problems(sum *repair.Overview) []problem.Record {
+	var lists [][]problem.Record
 	if sum.Plan != nil { // a mend can refuse before it has one
 		lists = append(lists, sum.Plan.Problems)
 	}
@@ -34,7 +34,7 @@ func Problems(sum *repair.Summary) []problem.JSON {
 }
 
 // Cluster is the preview of recover, reset and plan.
-func (r Run) Cluster(sum *repair.Summary) *console.Doc {
+func (r CommandInfo) Cluster(sum *repair.Overview) *console.Doc {
 	p, all, loss := sum.Plan, Problems(sum), r.summarizeCluster(sum)
 	problems := r.classify(all)
 	for _, store := range sum.Stores {
@@ -66,7 +66,7 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 			addStoreDetails(s.Verbose(), store)
 		}
 		if sum.Loss != nil && sum.Loss.Limits != nil {
-			evidence.Locks(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
+			evidence.LockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
 		if !s.showsOnlyRefusal() {
 			s.addRecommendation(&s.Doc, p)
@@ -105,9 +105,9 @@ func (s *screen) explainT(d *console.Doc, p *plan.Plan) {
 }
 
 // notIn returns the problems that a list lacks.
-func notIn(list, problems []problem.JSON) []problem.JSON {
-	return slices.DeleteFunc(slices.Clone(problems), func(p problem.JSON) bool {
-		return slices.ContainsFunc(list, func(q problem.JSON) bool {
+func notIn(list, problems []problem.Record) []problem.Record {
+	return slices.DeleteFunc(slices.Clone(problems), func(p problem.Record) bool {
+		return slices.ContainsFunc(list, func(q problem.Record) bool {
 			return p.Name == q.Name && p.What == q.What && placeOf(p) == placeOf(q)
 		})
 	})
@@ -115,7 +115,7 @@ func notIn(list, problems []problem.JSON) []problem.JSON {
 
 func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
 	verb, what, to := "Recover", storeCount(len(p.Stores)), ", back to T = "
-	if s.Run.Command == agent.CommandReset {
+	if s.CommandInfo.Command == agent.CommandReset {
 		verb, to = "Reset", " to T = "
 	}
 	var gone []string
@@ -140,7 +140,7 @@ func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
 }
 
 // addChecks adds the warnings, and then the checks that have passed.
-func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
+func (s *screen) addChecks(sum *repair.Overview, problems problemsByKind) {
 	p := sum.Plan
 	var d console.Doc
 	s.addNotes(&d, problems.notes)
@@ -231,7 +231,7 @@ func (s *screen) addSection(title string, d *console.Doc) {
 const canUndo = "You can undo this until TiKV starts."
 
 // addPlanSummary adds the last line of the preview: the stores to change, the bytes and the time.
-func (s *screen) addPlanSummary(sum *repair.Summary) {
+func (s *screen) addPlanSummary(sum *repair.Overview) {
 	p := sum.Plan
 	if p.Busy() == 0 {
 		s.Verdict(console.Unmarked, "Plan: change no store.")
@@ -275,7 +275,7 @@ func durationClause(d time.Duration) string {
 }
 
 // Question asks whether to repair a cluster. It repeats the loss of a rewind.
-func Question(sum *repair.Summary) string {
+func Question(sum *repair.Overview) string {
 	if sum.Loss == nil {
 		return "Change " + storeCount(sum.Plan.Busy()) + "?"
 	}

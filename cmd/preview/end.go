@@ -37,7 +37,10 @@ func addDone(d *console.Doc, verified bool, seconds float64, what string) {
 // plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests, and
 // leave no record that is known to be wrong.
 func isVerified(p *plan.Plan) bool {
-	staysWrong := func(j problem.JSON) bool { return j.Name == new(problem.TimestampOrder).Name() }
+	staysWrong := func(j problem.Record) bool {
+		return j.Name == new(
+			problem.TimestampOrder).Name()
+	}
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&
 		!slices.ContainsFunc(p.Problems, staysWrong)
 }
@@ -49,7 +52,7 @@ func givesUpRows(res *agent.Result) bool {
 	if res.Losses != nil && len(res.Losses.Tables) > 0 {
 		return true
 	}
-	return slices.ContainsFunc(res.Problems, func(p problem.JSON) bool {
+	return slices.ContainsFunc(res.Problems, func(p problem.Record) bool {
 		return p.Name == new(problem.RowsDeleted).Name() ||
 			p.Name == new(problem.NoMajority).Name()
 	})
@@ -57,7 +60,7 @@ func givesUpRows(res *agent.Result) bool {
 
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,
 // and adds the steps for TiDB's jobs and counters.
-func (r Run) Transactions(p *plan.Plan) *console.Doc {
+func (r CommandInfo) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.addTxnVerdict(d, p, " before TiKV starts")
 	r.addHistory(d, p)
@@ -71,13 +74,13 @@ func (r Run) Transactions(p *plan.Plan) *console.Doc {
 
 // mayUseSQL tells whether a TiDB may run after a plan. It must not if the plan, or an earlier
 // repair, needs --force=lost-schema.
-func (r Run) mayUseSQL(p *plan.Plan) bool {
+func (r CommandInfo) mayUseSQL(p *plan.Plan) bool {
 	return !r.ForbidsTiDB && !summarize.Plan(p).ForbidsTiDB()
 }
 
 // beginUnwrittenEnd returns the first closing lines of a command that has written nothing. They
 // have the verdict on transactions, unless the preview has shown it.
-func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
+func (r CommandInfo) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	d := new(console.Doc)
 	if r.Quiet || !shown {
 		r.addTxnVerdict(d, p, "")
@@ -99,7 +102,7 @@ func addUnreadSSTs(d *console.Doc, res *repair.ClusterResult) {
 
 // ClusterEnd returns the closing lines of recover and reset. next returns the operator's next
 // steps, and is called only if this run has repaired stores.
-func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
+func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
 	p := res.Plan
 	// DoneBefore means that an earlier run has done the repair. This run has then shown no preview.
 	d := r.beginUnwrittenEnd(p, !res.DoneBefore)
@@ -147,9 +150,9 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 
 // repeatLoss adds the loss summary of a finished repair, the place of its deleted rows, and the
 // steps that follow from the loss.
-func (r Run) repeatLoss(d *console.Doc, res *repair.ClusterResult) {
+func (r CommandInfo) repeatLoss(d *console.Doc, res *repair.ClusterResult) {
 	loss := cmp.Or(res.LossSummary, summarize.Plan(res.Plan))
-	section := losstext.Add(d, losstext.Heading, loss)
+	section := losstext.AddLoss(d, losstext.LossHeading, loss)
 	if loss.Deleted != nil {
 		addReceipt(section, res.Plan, res.DeletedRows,
 			"run undo before TiKV starts, and repeat with --deleted-rows FILE")
@@ -161,7 +164,7 @@ func (r Run) repeatLoss(d *console.Doc, res *repair.ClusterResult) {
 // repeatLossOfStore is repeatLoss for a command that has changed one store. loss may be nil.
 func repeatLossOfStore(d *console.Doc, loss *summary.Summary, dirs ...string) {
 	if loss != nil {
-		losstext.Add(d, losstext.Heading, loss)
+		losstext.AddLoss(d, losstext.LossHeading, loss)
 		losstext.AddFollowUps(d, loss, dirs)
 		d.Gap()
 	}
@@ -188,7 +191,7 @@ func addCoverage(d *console.Doc, res *repair.ClusterResult) {
 
 // ApplyEnd returns the closing lines of apply. planFile and resultFile are those of the command
 // line.
-func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
+func (r CommandInfo) ApplyEnd(p *plan.Plan, res *agent.Result,
 	dir, planFile, resultFile string) *console.Doc {
 	d := new(console.Doc)
 	switch {
@@ -232,7 +235,7 @@ func addUndoStep(d *console.Doc, res *agent.Result, dir string) {
 }
 
 // StoreEnd returns the closing lines of mend, and of the commands that edit single regions.
-func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
+func (r CommandInfo) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	d := new(console.Doc)
 	switch res.State {
 	case commit.StateUnchanged:

@@ -15,16 +15,16 @@ func TestFeedsWarnOnlyWithAReason(t *testing.T) {
 	feeds := []pdstate.Feed{{Program: pdstate.BR, Name: "a\n"}}
 	const lacks = "PD is missing records, so some may be unknown"
 	for _, c := range []struct {
-		pd   *pdstate.Summary
+		pd   *pdstate.ClusterState
 		toTS mvcc.TS
 		want string
 	}{
 		{nil, 0, ""},
 		{nil, 5, "unknown without PD's directory"},
-		{&pdstate.Summary{}, 5, lacks},
-		{&pdstate.Summary{Stores: stores, Damaged: "a page"}, 5, lacks},
-		{&pdstate.Summary{Stores: stores}, 5, ""},
-		{&pdstate.Summary{Stores: stores, Feeds: feeds}, 0,
+		{&pdstate.ClusterState{}, 5, lacks},
+		{&pdstate.ClusterState{Stores: stores, Damaged: "a page"}, 5, lacks},
+		{&pdstate.ClusterState{Stores: stores}, 5, ""},
+		{&pdstate.ClusterState{Stores: stores, Feeds: feeds}, 0,
 			`log backup "a\n": PD has no checkpoint`},
 	} {
 		p := &plan.Plan{PD: c.pd, ToTS: c.toTS, AfterRepair: new(restart.AfterRepair)}

@@ -16,7 +16,7 @@ import (
 // deletes (rewound.go).
 
 // summarizeCluster returns the loss summary for the preview of a cluster.
-func (r Run) summarizeCluster(sum *repair.Summary) *summary.Summary {
+func (r CommandInfo) summarizeCluster(sum *repair.Overview) *summary.Summary {
 	loss := summarize.Plan(sum.Plan)
 	for _, store := range sum.Stores {
 		loss = loss.Accept(summarize.ListAccepted(store, r.listForced())...)
@@ -25,11 +25,11 @@ func (r Run) summarizeCluster(sum *repair.Summary) *summary.Summary {
 }
 
 // summarizeStore returns the loss summary for the result of one store. p may be nil.
-func (r Run) summarizeStore(res *agent.Result, p *plan.Plan) *summary.Summary {
+func (r CommandInfo) summarizeStore(res *agent.Result, p *plan.Plan) *summary.Summary {
 	return summarize.Store(res, p, r.listForced())
 }
 
-func (r Run) listForced() (names []string) {
+func (r CommandInfo) listForced() (names []string) {
 	for name, isAccepted := range r.Accepted {
 		if isAccepted {
 			names = append(names, name)
@@ -41,7 +41,7 @@ func (r Run) listForced() (names []string) {
 // addLoss adds the section for a plan, and returns it. rewound counts the versions that the rewind
 // deletes, and may be nil.
 func (s *screen) addLoss(p *plan.Plan, loss *summary.Summary, rewound *repair.Loss) *console.Doc {
-	section := losstext.Add(&s.Doc, losstext.Heading, loss)
+	section := losstext.AddLoss(&s.Doc, losstext.LossHeading, loss)
 	// Say how many tables are safe, but not while checks are open, or if GC may have deleted rows
 	// of any table.
 	mayClaim := len(loss.Tables) > 0 && len(loss.Unchecked) == 0 && !loss.MayBeCollected
@@ -65,7 +65,7 @@ func (s *screen) addLoss(p *plan.Plan, loss *summary.Summary, rewound *repair.Lo
 // addLostKeys adds the keys, the rows and the time of the loss in each table. l may be nil. Without
 // --verbose, it lists only the first certain losses, unless the short form has the only one.
 func (s *screen) addLostKeys(section *console.Doc, l *plan.Losses) {
-	add := func(d *console.Doc, lines []losstext.Line, most int) {
+	add := func(d *console.Doc, lines []losstext.LabeledLine, most int) {
 		if len(lines) > 0 {
 			d.Line("By table:")
 			losstext.AddLines(d.Indent(), lines[:min(len(lines), most)])
@@ -77,5 +77,5 @@ func (s *screen) addLostKeys(section *console.Doc, l *plan.Losses) {
 	if l != nil && len(l.Of(plan.FateLost)) > 1 && s.listLimit > 1 {
 		add(section.Brief(), losstext.CertainDetails(l), s.listLimit)
 	}
-	add(section.Verbose(), losstext.Details(l), verboseLimit)
+	add(section.Verbose(), losstext.LossDetails(l), verboseLimit)
 }

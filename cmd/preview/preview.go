@@ -13,20 +13,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// Run describes the command for which a screen is made.
-type Run struct {
+// CommandInfo describes the command for which a screen is made.
+type CommandInfo struct {
 	Command string
 	Format  console.Format
 	// Accepted are the names that --force has accepted.
 	Accepted map[string]bool
 	// Consistent says how to run the same repair with --to-ts consistent.
-	Consistent advice.Text
+	Consistent advice.Message
 	// WithT returns the same command with another value of --to-ts; "": without the flag. It is
 	// nil if that is not enough for another T.
-	WithT func(value string) advice.Text
+	WithT func(value string) advice.Message
 	// History returns the command history for the same stores, with some flags. It is nil if the
 	// command does not reach all stores.
-	History func(flags []advice.Arg) advice.Text
+	History func(flags []advice.Arg) advice.Message
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
 	// OneOutput: an error is printed directly below the preview.
@@ -40,7 +40,7 @@ type Run struct {
 // screen is a preview that is being built. Its add methods append one part each.
 type screen struct {
 	console.Doc
-	Run
+	CommandInfo
 	// listLimit is how many entries a list shows without --verbose. fitToScreen sets it.
 	listLimit int
 	// isRefused: problems keep the command from running, so they matter more than its price.
@@ -49,10 +49,10 @@ type screen struct {
 
 // fitToScreen returns a document that build fills when it is printed. If the text is too long for
 // the screen, build runs again with a lower listLimit, from console.Roomy down to 0.
-func (r Run) fitToScreen(build func(*screen)) *console.Doc {
+func (r CommandInfo) fitToScreen(build func(*screen)) *console.Doc {
 	doc := new(console.Doc)
 	doc.Fit(func(d *console.Doc, room int) {
-		s := &screen{Run: r, listLimit: room}
+		s := &screen{CommandInfo: r, listLimit: room}
 		build(s)
 		d.Append(&s.Doc)
 	})

@@ -30,10 +30,10 @@ func has(t *testing.T, text string, parts ...string) {
 }
 
 // disaster has much of everything.
-func disaster() *repair.Summary {
+func disaster() *repair.Overview {
 	p := &plan.Plan{Final: true, FailedStores: []uint64{1, 5, 9}, ToTS: at, ToTime: at.RFC3339(),
 		Consistency: &plan.Consistency{State: plan.TxnsWhole}, Losses: &plan.Losses{},
-		Summary: plan.Summary{Rewound: 41200, Tombstoned: 46}}
+		Summary: plan.Totals{Rewound: 41200, Tombstoned: 46}}
 	loss := &repair.Loss{Newest: at + 1089*second,
 		Logical: repair.Counts{Versions: 880410, Rows: 412380, RowsNow: 96e6, RowsAtT: 95e6}}
 	var ps []problem.Problem
@@ -57,17 +57,18 @@ func disaster() *repair.Summary {
 			loss.Logical.Tables = append(loss.Logical.Tables,
 				&rewrite.TableLoss{Name: name, Rows: 10, Versions: 20})
 			p.Losses.Tables = append(p.Losses.Tables, plan.TableLoss{Name: name,
-				Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossNoReplica, Rows: 1000}})
+				MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossNoReplica,
+					Rows: 1000}})
 		}
 		p.Regions = append(p.Regions, r)
 	}
 	p.Problems, p.Price = problem.Describe(ps), loss.Price()
-	return &repair.Summary{Plan: p, Loss: loss}
+	return &repair.Overview{Plan: p, Loss: loss}
 }
 
 // Equal things share an entry, and each list ends with the sum of what it leaves out.
 func TestDisasterFitsAScreen(t *testing.T) {
-	d := Run{Command: "recover", Format: console.Format{Width: 100}}.Cluster(disaster())
+	d := CommandInfo{Command: "recover", Format: console.Format{Width: 100}}.Cluster(disaster())
 	text := d.Text(console.Format{Width: 100, Terminal: true, Lines: console.Lines - 5})
 	if n := strings.Count(text, "\n"); n > console.Lines-5 {
 		t.Errorf("%d lines:\n%s", n, text)
@@ -94,7 +95,8 @@ func TestNoneOnlyIfWhole(t *testing.T) {
 		for _, losses := range []*plan.Losses{nil, {}} {
 			for _, to := range []mvcc.TS{0, at} {
 				p := &plan.Plan{Consistency: &c, Losses: losses, ToTS: to, Price: &plan.Price{}}
-				text := Run{}.Cluster(&repair.Summary{Plan: p, Loss: &repair.Loss{}}).String()
+				text := CommandInfo{}.Cluster(&repair.Overview{Plan: p,
+					Loss: &repair.Loss{}}).String()
 				has(t, text, want)
 				if !c.Holds() {
 					has(t, text, "!none")
@@ -114,14 +116,14 @@ func TestQuestion(t *testing.T) {
 			Newest:  at + 3*86400*second,
 			Logical: repair.Counts{RawEntries: 2, RowsAtT: 1000, Estimated: true}},
 	} {
-		if got := Question(&repair.Summary{Plan: &plan.Plan{ToTS: at}, Loss: &l}); got != want {
+		if got := Question(&repair.Overview{Plan: &plan.Plan{ToTS: at}, Loss: &l}); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
 
 func TestRefusalHasAllFlags(t *testing.T) {
-	r := Run{Accepted: map[string]bool{"certain-loss": true},
+	r := CommandInfo{Accepted: map[string]bool{"certain-loss": true},
 		Format: console.Format{Terminal: true}}
 	ps := []problem.Problem{&problem.MissingReport{Store: 3}, &problem.MissingReport{Store: 10},
 		&problem.Hole{Region: 1}, &problem.Hole{Region: 2}, &problem.CertainLoss{},
@@ -160,6 +162,6 @@ func TestLongSavingNamesTheFlag(t *testing.T) {
 		sum.Plan.Problems = nil
 		sum.DeletedRows = &receipt.Receipt{File: "/rows",
 			Estimate: receipt.Estimate{Bytes: 18 << 30, Takes: takes}}
-		has(t, Run{}.Cluster(sum).String(), want...)
+		has(t, CommandInfo{}.Cluster(sum).String(), want...)
 	}
 }

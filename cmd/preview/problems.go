@@ -25,20 +25,22 @@ import (
 const noStore = 0
 
 // blocks tells whether a problem refuses the repair.
-func (r Run) blocks(p problem.JSON) bool { return problem.Blocks(p.At(noStore), r.Accepted) }
+func (r CommandInfo) blocks(p problem.Record) bool {
+	return problem.Blocks(p.At(noStore), r.Accepted)
+}
 
-func isDamage(p problem.JSON) bool {
+func isDamage(p problem.Record) bool {
 	_, d := problem.DamageOf(p.At(noStore))
 	return d != nil
 }
 
-func problemName(p problem.JSON) string { return p.Name }
+func problemName(p problem.Record) string { return p.Name }
 
 // mergeProblems joins lists of problems, the worst first. A store and the plan can both report one
 // problem, each with its own place and severity: the first report counts.
-func mergeProblems(lists ...[]problem.JSON) []problem.JSON {
+func mergeProblems(lists ...[]problem.Record) []problem.Record {
 	type facts struct{ name, what, details string }
-	var out []problem.JSON
+	var out []problem.Record
 	earlier := map[facts]bool{}
 	for _, l := range lists {
 		from := len(out)
@@ -51,7 +53,7 @@ func mergeProblems(lists ...[]problem.JSON) []problem.JSON {
 			earlier[facts{p.Name, p.What, compact(p.Details)}] = true
 		}
 	}
-	slices.SortStableFunc(out, func(a, b problem.JSON) int {
+	slices.SortStableFunc(out, func(a, b problem.Record) int {
 		return cmp.Compare(b.Severity, a.Severity)
 	})
 	return out
@@ -69,16 +71,16 @@ type place struct {
 	Path  string `json:"path"`
 }
 
-func placeOf(p problem.JSON) (at place) {
+func placeOf(p problem.Record) (at place) {
 	_ = json.Unmarshal(p.Details, &at) // not all problems have a place
 	return at
 }
 
 // problemsByKind is the result of classify. blocking problems refuse the repair. Of the others,
 // damage is about damaged files, and notes are the rest. Each kind has its own part of the screen.
-type problemsByKind struct{ damage, notes, blocking []problem.JSON }
+type problemsByKind struct{ damage, notes, blocking []problem.Record }
 
-func (r Run) classify(all []problem.JSON) (out problemsByKind) {
+func (r CommandInfo) classify(all []problem.Record) (out problemsByKind) {
 	for _, p := range all {
 		switch {
 		case r.blocks(p):
@@ -93,18 +95,21 @@ func (r Run) classify(all []problem.JSON) (out problemsByKind) {
 }
 
 // Blocking returns the problems that refuse the repair.
-func (r Run) Blocking(all []problem.JSON) []problem.JSON { return r.classify(all).blocking }
+func (r CommandInfo) Blocking(all []problem.Record) []problem.Record {
+	return r.classify(all).blocking
+}
 
 // FirstOfEachName returns one problem for all that have the same name.
-func FirstOfEachName(all []problem.JSON) []problem.JSON {
+func FirstOfEachName(all []problem.Record) []problem.Record {
 	return mapSlice(groupBy(all, problemName), representative)
 }
 
 // repairedDamage returns a problem for each damaged place in the files that the repair of a store
 // replaces. r.Lost has only the damage that costs records. So it adds a problem for each other SST
 // in r.DamagedSSTs.
-func repairedDamage(r *agent.Result) []problem.JSON {
-	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
+func repairedDamage(r *agent.Result) []problem.Record {
+	ps := slices.DeleteFunc(slices.Clone(r.Lost),
+		func(p problem.Record) bool { return !isDamage(p) })
 	named := map[string]bool{}
 	for _, p := range ps {
 		named[placeOf(p).Path] = true
@@ -122,8 +127,8 @@ func repairedDamage(r *agent.Result) []problem.JSON {
 // addDamage lists the damaged files that the repair replaces. ps has one problem for each damaged
 // place in a file. Files whose first problems have the same text share one entry: "FILE and 2 more
 // files: TEXT".
-func (s *screen) addDamage(ps []problem.JSON) {
-	type file = []problem.JSON // the damaged places of one file
+func (s *screen) addDamage(ps []problem.Record) {
+	type file = []problem.Record // the damaged places of one file
 	files := groupBy(ps, placeOf)
 	if len(files) == 0 {
 		return
@@ -151,7 +156,7 @@ func (s *screen) addDamage(ps []problem.JSON) {
 // representative returns one problem that stands for sameName, a group of problems with the same
 // name. That is the first one, with a count of the others. Several missing stores become one new
 // problem instead, whose advice names all of them in one --failed-stores.
-func representative(sameName []problem.JSON) problem.JSON {
+func representative(sameName []problem.Record) problem.Record {
 	p := sameName[0]
 	if missing := MissingStores(sameName); len(missing) > 1 {
 		next := advice.Say("add their data directories; if they are permanently lost: "+
@@ -161,7 +166,7 @@ func representative(sameName []problem.JSON) problem.JSON {
 			next = advice.Say("%s; if some are TiFlash: `--pd PD-DIR` or `--tiflash-stores IDS`",
 				next)
 		}
-		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
+		return problem.Record{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
 			What: "their data directories were not specified", Next: next.String(), Advice: next}
 	}
 	if len(sameName) == 1 {
@@ -193,7 +198,7 @@ var emptyRegion = (*problem.Hole)(nil).Name()
 var missingReport = (*problem.MissingReport)(nil).Name()
 
 // MissingStores returns the stores that some problems call missing.
-func MissingStores(ps []problem.JSON) (ids []uint64) {
+func MissingStores(ps []problem.Record) (ids []uint64) {
 	for _, p := range ps {
 		if p.Name == missingReport {
 			ids = append(ids, placeOf(p).Store)
@@ -205,8 +210,8 @@ func MissingStores(ps []problem.JSON) (ids []uint64) {
 func idList(ids []uint64) string { return strings.ReplaceAll(text.IDs(ids), " ", "") }
 
 // addNotes adds the problems that do not stop the repair, one entry for each name.
-func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
-	note := func(d *console.Doc, p problem.JSON, showNext bool) {
+func (s *screen) addNotes(d *console.Doc, ps []problem.Record) {
+	note := func(d *console.Doc, p problem.Record, showNext bool) {
 		mark, head := console.Warning, p.Name
 		if p.Severity == problem.Info {
 			mark = console.Note
@@ -222,11 +227,11 @@ func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 		}
 	}
 	addList(d.Brief(), groupBy(ps, problemName), s.listLimit,
-		func(d *console.Doc, g []problem.JSON) {
+		func(d *console.Doc, g []problem.Record) {
 			note(d, representative(g), s.isRoomy() && g[0].Severity != problem.Info)
-		}, func(d *console.Doc, rest [][]problem.JSON) {
+		}, func(d *console.Doc, rest [][]problem.Record) {
 			d.Item(console.Warning, "%s; see --verbose",
-				joinFirst(mapSlice(rest, func(g []problem.JSON) string {
+				joinFirst(mapSlice(rest, func(g []problem.Record) string {
 					return g[0].Name
 				}), len(rest)))
 		})
@@ -238,7 +243,7 @@ func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 
 // step returns the advice of a problem, adapted to the running command. Format.Fit replaces or
 // removes the suggestions that need a flag which this command lacks.
-func (r Run) step(p problem.JSON) advice.Text {
+func (r CommandInfo) step(p problem.Record) advice.Message {
 	if r.Format.Fit == nil {
 		return p.NextStep()
 	}
@@ -246,9 +251,9 @@ func (r Run) step(p problem.JSON) advice.Text {
 }
 
 // addErrors adds the problems that refuse the repair. No name is ever left out.
-func (s *screen) addErrors(ps []problem.JSON) {
+func (s *screen) addErrors(ps []problem.Record) {
 	s.Gap()
-	var shown []problem.JSON
+	var shown []problem.Record
 	for _, g := range groupBy(ps, problemName) {
 		// If there is room, a first problem that reads differently gets an entry of its own.
 		// Missing stores always share one, and so do lost key ranges.
@@ -269,7 +274,7 @@ func (s *screen) addErrors(ps []problem.JSON) {
 // If flags can settle all blocking problems, the next step lists them together, such as
 // "--failed-stores 4,5 --pd PD-DIR". The operator then needs only one more run. Otherwise the next
 // step is that of the first problem that no flag settles.
-func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
+func (r CommandInfo) Refusal(all []problem.Record) (reason string, next advice.Message) {
 	blocking := r.Blocking(all)
 	if len(blocking) == 0 {
 		return "", nil
@@ -281,7 +286,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 		names = append(names, p.Name)
 		// Find the flag that settles the problems of this name. A flag that supplies a missing fact
 		// is better than --force.
-		firstUnforceable := slices.IndexFunc(g, func(p problem.JSON) bool {
+		firstUnforceable := slices.IndexFunc(g, func(p problem.Record) bool {
 			return !p.Forceable || !r.offers(p, "--force="+p.Name)
 		})
 		switch ids := MissingStores(g); {
@@ -317,7 +322,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 }
 
 // offers tells whether a next step of a problem adds a flag to the running command.
-func (r Run) offers(p problem.JSON, flag string) bool {
+func (r CommandInfo) offers(p problem.Record, flag string) bool {
 	return slices.ContainsFunc(r.step(p), func(part advice.Part) bool {
 		return slices.ContainsFunc(part.Flags, func(a advice.Arg) bool { return a.Text == flag })
 	})

@@ -22,7 +22,7 @@ import (
 //   - Preview has the estimates, such as the time and the disk space that the change needs.
 
 // Apply returns the preview of the command apply, which carries out one store's part of a plan.
-func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
+func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	problems := r.classify(res.Problems)
 	problems.damage = append(problems.damage, repairedDamage(res)...)
 	problems.notes = append(problems.notes, lostRecords(res)...)
@@ -33,7 +33,7 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	for i := range p.Regions {
 		causes[p.Regions[i].ID] = p.Regions[i].Cause.String()
 	}
-	describeEdit := func(l agent.Line) string {
+	describeEdit := func(l agent.RegionResult) string {
 		// A deletion says why this replica is deleted. Other edits say why the region needs repair.
 		if l.Kind == plan.ActionTombstone {
 			return "delete the replica, because " + l.Reason
@@ -88,20 +88,20 @@ func describeChange(res *agent.Result) string {
 }
 
 // Store is the preview of mend, and of the commands that edit single regions.
-func (r Run) Store(res *agent.Result, dir string) *console.Doc {
+func (r CommandInfo) Store(res *agent.Result, dir string) *console.Doc {
 	problems, loss := r.classify(res.Problems), r.summarizeStore(res, nil)
 	return r.fitToScreen(func(s *screen) {
 		s.Title("%s on store %d, %s", r.Command, res.StoreID, dir)
 		if loss != nil {
-			section := losstext.Add(&s.Doc, losstext.Heading, loss)
+			section := losstext.AddLoss(&s.Doc, losstext.LossHeading, loss)
 			s.addLostKeys(section, res.Losses)
-			addList(section, lostRecords(res), s.listLimit, func(d *console.Doc, p problem.JSON) {
+			addList(section, lostRecords(res), s.listLimit, func(d *console.Doc, p problem.Record) {
 				d.Line("%s", strings.TrimPrefix(p.Where+": "+p.What, ": "))
 			}, addRestCount)
 		}
 		var changes, checks console.Doc
 		s.addDamage(slices.Concat(problems.damage, repairedDamage(res)))
-		s.addEdits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
+		s.addEdits(&changes, res.Lines, func(l agent.RegionResult) string { return l.Action })
 		addRestoredRecords(&changes, res)
 		addMendedLocks(&changes, res)
 		if res.Raft != nil {
@@ -120,7 +120,7 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 }
 
 // lostRecords returns the entries of Result.Lost that name records, and not a file.
-func lostRecords(res *agent.Result) []problem.JSON {
+func lostRecords(res *agent.Result) []problem.Record {
 	return slices.DeleteFunc(slices.Clone(res.Lost), isDamage)
 }
 

@@ -22,7 +22,7 @@ import (
 
 // addTxnVerdict says whether transactions are whole, and offers a rewind if that would help. when
 // is inserted into the offer: "" in a preview, and " before TiKV starts" after the repair.
-func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
+func (r CommandInfo) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	verdict := consistent.Verdict(c)
 	if verdict == nil {
@@ -81,7 +81,7 @@ func addPartial(d *console.Doc, all []plan.PartialTxn) {
 }
 
 // offerConsistent offers --to-ts consistent. Unless that is recommended, the offer needs --verbose.
-func (r Run) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
+func (r CommandInfo) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
 	c, gain := p.Verdict(), "consistent transactions"
 	switch {
 	case c.Silent.Regions > 0: // these signs of lag are older than that recovery point
@@ -105,7 +105,7 @@ func (r Run) offerConsistent(d *console.Doc, p *plan.Plan, when string) {
 }
 
 // addRecommendation prints the recommended command, if the plan is another choice.
-func (r Run) addRecommendation(d *console.Doc, p *plan.Plan) {
+func (r CommandInfo) addRecommendation(d *console.Doc, p *plan.Plan) {
 	best, differs := choice.RecommendInstead(p)
 	if !differs || r.WithT == nil {
 		return
@@ -121,7 +121,7 @@ func (r Run) addRecommendation(d *console.Doc, p *plan.Plan) {
 }
 
 // addHistory prints the command that lists the transactions which may be partial.
-func (r Run) addHistory(d *console.Doc, p *plan.Plan) {
+func (r CommandInfo) addHistory(d *console.Doc, p *plan.Plan) {
 	if flags := choice.HistoryFlags(p); flags != nil && r.History != nil {
 		d = d.Indent()
 		d.Line("%s, before TiKV starts:", choice.HistoryCaption)
@@ -131,12 +131,12 @@ func (r Run) addHistory(d *console.Doc, p *plan.Plan) {
 
 // leavesChoicesToCheck tells whether the screen has the price of only its own command. A repair by
 // files has no check that could list the others.
-func (r Run) leavesChoicesToCheck() bool {
+func (r CommandInfo) leavesChoicesToCheck() bool {
 	return r.Command == agent.CommandRecover || r.Command == agent.CommandReset
 }
 
 // placeOfOffers returns the part of d for the commands and prices of other times.
-func (r Run) placeOfOffers(d *console.Doc) *console.Doc {
+func (r CommandInfo) placeOfOffers(d *console.Doc) *console.Doc {
 	if r.leavesChoicesToCheck() {
 		return d.Verbose()
 	}
@@ -155,7 +155,7 @@ func addReassurance(d *console.Doc, p *plan.Plan) {
 // offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
 // operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent writes
 // are proven complete. SafeTS is 0 if no such time can be used.
-func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
+func (r CommandInfo) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	if c.SafeTS == 0 {
 		return
@@ -171,7 +171,7 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 }
 
 // announceRefusals names the flags that the offered command needs, and does not have.
-func (r Run) announceRefusals(d *console.Doc, c *plan.Consistency) {
+func (r CommandInfo) announceRefusals(d *console.Doc, c *plan.Consistency) {
 	names := slices.DeleteFunc(slices.Clone(c.Refusals),
 		func(n string) bool { return r.Accepted[n] })
 	if len(names) > 0 {
@@ -181,7 +181,7 @@ func (r Run) announceRefusals(d *console.Doc, c *plan.Consistency) {
 }
 
 // offerT adds an offer, and the command that rewinds to t.
-func (r Run) offerT(d *console.Doc, t mvcc.TS, offer string) {
+func (r CommandInfo) offerT(d *console.Doc, t mvcc.TS, offer string) {
 	if r.WithT == nil {
 		d.Line("%s --to-ts %s", offer, t)
 		return

@@ -12,7 +12,7 @@ import (
 // Undone is the result of undo or discard in one directory.
 type Undone struct {
 	Dir string
-	*backup.Backup
+	*backup.Repair
 }
 
 // hasFailed tells whether this is a directory of PD in which undo has failed. Such a result has

@@ -51,7 +51,7 @@ func applyWithProblems(t *testing.T, names []string,
 	p := must(plan.DecodePlan(must(os.ReadFile(file))))
 	for _, name := range names {
 		p.Problems = problem.Merge(p.Problems,
-			[]problem.JSON{{Name: name, Severity: problem.Error, Forceable: true}})
+			[]problem.Record{{Name: name, Severity: problem.Error, Forceable: true}})
 	}
 	p.Forced, p.LossSummary = names, nil
 	if storesSummary {

@@ -76,11 +76,11 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
 	// can name all of them if the repair is refused.
-	var shown []problem.JSON
+	var shown []problem.Record
 	options := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
 		OnlyFence: o.until != "", Typed: backup.Repeatable(a.Typed())}
-	options.Show = func(s *repair.Summary) {
+	options.Show = func(s *repair.Overview) {
 		// Each of these describes the incomplete end of a file, which TiKV would drop, too.
 		for _, tail := range s.DroppedTails {
 			a.Say("note: %s", tail)
@@ -93,7 +93,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 		}
 	}
 	if !o.yes {
-		options.Confirm = func(*repair.Summary) (bool, error) {
+		options.Confirm = func(*repair.Overview) (bool, error) {
 			return a.Ask("Change this store?", o.yes)
 		}
 	}

@@ -75,18 +75,18 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	a.warnUnchecked(p, o.plan)
 	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	// Show saves the problems that it prints, for explainRefusal.
-	var shown []problem.JSON
+	var shown []problem.Record
 	// A plan that heals damaged stores implies --raft-lost: a missing raft directory is accepted.
 	options := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pdReports,
 		DryRun: o.dryRun, RaftLost: p.Heals(),
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced},
 		Now:  a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
-		Step: a.sayStep, Show: func(s *repair.Summary) {
+		Step: a.sayStep, Show: func(s *repair.Overview) {
 			shown = preview.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
 		}}
 	if !o.yes {
-		options.Confirm = func(s *repair.Summary) (bool, error) {
+		options.Confirm = func(s *repair.Overview) (bool, error) {
 			return a.Ask(preview.Question(s), o.yes)
 		}
 	}

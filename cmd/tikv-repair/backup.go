@@ -148,12 +148,12 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	// Let the command reach the other directories that a backup names. An entire deployment needs
 	// none of them: each node is given, or left out on purpose.
 	if a.deployed == nil || !a.deployed.IsEntire() {
-		o.Reach = func(pdDirs []string) []ask.Store { return a.AtAll(a.TryReach(pdDirs)) }
-		o.Others = func(storeDirs []string) []ask.Store {
+		o.Reach = func(pdDirs []string) []ask.Client { return a.AtAll(a.TryReach(pdDirs)) }
+		o.Others = func(storeDirs []string) []ask.Client {
 			return a.reachOrWarn(a.currentStoreDirs(args, storeDirs))
 		}
 	}
-	o.Confirm = func(chosen []*backup.Backup) (bool, error) {
+	o.Confirm = func(chosen []*backup.Repair) (bool, error) {
 		a.sayChosen(chosen)
 		return a.Ask(question, flags.yes)
 	}
@@ -179,7 +179,7 @@ func (a *app) currentStoreDirs(args, recorded []string) []string {
 }
 
 // reachOrWarn returns the stores that it can connect to, and warns of the others.
-func (a *app) reachOrWarn(places []string) []ask.Store {
+func (a *app) reachOrWarn(places []string) []ask.Client {
 	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {
 		if s.Err != nil {
 			a.Warn("%v", s.Err)
@@ -189,9 +189,9 @@ func (a *app) reachOrWarn(places []string) []ask.Store {
 }
 
 // sayChosen describes each repair once, with the backups of all its directories.
-func (a *app) sayChosen(chosen []*backup.Backup) {
+func (a *app) sayChosen(chosen []*backup.Repair) {
 	for i, b := range chosen {
-		same := func(other *backup.Backup) bool { return other.RepairID == b.RepairID }
+		same := func(other *backup.Repair) bool { return other.RepairID == b.RepairID }
 		if slices.IndexFunc(chosen, same) < i { // this repair is described already
 			continue
 		}
@@ -222,15 +222,15 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 	}
 }
 
-func pairWithDirs(backups []*backup.Backup, dirs []ask.Store) (results []preview.Undone) {
+func pairWithDirs(backups []*backup.Repair, dirs []ask.Client) (results []preview.Undone) {
 	for i, b := range backups {
-		results = append(results, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
+		results = append(results, preview.Undone{Dir: dirs[i].Dir(), Repair: b})
 	}
 	return results
 }
 
 // outputBackups prints d or, with --json, the backups.
-func (a *app) outputBackups(backups []*backup.Backup, dirs []ask.Store, d *console.Doc) error {
+func (a *app) outputBackups(backups []*backup.Repair, dirs []ask.Client, d *console.Doc) error {
 	if len(dirs) == 1 {
 		return a.OutputDoc(backups[0], d)
 	}
@@ -239,7 +239,7 @@ func (a *app) outputBackups(backups []*backup.Backup, dirs []ask.Store, d *conso
 
 // finishedBackups is the JSON form of the result of undo and discard for several stores.
 type finishedBackups struct {
-	Stores []*backup.Backup `json:"stores"`
+	Stores []*backup.Repair `json:"stores"`
 }
 
 // Spell implements console.Advised.

@@ -38,7 +38,7 @@ var (
 	askSpace = ask.New("clean/space", cleanSpace).Checked(ask.NotNil)
 )
 
-func surveyForClean(j look.Job, _ context.Context, _ ask.None) (clean.Seen, error) {
+func surveyForClean(j look.Job, _ context.Context, _ ask.Empty) (clean.Seen, error) {
 	const dryRun = false
 	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, dryRun))
 	s.Dir = j.Name
@@ -83,7 +83,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	// Each host cleans alone, so it first learns about the other directories.
 	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
-		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), ask.None{}, nil); err != nil {
+		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), ask.Empty{}, nil); err != nil {
 			return nil, err
 		}
 	}

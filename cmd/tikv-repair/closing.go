@@ -43,7 +43,7 @@ func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 
 // findOpenSteps returns the closing steps that the cluster of some directories still needs. They
 // wait while another repair is under way.
-func (a *app) findOpenSteps(ctx context.Context, s backup.State, place location.Fact,
+func (a *app) findOpenSteps(ctx context.Context, s backup.State, place location.Status,
 	dirs []string) []restart.Step {
 	if s.Mixed() || s.Resuming {
 		return nil

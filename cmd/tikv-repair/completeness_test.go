@@ -32,7 +32,7 @@ func doubtsIn(t *testing.T, out string) (all []export.Doubt) {
 		if doc[0] != '[' {
 			doc = slices.Concat([]byte("["), doc, []byte("]"))
 		}
-		var verdicts []export.Verdict
+		var verdicts []export.Completeness
 		if err := json.Unmarshal(doc, &verdicts); err != nil {
 			t.Fatal(err)
 		}

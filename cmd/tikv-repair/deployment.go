@@ -136,7 +136,7 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 			}
 			return yes, err
 		},
-		Reach: func(nodes deploy.Nodes) []ask.Store { return a.AtAll(a.TryReach(nodes.Dirs())) }}
+		Reach: func(nodes deploy.Nodes) []ask.Client { return a.AtAll(a.TryReach(nodes.Dirs())) }}
 	return kind.Open(cmd.Context(), a.FS, cmd.Flag(kind.Flag).Value.String(), c)
 }
 
@@ -150,7 +150,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	if next := t.AdviseOn(ctx, console.ClassOf(err), err); next != nil {
 		err = advise(err, next)
 	}
-	var start advice.Text
+	var start advice.Message
 	steps := a.findStepsForDisabledUnits(ctx, err)
 	switch {
 	case t.LeavesServersHeld() && !a.ResultSuggests("resume"):
@@ -255,7 +255,7 @@ func (a *app) targetEnv(cmd *cobra.Command) target.Env {
 	return target.Env{FS: a.FS, CacheDir: a.CacheDir, Now: a.Now, Hosts: c, Screen: c}
 }
 
-func (c targetConsole) Connect(dirs []string) (stores []ask.Store, errs []error) {
+func (c targetConsole) Connect(dirs []string) (stores []ask.Client, errs []error) {
 	for _, place := range c.TryReach(dirs) {
 		stores, errs = append(stores, c.At(place)), append(errs, place.Err)
 	}

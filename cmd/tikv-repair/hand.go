@@ -43,7 +43,7 @@ type editOptions struct {
 	// sources are the stores of apply-tail --from.
 	sources []console.Store
 	// consulted are the opened stores of mend --other-store.
-	consulted []ask.Store
+	consulted []ask.Client
 }
 
 // add registers --regions with the given help text, and the common flags.
@@ -91,7 +91,7 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
 	// can name all of them if the edit is refused.
-	var shown []problem.JSON
+	var shown []problem.Record
 	options.Preview = func(r *agent.Result) {
 		shown = r.Problems
 		a.ShowDoc(screen.Store(r, stores[0].Name))

@@ -53,7 +53,7 @@ func TestServersShareNoFileAfterARepair(t *testing.T) {
 				t.Errorf("a copy by cp -as shares %q", shared)
 			}
 		}
-		for i, script := range []string{command + " --yes", undo(command, stores)} {
+		for i, script := range []string{command + " --yes", undoCommand(command, stores)} {
 			if i > 0 && strings.Contains(command, " clean ") {
 				parts = parts[:1] // PD has needed no other change, so it has no undo
 			}

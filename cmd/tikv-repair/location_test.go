@@ -30,9 +30,9 @@ const (
 // playMachine gives this machine one address. originalName resolves to nameIP, unless that is "".
 // The test must not be parallel.
 func playMachine(t *testing.T, ownIP, nameIP string) {
-	before := resolve.This
-	t.Cleanup(func() { resolve.This = before })
-	resolve.This = resolve.Machine{
+	before := resolve.ThisMachine
+	t.Cleanup(func() { resolve.ThisMachine = before })
+	resolve.ThisMachine = resolve.Machine{
 		LookUp: func(_ context.Context, _, name string) ([]netip.Addr, error) {
 			if name != originalName || nameIP == "" {
 				return nil, errors.New("no such host")

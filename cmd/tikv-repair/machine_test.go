@@ -76,8 +76,8 @@ func forEachRepair(t *testing.T, test func(t *testing.T, dir, command, stores st
 	}
 }
 
-// undo returns the command that takes a repair back; "" if it has no backup.
-func undo(command, stores string) string {
+// undoCommand returns the command that takes a repair back; "" if it has no backup.
+func undoCommand(command, stores string) string {
 	switch {
 	case strings.Contains(command, "--space"):
 		return ""
@@ -97,7 +97,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 		dir = filepath.Join(dir, "original")
 		shell(t, dir, "chown -R 1234:1235 *; chmod -R u=rwX,g=rX,o= *; "+
 			"find . -type f -exec chmod a-x {} +", nil)
-		back := undo(command, stores)
+		back := undoCommand(command, stores)
 		if strings.Contains(command, " reset ") {
 			back = strings.Replace(back, "undo", "discard", 1)
 		}
@@ -138,7 +138,7 @@ func TestRepairsOfLinkedCopies(t *testing.T) {
 		}
 		for _, cp := range copies {
 			from := filepath.Join(dir, "original")
-			for i, script := range []string{command + " --yes", undo(command, stores)} {
+			for i, script := range []string{command + " --yes", undoCommand(command, stores)} {
 				to := filepath.Join(dir, fmt.Sprint(cp[4:], i))
 				sums := "find -L . -type f -exec cksum {} + | sort"
 				before := shell(t, from, sums, nil)

@@ -83,7 +83,7 @@ func addCommands(c *console.App) {
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
-	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
+	a.Instead = map[string]advice.Message{"reset": advice.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

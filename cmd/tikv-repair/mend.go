@@ -104,9 +104,9 @@ func (a *app) mendKeys(cmd *cobra.Command, dir string, o *mendOptions) error {
 	// A loop over all stores may name this one, too.
 	places := slices.DeleteFunc(stores[1:],
 		func(s console.Store) bool { return s.Name == stores[0].Name })
-	return a.Consult(cmd.Context(), places, func(others []ask.Store) error {
+	return a.Consult(cmd.Context(), places, func(others []ask.Client) error {
 		o.consulted = others
-		return a.editRegions(cmd, dir, mend.Command, mend.Args{Keys: o.keys}, &o.editOptions)
+		return a.editRegions(cmd, dir, mend.Mend, mend.KeyArgs{Keys: o.keys}, &o.editOptions)
 	})
 }
 
@@ -141,14 +141,14 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 		Others: a.deployed.OtherStores(), Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
 	// Keep the problems of the preview, so that the error of a refusal can cover all of them.
-	var shown []problem.JSON
-	options.Show = func(s *repair.Summary) {
+	var shown []problem.Record
+	options.Show = func(s *repair.Overview) {
 		for _, r := range s.Stores {
 			shown = r.Problems
 			a.ShowDoc(screen.Store(r, dir))
 		}
 	}
-	options.Confirm = func(*repair.Summary) (bool, error) {
+	options.Confirm = func(*repair.Overview) (bool, error) {
 		return a.Ask("Change this store?", o.yes)
 	}
 	a.Track(stores)

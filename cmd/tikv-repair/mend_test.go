@@ -10,8 +10,8 @@ import (
 
 // Whoever mends one store after the other must not delete all replicas of a region.
 func TestMendWarnsBeforeTheNextStore(t *testing.T) {
-	got := preview.Run{Command: "mend"}.StoreEnd(&agent.Result{Command: "mend", StoreID: 4,
-		Lines: []agent.Line{{Region: 7, Replaced: true}}}, "/data").String()
+	got := preview.CommandInfo{Command: "mend"}.StoreEnd(&agent.Result{Command: "mend", StoreID: 4,
+		Lines: []agent.RegionResult{{Region: 7, Replaced: true}}}, "/data").String()
 	for _, want := range []string{"for r in 7;", "do not mend another store"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing in: %s", want, got)

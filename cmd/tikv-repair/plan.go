@@ -203,7 +203,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err := repair.RefuseFutureT(po.ToTS, a.Now(), &in); err != nil {
 		return err
 	}
-	var sum *repair.Summary
+	var sum *repair.Overview
 	err = a.Compute("deciding for all regions", func() (err error) {
 		sum, err = repair.PlanReports(ask.WithSay(ctx, a.Say), &in, po)
 		return err
@@ -242,7 +242,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	bad := p.Blocking()
 	if len(p.Questions) > 0 {
 		// The answers may still solve the other problems, so only fatal ones refuse now.
-		bad = slices.DeleteFunc(bad, func(d problem.JSON) bool {
+		bad = slices.DeleteFunc(bad, func(d problem.Record) bool {
 			return d.Severity != problem.Fatal
 		})
 	}
@@ -331,7 +331,7 @@ func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 
 // consistentPlanCommand returns the command line of plan with --to-ts consistent. If p has a T, its
 // reports serve only that T. The advice then says to collect new reports first.
-func (a *app) consistentPlanCommand(p *plan.Plan) advice.Text {
+func (a *app) consistentPlanCommand(p *plan.Plan) advice.Message {
 	again := console.WithT(a.Args, console.Consistent)
 	if p.ToTS != 0 {
 		return advice.Say("run collect again with --to-ts consistent; then: %s", again)

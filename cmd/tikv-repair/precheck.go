@@ -121,7 +121,7 @@ func describeOutlook(run repair.Running, o repair.Outlook) *console.Doc {
 	}
 	d := new(console.Doc)
 	losstext.AddLines(d.Section("Rewind"),
-		[]losstext.Line{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}})
+		[]losstext.LabeledLine{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}})
 	return d
 }
 

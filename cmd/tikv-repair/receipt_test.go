@@ -394,7 +394,8 @@ func TestRevertedSchemaChanges(t *testing.T) {
 	s := newSite(t, "tidb-mistakes")
 	p := s.runPriced("reset --dry-run --pd /pd --to-ts 2026-12-30T12:48:31.647Z").Plan
 	p.JobsTakenBack = nil
-	shown := preview.Run{}.Cluster(&repair.Summary{Plan: p}).Text(console.Format{Verbose: true})
+	shown := preview.CommandInfo{}.Cluster(&repair.Overview{Plan: p}).Text(
+		console.Format{Verbose: true})
 	for _, want := range []string{"DROP TABLE shop.archive", "DROP TABLE shop.events",
 		"CREATE TABLE shop.scratch", "ALTER TABLE shop.accounts", "ADD INDEX shop.items."} {
 		if !strings.Contains(strings.Join(strings.Fields(shown), " "), want) {

@@ -47,7 +47,7 @@ func TestReceiptIsEstimated(t *testing.T) {
 				Plan: plan.Options{PlanID: "reset-1", ToTS: c.to, SafePoint: 1,
 					Forced: []string{"job-at-t", "most-rows-lost"}},
 				DeletedRows: receipt.Options{FS: fs, File: "/rows.jsonl"},
-				Show: func(s *repair.Summary) {
+				Show: func(s *repair.Overview) {
 					estimate, takes = s.DeletedRows.Estimate, s.Takes
 				}})
 		if err != nil {

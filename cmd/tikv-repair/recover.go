@@ -121,19 +121,19 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	// gets the operator's command line with --to-ts replaced (WithT).
 	screen := a.screen(command, planner.Forced)
 	screen.Consistent = console.WithT(a.Args, console.Consistent)
-	screen.History = func(flags []advice.Arg) advice.Text {
+	screen.History = func(flags []advice.Arg) advice.Message {
 		history := advice.Say("`history %D`", dirs)
 		history[0].Command = slices.Insert(history[0].Command, 1, flags...)
 		return history
 	}
 	if command == "recover" {
 		// Only recover gets this, because reset cannot run without a T or with lost stores.
-		screen.WithT = func(value string) advice.Text { return console.WithT(a.Args, value) }
+		screen.WithT = func(value string) advice.Message { return console.WithT(a.Args, value) }
 	}
 	// The driver calls Show with the preview. If it then refuses, its error names only the first
 	// problem. shown keeps all problems, so that explainRefusal can name them.
-	var shown []problem.JSON
-	options.Show = func(s *repair.Summary) {
+	var shown []problem.Record
+	options.Show = func(s *repair.Overview) {
 		for _, name := range s.Plan.Forced { // an interrupted run may have accepted more
 			screen.Accepted[name] = true
 		}
@@ -142,7 +142,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		a.ShowDoc(screen.Cluster(s))
 	}
 	if !o.yes {
-		options.Confirm = func(s *repair.Summary) (bool, error) {
+		options.Confirm = func(s *repair.Overview) (bool, error) {
 			return a.Ask(preview.Question(s), o.yes)
 		}
 	}
@@ -154,7 +154,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if res != nil { // a repair that was done before has shown no preview
 		a.Page.SetLossSummary(res.LossSummary)
 	}
-	var beforeStart advice.Text
+	var beforeStart advice.Message
 	if err == nil && res != nil {
 		beforeStart = a.findObstaclesToStart(cmd.Context(), res, o.pd, dirs)
 	}
@@ -181,7 +181,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 // findObstaclesToStart keeps "Nothing to do" from being the last word if the cluster would not
 // serve. It then sets res.StartObstacles, and returns the next step; otherwise nil.
 func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResult,
-	pds, stores []string) advice.Text {
+	pds, stores []string) advice.Message {
 	if res.State != commit.StateUnchanged || res.DoneBefore || len(pds) == 0 {
 		return nil
 	}

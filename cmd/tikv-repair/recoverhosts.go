@@ -32,7 +32,7 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 	if err != nil {
 		return nil, err
 	}
-	// AtAll returns an ask.Store for each directory. Typed are flags of this command line. The
+	// AtAll returns an ask.Client for each directory. Typed are flags of this command line. The
 	// backup keeps them, so that status can repeat them in its advice.
 	o.PDDirs, o.Typed = a.AtAll(pdMembers), backup.Repeatable(a.Typed())
 	a.Track(dirs) // the progress display sums up the work on these stores

@@ -71,7 +71,7 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 // cleanDamaged moves the damaged LevelDBs of PD into a backup; PD makes new ones at its start. It
 // deletes their faults from p, and returns the directories of the cleaned members. It asks first,
 // unless yes is set. In a dry run it does nothing.
-func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]string, error) {
+func (a *app) cleanDamaged(p *pdstate.ClusterState, o *planOptions, yes bool) ([]string, error) {
 	isCuredByClean := func(f pdstate.Fault) bool { return f.Cure == pdstate.CureClean }
 	var dirs []string
 	for _, f := range p.Faults {

@@ -66,7 +66,7 @@ func TestPDWithLostLog(t *testing.T) {
 		Stores []struct{ Dir string }
 		PD     []struct {
 			Starts   bool
-			Findings []problem.JSON
+			Findings []problem.Record
 		}
 	}
 	err := json.Unmarshal(w.run(1, "check --quick --json /young"+threeStores), &out)

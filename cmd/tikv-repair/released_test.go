@@ -11,7 +11,7 @@ import (
 
 // --recreate destroys every copy of a region: the plan is the one of --tombstone.
 func TestReleasedRecreate(t *testing.T) {
-	summary := func(flags ...string) plan.Summary {
+	summary := func(flags ...string) plan.Totals {
 		a, _, stdout, stderr := inMemory(t, "multi5-lost3")
 		if status := a.Run(context.Background(), append(flags, "recover", "--dry-run", "--json",
 			"--failed-stores=1,5,9", "--force=empty-region", "/store0", "/store1")); status != 0 {

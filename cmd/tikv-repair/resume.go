@@ -143,7 +143,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 func resumeDoc(r *resume.Result) *console.Doc {
 	d := new(console.Doc)
 	if r.LossSummary != nil {
-		losstext.Add(d, losstext.Heading, r.LossSummary)
+		losstext.AddLoss(d, losstext.LossHeading, r.LossSummary)
 		d.Gap()
 	}
 	switch {

@@ -242,7 +242,7 @@ func TestPrintedLinePausesChangefeeds(t *testing.T) {
 	pd := playPD(t)
 	feeds := pd.withFeeds()
 	feeds.set(logPauseKey, "")
-	in := restart.Input{URL: pd.URL, Edited: true, MayLose: true, Live: &pdstate.Summary{
+	in := restart.Input{URL: pd.URL, Edited: true, MayLose: true, Live: &pdstate.ClusterState{
 		Feeds: []pdstate.Feed{{Program: pdstate.TiCDC, Name: "orders"}}}}
 	shell := exec.Command("sh", "-c", restart.Steps(in)[0].Commands[0])
 	shell.Env = append(os.Environ(), "no_proxy=*")

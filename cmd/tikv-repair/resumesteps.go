@@ -55,7 +55,7 @@ func (a *app) afterRepairDoc(in restart.Input, loss *summary.Summary, dirs []str
 }
 
 // warnOfMove puts the warning for a cluster that has moved above a result.
-func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
+func warnOfMove(place location.Status, result *console.Doc) *console.Doc {
 	if !place.HasMoved() {
 		return result
 	}
@@ -71,7 +71,7 @@ func warnOfMove(place location.Fact, result *console.Doc) *console.Doc {
 
 // findLocationOrWarn is FindLocation for a screen that must be printed in any case. resume asks
 // again, and refuses after such an error.
-func (a *app) findLocationOrWarn(dirs []string) location.Fact {
+func (a *app) findLocationOrWarn(dirs []string) location.Status {
 	place, err := a.FindLocation(a.Root.Context(), dirs)
 	if err != nil {
 		a.Warn("cannot tell whether this cluster is a copy: %v. Run check before you start "+

@@ -23,9 +23,10 @@ import (
 
 // screen returns the settings with which package preview renders the output of a command. forced
 // has the names of the problems that the operator has accepted with --force.
-func (a *app) screen(command string, forced ...[]string) preview.Run {
-	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet, OneOutput: a.OneOutput,
-		Held: a.deployed.IsHolding(), ForbidsTiDB: a.permanentLoss.ForbidsTiDB(),
+func (a *app) screen(command string, forced ...[]string) preview.CommandInfo {
+	r := preview.CommandInfo{Command: command, Format: a.Format(), Quiet: a.Quiet,
+		OneOutput: a.OneOutput,
+		Held:      a.deployed.IsHolding(), ForbidsTiDB: a.permanentLoss.ForbidsTiDB(),
 		Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
@@ -36,7 +37,7 @@ func (a *app) screen(command string, forced ...[]string) preview.Run {
 // screenAfterPlan is screen for the commands that carry out a plan file. If a rewind would make
 // torn transactions whole, the output suggests one, with the text in Run.Consistent. These commands
 // do not know the command line that made the plan, so the text only describes the steps.
-func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Run {
+func (a *app) screenAfterPlan(command string, forced ...[]string) preview.CommandInfo {
 	r := a.screen(command, forced...)
 	r.Consistent = advice.Say("run `undo DIR` on each store; then collect and plan again, with " +
 		"--to-ts consistent")
@@ -44,7 +45,7 @@ func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Run {
 }
 
 // addToPage adds the preview of a repair to the HTML page of --html.
-func (a *app) addToPage(s *repair.Summary) {
+func (a *app) addToPage(s *repair.Overview) {
 	a.Page.Reports(s.Reports)
 	a.Page.Plan(s.Plan)
 	a.Page.Problems(preview.Problems(s))
@@ -69,7 +70,7 @@ func (a *app) sayStep(format string, args ...any) {
 
 // explainRefusal replaces the error of a refused repair, which names only the first problem, by one
 // about all problems in shown. It returns other errors unchanged.
-func (a *app) explainRefusal(r preview.Run, shown []problem.JSON, err error) error {
+func (a *app) explainRefusal(r preview.CommandInfo, shown []problem.Record, err error) error {
 	reason, next := r.Refusal(shown)
 	if reason == "" || !errors.Is(console.ClassOf(err), base.ErrProblems) {
 		return err

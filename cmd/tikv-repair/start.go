@@ -91,7 +91,7 @@ func startDoc(found machine.Found) *console.Doc {
 // fillInDirs replaces the placeholders in a command of scenarios by the directories in f. For
 // example, "check PD-DIR DIR…" becomes "check /pd /kv1 /kv2". A placeholder without a suitable
 // directory stays.
-func fillInDirs(command string, f machine.Found) advice.Text {
+func fillInDirs(command string, f machine.Found) advice.Message {
 	words := strings.Fields(command)
 	// "DIR DIR…" asks for at least two stores. If fewer were found, both placeholders stay.
 	if len(f.Stores) > 1 {
@@ -119,7 +119,7 @@ func fillInDirs(command string, f machine.Found) advice.Text {
 			args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 		}
 	}
-	return advice.Text{{Command: args}}
+	return advice.Message{{Command: args}}
 }
 
 // addFound lists the directories of one cluster.

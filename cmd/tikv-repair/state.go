@@ -84,7 +84,7 @@ func (a *app) checkBeforeApply(ctx context.Context, stores []console.Store, p *p
 }
 
 // advise returns err with next as its next step. The text and the class stay the same.
-func advise(err error, next advice.Text) error {
+func advise(err error, next advice.Message) error {
 	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
 }
 

@@ -35,7 +35,7 @@ func (a *app) statusCmd() *cobra.Command {
 }
 
 // statuses is the JSON form of the result of status, by directory.
-type statuses map[string][]*backup.Backup
+type statuses map[string][]*backup.Repair
 
 // Spell implements console.Advised.
 func (all statuses) Spell(spell advice.Speller) {
@@ -165,11 +165,12 @@ func addLoss(d *console.Doc, all []*backup.DirStatus, state backup.State) {
 	if state.LossSummary == nil {
 		closed := backup.ListClosed(all)
 		for _, c := range closed[:min(len(closed), closedShown)] {
-			losstext.Add(d, losstext.Heading+" of the closed repair "+c.RepairID, c.LossSummary)
+			losstext.AddLoss(d, losstext.LossHeading+" of the closed repair "+c.RepairID,
+				c.LossSummary)
 		}
 		return
 	}
-	losstext.Add(d, losstext.Heading, state.LossSummary)
+	losstext.AddLoss(d, losstext.LossHeading, state.LossSummary)
 	if !state.Mixed() { // otherwise the repair must first be finished, or undone
 		losstext.AddFollowUps(d, state.LossSummary, listStores(all))
 	}
@@ -290,7 +291,7 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 	}
 }
 
-func addOperationTable(d *console.Doc, b *backup.Backup) {
+func addOperationTable(d *console.Doc, b *backup.Repair) {
 	d.Line("%s, begun %s, ended %s; %s kept for undo", b.Command, cmp.Or(b.Started, "never"),
 		cmp.Or(b.Ended, "never"), text.Plural(b.SavedFiles, "file", "files"))
 	t := d.Table("id", "region", "kind")

@@ -18,10 +18,10 @@ import (
 func TestStatusOf30Stores(t *testing.T) {
 	var all []*backup.DirStatus
 	for id := uint64(1); id <= 30; id++ {
-		b := &backup.Backup{RepairID: fmt.Sprint("mend-", id), State: "begun", Fenced: true,
+		b := &backup.Repair{RepairID: fmt.Sprint("mend-", id), State: "begun", Fenced: true,
 			Error: strings.Repeat("a long reason, ", 9), Operations: make([]backup.Operation, 50)}
 		all = append(all, &backup.DirStatus{Dir: fmt.Sprint("/my data/", id),
-			Repairs: []*backup.Backup{b}, Journals: []backup.Journal{
+			Repairs: []*backup.Repair{b}, Journals: []backup.Journal{
 				{RepairID: b.RepairID, Command: "mend", State: edit.Begun, Fenced: true}}})
 	}
 	all = append(all, &backup.DirStatus{Dir: "/pd", PD: true})
@@ -131,8 +131,8 @@ func TestStatusListsARewindOnce(t *testing.T) {
 	const id, to = "reset-7", "2026-12-30T12:48:31.000Z"
 	d := new(console.Doc)
 	addRepairTable(d, []*backup.DirStatus{
-		{Dir: "/pd", PD: true, Repairs: []*backup.Backup{{RepairID: id, State: "done"}}},
-		{Dir: "/data", Repairs: []*backup.Backup{{RepairID: id, State: "done", ToTime: to}}}})
+		{Dir: "/pd", PD: true, Repairs: []*backup.Repair{{RepairID: id, State: "done"}}},
+		{Dir: "/data", Repairs: []*backup.Repair{{RepairID: id, State: "done", ToTime: to}}}})
 	if text := d.String(); strings.Count(text, id) != 1 || !strings.Contains(text, to) {
 		t.Error(text)
 	}

@@ -72,7 +72,7 @@ func parse(args []string, whole bool) error {
 }
 
 // parseAdvice parses the commands of a text. Some command must have each of its lone flags.
-func parseAdvice(text advice.Text) error {
+func parseAdvice(text advice.Message) error {
 	for _, p := range text {
 		for _, name := range advice.FlagNames(p.Flags) {
 			if !placeholder.MatchString(name) && !slices.ContainsFunc(realRoot().Commands(),
@@ -292,7 +292,7 @@ func invent(r *rand.Rand, v reflect.Value, field string, words []string) {
 			invent(r, v.Field(i), v.Type().Field(i).Name, words)
 		}
 	case reflect.Slice:
-		if n := r.IntN(3); v.Type() != reflect.TypeFor[problem.Step]() {
+		if n := r.IntN(3); v.Type() != reflect.TypeFor[problem.NextStep]() {
 			v.Set(reflect.MakeSlice(v.Type(), n, n))
 		}
 		for i := range v.Len() {
@@ -342,7 +342,7 @@ func TestCommandsOfProblemsParse(t *testing.T) {
 					continue
 				}
 				seen[p.String()] = true
-				if err := parseAdvice(advice.Text{p}); err != nil {
+				if err := parseAdvice(advice.Message{p}); err != nil {
 					t.Errorf("%s: %v", kind.Name(), err)
 				}
 				var args []string

@@ -15,7 +15,7 @@ var withoutStore = advice.Say("start the cluster without this store, so that PD 
 	"replicas from the others; to save the rows of this store: `dump --at T DIR`")
 
 // insteadOf has the alternative to each command that refuses a store of partitioned-raft-kv.
-var insteadOf = map[string]advice.Text{
+var insteadOf = map[string]advice.Message{
 	"recover":    problem.OnlineRecovery,
 	"apply":      problem.OnlineRecovery,
 	"release":    problem.OnlineRecovery,

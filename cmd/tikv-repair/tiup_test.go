@@ -250,7 +250,7 @@ func TestTiupShortensSuggestions(t *testing.T) {
 	run := target.Cluster{Topology: deploy.Topology{Nodes: c.Nodes}}
 	run.LeftOut = c.Nodes.Named("h2", "h3")
 	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
-	for want, text := range map[string]advice.Text{
+	for want, text := range map[string]advice.Message{
 		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),
 		"inspect --pd-steps":       advice.Say("`inspect --pd-steps PD-DIR… DIR…`"),
 		"check tidb@h1:/store0":    advice.Say("`check %D`", both[0]),

@@ -69,7 +69,7 @@ type verifyAnswer struct {
 	verifyResult
 	// Unread: a part of the store cannot be read.
 	Unread bool
-	Next   advice.Text
+	Next   advice.Message
 }
 
 // Locate implements ask.Located.

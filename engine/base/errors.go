@@ -58,7 +58,7 @@ type Error struct {
 	Key    []byte // raw database key, printed in upper-case hex
 	Reason string // why
 	// Advice is what to do next.
-	Advice advice.Text
+	Advice advice.Message
 	Err    error // cause
 }
 
@@ -179,7 +179,7 @@ func IgnoreUnreadable(err error) error {
 }
 
 // Advice returns the next step of the outermost Error in err's tree that has one.
-func Advice(err error) advice.Text {
+func Advice(err error) advice.Message {
 	var e *Error
 	for ; errors.As(err, &e); err = e.Err {
 		if e.Advice != nil {

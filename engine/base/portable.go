@@ -35,14 +35,14 @@ func StoreOf(err error) string {
 // Portable is an error as plain data, for another process. It keeps the text, the next step, the
 // store, and the answers of errors.Is for all classes and the common causes.
 type Portable struct {
-	Text   string      `json:"text"`
-	Reason string      `json:"reason,omitempty"`
-	Class  string      `json:"class,omitempty"` // of the outermost Error
-	Is     []string    `json:"is,omitempty"`
-	Path   string      `json:"path,omitempty"`
-	Region uint64      `json:"region,omitempty"`
-	Next   advice.Text `json:"next,omitempty"`
-	Store  string      `json:"store,omitempty"`
+	Text   string         `json:"text"`
+	Reason string         `json:"reason,omitempty"`
+	Class  string         `json:"class,omitempty"` // of the outermost Error
+	Is     []string       `json:"is,omitempty"`
+	Path   string         `json:"path,omitempty"`
+	Region uint64         `json:"region,omitempty"`
+	Next   advice.Message `json:"next,omitempty"`
+	Store  string         `json:"store,omitempty"`
 }
 
 // sentinels are the errors that survive Pack and Unpack, with their names in a Portable.

@@ -43,10 +43,10 @@ type Difference struct {
 // Compare finds the newest of several members' directories, and whether they are a majority of PD.
 // ks has the content of each directory, and must not be empty. An id of 0 is unknown, and causes no
 // warning.
-func Compare(ks []*Knowledge) Comparison {
+func Compare(ks []*MemberState) Comparison {
 	c := Comparison{Differences: []Difference{}, Warnings: []string{}, Split: findSplit(ks)}
 	newest := c.findNewest(ks)
-	order := []*Knowledge{newest}
+	order := []*MemberState{newest}
 	for _, k := range ks {
 		if k != newest {
 			order = append(order, k)
@@ -71,21 +71,21 @@ func Compare(ks []*Knowledge) Comparison {
 	return c
 }
 
-func (c *Comparison) findNewest(ks []*Knowledge) *Knowledge {
+func (c *Comparison) findNewest(ks []*MemberState) *MemberState {
 	if c.Split != nil {
 		return slices.MaxFunc(ks, byLastService)
 	}
 	return slices.MaxFunc(ks, byIndex)
 }
 
-func byIndex(a, b *Knowledge) int { return cmp.Compare(a.Etcd.Index, b.Etcd.Index) }
+func byIndex(a, b *MemberState) int { return cmp.Compare(a.Etcd.Index, b.Etcd.Index) }
 
 // isLost tells whether the member can never start again.
-func (k *Knowledge) isLost() bool { return pdstate.Lost(k.Faults) }
+func (k *MemberState) isLost() bool { return pdstate.Lost(k.Faults) }
 
 // newestOf returns the newest of the compared members.
-func (c *Comparison) newestOf(ks []*Knowledge) *Knowledge {
-	return ks[slices.IndexFunc(ks, func(k *Knowledge) bool { return k.Dir == c.Newest })]
+func (c *Comparison) newestOf(ks []*MemberState) *MemberState {
+	return ks[slices.IndexFunc(ks, func(k *MemberState) bool { return k.Dir == c.Newest })]
 }
 
 func (c *Comparison) warn(format string, args ...any) {
@@ -97,7 +97,7 @@ func (c *Comparison) warn(format string, args ...any) {
 //
 // etcd's database still calls a promoted learner a learner, so it is unknown whether a learner
 // votes. To claim no false majority, each learner counts in Voters, but not in Given.
-func (c *Comparison) countVoters(newest *Knowledge, dirs map[uint64]string) {
+func (c *Comparison) countVoters(newest *MemberState, dirs map[uint64]string) {
 	c.Voters = len(newest.Etcd.Members)
 	for _, m := range newest.Etcd.Members {
 		if !m.Learner && dirs[m.ID] != "" {
@@ -114,44 +114,44 @@ func (c *Comparison) countVoters(newest *Knowledge, dirs map[uint64]string) {
 }
 
 // findDifferences adds to Differences each value on which the members disagree.
-func (c *Comparison) findDifferences(order []*Knowledge) {
+func (c *Comparison) findDifferences(order []*MemberState) {
 	for _, x := range []struct {
 		what string
-		of   func(*Knowledge) string
+		of   func(*MemberState) string
 	}{
-		{"PD cluster id", func(k *Knowledge) string { return fmt.Sprint(k.ClusterID.Value) }},
-		{"etcd cluster id", func(k *Knowledge) string {
+		{"PD cluster id", func(k *MemberState) string { return fmt.Sprint(k.ClusterID.Value) }},
+		{"etcd cluster id", func(k *MemberState) string {
 			return fmt.Sprintf("%x", k.Etcd.ClusterID)
 		}},
-		{"last entry", func(k *Knowledge) string { return fmt.Sprint(k.Etcd.Index) }},
-		{"revision", func(k *Knowledge) string { return fmt.Sprint(k.Etcd.Revision) }},
-		{"stores", func(k *Knowledge) string { return storesText(k.Stores) }},
-		{"end of the TSO window", func(k *Knowledge) string {
+		{"last entry", func(k *MemberState) string { return fmt.Sprint(k.Etcd.Index) }},
+		{"revision", func(k *MemberState) string { return fmt.Sprint(k.Etcd.Revision) }},
+		{"stores", func(k *MemberState) string { return storesText(k.Stores) }},
+		{"end of the TSO window", func(k *MemberState) string {
 			if k.TSO.Window == nil {
 				return "none"
 			}
 			return k.TSO.Window.TS.String()
 		}},
-		{"bound of ids", func(k *Knowledge) string {
+		{"bound of ids", func(k *MemberState) string {
 			if k.AllocID == nil {
 				return "none"
 			}
 			return fmt.Sprint(k.AllocID.Value)
 		}},
-		{"GC safe point", func(k *Knowledge) string { return k.GC.SafePoint.TS.String() }},
-		{"min-resolved-ts", func(k *Knowledge) string {
+		{"GC safe point", func(k *MemberState) string { return k.GC.SafePoint.TS.String() }},
+		{"min-resolved-ts", func(k *MemberState) string {
 			if k.MinResolvedTS == nil {
 				return "none"
 			}
 			return k.MinResolvedTS.TS.String()
 		}},
-		{"replication state", func(k *Knowledge) string {
+		{"replication state", func(k *MemberState) string {
 			if k.DR.Last == nil {
 				return "none"
 			}
 			return k.DR.Last.DRStatus.String()
 		}},
-		{"regions in region-meta", func(k *Knowledge) string {
+		{"regions in region-meta", func(k *MemberState) string {
 			return fmt.Sprint(k.liveRegions())
 		}},
 	} {
@@ -173,7 +173,7 @@ func storesText(ss []Store) string {
 	return strings.Join(parts, ", ")
 }
 
-func (k *Knowledge) liveRegions() int {
+func (k *MemberState) liveRegions() int {
 	n := 0
 	for _, t := range k.Tilings {
 		n += len(t.Live)
@@ -182,7 +182,7 @@ func (k *Knowledge) liveRegions() int {
 }
 
 // Regions are all descriptors of the directory, those of etcd and every record of region-meta.
-func (k *Knowledge) Regions() []raftstate.Region {
+func (k *MemberState) Regions() []raftstate.Region {
 	out := slices.Clone(k.EtcdRegions)
 	if k.RegionMeta != nil {
 		for _, r := range k.RegionMeta.Records {
@@ -199,7 +199,7 @@ const TSOMargin = 5 * time.Second
 // TSOFloor returns a timestamp above all that PD has given out, and the key that it is derived
 // from. PD saves the end of a time window before it gives out timestamps of that window. So the
 // result is just above the largest saved end plus TSOMargin. It is 0 if PD never saved a window.
-func (k *Knowledge) TSOFloor() (floor mvcc.TS, source Source) {
+func (k *MemberState) TSOFloor() (floor mvcc.TS, source Source) {
 	margin := mvcc.TS(TSOMargin.Milliseconds()+1) << tsoLogicalBits
 	for _, w := range k.TSO.All {
 		if f := w.TS + margin; f > floor {

@@ -7,8 +7,8 @@ import (
 )
 
 // member is one of three members, whose database ends at an entry.
-func member(id, entry uint64) *Knowledge {
-	return &Knowledge{Dir: fmt.Sprintf("/pd%d", id), Etcd: Etcd{MemberID: id, ClusterID: 99,
+func member(id, entry uint64) *MemberState {
+	return &MemberState{Dir: fmt.Sprintf("/pd%d", id), Etcd: Etcd{MemberID: id, ClusterID: 99,
 		Index: entry, Members: []EtcdMember{{ID: 1, Name: "a"}, {ID: 2, Name: "b"},
 			{ID: 3, Name: "c"}}}}
 }
@@ -20,22 +20,22 @@ func TestCompare(t *testing.T) {
 	learner.Etcd.Members[1].Learner = true
 	for _, c := range []struct {
 		story    string
-		members  []*Knowledge
+		members  []*MemberState
 		newest   string
 		given    int
 		warnings string // parts, separated by |
 	}{
 		{"three killed together: the one that has applied the most",
-			[]*Knowledge{member(1, 99), member(2, 101), member(3, 100)}, "/pd2", 3, ""},
-		{"one of three", []*Knowledge{member(1, 100)}, "/pd1", 1,
+			[]*MemberState{member(1, 99), member(2, 101), member(3, 100)}, "/pd2", 3, ""},
+		{"one of three", []*MemberState{member(1, 100)}, "/pd1", 1,
 			"1 of 3 voting members, no majority"},
-		{"the same member twice", []*Knowledge{member(1, 90), member(1, 100)}, "/pd1", 1,
+		{"the same member twice", []*MemberState{member(1, 90), member(1, 100)}, "/pd1", 1,
 			"the same member 1|no majority"},
-		{"nothing tells whose directory it is", []*Knowledge{member(1, 100), unknown}, "/pd1", 1,
+		{"nothing tells whose directory it is", []*MemberState{member(1, 100), unknown}, "/pd1", 1,
 			"no majority"},
-		{"a learner may be a voter by now", []*Knowledge{learner, member(1, 90)}, "/pd2", 1,
+		{"a learner may be a voter by now", []*MemberState{learner, member(1, 90)}, "/pd2", 1,
 			"1 of 3 voting members"},
-		{"another cluster's", []*Knowledge{member(1, 100), stranger}, "/pd1", 2,
+		{"another cluster's", []*MemberState{member(1, 100), stranger}, "/pd1", 2,
 			"different etcd clusters"},
 	} {
 		got := Compare(c.members)

@@ -17,14 +17,14 @@ func TestOwnDefaultRule(t *testing.T) {
 		`{"count":3,"location_labels":["zone","host"],"end_key":"74"}`:           true,
 		`{"count":5,"id":"other"}`: false,
 	} {
-		k := &Knowledge{Rules: []pdstate.Rule{{GroupID: "pd", ID: "default"}},
+		k := &MemberState{Rules: []pdstate.Rule{{GroupID: "pd", ID: "default"}},
 			Config: map[string]json.RawMessage{
 				"schedule":    []byte(`{"default-store-limit":{"add-peer":40}}`),
 				"replication": []byte(`{"max-replicas":3,"location-labels":"zone,host"}`)}}
 		if err := json.Unmarshal([]byte(rule), &k.Rules[0]); err != nil {
 			t.Fatal(err)
 		}
-		var p pdstate.Summary
+		var p pdstate.ClusterState
 		fillConfig(k, &p)
 		if p.OwnDefaultRule != own || p.DefaultAddPeer != 40 {
 			t.Errorf("%s: %+v", rule, p)

@@ -18,7 +18,7 @@ import (
 // Evidence is what the directories of one stopped PD prove, for the decisions of a repair. It
 // combines several members: for values that only grow, it has the largest one.
 type Evidence struct {
-	pdstate.Summary
+	pdstate.ClusterState
 
 	// SafePoint is the highest safe point that GC may have used. SafePointKnown is false if a
 	// higher one may be lost, or if none was found although GC may have run. SafePointWhy gives the
@@ -54,8 +54,8 @@ type Evidence struct {
 }
 
 // ReadAll reads the directories of several members.
-func ReadAll(fs base.FS, dirs []string) ([]*Knowledge, error) {
-	var ks []*Knowledge
+func ReadAll(fs base.FS, dirs []string) ([]*MemberState, error) {
+	var ks []*MemberState
 	for _, d := range dirs {
 		k, err := Read(fs, d)
 		if err != nil {
@@ -68,7 +68,7 @@ func ReadAll(fs base.FS, dirs []string) ([]*Knowledge, error) {
 
 // Join compares and combines members. The error has class ErrUsage if they belong to different
 // clusters.
-func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
+func Join(ks []*MemberState) (Comparison, *Evidence, error) {
 	for _, k := range ks {
 		if k.ClusterID.Value != ks[0].ClusterID.Value {
 			return Comparison{}, nil, &base.Error{Class: base.ErrUsage, Op: "read PD", Path: k.Dir,
@@ -79,7 +79,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 	}
 	c := Compare(ks)
 	newest := c.newestOf(ks)
-	e := &Evidence{Summary: c.summary(ks), SafePoint: newest.GC.SafePoint,
+	e := &Evidence{ClusterState: c.summary(ks), SafePoint: newest.GC.SafePoint,
 		SafePointKnown: newest.GC.Known, SafePointWhy: newest.GC.Reason,
 		ServiceSafePoints: newest.GC.Services, MinResolvedTS: newest.MinResolvedTS,
 		DR: newest.DR.Last, DRMode: newest.DR.Mode}

@@ -148,7 +148,7 @@ var (
 	temporarySafePoint = regexp.MustCompile(`-\d+-(creating|resuming|initializing)-`)
 )
 
-func (k *Knowledge) listCDCSafePoints() (ids []string) {
+func (k *MemberState) listCDCSafePoints() (ids []string) {
 	for _, s := range k.GC.Services {
 		if cdcSafePoint.MatchString(s.ServiceID) && !temporarySafePoint.MatchString(s.ServiceID) {
 			ids = append(ids, s.ServiceID)

@@ -69,7 +69,7 @@ func (d *decoder) decodeHistory(revisions []etcd.KV) {
 // pkg/core/store.go IsAvailableForMinResolvedTS), and the stores of a DR site lead none. Then
 // ConsistentTS returns the last value that PD wrote before the switch, in the order of etcd's
 // revisions.
-func (k *Knowledge) ConsistentTS() (*Timestamp, string) {
+func (k *MemberState) ConsistentTS() (*Timestamp, string) {
 	if k.MinResolvedTS == nil || k.MinResolvedTS.TS == 0 {
 		return nil, "PD has persisted no min-resolved-ts " +
 			"(pd-server.min-resolved-ts-persistence-interval is off)"

@@ -142,7 +142,7 @@ const clusterIDKey = "/pd/cluster_id"
 
 // decoder fills a Knowledge from the keys of one etcd database.
 type decoder struct {
-	k *Knowledge
+	k *MemberState
 	// root is /pd/<cluster id>. decode sets it before the first key.
 	root string
 	// The decode methods collect members, stores and weights by id, because one record spans
@@ -164,8 +164,8 @@ func (d *decoder) source(kv etcd.KV) Source {
 
 // decode decodes every key of a database. It fails only if the cluster id does not decode. It lists
 // other undecodable keys in Knowledge.Bad.
-func decode(dir string, st *etcd.State) (*Knowledge, error) {
-	k := &Knowledge{Dir: dir, Members: []Member{}, Stores: []Store{}, Rules: []pdstate.Rule{},
+func decode(dir string, st *etcd.State) (*MemberState, error) {
+	k := &MemberState{Dir: dir, Members: []Member{}, Stores: []Store{}, Rules: []pdstate.Rule{},
 		RuleGroups: []pdstate.RuleGroup{}, LabelRules: []LabelRule{},
 		Keyspaces: []Keyspace{}, Named: []KeyInfo{}, Unknown: []KeyInfo{}, Bad: []string{},
 		Markers: []string{}, Warnings: []string{}}

@@ -79,14 +79,14 @@ func TestKeyMap(t *testing.T) {
 		}
 		return string(b)
 	}
-	safe := func(k *Knowledge) string {
+	safe := func(k *MemberState) string {
 		var out []string
 		for _, x := range k.GC.All {
 			out = append(out, x.TS.String())
 		}
 		return fmt.Sprintf("%s of %v", k.GC.SafePoint.TS, out)
 	}
-	service := func(k *Knowledge) string {
+	service := func(k *MemberState) string {
 		s := k.GC.Services[0]
 		ks := "-"
 		if s.KeyspaceID != nil {
@@ -96,77 +96,78 @@ func TestKeyMap(t *testing.T) {
 	}
 	for _, c := range []struct {
 		key, value string
-		say        func(k *Knowledge) string
+		say        func(k *MemberState) string
 		want       string
 	}{
-		{"/pd/cluster_id", be(cid), func(k *Knowledge) string {
+		{"/pd/cluster_id", be(cid), func(k *MemberState) string {
 			return fmt.Sprint(k.ClusterID.Value, k.Recovered)
 		}, "7318912894203200260"},
 		{root + "/raft", proto(t, &metapb.Cluster{Id: cid, MaxPeerCount: 5}),
-			func(k *Knowledge) string { return fmt.Sprint(k.Bootstrapped, k.MaxPeerCount) },
+			func(k *MemberState) string { return fmt.Sprint(k.Bootstrapped, k.MaxPeerCount) },
 			"true 5"},
 		{root + "/raft/status/raft_bootstrap_time", be(1704067200123456789),
-			func(k *Knowledge) string { return k.BootstrapTime }, "2024-01-01T00:00:00.123456789Z"},
+			func(k *MemberState) string { return k.BootstrapTime },
+			"2024-01-01T00:00:00.123456789Z"},
 		{root + "/raft/s/00000000000000000009",
 			proto(t, &metapb.Store{Id: 9, State: metapb.StoreState_Tombstone,
 				NodeState: metapb.NodeState_Serving, PhysicallyDestroyed: true,
 				Labels: []*metapb.StoreLabel{{Key: "zone", Value: "w"}}}),
-			func(k *Knowledge) string {
+			func(k *MemberState) string {
 				s := k.Stores[1]
 				return fmt.Sprintln(s.ID, s.State, s.NodeState, s.Destroyed, s.Labels)
 			}, "9 Tombstone Removed true [{zone w}]"},
 		{root + "/schedule/store_weight/00000000000000000004/region", "0.5",
-			func(k *Knowledge) string {
+			func(k *MemberState) string {
 				return fmt.Sprintln(k.Stores[0].NodeState, *k.Stores[0].LeaderWeight,
 					*k.Stores[0].RegionWeight)
 			}, "Removing 2.5 0.5"},
 		{root + "/raft/r/00000000000000000002", proto(t, &metapb.Region{Id: 2}),
-			func(k *Knowledge) string { return fmt.Sprint(k.EtcdRegions[0].ID) }, "2"},
-		{root + "/raft/min_resolved_ts", "635c801c9d60000", func(k *Knowledge) string {
+			func(k *MemberState) string { return fmt.Sprint(k.EtcdRegions[0].ID) }, "2"},
+		{root + "/raft/min_resolved_ts", "635c801c9d60000", func(k *MemberState) string {
 			return k.MinResolvedTS.TS.String() + " " + string(k.MinResolvedTS.Source.Certainty)
 		}, "447483648000000000 committed"},
-		{root + "/raft/external_timestamp", "635c801c9d60000", func(k *Knowledge) string {
+		{root + "/raft/external_timestamp", "635c801c9d60000", func(k *MemberState) string {
 			return k.ExternalTimestamp.TS.String()
 		}, "447483648000000000"},
-		{root + "/alloc_id", "\x00\x00\x00\x00\x00\x00\x13\x88", func(k *Knowledge) string {
+		{root + "/alloc_id", "\x00\x00\x00\x00\x00\x00\x13\x88", func(k *MemberState) string {
 			return fmt.Sprint(k.AllocID.Value)
 		}, "5000"},
-		{root + "/timestamp", "\x17\xa6\x10\x17\x08\xc0\xcd\x15", func(k *Knowledge) string {
+		{root + "/timestamp", "\x17\xa6\x10\x17\x08\xc0\xcd\x15", func(k *MemberState) string {
 			floor, _ := k.TSOFloor()
 			return fmt.Sprint(k.TSO.Window.TS, " ", k.TSO.Window.Time, " ",
 				floor.Physical()-k.TSO.Window.TS.Physical())
 		}, "446710992109043712 2024-01-01T00:00:00.123Z 5001"},
-		{root + "/lta/dc-1/timestamp", be(1704067209000000000), func(k *Knowledge) string {
+		{root + "/lta/dc-1/timestamp", be(1704067209000000000), func(k *MemberState) string {
 			return k.TSO.Window.Time + " " + k.TSO.Exact.Time
 		}, "2024-01-01T00:00:09.000Z 2024-01-01T00:00:00.123Z"},
 		{"/ms/7318912894203200260/tso/00001/gta/timestamp", be(1704067209000000000),
-			func(k *Knowledge) string {
+			func(k *MemberState) string {
 				floor, from := k.TSOFloor()
 				return fmt.Sprint(k.TSO.Window.Time, " ", floor.Time().Second(), " ", from.Key)
 			}, "2024-01-01T00:00:00.123Z 14 /ms/7318912894203200260/tso/00001/gta/timestamp"},
-		{root + "/member/12/leader_priority", "-3", func(k *Knowledge) string {
+		{root + "/member/12/leader_priority", "-3", func(k *MemberState) string {
 			return fmt.Sprint(k.Members[0].ID, *k.Members[0].Priority)
 		}, "12 -3"},
 		{root + "/config",
 			`{"name":"","replication-mode":{"replication-mode":"dr-auto-sync","dr-auto-sync":{"label-key":"zone","dr":"w"}},"schedule":{},"cluster-version":"8.5.1"}`,
-			func(k *Knowledge) string {
+			func(k *MemberState) string {
 				return fmt.Sprint(k.DR.Mode, " ", k.DR.Settings.LabelKey, " ", len(k.Config))
 			}, "dr-auto-sync zone 2"},
-		{root + "/scheduler_config/x", `{"a":1}`, func(k *Knowledge) string {
+		{root + "/scheduler_config/x", `{"a":1}`, func(k *MemberState) string {
 			return string(k.Schedulers["x"])
 		}, `{"a":1}`},
 		{root + "/rules/7064-64656661756c74",
-			`{"group_id":"pd","id":"default","role":"voter","count":3}`, func(k *Knowledge) string {
+			`{"group_id":"pd","id":"default","role":"voter","count":3}`, func(k *MemberState) string {
 				return fmt.Sprintln(k.Rules[0].ID, k.Rules[0].Count)
 			}, "default 3"},
-		{root + "/rule_group/g", `{"id":"g","index":3,"override":true}`, func(k *Knowledge) string {
+		{root + "/rule_group/g", `{"id":"g","index":3,"override":true}`, func(k *MemberState) string {
 			return text(k.RuleGroups)
 		}, `[{"id":"g","index":3,"override":true}]`},
 		{root + "/region_label/a/b", `{"id":"a/b","labels":[],"rule_type":"key-range"}`,
-			func(k *Knowledge) string { return k.LabelRules[0].ID }, "a/b"},
+			func(k *MemberState) string { return k.LabelRules[0].ID }, "a/b"},
 		{root + "/replication_mode/dr-auto-sync",
 			`{"state":"async","state_id":3005,"available_stores":[1,2,3]}`,
-			func(k *Knowledge) string { return k.DR.Last.DRStatus.String() },
+			func(k *MemberState) string { return k.DR.Last.DRStatus.String() },
 			"async, state id 3005, in step: stores [1 2 3]"},
 		{root + "/gc/safe_point", "635c801c9d60000", safe,
 			"447483648000000000 of [447483648000000000]"},
@@ -188,25 +189,25 @@ func TestKeyMap(t *testing.T) {
 		{root + "/gc/global_gc_barriers/b", `{"barrier_id":"b","barrier_ts":6}`, service,
 			"b - 6 never"},
 		{root + "/keyspaces/meta/00000002", proto(t, &keyspacepb.KeyspaceMeta{Id: 2, Name: "two",
-			State: keyspacepb.KeyspaceState_ARCHIVED}), func(k *Knowledge) string {
+			State: keyspacepb.KeyspaceState_ARCHIVED}), func(k *MemberState) string {
 			return fmt.Sprintln(k.Keyspaces[0].ID, k.Keyspaces[0].Name, k.Keyspaces[0].State)
 		}, "2 two ARCHIVED"},
-		{root + "/cluster/markers/snapshot-recovering", "on", func(k *Knowledge) string {
+		{root + "/cluster/markers/snapshot-recovering", "on", func(k *MemberState) string {
 			return k.Markers[0]
 		}, "snapshot-recovering"},
-		{"resource_group/states/a/b", "", func(k *Knowledge) string {
+		{"resource_group/states/a/b", "", func(k *MemberState) string {
 			return k.Named[0].What
 		}, "resource control"},
-		{"encryption_keys", "", func(k *Knowledge) string {
+		{"encryption_keys", "", func(k *MemberState) string {
 			return k.Named[0].What
 		}, "data keys of an encrypted region-meta"},
-		{"/tidb/new/x", "v", func(k *Knowledge) string {
+		{"/tidb/new/x", "v", func(k *MemberState) string {
 			return fmt.Sprintln(k.Unknown[0].Key, k.Unknown[0].Bytes)
 		}, "/tidb/new/x 1"},
-		{root + "/raft/x", "v", func(k *Knowledge) string {
+		{root + "/raft/x", "v", func(k *MemberState) string {
 			return k.Unknown[0].Key
 		}, root + "/raft/x"},
-		{"/pd/77/alloc_id", be(1), func(k *Knowledge) string {
+		{"/pd/77/alloc_id", be(1), func(k *MemberState) string {
 			return fmt.Sprint(k.OtherTrees, " ", k.Recovered)
 		}, "[77] there are keys of other clusters: [77]"},
 	} {
@@ -377,7 +378,7 @@ func TestConsistentTS(t *testing.T) {
 		{"the older states are compacted", "dr-auto-sync", []string{"async@9"}, []int64{5, 12}, 0,
 			"no record of the last sync"},
 	} {
-		k := &Knowledge{}
+		k := &MemberState{}
 		k.DR.Mode = c.mode
 		for _, h := range c.history {
 			state, at, _ := strings.Cut(h, "@")
@@ -402,7 +403,7 @@ func TestConsistentTS(t *testing.T) {
 		}
 	}
 	// The file knows of a switch that etcd here does not.
-	k := &Knowledge{MinResolvedTS: &Timestamp{TS: 5}}
+	k := &MemberState{MinResolvedTS: &Timestamp{TS: 5}}
 	k.DR.Mode, k.DR.History = "dr-auto-sync",
 		[]DRRecord{{DRStatus{State: DRSync, StateID: 2}, Source{Revision: 2}}}
 	k.DR.add(DRRecord{DRStatus{State: DRAsync, StateID: 9},

@@ -19,6 +19,6 @@ func Live(where string, keys []etcd.KV) (*Evidence, error) {
 			Err: err}
 	}
 	// Join also returns a comparison of the members, which says nothing for a single one.
-	_, evidence, err := Join([]*Knowledge{member})
+	_, evidence, err := Join([]*MemberState{member})
 	return evidence, err
 }

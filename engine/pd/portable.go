@@ -7,7 +7,7 @@ import (
 
 // Portable is the result of Read in a form that survives JSON, for another host.
 type Portable struct {
-	Knowledge *Knowledge
+	Knowledge *MemberState
 	// Tilings and Resolved are the fields of Knowledge that its JSON leaves out.
 	Tilings  []regionmeta.Tiling
 	Resolved []Timestamp
@@ -16,7 +16,7 @@ type Portable struct {
 }
 
 // Pack takes the results of Read. The error travels beside the Portable.
-func Pack(k *Knowledge, err error) Portable {
+func Pack(k *MemberState, err error) Portable {
 	if err != nil {
 		return Portable{Faults: FaultsOf(err)}
 	}
@@ -35,7 +35,7 @@ func (p Portable) MapDirs(to func(dir string) string) {
 }
 
 // Unpack returns the results of Read. err is the error that has come with p.
-func (p Portable) Unpack(err error) (*Knowledge, error) {
+func (p Portable) Unpack(err error) (*MemberState, error) {
 	if err != nil {
 		return nil, &unreadableError{err, p.Faults}
 	}

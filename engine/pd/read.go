@@ -19,7 +19,7 @@ import (
 // writes nothing. Errors: ErrNotStore when dir is something else, ErrInUse while PD runs,
 // ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Lesser damage is listed in
 // the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
-func Read(fs base.FS, dir string) (*Knowledge, error) {
+func Read(fs base.FS, dir string) (*MemberState, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
 	}
@@ -35,14 +35,14 @@ func Read(fs base.FS, dir string) (*Knowledge, error) {
 }
 
 // ReadLocked is Read for a caller that holds the locks.
-func ReadLocked(fs base.FS, dir string) (*Knowledge, error) {
+func ReadLocked(fs base.FS, dir string) (*MemberState, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
 	}
 	return read(fs, dir)
 }
 
-func read(fs base.FS, dir string) (*Knowledge, error) {
+func read(fs base.FS, dir string) (*MemberState, error) {
 	st, err := etcd.Open(fs, fs.PathJoin(dir, memberDir),
 		etcd.Options{Locked: true, History: hasHistory})
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrNotStore) {
@@ -108,7 +108,7 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 // findFaults sets k.Faults, the damage that PD would meet at its start. It judges the placement
 // rules only if the member can start again and its database is intact. A damaged database may lack
 // rules that the other members have.
-func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
+func (k *MemberState) findFaults(fs base.FS, st *etcd.State) (err error) {
 	var badKey error
 	if k.badKey != "" {
 		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
@@ -139,7 +139,7 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 
 // etcdOf describes the embedded etcd. Its database has no client URLs, and no names of members that
 // joined later: PD's own record of the leader has both.
-func (k *Knowledge) etcdOf(s *etcd.State) Etcd {
+func (k *MemberState) etcdOf(s *etcd.State) Etcd {
 	e := Etcd{Line: s.ClusterVersion, Backend: s.Backend, MemberID: s.MemberID,
 		ClusterID: s.ClusterID, Index: s.Index, Revision: s.Revision, Removed: s.Removed,
 		Members: []EtcdMember{}, Damage: []string{}}
@@ -187,13 +187,13 @@ func (e *Etcd) addPublished(all map[uint64]etcd.Attributes) {
 	}
 }
 
-func (k *Knowledge) warn(format string, args ...any) {
+func (k *MemberState) warn(format string, args ...any) {
 	k.Warnings = append(k.Warnings, fmt.Sprintf(format, args...))
 }
 
 // readRegionMeta reads PD's cache of region descriptors. It only records an error in
 // RegionMetaError, because the rest of the directory is still usable.
-func (k *Knowledge) readRegionMeta(fs base.FS) {
+func (k *MemberState) readRegionMeta(fs base.FS) {
 	m, err := regionmeta.Read(fs, k.Dir)
 	if err != nil {
 		k.RegionMetaError = err.Error()
@@ -221,7 +221,7 @@ func (k *Knowledge) readRegionMeta(fs base.FS) {
 // higher safe point may be lost. The absence of a safe point shows that GC never ran, but only in a
 // bootstrapped PD that pd-recover has not made. Even a known value can miss a write just before a
 // kill, so its reason says "at least".
-func (k *Knowledge) decideSafePoint() {
+func (k *MemberState) decideSafePoint() {
 	g := &k.GC
 	if len(g.All) > 0 {
 		g.SafePoint = g.All[0]
@@ -254,7 +254,7 @@ func (k *Knowledge) decideSafePoint() {
 //     resolves the locks, and then tells PD. So TiDB's key alone proves nothing.
 //   - There is a keyspace besides the default one (id 0). It can have a GC of its own, which may
 //     never have run.
-func (k *Knowledge) locksResolved() mvcc.TS {
+func (k *MemberState) locksResolved() mvcc.TS {
 	own := fmt.Sprintf("/pd/%d/gc/safe_point", k.ClusterID.Value)
 	if !slices.ContainsFunc(k.GC.All, func(t Timestamp) bool { return t.Source.Key == own }) ||
 		slices.ContainsFunc(k.Keyspaces, func(s Keyspace) bool { return s.ID != 0 }) {
@@ -265,7 +265,7 @@ func (k *Knowledge) locksResolved() mvcc.TS {
 
 // addWarnings warns of unusual states of the directory (docs/internals/formats/pd-data.md section
 // 12.4).
-func (k *Knowledge) addWarnings(fs base.FS) {
+func (k *MemberState) addWarnings(fs base.FS) {
 	if k.ClusterID.Value == 0 {
 		k.warn("there is no %s: this PD never started up completely", clusterIDKey)
 	}

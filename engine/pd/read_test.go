@@ -79,7 +79,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 				k.GC.SafePoint.Source.Certainty != pd.Absent {
 				t.Errorf("safe point %+v: there was no TiDB", k.GC)
 			}
-			if _, e, err := pd.Join([]*pd.Knowledge{k}); err != nil || e.MaxID.Value == 0 ||
+			if _, e, err := pd.Join([]*pd.MemberState{k}); err != nil || e.MaxID.Value == 0 ||
 				e.MaxID.Value >= e.AllocID.Value {
 				t.Errorf("%+v, %v", e, err)
 			}
@@ -92,7 +92,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 	}
 }
 
-func sameStores(t *testing.T, name string, k *pd.Knowledge) {
+func sameStores(t *testing.T, name string, k *pd.MemberState) {
 	var doc struct {
 		Stores []struct {
 			Store struct {
@@ -160,7 +160,7 @@ func sameStores(t *testing.T, name string, k *pd.Knowledge) {
 	}
 }
 
-func sameReplication(t *testing.T, name string, k *pd.Knowledge) {
+func sameReplication(t *testing.T, name string, k *pd.MemberState) {
 	var api struct {
 		Mode string `json:"mode"`
 		DR   struct {
@@ -212,7 +212,7 @@ func sameReplication(t *testing.T, name string, k *pd.Knowledge) {
 	}
 }
 
-func sameMinResolved(t *testing.T, name string, k *pd.Knowledge) {
+func sameMinResolved(t *testing.T, name string, k *pd.MemberState) {
 	var api struct {
 		TS uint64 `json:"min_resolved_ts"`
 	}
@@ -230,25 +230,25 @@ func TestDamageBeside(t *testing.T) {
 	fixtures.Long(t)
 	for _, c := range []struct {
 		file, content string
-		told          func(k *pd.Knowledge) string
+		told          func(k *pd.MemberState) string
 		want          string
 	}{
-		{"DR_STATE", "", func(k *pd.Knowledge) string {
+		{"DR_STATE", "", func(k *pd.MemberState) string {
 			return strings.Join(k.Warnings, " ")
 		}, "DR_STATE does not decode and is ignored"},
-		{"DR_STATE", `{"state":"sync_rec`, func(k *pd.Knowledge) string {
+		{"DR_STATE", `{"state":"sync_rec`, func(k *pd.MemberState) string {
 			return strings.Join(k.Warnings, " ")
 		}, "without fsync"},
-		{"DR_STATE", `{"state":"sync","state_id":61}`, func(k *pd.Knowledge) string {
+		{"DR_STATE", `{"state":"sync","state_id":61}`, func(k *pd.MemberState) string {
 			return k.DR.Last.DRStatus.String() + " " + k.DR.Last.Source.String()
 		}, "sync, state id 61 file /pd/DR_STATE, a copy"},
-		{"region-meta/CURRENT", "x", func(k *pd.Knowledge) string {
+		{"region-meta/CURRENT", "x", func(k *pd.MemberState) string {
 			return k.RegionMetaError
 		}, "not the name of a MANIFEST"},
-		{"region-meta/000001.log", "", func(k *pd.Knowledge) string {
+		{"region-meta/000001.log", "", func(k *pd.MemberState) string {
 			return fmt.Sprint(len(k.RegionMeta.Records))
 		}, "0"},
-		{"join", "pd=http://x", func(k *pd.Knowledge) string {
+		{"join", "pd=http://x", func(k *pd.MemberState) string {
 			return strings.Join(k.Warnings, " ")
 		}, "file join"},
 	} {

@@ -13,10 +13,10 @@ import (
 //
 // The fault describes the first bad range. Its cure is a set of additional rules that give voters
 // to all bad ranges. A PD that was never bootstrapped has no cluster, and gets no fault.
-func (k *Knowledge) ruleFaults() []pdstate.Fault {
+func (k *MemberState) ruleFaults() []pdstate.Fault {
 	// p only receives the configuration. p.Rules stays empty if placement rules are switched off.
 	// p.MaxReplicas is 0 if PD has not saved it; the default is 3.
-	var p pdstate.Summary
+	var p pdstate.ClusterState
 	fillConfig(k, &p)
 	set := pdstate.RuleSet{Rules: p.Rules, Groups: k.RuleGroups,
 		MaxReplicas: cmp.Or(p.MaxReplicas, 3)}

@@ -14,9 +14,9 @@ import (
 
 // findSplit returns the first sign that the members have different histories; nil if there is none.
 // A member that cannot start, or whose database is damaged, proves nothing.
-func findSplit(ks []*Knowledge) *pdstate.Split {
+func findSplit(ks []*MemberState) *pdstate.Split {
 	intact := slices.DeleteFunc(slices.Clone(ks),
-		func(k *Knowledge) bool { return k.isLost() || len(k.Etcd.Damage) > 0 })
+		func(k *MemberState) bool { return k.isLost() || len(k.Etcd.Damage) > 0 })
 	for _, a := range intact {
 		for _, b := range intact {
 			if sign := findSignOfSplit(a, b, intact); sign != "" {
@@ -28,7 +28,7 @@ func findSplit(ks []*Knowledge) *pdstate.Split {
 }
 
 // findSignOfSplit compares a with b. It finds some signs only in one order of the two.
-func findSignOfSplit(a, b *Knowledge, all []*Knowledge) pdstate.SplitSign {
+func findSignOfSplit(a, b *MemberState, all []*MemberState) pdstate.SplitSign {
 	// These values only grow.
 	hasMore := a.Etcd.Revision > b.Etcd.Revision || a.boundOfIDs() > b.boundOfIDs() ||
 		a.endOfWindow() > b.endOfWindow()
@@ -46,7 +46,7 @@ func findSignOfSplit(a, b *Knowledge, all []*Knowledge) pdstate.SplitSign {
 }
 
 // hasExpelled tells whether k has removed a member that does not know of it.
-func (k *Knowledge) hasExpelled(other *Knowledge) bool {
+func (k *MemberState) hasExpelled(other *MemberState) bool {
 	id := other.Etcd.MemberID
 	return slices.Contains(k.Etcd.Removed, id) &&
 		slices.ContainsFunc(other.Etcd.Members, func(m EtcdMember) bool { return m.ID == id })
@@ -54,25 +54,25 @@ func (k *Knowledge) hasExpelled(other *Knowledge) bool {
 
 // hasExpelledMajority tells whether the members that k has expelled can elect a leader of their
 // own, by the member list of one of them.
-func (k *Knowledge) hasExpelledMajority(one *Knowledge, all []*Knowledge) bool {
+func (k *MemberState) hasExpelledMajority(one *MemberState, all []*MemberState) bool {
 	votes := 0
 	for _, m := range one.Etcd.Members {
 		if slices.ContainsFunc(all,
-			func(x *Knowledge) bool { return x.Etcd.MemberID == m.ID && k.hasExpelled(x) }) {
+			func(x *MemberState) bool { return x.Etcd.MemberID == m.ID && k.hasExpelled(x) }) {
 			votes++
 		}
 	}
 	return votes > len(one.Etcd.Members)/2
 }
 
-func (k *Knowledge) boundOfIDs() uint64 {
+func (k *MemberState) boundOfIDs() uint64 {
 	if k.AllocID == nil {
 		return 0
 	}
 	return k.AllocID.Value
 }
 
-func (k *Knowledge) endOfWindow() mvcc.TS {
+func (k *MemberState) endOfWindow() mvcc.TS {
 	if k.TSO.Exact == nil {
 		return 0
 	}
@@ -81,7 +81,7 @@ func (k *Knowledge) endOfWindow() mvcc.TS {
 
 // byLastService orders members of different histories, whose indexes cannot be compared. The member
 // that has given out timestamps last has the newest records of stores and rules.
-func byLastService(a, b *Knowledge) int {
+func byLastService(a, b *MemberState) int {
 	x, _ := a.TSOFloor()
 	y, _ := b.TSOFloor()
 	return cmp.Or(cmp.Compare(x, y), cmp.Compare(a.Etcd.Revision, b.Etcd.Revision), byIndex(a, b))

@@ -13,15 +13,15 @@ import (
 )
 
 // summary combines the members of one cluster into the data that the steps before a restart need.
-func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
+func (c *Comparison) summary(ks []*MemberState) pdstate.ClusterState {
 	// The summary describes the newest member that can still start. If none can, it describes the
 	// newest of all.
 	k := c.newestOf(ks)
-	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).isLost)
+	usable := slices.DeleteFunc(slices.Clone(ks), (*MemberState).isLost)
 	if k.isLost() && len(usable) > 0 {
 		k = c.findNewest(usable)
 	}
-	p := pdstate.Summary{Dead: len(usable) == 0, New: !k.Bootstrapped,
+	p := pdstate.ClusterState{Dead: len(usable) == 0, New: !k.Bootstrapped,
 		ClusterID: k.ClusterID.Value, Newest: pdstate.Member{Dir: k.Dir},
 		Why: c.Why, Given: c.Given, Voters: c.Voters, Split: c.Split,
 		Backend: k.Etcd.Backend, Index: k.Etcd.Index, Markers: k.Markers, Dirs: c.Order,
@@ -79,7 +79,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 }
 
 // toPDState returns a member with its directory, if that is among ks.
-func (m EtcdMember) toPDState(ks []*Knowledge) pdstate.EtcdMember {
+func (m EtcdMember) toPDState(ks []*MemberState) pdstate.EtcdMember {
 	out := pdstate.EtcdMember{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs}
 	for _, k := range ks {
 		if k.Etcd.MemberID == m.ID {
@@ -104,7 +104,7 @@ func (s Store) toPDState() pdstate.Store {
 }
 
 // TiFlashIDs returns the ids of the stores of TiFlash.
-func (k *Knowledge) TiFlashIDs() (ids []uint64) {
+func (k *MemberState) TiFlashIDs() (ids []uint64) {
 	for _, s := range k.Stores {
 		if s.toPDState().TiFlash() {
 			ids = append(ids, s.ID)
@@ -115,7 +115,7 @@ func (k *Knowledge) TiFlashIDs() (ids []uint64) {
 
 // raiseMaxID raises m to the largest id in the records of a member. It ignores the bound of
 // allocated ids, because that is not an id of a record.
-func raiseMaxID(k *Knowledge, m *pdstate.IDFound) {
+func raiseMaxID(k *MemberState, m *pdstate.IDFound) {
 	note := func(id uint64, where string) {
 		if id > m.Value {
 			*m = pdstate.IDFound{Value: id, Where: where}
@@ -137,7 +137,7 @@ func raiseMaxID(k *Knowledge, m *pdstate.IDFound) {
 
 // fillConfig copies PD's persisted configuration from k to p: the scheduling limits, the cluster
 // version, the number of replicas and the placement rules.
-func fillConfig(k *Knowledge, p *pdstate.Summary) {
+func fillConfig(k *MemberState, p *pdstate.ClusterState) {
 	p.Limits = []pdstate.Limit{}
 	var schedule map[string]json.RawMessage
 	if err := json.Unmarshal(k.Config["schedule"], &schedule); err == nil {
@@ -199,7 +199,7 @@ func fillConfig(k *Knowledge, p *pdstate.Summary) {
 }
 
 // ClusterVersion returns the oldest release of TiKV that PD accepts; "" in a new PD.
-func (k *Knowledge) ClusterVersion() (version string) {
+func (k *MemberState) ClusterVersion() (version string) {
 	_ = json.Unmarshal(k.Config["cluster-version"], &version)
 	return version
 }

@@ -27,7 +27,7 @@ func (d *decoder) decodeResourceGroup(kv etcd.KV, _ []string) error {
 }
 
 // keyRangeLabels returns the label rules whose data are key ranges. TiDB makes no others.
-func (k *Knowledge) keyRangeLabels() (rules []pdstate.LabelRule) {
+func (k *MemberState) keyRangeLabels() (rules []pdstate.LabelRule) {
 	for _, raw := range k.LabelRules {
 		r := pdstate.LabelRule{ID: raw.ID, Index: raw.Index, RuleType: raw.RuleType}
 		err := errors.Join(json.Unmarshal(raw.Labels, &r.Labels),

@@ -26,10 +26,10 @@ type Timestamp struct {
 
 func stamp(ts mvcc.TS, s Source) Timestamp { return Timestamp{ts, ts.RFC3339(), s} }
 
-// Knowledge is the decoded content of the data directory of one PD member. Most fields come from
+// MemberState is the decoded content of the data directory of one PD member. Most fields come from
 // keys of its embedded etcd. If a key does not exist, its field is empty. That need not be damage:
 // PD writes many keys, such as the safe points, only at their first use.
-type Knowledge struct {
+type MemberState struct {
 	Dir string `json:"dir"`
 	// ClusterID is the value of /pd/cluster_id. PD uses only the keys below /pd/<ClusterID>/.
 	ClusterID Number `json:"cluster_id"`

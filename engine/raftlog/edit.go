@@ -48,7 +48,7 @@ type Edit interface {
 	// compressed.
 	Bytes() int64
 	// Summary says what will happen to the files.
-	Summary() Summary
+	Summary() EditCounts
 	// Stage writes the new files into the sink.
 	Stage(sink Sink) error
 	// Staged opens the store as it will be after publishing the staged files, whose names end with
@@ -60,8 +60,8 @@ type Edit interface {
 	Published() (Store, error)
 }
 
-// Summary describes an edit for a preview.
-type Summary struct {
+// EditCounts describes an edit for a preview.
+type EditCounts struct {
 	File     string `json:"file"`                // new log file or SST
 	Regions  int    `json:"regions"`             // changed
 	Entries  int    `json:"entries"`             // written

@@ -184,8 +184,8 @@ func (p *engineEdit) Dirs() []string {
 
 func (p *engineEdit) Bytes() int64 { return p.size + p.cutBytes }
 
-func (p *engineEdit) Summary() Summary {
-	return Summary{File: p.final, Regions: p.regions, Entries: len(p.b.entries), Cut: p.cut,
+func (p *engineEdit) Summary() EditCounts {
+	return EditCounts{File: p.final, Regions: p.regions, Entries: len(p.b.entries), Cut: p.cut,
 		CutBytes: p.cutBytes, Replaced: p.replace}
 }
 

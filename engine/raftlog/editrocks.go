@@ -283,8 +283,8 @@ func (p *rocksEdit) replacedSSTs() []rocks.LevelFile {
 	return p.s.db.CF(defaultCF).Files()
 }
 
-func (p *rocksEdit) Summary() Summary {
-	s := Summary{File: p.sstPath, Regions: len(p.outcomes), Deleted: p.deleted}
+func (p *rocksEdit) Summary() EditCounts {
+	s := EditCounts{File: p.sstPath, Regions: len(p.outcomes), Deleted: p.deleted}
 	for _, o := range p.outcomes {
 		s.Entries += len(o.added)
 	}

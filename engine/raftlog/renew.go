@@ -77,8 +77,8 @@ func (r *Renewal) Dirs() []string { return []string{r.dir} }
 
 func (r *Renewal) Bytes() int64 { return r.bytes }
 
-func (r *Renewal) Summary() Summary {
-	return Summary{File: r.final, Regions: len(r.outcomes), Replaced: true}
+func (r *Renewal) Summary() EditCounts {
+	return EditCounts{File: r.final, Regions: len(r.outcomes), Replaced: true}
 }
 
 // Stage writes the new file into sink, under a temporary name.

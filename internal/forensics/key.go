@@ -37,8 +37,8 @@ type Key struct {
 
 // Row is a value, decoded with the newest definition of its table.
 type Row struct {
-	CommitTS mvcc.TS     `json:"commit_ts,omitempty"` // 0: the value is that of a lock
-	Columns  rowjson.Row `json:"columns,omitempty"`
+	CommitTS mvcc.TS         `json:"commit_ts,omitempty"` // 0: the value is that of a lock
+	Columns  rowjson.JSONRow `json:"columns,omitempty"`
 	// RowKey is the user key of the row to which an index entry points, in hex.
 	RowKey string `json:"row_key,omitempty"`
 	// Text is the one of these two that is set, for people.
@@ -48,7 +48,7 @@ type Row struct {
 // Transaction is the outcome of a lock's transaction.
 type Transaction struct {
 	StartTS mvcc.TS `json:"start_ts"`
-	txn.Verdict
+	txn.Status
 	// SessionQuery is the SQL that finds its session, if it may be open in a running cluster.
 	SessionQuery string `json:"session_query,omitempty"`
 }
@@ -149,7 +149,7 @@ func ExplainKey(ctx context.Context, c *cluster.Cluster, user []byte) (*Key, err
 	if id == 0 {
 		return k, nil
 	}
-	var stores []ask.Store
+	var stores []ask.Client
 	for _, m := range c.Members {
 		stores = append(stores, m)
 	}
@@ -173,11 +173,11 @@ func (k *Key) judgeLocks(ctx context.Context, c *cluster.Cluster, locks []show.L
 		}
 		v, err := cluster.ObserveTxn(ctx, c, id)
 		if base.Unreadable(err) {
-			v = txn.Verdict{Reason: txn.ErrHidden.Error()}
+			v = txn.Status{Reason: txn.ErrHidden.Error()}
 		} else if err != nil {
 			return err
 		}
-		t := Transaction{StartTS: l.StartTS, Verdict: v}
+		t := Transaction{StartTS: l.StartTS, Status: v}
 		mayBeOpen := v.Outcome == txn.OutcomePending || v.Outcome == txn.OutcomeUnknown
 		isRunning := func(m *cluster.Member) bool { return !m.AsOf.IsZero() }
 		if mayBeOpen && slices.ContainsFunc(c.Members, isRunning) {
@@ -267,7 +267,7 @@ func decodeValue(info *tidb.TableInfo, k mvcc.KeyInfo, user, value []byte) (Row,
 			return Row{}, false
 		}
 		_, texts := (&export.Table{Info: info}).Versions(user, [][]byte{value})
-		return Row{Columns: rowjson.New(rows.Columns, values), Text: texts[0]}, true
+		return Row{Columns: rowjson.NewJSONRow(rows.Columns, values), Text: texts[0]}, true
 	}
 	for _, index := range info.Indexes {
 		if k.Kind == mvcc.KeyIndex && index.ID == k.IndexID {

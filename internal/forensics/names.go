@@ -119,7 +119,7 @@ func (x *schema) add(t catalog.Table, commitTS mvcc.TS, q schemaQuery) error {
 }
 
 // collectSchema joins the answers of several stores: each may have only a part of the schema.
-func collectSchema(ctx context.Context, stores []ask.Store, q schemaQuery) (*schema, error) {
+func collectSchema(ctx context.Context, stores []ask.Client, q schemaQuery) (*schema, error) {
 	answers, err := askSchema.All(ctx, stores, q, nil)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (s *Store) Name(ctx context.Context, k *mvcc.KeyInfo) {
 }
 
 // nameKeys is Name with the schemas of several stores.
-func nameKeys(ctx context.Context, stores []ask.Store, keys []*mvcc.KeyInfo) error {
+func nameKeys(ctx context.Context, stores []ask.Client, keys []*mvcc.KeyInfo) error {
 	byKeyspace := map[string][]*mvcc.KeyInfo{}
 	for _, k := range keys {
 		if k != nil && k.TableID != 0 {

@@ -16,7 +16,7 @@ import (
 )
 
 // NameRegions fills in the names of the keys in some regions.
-func NameRegions(ctx context.Context, stores []ask.Store, regions []*show.RegionInfo) error {
+func NameRegions(ctx context.Context, stores []ask.Client, regions []*show.RegionInfo) error {
 	var keys []*mvcc.KeyInfo
 	for _, r := range regions {
 		keys = append(keys, r.Start, r.End)

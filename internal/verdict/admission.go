@@ -97,15 +97,15 @@ func (c *decision) canPDStart() bool {
 
 // nextForAdmission returns the steps after which PD accepts the stores. Its text is nil if there
 // are none, or if another step has to come first.
-func (c *decision) nextForAdmission() Step {
+func (c *decision) nextForAdmission() NextAction {
 	a := c.admission
 	// A repair sets the regions of PD aside, and resume deletes the marker.
 	isCuredByRepair := len(a.Forget)+len(a.Unmoved) == 0 && !a.AcceptAnyLabels
 	if len(a.Problems) == 0 || c.needsRecover() && (isCuredByRepair || !c.canPDStart()) {
-		return Step{}
+		return NextAction{}
 	}
 	if c.needsIsolation() && len(a.Unmoved) == 0 { // PD must not start before that
-		return Step{}
+		return NextAction{}
 	}
 	steps, later := c.stepsWhilePDRuns()
 	if len(steps) > 0 && c.canPDStart() {
@@ -124,10 +124,10 @@ func (c *decision) nextForAdmission() Step {
 		steps = append(steps, c.stepThatCleansPD())
 	}
 	if len(steps) == 0 {
-		return Step{}
+		return NextAction{}
 	}
 	steps = append(steps, c.stepThatChecksAgain())
-	return Step{Kind: Prepare, Text: advice.Words(why), Steps: append(steps, later...),
+	return NextAction{Kind: Prepare, Text: advice.Words(why), Steps: append(steps, later...),
 		covers: c.isCuredByAdmission}
 }
 
@@ -219,7 +219,7 @@ func (c *decision) stepThatCleansPD() restart.Step {
 
 // nextWithoutRemoved returns the start of a cluster that still has stores which PD has removed for
 // good. tiup would wait for them in vain, and start no TiDB. The text is nil if there are none.
-func (c *decision) nextWithoutRemoved() Step {
+func (c *decision) nextWithoutRemoved() NextAction {
 	names, t := c.admission.Removed, c.Nodes.Cluster
 	var steps []restart.Step
 	if t != nil {
@@ -227,14 +227,14 @@ func (c *decision) nextWithoutRemoved() Step {
 			Where(func(n deploy.Node) bool { return n.Offline })
 		removed := append(c.nodesAt(names...), scaledIn...)
 		if len(removed) == 0 {
-			return Step{}
+			return NextAction{}
 		}
 		names, steps = removed.IDs(), t.StepsWithout(removed)
 	}
 	if len(names) == 0 {
-		return Step{}
+		return NextAction{}
 	}
-	return Step{Kind: Start, Steps: steps, Text: joinAdvice(c.describeMissing(),
+	return NextAction{Kind: Start, Steps: steps, Text: joinAdvice(c.describeMissing(),
 		c.sayNothingToRepair(", but PD refuses "+strings.Join(names, ", ")+
 			": start only the other servers"))}
 }

@@ -21,7 +21,7 @@ import (
 type diagnosis struct {
 	// pdSummary is what the given members of PD know; nil if none belongs to the cluster and can be
 	// read.
-	pdSummary *pdstate.Summary
+	pdSummary *pdstate.ClusterState
 	// pdEvidence is the same in full; nil if PD runs.
 	pdEvidence *show.PDEvidence
 	// usable are the given stores that a repair would get, even if they are damaged. unusable are
@@ -210,7 +210,7 @@ func (c *decision) joinPD() {
 		func(s *check.CheckResult) bool { return s.ClusterID == 0 })
 	isOfPD := func(s *check.CheckResult) bool { return s.ClusterID == e.ClusterID }
 	if len(withClusterID) == 0 || slices.ContainsFunc(withClusterID, isOfPD) {
-		c.pdSummary, c.pdEvidence = &e.Summary, e
+		c.pdSummary, c.pdEvidence = &e.ClusterState, e
 	}
 }
 

@@ -11,17 +11,17 @@ import (
 // This file builds the command lines and the texts that check suggests.
 
 // command returns a command line with those flags of check that the command has, too.
-func (c *decision) command(name string, flags []advice.Arg, dirs []string) advice.Text {
+func (c *decision) command(name string, flags []advice.Arg, dirs []string) advice.Message {
 	args := slices.Concat(literal(name), flags, c.FlagsSharedWith(name))
 	for _, dir := range dirs {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 	}
-	return advice.Text{{Command: args}}
+	return advice.Message{{Command: args}}
 }
 
 // fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
 // directory that has the problem. It is "" for a problem between several directories.
-func (c *decision) fillInDirs(next advice.Text, dir string) advice.Text {
+func (c *decision) fillInDirs(next advice.Message, dir string) advice.Message {
 	if dir != "" {
 		next = next.In(dir)
 	}
@@ -32,7 +32,7 @@ func (c *decision) fillInDirs(next advice.Text, dir string) advice.Text {
 }
 
 // joinAdvice joins texts, so that each gets a line. It skips those that are nil.
-func joinAdvice(texts ...advice.Text) (all advice.Text) {
+func joinAdvice(texts ...advice.Message) (all advice.Message) {
 	for _, t := range texts {
 		if len(all) > 0 && len(t) > 0 {
 			all = append(all, advice.Part{Words: advice.Or})

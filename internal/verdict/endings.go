@@ -65,7 +65,7 @@ func (v *Verdict) AdviseAfterUndo(s *backup.State) (isForbidden bool) {
 }
 
 // AdviseCheck sends the operator to check, and names what speaks against a start.
-func (v *Verdict) AdviseCheck(dirs []string) advice.Text {
+func (v *Verdict) AdviseCheck(dirs []string) advice.Message {
 	if v == nil || v.Next.Kind == Other {
 		return advice.Say("before you start a server: `check %D`", dirs)
 	}

@@ -18,14 +18,14 @@ import (
 // replaces.
 
 // nextWithoutRecover returns the next step for at least one error.
-func (c *decision) nextWithoutRecover(errors []problem.Problem) Step {
+func (c *decision) nextWithoutRecover(errors []problem.Problem) NextAction {
 	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
-		return Step{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
+		return NextAction{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
 	}
 	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.Fails() && base.Unreadable(r.Err) {
-		return Step{Text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
+		return NextAction{Text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
@@ -35,7 +35,7 @@ func (c *decision) nextWithoutRecover(errors []problem.Problem) Step {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {
-		return Step{Text: advice.Say("the stores belong to one cluster, and PD to another: pass "+
+		return NextAction{Text: advice.Say("the stores belong to one cluster, and PD to another: pass "+
 			"the directories of one cluster; ONLY if the PD of these stores is lost, create a "+
 			"new one with these steps: %s", c.pdStepsWithoutPD()), covers: isError}
 	}
@@ -43,7 +43,7 @@ func (c *decision) nextWithoutRecover(errors []problem.Problem) Step {
 		return c.nextOfSingleStore(errors)
 	}
 	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
-		return Step{Text: advice.Say("check all stores, for the command that repairs them: %s",
+		return NextAction{Text: advice.Say("check all stores, for the command that repairs them: %s",
 			c.checkOfAll()), covers: isCuredByRecover}
 	}
 	return c.nextFromAdviceOf(errors)
@@ -58,7 +58,7 @@ func (c *decision) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
 }
 
 // pdStepsWithoutPD returns the command that prints the steps for a lost PD.
-func (c *decision) pdStepsWithoutPD() advice.Text {
+func (c *decision) pdStepsWithoutPD() advice.Message {
 	flags := literal("--pd-steps")
 	if c.hasDeployment() {
 		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
@@ -71,14 +71,14 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 }
 
 // adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
-func (c *decision) adviseStopForMend(dir string) advice.Text {
+func (c *decision) adviseStopForMend(dir string) advice.Message {
 	return joinAdvice(c.adviseLookIn(), advice.Say("handle one store at a time: stop its TiKV, "+
 		"and check it for the command that repairs it: %s",
 		c.command("check", nil, []string{dir})))
 }
 
 // explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
-func (c *decision) explainFailedRecover() advice.Text {
+func (c *decision) explainFailedRecover() advice.Message {
 	if c.lacksClusterID() {
 		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
 	}
@@ -86,7 +86,7 @@ func (c *decision) explainFailedRecover() advice.Text {
 }
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
-func (c *decision) nextOfSingleStore(errors []problem.Problem) Step {
+func (c *decision) nextOfSingleStore(errors []problem.Problem) NextAction {
 	if wider := c.nextIfOthersAreDown(errors); wider.Text != nil {
 		return wider
 	}
@@ -103,14 +103,14 @@ func (c *decision) nextOfSingleStore(errors []problem.Problem) Step {
 
 // nextFromAdviceOf returns the advice that all errors share. If their advice differs, it refers the
 // operator to each error.
-func (c *decision) nextFromAdviceOf(errors []problem.Problem) Step {
+func (c *decision) nextFromAdviceOf(errors []problem.Problem) NextAction {
 	first := problem.Advice(errors[0])
 	// problem.Next is problem.Advice as a string.
 	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
-		return Step{Text: advice.Words("follow the next step of each error")}
+		return NextAction{Text: advice.Words("follow the next step of each error")}
 	}
-	return Step{Text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
+	return NextAction{Text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
 }
 
 // dirWithAll returns the directory that has all the errors; "" if there is none.
@@ -126,7 +126,7 @@ func (c *decision) dirWithAll(errors []problem.Problem) string {
 // nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
 // would change nothing. Two kinds of errors allow a start all the same, and the advice explains
 // why. If any other error needs its own step, the advice points to these steps.
-func (c *decision) nextIfRecoverChangesNothing() Step {
+func (c *decision) nextIfRecoverChangesNothing() NextAction {
 	why, remaining := c.explainErrorsThatAllowStart()
 	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
 		// The start replaces the advice of the errors that would normally call for recover.
@@ -138,13 +138,13 @@ func (c *decision) nextIfRecoverChangesNothing() Step {
 	if c.awaitsResume() {
 		next = joinAdvice(next, c.adviseResume())
 	}
-	return Step{Text: next}
+	return NextAction{Text: next}
 }
 
 // explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It
 // also returns the errors that it has not explained.
-func (c *decision) explainErrorsThatAllowStart() (advice.Text, []problem.Problem) {
-	var why advice.Text
+func (c *decision) explainErrorsThatAllowStart() (advice.Message, []problem.Problem) {
+	var why advice.Message
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
 	explain := func(isOfKind func(problem.Problem) bool, words string) {

@@ -75,12 +75,12 @@ type Facts struct {
 	// have no data.
 	Failed, EmptyDirs []string
 	HasBadSectors     bool // on the disk of any store
-	Location          location.Fact
+	Location          location.Status
 	LastRepair        backup.State
 	// Replicas is the comparison of the replicas. It is empty unless ComparesReplicas.
 	Replicas check.Together
 	// DescribeRelaxed says which replicas a PD has not got back since a loss of stores.
-	DescribeRelaxed func(*pdstate.Summary) string
+	DescribeRelaxed func(*pdstate.ClusterState) string
 }
 
 // Rehearser makes dry runs that print nothing.
@@ -98,7 +98,7 @@ type Rehearser interface {
 
 // RecoverArgs is a command line of recover.
 type RecoverArgs struct {
-	choice.Trial
+	choice.RecoverFlags
 	Dirs               []string
 	PD                 *show.PDEvidence // nil: the command has no --pd, or PD runs
 	FailedStores       []uint64

@@ -7,7 +7,7 @@ import (
 
 // unshareFirst puts clean before a step in which the operator starts servers, if these would write
 // into a linked copy. Repairs and resume need no such step, except for a PD that must run first.
-func (c *decision) unshareFirst(next Step) Step {
+func (c *decision) unshareFirst(next NextAction) NextAction {
 	linked := c.Location.Names(location.Dir.IsLinked)
 	isLinkedPD := func(d location.Dir) bool { return d.IsLinked() && d.IsMember() }
 	startsLinkedPD := next.Kind == Resume && !c.hasDeployment() && !c.Location.HasMoved() &&
@@ -15,7 +15,7 @@ func (c *decision) unshareFirst(next Step) Step {
 	if linked == nil || next.Kind != Start && !startsLinkedPD {
 		return next
 	}
-	var where advice.Text
+	var where advice.Message
 	if !c.hasDeployment() && c.Location.Names(location.Dir.HasStaleConfig) != nil {
 		where = advice.Words("if a container mounts the stores at their old paths, run that " +
 			"command in the container")

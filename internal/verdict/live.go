@@ -21,7 +21,7 @@ type Live struct {
 	// PDRuns: members of PD run, so check does not get their directories.
 	PDRuns bool
 	// PD is the state that the running PD has sent over the network; nil if it has not answered.
-	PD *pdstate.Summary
+	PD *pdstate.ClusterState
 	// Regions are those of that PD, unless RegionsErr is set. They were read before the stores, so
 	// that the leader of each has at least its epoch.
 	Regions    []raftstate.Region
@@ -52,7 +52,7 @@ func (l *Live) isNewStore(s *check.CheckResult) bool {
 
 // adviseStop warns that the suggested command stops all servers, after a prompt. It returns nil if
 // no server runs.
-func (l *Live) adviseStop() advice.Text {
+func (l *Live) adviseStop() advice.Message {
 	if l == nil || len(l.Running) == 0 {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (l *Live) adviseStop() advice.Text {
 // adviseOutside returns the advice for a cluster that has parts in l.Outside; nil if it has none.
 // The servers of these parts look missing, but may be sound. So check prints this advice instead of
 // a repair that would give them up.
-func (l *Live) adviseOutside() advice.Text {
+func (l *Live) adviseOutside() advice.Message {
 	if l == nil || len(l.Outside) == 0 {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (l *Live) adviseOutside() advice.Text {
 }
 
 // adviseEndOfHold returns the command that lets held servers start; nil if none are held.
-func (c *decision) adviseEndOfHold() advice.Text {
+func (c *decision) adviseEndOfHold() advice.Message {
 	if c.Nodes.Live == nil || !c.Nodes.Live.Holds {
 		return nil
 	}

@@ -21,7 +21,7 @@ import (
 
 // adviseBringingServersBack names the servers that check has not seen, and says how it can see
 // them. It returns nil if there are none.
-func (c *decision) adviseBringingServersBack() advice.Text {
+func (c *decision) adviseBringingServersBack() advice.Message {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
@@ -39,7 +39,7 @@ func (c *decision) adviseBringingServersBack() advice.Text {
 const shownServers = 6
 
 // describeMissing names the servers that check has not seen; nil if there are none.
-func (c *decision) describeMissing() advice.Text {
+func (c *decision) describeMissing() advice.Message {
 	names := c.missingServerNames()
 	if len(names) == 0 {
 		return nil
@@ -77,7 +77,7 @@ func (c *decision) missingServerNames() (names []string) {
 }
 
 // describeUnusable names the directories that no repair can use; nil if there are none.
-func (c *decision) describeUnusable() (out advice.Text) {
+func (c *decision) describeUnusable() (out advice.Message) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
 		out = joinAdvice(out, advice.Words(d.dir+" "+string(d.why)))
 	}
@@ -87,7 +87,7 @@ func (c *decision) describeUnusable() (out advice.Text) {
 // adviseReplacement returns the requests that make PD give up missing stores. PD refuses a new
 // store at the address of an old one until then. That matters only if a directory is unusable, or a
 // node is empty. Otherwise the result is nil.
-func (c *decision) adviseReplacement() (next advice.Text) {
+func (c *decision) adviseReplacement() (next advice.Message) {
 	isEmptyNode := func(m MissingStore) bool { return m.Why == nodestate.NoData }
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, isEmptyNode) {
 		return nil

@@ -14,7 +14,7 @@ import (
 func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
 
 // adviseIsolation returns the next step of moved stores that need no repair.
-func (c *decision) adviseIsolation() advice.Text {
+func (c *decision) adviseIsolation() advice.Message {
 	sound := c.describeSoundStores()
 	if c.hasDeployment() {
 		return advice.Say("%s; do not start any server yourself. This isolates the cluster, and "+
@@ -23,7 +23,7 @@ func (c *decision) adviseIsolation() advice.Text {
 	return advice.Say("%s; %s", sound, c.adviseIsolationByHand())
 }
 
-func (c *decision) adviseIsolationByHand() advice.Text {
+func (c *decision) adviseIsolationByHand() advice.Message {
 	stores := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
 		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
 	})
@@ -31,7 +31,7 @@ func (c *decision) adviseIsolationByHand() advice.Text {
 		return advice.Say("do not start any server yet: check again with the PD directories; "+
 			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), stores))
 	}
-	var clean advice.Text
+	var clean advice.Message
 	if stale := c.Location.Names(location.Dir.HasStaleConfig); stale != nil {
 		clean = advice.Say("unless a container mounts the stores at their old paths, set "+
 			"last_tikv.toml aside: %s", c.command("clean", nil, stale))
@@ -49,7 +49,7 @@ func (c *decision) adviseIsolationByHand() advice.Text {
 
 // adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
 // it has last run there. Without a deployment, TiKV may or may not see the present paths.
-func (c *decision) adviseMovedStores() advice.Text {
+func (c *decision) adviseMovedStores() advice.Message {
 	if !c.hasDeployment() && c.Location.Names(location.Dir.HasStaleConfig) != nil {
 		return advice.Words("unless a container mounts the stores at their old paths, " +
 			"first follow " + location.Runbook)

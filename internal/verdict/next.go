@@ -15,30 +15,30 @@ import (
 // In advice.Say, backquotes enclose a command, and %D stands for directories.
 
 // next returns what to do about all directories.
-func (c *decision) next() Step { return c.unshareFirst(c.chooseNext()) }
+func (c *decision) next() NextAction { return c.unshareFirst(c.chooseNext()) }
 
 // chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
 // unknown format, unseen parts of the cluster, no data, PD, running stores, recover, a start
 // without a repair, and finally the advice of the errors themselves.
-func (c *decision) chooseNext() Step {
+func (c *decision) chooseNext() NextAction {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
-		return Step{Kind: FinishRepair, Text: c.LastRepair.Steps, covers: coversAll}
+		return NextAction{Kind: FinishRepair, Text: c.LastRepair.Steps, covers: coversAll}
 	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
-		return Step{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
+		return NextAction{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
 	case c.hasUncheckedData():
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.
-		return Step{}
+		return NextAction{}
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
-		return Step{Kind: FinishRepair, Text: advice.Say("`status %D`", c.StoreDirs),
+		return NextAction{Kind: FinishRepair, Text: advice.Say("`status %D`", c.StoreDirs),
 			covers: hasType[*problem.Fenced]}
 	}
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
-		return Step{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+		return NextAction{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
 	}
 	if next := c.nextWithoutData(); next.Text != nil {
 		return next
@@ -60,7 +60,8 @@ func (c *decision) chooseNext() Step {
 		if c.advisesOnlineRecovery() {
 			return c.nextOnlineRecovery()
 		}
-		return Step{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(), c.adviseRecover()),
+		return NextAction{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(),
+			c.adviseRecover()),
 			covers: isCuredByRecover, Choices: c.describeChoices()}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
@@ -69,14 +70,14 @@ func (c *decision) chooseNext() Step {
 		}
 	}
 	if len(errors) == 0 {
-		return Step{}
+		return NextAction{}
 	}
 	return c.nextWithoutRecover(errors)
 }
 
 // nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
 // before the stores, because their repair reads PD.
-func (c *decision) nextForPD() Step {
+func (c *decision) nextForPD() NextAction {
 	// Different histories need no step before a repair. chooseStart has theirs.
 	errors := slices.DeleteFunc(c.errors(), hasType[*problem.PDHistories])
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
@@ -89,7 +90,7 @@ func (c *decision) nextForPD() Step {
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
 		next = joinAdvice(advice.Words(c.describeSoundStores()+", but PD does"), next)
 	}
-	step := Step{Kind: Prepare, Text: next}
+	step := NextAction{Kind: Prepare, Text: next}
 	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
 		step.covers = hasType[*problem.PDStart]
 	}
@@ -126,8 +127,8 @@ func (c *decision) needsOwnStep(p problem.Problem) bool {
 //
 // If each error has one command that cures it, the advice joins these commands with &&. Otherwise
 // it suggests inspect --pd-steps, which prints a longer procedure.
-func PDNext(problems []problem.Problem, dirs []string) advice.Text {
-	var next advice.Text
+func PDNext(problems []problem.Problem, dirs []string) advice.Message {
+	var next advice.Message
 	seen := map[string]bool{}
 	for _, p := range problems {
 		start, _ := p.(*problem.PDStart)

@@ -75,19 +75,19 @@ func (c *decision) leavesOutAllStores() bool {
 
 // nextWithoutData returns the next step if check has seen no store with data. Otherwise its text is
 // nil.
-func (c *decision) nextWithoutData() Step {
+func (c *decision) nextWithoutData() NextAction {
 	switch {
 	case c.leavesOutAllStores():
-		return Step{Text: advice.Say("check the stores, too. To check only PD, pass pd as the "+
+		return NextAction{Text: advice.Say("check the stores, too. To check only PD, pass pd as the "+
 			"argument instead of --without: %s", c.Nodes.Cluster.Command("check"))}
 	case c.noData == nil:
-		return Step{}
+		return NextAction{}
 	}
-	var unchecked advice.Text
+	var unchecked advice.Message
 	if !c.noData.AllChecked {
 		unchecked = advice.Words("if the cluster has other stores, check those, too")
 	}
 	// The errors of this PD need no cure either, because a new cluster needs a new PD.
-	return Step{Text: joinAdvice(unchecked, problem.Advice(c.noData)),
+	return NextAction{Text: joinAdvice(unchecked, problem.Advice(c.noData)),
 		covers: func(problem.Problem) bool { return true }}
 }

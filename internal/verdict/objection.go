@@ -20,7 +20,7 @@ type Objection struct {
 }
 
 // findObjection must run before addSetupProblems. next is the step that check recommends.
-func (c *decision) findObjection(next Step) (o Objection) {
+func (c *decision) findObjection(next NextAction) (o Objection) {
 	add := func(names *[]string, p problem.Problem) {
 		if !slices.Contains(*names, p.Name()) && !c.hasRepairAccepted(p) {
 			*names = append(*names, p.Name())

@@ -94,7 +94,7 @@ func (c *decision) findOnlineBlocker() *onlineBlocker {
 
 // warnOfOnlineBlocker says why check does not recommend the online recovery, if only a fault of the
 // release is against it. Otherwise it returns nil.
-func (c *decision) warnOfOnlineBlocker() advice.Text {
+func (c *decision) warnOfOnlineBlocker() advice.Message {
 	if !c.allowsOnlineRecovery() {
 		return nil
 	}
@@ -114,13 +114,13 @@ func (c *decision) listMissingIDs() (ids []uint64) {
 }
 
 // nextOnlineRecovery returns the fallback, and then the steps of PD's online recovery.
-func (c *decision) nextOnlineRecovery() Step {
+func (c *decision) nextOnlineRecovery() NextAction {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
 	fallbacks := c.describeChoices()
 	fallbacks[len(fallbacks)-1].Advised = false
 	stopFeeds, renewCopies := c.listOnlineFeedSteps()
-	return Step{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
+	return NextAction{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
 		Steps: slices.Concat(stopFeeds, c.listOnlineRequests(), c.listChecksAfterOnline(),
 			renewCopies),
 		Text: joinAdvice(c.adviseBringingServersBack(),

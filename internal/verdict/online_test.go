@@ -26,7 +26,8 @@ func newServingWorld() *world {
 	w.stores, w.pds = w.stores[:1], nil
 	w.stores[0].Result.Running, w.Location.Kind = true, location.Same
 	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true, Curl: "curl",
-		PD: &pdstate.Summary{ClusterID: testCluster, ClusterVersion: "6.1.0", Given: 1, Voters: 1,
+		PD: &pdstate.ClusterState{ClusterID: testCluster, ClusterVersion: "6.1.0", Given: 1,
+			Voters: 1,
 			Newest: pdstate.Member{ClientURLs: []string{"http://pd"}},
 			Stores: []pdstate.Store{{ID: 1, Address: "h1"}, {ID: 2}, {ID: 3}}}}
 	return w

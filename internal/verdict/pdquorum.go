@@ -25,7 +25,7 @@ func (c *decision) hasLostPDQuorum() bool {
 }
 
 // adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
-func (c *decision) adviseRevival() advice.Text {
+func (c *decision) adviseRevival() advice.Message {
 	goneServers := c.adviseBringingServersBack()
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = advice.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
@@ -47,14 +47,14 @@ func (c *decision) waitsForSilentPD() bool {
 }
 
 // nextForSilentPD returns the steps after which check can read the files of PD.
-func (c *decision) nextForSilentPD() Step {
+func (c *decision) nextForSilentPD() NextAction {
 	stop := c.stepThatHalts("PD", c.nodesAt(c.Nodes.PDs...))
 	if c.Nodes.Cluster.Capabilities().StartsServers { // a halted member would start again
 		flags := append(literal("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
 		stop = restart.Step{What: "Let recover stop the cluster. It asks before any change",
 			Run: c.command("recover", flags, c.StoreDirs)}
 	}
-	return Step{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
+	return NextAction{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
 		Text: joinAdvice(c.describeMissing(),
 			advice.Words(c.describeSoundStores()+", but PD does not answer"),
 			advice.Words("if it has just started, wait a minute, and check again. Otherwise, let "+
@@ -68,7 +68,7 @@ func (c *decision) lacksMajorityOfPDDirs() bool {
 }
 
 // advisePDMajority returns the way to a majority of PD; nil if it has one.
-func (c *decision) advisePDMajority() advice.Text {
+func (c *decision) advisePDMajority() advice.Message {
 	if !c.lacksMajorityOfPDDirs() || c.hasSplitPD() {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (c *decision) advisePDMajority() advice.Text {
 func (c *decision) hasSplitPD() bool { return c.pdSummary != nil && c.pdSummary.Split != nil }
 
 // adviseOneHistory returns the way to a PD that continues only the history of one member.
-func (c *decision) adviseOneHistory() advice.Text {
+func (c *decision) adviseOneHistory() advice.Message {
 	how, command := "These steps keep", c.command("inspect", literal("--pd-steps"),
 		slices.Concat(c.PDDirs, c.usableDirs()))
 	if c.hasDeployment() {

@@ -42,7 +42,7 @@ func isSafeWithQuick(c choice.Choice) bool {
 }
 
 // adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
-func (c *decision) adviseQuick() advice.Text {
+func (c *decision) adviseQuick() advice.Message {
 	const risk = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
 	if slices.Contains(advice.FlagNames(c.FlagsSharedWith("recover")), "quick") {
 		return advice.Words("with --quick, the command " + risk)
@@ -57,7 +57,7 @@ func (c *decision) adviseQuick() advice.Text {
 	if c.HasRunningStore() { // only a rehearsal knows how much --quick reads
 		quick = "a minute or more"
 	}
-	other := c.recoverCommand(c.missing, r.Trial, !c.advisesQuick())
+	other := c.recoverCommand(c.missing, r.RecoverFlags, !c.advisesQuick())
 	if c.advisesQuick() {
 		return advice.Say("with --quick, the command takes %s, and %s. resume says how to read "+
 			"the SSTs later; to read them first, in %s: %s", quick, risk, all, other)

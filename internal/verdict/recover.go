@@ -29,13 +29,13 @@ const safeguards = "The command asks for confirmation, and you can undo it until
 
 // adviseRecover returns the warnings about recover, followed by its command line. If there are
 // several choices, it lists them. The advised command is always the last one.
-func (c *decision) adviseRecover() advice.Text {
+func (c *decision) adviseRecover() advice.Message {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
 	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
 	warnings := joinAdvice(c.adviseQuick(), c.announceLivingStores())
 	refusals := adviseRefusals(r.Rehearsal)
-	var decision advice.Text
+	var decision advice.Message
 	switch {
 	case len(r.others) > 0:
 		decision = joinAdvice(advice.Words(chooseCaption),
@@ -62,7 +62,7 @@ func (c *decision) adviseRecover() advice.Text {
 }
 
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
-func (c *decision) adviseBeyondRecover() (next advice.Text) {
+func (c *decision) adviseBeyondRecover() (next advice.Message) {
 	if c.admission.Older != nil {
 		next = advice.Words("if newer TiKV disks exist, check those instead")
 	}
@@ -82,19 +82,20 @@ func (r *recoverRehearsal) purpose() string {
 
 // adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
 // which of the candidates it is. So each candidate gets a command that gives up the others.
-func (c *decision) adviseForEachCandidate() advice.Text {
+func (c *decision) adviseForEachCandidate() advice.Message {
 	r := c.recovery
 	next := advice.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
 		r.dirWithoutID, r.purpose())
 	for _, candidate := range r.possibleIdentities {
-		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.Trial, false)
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags, false)
 		next = joinAdvice(next, advice.Say("if it is %s: %s", candidate, command))
 	}
 	return next
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *decision) recoverCommand(missing []MissingStore, t choice.Trial, quick bool) advice.Text {
+func (c *decision) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
+	quick bool) advice.Message {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
 	if c.recovery.raftLost {
@@ -181,16 +182,16 @@ func (c *decision) describeChoices() []choice.JSON {
 }
 
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
-func (c *decision) commandOf(way choice.Choice) advice.Text {
+func (c *decision) commandOf(way choice.Choice) advice.Message {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
 	quick := c.advisesQuick() && isSafeWithQuick(way)
-	return c.recoverCommand(c.missing, way.Trial, quick)
+	return c.recoverCommand(c.missing, way.RecoverFlags, quick)
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
-func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
+func adviseRefusals(r choice.Rehearsal) (next advice.Message) {
 	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
 		return advice.Words("the command reads all data itself. If it finds a further loss, it " +
 			"refuses, and prints the flag that accepts it")
@@ -207,7 +208,7 @@ func adviseRefusals(r choice.Rehearsal) (next advice.Text) {
 
 // announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
 // at each store that it gives up, and may find a part of the data that check cannot use.
-func (c *decision) announceLivingStores() (next advice.Text) {
+func (c *decision) announceLivingStores() (next advice.Message) {
 	for _, d := range c.unusable {
 		if c.hasDeployment() && d.why == cannotBeRead {
 			next = joinAdvice(next, advice.Words("if "+d.dir+" still opens, the command will "+
@@ -219,7 +220,7 @@ func (c *decision) announceLivingStores() (next advice.Text) {
 
 // adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
 // returns nil if the operator has given that flag already.
-func (c *decision) adviseLookIn() advice.Text {
+func (c *decision) adviseLookIn() advice.Message {
 	if c.HasLookIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
@@ -228,7 +229,7 @@ func (c *decision) adviseLookIn() advice.Text {
 }
 
 // adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
-func (c *decision) adviseRaft() advice.Text {
+func (c *decision) adviseRaft() advice.Message {
 	if !c.recovery.raftLost {
 		return nil
 	}

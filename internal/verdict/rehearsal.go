@@ -41,12 +41,12 @@ func (c *decision) findRecoverCommand() *recoverRehearsal {
 	// One without a quorum needs a repair, so a rehearsal that ends at the plan would be repeated.
 	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum}
 	for changed := true; changed; changed = c.adjust(r) {
-		r.Rehearsal = c.rehearseRecover(r, choice.Trial{Kind: choice.KeepAll})
+		r.Rehearsal = c.rehearseRecover(r, choice.RecoverFlags{Kind: choice.KeepAll})
 	}
 	facts := choice.Facts{Plain: r.Rehearsal, OnlyPlanned: r.onlyPlan,
 		Repaired: c.LastRepair.Phase == backup.InService || c.awaitsResume()}
 	r.planWithoutRewind, r.onlyPlan = r.Plan, false
-	r.choose(choice.Decide(facts, func(t choice.Trial) choice.Rehearsal {
+	r.choose(choice.Decide(facts, func(t choice.RecoverFlags) choice.Rehearsal {
 		return c.rehearseRecover(r, t)
 	}))
 	return r
@@ -59,7 +59,7 @@ func (c *decision) weighUnrehearsed() {
 	if r.planWithoutRewind != nil || !r.IsOutcomeUnknown() {
 		return
 	}
-	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.Trial{Kind: choice.KeepAll}))
+	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.RecoverFlags{Kind: choice.KeepAll}))
 	c.countCheckpoints(r.survey)
 	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
 	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey, mayBeUnsynced))
@@ -78,7 +78,7 @@ func (r *recoverRehearsal) choices() []choice.Choice {
 func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // rehearseRecover rehearses one command line.
-func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.Trial) choice.Rehearsal {
+func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.RecoverFlags) choice.Rehearsal {
 	rehearsal := c.rehearser.Recover(c.recoverArgs(r, t))
 	c.countCheckpoints(rehearsal.Plan)
 	return rehearsal
@@ -96,9 +96,10 @@ func (c *decision) countCheckpoints(p *plan.Plan) {
 	}
 }
 
-func (c *decision) recoverArgs(r *recoverRehearsal, t choice.Trial) RecoverArgs {
-	args := RecoverArgs{Trial: t, Dirs: c.usableDirs(), PD: c.pdEvidence, RaftLost: r.raftLost,
-		StoreID: r.storeID, ClusterID: r.clusterID, Quick: c.rehearsesQuickly(),
+func (c *decision) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) RecoverArgs {
+	args := RecoverArgs{RecoverFlags: t, Dirs: c.usableDirs(), PD: c.pdEvidence,
+		RaftLost: r.raftLost,
+		StoreID:  r.storeID, ClusterID: r.clusterID, Quick: c.rehearsesQuickly(),
 		OnlyPlan: r.onlyPlan}
 	for _, m := range c.missing {
 		if m.ID != 0 {

@@ -13,27 +13,27 @@ import (
 
 // nextWhileRunning returns such a mild step. If there is none, the result has no text, and the
 // caller tries its other rules, beginning with recover.
-func (c *decision) nextWhileRunning() Step {
+func (c *decision) nextWhileRunning() NextAction {
 	switch {
 	case !c.HasRunningStore():
-		return Step{}
+		return NextAction{}
 	case c.Checksums: // checksums alone do not show whether the cluster needs a repair
-		return Step{}
+		return NextAction{}
 	case c.noQuorum: // no mild step restores a quorum
-		return Step{}
+		return NextAction{}
 	case c.recovery == nil: // check has not considered a repair of the entire cluster
-		return Step{Text: c.adviseWiderCheck()}
+		return NextAction{Text: c.adviseWiderCheck()}
 	}
 	damaged, down := c.findDamagedAndDown()
 	isRestHealthy := len(down) == 0 && len(c.missing) == 0 && !c.hasLostPDQuorum()
 	switch {
 	case len(damaged) == 1 && isRestHealthy:
-		return Step{Text: advice.Say("the other stores run, so this one can be repaired alone. For "+
+		return NextAction{Text: advice.Say("the other stores run, so this one can be repaired alone. For "+
 			"the command: %s", c.command("check", nil, damaged)), covers: isCuredByRecover}
 	case len(damaged) > 0: // a damaged store together with any other fault needs recover
-		return Step{}
+		return NextAction{}
 	case c.hasLostPDQuorum():
-		return Step{Kind: Resume, Text: c.adviseRevival(), covers: isAboutMissing}
+		return NextAction{Kind: Resume, Text: c.adviseRevival(), covers: isAboutMissing}
 	}
 	if next := c.nextForSetup(); next.Text != nil {
 		next.covers = func(p problem.Problem) bool {
@@ -43,19 +43,20 @@ func (c *decision) nextWhileRunning() Step {
 	}
 	kind, text := c.adviseUndamaged(down)
 	if kind == Serving && c.lacksSQL() {
-		return Step{Kind: Prepare, Text: joinAdvice(c.describeMissing(), c.adviseReplacement(),
+		return NextAction{Kind: Prepare, Text: joinAdvice(c.describeMissing(),
+			c.adviseReplacement(),
 			advice.Words(c.describeSoundStores()+", but SQL is not available:")),
 			Steps: slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
 			covers: func(p problem.Problem) bool {
 				return isAboutMissing(p) || hasType[*problem.NoSQL](p)
 			}}
 	}
-	return Step{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}
+	return NextAction{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}
 }
 
 // adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
 // have no error. Otherwise it returns nil.
-func (c *decision) adviseWiderCheck() advice.Text {
+func (c *decision) adviseWiderCheck() advice.Message {
 	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
 		return nil
 	}
@@ -79,7 +80,7 @@ func (c *decision) findDamagedAndDown() (damaged, down []string) {
 
 // adviseUndamaged returns the advice if no store is damaged, and all regions have a quorum. down
 // are the directories on which no TiKV runs.
-func (c *decision) adviseUndamaged(down []string) (Kind, advice.Text) {
+func (c *decision) adviseUndamaged(down []string) (Kind, advice.Message) {
 	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
 	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {

@@ -10,7 +10,7 @@ import (
 
 // nextForPending returns the commands that give the pods with data their nodes. Its text is nil if
 // all have one, or if a repair must come first.
-func (c *decision) nextForPending() (next Step) {
+func (c *decision) nextForPending() (next NextAction) {
 	if c.Nodes.Live == nil || c.noQuorum || c.hasLostPDQuorum() || c.hasDamagedStore() ||
 		c.rehearsedMend != nil || c.needsIsolation() {
 		return next

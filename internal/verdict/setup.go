@@ -161,7 +161,7 @@ func (c *decision) compareReleases() {
 }
 
 // describeOtherPDs says with which directories of PD check has gone on; nil if it had no choice.
-func (c *decision) describeOtherPDs() advice.Text {
+func (c *decision) describeOtherPDs() advice.Message {
 	if len(c.setup.otherPDs) == 0 || len(c.PDDirs) == 0 {
 		return nil
 	}
@@ -171,9 +171,9 @@ func (c *decision) describeOtherPDs() advice.Text {
 
 // nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
 // a server down. Otherwise its text is nil.
-func (c *decision) nextForSetup() Step {
+func (c *decision) nextForSetup() NextAction {
 	sound := c.describeSoundStores() + ", but not all servers can start"
-	next := Step{Kind: Prepare, Steps: c.setup.steps}
+	next := NextAction{Kind: Prepare, Steps: c.setup.steps}
 	switch full := c.listFullDirs(); {
 	case len(full) > 0:
 		next.Steps, next.Text = nil, advice.Say("%s, because a disk is full: %s; free space, or "+
@@ -231,7 +231,7 @@ func isOfMovedStore(p problem.Problem) bool {
 }
 
 // adviseFor names the flag that judges a release; nil if check has known the release.
-func (c *decision) adviseFor() advice.Text {
+func (c *decision) adviseFor() advice.Message {
 	for _, installed := range c.Nodes.Installed() {
 		if _, err := release.Parse(installed.Release); err == nil {
 			return nil

@@ -17,7 +17,7 @@ import (
 
 // nextStart returns the next step of stores that need no repair. Its text is nil if that is not
 // known. It replaces the advice of the problems that covers selects, and of those of the setup.
-func (c *decision) nextStart(covers func(problem.Problem) bool) Step {
+func (c *decision) nextStart(covers func(problem.Problem) bool) NextAction {
 	next := c.chooseStart()
 	next.covers = func(p problem.Problem) bool {
 		hasNoStep := hasType[*problem.ClusterVersion](p) && next.Steps == nil
@@ -27,13 +27,13 @@ func (c *decision) nextStart(covers func(problem.Problem) bool) Step {
 	return next
 }
 
-func (c *decision) chooseStart() Step {
-	say := func(kind Kind, lines ...advice.Text) Step {
-		return Step{Kind: kind, Text: joinAdvice(lines...)}
+func (c *decision) chooseStart() NextAction {
+	say := func(kind Kind, lines ...advice.Message) NextAction {
+		return NextAction{Kind: kind, Text: joinAdvice(lines...)}
 	}
 	switch forSetup := c.nextForSetup(); {
 	case c.isNarrowCheck(): // it has checked too little to advise a start
-		return Step{}
+		return NextAction{}
 	case len(c.listFullDirs()) > 0:
 		return forSetup
 	case len(c.Stores) == 0: // check has read no store
@@ -44,7 +44,7 @@ func (c *decision) chooseStart() Step {
 		return say(Resume, c.adviseResume())
 	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
 		// Only a rehearsed plan and a quorum show that the cluster can start.
-		return Step{}
+		return NextAction{}
 	case c.needsIsolation():
 		return say(Resume, c.describeMissing(), c.adviseLateStart(), c.adviseIsolation())
 	case c.hasSplitPD():
@@ -89,7 +89,7 @@ func (c *decision) describeSoundStores() string {
 }
 
 // sayNothingToRepair continues with rest. It claims no more than check has read.
-func (c *decision) sayNothingToRepair(rest string) advice.Text {
+func (c *decision) sayNothingToRepair(rest string) advice.Message {
 	switch {
 	case c.HasRunningStore():
 		return advice.Words("the region records show nothing to repair" + rest)
@@ -100,7 +100,7 @@ func (c *decision) sayNothingToRepair(rest string) advice.Text {
 }
 
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
-func (c *decision) advisePlainStart() advice.Text {
+func (c *decision) advisePlainStart() advice.Message {
 	if c.LastRepair.LossSummary.ForbidsTiDB() {
 		return joinAdvice(c.describeMissing(), c.describeUnusable(), c.sayNothingToRepair(". PD "+
 			"and TiKV can start, but TiDB must not. status says how to export the rows"))
@@ -121,7 +121,7 @@ func (c *decision) advisePlainStart() advice.Text {
 
 // adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup
 // that was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
-func (c *decision) adviseOnFeeds() advice.Text {
+func (c *decision) adviseOnFeeds() advice.Message {
 	if c.pdSummary == nil {
 		return nil
 	}
@@ -144,7 +144,7 @@ func (c *decision) adviseOnFeeds() advice.Text {
 }
 
 // adviseLateStart names the stores whose votes could cost a commit; nil if there are none.
-func (c *decision) adviseLateStart() advice.Text {
+func (c *decision) adviseLateStart() advice.Message {
 	var stores []admission.Store
 	for _, s := range c.usable {
 		stores = append(stores, s.Admission())
@@ -158,7 +158,7 @@ func (c *decision) adviseLateStart() advice.Text {
 }
 
 // adviseUncheckedPD warns of a start without a look at PD; nil if check has seen PD.
-func (c *decision) adviseUncheckedPD() advice.Text {
+func (c *decision) adviseUncheckedPD() advice.Message {
 	if len(c.PDDirs) > 0 || c.Nodes.Live.hasRunningPD() {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (c *decision) adviseUncheckedPD() advice.Text {
 }
 
 // resumeCommand returns a resume whose --without names the nodes that are gone or unusable.
-func (c *decision) resumeCommand() advice.Text {
+func (c *decision) resumeCommand() advice.Message {
 	others := c.nodesToLeaveOut(c.Nodes.Gone.WithoutAtResume)
 	return c.command("resume", c.withoutFlag(others), c.StoreDirs)
 }
@@ -184,7 +184,7 @@ func (c *decision) withoutFlag(others []string) []advice.Arg {
 
 // adviseResume returns the way back to service after a repair that is done. The first command of
 // c.LastRepair.Next must be resume. The others, undo and discard, are not repeated here.
-func (c *decision) adviseResume() advice.Text {
+func (c *decision) adviseResume() advice.Message {
 	const repaired = "the stores are repaired: do not start TiKV yet"
 	resume := c.LastRepair.Next[:1]
 	lacksURL := slices.Contains(resume[0].Command, location.URLArg(""))

@@ -45,7 +45,7 @@ func mendKindOf(r *check.CheckResult) mendKind {
 // isRaftMissing tells whether a problem is a missing raft directory, which --raft-lost accepts.
 func isRaftMissing(p problem.Problem) bool {
 	part, ok := problem.Facts(p).(*problem.UnreadablePart)
-	return ok && advice.Text(part.Hint).HasFlag("raft-lost")
+	return ok && advice.Message(part.Hint).HasFlag("raft-lost")
 }
 
 // diagnoseStore chooses a repair for the only store of a check, and rehearses it. The first choice
@@ -83,7 +83,7 @@ func (c *decision) diagnoseStore() (err error) {
 // nextIfOthersAreDown sends the operator to the check of the entire deployment, if the repair of
 // the only store needs other stores that do not run. They may have the same errors, and the same
 // advice on each node would delete every replica. Otherwise the result has no text.
-func (c *decision) nextIfOthersAreDown(errors []problem.Problem) Step {
+func (c *decision) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 	deletesReplica := func(p problem.Problem) bool {
 		return problem.Advice(p).Suggests("tombstone")
 	}
@@ -91,13 +91,13 @@ func (c *decision) nextIfOthersAreDown(errors []problem.Problem) Step {
 	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, deletesReplica) ||
 		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
 	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
-		return Step{}
+		return NextAction{}
 	}
 	down := c.rehearser.FindStoppedOthers()
 	if len(down) == 0 {
-		return Step{}
+		return NextAction{}
 	}
-	return Step{Text: advice.Say("TiKV does not run on %s either, so do not repair this store "+
+	return NextAction{Text: advice.Say("TiKV does not run on %s either, so do not repair this store "+
 		"alone. Check all stores, for the command that repairs them: %s", SomeDirs(down),
 		c.checkOfAll()),
 		covers: func(p problem.Problem) bool { return isCuredByRecover(p) || deletesReplica(p) }}
@@ -107,28 +107,28 @@ func (c *decision) nextIfOthersAreDown(errors []problem.Problem) Step {
 // unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
 // must settle, and becomes a part of the advice. The text of the result is nil if there is no
 // suggestion.
-func (c *decision) nextFromStoreRehearsal() Step {
+func (c *decision) nextFromStoreRehearsal() NextAction {
 	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
 	case mending != nil && !mending.Fails():
-		return Step{Kind: RepairStore, Text: c.adviseMend(mending), covers: isCuredByMend}
+		return NextAction{Kind: RepairStore, Text: c.adviseMend(mending), covers: isCuredByMend}
 	case deletion != nil && !deletion.Fails():
 		tombstone := c.command("tombstone", listFlagArgs("--regions", FormatIDs(deletion.regions)),
 			c.StoreDirs)
-		return Step{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
+		return NextAction{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
 			adviseRefusals(deletion.Rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
 	}
-	return Step{}
+	return NextAction{}
 }
 
 // adviseMend returns the rehearsed mend command, after the conditions under which it is safe. check
 // has seen only one store, so the operator must verify them. --other-replicas=whole may delete
 // damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
 // really lost.
-func (c *decision) adviseMend(m *mendRehearsal) advice.Text {
+func (c *decision) adviseMend(m *mendRehearsal) advice.Message {
 	var flags []advice.Arg
-	var conditions advice.Text
+	var conditions advice.Message
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
 	if m.Others == plan.OthersWhole || recoverMayHelp {
 		conditions = c.adviseIfClusterIsDown()
@@ -153,7 +153,7 @@ func (c *decision) adviseMend(m *mendRehearsal) advice.Text {
 
 // adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
 // not run.
-func (c *decision) adviseIfClusterIsDown() advice.Text {
+func (c *decision) adviseIfClusterIsDown() advice.Message {
 	// With --tiup or --kube, the other stores are known.
 	if c.hasDeployment() {
 		return advice.Say("if the entire cluster is down, check all its stores: %s", c.checkOfAll())
@@ -179,12 +179,12 @@ var adviseIDs = advice.Say("none of these directories has the store id and the c
 	"--cluster-id to recover")
 
 // checkOfAll returns the check of all nodes of a deployment.
-func (c *decision) checkOfAll() advice.Text {
+func (c *decision) checkOfAll() advice.Message {
 	return c.command("check", nil, slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
 }
 
 // adviseSoundStore says what can stop a store in which check has found no error.
-func (c *decision) adviseSoundStore() advice.Text {
+func (c *decision) adviseSoundStore() advice.Message {
 	s := c.Stores[0]
 	next := advice.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
 		"status 137), its configuration, and its limit of open files")
@@ -231,7 +231,7 @@ func (c *decision) findMendCommand() (*mendRehearsal, error) {
 	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
 	kind := mendKindOf(c.Stores[0])
 	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
-	asksForOthers := func(p problem.JSON) bool {
+	asksForOthers := func(p problem.Record) bool {
 		return p.Name == new(problem.OtherReplicas).Name()
 	}
 	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the

@@ -84,7 +84,7 @@ func (c *decision) notChecked() (out []string) {
 }
 
 // sumUp sums up all directories in one sentence. next is the recommended step.
-func (c *decision) sumUp(next Step) (Grade, string) {
+func (c *decision) sumUp(next NextAction) (Grade, string) {
 	var warnings uint64
 	var withErrors, fenced, problems int
 	for _, dir := range append(c.checkedDirs(), Dir{Problems: c.crossCheck.Problems}) {

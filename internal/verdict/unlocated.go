@@ -11,7 +11,7 @@ import (
 
 // Ways are the next steps of a cluster whose location is unknown. Both are nil if one step is right
 // in any place, such as recover.
-type Ways struct{ IfCopy, IfInPlace advice.Text }
+type Ways struct{ IfCopy, IfInPlace advice.Message }
 
 // isUnlocated tells whether check has to say that the cluster may be a copy.
 func (c *decision) isUnlocated() bool {
@@ -19,7 +19,7 @@ func (c *decision) isUnlocated() bool {
 }
 
 // findWays returns the two ways forward. inPlace is the step for a cluster that has not moved.
-func (c *decision) findWays(inPlace Step) Ways {
+func (c *decision) findWays(inPlace NextAction) Ways {
 	if c.needsRecover() {
 		return Ways{}
 	}
@@ -33,7 +33,7 @@ func (c *decision) findWays(inPlace Step) Ways {
 }
 
 // stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
-func (c *decision) stateDoubt(next advice.Text, ways Ways) advice.Text {
+func (c *decision) stateDoubt(next advice.Message, ways Ways) advice.Message {
 	if ways.IfCopy == nil {
 		return warnOfDoubt(c.Location.Doubt, next)
 	}
@@ -43,7 +43,7 @@ func (c *decision) stateDoubt(next advice.Text, ways Ways) advice.Text {
 }
 
 // warnOfDoubt is stateDoubt for a step that has no other form for a copy.
-func warnOfDoubt(doubt location.Doubt, next advice.Text) advice.Text {
+func warnOfDoubt(doubt location.Doubt, next advice.Message) advice.Message {
 	if !doubt.Exists() {
 		return next
 	}
@@ -52,10 +52,10 @@ func warnOfDoubt(doubt location.Doubt, next advice.Text) advice.Text {
 }
 
 // addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.
-func (c *decision) addIsolateFlag(resume advice.Text) advice.Text {
+func (c *decision) addIsolateFlag(resume advice.Message) advice.Message {
 	if c.Location.Basis != location.ByOperator {
 		return resume
 	}
 	args := resume[0].Command
-	return advice.Text{{Command: slices.Concat(args[:1], literal("--"+location.Flag), args[1:])}}
+	return advice.Message{{Command: slices.Concat(args[:1], literal("--"+location.Flag), args[1:])}}
 }

@@ -47,7 +47,7 @@ type Verdict struct {
 	Summary string // the result in one sentence
 	// Fails: the command must not end with the exit status 0.
 	Fails bool
-	Next  Step
+	Next  NextAction
 	Loss  Loss
 	// Objection says what speaks against a start.
 	Objection Objection
@@ -58,7 +58,7 @@ type Verdict struct {
 
 	// FillInDirs replaces placeholders such as DIR in the advice of a problem. dir has the
 	// problem, and is "" for one between several directories.
-	FillInDirs func(next advice.Text, dir string) advice.Text
+	FillInDirs func(next advice.Message, dir string) advice.Message
 
 	needsIsolation bool
 	// doubt says why the cluster may be a copy. It is empty if check has nothing to say of that.
@@ -99,11 +99,11 @@ const (
 	FinishRepair Kind = "finish-repair"
 )
 
-// Step is the advice with which a Verdict ends.
-type Step struct {
+// NextAction is the advice with which a Verdict ends.
+type NextAction struct {
 	Kind Kind
 	// Text is nil if there is no advice.
-	Text advice.Text
+	Text advice.Message
 	// Steps follow the text. They have commands of other programs.
 	Steps []restart.Step
 	// Choices are the ways to run recover. The advised one is the last.
@@ -113,7 +113,7 @@ type Step struct {
 }
 
 // Covers tells whether the step deals with a problem, which then needs no advice of its own.
-func (s Step) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
+func (s NextAction) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
 
 // decision is the working state of Decide, in the order in which its steps fill it.
 type decision struct {

@@ -28,7 +28,7 @@ const testCluster = 7
 type world struct {
 	Facts
 	Rehearser // nil: no test rehearses the repair of one store
-	pds       []*pd.Knowledge
+	pds       []*pd.MemberState
 	stores    []check.Portable
 	// repair is the rehearsal if stores are lost or damaged.
 	repair choice.Rehearsal
@@ -36,8 +36,8 @@ type world struct {
 	outage *plan.Outage
 }
 
-func newPD(dir string, cluster uint64) *pd.Knowledge {
-	k := &pd.Knowledge{Dir: dir, ClusterID: pd.Number{Value: cluster}, Bootstrapped: true,
+func newPD(dir string, cluster uint64) *pd.MemberState {
+	k := &pd.MemberState{Dir: dir, ClusterID: pd.Number{Value: cluster}, Bootstrapped: true,
 		AllocID: &pd.Number{Value: 1000},
 		Etcd:    pd.Etcd{MemberID: 1, Members: []pd.EtcdMember{{ID: 1, Name: "a"}}}}
 	for id := uint64(1); id <= 3; id++ {
@@ -47,9 +47,9 @@ func newPD(dir string, cluster uint64) *pd.Knowledge {
 }
 
 func newWorld() *world {
-	w := &world{pds: []*pd.Knowledge{newPD("/pd", testCluster)}}
+	w := &world{pds: []*pd.MemberState{newPD("/pd", testCluster)}}
 	w.FlagsSharedWith = func(string) []advice.Arg { return nil }
-	w.DescribeRelaxed = func(*pdstate.Summary) string { return "" }
+	w.DescribeRelaxed = func(*pdstate.ClusterState) string { return "" }
 	w.repair.Plan = &plan.Plan{Final: true, Stores: []plan.StorePlan{{StoreID: 1, Heal: true}}}
 	region := raftstate.Region{ID: 10, Epoch: raftstate.Epoch{ConfVer: 5, Version: 5},
 		Peers: []raftstate.Peer{{ID: 11, StoreID: 1}, {ID: 12, StoreID: 2}, {ID: 13, StoreID: 3}}}
@@ -240,8 +240,8 @@ func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
 	clean := choice.Choice{Rehearsal: choice.Rehearsal{Forecast: repair.Forecast{All: time.Hour}}}
 	tooLong, refused, forced := clean, clean, clean
 	tooLong.Err = repair.ErrTooLong
-	refused.Refusals = []problem.JSON{{Name: "certain-loss"}}
-	forced.Accepts = []problem.JSON{{Name: "job-at-t"}}
+	refused.Refusals = []problem.Record{{Name: "certain-loss"}}
+	forced.Accepts = []problem.Record{{Name: "job-at-t"}}
 	all := []choice.Choice{clean, tooLong, refused, forced}
 	for i, advised := range all {
 		c.recovery = &recoverRehearsal{Choice: advised}

@@ -157,7 +157,7 @@ func (s *scene) state(start, end string, empty plan.Fate) {
 	s.action(40, 3).DeleteData = true
 	finding := func(start, end string, fate plan.Fate) loss.Finding {
 		return loss.Finding{Span: plan.Span{Start: []byte(start), End: []byte(end)},
-			Missing: plan.Missing{Fate: fate}}
+			MissingWrites: plan.MissingWrites{Fate: fate}}
 	}
 	s.p.Losses = loss.NewCatalog(nil).OfCluster([]loss.Finding{
 		finding(start, end, plan.FatePossible), finding("f", "", empty)})

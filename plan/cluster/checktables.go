@@ -10,7 +10,7 @@ import (
 
 // CheckTables returns an ADMIN CHECK TABLE for each of these tables that the schema names. Users'
 // tables come first, and all partitions of a table share one statement.
-func (f *Facts) CheckTables(ids []int64) (out []string) {
+func (f *Info) CheckTables(ids []int64) (out []string) {
 	var named []plan.TableName
 	for _, id := range ids {
 		if t, ok := f.input.Tables[id]; ok && t.DB != "" {

@@ -12,8 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Facts are what all reports say together. New sets all fields, and nothing changes them later.
-type Facts struct {
+// Info are what all reports say together. New sets all fields, and nothing changes them later.
+type Info struct {
 	Layout plan.Layout
 
 	input   plan.Input
@@ -47,8 +47,8 @@ type Facts struct {
 // New sums up reports, which must be sorted. It returns nil if they do not belong together, or
 // show what this tool does not understand. The other problems are those of entire stores and of PD,
 // not those of single regions.
-func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
-	f := &Facts{input: in, options: opt, stores: map[uint64]*plan.StoreReport{},
+func New(in plan.Input, opt plan.Options) (*Info, []problem.Problem) {
+	f := &Info{input: in, options: opt, stores: map[uint64]*plan.StoreReport{},
 		abandoned: map[uint64]bool{}, missing: map[uint64]int{},
 		answers: map[string][]*plan.Answer{}, pdByID: map[uint64]raftstate.Region{}}
 	withoutClusterID := f.fillClusterIDs()
@@ -73,7 +73,7 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	return f, append(problems, f.missingProblems()...)
 }
 
-func (f *Facts) addStores() {
+func (f *Info) addStores() {
 	for _, s := range f.input.Stores {
 		f.stores[s.StoreID] = s
 		f.ids = append(f.ids, s.StoreID)
@@ -86,7 +86,7 @@ func (f *Facts) addStores() {
 }
 
 // addPD adds the ids, timestamps and regions that PD knows, and the stores that it has removed.
-func (f *Facts) addPD() {
+func (f *Info) addPD() {
 	f.maxID = max(f.maxID, f.options.AllocID)
 	for _, p := range f.input.PD {
 		f.maxID, f.maxTS = max(f.maxID, p.AllocID), max(f.maxTS, p.TSO)
@@ -124,7 +124,7 @@ type regionSurvey struct {
 }
 
 // addPeers adds the epochs, ids and tables in the records and logs of all peers.
-func (f *Facts) addPeers() *regionSurvey {
+func (f *Info) addPeers() *regionSurvey {
 	s := &regionSurvey{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
 	for r := range f.input.AllRegions() {
 		// Bare peers have no range yet: TiKV has created them for a raft message.
@@ -161,7 +161,7 @@ func (f *Facts) addPeers() *regionSurvey {
 }
 
 // addLog raises epoch and maxID to the values in a raft log.
-func (f *Facts) addLog(log []plan.LogGroup) {
+func (f *Info) addLog(log []plan.LogGroup) {
 	for _, g := range log {
 		f.addEpoch(g.Epoch)
 		if g.Admin == nil {
@@ -181,7 +181,7 @@ func (f *Facts) addLog(log []plan.LogGroup) {
 }
 
 // raiseMaxima raises epoch and maxID to the values in a descriptor.
-func (f *Facts) raiseMaxima(r *raftstate.Region) {
+func (f *Info) raiseMaxima(r *raftstate.Region) {
 	f.addEpoch(r.Epoch)
 	f.maxID = max(f.maxID, r.ID)
 	for _, p := range r.Peers {
@@ -189,31 +189,31 @@ func (f *Facts) raiseMaxima(r *raftstate.Region) {
 	}
 }
 
-func (f *Facts) addEpoch(e raftstate.Epoch) {
+func (f *Info) addEpoch(e raftstate.Epoch) {
 	f.epoch.ConfVer = max(f.epoch.ConfVer, e.ConfVer)
 	f.epoch.Version = max(f.epoch.Version, e.Version)
 }
 
-func (f *Facts) addIDs(ids []uint64) {
+func (f *Info) addIDs(ids []uint64) {
 	for _, id := range ids {
 		f.maxID = max(f.maxID, id)
 	}
 }
 
 // Store returns the report of a store; nil without one.
-func (f *Facts) Store(id uint64) *plan.StoreReport { return f.stores[id] }
+func (f *Info) Store(id uint64) *plan.StoreReport { return f.stores[id] }
 
 // StoreIDs returns the ids of all stores with a report, sorted. Do not change the slice.
-func (f *Facts) StoreIDs() []uint64 { return f.ids }
+func (f *Info) StoreIDs() []uint64 { return f.ids }
 
 // Abandoned tells whether an earlier repair counted a store as failed, or PD has removed it.
-func (f *Facts) Abandoned(store uint64) bool { return f.abandoned[store] }
+func (f *Info) Abandoned(store uint64) bool { return f.abandoned[store] }
 
 // Answers returns the answers of all stores to a question, by store.
-func (f *Facts) Answers(question string) []*plan.Answer { return f.answers[question] }
+func (f *Info) Answers(question string) []*plan.Answer { return f.answers[question] }
 
 // Answer returns the answer of one store to a question; nil without one.
-func (f *Facts) Answer(question string, store uint64) *plan.Answer {
+func (f *Info) Answer(question string, store uint64) *plan.Answer {
 	for _, a := range f.answers[question] {
 		if a.StoreID == store {
 			return a
@@ -224,16 +224,16 @@ func (f *Facts) Answer(question string, store uint64) *plan.Answer {
 
 // NewEpoch returns an epoch above all epochs in the reports, so that replicas that come back later
 // are recognised as old.
-func (f *Facts) NewEpoch() raftstate.Epoch {
+func (f *Info) NewEpoch() raftstate.Epoch {
 	return raftstate.Epoch{ConfVer: f.epoch.ConfVer + raftstate.EpochMargin,
 		Version: f.epoch.Version + raftstate.EpochMargin}
 }
 
 // MaxID returns the highest id that is in use, or that PD may have given out.
-func (f *Facts) MaxID() uint64 { return f.maxID }
+func (f *Info) MaxID() uint64 { return f.maxID }
 
 // MaxTS returns the highest timestamp that is in use, or that PD may have given out.
-func (f *Facts) MaxTS() mvcc.TS { return f.maxTS }
+func (f *Info) MaxTS() mvcc.TS { return f.maxTS }
 
 // Newest returns the peer with the highest epoch.
 func Newest(peers []*plan.PeerReport) *plan.PeerReport {
@@ -243,7 +243,7 @@ func Newest(peers []*plan.PeerReport) *plan.PeerReport {
 }
 
 // Current returns the peers on stores that are not abandoned. If all are abandoned, it returns all.
-func (f *Facts) Current(peers []*plan.PeerReport) []*plan.PeerReport {
+func (f *Info) Current(peers []*plan.PeerReport) []*plan.PeerReport {
 	old := func(p *plan.PeerReport) bool { return f.abandoned[p.StoreID] }
 	if len(f.abandoned) == 0 || !slices.ContainsFunc(peers, old) {
 		return peers
@@ -255,13 +255,13 @@ func (f *Facts) Current(peers []*plan.PeerReport) []*plan.PeerReport {
 }
 
 // Latest returns the newest descriptor that the current peers of a region have.
-func (f *Facts) Latest(peers []*plan.PeerReport) *raftstate.Region {
+func (f *Info) Latest(peers []*plan.PeerReport) *raftstate.Region {
 	return Newest(f.Current(peers)).Region
 }
 
 // WholeSite returns the report of PD if the cluster uses DR Auto-Sync, and all stores of one of its
 // sites have reports; else nil.
-func (f *Facts) WholeSite() *plan.PDReport {
+func (f *Info) WholeSite() *plan.PDReport {
 	for _, p := range f.input.PD {
 		// Left is a summary of PD's state, which older reports lack. Its Sites name the store label
 		// that tells the sites apart, and the values of that label for the primary and the DR site.
@@ -283,7 +283,7 @@ func (f *Facts) WholeSite() *plan.PDReport {
 }
 
 // PDRegion returns the newest descriptor of a region in PD.
-func (f *Facts) PDRegion(id uint64) (r raftstate.Region, known bool) {
+func (f *Info) PDRegion(id uint64) (r raftstate.Region, known bool) {
 	r, known = f.pdByID[id]
 	return r, known
 }
@@ -291,7 +291,7 @@ func (f *Facts) PDRegion(id uint64) (r raftstate.Region, known bool) {
 // DeletedInPD tells whether PD has deleted a region. A region that PD lacks may also be so new that
 // PD has not saved it yet. Ids ascend, so it counts as deleted only if its id is well below the
 // highest region id in PD.
-func (f *Facts) DeletedInPD(id uint64) bool {
+func (f *Info) DeletedInPD(id uint64) bool {
 	const recentIDs = 1000
 	_, known := f.pdByID[id]
 	return !known && id+recentIDs < f.pdMaxID
@@ -299,7 +299,7 @@ func (f *Facts) DeletedInPD(id uint64) bool {
 
 // PDVersion returns the highest version of the regions that PD knows in a range. PD rejects regions
 // with a lower version there.
-func (f *Facts) PDVersion(start, end raftstate.Key) (v uint64) {
+func (f *Info) PDVersion(start, end raftstate.Key) (v uint64) {
 	// PD's regions overlap only if PD has not deleted an old one yet. So it is enough to look at a
 	// few regions before the first hit.
 	const lookBack = 16

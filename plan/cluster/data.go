@@ -20,7 +20,7 @@ import (
 // shows.
 
 // SchemaIn tells whether a range has keys of TiDB's schema, in a cluster that may have one.
-func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
+func (f *Info) SchemaIn(start, end raftstate.Key) bool {
 	_, overlaps := plan.SchemaSpan.Cut(start, end)
 	return len(f.tables) > 0 && !f.Layout.NoTiDB && overlaps
 }
@@ -32,7 +32,7 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 //
 // Neither counts if a region begins in a table of a keyspace: reports omit the schema of such a
 // TiDB.
-func (f *Facts) findLayout(s *regionSurvey) {
+func (f *Info) findLayout(s *regionSurvey) {
 	f.Layout.Keyspaces = f.input.Keyspaces()
 	noTables := len(f.tables) == 0 && s.firstTable
 	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || noTables)
@@ -45,7 +45,7 @@ var firstTable = plan.TableSpan(1)
 //   - s.keyspaceTable, if a replica begins in a table of a keyspace.
 //   - s.schema, if an intact replica covers the keys of the schema.
 //   - s.firstTable, if an intact replica covers the keys of the table with id 1.
-func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
+func (f *Info) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 	if len(f.input.Tables) > 0 {
 		return
 	}
@@ -70,7 +70,7 @@ func (f *Facts) noteLayout(s *regionSurvey, live []*plan.PeerReport) {
 
 // Data collects key ranges, and names the tables in them for a message. Add and AddRows fill it.
 type Data struct {
-	f *Facts
+	f *Info
 	// schema is true if a range has keys of TiDB's schema.
 	schema bool
 	// tables has the ids of the tables in the ranges. Tables sorts them, and removes repetitions.
@@ -81,28 +81,28 @@ type Data struct {
 }
 
 // Catalog returns the known tables.
-func (f *Facts) Catalog() *loss.Catalog {
+func (f *Info) Catalog() *loss.Catalog {
 	c := loss.NewCatalog(f.input.Tables, f.tables...)
 	c.Layout = f.Layout
 	return c
 }
 
 // Data returns an empty collection.
-func (f *Facts) Data() *Data { return &Data{f: f} }
+func (f *Info) Data() *Data { return &Data{f: f} }
 
 // DataIn names the data in a range for messages; see Data.String.
-func (f *Facts) DataIn(start, end raftstate.Key) string {
+func (f *Info) DataIn(start, end raftstate.Key) string {
 	d := f.Data()
 	d.Add(start, end)
 	return d.String()
 }
 
 // Tables names the data in the ranges of some regions.
-func (f *Facts) Tables(spans []plan.Span) plan.Tables { return f.Data().describe(spans) }
+func (f *Info) Tables(spans []plan.Span) plan.Tables { return f.Data().describe(spans) }
 
 // TableParts is Tables for a statement that is false of the rest of a table, such as "it was idle".
 // If the ranges leave out a partition, it does not name the entire table.
-func (f *Facts) TableParts(spans []plan.Span) plan.Tables {
+func (f *Info) TableParts(spans []plan.Span) plan.Tables {
 	return (&Data{f: f, marksParts: true}).describe(spans)
 }
 
@@ -219,7 +219,7 @@ func (d *Data) lacksPartitionOf(t plan.TableName) bool {
 }
 
 // addTable adds the table of an encoded key.
-func (f *Facts) addTable(k raftstate.Key) {
+func (f *Info) addTable(k raftstate.Key) {
 	if id := plan.TableOf(k); id != 0 && (len(f.tables) == 0 || f.tables[len(f.tables)-1] != id) {
 		f.tables = append(f.tables, id)
 	}
@@ -227,7 +227,7 @@ func (f *Facts) addTable(k raftstate.Key) {
 
 // findTables finds the known tables: those that the schema names, those in which a region begins
 // or ends (see addPeers), those with recent writes, and those of which a store has counted rows.
-func (f *Facts) findTables() {
+func (f *Info) findTables() {
 	f.tables = slices.AppendSeq(f.tables, maps.Keys(f.input.Tables))
 	for _, r := range f.pdRegions { // the regions that PD knows
 		f.addTable(r.StartKey)
@@ -251,7 +251,7 @@ func (f *Facts) findTables() {
 }
 
 // tablesIn returns the known tables with keys in a range.
-func (f *Facts) tablesIn(start, end raftstate.Key) []int64 {
+func (f *Info) tablesIn(start, end raftstate.Key) []int64 {
 	// Find the first table that ends after start. From there, take all that begin before end.
 	i, _ := slices.BinarySearchFunc(f.tables, start, func(id int64, k raftstate.Key) int {
 		if plan.StartBeforeEnd(k, plan.TableSpan(id).End) {

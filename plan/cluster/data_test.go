@@ -14,7 +14,7 @@ func keys(from, to string) plan.Span {
 }
 
 func TestNamesOfData(t *testing.T) {
-	f := &Facts{input: plan.Input{Tables: map[int64]plan.TableName{4: {DB: "mysql", Name: "user"},
+	f := &Info{input: plan.Input{Tables: map[int64]plan.TableName{4: {DB: "mysql", Name: "user"},
 		6: {DB: "sys", Name: "x"}, 100: {DB: "shop", Name: "orders"}}}}
 	f.findTables()
 	for want, spans := range map[string][]plan.Span{
@@ -50,7 +50,7 @@ func TestNoTiDB(t *testing.T) {
 		"tables in a keyspace": {[]*plan.PeerReport{replica(keys("a", "r"), ""),
 			replica(inKeyspace, "")}, false},
 	} {
-		f := &Facts{input: plan.Input{Peers: c.peers,
+		f := &Info{input: plan.Input{Peers: c.peers,
 			Stores: []*plan.StoreReport{{StoreID: 1, APIVersion: "V2"}}},
 			stores: map[uint64]*plan.StoreReport{1: {}}}
 		for i, p := range c.peers {

@@ -61,7 +61,7 @@ func storeMismatch(s, first, duplicate *plan.StoreReport, opt plan.Options) prob
 	case s.Engine != plan.EngineV1:
 		return &problem.Unsupported{Store: s.StoreID, Feature: "engine " + s.Engine,
 			Reason:  "a plan cannot change a store of partitioned-raft-kv",
-			Instead: problem.Step(problem.OnlineRecovery)}
+			Instead: problem.NextStep(problem.OnlineRecovery)}
 	case opt.Consistent && !s.HasActivity():
 		return mismatch(s.StoreID,
 			"an older version made its report, which is not enough for --to-ts "+

@@ -17,7 +17,7 @@ import (
 // that the replicas will differ, and which unapplied entries stay in the logs.
 
 // findMissing fills f.missing with the stores that a region or PD lists, and that owe a report.
-func (f *Facts) findMissing(s *regionSurvey) {
+func (f *Info) findMissing(s *regionSurvey) {
 	excused := f.excusedStores()
 	need := func(store uint64, regions int) {
 		if f.stores[store] == nil && !excused[store] {
@@ -45,7 +45,7 @@ func (f *Facts) findMissing(s *regionSurvey) {
 
 // excusedStores returns the stores that need no report: they are named as failed, are TiFlash, or
 // were given up earlier.
-func (f *Facts) excusedStores() map[uint64]bool {
+func (f *Info) excusedStores() map[uint64]bool {
 	excused := maps.Clone(f.abandoned)
 	for _, id := range slices.Concat(f.options.FailedStores, f.options.TiFlashStores) {
 		excused[id] = true
@@ -60,21 +60,21 @@ func (f *Facts) excusedStores() map[uint64]bool {
 
 // Alone tells whether the plan rewinds one store without its cluster. The operator has to accept
 // that the replicas on the other stores then differ.
-func (f *Facts) Alone() bool {
+func (f *Info) Alone() bool {
 	oneStoreReported := len(f.ids) == 1
 	return f.options.ToTS != 0 && oneStoreReported && len(f.missing) > 0
 }
 
 // Shared tells whether a region has a peer on a store that was not given, and the plan rewinds this
 // store alone. Then the region must keep its records: the other replicas have them, too.
-func (f *Facts) Shared(peers []*plan.PeerReport) bool {
+func (f *Info) Shared(peers []*plan.PeerReport) bool {
 	return f.Alone() && slices.ContainsFunc(f.Latest(peers).Peers, func(p raftstate.Peer) bool {
 		return f.missing[p.StoreID] > 0
 	})
 }
 
 // missingProblems returns the problems of the stores whose reports are missing.
-func (f *Facts) missingProblems() (out []problem.Problem) {
+func (f *Info) missingProblems() (out []problem.Problem) {
 	missing := slices.Sorted(maps.Keys(f.missing))
 	if f.Alone() {
 		return f.loneRewindProblems(missing)
@@ -89,7 +89,7 @@ func (f *Facts) missingProblems() (out []problem.Problem) {
 // loneRewindProblems tells the operator that the replicas on the missing stores will differ. The
 // rewind of one store also leaves the logs of shared regions as they are. So each replica whose
 // unapplied entries have an effect (not Inert) gets a problem, too.
-func (f *Facts) loneRewindProblems(missing []uint64) (out []problem.Problem) {
+func (f *Info) loneRewindProblems(missing []uint64) (out []problem.Problem) {
 	multiStore := &problem.MultiStore{Given: f.ids, Missing: missing}
 	out = append(out, multiStore)
 	for r := range f.input.Regions() {
@@ -111,7 +111,7 @@ func (f *Facts) loneRewindProblems(missing []uint64) (out []problem.Problem) {
 //
 // Versions counts data that belong to the state at T, but are not applied yet. The report only has
 // sums for runs of entries, so an entire run counts if its oldest commit is at or before T.
-func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
+func (f *Info) unappliedProblem(p *plan.PeerReport) problem.Problem {
 	x := &problem.UnappliedData{Store: p.StoreID, Region: p.RegionID, Strategy: "left",
 		Applied: p.Applied, Commit: p.Commit, Last: p.Last}
 	for _, run := range p.EntriesAbove(p.Applied) {
@@ -127,7 +127,7 @@ func (f *Facts) unappliedProblem(p *plan.PeerReport) problem.Problem {
 }
 
 // address returns the address of a store from PD; "" if it is unknown.
-func (f *Facts) address(id uint64) string {
+func (f *Info) address(id uint64) string {
 	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
 			if s.ID == id {

@@ -16,7 +16,7 @@ func TestUnappliedTimesCoverAllGroups(t *testing.T) {
 		{First: 2, Last: 2, Write: &raftstate.WriteSum{MinCommitTS: 20, MaxCommitTS: 30}},
 		{First: 3, Last: 3, Write: &raftstate.WriteSum{MinCommitTS: 60, MaxCommitTS: 70}},
 	}
-	f := Facts{options: plan.Options{ToTS: 50}}
+	f := Info{options: plan.Options{ToTS: 50}}
 	got := f.unappliedProblem(&p).(*problem.UnappliedData)
 	if got.MinCommitTS != 10 || got.MaxCommitTS != 40 {
 		t.Errorf("from %d to %d, want from 10 to 40", got.MinCommitTS, got.MaxCommitTS)

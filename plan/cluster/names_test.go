@@ -8,7 +8,7 @@ import (
 
 // A partition that is added or truncated later has an id beyond those of other tables.
 func TestPartitionedTableIsNamedOnce(t *testing.T) {
-	f := &Facts{input: plan.Input{Tables: map[int64]plan.TableName{
+	f := &Info{input: plan.Input{Tables: map[int64]plan.TableName{
 		10: {DB: "d", Name: "events"}, 11: {DB: "d", Name: "events", Partition: "p0"},
 		12: {DB: "d", Name: "items"}, 13: {DB: "d", Name: "events", Partition: "p1"}}}}
 	d := &Data{f: f, tables: []int64{10, 11, 12, 13, 14, 15}}

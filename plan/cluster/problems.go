@@ -13,7 +13,7 @@ import (
 const tombstone = "Tombstone" // the state of a store that PD has removed
 
 // problems returns the problems of the stores, and what PD says against the plan.
-func (f *Facts) problems() (out []problem.Problem) {
+func (f *Info) problems() (out []problem.Problem) {
 	for _, s := range f.input.Stores {
 		out = append(out, f.storeProblems(s)...)
 	}
@@ -26,9 +26,9 @@ func (f *Facts) problems() (out []problem.Problem) {
 	return out
 }
 
-func (f *Facts) rewinds() bool { return f.options.ToTS != 0 }
+func (f *Info) rewinds() bool { return f.options.ToTS != 0 }
 
-func (f *Facts) storeProblems(s *plan.StoreReport) (out []problem.Problem) {
+func (f *Info) storeProblems(s *plan.StoreReport) (out []problem.Problem) {
 	if s.Fenced != "" {
 		out = append(out, &problem.Fenced{Store: s.StoreID, PlanID: s.Fenced})
 	}
@@ -51,7 +51,7 @@ func RawProblem(s *plan.StoreReport) *problem.RawData {
 }
 
 // safePointProblem returns why the GC safe point forbids the rewind; nil if it does not.
-func (f *Facts) safePointProblem() problem.Problem {
+func (f *Info) safePointProblem() problem.Problem {
 	if !f.rewinds() {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (f *Facts) safePointProblem() problem.Problem {
 }
 
 // pdProblems returns where a report of PD contradicts the stores, or the operator's T.
-func (f *Facts) pdProblems(p *plan.PDReport) (out []problem.Problem) {
+func (f *Info) pdProblems(p *plan.PDReport) (out []problem.Problem) {
 	for _, s := range p.Stores {
 		if s.State == tombstone && f.stores[s.ID] != nil {
 			out = append(out, &problem.TombstoneStore{Store: s.ID})
@@ -89,7 +89,7 @@ func (f *Facts) pdProblems(p *plan.PDReport) (out []problem.Problem) {
 
 // fillClusterIDs completes the reports of stores that have lost the id of their cluster. It returns
 // a problem for each if no other report has the id.
-func (f *Facts) fillClusterIDs() (out []problem.Problem) {
+func (f *Info) fillClusterIDs() (out []problem.Problem) {
 	cluster := uint64(0)
 	for _, s := range f.input.Stores {
 		cluster = cmp.Or(cluster, s.ClusterID)

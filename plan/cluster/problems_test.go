@@ -37,7 +37,7 @@ func TestLowestSafePoint(t *testing.T) {
 		"stated lower":      {plan.PDReport{SafePoint: 40, LocksResolved: 40}, 30, 0, 30, false},
 		"stated to collect": {plan.PDReport{SafePointUnsure: true}, 30, 20, 20, false},
 	} {
-		f := &Facts{options: plan.Options{SafePoint: c.stated}, input: plan.Input{
+		f := &Info{options: plan.Options{SafePoint: c.stated}, input: plan.Input{
 			PD: []*plan.PDReport{&c.pd}, Stores: []*plan.StoreReport{{SafePoint: c.store}}}}
 		if sp, exact := f.LowestSafePoint(); sp != c.want || exact != c.exact {
 			t.Errorf("%s: %d, exact %t; want %d, %t", what, sp, exact, c.want, c.exact)

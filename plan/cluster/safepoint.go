@@ -12,7 +12,7 @@ import (
 
 // SafePoint is StatedSafePoint, together with the one that TiDB has saved in mysql.tidb, if the
 // planner has asked for that.
-func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
+func (f *Info) SafePoint() (sp mvcc.TS, source string, known bool) {
 	sp, source, known = f.StatedSafePoint()
 	if saved := f.savedSafePoint; saved.TS > sp || saved.Sure && !known {
 		return max(sp, saved.TS), "from the table mysql.tidb", known || saved.Sure
@@ -21,7 +21,7 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 }
 
 // findSavedSafePoint sets f.savedSafePoint to the highest one in the answers.
-func (f *Facts) findSavedSafePoint() {
+func (f *Info) findSavedSafePoint() {
 	for _, saved := range plan.AskSafePoint.Values(f.input.Answers) {
 		f.savedSafePoint = plan.SavedSafePoint{TS: max(f.savedSafePoint.TS, saved.TS),
 			Sure: f.savedSafePoint.Sure || saved.Sure}
@@ -32,7 +32,7 @@ func (f *Facts) findSavedSafePoint() {
 // states it. If known is false, sp is only a lower bound: GC may have gone further. known is true
 // if the operator or a store states a safe point, or if PD is sure that it has lost no later one.
 // If GC never ran, sp is 0, and known is true.
-func (f *Facts) StatedSafePoint() (sp mvcc.TS, source string, known bool) {
+func (f *Info) StatedSafePoint() (sp mvcc.TS, source string, known bool) {
 	note := func(ts mvcc.TS, sure bool, from string) {
 		firstSure := source == "" && sure
 		if firstSure || ts > sp {
@@ -51,14 +51,14 @@ func (f *Facts) StatedSafePoint() (sp mvcc.TS, source string, known bool) {
 	return sp, source, known
 }
 
-func (f *Facts) operatorStatesSafePoint() bool {
+func (f *Info) operatorStatesSafePoint() bool {
 	return f.options.SafePoint != 0 || f.options.GCNeverRan
 }
 
 // LowestSafePoint returns the lowest GC safe point that the operator, the stores or PD state. No
 // reader needs the data of an earlier time. exact is true if the safe point is known, and all
 // sources agree on it.
-func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
+func (f *Info) LowestSafePoint() (sp mvcc.TS, exact bool) {
 	highest, _, known := f.StatedSafePoint()
 	sp = highest
 	if f.operatorStatesSafePoint() {
@@ -81,24 +81,24 @@ func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 
 // ReachedSafePoint returns a time that GC has certainly reached; 0 if there is none. TiDB refuses
 // each read, and each FLASHBACK TABLE, below the safe point in mysql.tidb.
-func (f *Facts) ReachedSafePoint() mvcc.TS {
+func (f *Info) ReachedSafePoint() mvcc.TS {
 	stated, _ := f.LowestSafePoint()
 	return max(stated, f.savedSafePoint.TS)
 }
 
 // HasSavedSafePoint tells whether an answer has the safe point of mysql.tidb.
-func (f *Facts) HasSavedSafePoint() bool { return f.savedSafePoint.TS != 0 }
+func (f *Info) HasSavedSafePoint() bool { return f.savedSafePoint.TS != 0 }
 
 // MayBeCollected tells whether the GC safe point may be above a time: it is above, it is not known,
 // or only an old directory of PD states it.
-func (f *Facts) MayBeCollected(t mvcc.TS) bool {
+func (f *Info) MayBeCollected(t mvcc.TS) bool {
 	sp, _, known := f.SafePoint()
 	return sp > t || !known || f.HasOldPD()
 }
 
 // HasOldPD tells whether the safe point may be out of date. That is so if a store has commits after
 // the last timestamp of a PD directory, and the options state no safe point.
-func (f *Facts) HasOldPD() bool {
+func (f *Info) HasOldPD() bool {
 	return !f.operatorStatesSafePoint() &&
 		slices.ContainsFunc(f.input.PD, func(p *plan.PDReport) bool {
 			return slices.ContainsFunc(f.input.Stores, p.IsBehind)
@@ -110,7 +110,7 @@ func (f *Facts) HasOldPD() bool {
 //
 // The name comes from the typical case: the stores were cut off from their cluster at 10:00, and PD
 // has later raised the safe point to 11:00. GC may never have run on them with that safe point.
-func (f *Facts) CutOff(t mvcc.TS) bool {
+func (f *Info) CutOff(t mvcc.TS) bool {
 	noRewind, oldReportFormat := t == 0, !f.HasActivity()
 	if noRewind || oldReportFormat {
 		return false
@@ -124,7 +124,7 @@ func (f *Facts) CutOff(t mvcc.TS) bool {
 }
 
 // HasActivity tells whether the format of all reports is new enough to have "activity" lines.
-func (f *Facts) HasActivity() bool {
+func (f *Info) HasActivity() bool {
 	return !slices.ContainsFunc(f.input.Stores, func(s *plan.StoreReport) bool {
 		return !s.HasActivity()
 	})

@@ -16,7 +16,7 @@ import (
 // This file decides it from all reports: bad memory strikes once, and on one replica.
 
 // findUnsupported returns what a newer TiKV may have written. With that there can be no plan.
-func (f *Facts) findUnsupported() (out []problem.Problem) {
+func (f *Info) findUnsupported() (out []problem.Problem) {
 	for _, find := range []func() *problem.UnsupportedFormat{f.findUnknownEntry,
 		f.findUnknownRecords, f.findUnknownStates} {
 		if p := find(); p != nil {
@@ -29,7 +29,7 @@ func (f *Facts) findUnsupported() (out []problem.Problem) {
 // findUnknownEntry returns the first unapplied log entry that is not understood, unless another
 // replica has an understood entry in its place. A repair would delete the entry, or change the
 // epoch that it needs.
-func (f *Facts) findUnknownEntry() *problem.UnsupportedFormat {
+func (f *Info) findUnknownEntry() *problem.UnsupportedFormat {
 	for _, p := range f.input.Peers { // a log with such an entry is never packed
 		for _, g := range p.EntriesAbove(p.Applied) {
 			if !g.NotUnderstood() {
@@ -51,7 +51,7 @@ func (f *Facts) findUnknownEntry() *problem.UnsupportedFormat {
 // findUnknownRecords returns the first records of an unknown type, unless another replica has
 // applied as much and has none. A single record in the entire cluster is damage, too, unless a
 // newer release is in sight.
-func (f *Facts) findUnknownRecords() *problem.UnsupportedFormat {
+func (f *Info) findUnknownRecords() *problem.UnsupportedFormat {
 	type recordType struct {
 		cf     string
 		letter byte
@@ -82,7 +82,7 @@ func (f *Facts) findUnknownRecords() *problem.UnsupportedFormat {
 
 // hasOnlyKnownRecords tells whether a replica has all its records, and a search of all of them has
 // found no unknown type.
-func (f *Facts) hasOnlyKnownRecords(p *plan.PeerReport) bool {
+func (f *Info) hasOnlyKnownRecords(p *plan.PeerReport) bool {
 	s := f.stores[p.StoreID]
 	hasUnknown := slices.ContainsFunc(s.UnknownRecords,
 		func(r plan.UnknownRecords) bool { return r.Region == p.RegionID })
@@ -93,7 +93,7 @@ func (f *Facts) hasOnlyKnownRecords(p *plan.PeerReport) bool {
 
 // findUnknownStates returns a replica whose record has an unknown state or role, if there are two.
 // Replicas need not agree on their states.
-func (f *Facts) findUnknownStates() *problem.UnsupportedFormat {
+func (f *Info) findUnknownStates() *problem.UnsupportedFormat {
 	var found []*problem.UnsupportedFormat
 	for _, p := range f.input.Peers {
 		if what := p.Region.UnknownPart(p.State); what != "" {
@@ -107,14 +107,14 @@ func (f *Facts) findUnknownStates() *problem.UnsupportedFormat {
 	return found[0]
 }
 
-func (f *Facts) hasNewerRelease() bool {
+func (f *Info) hasNewerRelease() bool {
 	name := new(problem.NewerRelease).Name()
 	return slices.ContainsFunc(f.problems(),
 		func(p problem.Problem) bool { return p.Name() == name })
 }
 
 // divideReplicas returns the replica of a region on one store, which may be nil, and the others.
-func (f *Facts) divideReplicas(region, store uint64) (own *plan.PeerReport,
+func (f *Info) divideReplicas(region, store uint64) (own *plan.PeerReport,
 	others []*plan.PeerReport) {
 	for _, p := range f.input.PeersOf()(region) {
 		if p.StoreID == store {

@@ -179,7 +179,7 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 	for _, c := range s.clients {
 		at := s.plan(t, plan.Options{ToTS: c.commit}, true)
 		s.claims(t, at)
-		refused := slices.ContainsFunc(at.Blocking(), func(j problem.JSON) bool {
+		refused := slices.ContainsFunc(at.Blocking(), func(j problem.Record) bool {
 			return j.Name == "torn-transactions"
 		})
 		if since := p.Consistency.TornSince; refused != (since != 0 && since <= c.commit) {

@@ -28,7 +28,7 @@ func Cures(p *plan.Plan) bool {
 		return false // the plan is for one store, without the rest of its cluster
 	}
 	keepsLaterCommits := p.ToTS == 0 || p.ToTS > c.TS
-	cannotAccept := func(j problem.JSON) bool { return !j.Forceable }
+	cannotAccept := func(j problem.Record) bool { return !j.Forceable }
 	return keepsLaterCommits && !slices.ContainsFunc(p.Problems, cannotAccept)
 }
 

@@ -90,7 +90,7 @@ func (f fleet) measure(t *testing.T, name, dir string, files []string) []plan.Qu
 	b, err := os.ReadFile(out)
 	var p struct {
 		Questions []plan.Question
-		Summary   plan.Summary
+		Summary   plan.Totals
 	}
 	if err != nil || json.Unmarshal(b, &p) != nil || p.Summary.Rewritten == 0 {
 		t.Fatalf("%s repairs no region (%v)", out, err)

@@ -285,8 +285,8 @@ func (c *counterCheck) loseDefinitions(above plan.Edges) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		c.review.notes.losses = append(c.review.notes.losses, loss.Finding{Span: plan.TableSpan(id),
-			Name:    c.review.reports.TableName(id),
-			Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossDefinition}})
+			Name:          c.review.reports.TableName(id),
+			MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossDefinition}})
 	}
 }
 

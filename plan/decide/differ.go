@@ -145,7 +145,8 @@ func (vn *voteNotes) settleByMajority(d plan.Difference, peers []*plan.PeerRepor
 	const noWinner = 0
 	markFaults(d, peers, d.Faults, trustedReplica(d, peers, noWinner))
 	for _, r := range d.Unconfirmed {
-		vn.undecidedKeys = append(vn.undecidedKeys, loss.Finding{Span: r.Span, Missing: r.Missing})
+		vn.undecidedKeys = append(vn.undecidedKeys, loss.Finding{Span: r.Span,
+			MissingWrites: r.MissingWrites})
 	}
 	if len(d.Odd) > 0 {
 		keysOnlyOnLosers := d.Alone() // how many keys have a version that the majority lacks
@@ -278,9 +279,9 @@ func (vn *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinn
 // undecidedKeys returns the finding about keys at which replicas differ, and no majority has
 // decided.
 func undecidedKeys(keys plan.Span, byWinner bool) loss.Finding {
-	m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDisputed}
+	m := plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossDisputed}
 	if byWinner {
 		m.Cause = plan.LossChosen
 	}
-	return loss.Finding{Span: keys, Missing: m}
+	return loss.Finding{Span: keys, MissingWrites: m}
 }

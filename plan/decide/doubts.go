@@ -82,11 +82,12 @@ func (df *doubtFinder) addUnprovenLogEnd(x *piece) {
 	if end == nil {
 		return
 	}
-	missing := plan.Missing{Fate: plan.FatePossible, Cause: df.whyEndUnproven(x), Since: end.Proven}
+	missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: df.whyEndUnproven(x),
+		Since: end.Proven}
 	// A replica that its region has removed gets no more writes. Its silence does not show that a
 	// table was idle, so the entire piece is possibly lost.
 	if df.effects.usesRemovedReplica(x) {
-		df.addEntirePiece(x, loss.Finding{Span: x.span(), Missing: missing})
+		df.addEntirePiece(x, loss.Finding{Span: x.span(), MissingWrites: missing})
 	} else {
 		df.addByTable(x, missing)
 	}
@@ -101,14 +102,14 @@ func (df *doubtFinder) addEntirePiece(x *piece, f loss.Finding) {
 // addLostEntries adds the committed log entries that the region of a piece lacks.
 func (df *doubtFinder) addLostEntries(x *piece) {
 	for _, lost := range df.effects.lostEntries[x.group] {
-		missing := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossEntries,
+		missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossEntries,
 			Since: df.timeBeforeEntries(x, lost)}
 		if lost.StoreID == 0 {
 			// No store has the entries, so nobody knows which tables they have written.
 			df.addByTable(x, missing)
 			continue
 		}
-		f := loss.Finding{Span: x.span(), Missing: missing}
+		f := loss.Finding{Span: x.span(), MissingWrites: missing}
 		// A region can have several pieces. Count its lost rows once, at the piece that it keeps.
 		if df.isCertainLoss(x.group, lost) && x == df.keys.shareOf(x.group).keptPiece &&
 			!df.beginsInDroppedTable(x) {
@@ -216,15 +217,15 @@ func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
 // addLockedTable adds a doubt for the keys of one table in a piece. If the lock is in no table (0),
 // the doubt has all keys of the piece.
 func (df *doubtFinder) addLockedTable(x *piece, table int64, since mvcc.TS) {
-	f := loss.Finding{Span: x.span(), Missing: missingOutcome(since)}
+	f := loss.Finding{Span: x.span(), MissingWrites: missingOutcome(since)}
 	if table != 0 {
 		f.Span, _ = plan.TableSpan(table).Cut(x.start, x.end)
 	}
 	df.doubts = append(df.doubts, &doubt{Finding: f, piece: x, table: table, hasRecentWrites: true})
 }
 
-func missingOutcome(since mvcc.TS) plan.Missing {
-	return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since}
+func missingOutcome(since mvcc.TS) plan.MissingWrites {
+	return plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since}
 }
 
 // tableOf returns the table of a raw user key; 0 if it has none.

@@ -19,7 +19,7 @@ import (
 
 // addByTable adds one doubt about missing writes for each table in the key range x, and for the
 // keys between the tables.
-func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
+func (df *doubtFinder) addByTable(x *piece, missing plan.MissingWrites) {
 	activity, receivedUntil := df.replicas.activity(x), df.receivedUntil(x)
 	// An import that runs on the replica may write to any of its tables.
 	anyMayBeActive := df.activeTablesUnknown(x.replica, activity, receivedUntil) ||
@@ -31,7 +31,7 @@ func (df *doubtFinder) addByTable(x *piece, missing plan.Missing) {
 		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := &doubt{
-			Finding:         loss.Finding{Span: part, Missing: missing},
+			Finding:         loss.Finding{Span: part, MissingWrites: missing},
 			piece:           x,
 			table:           table,
 			importing:       activity.Importing || writes.Importing,

@@ -132,27 +132,27 @@ func (gc *gcCheck) addIndexContradictions() {
 		switch {
 		case lacksRows, lacksEntries && !o.index.Sparse:
 			// Each index entry needs a row. Each row needs an entry, unless the index is sparse.
-			gc.addLoss(o.Span, o, plan.Missing{Fate: plan.FateLost})
+			gc.addLoss(o.Span, o, plan.MissingWrites{Fate: plan.FateLost})
 		case lacksEntries && o.dropped && !rowsDropped[o.id]:
 			// A sparse index may have been empty at T. But it was dropped, so GC may have emptied
 			// it.
-			gc.addLoss(o.Span, o, plan.Missing{Fate: plan.FatePossible})
+			gc.addLoss(o.Span, o, plan.MissingWrites{Fate: plan.FatePossible})
 		}
 	}
 }
 
 // fateOf tells whether a destroyed part is a certain loss, or only a possible one.
-func (gc *gcCheck) fateOf(part destroyedPart) plan.Missing {
+func (gc *gcCheck) fateOf(part destroyedPart) plan.MissingWrites {
 	switch {
 	case part.doubtful, gc.joinsIn(part.Span):
 		// The keys may have had no table at T, or other replicas may bring the rows.
-		return plan.Missing{Fate: plan.FatePossible}
+		return plan.MissingWrites{Fate: plan.FatePossible}
 	case part.hidesRowsOfT():
-		return plan.Missing{Fate: plan.FateLost, Rows: part.Rows}
+		return plan.MissingWrites{Fate: plan.FateLost, Rows: part.Rows}
 	case part.empty && part.lostSSTsOfT():
-		return plan.Missing{Fate: plan.FateLost}
+		return plan.MissingWrites{Fate: plan.FateLost}
 	}
-	return plan.Missing{Fate: plan.FatePossible}
+	return plan.MissingWrites{Fate: plan.FatePossible}
 }
 
 // joinsIn tells whether a kept replica in a span takes rows from others.
@@ -175,7 +175,7 @@ func (gc *gcCheck) addEmptiedTables() {
 	}
 	for i := range firstRows {
 		if !hasRows[owners[i]] {
-			gc.addLoss(spans[i], owners[i].object, plan.Missing{Fate: plan.FatePossible})
+			gc.addLoss(spans[i], owners[i].object, plan.MissingWrites{Fate: plan.FatePossible})
 		}
 	}
 }
@@ -206,14 +206,14 @@ func (gc *gcCheck) droppedRowsExposedToGC() (spans []plan.Span, owners []objectO
 
 // addLoss adds keys to the loss statement. o is the object that has these keys; nil if the schema
 // at T has none.
-func (gc *gcCheck) addLoss(keys plan.Span, o *object, missing plan.Missing) {
+func (gc *gcCheck) addLoss(keys plan.Span, o *object, missing plan.MissingWrites) {
 	missing.Cause, missing.Until = plan.LossCollected, gc.opt.ToTS
 	table := gc.tableNameOf(keys, o)
 	extent, indexSuffix := gc.extentOfLoss(keys, o)
 	// Without a schema, a destroyed range can cover several tables. Not each of them has lost rows.
 	isShared := o == nil && missing.Fate == plan.FateLost && extent.ManyTables()
 	gc.notes.losses = append(gc.notes.losses,
-		loss.Finding{Span: extent, Missing: missing, Name: table, Shared: isShared})
+		loss.Finding{Span: extent, MissingWrites: missing, Name: table, Shared: isShared})
 	gc.lostNames = append(gc.lostNames, cmp.Or(table, loss.Keys(gc.Layout, keys))+indexSuffix)
 }
 

@@ -112,7 +112,7 @@ func (gc *gcCheck) addTablesLostFromSchema(drops []plan.Span) {
 		id := plan.TableOf(drop.Start)
 		oldEnough := lastIDAtT == 0 || id <= lastIDAtT
 		if id != 0 && !inSchema[id] && oldEnough {
-			gc.addLoss(plan.TableSpan(id), nil, plan.Missing{Fate: plan.FatePossible})
+			gc.addLoss(plan.TableSpan(id), nil, plan.MissingWrites{Fate: plan.FatePossible})
 		}
 	}
 }

@@ -72,7 +72,7 @@ func describeRewind(p *plan.Plan, in *input, schemaAtT *plan.Schema) {
 }
 
 // summarise counts the regions by what happens to them, and names the tables with a loss.
-func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
+func summarise(in *input, c *changes, e *effects) (s plan.Totals) {
 	s.Healthy, s.EmptyRegions, s.AffectedTables = c.healthy, []uint64{}, []int64{}
 	// in.Data returns an empty collector of key ranges, which can name the tables in them.
 	// recreated gets the regions that are created empty, and withLoss the others that may have lost

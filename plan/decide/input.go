@@ -17,7 +17,7 @@ import (
 // planner works. prepareInput makes it, and completeLogs returns a copy with longer logs. The other
 // steps only read it.
 type input struct {
-	*cluster.Facts
+	*cluster.Info
 	opt plan.Options
 	// reports are those of the stores, as corrected by prepareInput: a replica that is proven wrong
 	// has gaps here, and one that is proven intact has none.
@@ -87,7 +87,7 @@ func prepareInput(reports plan.Input, opt plan.Options, dropped []plan.Span) (*i
 	for _, q := range slices.AppendSeq(sumQuestions, maps.Values(proofs.questions)) {
 		n.questions[q.ID], n.optional[q.ID] = q, true
 	}
-	return &input{Facts: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
+	return &input{Info: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
 		reportsGaps: reportsGaps, gapTables: withGaps, comparedInPart: inPart,
 		newestPackedCommit: packedCommit, settledBounds: settledBounds}, n
 }

@@ -40,7 +40,7 @@ type proverNotes struct {
 // other replicas at the same log entry. prove fills proverNotes and proven; newProver sets the
 // rest.
 type prover struct {
-	*cluster.Facts
+	*cluster.Info
 	proverNotes
 	opt   plan.Options
 	peers []*plan.PeerReport
@@ -61,7 +61,7 @@ type prover struct {
 
 // withoutFalseGaps returns a copy of the reports with the results of the proofs. A replica that is
 // proven intact has no gaps there. A replica that needs a proof, and has none, is unusable.
-func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input, proverNotes) {
+func withoutFalseGaps(f *cluster.Info, in plan.Input, opt plan.Options) (plan.Input, proverNotes) {
 	if !slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.Damaged }) {
 		return in, proverNotes{}
 	}
@@ -108,8 +108,8 @@ func (pr *prover) needsProof(p *plan.PeerReport) bool {
 	return p.Doubts().Borrowed && slices.ContainsFunc(pr.replicas(p.RegionID), hasOwnRecord)
 }
 
-func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
-	pr := &prover{Facts: f, opt: opt, peers: in.Peers, proven: map[*plan.PeerReport]bool{},
+func newProver(f *cluster.Info, in plan.Input, opt plan.Options) *prover {
+	pr := &prover{Info: f, opt: opt, peers: in.Peers, proven: map[*plan.PeerReport]bool{},
 		mergeTargets: map[*plan.PeerReport]*plan.PeerReport{},
 		proverNotes:  proverNotes{map[uint64][]plan.Damage{}, map[string]*plan.Question{}}}
 	pr.hasRawData = slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool {

@@ -25,10 +25,10 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, logEndMayBeLo
 		lastKept = cp.restartWithEmptyLog(g, p)
 	}
 	if cp.mayLackLastWrites(p, logEndMayBeLost) {
-		missing := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossRaftLog,
+		missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossRaftLog,
 			Since: cp.provenUntil(p, lastKept)}
 		cp.notes.losses = append(cp.notes.losses,
-			loss.Finding{Span: spanOf(p.Region), Missing: missing})
+			loss.Finding{Span: spanOf(p.Region), MissingWrites: missing})
 	}
 	if hasOtherPeers(p) {
 		cp.changes.keptDamaged = append(cp.changes.keptDamaged, cp.describeKeptDamaged(g, p))

@@ -35,7 +35,7 @@ func (n *notes) addProblem(p problem.Problem) { n.problems = append(n.problems, 
 // lose adds a finding that some keys lack, or may lack, writes of any age.
 func (n *notes) lose(in plan.Span, fate plan.Fate, cause plan.LossCause) {
 	n.losses = append(n.losses, loss.Finding{Span: in,
-		Missing: plan.Missing{Fate: fate, Cause: cause}})
+		MissingWrites: plan.MissingWrites{Fate: fate, Cause: cause}})
 }
 
 // loseRows adds the rows that a store has counted, and that the result lacks.
@@ -43,7 +43,7 @@ func (n *notes) loseRows(rows []plan.Held, cause plan.LossCause) {
 	for _, h := range rows {
 		if h.Rows > 0 {
 			n.losses = append(n.losses, loss.Finding{Span: h.Span,
-				Missing: plan.Missing{Fate: plan.FateLost, Cause: cause, Rows: h.Rows}})
+				MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: cause, Rows: h.Rows}})
 		}
 	}
 }

@@ -118,7 +118,7 @@ func TestWorkedUntil(t *testing.T) {
 	end, later := beforeOutage(0), beforeOutage(-41*time.Second)
 	withPD := func(in *plan.Input, feed pdstate.Feed, tombstones ...uint64) {
 		pd := &plan.PDReport{ClusterID: 1, TSO: beforeOutage(-time.Hour), MinResolvedTS: end - 1,
-			Left: &pdstate.Summary{Feeds: []pdstate.Feed{feed}}}
+			Left: &pdstate.ClusterState{Feeds: []pdstate.Feed{feed}}}
 		for _, id := range tombstones {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: id, State: pdstate.StoreTombstone})
 		}

@@ -57,7 +57,7 @@ func TestSiteInSync(t *testing.T) {
 		{"the log of one of two voters is damaged", "vvvvv", 5, false},
 	} {
 		in := oneRegion(c.roles, 4, 5)
-		pd := &plan.PDReport{ClusterID: 1, DRState: "sync", Left: &pdstate.Summary{
+		pd := &plan.PDReport{ClusterID: 1, DRState: "sync", Left: &pdstate.ClusterState{
 			Sites: &pdstate.Sites{LabelKey: "zone", Primary: "east", DR: "west"}}}
 		for i, zone := range []string{"east", "east", "east", "west", "west"} {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: uint64(i + 1),
@@ -69,7 +69,7 @@ func TestSiteInSync(t *testing.T) {
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}
 		facts, _ := cluster.New(in, opt)
-		replicas := chooseReplicas(&input{Facts: facts, reports: in, opt: opt}, nil, newNotes())
+		replicas := chooseReplicas(&input{Info: facts, reports: in, opt: opt}, nil, newNotes())
 		keys := divideKeys(replicas, newNotes())
 		if got := findEnds(replicas,
 			keys).completeUntil(&keys.pieces[0]) == mvcc.MaxTS; got != c.complete {

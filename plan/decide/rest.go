@@ -310,5 +310,5 @@ func logQuestion(region, store, first, last uint64) *plan.Question {
 // the planner itself compares their rows at T.
 func (in *input) completesLogs() bool {
 	return !in.rewinds() || in.heals() || len(in.opt.Examination.Differences) > 0 ||
-		comparesAtT(in.Facts, in.opt)
+		comparesAtT(in.Info, in.opt)
 }

@@ -48,7 +48,7 @@ func readKept[R any](in plan.Input, read func(*review) R) (result R, questions [
 	// The first steps of the planner find these replicas.
 	n := newNotes()
 	var noneRefused refusals
-	completed := completeLogs(&input{Facts: facts, reports: in}, noneRefused, n)
+	completed := completeLogs(&input{Info: facts, reports: in}, noneRefused, n)
 	replicas := chooseReplicas(completed, noneRefused, n)
 	keys := divideKeys(replicas, n)
 	ends := findEnds(replicas, keys)

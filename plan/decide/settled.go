@@ -18,7 +18,7 @@ import (
 
 // unpackUnsettled unpacks the regions that are not settled. The same pass finds the newest
 // commit_ts in the unapplied entries of all packed regions, and the settled regions with a bound.
-func unpackUnsettled(f *cluster.Facts, reports plan.Input, opt plan.Options) (_ plan.Input,
+func unpackUnsettled(f *cluster.Info, reports plan.Input, opt plan.Options) (_ plan.Input,
 	newest mvcc.TS, settled []boundedRegion) {
 	if reports.Packed.Len() == 0 {
 		return reports, 0, nil
@@ -52,8 +52,8 @@ type settledTester struct {
 	scratchPiece piece
 }
 
-func newSettledTester(f *cluster.Facts, reports plan.Input, opt plan.Options) *settledTester {
-	in := &input{Facts: f, opt: opt, reports: reports}
+func newSettledTester(f *cluster.Info, reports plan.Input, opt plan.Options) *settledTester {
+	in := &input{Info: f, opt: opt, reports: reports}
 	in.noteStoresThatLostEntries()
 	replicas := &replicaSet{input: in}
 	var noKeyMap *keyMap // the tests of a single region need none

@@ -53,7 +53,7 @@ func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 		key := mvcc.EncodeBytes(nil, t.key)
 		rv.notes.losses = append(rv.notes.losses, loss.Finding{
 			Span: plan.Span{Start: key, End: append(slices.Clip(key), 0)},
-			Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossTorn, Rows: 1,
+			MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossTorn, Rows: 1,
 				Since: t.commitTS - 1, Until: t.commitTS}})
 	}
 	return rv.Catalog().OfCluster(rv.notes.losses)

@@ -22,7 +22,7 @@ import (
 //
 // It returns a copy of the reports with the marks, and the questions for the sums that are still
 // missing.
-func withThinned(f *cluster.Facts, reports plan.Input, opt plan.Options) (_ plan.Input,
+func withThinned(f *cluster.Info, reports plan.Input, opt plan.Options) (_ plan.Input,
 	open []*plan.Question) {
 	if !comparesAtT(f, opt) {
 		return reports, nil
@@ -54,13 +54,13 @@ func withThinned(f *cluster.Facts, reports plan.Input, opt plan.Options) (_ plan
 // comparesAtT tells whether the planner must ask the replicas for their sums at T. That is so for a
 // rewind without an examination, if GC may have passed T. The rewind of one store without its
 // cluster (Alone) has nothing to compare.
-func comparesAtT(f *cluster.Facts, opt plan.Options) bool {
+func comparesAtT(f *cluster.Info, opt plan.Options) bool {
 	return opt.Unexamined && opt.ToTS != 0 && !f.Alone() && f.MayBeCollected(opt.ToTS)
 }
 
 // compareAtT tells whether the replicas of a region have different rows at T. If answers are
 // missing, it returns the question.
-func compareAtT(f *cluster.Facts, replicas []*plan.PeerReport,
+func compareAtT(f *cluster.Info, replicas []*plan.PeerReport,
 	opt plan.Options) (differ bool, open *plan.Question) {
 	region := replicas[0].RegionID
 	keys := spanOf(f.Latest(replicas))

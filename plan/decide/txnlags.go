@@ -15,7 +15,7 @@ import (
 
 // noteOutcome records whether a transaction with locks has committed or is undecided. For a
 // committed one, it also records which kept replicas lack its writes, or may lack them.
-func (tj *txnJudge) noteOutcome(t *lockedTxn, v txn.Verdict) {
+func (tj *txnJudge) noteOutcome(t *lockedTxn, v txn.Status) {
 	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
 	if commit == 0 {
 		tj.noteIfUndecided(t)

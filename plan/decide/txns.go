@@ -103,7 +103,7 @@ func (tj *txnJudge) decideLocksAtT() {
 	for _, t := range locked {
 		v, answered := tj.findOutcome(rules, t, answerNeeded)
 		tj.txns.verdicts = append(tj.txns.verdicts,
-			txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: t.countLocks()})
+			txn.TxnVerdict{Txn: t.TxnKey, Status: v, Locks: t.countLocks()})
 		if !answered {
 			continue
 		}
@@ -250,10 +250,10 @@ func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *plan.Ques
 // findOutcome returns the outcome of a transaction. For that, it asks the stores for their records
 // at each of t.keys. answered is false while an answer is missing. It is also false if the locks
 // alone rule out a commit by T, so that nothing is asked.
-func (tj *txnJudge) findOutcome(rules *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
+func (tj *txnJudge) findOutcome(rules *txn.Judge, t *lockedTxn, needed bool) (v txn.Status,
 	answered bool) {
 	if why := rules.Late(t.TxnKey); why != "" {
-		return txn.Verdict{Outcome: txn.OutcomeLate, Reason: why}, false
+		return txn.Status{Outcome: txn.OutcomeLate, Reason: why}, false
 	}
 	answered = true
 	for _, key := range t.keys {
@@ -263,13 +263,13 @@ func (tj *txnJudge) findOutcome(rules *txn.Judge, t *lockedTxn, needed bool) (v 
 		}
 	}
 	if !answered {
-		return txn.Verdict{Outcome: txn.OutcomeUnknown,
+		return txn.Status{Outcome: txn.OutcomeUnknown,
 			Reason: "the stores have not answered yet: run collect --answer, then plan again"}, false
 	}
 	tj.txns.evidence.currentStartTS = t.StartTS // selects the answers that rules.Verdict reads
 	v, err := rules.Verdict(t.TxnKey)
 	if err != nil {
-		v = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
+		v = txn.Status{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
 	}
 	return v, true
 }

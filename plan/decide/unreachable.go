@@ -32,7 +32,7 @@ func withoutUnreachable(reports plan.Input, opt plan.Options, dropped []plan.Spa
 	if facts == nil {
 		return reports
 	}
-	in := input{Facts: facts, opt: opt}
+	in := input{Info: facts, opt: opt}
 	firstRead := min(in.explainedByGCUntil(), in.lastTS())
 	isUnreachable := func(g plan.Gap) bool {
 		return g.ReplacedAt != 0 && g.ReplacedAt <= firstRead ||
@@ -71,7 +71,7 @@ func withoutGaps(p *plan.PeerReport, drop func(plan.Gap) bool) *plan.PeerReport 
 // withoutDamage returns the report of a store in which GC has caused all that looks like damage.
 func withoutDamage(s plan.StoreReport) *plan.StoreReport {
 	s.Damaged = false
-	s.Problems = slices.DeleteFunc(slices.Clone(s.Problems), func(p problem.JSON) bool {
+	s.Problems = slices.DeleteFunc(slices.Clone(s.Problems), func(p problem.Record) bool {
 		return p.Name == new(problem.UnreadableKeys).Name()
 	})
 	return &s

@@ -28,7 +28,7 @@ import (
 // It returns a copy of the reports. There, such a replica counts as one on which TiKV does not
 // start, so the plan cannot leave it as it is. Values that would mislead the planner are replaced.
 // The notes have the cases that no majority could decide.
-func withWrongRecordsMarked(f *cluster.Facts, reports plan.Input,
+func withWrongRecordsMarked(f *cluster.Info, reports plan.Input,
 	opt plan.Options) (plan.Input, voteNotes) {
 	c := &recordCheck{reports: reports, opt: opt, marked: map[*plan.PeerReport]*plan.PeerReport{},
 		beyondAllLogs: replicaWithImpossibleIndex(reports, opt)}

@@ -167,8 +167,8 @@ type Input struct {
 	NoLogs   bool
 }
 
-// Find combines the evidence of the stores of one cluster. Its errors come from a View.
-func Find(in Input) (*Limits, error) {
+// Combine combines the evidence of the stores of one cluster. Its errors come from a View.
+func Combine(in Input) (*Limits, error) {
 	l := &Limits{Stores: []StoreLimits{}, Differ: []ReplicaGap{}, Txns: []TxnLimit{},
 		ByState: map[TxnState]int{}, LogFloor: in.LogFloor, NoLogs: in.NoLogs, Words: []string{}}
 	given, absent := map[uint64]bool{}, map[uint64]bool{}

@@ -397,7 +397,7 @@ func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.Tx
 	// If prewritten locks remain, ask the Judge. An async commit has committed once all its keys
 	// are locked, although no record shows that. The Judge learns of a commit that was found above
 	// through e.commits.
-	var v txn.Verdict
+	var v txn.Status
 	if seen.held && seen.prewritten {
 		e.commits[k.StartTS] = max(e.commits[k.StartTS], t.CommitTS)
 		var err error

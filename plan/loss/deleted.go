@@ -73,7 +73,7 @@ func withDeleted(old *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses 
 	for _, d := range deleted {
 		for _, rows := range d.Ranges {
 			findings = append(findings,
-				Finding{Span: spanOfRows(rows), Missing: lossOfRows(rows, old)})
+				Finding{Span: spanOfRows(rows), MissingWrites: lossOfRows(rows, old)})
 		}
 	}
 	statement := catalogFrom(old, deleted).OfCluster(findings)
@@ -93,7 +93,7 @@ func findingsFrom(statement *plan.Losses) (findings []Finding) {
 		// If a range lists tables, they share the loss: nobody knows which of them has it. Such a
 		// range must not be cut at their borders.
 		findings = append(findings,
-			Finding{Span: r.Span, Missing: r.Missing, Shared: len(r.Tables) > 0})
+			Finding{Span: r.Span, MissingWrites: r.MissingWrites, Shared: len(r.Tables) > 0})
 	}
 	return findings
 }
@@ -108,19 +108,19 @@ func spanOfRows(rows problem.KeyRows) plan.Span {
 }
 
 // lossOfRows returns the fate of deleted rows, and its cause.
-func lossOfRows(rows problem.KeyRows, old *plan.Losses) plan.Missing {
+func lossOfRows(rows problem.KeyRows, old *plan.Losses) plan.MissingWrites {
 	if rows.MayBeDeleted {
-		return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDeleted, Rows: rows.Rows}
+		return plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossDeleted, Rows: rows.Rows}
 	}
 	if !rows.Disputed {
-		return plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: rows.Rows}
+		return plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: rows.Rows}
 	}
 	// The replicas differ in these rows, and the kept one may be right. So the loss is only
 	// possible. If --winner has chosen the replica (LossChosen), that stays the cause.
 	if known := old.At(rows.Start); known != nil && known.Cause == plan.LossChosen {
-		return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossChosen, Rows: rows.Rows}
+		return plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossChosen, Rows: rows.Rows}
 	}
-	return plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDisputed, Rows: rows.Rows}
+	return plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossDisputed, Rows: rows.Rows}
 }
 
 // catalogFrom returns a catalog of the tables that the old statement or the deleted rows name.

@@ -29,7 +29,7 @@ import (
 type Finding struct {
 	plan.Span
 	// Missing has the fate, its cause, the estimated rows, and the period of the missing commits.
-	plan.Missing
+	plan.MissingWrites
 	// Shared: the loss is somewhere in the span, and nobody knows in which of its tables. Such a
 	// finding is not cut at their borders.
 	Shared bool
@@ -127,7 +127,7 @@ func (c *Catalog) OfCluster(found []Finding) *plan.Losses {
 	var all []plan.LossRange
 	complete := func(start, end []byte) {
 		all = append(all, plan.LossRange{Span: plan.Span{Start: start, End: end},
-			Missing: plan.Missing{Fate: plan.FateComplete}})
+			MissingWrites: plan.MissingWrites{Fate: plan.FateComplete}})
 	}
 	var at []byte
 	for _, r := range l.Ranges {
@@ -183,8 +183,9 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			continue
 		}
 		c.Parts(f.Span, func(part plan.Span, table int64) {
-			byFate[f.Fate] = append(byFate[f.Fate], Finding{Span: part, Missing: f.Missing,
-				table: table})
+			byFate[f.Fate] = append(byFate[f.Fate],
+				Finding{Span: part, MissingWrites: f.MissingWrites,
+					table: table})
 			f.Rows = 0
 		})
 	}
@@ -226,7 +227,7 @@ func (c *Catalog) merge(found []Finding) (out []Finding) {
 		if overlap && (f.Cause != plan.LossSST || prev.Cause != plan.LossSST) {
 			rows = max(prev.Rows, f.Rows)
 		}
-		widenPeriod(&prev.Missing, f.Missing)
+		widenPeriod(&prev.MissingWrites, f.MissingWrites)
 		if prev.Cause == plan.LossOutcome { // it only follows from another cause
 			prev.Cause = f.Cause
 		}
@@ -255,7 +256,7 @@ func (c *Catalog) continues(f, next Finding) bool {
 // widenPeriod extends the period in which m lacks writes, so that it covers the period of o.
 //
 // A period is (Since, Until]. An Until of 0 means that it lasts until the cluster stopped.
-func widenPeriod(m *plan.Missing, o plan.Missing) {
+func widenPeriod(m *plan.MissingWrites, o plan.MissingWrites) {
 	if o.Since < m.Since {
 		m.Since, m.SinceTime = o.Since, o.SinceTime
 	}
@@ -280,7 +281,7 @@ func addMilder(worse, milder []Finding) []Finding {
 			plan.StartBeforeEnd(worse[i].Start, f.End); i++ {
 			w := &worse[i]
 			if f.Fate == plan.FatePossible {
-				widenPeriod(&w.Missing, f.Missing)
+				widenPeriod(&w.MissingWrites, f.MissingWrites)
 			}
 			if bytes.Compare(f.Start, w.Start) < 0 {
 				part := f
@@ -300,7 +301,7 @@ func addMilder(worse, milder []Finding) []Finding {
 
 // describe names the tables and the keys of a finding.
 func (c *Catalog) describe(f Finding) plan.LossRange {
-	r := plan.LossRange{Span: f.Span, Table: f.table, Missing: f.Missing}
+	r := plan.LossRange{Span: f.Span, Table: f.table, MissingWrites: f.MissingWrites}
 	r.SinceTime, r.UntilTime = r.Since.RFC3339(), r.Until.RFC3339()
 	if id := plan.TableOf(f.Start); f.Shared && c.name(id) != "" && !f.ManyTables() {
 		r.Table = id
@@ -413,11 +414,11 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	r := ranges[0]
 	t := plan.TableLoss{Table: r.Table, Name: r.Name, Keys: r.Keys, Ranges: len(ranges),
-		Missing: r.Missing}
+		MissingWrites: r.MissingWrites}
 	// The range with the most rows gives the cause. LossOutcome only follows from another cause.
 	most := r.Rows
 	for _, r := range ranges[1:] {
-		widenPeriod(&t.Missing, r.Missing)
+		widenPeriod(&t.MissingWrites, r.MissingWrites)
 		if r.Rows > most || t.Cause == plan.LossOutcome {
 			most, t.Cause = r.Rows, r.Cause
 		}
@@ -458,7 +459,8 @@ func (c *Catalog) countIndexEntries(t *plan.TableLoss, ranges []plan.LossRange) 
 // OfDamage returns the finding for keys that a damaged file had. They are lost if the damage is
 // Certain, and otherwise possibly lost.
 func OfDamage(d plan.Damage) Finding {
-	f := Finding{Span: d.Span, Missing: plan.Missing{Fate: plan.FatePossible, Cause: d.Cause}}
+	f := Finding{Span: d.Span, MissingWrites: plan.MissingWrites{Fate: plan.FatePossible,
+		Cause: d.Cause}}
 	if d.Certain {
 		f.Fate, f.Rows, f.Shared = plan.FateLost, d.Rows, d.Shared
 	}

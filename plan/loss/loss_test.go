@@ -23,7 +23,7 @@ func rowKey(table, handle int64) []byte {
 
 func finding(start, end []byte, fate plan.Fate, rows int64) Finding {
 	return Finding{Span: plan.Span{Start: start, End: end},
-		Missing: plan.Missing{Fate: fate, Cause: plan.LossSST, Rows: rows}}
+		MissingWrites: plan.MissingWrites{Fate: fate, Cause: plan.LossSST, Rows: rows}}
 }
 
 func shop() *Catalog {
@@ -58,7 +58,7 @@ func TestLabels(t *testing.T) {
 	}{
 		{shop(), nil, "3 complete"},
 		{partitioned, []Finding{{Span: plan.TableSpan(10),
-			Missing: plan.Missing{Fate: plan.FateIdle}}},
+			MissingWrites: plan.MissingWrites{Fate: plan.FateIdle}}},
 			"no-recent-write: d.t (any global index) (0); 1 complete"},
 		{shop(), []Finding{finding(rowKey(10, 41000), rowKey(10, 50000), plan.FateLost, 9),
 			finding(rowKey(10, 50000), rowKey(10, 59000), plan.FateLost, 8)},

@@ -13,7 +13,7 @@ var parserJargon = regexp.MustCompile(`(?i)^wal-[a-z-]+: |checksum|\bcrc|offset|
 
 // Brief shortens the text j.What for a screen. If the reason comes from the parser of a damaged
 // file, such as a wrong checksum, Brief replaces it by the consequence for the operator.
-func (j JSON) Brief() string {
+func (j Record) Brief() string {
 	var d struct {
 		Reason  string `json:"reason"`
 		Unknown bool   `json:"unknown_records"`

@@ -42,7 +42,7 @@ func ByMend(p Problem) (mend, values bool) {
 		*UnreadableValue, *FoundFile, *UnlistedSST:
 		return true, false
 	case *UnreadablePart:
-		hint := advice.Text(p.Hint)
+		hint := advice.Message(p.Hint)
 		if hint == nil {
 			return true, false
 		}
@@ -75,7 +75,7 @@ type DamagedFile struct {
 	// Values counts the visible values that lie in a damaged blob file.
 	Values uint64 `json:"values_lost,omitempty"`
 	// Hint is the next step, if the operating system could not read the file.
-	Hint Step `json:"hint,omitempty"`
+	Hint NextStep `json:"hint,omitempty"`
 }
 
 // Name is part of Problem, as are Severity and Where of this and the following types.
@@ -127,11 +127,11 @@ func (p *WrongProperties) Where() string    { return p.Path }
 
 // UnreadablePart: a part of the store cannot be opened, so that nothing in it was checked.
 type UnreadablePart struct {
-	Store  uint64 `json:"store_id,omitempty"`
-	Part   string `json:"part"`
-	Path   string `json:"path,omitempty"`
-	Reason string `json:"reason"`
-	Hint   Step   `json:"hint,omitempty"`
+	Store  uint64   `json:"store_id,omitempty"`
+	Part   string   `json:"part"`
+	Path   string   `json:"path,omitempty"`
+	Reason string   `json:"reason"`
+	Hint   NextStep `json:"hint,omitempty"`
 }
 
 func (*UnreadablePart) Name() string       { return "unreadable-part" }

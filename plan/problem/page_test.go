@@ -78,7 +78,7 @@ func severities() map[string]map[Severity]bool {
 			out[p.Name()] = map[Severity]bool{}
 		}
 		out[p.Name()][p.Severity()] = true
-		if _, d := DamageOf(JSON{Name: p.Name()}.At(1)); d != nil {
+		if _, d := DamageOf(Record{Name: p.Name()}.At(1)); d != nil {
 			out[p.Name()][d.Severity()] = true
 		}
 	}

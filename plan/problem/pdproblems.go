@@ -48,7 +48,7 @@ func (p *PDBehindStore) Severity() Severity {
 // PDStart: a member of PD cannot start on its directory.
 type PDStart struct {
 	pdstate.Fault
-	Command Step `json:"command,omitempty"` // that cures the fault, if one is enough
+	Command NextStep `json:"command,omitempty"` // that cures the fault, if one is enough
 }
 
 func (*PDStart) Name() string       { return "pd-start" }

@@ -8,10 +8,10 @@ import (
 )
 
 // Portable carries a Problem to another process of the same build, as from a far end to the control
-// host. Problem is an interface, so JSON alone cannot restore it. The embedded JSON has the
+// host. Problem is an interface, so Record alone cannot restore it. The embedded Record has the
 // finished messages, and the fields of the concrete type in Details.
 type Portable struct {
-	JSON
+	Record
 	// Type is the name of the problem's Go type, into which Unpack decodes the details.
 	Type string `json:"type"`
 }
@@ -29,7 +29,7 @@ func Pack(ps []Problem) []Portable {
 // wrapper: call Facts to get the concrete type. If that type is unknown, or its fields do not
 // decode, the messages still work.
 func (p Portable) Unpack() Problem {
-	u := &unpacked{reported: reported{j: p.JSON}}
+	u := &unpacked{reported: reported{j: p.Record}}
 	for _, kind := range allKinds {
 		t := reflect.TypeOf(kind)
 		if t.String() != p.Type {
@@ -42,7 +42,7 @@ func (p Portable) Unpack() Problem {
 	}
 	// Details has a hint only as a sentence, and ByMend must see its command and flags.
 	if part, ok := u.facts.(*UnreadablePart); ok && part.Hint != nil {
-		part.Hint = Step(Advice(u))
+		part.Hint = NextStep(Advice(u))
 	}
 	return u
 }
@@ -64,7 +64,7 @@ func Facts(p Problem) Problem {
 }
 
 // MapDirs returns the problem with each data directory of its next step replaced.
-func (j JSON) MapDirs(to func(dir string) string) JSON {
+func (j Record) MapDirs(to func(dir string) string) Record {
 	if j.Advice != nil {
 		j.Advice = j.Advice.MapDirs(to)
 		j.Next = j.Advice.String()
@@ -73,7 +73,7 @@ func (j JSON) MapDirs(to func(dir string) string) JSON {
 }
 
 // Spell rewrites the next step of each problem, in place, as the operator must type it.
-func Spell(spell advice.Speller, lists ...[]JSON) {
+func Spell(spell advice.Speller, lists ...[]Record) {
 	for _, list := range lists {
 		for i := range list {
 			spell.Respell(&list[i].Advice, &list[i].Next)

@@ -146,7 +146,7 @@ func examples() []Problem {
 		&WrongProperties{Path: "db/000012.sst", MinTS: 5, MaxTS: 6, Key: "7A", Commit: 7},
 		&UnreadablePart{Part: "raft store", Path: "raft-engine", Reason: "r"},
 		&UnreadablePart{Part: "raft store", Path: "raft-engine", Reason: "another",
-			Hint: Step{{Words: "restore the file"}}},
+			Hint: NextStep{{Words: "restore the file"}}},
 		&OtherReplicas{Store: 1, Regions: 2, First: 4, Others: []uint64{2, 3}},
 		&LostBackup{Dir: "/data", Repair: "recover-1"},
 		&LostIdentity{Dir: "/data", Candidates: []uint64{1, 4}},
@@ -190,7 +190,7 @@ func examples() []Problem {
 		&RelaxedReplicas{Effects: "e"},
 		&PDSchema{Differences: []pdschema.Difference{
 			{Topic: pdschema.ResourceGroup, Name: "web", Change: pdschema.NotInPD}}},
-		&PDStart{}, &PDDamage{Command: Step{{Words: "c"}}}, &PDNew{Dir: "/pd", ClusterID: 7},
+		&PDStart{}, &PDDamage{Command: NextStep{{Words: "c"}}}, &PDNew{Dir: "/pd", ClusterID: 7},
 		&PDIDs{Dir: "/pd", AllocID: 10, MaxID: 67},
 		&PDBehindStore{Store: 1, Newest: 9, TSOFloor: 7, Source: "s"},
 		&ReportMismatch{Store: 1, Reason: "r"},
@@ -217,9 +217,9 @@ func examples() []Problem {
 		&UnknownFormat{Store: 1, Release: "6.1.7", Format: "f", Path: "region 4", Count: 2,
 			Since: "6.3.0", Effect: "e", Change: "c"},
 		&RefusedSetting{Store: 1, Release: "6.1.7", Setting: "a.b", Reason: "r",
-			Change: Step{{Words: "c"}}},
+			Change: NextStep{{Words: "c"}}},
 		&RefusedSetting{Store: 1, Release: "6.1.7", Setting: "a.b", Value: "true", Reason: "r",
-			Change: Step{{Words: "c"}}, Default: true},
+			Change: NextStep{{Words: "c"}}, Default: true},
 		&ClusterVersion{Release: "8.5.7", Cluster: "9.0.0", PD: "pd"},
 	}
 }

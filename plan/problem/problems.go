@@ -307,10 +307,10 @@ var OnlineRecovery = advice.Say("start the surviving stores, and then: pd-ctl un
 
 // Unsupported: legal data that this tool does not change.
 type Unsupported struct {
-	Store   uint64 `json:"store_id,omitempty"`
-	Feature string `json:"feature"`
-	Reason  string `json:"reason"`
-	Instead Step   `json:"instead,omitempty"` // what to do instead
+	Store   uint64   `json:"store_id,omitempty"`
+	Feature string   `json:"feature"`
+	Reason  string   `json:"reason"`
+	Instead NextStep `json:"instead,omitempty"` // what to do instead
 }
 
 func (*Unsupported) Name() string       { return "unsupported-feature" }

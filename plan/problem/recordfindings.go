@@ -97,7 +97,7 @@ func WrongRecord(p Problem) (user []byte, ok bool) {
 	if p.Name() != (*TimestampOrder)(nil).Name() {
 		return nil, false
 	}
-	// A problem from a report has its facts only as JSON.
+	// A problem from a report has its facts only as Record.
 	b, err := json.Marshal(p)
 	if err != nil {
 		return nil, false

@@ -29,13 +29,13 @@ func (p *UnknownFormat) Where() string {
 
 // RefusedSetting: a release of TiKV does not start on the store with a setting.
 type RefusedSetting struct {
-	Store   uint64 `json:"store_id,omitempty"`
-	Release string `json:"release"`
-	Path    string `json:"path,omitempty"` // of the configuration file
-	Setting string `json:"setting"`
-	Value   string `json:"value"`
-	Reason  string `json:"reason"`
-	Change  Step   `json:"change"`
+	Store   uint64   `json:"store_id,omitempty"`
+	Release string   `json:"release"`
+	Path    string   `json:"path,omitempty"` // of the configuration file
+	Setting string   `json:"setting"`
+	Value   string   `json:"value"`
+	Reason  string   `json:"reason"`
+	Change  NextStep `json:"change"`
 	// Default: the configuration file is not known, and Value is the default of the release.
 	Default bool `json:"default,omitempty"`
 	// MayStart: the release starts, but changes the store, or starts in another place only.

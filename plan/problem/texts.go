@@ -87,8 +87,8 @@ func pipeToValue(list *parse.ListNode) {
 // dataDirs marks strings in a template as data directories, so that they become advice.Dir.
 type dataDirs []string
 
-// stepWriter builds an advice.Text while the template of a next step runs. The literal text of the
-// template arrives through Write, and each fact through addFact.
+// stepWriter builds an advice.Message while the template of a next step runs. The literal text of
+// the template arrives through Write, and each fact through addFact.
 type stepWriter struct {
 	sync.Mutex
 	// b has the next step so far. Advice resets it, and holds the mutex while the template runs.
@@ -107,8 +107,8 @@ func (w *stepWriter) Write(p []byte) (int, error) {
 // the template itself prints nothing.
 func (w *stepWriter) addFact(fact any) string {
 	switch v := fact.(type) {
-	case Step:
-		w.b.Append(advice.Text(v))
+	case NextStep:
+		w.b.Append(advice.Message(v))
 	case advice.Arg:
 		w.b.Value(v.Kind, v.Text)
 	case dataDirs:
@@ -126,24 +126,24 @@ func (w *stepWriter) addFact(fact any) string {
 	return ""
 }
 
-// Step is a next step among the facts of a problem. In JSON it is a sentence.
-type Step advice.Text
+// NextStep is a next step among the facts of a problem. In Record it is a sentence.
+type NextStep advice.Message
 
-func (s Step) String() string { return advice.Text(s).String() }
+func (s NextStep) String() string { return advice.Message(s).String() }
 
 // MarshalText gives the sentence.
-func (s Step) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+func (s NextStep) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // UnmarshalText reads the sentence as words.
-func (s *Step) UnmarshalText(b []byte) error {
-	*s = Step(advice.Words(string(b)))
+func (s *NextStep) UnmarshalText(b []byte) error {
+	*s = NextStep(advice.Words(string(b)))
 	return nil
 }
 
 // worded is a problem with words of its own, such as one from the report of a store.
 type worded interface {
 	What() string
-	Advice() advice.Text
+	Advice() advice.Message
 }
 
 // What says in one sentence what is wrong.
@@ -159,7 +159,7 @@ func What(p Problem) string {
 }
 
 // Advice is the next step.
-func Advice(p Problem) advice.Text {
+func Advice(p Problem) advice.Message {
 	if w, ok := p.(worded); ok {
 		return w.Advice()
 	}

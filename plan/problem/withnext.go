@@ -7,7 +7,7 @@ import (
 )
 
 // WithNext returns the problems with another next step.
-func WithNext(ps []Problem, next advice.Text) []Problem {
+func WithNext(ps []Problem, next advice.Message) []Problem {
 	out := make([]Problem, len(ps))
 	for i, p := range ps {
 		out[i] = redirected{p, next}
@@ -18,10 +18,10 @@ func WithNext(ps []Problem, next advice.Text) []Problem {
 // redirected is a problem whose next step is replaced. Its message and its facts stay the same.
 type redirected struct {
 	Problem
-	next advice.Text
+	next advice.Message
 }
 
-func (p redirected) What() string        { return What(p.Problem) }
-func (p redirected) Advice() advice.Text { return p.next }
+func (p redirected) What() string           { return What(p.Problem) }
+func (p redirected) Advice() advice.Message { return p.next }
 
 func (p redirected) MarshalJSON() ([]byte, error) { return json.Marshal(p.Problem) }

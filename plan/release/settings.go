@@ -50,7 +50,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 				change = advice.Say("move the file away: `clean %D`", s.Dir)
 			}
 			c.add(&problem.RefusedSetting{Path: file.Path, Setting: r.name, Value: value,
-				Reason: "it cannot parse this value", Change: problem.Step(change)})
+				Reason: "it cannot parse this value", Change: problem.NextStep(change)})
 		}
 	}
 	c.checkDefaults()
@@ -59,7 +59,7 @@ func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
 			Reason: changedReason + ", " + s.MovedFrom, MayStart: true,
-			Change: problem.Step(advice.Say("if TiKV is to start here: `clean %D`", s.Dir))})
+			Change: problem.NextStep(advice.Say("if TiKV is to start here: `clean %D`", s.Dir))})
 	}
 	switch {
 	case config.Values == nil:
@@ -106,7 +106,7 @@ func (c *settingsCheck) require(name, want, byDefault, reason string, starts boo
 		return
 	}
 	c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: value, Reason: reason,
-		Change:  problem.Step(advice.Say("set %s = %s in the configuration file", name, want)),
+		Change:  problem.NextStep(advice.Say("set %s = %s in the configuration file", name, want)),
 		Default: c.config.Values == nil, MayStart: starts})
 }
 
@@ -160,7 +160,7 @@ func (c *settingsCheck) checkOldOption() {
 	if panics && c.s.MultiThreadWrite != "" {
 		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
 			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
-			Change: problem.Step(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
+			Change: problem.NextStep(advice.Say("take TiKV 8.5.2 or later; or first start a release " +
 				"from 6.5 to 8.1, which writes this file again"))})
 	}
 }
@@ -211,7 +211,7 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 			return
 		}
 		c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: next,
-			Reason: changedReason, Change: problem.Step(advice.Say("set %s = \"%s\" in the "+
+			Reason: changedReason, Change: problem.NextStep(advice.Say("set %s = \"%s\" in the "+
 				"configuration file; if the directory has moved: `clean %D`", name, was, c.s.Dir))})
 	}
 	m := c.config.Values

@@ -57,7 +57,7 @@ func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.Feed {
 // listGoneFeeds returns the feeds that only the stopped PD has. The operator has removed them
 // since, or that PD is lost.
 func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.Feed) {
-	for _, old := range []*pdstate.Summary{s.input.PD, s.pdBeforeRecover} {
+	for _, old := range []*pdstate.ClusterState{s.input.PD, s.pdBeforeRecover} {
 		if old != nil {
 			gone = append(gone, selectFeeds(old.Feeds, filters...)...)
 		}
@@ -321,7 +321,7 @@ func (s feedSteps) addRecreateChangefeeds() {
 // WithPausedFeeds returns a step that follows resume, reduced to the feeds that a running PD still
 // has as resume has left them. isOpen is false if there are none, or if the safe point of the step
 // is gone. Any other step stays as it is.
-func (p Step) WithPausedFeeds(live *pdstate.Summary) (_ Step, isOpen bool) {
+func (p Step) WithPausedFeeds(live *pdstate.ClusterState) (_ Step, isOpen bool) {
 	if p.SafePoint != "" {
 		return p, slices.Contains(live.CDCSafePoints, p.SafePoint)
 	}

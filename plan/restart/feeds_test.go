@@ -22,8 +22,8 @@ var someFeeds = []pdstate.Feed{{Program: pdstate.BR, Name: "it's"},
 	{Program: pdstate.TiCDC, Name: "held", State: "stopped", ToMySQL: true},
 	{Program: pdstate.TiCDC, Name: "done", State: "finished", ToMySQL: true}}
 
-func pdWithFeeds() *pdstate.Summary {
-	return &pdstate.Summary{Feeds: someFeeds, ClusterVersion: "8.5.7-fix",
+func pdWithFeeds() *pdstate.ClusterState {
+	return &pdstate.ClusterState{Feeds: someFeeds, ClusterVersion: "8.5.7-fix",
 		Stores: []pdstate.Store{{ID: 1}}}
 }
 
@@ -70,7 +70,7 @@ func TestCommandsForFeeds(t *testing.T) {
 func TestStepsForBackupsNeedAReason(t *testing.T) {
 	for i := range 16 {
 		loses, edited, hasFeeds, newPD := i&1 != 0, i&2 != 0, i&4 != 0, i&8 != 0
-		in := Input{MayLose: loses, Edited: edited, Live: new(pdstate.Summary)}
+		in := Input{MayLose: loses, Edited: edited, Live: new(pdstate.ClusterState)}
 		if !edited {
 			in.Repair = new(AfterRepair)
 		}
@@ -135,7 +135,7 @@ func TestOldSafePointIsDeletedAfterTheStartOfTiCDC(t *testing.T) {
 	const old, current = "ticdc-default-17", "ticdc-default-7"
 	pd := pdWithFeeds()
 	pd.CDCSafePoints, pd.EtcdClusterID = []string{old, current}, 7
-	in := Input{Live: pd, URL: "http://pd:1", Location: location.Fact{Kind: location.Moved}}
+	in := Input{Live: pd, URL: "http://pd:1", Location: location.Status{Kind: location.Moved}}
 	steps := Steps(in)
 	at, _ := findCommand(steps, "-X DELETE http://pd:1/pd/api/v1/gc/safepoint/"+old)
 	resume, resumed := findCommand(steps, "changefeed resume")
@@ -144,7 +144,7 @@ func TestOldSafePointIsDeletedAfterTheStartOfTiCDC(t *testing.T) {
 		t.Fatal(steps)
 	}
 	for _, ids := range [][]string{{old, current}, {current}} {
-		_, isOpen := steps[at].WithPausedFeeds(&pdstate.Summary{CDCSafePoints: ids})
+		_, isOpen := steps[at].WithPausedFeeds(&pdstate.ClusterState{CDCSafePoints: ids})
 		if isOpen != (len(ids) == 2) {
 			t.Errorf("with %q, open: %t", ids, isOpen)
 		}

@@ -108,7 +108,7 @@ func (s lossSteps) addFollowUpsInService() {
 }
 
 // commandOnStores returns a command of tikv-repair, with its flags, for the stores that stay.
-func (s lossSteps) commandOnStores(command string) advice.Text {
+func (s lossSteps) commandOnStores(command string) advice.Message {
 	var dirs []string
 	for _, store := range s.input.Stores {
 		dirs = append(dirs, store.Dir)

@@ -30,7 +30,7 @@ func strictLabels(on bool) pdstate.Request {
 // (Halted), and a store has LostLabel.
 //
 // Call it before the old scheduling limits are put back into p.
-func LeftStrict(p *pdstate.Summary) bool {
+func LeftStrict(p *pdstate.ClusterState) bool {
 	return p.StrictLabels && Halted(p) && slices.ContainsFunc(p.Stores, func(s pdstate.Store) bool {
 		return s.Labels[LostLabel] != ""
 	})

@@ -13,7 +13,7 @@ func labelInput() Input {
 	}
 	return Input{NoRegions: true, Stores: []KeptStore{{StoreID: 1}},
 		Repair: &AfterRepair{FailedStores: []uint64{2}},
-		Live: &pdstate.Summary{LocationLabels: []string{"zone"},
+		Live: &pdstate.ClusterState{LocationLabels: []string{"zone"},
 			Stores: []pdstate.Store{zone(1), zone(2)}}}
 }
 
@@ -67,7 +67,7 @@ func TestLeftStrict(t *testing.T) {
 func TestMarkerIsLeft(t *testing.T) {
 	in := labelInput()
 	in.MaxID.Value = 5
-	now := &pdstate.Summary{Markers: []string{"snapshot-recovering"}}
+	now := &pdstate.ClusterState{Markers: []string{"snapshot-recovering"}}
 	if c := Compare("http://pd", in.Live, now, Steps(in), 0); !slices.Equal(c.Restore,
 		[]string{"curl -X DELETE http://pd/pd/api/v1/" + recoveringMarker}) {
 		t.Errorf("%+v", c)

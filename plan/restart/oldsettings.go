@@ -19,7 +19,7 @@ import (
 
 // limitOf returns PD's value for one of scheduleLimits. If p is nil or
 // lacks the limit, it returns PD's default, l.Value.
-func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
+func limitOf(p *pdstate.ClusterState, l pdstate.Limit) int {
 	if p != nil {
 		for _, x := range p.Limits {
 			if x.Name == l.Name {
@@ -33,7 +33,7 @@ func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
 // Halted tells whether PD's limits look like those of an unfinished attempt at the steps. Such an
 // attempt sets all limits to 0, and raises that for replicas only after the speed of the stores.
 // Any other 0 is the choice of the operator.
-func Halted(p *pdstate.Summary) bool {
+func Halted(p *pdstate.ClusterState) bool {
 	if !areSchedulersOff(p) {
 		return false
 	}
@@ -42,7 +42,7 @@ func Halted(p *pdstate.Summary) bool {
 }
 
 // areSchedulersOff tells whether all limits are 0, except perhaps that for replicas.
-func areSchedulersOff(p *pdstate.Summary) bool {
+func areSchedulersOff(p *pdstate.ClusterState) bool {
 	return !slices.ContainsFunc(scheduleLimits[1:], func(l pdstate.Limit) bool {
 		return limitOf(p, l) != 0
 	})
@@ -91,7 +91,7 @@ func (s *stepBuilder) addResumeSchedulers() {
 // storeLimitRequests returns the requests that restore the add-peer rates in old: how fast PD may
 // add replicas to each store. The first request sets the default rate for all stores, future ones
 // included. One more follows for each store that had its own rate. old is nil if it is unknown.
-func storeLimitRequests(old *pdstate.Summary, stores []uint64) []pdstate.Request {
+func storeLimitRequests(old *pdstate.ClusterState, stores []uint64) []pdstate.Request {
 	if old == nil {
 		return []pdstate.Request{storesLimit("stores", addPeerDefault)}
 	}
@@ -118,7 +118,7 @@ type Changed struct {
 // have been sent to PD.
 //
 // now is nil if PD does not answer. All limits then count as changed.
-func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Changed {
+func Compare(url string, old, now *pdstate.ClusterState, steps []Step, sent int) Changed {
 	c := Changed{Settings: []string{}, Restore: []string{}, Unread: now == nil}
 	restore := func(requests ...pdstate.Request) {
 		for _, r := range requests {

@@ -9,8 +9,8 @@ import (
 )
 
 // withLimits returns a PD with stores 1 and 2, and TiFlash. The values are those of scheduleLimits.
-func withLimits(values ...int) *pdstate.Summary {
-	p := &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2},
+func withLimits(values ...int) *pdstate.ClusterState {
+	p := &pdstate.ClusterState{Stores: []pdstate.Store{{ID: 1}, {ID: 2},
 		{ID: 3, Labels: map[string]string{"engine": "tiflash"}}},
 		AddPeer: map[uint64]float64{1: 1, 2: 15, 3: 30}}
 	for i, l := range scheduleLimits {
@@ -26,7 +26,7 @@ func TestOldSettingsReturn(t *testing.T) {
 	speeds := []string{`stores/limit {"rate":15,"type":"add-peer"}`,
 		`store/1/limit {"rate":1,"type":"add-peer"}`, `store/3/limit {"rate":30,"type":"add-peer"}`}
 	for _, c := range []struct {
-		pd   *pdstate.Summary
+		pd   *pdstate.ClusterState
 		want string
 	}{
 		{withLimits(64, 4, 9, 0, 4), `"merge-schedule-limit":0,"region-schedule-limit":9}`},
@@ -43,7 +43,7 @@ func TestOldSettingsReturn(t *testing.T) {
 			t.Errorf("%v: %q", c.pd.Limits, got)
 		}
 	}
-	r := storeLimitRequests(&pdstate.Summary{DefaultAddPeer: 40}, nil)
+	r := storeLimitRequests(&pdstate.ClusterState{DefaultAddPeer: 40}, nil)
 	if !strings.Contains(r[0].Body, "40") {
 		t.Errorf("future stores get %s", r[0].Body)
 	}
@@ -70,7 +70,7 @@ func TestCompare(t *testing.T) {
 	fast := withLimits(64, 0, 0, 0, 4)
 	fast.AddPeer[3] = 200
 	for _, c := range []struct {
-		now           *pdstate.Summary
+		now           *pdstate.ClusterState
 		sent          int
 		want, restore string
 	}{

@@ -28,7 +28,7 @@ import (
 func FaultProblems(faults []pdstate.Fault) []problem.Problem {
 	var out []problem.Problem
 	for _, f := range faults {
-		p := problem.PDStart{Fault: f, Command: problem.Step(cureCommand(f))}
+		p := problem.PDStart{Fault: f, Command: problem.NextStep(cureCommand(f))}
 		if f.Starts {
 			out = append(out, (*problem.PDDamage)(&p))
 		} else {
@@ -41,7 +41,7 @@ func FaultProblems(faults []pdstate.Fault) []problem.Problem {
 // IDProblems returns a problem if PD would give out an id that the stores use. maxID is their
 // largest one. A minority of PD's members proves nothing: the others may have a later bound.
 // Members with different histories have no common bound.
-func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
+func IDProblems(p *pdstate.ClusterState, maxID uint64) []problem.Problem {
 	if p.Split != nil {
 		return []problem.Problem{&problem.PDHistories{Split: *p.Split, Keep: p.Newest.Dir}}
 	}
@@ -53,7 +53,7 @@ func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
 }
 
 // cureCommand returns the one command that cures a fault; nil if there is none.
-func cureCommand(f pdstate.Fault) advice.Text {
+func cureCommand(f pdstate.Fault) advice.Message {
 	switch f.Cure {
 	case pdstate.CureClean:
 		return advice.Say("`clean %D`", f.Dir) // %D formats a data directory

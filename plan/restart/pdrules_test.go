@@ -120,7 +120,7 @@ func judgeRules(set ruleSet, stores []pdstate.Store) (fault string) {
 
 // withPolicy returns a cluster in which shop.t has a policy. It loses the stores of the zone e.
 func withPolicy(stores []pdstate.Store, rules ...pdstate.Rule) Input {
-	in := Input{Repair: &AfterRepair{}, Live: &pdstate.Summary{Stores: stores, MaxReplicas: 3,
+	in := Input{Repair: &AfterRepair{}, Live: &pdstate.ClusterState{Stores: stores, MaxReplicas: 3,
 		Rules: []pdstate.Rule{{GroupID: "pd", ID: "default", Role: "voter", Count: 3}}},
 		Schema: &pdschema.Schema{LastID: 10, Databases: map[int64]string{1: "shop"},
 			Policies: []pdschema.Policy{{Name: "home", Rules: rules}},
@@ -160,7 +160,7 @@ func TestRelaxedPolicies(t *testing.T) {
 			if step.Kind != KindRules {
 				continue
 			}
-			back, after := step.Reversal()[0], &pdstate.Summary{MaxReplicas: len(in.Stores)}
+			back, after := step.Reversal()[0], &pdstate.ClusterState{MaxReplicas: len(in.Stores)}
 			_ = json.Unmarshal([]byte(step.Requests[0].Body), &after.Rules) // if it is a batch
 			if len(back.OpenIn(after).Commands) != 1 || back.OpenIn(in.Live).Commands != nil {
 				t.Errorf("%s: must be open only while PD has the change: %+v", c.stores, back)

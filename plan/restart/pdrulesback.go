@@ -161,7 +161,7 @@ func (p Step) laterCommands() (commands []string) {
 //
 // The step of addRestoreReplicas has a request for each part, which would overwrite newer rules. So
 // a part of it counts only if PD still has all its relaxed rules.
-func (p Step) OpenIn(pd *pdstate.Summary) Step {
+func (p Step) OpenIn(pd *pdstate.ClusterState) Step {
 	inPD, isolation := map[string]bool{}, ""
 	for _, set := range splitRules(pd.Rules) {
 		inPD[set.digest()], inPD[scopeOf(set[0])] = true, true

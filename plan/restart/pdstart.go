@@ -124,7 +124,7 @@ func (s *stepBuilder) addForceNewCluster() {
 		Warnings: s.forceWarnings()}))
 }
 
-func explainSplit(p *pdstate.Summary) string {
+func explainSplit(p *pdstate.ClusterState) string {
 	return p.Split.String() + ". This member has served last"
 }
 

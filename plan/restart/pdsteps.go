@@ -21,11 +21,11 @@ const IDMargin = 100_000_000
 type Input struct {
 	// PD was read from the directories of the stopped PD; nil if none exists any more.
 	// PDUnseen: nobody has looked for one.
-	PD       *pdstate.Summary `json:"pd,omitempty"`
-	PDUnseen bool             `json:"pd_unseen,omitempty"`
+	PD       *pdstate.ClusterState `json:"pd,omitempty"`
+	PDUnseen bool                  `json:"pd_unseen,omitempty"`
 	// Live is the state of a PD that runs, and URL its address. PD is then the PD that was stopped.
-	Live *pdstate.Summary `json:"live,omitempty"`
-	URL  string           `json:"url,omitempty"`
+	Live *pdstate.ClusterState `json:"live,omitempty"`
+	URL  string                `json:"url,omitempty"`
 	// NoRegions: the running PD knows no region.
 	NoRegions bool `json:"-"`
 	// LeftStrict: PD's strictly-match-label is on because of an unfinished attempt at the steps,
@@ -37,7 +37,7 @@ type Input struct {
 	// ResumeCleans: resume itself sets a stale last_tikv.toml aside.
 	ResumeCleans bool `json:"-"`
 	// Location says whether the cluster is where it last ran.
-	Location location.Fact `json:"-"`
+	Location location.Status `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
 	// each other in the cluster that they were copied from.
 	PDMoved     bool        `json:"-"`
@@ -197,10 +197,10 @@ type stepBuilder struct {
 	input Input
 	// pd is the state of PD that the steps start from: input.Live if PD runs, or else input.PD. It
 	// is nil if PD was not read, or has yet to be made anew.
-	pd *pdstate.Summary
+	pd *pdstate.ClusterState
 	// If pd-recover makes a new PD, the old stores and settings no longer count. newStepBuilder
 	// then moves input.PD to pdBeforeRecover, and sets input.PD to nil.
-	pdBeforeRecover *pdstate.Summary
+	pdBeforeRecover *pdstate.ClusterState
 	// pdFaults are the faults in the directories of PD's members.
 	pdFaults []pdstate.Fault
 	// route says how PD gets a quorum again: by a normal start (PDRouteStart), by
@@ -241,7 +241,7 @@ func newStepBuilder(in Input) *stepBuilder {
 }
 
 // noteStoppedPD takes over the faults, ids and timestamps from the directories of PD.
-func (s *stepBuilder) noteStoppedPD(p *pdstate.Summary) {
+func (s *stepBuilder) noteStoppedPD(p *pdstate.ClusterState) {
 	s.pdFaults = p.Faults
 	// PD may have given out ids up to AllocID, and timestamps up to Window. Ignore an empty PD
 	// with another cluster id: it has never served these stores.

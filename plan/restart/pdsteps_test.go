@@ -16,7 +16,7 @@ import (
 func TestRestartSteps(t *testing.T) {
 	datadriven.Walk(t, "testdata/pdsteps", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			in := Input{Location: location.Fact{Kind: location.Same}}
+			in := Input{Location: location.Status{Kind: location.Same}}
 			dec := json.NewDecoder(bytes.NewReader([]byte(d.Input)))
 			dec.DisallowUnknownFields()
 			if err := dec.Decode(&in); err != nil {

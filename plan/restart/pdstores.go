@@ -169,7 +169,9 @@ func (s *stepBuilder) neverKnownToPD(ids []uint64) []uint64 {
 }
 
 // stoppedPD returns the state in PD's directories, even if pd-recover replaces it; nil: not read.
-func (s *stepBuilder) stoppedPD() *pdstate.Summary { return cmp.Or(s.input.PD, s.pdBeforeRecover) }
+func (s *stepBuilder) stoppedPD() *pdstate.ClusterState {
+	return cmp.Or(s.input.PD, s.pdBeforeRecover)
+}
 
 // lostStoreWarnings returns a warning if no plan names the lost stores: then all stores without a
 // directory count as lost.

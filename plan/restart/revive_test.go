@@ -8,8 +8,9 @@ import (
 )
 
 func TestRevivalOfAMinority(t *testing.T) {
-	pd := &pdstate.Summary{ClusterID: 9, Given: 2, Voters: 5, AllocID: pdstate.IDFound{Value: 4000},
-		Newest: pdstate.Member{Name: "a", Dir: "h1:/pd"}, Others: []string{"b", "c", "d", "e"},
+	pd := &pdstate.ClusterState{ClusterID: 9, Given: 2, Voters: 5,
+		AllocID: pdstate.IDFound{Value: 4000},
+		Newest:  pdstate.Member{Name: "a", Dir: "h1:/pd"}, Others: []string{"b", "c", "d", "e"},
 		Lost: []string{"c", "d", "e"}}
 	in := Input{PD: pd, Stores: []KeptStore{{ClusterID: 9, MaxID: pdstate.IDFound{Value: 5000}}}}
 	if r := in.Revival(); r == nil || *r != (Revival{"h1:/pd", 9, 5000 + IDMargin, false, false}) {

@@ -22,9 +22,9 @@ type Step struct {
 	Commands []string `json:"commands,omitempty"` // to type; each request is one of them
 	// Run is set if the only command of the step is one of tikv-repair. It has that command in
 	// structured form, so that it can be spelled with hosts and flags.
-	Run      advice.Text `json:"-"`
-	Done     string      `json:"done,omitempty"` // how to see that the step is done
-	Warnings []string    `json:"warnings,omitempty"`
+	Run      advice.Message `json:"-"`
+	Done     string         `json:"done,omitempty"` // how to see that the step is done
+	Warnings []string       `json:"warnings,omitempty"`
 	// Some steps are temporary. Later says when to revert the step, and LaterCommand how.
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
@@ -184,7 +184,7 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 }
 
 // resumeCommand returns the command line of resume.
-func (s *stepBuilder) resumeCommand(repairArgs []string) advice.Text {
+func (s *stepBuilder) resumeCommand(repairArgs []string) advice.Message {
 	// In advice.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
 	// a file.
 	resume := advice.Say("`resume %D`", repairArgs)
@@ -294,4 +294,4 @@ func uniqueDirs(dirs []string) (out []string, machines string) {
 	return out, machines
 }
 
-func cleanCommand(dirs []string) advice.Text { return advice.Say("`clean %D`", dirs) }
+func cleanCommand(dirs []string) advice.Message { return advice.Say("`clean %D`", dirs) }

@@ -13,7 +13,7 @@ type Judge struct {
 	evidence Evidence
 	// verdicts caches the results of Verdict. The Judges of Decider.With share it.
 	verdicts *verdictCache
-	given    map[mvcc.TxnKey]Verdict // verdicts of a plan, which are final
+	given    map[mvcc.TxnKey]Status // verdicts of a plan, which are final
 	// late holds the transactions with a prewritten lock on these stores that cannot commit at ≤ T.
 	// A commit_ts is ≥ every min_commit_ts and > every for_update_ts of its transaction. So this
 	// lock decides the others even if the primary is on another store.
@@ -23,7 +23,7 @@ type Judge struct {
 // NewJudge returns a Judge for a rewind to t.
 func NewJudge(t mvcc.TS, ev Evidence) *Judge {
 	return &Judge{toTS: t, evidence: ev,
-		verdicts: &verdictCache{byTxn: make(map[mvcc.TxnKey]Verdict)},
+		verdicts: &verdictCache{byTxn: make(map[mvcc.TxnKey]Status)},
 		late:     make(map[mvcc.TxnKey]lateReason)}
 }
 

@@ -86,9 +86,9 @@ func NewDecider(t mvcc.TS, ev Evidence) *Decider {
 // and 2 do not decide, the lock is reported as UnresolvedLocks.
 func NewVerdictDecider(t mvcc.TS, verdicts []TxnVerdict, local Evidence) *Decider {
 	d := NewDecider(t, undecidingEvidence{local})
-	d.judge.given = make(map[mvcc.TxnKey]Verdict, len(verdicts))
+	d.judge.given = make(map[mvcc.TxnKey]Status, len(verdicts))
 	for _, v := range verdicts {
-		d.judge.given[v.Txn] = v.Verdict
+		d.judge.given[v.Txn] = v.Status
 	}
 	return d
 }

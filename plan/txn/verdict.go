@@ -63,9 +63,9 @@ func (o *Outcome) UnmarshalText(b []byte) error {
 	return fmt.Errorf("unknown outcome %q", b)
 }
 
-// Verdict is what the evidence says about one transaction. Invariant: CommitTS ≠ 0 ⇔ Outcome =
+// Status is what the evidence says about one transaction. Invariant: CommitTS ≠ 0 ⇔ Outcome =
 // OutcomeCommitted.
-type Verdict struct {
+type Status struct {
 	Outcome  Outcome `json:"outcome"`
 	CommitTS mvcc.TS `json:"commit_ts,omitempty"`
 	Reason   string  `json:"reason"`
@@ -79,17 +79,17 @@ const maxVerdicts = 1 << 14
 type verdictCache struct {
 	mu sync.Mutex
 	// byTxn has the cached verdicts. keep empties it when it is full.
-	byTxn map[mvcc.TxnKey]Verdict
+	byTxn map[mvcc.TxnKey]Status
 }
 
-func (c *verdictCache) find(k mvcc.TxnKey) (Verdict, bool) {
+func (c *verdictCache) find(k mvcc.TxnKey) (Status, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v, ok := c.byTxn[k]
 	return v, ok
 }
 
-func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
+func (c *verdictCache) keep(k mvcc.TxnKey, v Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.byTxn) >= caps.Of(maxVerdicts) {
@@ -99,7 +99,7 @@ func (c *verdictCache) keep(k mvcc.TxnKey, v Verdict) {
 }
 
 // Verdict returns the outcome of one transaction. examine has the rules.
-func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
+func (j *Judge) Verdict(k mvcc.TxnKey) (Status, error) {
 	// A store that carries out a plan gets the verdicts from that plan. They are final.
 	if v, ok := j.given[k]; ok {
 		return v, nil
@@ -109,7 +109,7 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 	}
 	v, err := j.examine(k)
 	if err != nil {
-		return Verdict{}, fmt.Errorf("%s: %w", k, err)
+		return Status{}, fmt.Errorf("%s: %w", k, err)
 	}
 	j.verdicts.keep(k, v)
 	return v, nil
@@ -120,24 +120,24 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 //  2. Without such a record, the locks give a provisional verdict.
 //  3. A commit record at any other key overrides that verdict: committed. The region of the primary
 //     key lags then. Clients ask only the primary key, and would tear the transaction.
-func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
+func (j *Judge) examine(k mvcc.TxnKey) (Status, error) {
 	v, decided, err := j.judgeByPrimaryRecord(k)
 	if err != nil {
-		return Verdict{}, err
+		return Status{}, err
 	}
 	if decided {
 		return v, nil
 	}
 	v, err = j.judgeByLocks(k)
 	if err != nil {
-		return Verdict{}, err
+		return Status{}, err
 	}
 	if v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
 		return v, nil // the search of step 3 is expensive, and would change nothing
 	}
 	commit, err := j.evidence.CommitOf(k.StartTS)
 	if err != nil {
-		return Verdict{}, err
+		return Status{}, err
 	}
 	if commit != 0 {
 		v = j.committedVerdict(commit, fmt.Sprintf("another key committed at %s", commit))
@@ -148,14 +148,14 @@ func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
 // judgeByPrimaryRecord looks for the transaction's write record at its primary key. A Put, Delete
 // or Lock means committed. A Rollback, also an overlapped one, means rolled back. It returns false
 // if it finds neither.
-func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
+func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Status, bool, error) {
 	p := []byte(k.Primary)
 	if !j.evidence.Here(p) {
-		return Verdict{}, false, nil
+		return Status{}, false, nil
 	}
 	commit, w, found, err := j.evidence.WriteByStart(p, k.StartTS)
 	if err != nil {
-		return Verdict{}, false, err
+		return Status{}, false, err
 	}
 	if found {
 		why := fmt.Sprintf("the primary committed at %s (record %c)", commit, w.Type)
@@ -163,12 +163,12 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 	}
 	rolled, err := j.evidence.RollbackAt(p, k.StartTS)
 	if err != nil {
-		return Verdict{}, false, err
+		return Status{}, false, err
 	}
 	if rolled {
-		return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, true, nil
+		return Status{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, true, nil
 	}
-	return Verdict{}, false, nil
+	return Status{}, false, nil
 }
 
 // judgeByLocks decides a transaction by the lock of its primary key:
@@ -177,7 +177,7 @@ func (j *Judge) judgeByPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
 //	no lock                 OutcomeRolledBack: the primary is prewritten first, and removed last
 //	an async-commit lock    see judgeAsync
 //	any other lock          OutcomePending
-func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
+func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Status, error) {
 	p := []byte(k.Primary)
 	if !j.evidence.Here(p) {
 		return j.unknownVerdict(k, "the primary key is on a store that was not specified"), nil
@@ -187,18 +187,18 @@ func (j *Judge) judgeByLocks(k mvcc.TxnKey) (Verdict, error) {
 	case errors.Is(err, ErrHidden):
 		return j.unknownVerdict(k, "the records of the primary key are damaged"), nil
 	case err != nil:
-		return Verdict{}, err
+		return Status{}, err
 	case !ok:
-		return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary has neither a lock nor a " +
+		return Status{Outcome: OutcomeRolledBack, Reason: "the primary has neither a lock nor a " +
 			"record of this transaction: it was rolled back"}, nil
 	case l.Pessimistic():
-		return Verdict{Outcome: OutcomePending,
+		return Status{Outcome: OutcomePending,
 				Reason: "the primary is only locked pessimistically: the transaction did not commit"},
 			nil
 	case l.AsyncCommit:
 		return j.judgeAsync(k, l)
 	}
-	return Verdict{Outcome: OutcomePending, Reason: "the primary is still locked: the " +
+	return Status{Outcome: OutcomePending, Reason: "the primary is still locked: the " +
 		"transaction did not commit"}, nil
 }
 
@@ -216,31 +216,31 @@ func (j *Judge) lockOf(user []byte, start mvcc.TS) (mvcc.Lock, bool, error) {
 }
 
 // committedVerdict returns the verdict of a commit, and notes in the reason if it is after T.
-func (j *Judge) committedVerdict(commit mvcc.TS, why string) Verdict {
+func (j *Judge) committedVerdict(commit mvcc.TS, why string) Status {
 	if commit > j.toTS {
 		why += ", after T"
 	}
-	return Verdict{Outcome: OutcomeCommitted, CommitTS: commit, Reason: why}
+	return Status{Outcome: OutcomeCommitted, CommitTS: commit, Reason: why}
 }
 
 // unknownVerdict returns the verdict if a deciding key is damaged, or on no given store. That is
 // OutcomeUnknown, with one exception. j.late has the transactions with a lock whose timestamps are
 // after T. Such a transaction cannot have committed by T, so it gets OutcomeLate.
-func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Verdict {
+func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Status {
 	if late, ok := j.late[k]; ok {
-		return Verdict{Outcome: OutcomeLate, Reason: "another lock of the transaction decides: " +
+		return Status{Outcome: OutcomeLate, Reason: "another lock of the transaction decides: " +
 			late.String()}
 	}
-	return Verdict{Outcome: OutcomeUnknown, Reason: why}
+	return Status{Outcome: OutcomeUnknown, Reason: why}
 }
 
 // judgeAsync decides a transaction whose primary key has an async-commit lock and no record. It is
 // committed as soon as every key is prewritten, at the largest min_commit_ts, although no record
 // says so.
-func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
+func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Status, error) {
 	s, err := j.readSecondaries(k, primary)
 	if err != nil {
-		return Verdict{}, err
+		return Status{}, err
 	}
 	if s.committed.Outcome == OutcomeCommitted { // at one key, and so at all
 		return s.committed, nil
@@ -248,22 +248,22 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 	maxCommit := max(primary.MinCommitTS, s.maxMinCommit)
 	switch {
 	case s.twoPhase.found: // a two-phase commit writes the record of the primary key first
-		return Verdict{Outcome: OutcomePending, Reason: fmt.Sprintf(
+		return Status{Outcome: OutcomePending, Reason: fmt.Sprintf(
 			"async commit fell back to two phases at key %s and the primary has no record: the "+
 				"transaction did not commit", text.Hex(s.twoPhase.key))}, nil
 	case maxCommit > j.toTS && (s.unreadable.found || s.missing.found):
-		return Verdict{Outcome: OutcomeLate, Reason: fmt.Sprintf(
+		return Status{Outcome: OutcomeLate, Reason: fmt.Sprintf(
 			"async commit: a min_commit_ts of %s is after T, so it cannot have committed at or before T", maxCommit)}, nil
 	case s.unreadable.found:
 		return j.unknownVerdict(k, fmt.Sprintf(
 			"async commit: key %s cannot be read in the specified stores",
 			text.Hex(s.unreadable.key))), nil
 	case s.missing.found:
-		return Verdict{Outcome: OutcomeRolledBack, Reason: fmt.Sprintf(
+		return Status{Outcome: OutcomeRolledBack, Reason: fmt.Sprintf(
 			"async commit: key %s was never prewritten, so the transaction did not commit",
 			text.Hex(s.missing.key))}, nil
 	case maxCommit <= k.StartTS: // no valid commit_ts
-		return Verdict{Outcome: OutcomeUnknown, Reason: fmt.Sprintf(
+		return Status{Outcome: OutcomeUnknown, Reason: fmt.Sprintf(
 			"async commit: no key is missing but the largest min_commit_ts %s is not above start_ts", maxCommit)}, nil
 	}
 	return j.committedVerdict(maxCommit,
@@ -275,7 +275,7 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Verdict, error) {
 // secondaries is the state of the other keys of an async commit.
 type secondaries struct {
 	// committed is set if a key has a commit record. The other fields are empty then.
-	committed Verdict
+	committed Status
 	// maxMinCommit is the largest min_commit_ts of their async-commit locks.
 	maxMinCommit mvcc.TS
 
@@ -330,7 +330,7 @@ func (j *Judge) readSecondaries(k mvcc.TxnKey, primary mvcc.Lock) (secondaries, 
 // removes those.
 type TxnVerdict struct {
 	Txn mvcc.TxnKey `json:"transaction"`
-	Verdict
+	Status
 	// Locks is how many locks of it were reported.
 	Locks int `json:"locks"`
 }

@@ -72,7 +72,7 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 }
 
 // writeLines writes a JSON list, one item at a time. The caller must flush w.
-func writeLines(w *bufio.Writer, lines []Line) error {
+func writeLines(w *bufio.Writer, lines []RegionResult) error {
 	fmt.Fprint(w, "[")
 	for i := range lines {
 		line, err := json.Marshal(&lines[i])

@@ -102,7 +102,7 @@ func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
 // interrupted.
 var Fenced = ask.New("store/fenced", (*agent).isFenced)
 
-func (a *agent) isFenced(context.Context, ask.None) (bool, error) {
+func (a *agent) isFenced(context.Context, ask.Empty) (bool, error) {
 	progress.Unwind(a.fs)
 	f, err := engine.ReadFence(a.fs, a.dir)
 	return f != nil && f.Ours, err
@@ -111,7 +111,7 @@ func (a *agent) isFenced(context.Context, ask.None) (bool, error) {
 // Fingerprint changes with each start of TiKV and each repair. The store must be open.
 var Fingerprint = ask.New("store/fingerprint", (*agent).fingerprint)
 
-func (a *agent) fingerprint(context.Context, ask.None) (plan.Fingerprint, error) {
+func (a *agent) fingerprint(context.Context, ask.Empty) (plan.Fingerprint, error) {
 	f, err := report.Fingerprint(a.opened.Store)
 	return f, a.explainStop(err)
 }

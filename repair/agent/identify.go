@@ -49,7 +49,7 @@ func (a *agent) identify(_ context.Context, r Identity) (*Opened, error) {
 // Regions returns the descriptors of the live replicas.
 var Regions = ask.New("store/regions", (*agent).regions)
 
-func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ error) {
+func (a *agent) regions(context.Context, ask.Empty) (live []raftstate.Region, _ error) {
 	for _, r := range a.opened.LiveRegions() {
 		live = append(live, r.State.Region)
 	}
@@ -67,12 +67,12 @@ func (a *agent) hashRewound(_ context.Context, t mvcc.TS) (map[uint64]uint64, er
 // RestoreRegions takes lost region records from the given descriptors.
 var RestoreRegions = ask.New("store/restore-regions", (*agent).restoreRegions)
 
-func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (ask.None, error) {
+func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (ask.Empty, error) {
 	err := heal.RestoreRegions(a.opened.Store, known, a.job.Mend != nil)
 	if err == nil {
 		a.opened.problems = report.StoreProblems(a.opened.Store)
 	}
-	return ask.None{}, a.explainStop(err)
+	return ask.Empty{}, a.explainStop(err)
 }
 
 // identifyByRegions gives a store the only id that fits its regions. Its cluster stays unknown,

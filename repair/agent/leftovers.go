@@ -33,7 +33,7 @@ func (sc *storeChange) deleteOrphanRaftRecords() error {
 			return err
 		}
 		if sc.plan.Mend != nil {
-			sc.Result.Lines = append(sc.Result.Lines, Line{Region: r.Region, Replaced: true,
+			sc.Result.Lines = append(sc.Result.Lines, RegionResult{Region: r.Region, Replaced: true,
 				Action: "delete its raft records, so that TiKV can create a replica again",
 				Before: "no replica", After: "not on this store"})
 		}
@@ -49,7 +49,7 @@ func (sc *storeChange) deleteOrphanRaftRecords() error {
 // part of a transaction. Apply.Holes replaces lost log entries by empty ones, so a commit may lack
 // its prewrite. Adopt gives a new region rows that belonged to no replica.
 func (sc *storeChange) cleanUpBrokenTxns() error {
-	h := &heal.Healing{Store: sc.Store}
+	h := &heal.Plan{Store: sc.Store}
 	// After Join or Holes, search the entire store. Otherwise search only the adopted ranges.
 	searchAll := slices.ContainsFunc(sc.storePlan.Actions, func(act plan.Action) bool {
 		hasHoles := act.Apply != nil && act.Apply.Holes

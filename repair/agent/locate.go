@@ -30,7 +30,7 @@ func (r *Result) Spell(spell advice.Speller) {
 }
 
 // LocateProblems adds the name of a host to the paths in its problems.
-func LocateProblems(h ask.Host, problems []problem.JSON) {
+func LocateProblems(h ask.Host, problems []problem.Record) {
 	for i, j := range problems {
 		j.Where, j.What, j.Next = h.Text(j.Where), h.Text(j.What), h.Text(j.Next)
 		if j.Details != nil {

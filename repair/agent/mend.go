@@ -92,7 +92,7 @@ func identifyAsTold(s *scan.Store, j Job) (possible []uint64, err error) {
 // writes the lines of the file to its output, and returns true. For a directory it returns false.
 var ReportFile = ask.NewOutput("store/report-file", (*agent).reportFile)
 
-func (a *agent) reportFile(_ context.Context, _ ask.None, out io.Writer) (bool, error) {
+func (a *agent) reportFile(_ context.Context, _ ask.Empty, out io.Writer) (bool, error) {
 	st, err := a.fs.Stat(a.dir)
 	if err != nil {
 		return false, base.IO("open", a.dir, err)

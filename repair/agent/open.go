@@ -40,7 +40,7 @@ type openedStore struct {
 	// again after salvage, and whenever the store gets lost records back.
 	problems []problem.Problem
 	// heal has the damage that salvage has found; nil: no file is known to be damaged.
-	heal *heal.Healing
+	heal *heal.Plan
 	// possible are the store ids that fit the regions. Open sets them if the store of a mend has
 	// lost its identity.
 	possible []uint64
@@ -185,9 +185,10 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 }
 
 // Close frees the lock, and keeps the fence. The store can be opened again.
-var Close = ask.New("store/close", func(a *agent, _ context.Context, _ ask.None) (ask.None, error) {
+var Close = ask.New("store/close", func(a *agent, _ context.Context, _ ask.Empty) (ask.Empty,
+	error) {
 	a.closeStore()
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 })
 
 func (a *agent) closeStore() {
@@ -200,7 +201,7 @@ func (a *agent) closeStore() {
 // Salvage looks for damage as the job says, and takes it out of the store's view.
 var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
 
-func (a *agent) salvage(ctx context.Context, _ ask.None) (*Opened, error) {
+func (a *agent) salvage(ctx context.Context, _ ask.Empty) (*Opened, error) {
 	s := a.opened
 	if err := a.summarizeLogs(ctx); err != nil {
 		return a.state(), a.explainStop(err)
@@ -248,7 +249,7 @@ func (a *agent) hasMetDamage(_ context.Context, s Suspicion) (bool, error) {
 // for the result.
 var Examine = ask.New("store/examine", (*agent).examine)
 
-func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
+func (a *agent) examine(context.Context, ask.Empty) (ask.Empty, error) {
 	s := a.opened
 	c := compare.Attach(a.local, s.Store, a.job.Threads)
 	// Tell the comparison at which keys damage has left gaps. s.heal describes only the old state,
@@ -256,11 +257,11 @@ func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 	if a.change == nil {
 		tellGaps(c, s.heal)
 	}
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 }
 
 // tellGaps tells a reader at which keys a healing has found gaps. h may be nil.
-func tellGaps(c *cluster.Local, h *heal.Healing) {
+func tellGaps(c *cluster.Local, h *heal.Plan) {
 	if h == nil {
 		return
 	}
@@ -323,7 +324,7 @@ func (a *agent) explainUnreadable(err error) error {
 // WithoutStore returns the advice for a store that cannot be read because of err. The advice has
 // two choices: to make the store readable, or to give it up with --failed-stores. id is the id of
 // the store; 0 if it is unknown.
-func WithoutStore(dir string, id uint64, err error) advice.Text {
+func WithoutStore(dir string, id uint64, err error) advice.Message {
 	if errors.Is(err, base.ErrUnsupported) { // neither choice keeps what the tool cannot read
 		if own := base.Advice(err); own != nil {
 			return own

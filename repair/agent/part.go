@@ -46,8 +46,8 @@ type storeChange struct {
 	storePlan *plan.StorePlan
 	threads   int
 	memory    int64
-	heal      *heal.Healing // nil: no file is damaged
-	quick     bool          // do not read the values at T
+	heal      *heal.Plan // nil: no file is damaged
+	quick     bool       // do not read the values at T
 	// raftLost: a raft directory that is missing is lost for good.
 	raftLost bool
 	// noPrompt: nobody waits for the preview, so a rewind may write SSTs while it reads.
@@ -79,7 +79,8 @@ func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *st
 		records: &rocks.Run{}, raftBatch: &raftlog.Batch{}, unapplied: []RegionLine{}}
 	sc.Store, sc.Problems = s.Store, s.problems
 	sc.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
-		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
+		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []RegionResult{},
+		Problems: []problem.Record{}}
 	if p.Mend != nil {
 		sc.describeMend()
 	}

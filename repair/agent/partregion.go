@@ -32,9 +32,9 @@ const maxPointDeletes = 100_000
 //
 // The store's files do not change yet. Changed rows go into the overlay of sc.Store, region states
 // and apply states into sc.records, and changes of the raft store into sc.raftBatch.
-func (sc *storeChange) planAction(ctx context.Context, act *plan.Action) (*Line, error) {
+func (sc *storeChange) planAction(ctx context.Context, act *plan.Action) (*RegionResult, error) {
 	r, found := sc.Store.Region(act.RegionID)
-	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
+	line := &RegionResult{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
 		Before: "not on this store", After: replay.PeersText(act.New.Region)}
 	if found {
 		line.Before = r.State.State.String() + ", " + replay.PeersText(r.State.Region)
@@ -127,14 +127,14 @@ func (sc *storeChange) corruptError(op string, region uint64, err error) error {
 
 // regionAdvice returns the next step after an error in the records of a region.
 // In advice.Say, %D is a data directory.
-func (sc *storeChange) regionAdvice(region uint64) advice.Text {
+func (sc *storeChange) regionAdvice(region uint64) advice.Message {
 	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
 		"replicas are intact", region, sc.dir(), region, sc.Store.Ident.StoreID)
 }
 
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
 // because no region covers them any more. The backup keeps the SSTs that hold these data.
-func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Line) error {
+func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *RegionResult) error {
 	const keepMergeState = false
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, keepMergeState)
 	if err != nil {
@@ -154,7 +154,7 @@ func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Lin
 }
 
 // applyEntries applies the log entries of an action to the overlay of the data.
-func (sc *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
+func (sc *storeChange) applyEntries(act *plan.Action, r scan.Region, line *RegionResult) error {
 	t, reason, err := replay.ApplyPlanned(sc.Store, r, act.Apply)
 	if err != nil {
 		return err
@@ -294,7 +294,8 @@ func (sc *storeChange) writeRaftState(act *plan.Action) error {
 }
 
 // describeUnapplied notes what a rewind does with the unapplied entries of a region.
-func (sc *storeChange) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
+func (sc *storeChange) describeUnapplied(act *plan.Action, r scan.Region,
+	line *RegionResult) error {
 	if !sc.storePlan.Rewind || act.Kind != plan.ActionRewrite {
 		return nil
 	}

@@ -32,22 +32,22 @@ type Stamp struct {
 // SetMetaAside moves region-meta into the backup of a repair. A second call does nothing.
 var SetMetaAside = ask.New("pd/set-aside", (*agent).setMetaAside)
 
-func (a *agent) setMetaAside(_ context.Context, r Stamp) (ask.None, error) {
-	return ask.None{}, clean.RegionMetaOf(a.fs, a.dir, r.PlanID, r.Version, r.Now)
+func (a *agent) setMetaAside(_ context.Context, r Stamp) (ask.Empty, error) {
+	return ask.Empty{}, clean.RegionMetaOf(a.fs, a.dir, r.PlanID, r.Version, r.Now)
 }
 
 // Unshare gives a stopped store or PD its own copies of the files that a linked copy shares, and
 // that the server writes in place. If there are none, it takes no lock.
 var Unshare = ask.New("store/unshare", (*agent).unshare)
 
-func (a *agent) unshare(context.Context, ask.None) (_ ask.None, err error) {
+func (a *agent) unshare(context.Context, ask.Empty) (_ ask.Empty, err error) {
 	if linked, err := engine.FindLinked(a.fs, a.dir, nil); err != nil || linked == nil {
-		return ask.None{}, err
+		return ask.Empty{}, err
 	}
 	layout, locks, err := commit.LockDir(a.fs, a.dir, a.host.Scan.Overrides, base.LockExclusive)
 	if err != nil {
-		return ask.None{}, err
+		return ask.Empty{}, err
 	}
 	defer locks.Close()
-	return ask.None{}, engine.Unshare(a.fs, a.dir, layout)
+	return ask.Empty{}, engine.Unshare(a.fs, a.dir, layout)
 }

@@ -110,8 +110,8 @@ func WritePlan(fs base.FS, path string, p *plan.Plan) error {
 }
 
 // Instead returns the next step for a plan that this version cannot carry out.
-func Instead(p *plan.Plan) advice.Text {
-	var again advice.Text
+func Instead(p *plan.Plan) advice.Message {
+	var again advice.Message
 	switch {
 	case !OneCommand(p.PlanID):
 		again = advice.Say("`collect DIR -o FILE` on each store, and plan again with all reports")

@@ -35,12 +35,12 @@ import (
 // previews have amended it.
 var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
 
-func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
+func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.Empty, error) {
 	a.plan = sent.Value.Plan
 	if a.change != nil { // Prepare has run already
 		a.change.switchPlan(a.plan)
 	}
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 }
 
 // switchPlan replaces the plan by its amended form, in which the store may have nothing to do.
@@ -73,7 +73,7 @@ type Prepared struct {
 	Result  *Result
 	Preview *Preview // the loss and the cost of the rewind; nil without one
 	// Problems refuse the change, unless the operator accepts them.
-	Problems []problem.JSON
+	Problems []problem.Record
 	// Changes is false if there is nothing to write: the store needs no change, or has it already.
 	Changes bool
 	// Begun is true if an earlier run of this repair has left its backup on the store. Accepted are
@@ -177,7 +177,7 @@ var MakePreview = ask.New("store/preview", reader.preview).Checked(hasResult)
 // hasResult validates the answer of a far end, so that callers need not test Result for nil.
 func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
 
-func (r reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
+func (r reader) preview(ctx context.Context, _ ask.Empty) (*Prepared, error) {
 	r.writer.options.Say = ask.SayOf(ctx)
 	if err := r.change.completePreview(ctx, r.writer.options); err != nil {
 		return nil, r.writer.explainStop(err)

@@ -103,15 +103,15 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 
 // priceAlone adds the versions in unapplied entries and behind locks to the preview, as far as this
 // store alone knows that they are committed. self answers for the store.
-func (sc *storeChange) priceAlone(ctx context.Context, self ask.Store) (err error) {
+func (sc *storeChange) priceAlone(ctx context.Context, self ask.Client) (err error) {
 	p := sc.Result.Preview
 	if p == nil {
 		return nil
 	}
 	served := servedSpans(sc.plan, sc.Store)
 	isServed := func(key []byte) bool { return plan.HasKey(served, mvcc.EncodeBytes(nil, key)) }
-	p.Price, err = price.Find(ctx, []ask.Store{self}, p.Records(),
-		price.Options{T: p.ToTS, IsServed: isServed})
+	p.Price, err = price.CountRewind(ctx, []ask.Client{self}, p.Records(),
+		price.CountOptions{T: p.ToTS, IsServed: isServed})
 	return err
 }
 
@@ -139,7 +139,7 @@ func (sc *storeChange) describeRewind(t, newest mvcc.TS) *Rewind {
 		DefaultRows: effect.DefaultRows + effect.Locks.Rows, RawRemoved: effect.RawRemoved,
 		LocksRemoved: effect.LocksRemoved, LocksCommitted: effect.LocksCommitted,
 		FencesCleared: effect.GCFencesCleared, Unapplied: sc.unapplied,
-		Problems: []problem.JSON{}}
+		Problems: []problem.Record{}}
 	for _, l := range sc.unapplied {
 		if l.AppliedFirst < l.Last { // the rewind deletes the entries that it does not apply
 			r.RegionsNeutralised++

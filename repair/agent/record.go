@@ -79,8 +79,9 @@ func shortenPlan(p *plan.Plan, store uint64, loss *summary.Summary) *plan.Plan {
 func shortenResult(r *Result, loss *summary.Summary) *Result {
 	short := &Result{RepairID: r.RepairID, PlanID: r.PlanID, PlanHash: r.PlanHash,
 		Command: r.Command, ClusterID: r.ClusterID, StoreID: r.StoreID, Dir: r.Dir, State: r.State,
-		Before: r.Before, After: r.After, Started: r.Started, Ended: r.Ended, Lines: []Line{},
-		Problems: []problem.JSON{}, RepairDirs: r.RepairDirs, Hashes: r.Hashes, LossSummary: loss,
+		Before: r.Before, After: r.After, Started: r.Started, Ended: r.Ended,
+		Lines:    []RegionResult{},
+		Problems: []problem.Record{}, RepairDirs: r.RepairDirs, Hashes: r.Hashes, LossSummary: loss,
 		Counters: r.Counters, Kept: r.Kept, Unseen: r.Unseen, Gaps: r.Gaps,
 		Rewind: shortenRewind(r.Rewind), Totals: (*Totals)(shortenRewind((*Rewind)(r.Totals)))}
 	if r.Losses != nil {
@@ -88,14 +89,15 @@ func shortenResult(r *Result, loss *summary.Summary) *Result {
 	}
 	for _, l := range r.Lines {
 		if l.Replaced { // PD must remove this peer
-			short.Lines = append(short.Lines, Line{Region: l.Region, Kind: l.Kind, Replaced: true})
+			short.Lines = append(short.Lines, RegionResult{Region: l.Region, Kind: l.Kind,
+				Replaced: true})
 		}
 	}
 	seen := map[string]bool{}
 	for _, p := range r.Problems { // their texts can quote values
 		if !seen[p.Name] {
 			seen[p.Name] = true
-			short.Problems = append(short.Problems, problem.JSON{Name: p.Name,
+			short.Problems = append(short.Problems, problem.Record{Name: p.Name,
 				Severity: p.Severity})
 		}
 	}

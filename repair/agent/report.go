@@ -14,10 +14,10 @@ import (
 // Report writes the report of the store, or its answers to the planner.
 var Report = ask.NewOutput("store/report", (*agent).writeReport)
 
-func (a *agent) writeReport(ctx context.Context, o report.Options, out io.Writer) (ask.None,
+func (a *agent) writeReport(ctx context.Context, o report.Options, out io.Writer) (ask.Empty,
 	error) {
 	o.Logs = a.logs
-	return ask.None{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
+	return ask.Empty{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
 }
 
 // chooseLogCache returns the cache of check, or else one for the opened store alone.

@@ -31,12 +31,12 @@ type Result struct {
 	Dir       string `json:"dir,omitempty"` // for people
 	State     string `json:"state"`         // done, unchanged, dry-run, refused, unfinished
 	// Before and After are fingerprints of the store; After is set once the state is "done".
-	Before plan.Fingerprint `json:"fingerprint_before"`
-	After  plan.Fingerprint `json:"fingerprint_after"`
-	Lines  []Line           `json:"regions"` // what happens to each region
-	Rewind *Rewind          `json:"rewind,omitempty"`
-	Raft   *raftlog.Summary `json:"raft_store,omitempty"`
-	Fenced bool             `json:"fenced"` // the fence stays until the command release
+	Before plan.Fingerprint    `json:"fingerprint_before"`
+	After  plan.Fingerprint    `json:"fingerprint_after"`
+	Lines  []RegionResult      `json:"regions"` // what happens to each region
+	Rewind *Rewind             `json:"rewind,omitempty"`
+	Raft   *raftlog.EditCounts `json:"raft_store,omitempty"`
+	Fenced bool                `json:"fenced"` // the fence stays until the command release
 	// DoneBefore: an earlier run has done everything, and this run has written nothing.
 	DoneBefore bool    `json:"done_before,omitempty"`
 	Saved      int     `json:"files_saved"` // in the backup
@@ -45,8 +45,8 @@ type Result struct {
 	Ended      string  `json:"ended,omitempty"`
 	Seconds    float64 `json:"seconds"`
 
-	Problems []problem.JSON `json:"problems"`
-	Backup   string         `json:"backup"`
+	Problems []problem.Record `json:"problems"`
+	Backup   string           `json:"backup"`
 	// PDDirs are the directories of PD whose region-meta the same repair sets aside.
 	PDDirs []string `json:"pd_dirs,omitempty"`
 	// RepairDirs are all directories in which recover or reset makes a backup, or may make one.
@@ -59,7 +59,7 @@ type Result struct {
 	// The next five fields say what damage has cost.
 
 	// Lost names the unreadable parts of files, and the unusable records, that the repair removes.
-	Lost []problem.JSON `json:"lost,omitempty"`
+	Lost []problem.Record `json:"lost,omitempty"`
 	// MayLack names the SQL tables that may lack rows after mend. It can include "the schema".
 	MayLack string `json:"may_lack_rows,omitempty"`
 	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
@@ -99,8 +99,8 @@ type Result struct {
 	Preview *Preview `json:"-"`
 }
 
-// Line is what happens to one region of the store.
-type Line struct {
+// RegionResult is what happens to one region of the store.
+type RegionResult struct {
 	Region  uint64          `json:"region_id"`
 	Kind    plan.ActionKind `json:"kind,omitempty"`   // of a plan's action
 	Action  string          `json:"action,omitempty"` // in words

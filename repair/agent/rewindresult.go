@@ -35,10 +35,10 @@ type Rewind struct {
 	BytesWritten   int64        `json:"bytes_written"`
 	Seconds        float64      `json:"seconds"`
 	// SecondsVerifying is the part of Seconds for reading back and verifying the new SSTs.
-	SecondsVerifying float64        `json:"seconds_verifying"`
-	Problems         []problem.JSON `json:"problems"`
-	Limits           *limits.Limits `json:"limits,omitempty"`
-	Backup           string         `json:"backup"`
+	SecondsVerifying float64          `json:"seconds_verifying"`
+	Problems         []problem.Record `json:"problems"`
+	Limits           *limits.Limits   `json:"limits,omitempty"`
+	Backup           string           `json:"backup"`
 }
 
 // Totals is Rewind under another name. Result embeds it, so that the numbers of a rewind also

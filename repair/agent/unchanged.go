@@ -80,6 +80,6 @@ func (sc *storeChange) peerFingerprint(id uint64) (plan.Fingerprint, error) {
 	return report.PeerFingerprint(r, raw, first, last), err
 }
 
-func (sc *storeChange) mismatchError(reason string, next advice.Text) error {
+func (sc *storeChange) mismatchError(reason string, next advice.Message) error {
 	return commit.Mismatch(sc.Store, sc.plan, reason, next)
 }

@@ -29,7 +29,7 @@ type unplannedRecord struct {
 		Keys []string `json:"keys"`
 	} `json:"args"`
 	// Lines and Gaps go into the result of a mend. Gaps are the replicas that it keeps with damage.
-	Lines []Line             `json:"lines"`
+	Lines []RegionResult     `json:"lines"`
 	Gaps  []plan.KeptReplica `json:"gaps"`
 }
 
@@ -67,7 +67,7 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 	}
 	res := &Result{RepairID: r.RepairID, PlanID: r.RepairID, Command: r.Command,
 		StoreID: r.StoreID, ClusterID: r.ClusterID, State: commit.StateDone, Backup: tx.Backup(),
-		Lines: []Line{}, Problems: []problem.JSON{}}
+		Lines: []RegionResult{}, Problems: []problem.Record{}}
 	var err error
 	if tx.J.State != edit.Done {
 		a.options.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)

@@ -22,7 +22,7 @@ type Witness struct{ ClusterID, StoreID uint64 }
 // OpenWitness makes a store answer the questions of the guard, until Close.
 var OpenWitness = ask.New("store/open-witness", (*agent).openWitness)
 
-func (a *agent) openWitness(ctx context.Context, _ ask.None) (Witness, error) {
+func (a *agent) openWitness(ctx context.Context, _ ask.Empty) (Witness, error) {
 	a.closeStore()
 	so := a.host.Scan
 	// The flags that name directories are about the store that the command changes.

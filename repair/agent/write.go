@@ -90,14 +90,14 @@ func (w *writer) describeChange() *Prepared {
 // CheckDisk fails if the disk could not read a file.
 var CheckDisk = ask.New("store/check-disk", (*writer).checkDisk)
 
-func (w *writer) checkDisk(context.Context, ask.None) (ask.None, error) {
-	return ask.None{}, base.DiskFails(w.part.Store.FS)
+func (w *writer) checkDisk(context.Context, ask.Empty) (ask.Empty, error) {
+	return ask.Empty{}, base.DiskFails(w.part.Store.FS)
 }
 
 // Measure plans the new files without writing them. It ends a dry run.
 var Measure = ask.New("store/measure", (*writer).measure).Checked(ask.NotNil)
 
-func (w *writer) measure(ctx context.Context, _ ask.None) (*Result, error) {
+func (w *writer) measure(ctx context.Context, _ ask.Empty) (*Result, error) {
 	defer progress.Expect(w.fs, 0)
 	if c := w.part.Change; c != nil {
 		d, err := c.Write(ctx, rewrite.CountingSink{})
@@ -112,35 +112,35 @@ func (w *writer) measure(ctx context.Context, _ ask.None) (*Result, error) {
 // CheckSpace fails if a file system has too little room for the change.
 var CheckSpace = ask.New("store/check-space", (*writer).checkSpace)
 
-func (w *writer) checkSpace(ctx context.Context, _ ask.None) (_ ask.None, err error) {
+func (w *writer) checkSpace(ctx context.Context, _ ask.Empty) (_ ask.Empty, err error) {
 	if w.part.Change != nil {
 		err = w.part.Change.CheckSpace(ctx)
 	} else if w.part.Tx == nil {
 		err = commit.CheckIdleSpace(w.part.Store)
 	}
-	return ask.None{}, w.explainStop(err)
+	return ask.Empty{}, w.explainStop(err)
 }
 
 // Consent is the argument of Fence.
 type Consent struct {
 	Force map[string]bool // accepted problems
 	// Guarded are the problems that the guard has found in this store.
-	Guarded []problem.JSON
+	Guarded []problem.Record
 }
 
 // Fence makes the backup with the record of the repair. From then on, TiKV does not start.
 var Fence = ask.New("store/fence", (*writer).fence)
 
-func (w *writer) fence(ctx context.Context, c Consent) (ask.None, error) {
+func (w *writer) fence(ctx context.Context, c Consent) (ask.Empty, error) {
 	r := w.part.Result
 	r.Problems = problem.Merge(r.Problems, c.Guarded)
-	return ask.None{}, w.explainStop(w.part.fence(w.options, c.Force, ask.SayOf(ctx)))
+	return ask.Empty{}, w.explainStop(w.part.fence(w.options, c.Force, ask.SayOf(ctx)))
 }
 
 // Commit writes and verifies the change, and records its result. The store stays fenced.
 var Commit = ask.New("store/commit", (*writer).commit).Checked(ask.NotNil)
 
-func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) {
+func (w *writer) commit(ctx context.Context, _ ask.Empty) (_ *Result, err error) {
 	part := w.part
 	defer progress.Expect(w.fs, part.workAfter)
 	var d *rewrite.Draft
@@ -165,19 +165,19 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 // "": it has passed.
 var RecordExamination = ask.New("store/record-examination", (*writer).recordExamination)
 
-func (w *writer) recordExamination(_ context.Context, failure string) (ask.None, error) {
-	return ask.None{}, w.explainStop(w.part.Tx.Reject(failure))
+func (w *writer) recordExamination(_ context.Context, failure string) (ask.Empty, error) {
+	return ask.Empty{}, w.explainStop(w.part.Tx.Reject(failure))
 }
 
 // Release lets TiKV start again, on files that no linked copy shares.
 var Release = ask.New("store/release", (*writer).release)
 
-func (w *writer) release(context.Context, ask.None) (ask.None, error) {
+func (w *writer) release(context.Context, ask.Empty) (ask.Empty, error) {
 	s := w.part.Store
 	if err := engine.Unshare(s.Disk(), s.Layout.Dir, s.Layout); err != nil {
-		return ask.None{}, w.explainStop(err)
+		return ask.Empty{}, w.explainStop(err)
 	}
-	return ask.None{}, w.explainStop(w.part.Tx.RemoveFence())
+	return ask.Empty{}, w.explainStop(w.part.Tx.RemoveFence())
 }
 
 func (p *Part) dir() string { return p.Store.Layout.Dir }

@@ -22,7 +22,7 @@ import (
 // DirStatus has the repairs of one directory, the oldest first.
 type DirStatus struct {
 	Dir      string `json:"-"`
-	Repairs  []*Backup
+	Repairs  []*Repair
 	Journals []Journal // of Repairs
 	// Mark is a message about a panic_mark_file that belongs to none of the Repairs. TiKV has
 	// written that file, or a repair whose backup is lost.
@@ -64,7 +64,7 @@ type choice struct {
 type Chosen struct {
 	// Backup is the chosen repair. Backup.Unchanged is set if the directory has nothing to undo or
 	// to discard.
-	Backup *Backup
+	Backup *Repair
 	// Before has the fingerprints of all stores that the plan of the repair changes, by store id.
 	Before    map[uint64]plan.Fingerprint
 	ClusterID uint64
@@ -78,10 +78,10 @@ type Chosen struct {
 func (c *Chosen) Locate(h ask.Host) { c.Backup.Locate(h) }
 
 // StatusAll returns the status of each directory. One that fails does not stop the others.
-func StatusAll(ctx context.Context, dirs []ask.Store) []*DirStatus {
+func StatusAll(ctx context.Context, dirs []ask.Client) []*DirStatus {
 	all := make([]*DirStatus, len(dirs))
-	_ = ask.Each(ctx, dirs, ask.InTurn, func(ctx context.Context, i int, d ask.Store) (err error) {
-		if all[i], err = askStatus.Of(ctx, d, ask.None{}); err != nil {
+	_ = ask.Each(ctx, dirs, ask.InTurn, func(ctx context.Context, i int, d ask.Client) (err error) {
+		if all[i], err = askStatus.Of(ctx, d, ask.Empty{}); err != nil {
 			all[i] = &DirStatus{Err: base.InStore(d.Dir(), err)}
 		}
 		return nil
@@ -113,7 +113,7 @@ const (
 //     call has undone the last store.
 //
 // After a crash or a cut link, the same call continues.
-func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
+func UndoAll(ctx context.Context, dirs []ask.Client, o Options) ([]*Repair, error) {
 	const discard = false
 	g := newGroup(dirs, o, discard)
 	defer g.close()
@@ -166,7 +166,7 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 
 func (g *group) fenceAll(ctx context.Context) error {
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return askFence.Do(ctx, d, ask.None{})
+		return askFence.Do(ctx, d, ask.Empty{})
 	})
 }
 
@@ -177,13 +177,13 @@ func (g *group) restoreFiles(ctx context.Context, onlyGiven bool) error {
 		if d.other && onlyGiven {
 			return nil
 		}
-		return askUndo.Do(ctx, d, ask.None{})
+		return askUndo.Do(ctx, d, ask.Empty{})
 	})
 }
 
 // DiscardAll deletes the backups of one repair, if it is finished or undone in all directories. It
 // returns a result for each directory. discard.go says what it keeps.
-func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
+func DiscardAll(ctx context.Context, dirs []ask.Client, o Options) ([]*Repair, error) {
 	const discard = true
 	g := newGroup(dirs, o, discard)
 	defer g.close()
@@ -198,7 +198,7 @@ func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, er
 		return nil, g.explainStop(err)
 	}
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return d.setBackup(askDiscard.Of(ctx, d, ask.None{}))
+		return d.setBackup(askDiscard.Of(ctx, d, ask.Empty{}))
 	})
 	if err != nil {
 		return nil, g.explainStop(err)
@@ -227,7 +227,7 @@ type group struct {
 // groupDir is one directory of a group. request is the argument of its askChoose, and Chosen the
 // answer.
 type groupDir struct {
-	ask.Store
+	ask.Client
 	Chosen
 	request choice
 	// onlyPDCache is true for a directory of PD in which the repair has only moved region-meta. PD
@@ -239,17 +239,17 @@ type groupDir struct {
 }
 
 // setBackup stores the answer of a step, unless the step has failed. It returns err.
-func (d *groupDir) setBackup(b *Backup, err error) error {
+func (d *groupDir) setBackup(b *Repair, err error) error {
 	if err == nil {
 		d.Backup = b
 	}
 	return err
 }
 
-func newGroup(dirs []ask.Store, o Options, discard bool) *group {
+func newGroup(dirs []ask.Client, o Options, discard bool) *group {
 	g := &group{options: o, discard: discard, repairID: o.RepairID}
 	for _, d := range dirs {
-		g.dirs = append(g.dirs, &groupDir{Store: d,
+		g.dirs = append(g.dirs, &groupDir{Client: d,
 			request: choice{Discard: discard, RepairID: o.RepairID,
 				Plan: agent.PlanFile{Plan: o.Plan}}})
 	}
@@ -270,7 +270,7 @@ func (g *group) command() string {
 // itself.
 func (g *group) close() {
 	for _, d := range slices.Concat(g.dirs, g.others) {
-		_ = askUnlock.Do(context.Background(), d, ask.None{})
+		_ = askUnlock.Do(context.Background(), d, ask.Empty{})
 	}
 }
 
@@ -288,7 +288,7 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 		}
 		// PD works without its region cache. Turn the error into a note, and skip this directory in
 		// the later steps.
-		d.Backup = &Backup{RepairID: g.repairID, PlanID: g.repairID, Unchanged: true,
+		d.Backup = &Repair{RepairID: g.repairID, PlanID: g.repairID, Unchanged: true,
 			Notes: []string{metaFailureNote(g.discard, d.Dir(), err)}}
 		return nil
 	}
@@ -301,9 +301,9 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 // choose locks all directories, and finds the repair in each.
 func (g *group) choose(ctx context.Context) error {
 	if len(g.dirs) > 1 {
-		var dirs []ask.Store
+		var dirs []ask.Client
 		for _, d := range g.dirs {
-			dirs = append(dirs, d.Store)
+			dirs = append(dirs, d.Client)
 		}
 		statuses := StatusAll(ctx, dirs)
 		for _, s := range statuses {
@@ -366,9 +366,9 @@ func (g *group) agreeOnRepair(statuses []*DirStatus) {
 //
 // The clocks of hosts can differ, so the order within a directory counts first: see isCovered. The
 // start time decides only between the repairs that are left.
-func (g *group) target(statuses []*DirStatus) (newest *Backup) {
-	var undone *Backup
-	later := func(a, b *Backup) *Backup {
+func (g *group) target(statuses []*DirStatus) (newest *Repair) {
+	var undone *Repair
+	later := func(a, b *Repair) *Repair {
 		if a == nil || b.Started > a.Started {
 			return b
 		}
@@ -394,7 +394,7 @@ func (g *group) target(statuses []*DirStatus) (newest *Backup) {
 // defaultRepair returns the repair that the command would choose in one directory; nil if there is
 // none. discard chooses the newest repair. undo chooses the newest one that is in place: begun, and
 // not yet completely undone.
-func (g *group) defaultRepair(s *DirStatus) *Backup {
+func (g *group) defaultRepair(s *DirStatus) *Repair {
 	for _, b := range slices.Backward(s.Repairs) {
 		if g.discard || b.isInPlace() {
 			return b
@@ -406,14 +406,14 @@ func (g *group) defaultRepair(s *DirStatus) *Backup {
 // isCovered tells whether some directory has b, and a newer repair that the command must prefer.
 // For discard, that is any newer repair. For undo, a repair in place is covered by a newer one in
 // place, and an undone repair by a newer undone one.
-func (g *group) isCovered(b *Backup, statuses []*DirStatus) bool {
+func (g *group) isCovered(b *Repair, statuses []*DirStatus) bool {
 	return slices.ContainsFunc(statuses, func(s *DirStatus) bool {
-		i := slices.IndexFunc(s.Repairs, func(r *Backup) bool { return r.RepairID == b.RepairID })
+		i := slices.IndexFunc(s.Repairs, func(r *Repair) bool { return r.RepairID == b.RepairID })
 		switch {
 		case i < 0:
 			return false
 		case b.Undone() && !g.discard:
-			return slices.ContainsFunc(s.Repairs[i+1:], (*Backup).Undone)
+			return slices.ContainsFunc(s.Repairs[i+1:], (*Repair).Undone)
 		}
 		return (g.discard || s.Repairs[i].isInPlace()) && s.Repairs[i] != g.defaultRepair(s)
 	})
@@ -421,7 +421,7 @@ func (g *group) isCovered(b *Backup, statuses []*DirStatus) bool {
 
 // confirm asks the operator once for all given directories that will change.
 func (g *group) confirm() error {
-	var chosen []*Backup
+	var chosen []*Repair
 	for _, d := range g.dirs {
 		if !d.Backup.Unchanged {
 			chosen = append(chosen, d.Backup)
@@ -436,12 +436,12 @@ func (g *group) confirm() error {
 
 // results returns the repair of each given directory. The first changed one gets the notes about
 // the stores that were not given.
-func (g *group) results() (all []*Backup) {
+func (g *group) results() (all []*Repair) {
 	for _, d := range g.dirs {
 		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
 		all = append(all, d.Backup)
 	}
-	if i := slices.IndexFunc(all, func(b *Backup) bool { return !b.Unchanged }); i >= 0 {
+	if i := slices.IndexFunc(all, func(b *Repair) bool { return !b.Unchanged }); i >= 0 {
 		all[i].Notes = append(all[i].Notes, g.otherNotes()...)
 	}
 	return all
@@ -470,7 +470,7 @@ func (g *group) explainStop(err error) error {
 
 // rerunCommand returns the undo or discard command line for the repair id. %D prints the
 // directories as arguments of the command.
-func (g *group) rerunCommand(id string, dirs ...string) advice.Text {
+func (g *group) rerunCommand(id string, dirs ...string) advice.Message {
 	if g.discard {
 		return advice.Say("`discard --plan-id %s %D`", id, dirs)
 	}

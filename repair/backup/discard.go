@@ -29,7 +29,7 @@ import (
 // So the discard at the end of resume's steps closes a repair, also after an earlier discard.
 
 // hasOpenSteps tells whether discard must keep a record of the repair.
-func (b *Backup) hasOpenSteps() bool {
+func (b *Repair) hasOpenSteps() bool {
 	return b.Done() && b.journal.changesData() && (!b.hasServed || b.loss.ForbidsTiDB())
 }
 
@@ -41,7 +41,7 @@ func (l *directory) chooseToDiscard() (*Chosen, error) {
 	}
 	_, b := findBackup([]*DirStatus{{Repairs: all}}, l.tx.J.PlanID)
 	if b == nil { // without the lock, another discard may be faster
-		b = &Backup{RepairID: l.tx.J.PlanID, PlanID: l.tx.J.PlanID, Unchanged: true}
+		b = &Repair{RepairID: l.tx.J.PlanID, PlanID: l.tx.J.PlanID, Unchanged: true}
 	}
 	b.Unchanged = b.Unchanged || b.Discarded && b.hasOpenSteps()
 	l.chosen = b
@@ -51,7 +51,7 @@ func (l *directory) chooseToDiscard() (*Chosen, error) {
 // askDiscard deletes the backup.
 var askDiscard = ask.New("backups/discard", (*directory).discard).Checked(ask.NotNil)
 
-func (l *directory) discard(context.Context, ask.None) (*Backup, error) {
+func (l *directory) discard(context.Context, ask.Empty) (*Repair, error) {
 	if !l.request.LeavePD {
 		l.chosen.Notes = l.discardMeta(l.fs, l.tx)
 	}
@@ -121,7 +121,7 @@ type ClosedRepair struct {
 // closedPrefix begins the name of the file with a ClosedRepair, in the data directory.
 const closedPrefix = edit.BackupRoot + ".result-"
 
-func (l *directory) saveLoss(b *Backup) error {
+func (l *directory) saveLoss(b *Repair) error {
 	if !b.Done() || b.loss.IsEmpty() {
 		return nil
 	}
@@ -169,7 +169,7 @@ func withoutRecords(statuses []*DirStatus) (filtered []*DirStatus) {
 	for _, s := range statuses {
 		s = new(*s)
 		s.Repairs = slices.DeleteFunc(slices.Clone(s.Repairs),
-			func(b *Backup) bool { return b.Discarded && !b.Fenced })
+			func(b *Repair) bool { return b.Discarded && !b.Fenced })
 		filtered, left = append(filtered, s), left+len(s.Repairs)
 	}
 	if left == 0 {

@@ -19,7 +19,7 @@ import (
 
 // finishCommand returns the command that finishes the repair; nil if the journals do not tell one.
 // unknownPlaces means that the repair has stores that the command cannot name.
-func (r *clusterRepair) finishCommand(unknownPlaces bool) advice.Text {
+func (r *clusterRepair) finishCommand(unknownPlaces bool) advice.Message {
 	switch {
 	case r.Command == clean.Command || r.isOnlyPDLeft():
 		return advice.Say("`clean %D`", r.unfinishedDirs())
@@ -70,7 +70,7 @@ func (r *clusterRepair) canContinuePlan() bool {
 }
 
 // finishPlanCommand returns the command that continues r.Plan; nil if its arguments are unknown.
-func (r *clusterRepair) finishPlanCommand(unknownPlaces bool) advice.Text {
+func (r *clusterRepair) finishPlanCommand(unknownPlaces bool) advice.Message {
 	stores, pds := r.dirNames()
 	fromPlanCommand := !agent.OneCommand(r.RepairID) // and not from recover or reset
 	if fromPlanCommand && (unknownPlaces || r.localPlanFile() != "") {
@@ -103,7 +103,7 @@ func (r *clusterRepair) localPlanFile() string {
 }
 
 // finishApplyCommand returns the apply or release command that continues a plan file.
-func (r *clusterRepair) finishApplyCommand(stores []string, unknownPlaces bool) advice.Text {
+func (r *clusterRepair) finishApplyCommand(stores []string, unknownPlaces bool) advice.Message {
 	file, done := cmp.Or(r.localPlanFile(), "PLAN"), 0
 	for _, j := range r.journals {
 		if j.isStore() && j.State == edit.Done {

@@ -37,8 +37,8 @@ func summarizeBackup(t *edit.Tx, p *plan.Plan, res *agent.Result,
 
 // forgetOldLosses reduces the summaries of a store's repairs to their permanent part, if TiKV has
 // run before a later repair. It also sets hasServed. The repairs are sorted, the oldest first.
-func forgetOldLosses(repairs []*Backup) {
-	var later *Backup
+func forgetOldLosses(repairs []*Repair) {
+	var later *Repair
 	tikvHasRun, hasRunAfterAll := false, false
 	for _, b := range slices.Backward(repairs) {
 		if !b.journal.changesData() {
@@ -65,7 +65,7 @@ func hasFreshClusterRepair(d *DirStatus) bool {
 }
 
 // directlyFollows tells whether a repair has found the store as an earlier one had left it.
-func (b *Backup) directlyFollows(earlier *Backup) bool {
+func (b *Repair) directlyFollows(earlier *Repair) bool {
 	if earlier.Result == nil {
 		return false
 	}

@@ -11,27 +11,27 @@ import (
 )
 
 // doneRepair has changed its store from one fingerprint to another, and has accepted problems.
-func doneRepair(id string, before, after byte, accepted ...string) *Backup {
-	return &Backup{
+func doneRepair(id string, before, after byte, accepted ...string) *Repair {
+	return &Repair{
 		Result: &agent.Result{Before: plan.Fingerprint{before}, After: plan.Fingerprint{after}},
 		journal: Journal{RepairID: id, State: edit.Done,
 			LossSummary: (*summary.Summary)(nil).Accept(accepted...)}}
 }
 
 func TestLossesOfOneOutageAreMerged(t *testing.T) {
-	first := func() *Backup { return doneRepair("a", 1, 2, "empty-region", "lost-schema") }
+	first := func() *Repair { return doneRepair("a", 1, 2, "empty-region", "lost-schema") }
 	for name, c := range map[string]struct {
-		repairs []*Backup
+		repairs []*Repair
 		want    []string
 	}{
-		"in a row": {[]*Backup{first(), doneRepair("z", 2, 3, "raw-data")},
+		"in a row": {[]*Repair{first(), doneRepair("z", 2, 3, "raw-data")},
 			[]string{"empty-region", "lost-schema", "raw-data"}},
-		"with an edit that loses nothing": {[]*Backup{first(), doneRepair("b", 2, 3),
+		"with an edit that loses nothing": {[]*Repair{first(), doneRepair("b", 2, 3),
 			doneRepair("z", 3, 4, "raw-data")},
 			[]string{"empty-region", "lost-schema", "raw-data"}},
-		"TiKV has run": {[]*Backup{first(), doneRepair("z", 7, 8, "raw-data")},
+		"TiKV has run": {[]*Repair{first(), doneRepair("z", 7, 8, "raw-data")},
 			[]string{"lost-schema", "raw-data"}},
-		"on another store, before TiKV ran": {[]*Backup{first()}, []string{"lost-schema"}},
+		"on another store, before TiKV ran": {[]*Repair{first()}, []string{"lost-schema"}},
 	} {
 		forgetOldLosses(c.repairs)
 		store := new(DirStatus)

@@ -26,11 +26,11 @@ import (
 // operator must first do something else.
 type step struct {
 	caption string
-	command advice.Text
-	later   []advice.Text
+	command advice.Message
+	later   []advice.Message
 }
 
-func newStep(caption string, command advice.Text, later ...advice.Text) step {
+func newStep(caption string, command advice.Message, later ...advice.Message) step {
 	return step{caption, command, later}
 }
 
@@ -41,7 +41,7 @@ func newStep(caption string, command advice.Text, later ...advice.Text) step {
 //	Next    `undo DIR`; revert the repair; …
 //
 // If command is nil, both begin with the caption, because later commands must wait for it.
-func (s *State) Advise(caption string, command advice.Text, later ...advice.Text) {
+func (s *State) Advise(caption string, command advice.Message, later ...advice.Message) {
 	s.Steps, s.Next, s.later = advice.Words(caption), advice.Words(caption), later
 	if command != nil {
 		s.Steps = advice.Say("%s: %s", caption, command)
@@ -232,7 +232,7 @@ func (r *clusterRepair) hasUnknownPlaces(s State) bool {
 }
 
 // undoOffer returns a remark that offers the undo; nil if undo would refuse.
-func (r *clusterRepair) undoOffer(s State) advice.Text {
+func (r *clusterRepair) undoOffer(s State) advice.Message {
 	if s.Discarded || r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
 		return nil
 	}
@@ -270,7 +270,7 @@ func (r *clusterRepair) allDirNames() []string { return slices.Concat(r.dirNames
 
 // undoCommand returns the command that takes the repair back on all stores. The command names the
 // repair if undo could choose another one.
-func (r *clusterRepair) undoCommand() advice.Text {
+func (r *clusterRepair) undoCommand() advice.Message {
 	couldBeChosen := func(other *clusterRepair) bool {
 		return other.RepairID != r.RepairID && other.compare(r) >= 0 &&
 			other.hasJournal(dirJournal.isBegunAndNotUndone)
@@ -281,20 +281,20 @@ func (r *clusterRepair) undoCommand() advice.Text {
 	return advice.Say("`undo %D`", r.allDirNames())
 }
 
-func (r *clusterRepair) checkCommand() advice.Text {
+func (r *clusterRepair) checkCommand() advice.Message {
 	return advice.Say("`check %D`", r.allDirNames())
 }
 
-func (r *clusterRepair) statusCommand() advice.Text {
+func (r *clusterRepair) statusCommand() advice.Message {
 	return advice.Say("`status %D`", r.allDirNames())
 }
 
-func (r *clusterRepair) discardCommand() advice.Text {
+func (r *clusterRepair) discardCommand() advice.Message {
 	return advice.Say("`discard --plan-id %s %D`", r.RepairID, r.allDirNames())
 }
 
 // resumeCommand also names PD's directories if resume has to isolate them.
-func (r *clusterRepair) resumeCommand(dirs []string, place location.Fact) advice.Text {
+func (r *clusterRepair) resumeCommand(dirs []string, place location.Status) advice.Message {
 	url := ""
 	if r.Plan != nil {
 		url = place.TrustedURL(r.Plan.PDURL)

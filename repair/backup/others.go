@@ -101,13 +101,13 @@ func (s *storeSearch) visitRecordedPlaces(ctx context.Context) error {
 }
 
 // visit locks a store that may be wanted, and crosses it off.
-func (s *storeSearch) visit(ctx context.Context, store ask.Store) error {
+func (s *storeSearch) visit(ctx context.Context, store ask.Client) error {
 	if s.isComplete() || s.group.isGiven(store) {
 		return nil
 	}
 	// Read the status before locking: this may be a given store under another name, whose lock this
 	// run holds already.
-	status, err := askStatus.Of(ctx, store, ask.None{})
+	status, err := askStatus.Of(ctx, store, ask.Empty{})
 	if err != nil {
 		return err
 	}
@@ -122,25 +122,25 @@ func (s *storeSearch) visit(ctx context.Context, store ask.Store) error {
 	return s.checkStoreWithoutBackup(ctx, d)
 }
 
-func (g *group) isGiven(store ask.Store) bool {
+func (g *group) isGiven(store ask.Client) bool {
 	return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == store.Dir() })
 }
 
 // showsUnwantedStore tells whether b is a backup of this repair, from a store that is not wanted.
-func (s *storeSearch) showsUnwantedStore(b *Backup) bool {
+func (s *storeSearch) showsUnwantedStore(b *Repair) bool {
 	repairBegan := b.State != ""
 	return b.RepairID == s.group.repairID && repairBegan && !s.wanted[b.StoreID]
 }
 
 // lockOther adds a store to g.others, locks it, and selects its backup of the repair. The backup
 // may be absent (Optional), and the store must not touch directories of PD (LeavePD).
-func (g *group) lockOther(ctx context.Context, store ask.Store) (*groupDir, error) {
-	d := &groupDir{Store: store, other: true,
+func (g *group) lockOther(ctx context.Context, store ask.Client) (*groupDir, error) {
+	d := &groupDir{Client: store, other: true,
 		request: choice{RepairID: g.repairID, Optional: true, LeavePD: true}}
 	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
 	chosen, err := askChoose.Of(ctx, d, d.request)
 	if err != nil {
-		d.Backup = &Backup{Unchanged: true} // so the later steps skip d
+		d.Backup = &Repair{Unchanged: true} // so the later steps skip d
 		return nil, err
 	}
 	d.Chosen = *chosen
@@ -154,7 +154,7 @@ func (s *storeSearch) checkStoreWithoutBackup(ctx context.Context, d *groupDir) 
 	if s.isComplete() || hasBackup || isPD {
 		return nil
 	}
-	current, err := askFingerprint.Of(ctx, d, ask.None{})
+	current, err := askFingerprint.Of(ctx, d, ask.Empty{})
 	if err != nil {
 		return err
 	}

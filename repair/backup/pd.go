@@ -116,7 +116,7 @@ func (g *group) connectAndRun(ctx context.Context, pds []recordedPD) error {
 
 // runInRecordedPD runs the command in the first place of pd that has the backup. dirs and status
 // have one element for each place.
-func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
+func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.Client,
 	status []*DirStatus) error {
 	if i, backup := findBackup(status, pd.store.Backup.RepairID); i >= 0 {
 		err := g.undoOrDiscardPD(ctx, pd, dirs[i], backup)
@@ -132,17 +132,17 @@ func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []ask.S
 	return nil
 }
 
-func (g *group) undoOrDiscardPD(ctx context.Context, pd recordedPD, dir ask.Store,
-	backup *Backup) error {
+func (g *group) undoOrDiscardPD(ctx context.Context, pd recordedPD, dir ask.Client,
+	backup *Repair) error {
 	options := Options{RepairID: pd.store.Backup.RepairID}
 	if g.discard {
-		_, err := DiscardAll(ctx, []ask.Store{dir}, options)
+		_, err := DiscardAll(ctx, []ask.Client{dir}, options)
 		return err
 	}
 	if backup.Undone() {
 		return nil
 	}
-	if _, err := UndoAll(ctx, []ask.Store{dir}, options); err != nil {
+	if _, err := UndoAll(ctx, []ask.Client{dir}, options); err != nil {
 		return err
 	}
 	pd.store.notes = append(pd.store.notes, metaIsBack+dir.Dir())
@@ -160,7 +160,7 @@ func (g *group) turnFailureIntoNote(pd recordedPD, dir string, err error) error 
 
 // findBackup returns the index of the first directory with a backup of a repair, and that backup.
 // The index is -1 if no directory has one.
-func findBackup(dirs []*DirStatus, repairID string) (int, *Backup) {
+func findBackup(dirs []*DirStatus, repairID string) (int, *Repair) {
 	for i, d := range dirs {
 		for _, b := range d.Repairs {
 			if b.RepairID == repairID {

@@ -114,7 +114,7 @@ func compareResults(p *plan.Plan, results []*agent.Result) (compared, missing in
 }
 
 // replicasDiffer returns why no store must be released; nil if no replicas differ.
-func replicasDiffer(differ []verify.Violation, undo advice.Text) error {
+func replicasDiffer(differ []verify.Violation, undo advice.Message) error {
 	if len(differ) == 0 {
 		return nil
 	}
@@ -158,7 +158,7 @@ func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 }
 
 func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
-	refuse := func(reason string, next advice.Text) error {
+	refuse := func(reason string, next advice.Message) error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "release plan " + o.Plan.PlanID,
 			Path: dir, Reason: reason, Advice: next}
 	}

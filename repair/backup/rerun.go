@@ -22,7 +22,7 @@ import (
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
 // decisions. With other decisions, the command would not count as the same repair. The result has
 // one element for each flag, and no directories: pass it to joinCommandLine.
-func (r *clusterRepair) recoverOrResetCommand() advice.Text {
+func (r *clusterRepair) recoverOrResetCommand() advice.Message {
 	// r.Plan is not a plan.Plan, but an extract of it (Decisions).
 	decisions, t := r.Plan, advice.Say("`recover`")
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
@@ -53,7 +53,7 @@ func (r *clusterRepair) recoverOrResetCommand() advice.Text {
 }
 
 // byHandFlag returns the flag that repeats the operator's decision about one region.
-func byHandFlag(h plan.ByHand) advice.Text {
+func byHandFlag(h plan.ByHand) advice.Message {
 	switch h.What {
 	case "winner":
 		return advice.Say("`--winner %d=%d`", h.Region, h.Store)
@@ -65,7 +65,7 @@ func byHandFlag(h plan.ByHand) advice.Text {
 
 // joinCommandLine joins the elements of t into one command line, and appends the directories of PD
 // and of the stores.
-func joinCommandLine(t advice.Text, pds, stores []string) advice.Text {
+func joinCommandLine(t advice.Message, pds, stores []string) advice.Message {
 	for _, dir := range pds {
 		t = append(t, advice.Say("`--pd %D`", dir)...)
 	}
@@ -76,7 +76,7 @@ func joinCommandLine(t advice.Text, pds, stores []string) advice.Text {
 	for _, dir := range stores {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
 	}
-	return advice.Text{{Command: args}}
+	return advice.Message{{Command: args}}
 }
 
 // The backups come from hosts that are not trusted, so status prints only the commands and flags
@@ -109,7 +109,7 @@ func Repeatable(typed []advice.Flag) []advice.Flag {
 
 // withTypedFlags inserts the flags that the operator typed for the repair into the first command of
 // t. It takes only the flags in names.
-func (r *clusterRepair) withTypedFlags(names []string, t advice.Text) advice.Text {
+func (r *clusterRepair) withTypedFlags(names []string, t advice.Message) advice.Message {
 	// apply can run separately for each store, with paths that fit only that store.
 	if r.Command == agent.CommandApply && !r.hasSameFlagsEverywhere() {
 		return t

@@ -71,26 +71,26 @@ type State struct {
 	// Stopped: TiKV has run since the repair, but no store of the deployment runs now.
 	Stopped bool `json:"stores_stopped,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
-	Next advice.Text `json:"-"`
+	Next advice.Message `json:"-"`
 	// Steps is the same advice for a screen, where each command follows its caption. Advise sets
 	// both.
-	Steps advice.Text `json:"-"`
+	Steps advice.Message `json:"-"`
 	// Undo is the command that takes the repair back on all stores.
-	Undo advice.Text `json:"-"`
+	Undo advice.Message `json:"-"`
 	// Start is set if the repair is undone on all stores. Next then asks for a check.
 	Start *StartAdvice `json:"-"`
 
-	location location.Fact
+	location location.Status
 	// resume is the next command, if the repair waits for it. later are the sentences after it.
-	resume advice.Text
-	later  []advice.Text
+	resume advice.Message
+	later  []advice.Message
 }
 
 // StartAdvice lets a caller that makes the check itself replace State.Steps.
 type StartAdvice struct {
 	Dirs []string // to check
 	// IfSound is the advice if the servers can start. Discard is its part that holds anyway.
-	IfSound, Discard advice.Text
+	IfSound, Discard advice.Message
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -127,10 +127,10 @@ func (s State) Refusal(command string) error {
 
 // StateOf returns the state of the cluster that has these directories of stores and of PD. It is
 // about the repair that needs attention first, and else about the newest one.
-func StateOf(dirs []*DirStatus) State { return StateAt(dirs, location.Fact{}) }
+func StateOf(dirs []*DirStatus) State { return StateAt(dirs, location.Status{}) }
 
 // StateAt is StateOf with a next step that fits the location of the directories.
-func StateAt(dirs []*DirStatus, place location.Fact) State {
+func StateAt(dirs []*DirStatus, place location.Status) State {
 	var r *clusterRepair
 	all := repairsOf(dirs)
 	for _, other := range all {

@@ -142,7 +142,7 @@ func TestStateOf(t *testing.T) {
 		{"started half undone", "undone done~ . .", nil, InService, discard, ""},
 	} {
 		dirs := journals(c.dirs, c.change)
-		s := StateAt(dirs, location.Fact{Kind: location.Same})
+		s := StateAt(dirs, location.Status{Kind: location.Same})
 		missing := ""
 		if s.NotGiven > 0 {
 			missing = s.Missing()
@@ -168,7 +168,7 @@ func TestStateOf(t *testing.T) {
 func TestAdvise(t *testing.T) {
 	undo, later := advice.Say("`undo /1`"), advice.Say("then: `check /1`")
 	var s State
-	want := func(steps, next advice.Text) {
+	want := func(steps, next advice.Message) {
 		t.Helper()
 		if !reflect.DeepEqual(s.Steps, steps) || !reflect.DeepEqual(s.Next, next) {
 			t.Errorf("Steps is %q, and Next %q", s.Steps, s.Next)

@@ -18,11 +18,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// Backup describes one repair of a data directory, for status, undo and discard.
+// Repair describes one repair of a data directory, for status, undo and discard.
 //
 // A directory keeps one backup for each repair, and undo takes them back from the newest to the
 // oldest. A repair is "in place" from its beginning until it is completely undone.
-type Backup struct {
+type Repair struct {
 	RepairID string `json:"repair_id"`
 	PlanID   string `json:"plan_id"` // always equal to RepairID
 	Command  string `json:"verb,omitempty"`
@@ -45,7 +45,7 @@ type Backup struct {
 	Next       string `json:"next,omitempty"`
 	// Next is the operator's next step as plain text. Advice is the same step in structured form,
 	// so that hosts and flags can still be added to its commands.
-	Advice advice.Text `json:"advice,omitempty"`
+	Advice advice.Message `json:"advice,omitempty"`
 	// Error is why the last run of an unfinished repair stopped, if that run could still write it
 	// down.
 	Error string `json:"error,omitempty"`
@@ -83,7 +83,7 @@ type Backup struct {
 }
 
 // Spell completes the suggested commands in b with their hosts and flags.
-func (b *Backup) Spell(spell advice.Speller) {
+func (b *Repair) Spell(spell advice.Speller) {
 	spell.Respell(&b.Advice, &b.Next)
 	if b.Result != nil {
 		b.Result.Spell(spell)
@@ -109,13 +109,13 @@ type anyRecord struct {
 	commit.Record
 	// Preview is set if the repair is the store's part of a plan, finished or not.
 	Preview *struct {
-		Regions []agent.Line    `json:"regions"`
-		Rewind  json.RawMessage `json:"rewind"`
-		Dirs    []string        `json:"repair_dirs"`
-		PDDirs  []string        `json:"pd_dirs"`
+		Regions []agent.RegionResult `json:"regions"`
+		Rewind  json.RawMessage      `json:"rewind"`
+		Dirs    []string             `json:"repair_dirs"`
+		PDDirs  []string             `json:"pd_dirs"`
 	} `json:"preview"`
 	// Lines are set by the commands that edit single regions, such as cut-tail.
-	Lines []agent.Line `json:"lines"`
+	Lines []agent.RegionResult `json:"lines"`
 }
 
 // describeBackup describes the repair t of the data directory dir, mostly from its journal t.J.
@@ -124,8 +124,8 @@ type anyRecord struct {
 //
 // It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
 // empty.
-func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Backup {
-	b := &Backup{
+func describeBackup(t *edit.Tx, mark *engine.Fence, newer, dir string) *Repair {
+	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
 		Command:    t.J.Command,
@@ -216,7 +216,7 @@ func resultOf(t *edit.Tx) *agent.Result {
 }
 
 // SetNext replaces the next step.
-func (b *Backup) SetNext(next advice.Text) { b.Advice, b.Next = next, next.String() }
+func (b *Repair) SetNext(next advice.Message) { b.Advice, b.Next = next, next.String() }
 
 // planOf returns the plan for several stores that a repair belongs to; nil if there is none.
 func planOf(t *edit.Tx) *plan.Plan {
@@ -242,7 +242,7 @@ func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 }
 
 // addOperations fills b.Operations from the record of the repair.
-func (b *Backup) addOperations(p *anyRecord) {
+func (b *Repair) addOperations(p *anyRecord) {
 	const entireStore = 0 // in place of a region
 	add := func(region uint64, kind string) {
 		b.Operations = append(b.Operations, Operation{ID: len(b.Operations) + 1, Region: region,
@@ -268,21 +268,21 @@ func (b *Backup) addOperations(p *anyRecord) {
 }
 
 // Done tells whether the repair is complete on this store. The fence may still be there.
-func (b *Backup) Done() bool { return b.State == string(edit.Done) }
+func (b *Repair) Done() bool { return b.State == string(edit.Done) }
 
 // isInPlace tells whether a directory with a journal in state s holds the repair, or a part of it,
 // so that undo has work to do.
 func isInPlace(s edit.State) bool { return (&edit.Tx{J: edit.Journal{State: s}}).InPlace() }
 
-func (b *Backup) isInPlace() bool { return isInPlace(edit.State(b.State)) }
+func (b *Repair) isInPlace() bool { return isInPlace(edit.State(b.State)) }
 
 // hasClusterWideID tells whether the repair has the same id in all directories of a cluster.
-func (b *Backup) hasClusterWideID() bool {
+func (b *Repair) hasClusterWideID() bool {
 	return agent.OneCommand(b.RepairID) || b.Command == agent.CommandApply
 }
 
 // Undone tells whether the old files are back.
-func (b *Backup) Undone() bool { return b.State == string(edit.Undone) }
+func (b *Repair) Undone() bool { return b.State == string(edit.Undone) }
 
 // MarkText says whose panic_mark_file is in a data directory without repairs; "" if there is none.
 func MarkText(fs base.FS, dir string) (string, error) {
@@ -300,7 +300,7 @@ func MarkText(fs base.FS, dir string) (string, error) {
 
 // Status lists the repairs of a data directory, the oldest first. It takes no locks, so that it
 // works while a repair runs.
-func Status(fs base.FS, dir string) ([]*Backup, error) {
+func Status(fs base.FS, dir string) ([]*Repair, error) {
 	txs, err := edit.List(fs, dir)
 	if err != nil {
 		return nil, err
@@ -309,7 +309,7 @@ func Status(fs base.FS, dir string) ([]*Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]*Backup, len(txs))
+	out := make([]*Repair, len(txs))
 	newer := ""
 	for i, t := range slices.Backward(txs) {
 		out[i] = describeBackup(t, f, newer, dir)
@@ -323,7 +323,7 @@ func Status(fs base.FS, dir string) ([]*Backup, error) {
 
 // Locate adds the host h to the paths and commands in a Backup that a far end has sent. It
 // implements ask.Located.
-func (b *Backup) Locate(h ask.Host) {
+func (b *Repair) Locate(h ask.Host) {
 	if b == nil {
 		return
 	}

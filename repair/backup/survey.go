@@ -19,8 +19,8 @@ import (
 //
 // The backups usually record where the other stores are. If they do not, Survey tries the places in
 // known. reach connects to places, each DIR or HOST:DIR.
-func Survey(ctx context.Context, dirs []ask.Store, known []string,
-	reach func(places []string) []ask.Store) []*DirStatus {
+func Survey(ctx context.Context, dirs []ask.Client, known []string,
+	reach func(places []string) []ask.Client) []*DirStatus {
 	statuses := StatusAll(ctx, dirs)
 	for _, s := range StatusAll(ctx, reach(placesToSurvey(statuses, known))) {
 		s.addedBySurvey = true

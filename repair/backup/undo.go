@@ -44,21 +44,21 @@ type Options struct {
 	TempDir string
 	// Confirm is called once, with the chosen repair of each directory that will change; false
 	// declines. Nil accepts.
-	Confirm func([]*Backup) (bool, error)
+	Confirm func([]*Repair) (bool, error)
 	// Reach returns the directories of PD that a repair has recorded, on any hosts. Spell adapts a
 	// suggested command to the way in which they are reached. Both may be nil.
-	Reach func(places []string) []ask.Store
-	Spell func(advice.Text) advice.Text
+	Reach func(places []string) []ask.Client
+	Spell func(advice.Message) advice.Message
 	// Others connects to the other stores of a repair, and returns those whose hosts answer. It
 	// gets the places that the repair has recorded, if any. Nil reaches none.
-	Others func(recorded []string) []ask.Store
+	Others func(recorded []string) []ask.Client
 }
 
 // Undo takes back the newest repair that is in place, whatever its state. Before it removes the
 // fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
 // been started since. If every repair is undone already, it returns no error.
-func Undo(fs base.FS, dir string, o Options) (*Backup, error) {
-	all, err := UndoAll(context.Background(), []ask.Store{attachLocal(fs, dir, o)}, o)
+func Undo(fs base.FS, dir string, o Options) (*Repair, error) {
+	all, err := UndoAll(context.Background(), []ask.Client{attachLocal(fs, dir, o)}, o)
 	if err != nil {
 		return nil, err
 	}
@@ -66,15 +66,15 @@ func Undo(fs base.FS, dir string, o Options) (*Backup, error) {
 }
 
 // Discard deletes the backup of a finished or undone repair.
-func Discard(fs base.FS, dir string, o Options) (*Backup, error) {
-	all, err := DiscardAll(context.Background(), []ask.Store{attachLocal(fs, dir, o)}, o)
+func Discard(fs base.FS, dir string, o Options) (*Repair, error) {
+	all, err := DiscardAll(context.Background(), []ask.Client{attachLocal(fs, dir, o)}, o)
 	if err != nil {
 		return nil, err
 	}
 	return all[0], nil
 }
 
-func attachLocal(fs base.FS, dir string, o Options) ask.Store {
+func attachLocal(fs base.FS, dir string, o Options) ask.Client {
 	at := ask.NewLocal(dir)
 	Attach(at, fs, o)
 	return at
@@ -101,7 +101,7 @@ type directory struct {
 	// tx is the chosen repair; nil: there is nothing to do.
 	tx *edit.Tx
 	// chosen describes tx for askDiscard.
-	chosen *Backup
+	chosen *Repair
 	// notes say what askUndo has done in the directories of PD. askRelease returns them.
 	notes []string
 	// A repair may also set PD's region-meta aside. restoreMeta undoes that, and discardMeta
@@ -117,7 +117,7 @@ const writingBegun, writingNotBegun = true, false
 // askStatus lists the repairs of a directory. It takes no lock.
 var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNil)
 
-func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
+func (l *directory) status(context.Context, ask.Empty) (s *DirStatus, err error) {
 	_, statErr := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
 	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: statErr != nil}
 	there, err := base.Exists(l.fs, l.dir)
@@ -127,7 +127,7 @@ func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) 
 	for _, b := range s.Repairs {
 		s.Journals = append(s.Journals, b.journal)
 	}
-	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Backup) bool { return b.Fenced }) {
+	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Repair) bool { return b.Fenced }) {
 		s.Mark, err = MarkText(l.fs, l.dir)
 	}
 	return s, err
@@ -135,9 +135,9 @@ func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) 
 
 var askUnlock = ask.New("backups/close", (*directory).unlock)
 
-func (l *directory) unlock(context.Context, ask.None) (ask.None, error) {
+func (l *directory) unlock(context.Context, ask.Empty) (ask.Empty, error) {
 	l.free()
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 }
 
 func (l *directory) free() {
@@ -230,7 +230,7 @@ func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 	if r.Plan.Plan != nil && !r.Discard && l.layout != nil {
 		err = l.verifyUntouched(r.Plan.Plan)
 	}
-	return &Chosen{Backup: &Backup{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
+	return &Chosen{Backup: &Repair{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
 		Unchanged: true}}, err
 }
 
@@ -256,16 +256,16 @@ func (l *directory) find(id string) (*edit.Tx, error) {
 // askFence begins the undo. From then on TiKV does not start, and the repair cannot be finished.
 var askFence = ask.New("backups/fence", (*directory).fence)
 
-func (l *directory) fence(context.Context, ask.None) (ask.None, error) {
-	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, l.tx.BeginUndo())
+func (l *directory) fence(context.Context, ask.Empty) (ask.Empty, error) {
+	return ask.Empty{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, l.tx.BeginUndo())
 }
 
 // askUndo puts the old files back, and verifies them. The store stays fenced.
 var askUndo = ask.New("backups/undo", (*directory).undo)
 
-func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
+func (l *directory) undo(context.Context, ask.Empty) (ask.Empty, error) {
 	err := l.restoreFiles()
-	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
+	return ask.Empty{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 }
 
 func (l *directory) restoreFiles() error {
@@ -288,7 +288,7 @@ func (l *directory) restoreFiles() error {
 // askRelease ends the undo, unless the store has to stay fenced.
 var askRelease = ask.New("backups/release", (*directory).release).Checked(ask.NotNil)
 
-func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error) {
+func (l *directory) release(_ context.Context, stayFenced bool) (*Repair, error) {
 	if !stayFenced {
 		// The undo has put old files back, which a linked copy may share.
 		err := engine.Unshare(l.fs, l.dir, l.layout)
@@ -303,7 +303,7 @@ func (l *directory) release(_ context.Context, stayFenced bool) (*Backup, error)
 	if err != nil {
 		return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 	}
-	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == l.tx.J.PlanID })]
+	own := all[slices.IndexFunc(all, func(b *Repair) bool { return b.RepairID == l.tx.J.PlanID })]
 	own.Notes = l.notes
 	// Name the repair that the next undo would take back.
 	for _, b := range all {
@@ -331,7 +331,7 @@ type storeIdentity struct {
 // askFingerprint is agent.Fingerprint for a locked directory.
 var askFingerprint = ask.New("backups/fingerprint", (*directory).fingerprint)
 
-func (l *directory) fingerprint(context.Context, ask.None) (f storeIdentity, err error) {
+func (l *directory) fingerprint(context.Context, ask.Empty) (f storeIdentity, err error) {
 	if l.layout == nil { // PD
 		return f, nil
 	}

@@ -99,7 +99,7 @@ type target struct {
 	locks io.Closer
 	o     *Options
 	// known is the data of a PD, from readPD; nil for a store, or if they cannot be read.
-	known *pd.Knowledge
+	known *pd.MemberState
 	// tx is the repair: an interrupted one that resume has found, or the one that apply begins.
 	tx *edit.Tx
 	// record is the plan.json of the backup. begin makes it, or resume reads it. It has no RepairID
@@ -209,7 +209,7 @@ func (c *target) resume() error {
 	if err != nil || tx == nil {
 		return err
 	}
-	refuse := func(reason string, next advice.Text) error {
+	refuse := func(reason string, next advice.Message) error {
 		return commit.CannotContinue(c.dir, tx, reason, next)
 	}
 	switch {

@@ -306,7 +306,7 @@ func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err er
 }
 
 // CannotContinue is the error of a command that finds an unfinished repair and must not finish it.
-func CannotContinue(dir string, tx *edit.Tx, reason string, next advice.Text) error {
+func CannotContinue(dir string, tx *edit.Tx, reason string, next advice.Message) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "continue repair " + tx.J.PlanID, Path: dir,
 		Reason: reason, Advice: next}
 }

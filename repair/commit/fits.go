@@ -12,13 +12,13 @@ import (
 )
 
 // Mismatch is the error of a store that does not fit a plan.
-func Mismatch(s *scan.Store, p *plan.Plan, reason string, next advice.Text) *base.Error {
+func Mismatch(s *scan.Store, p *plan.Plan, reason string, next advice.Message) *base.Error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "apply plan " + p.PlanID,
 		Path: s.Layout.Dir, Reason: reason, Advice: next}
 }
 
 // PlanAgain is the next step if a store has changed since its report.
-func PlanAgain(s *scan.Store) advice.Text {
+func PlanAgain(s *scan.Store) advice.Message {
 	return advice.Say("`collect %D -o FILE`, then plan again with all reports", s.Layout.Dir)
 }
 
@@ -37,7 +37,7 @@ func Blocked(s *scan.Store, p *plan.Plan) error {
 // has open questions.
 func PartOf(s *scan.Store, p *plan.Plan) (*plan.StorePlan, error) {
 	id := s.Ident
-	refuse := func(reason string, next advice.Text) (*plan.StorePlan, error) {
+	refuse := func(reason string, next advice.Message) (*plan.StorePlan, error) {
 		return nil, Mismatch(s, p, reason, next)
 	}
 	switch {

@@ -112,7 +112,7 @@ func (e *fullDiskError) Unwrap() error { return e.error }
 // fullDiskAdvice returns the first step after an error of a full disk, with the space that the
 // command needs. After other errors it returns nil.
 // The text ends with ", then ", so that the caller can append the next step. f may be nil.
-func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Text {
+func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Message {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return nil
 	}
@@ -133,7 +133,7 @@ func fullDiskAdvice(fs base.FS, dir, command string, f *engine.Fence, err error)
 
 // FreeSome returns the next step if the file system of fullDir has too little space for
 // a command on the store dir.
-func FreeSome(fs base.FS, dir, fullDir string, needed int64) advice.Text {
+func FreeSome(fs base.FS, dir, fullDir string, needed int64) advice.Message {
 	neededMiB := (needed-1)>>20 + 1 // rounded up
 	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", fullDir,
 		neededMiB)

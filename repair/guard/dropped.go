@@ -54,7 +54,7 @@ func (g *guard) fetchSchema(ctx context.Context) (firstErr error) {
 	}
 	var shares []*schemaShare
 	for _, s := range g.members {
-		answer, err := Tables.Of(ctx, s.Store, ask.None{})
+		answer, err := Tables.Of(ctx, s.Store, ask.Empty{})
 		if err != nil {
 			firstErr, answer.Partial = cmp.Or(firstErr, err), true
 		}

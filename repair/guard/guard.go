@@ -20,7 +20,7 @@ import (
 
 // Member is a store with its part of a repair.
 type Member struct {
-	Store   ask.Store
+	Store   ask.Client
 	Actions []plan.Action
 	// Forgets means that the repair gives up replicas whose region records are lost. Their rows may
 	// be at any key outside the live regions.
@@ -42,7 +42,7 @@ type Repair struct {
 	// deletes them later.
 	Evicted []plan.RegionStore
 	// Problems are those that the command has found itself.
-	Problems []problem.JSON
+	Problems []problem.Record
 	// SafePoint: GC may have deleted versions up to here. It is mvcc.MaxTS if nobody knows.
 	SafePoint mvcc.TS
 	// Equal are the replicas whose rows an examination has read and found equal, by region id. It

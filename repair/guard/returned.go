@@ -16,7 +16,7 @@ import (
 // returnedStoreOf returns the details of j if it is a returned-store problem that the guard can
 // solve, and nil otherwise. The plan must keep none of the store's old replicas, because the guard
 // then compares all their rows.
-func returnedStoreOf(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
+func returnedStoreOf(p *plan.Plan, j problem.Record) *problem.ReturnedStore {
 	x := new(problem.ReturnedStore)
 	if j.Name != x.Name() {
 		return nil
@@ -56,7 +56,7 @@ func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 // Decides tells whether a plan can still be applied if the guard finds no lost rows. That is so if
 // no problem blocks the plan, or only returned-store problems that Settle can solve.
 func Decides(p *plan.Plan) bool {
-	return !slices.ContainsFunc(p.Blocking(), func(j problem.JSON) bool {
+	return !slices.ContainsFunc(p.Blocking(), func(j problem.Record) bool {
 		return returnedStoreOf(p, j) == nil
 	})
 }

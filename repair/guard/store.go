@@ -57,7 +57,7 @@ func (l Local) digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 	return d, l.wrapError(err)
 }
 
-func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (ask.None, error) {
+func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (ask.Empty, error) {
 	defer progress.Begin(l.Store.FS, progressTitle).End()
 	e := json.NewEncoder(out)
 	var writeErr error
@@ -66,18 +66,18 @@ func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (a
 		return writeErr
 	})
 	if writeErr != nil { // the guard needs no more rows
-		return ask.None{}, writeErr
+		return ask.Empty{}, writeErr
 	}
-	return ask.None{}, l.wrapError(err)
+	return ask.Empty{}, l.wrapError(err)
 }
 
-func (l Local) tables(ctx context.Context, _ ask.None) (Schema, error) {
+func (l Local) tables(ctx context.Context, _ ask.Empty) (Schema, error) {
 	schema, err := l.Schema(ctx)
 	return schema, l.wrapError(err)
 }
 
 // streamRows calls fn for the answer to Rows.
-func streamRows(ctx context.Context, s ask.Store, q plan.RowQuery, fn func(plan.Row) error) error {
+func streamRows(ctx context.Context, s ask.Client, q plan.RowQuery, fn func(plan.Row) error) error {
 	_, err := Rows.To(ctx, s, q, &plan.LineWriter{Add: func(line []byte) error {
 		var x plan.Row
 		if err := json.Unmarshal(line, &x); err != nil {

@@ -25,7 +25,7 @@ type stream struct {
 	stop func()
 }
 
-func newStream(ctx context.Context, s ask.Store, q plan.RowQuery) *stream {
+func newStream(ctx context.Context, s ask.Client, q plan.RowQuery) *stream {
 	v := new(stream)
 	v.pull, v.stop = iter.Pull(func(yield func(plan.Row) bool) {
 		v.err = streamRows(ctx, s, q, func(x plan.Row) error {

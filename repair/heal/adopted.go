@@ -12,7 +12,7 @@ import (
 // If no usable replica of a range is left, a repair creates a new region there. That region
 // "adopts" the leftover rows that the store still has in the range. These rows may be incomplete,
 // so the repair checks them with FindBrokenIn. The range need not have a region yet.
-func (h *Healing) FindBrokenIn(lower, upper []byte) error {
+func (h *Plan) FindBrokenIn(lower, upper []byte) error {
 	// findBrokenLocks searches the entire store, so its results need a filter. LockKey turns a user
 	// key into its database key without a timestamp.
 	add := func(b brokenRecord) {

@@ -20,7 +20,7 @@ import (
 // EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the SSTs,
 // and pointers to the others are deleted. Titan reads an entire file when it collects garbage, and
 // TiKV stops if that fails.
-func (h *Healing) EmptyBlobs() error {
+func (h *Plan) EmptyBlobs() error {
 	if h.Store.Titan == nil {
 		return h.checkNoBlobPointers()
 	}
@@ -48,7 +48,7 @@ func (h *Healing) EmptyBlobs() error {
 
 // moveValues copies about 16 MiB of values out of damaged blob files into the view, and deletes the
 // pointers to unreadable ones. It returns the key at which to go on; nil at the end.
-func (h *Healing) moveValues(from []byte) (next []byte, err error) {
+func (h *Plan) moveValues(from []byte) (next []byte, err error) {
 	iter, err := h.recordsIn(scan.CFDefault, h.blobRanges, from)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ type movedValue struct {
 
 // readBlobBatch reads the next values whose blob files are damaged or not live, and notes these
 // files as damaged. next is the key at which to go on; nil at the end.
-func (h *Healing) readBlobBatch(iter *rangeStream) (moved []movedValue, next []byte, err error) {
+func (h *Plan) readBlobBatch(iter *rangeStream) (moved []movedValue, next []byte, err error) {
 	const batchBytes = 16 << 20
 	size := 0
 	for ok := iter.First(); ok && err == nil; ok = iter.Next() {
@@ -108,7 +108,7 @@ func (h *Healing) readBlobBatch(iter *rangeStream) (moved []movedValue, next []b
 
 // noteLostBlob notes a key whose value in a Titan blob file is lost. lostBlobs has one span for
 // each region, from its first such key to its last. The keys must come in ascending order.
-func (h *Healing) noteLostBlob(region uint64, key []byte) {
+func (h *Plan) noteLostBlob(region uint64, key []byte) {
 	s := rows.SpanOf(key, key)
 	if first, ok := h.lostBlobs[region]; ok {
 		s.Start = first.Start
@@ -120,7 +120,7 @@ func (h *Healing) noteLostBlob(region uint64, key []byte) {
 
 // findCollectedBlobs counts a blob file as damaged if Titan has deleted it, and a row of a live
 // region points into it.
-func (h *Healing) findCollectedBlobs() error {
+func (h *Plan) findCollectedBlobs() error {
 	if h.Store.Titan == nil || len(h.blobRanges) == 0 {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (h *Healing) findCollectedBlobs() error {
 
 // checkNoBlobPointers returns an error if SSTs point to blob files, but Titan's directory is not
 // known. All large values would look lost.
-func (h *Healing) checkNoBlobPointers() error {
+func (h *Plan) checkNoBlobPointers() error {
 	cf := h.Store.DB.CF(scan.CFDefault)
 	for _, f := range cf.Files() {
 		t, done, err := cf.Table(f.FileMeta)

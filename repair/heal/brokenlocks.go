@@ -33,7 +33,7 @@ type ResolvedLocks struct {
 //
 // undecidable: this store cannot tell whether the transaction has committed, and no other store is
 // left to tell (lastReplica). This counts only if no keys are named.
-func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(brokenRecord)) error {
+func (h *Plan) findBrokenLocks(keys []string, lastReplica bool, found func(brokenRecord)) error {
 	ev, err := h.Store.Evidence()
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(br
 
 // lockLacksValue tells whether a lock still needs a value in the default column family that is
 // missing or unreadable. A shared lock (d.Shared) holds no data, so it needs none.
-func (h *Healing) lockLacksValue(d txn.LockDecision, resolved bool) (bool, error) {
+func (h *Plan) lockLacksValue(d txn.LockDecision, resolved bool) (bool, error) {
 	if !d.Lock.NeedsDefault() || resolved || d.Shared {
 		return false, nil
 	}

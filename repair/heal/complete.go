@@ -15,7 +15,7 @@ import (
 // Complete adds the healing to the change of the store. batch has the caller's own changes of the
 // raft store. If the healing needs a new raft store, Complete plans it in c.Raft, with batch
 // included. Otherwise c.Raft stays nil, and the caller must pass batch to raftlog.PlanEdit.
-func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time) (err error) {
+func (h *Plan) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time) (err error) {
 	c.Save, c.Remove = append(c.Save, h.Save...), append(c.Remove, h.Remove...)
 	c.Titan = h.titanRecords()
 	if h.needsNewRaftStore() {
@@ -28,11 +28,11 @@ func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time
 
 // needsNewRaftStore tells whether files of the raft store are damaged, or were found outside of its
 // directory. Appending a file to the old raft store would cure neither.
-func (h *Healing) needsNewRaftStore() bool { return h.renewsRaft || h.Store.FoundRaft() }
+func (h *Plan) needsNewRaftStore() bool { return h.renewsRaft || h.Store.FoundRaft() }
 
 // titanRecords returns the records of a new MANIFEST for Titan, if the old one is damaged or names
 // missing blob files. The new one omits these files.
-func (h *Healing) titanRecords() [][]byte {
+func (h *Plan) titanRecords() [][]byte {
 	t := h.Store.Titan
 	if t == nil {
 		return nil
@@ -45,7 +45,7 @@ func (h *Healing) titanRecords() [][]byte {
 }
 
 // raftEngineFiles returns the paths of all files of raft-engine, even of those that it ignores.
-func (h *Healing) raftEngineFiles() (paths []string) {
+func (h *Plan) raftEngineFiles() (paths []string) {
 	report := h.Store.RaftReport
 	if report == nil {
 		return nil
@@ -57,7 +57,7 @@ func (h *Healing) raftEngineFiles() (paths []string) {
 }
 
 // planNewRaftStore plans a raft store that replaces oldFiles, and includes the changes of batch.
-func (h *Healing) planNewRaftStore(oldFiles []string, batch *raftlog.Batch,
+func (h *Plan) planNewRaftStore(oldFiles []string, batch *raftlog.Batch,
 	now time.Time) (raftlog.Edit, error) {
 	s := h.Store
 	// The new raft store needs the entries after the truncated index of each live region. MaxUint64

@@ -24,7 +24,7 @@ import (
 
 // Damage returns the spans in which a region may still lack records; nil if there are none. Call it
 // after FromLogs has restored records, and FindBroken has looked for missing values.
-func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
+func (h *Plan) Damage(r scan.Region) (out []plan.Damage) {
 	region, db := r.State.Region, h.Store.DB
 	all := plan.Gap{Span: plan.Span{Start: region.StartKey, End: region.EndKey}}
 	// The lost part of a write-ahead log can have had any key of the region.
@@ -54,7 +54,7 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 
 // damageIn returns the damage that a gap has left in one region. Only the first element has the
 // estimate of lost rows.
-func (h *Healing) damageIn(g rocks.Gap, partInRegion plan.Span) (out []plan.Damage) {
+func (h *Plan) damageIn(g rocks.Gap, partInRegion plan.Span) (out []plan.Damage) {
 	loss := h.cachedLossOf(g)
 	for _, s := range loss.unrestored {
 		if part, ok := s.Cut(partInRegion.Start, partInRegion.End); ok {
@@ -77,7 +77,7 @@ type gapLoss struct {
 }
 
 // cachedLossOf calls lossOf once for each gap, which can touch many regions.
-func (h *Healing) cachedLossOf(g rocks.Gap) *gapLoss {
+func (h *Plan) cachedLossOf(g rocks.Gap) *gapLoss {
 	if h.gapLosses == nil {
 		h.gapLosses = map[string]*gapLoss{}
 	}
@@ -89,7 +89,7 @@ func (h *Healing) cachedLossOf(g rocks.Gap) *gapLoss {
 }
 
 // lossOf returns the keys of a gap that still lack records, and whether rows are lost for certain.
-func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
+func (h *Plan) lossOf(g rocks.Gap) *gapLoss {
 	mayBeRaw := h.mayBeRaw(rows.SpanOf(g.First, g.Last))
 	switch {
 	case g.CF == scan.CFLock: // a lost lock is no lost row
@@ -108,7 +108,7 @@ func (h *Healing) lossOf(g rocks.Gap) *gapLoss {
 }
 
 // possibleLoss returns the unrestored keys of a gap as a loss that is not certain.
-func (h *Healing) possibleLoss(g rocks.Gap, reportedCF string) *gapLoss {
+func (h *Plan) possibleLoss(g rocks.Gap, reportedCF string) *gapLoss {
 	span := rows.SpanOf(g.First, g.Last)
 	return &gapLoss{
 		Damage: plan.Damage{
@@ -122,7 +122,7 @@ func (h *Healing) possibleLoss(g rocks.Gap, reportedCF string) *gapLoss {
 
 // estimatedLoss is possibleLoss, unless rows are lost for certain. It then divides their estimated
 // number evenly among the regions of the gap.
-func (h *Healing) estimatedLoss(g rocks.Gap, reportedCF string) *gapLoss {
+func (h *Plan) estimatedLoss(g rocks.Gap, reportedCF string) *gapLoss {
 	loss := h.possibleLoss(g, reportedCF)
 	if lostRows, certain := h.estimateLostRows(g, loss.unrestored); certain {
 		touched := h.Store.RegionFinder().Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last})
@@ -135,7 +135,7 @@ func (h *Healing) estimatedLoss(g rocks.Gap, reportedCF string) *gapLoss {
 // mayBeRaw tells whether the default column family may have had rows of RawKV in a span. In API V2,
 // raw keys begin with 'r'. In API V1, any key may be raw if the store has raw data, or shows no
 // commit of a transaction.
-func (h *Healing) mayBeRaw(s plan.Span) bool {
+func (h *Plan) mayBeRaw(s plan.Span) bool {
 	if h.Store.Ident.APIVersion == raftstate.APIV2 {
 		return plan.Overlaps(s.Start, s.End, []byte("r"), []byte("s"))
 	}
@@ -146,7 +146,7 @@ func (h *Healing) mayBeRaw(s plan.Span) bool {
 }
 
 // fileOf returns the MANIFEST's record of the SST of a gap; nil if there is none.
-func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
+func (h *Plan) fileOf(g rocks.Gap) *manifest.FileMeta {
 	for _, f := range h.Store.DB.CF(g.CF).Files() {
 		if f.Number == g.Number {
 			return f.FileMeta
@@ -164,7 +164,7 @@ func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
 
 // brokenRows returns the rows of a region that lose a record because its value is lost. Readers
 // miss the row only if that record was the newest one.
-func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
+func (h *Plan) brokenRows(r scan.Region) (out []plan.Damage) {
 	for _, b := range h.brokenIn(r.ID) {
 		if gap, ok := b.gap(r.State.Region); ok && !b.losesOnlyLock {
 			out = append(out, plan.Damage{Gap: gap, Cause: plan.LossSST, Certain: b.newest,

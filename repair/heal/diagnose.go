@@ -20,7 +20,7 @@ import (
 // delete the records that stay unusable.
 
 // diagnose finds the damaged files, and the regions that TiKV could not run.
-func (h *Healing) diagnose(threads int, forMend bool) error {
+func (h *Plan) diagnose(threads int, forMend bool) error {
 	// survey reads all records once, and returns numbers of SSTs.
 	intactSSTs, sstsWithWrongProperties, err := h.survey(threads)
 	if err != nil {
@@ -48,7 +48,7 @@ func (h *Healing) diagnose(threads int, forMend bool) error {
 
 // listFileChanges lists the damaged SSTs to write again (h.SSTs), the files to remove, and those to
 // save in the backup. It does not read intactSSTs again.
-func (h *Healing) listFileChanges(threads int, intactSSTs map[uint64]bool) error {
+func (h *Plan) listFileChanges(threads int, intactSSTs map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
@@ -72,7 +72,7 @@ func (h *Healing) listFileChanges(threads int, intactSSTs map[uint64]bool) error
 
 // saveOmittedSSTs lists for the backup the SSTs that a rebuilt MANIFEST omits. RocksDB would delete
 // them.
-func (h *Healing) saveOmittedSSTs(db *rocks.DB) {
+func (h *Plan) saveOmittedSSTs(db *rocks.DB) {
 	if db == nil || db.Rebuilt == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (h *Healing) saveOmittedSSTs(db *rocks.DB) {
 // ReadRegions sets h.Stops and h.Ingests: the regions that TiKV would not start, or whose logs it
 // could not apply. It also decides whether the entire raft store must be written anew. That is so
 // if one of its files is damaged, because appending a new file would leave the damage in place.
-func (h *Healing) ReadRegions(threads int) error {
+func (h *Plan) ReadRegions(threads int) error {
 	h.Stops, h.Ingests = map[uint64]string{}, map[uint64]*problem.IngestFile{}
 	s := h.Store
 	files, err := pending.Imports(s)
@@ -122,7 +122,7 @@ func (h *Healing) ReadRegions(threads int) error {
 }
 
 // checkRaftFiles sets h.renewsRaft if a file of the raft store is damaged.
-func (h *Healing) checkRaftFiles(threads int) error {
+func (h *Plan) checkRaftFiles(threads int) error {
 	s := h.Store
 	h.renewsRaft = slices.ContainsFunc(s.Damage(), func(p problem.Problem) bool {
 		_, log := p.(*problem.RaftLogDamage)
@@ -142,14 +142,14 @@ func (h *Healing) checkRaftFiles(threads int) error {
 func hasBadWALOrManifest(db *rocks.DB) bool { return len(db.Log.Problems) > 0 || db.Mended != nil }
 
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.
-func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
+func (h *Plan) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
 // FilesDamaged tells whether the key-value database or Titan has a damaged file or record. Damaged
 // OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
-func (h *Healing) FilesDamaged() bool { return h.lacksValues || h.hasBadFiles() }
+func (h *Plan) FilesDamaged() bool { return h.lacksValues || h.hasBadFiles() }
 
 // hasBadFiles is FilesDamaged without the values that intact files lack.
-func (h *Healing) hasBadFiles() bool {
+func (h *Plan) hasBadFiles() bool {
 	db := h.Store.DB
 	// badStates are the region records that do not decode. A bad record is not among them if one
 	// from PD or another store has replaced it in the view. So test for a gap, too.
@@ -167,12 +167,12 @@ func (h *Healing) hasBadFiles() bool {
 // Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
 // that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
 // ReadRegions must have been called.
-func (h *Healing) Damaged() bool { return h.lacksValues || h.hasOtherDamage() }
+func (h *Plan) Damaged() bool { return h.lacksValues || h.hasOtherDamage() }
 
 // OnlyValuesMissing tells whether nothing is wrong with the store but missing values.
-func (h *Healing) OnlyValuesMissing() bool { return h.lacksValues && !h.hasOtherDamage() }
+func (h *Plan) OnlyValuesMissing() bool { return h.lacksValues && !h.hasOtherDamage() }
 
-func (h *Healing) hasOtherDamage() bool {
+func (h *Plan) hasOtherDamage() bool {
 	return h.hasBadFiles() || h.renewsRaft || h.mayHaveStaleLocks ||
 		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
 }

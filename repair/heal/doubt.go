@@ -41,7 +41,7 @@ var (
 
 // doubt returns in which records a region can differ from an intact replica. It is the union of the
 // doubts that each kind of damage leaves.
-func (h *Healing) doubt(r scan.Region) plan.Doubt {
+func (h *Plan) doubt(r scan.Region) plan.Doubt {
 	region := r.State.Region
 	d := h.doubtOfWAL(r).Or(h.doubtOfStates(r))
 	for _, g := range h.Store.DB.Gaps() {
@@ -64,7 +64,7 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 // log has restored as many of the lost writes as possible. The "hole" is the unreadable part of the
 // write-ahead logs. Unlike the gap of an SST, it has no known keys. It leaves a region in one of
 // three states: walIntact, walRowsRestored (but not proven intact), or walLost.
-func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
+func (h *Plan) doubtOfWAL(r scan.Region) plan.Doubt {
 	s, state := h.Store, h.walOf(r)
 	if state == walIntact || h.onlyCFLostInWAL(r) == scan.CFLock {
 		return onlyLocks
@@ -83,7 +83,7 @@ func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 }
 
 // doubtOfGap returns the doubt that a damaged SST leaves at its keys.
-func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
+func (h *Plan) doubtOfGap(g rocks.Gap) plan.Doubt {
 	switch {
 	// Locks are always in doubt, and doubtOfStates handles the raft column family.
 	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
@@ -99,7 +99,7 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 
 // timeBeforeVersionsOf returns the time just before the oldest version in a damaged SST of the
 // write column family. It returns allVersions if the SST's properties do not limit the doubt.
-func (h *Healing) timeBeforeVersionsOf(g rocks.Gap) mvcc.TS {
+func (h *Plan) timeBeforeVersionsOf(g rocks.Gap) mvcc.TS {
 	file := h.fileOf(g)
 	if file == nil {
 		return allVersions
@@ -123,7 +123,7 @@ func (h *Healing) timeBeforeVersionsOf(g rocks.Gap) mvcc.TS {
 //
 // TiKV compacts a log only after it has synced the apply state. So all entries in question are
 // still in the log, and the doubt covers their writes.
-func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
+func (h *Plan) doubtOfStates(r scan.Region) plan.Doubt {
 	if !h.hasStateInGap(r) {
 		return onlyLocks
 	}
@@ -143,7 +143,7 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 }
 
 // readLogFacts sums up the raft log of a region. With an error, it returns the facts so far.
-func (h *Healing) readLogFacts(region uint64) (facts raftstate.Facts, effect raftstate.Effect,
+func (h *Plan) readLogFacts(region uint64) (facts raftstate.Facts, effect raftstate.Effect,
 	err error) {
 	first, last, ok, err := h.Store.Raft.Bounds(region)
 	if err != nil || !ok {

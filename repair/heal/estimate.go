@@ -20,7 +20,7 @@ import (
 
 // estimateLostRows tells whether a gap has lost rows for certain, and if so, about how many.
 // unrestored are the parts of the gap that the raft logs could not fill.
-func (h *Healing) estimateLostRows(g rocks.Gap, unrestored []plan.Span) (lost int64, certain bool) {
+func (h *Plan) estimateLostRows(g rocks.Gap, unrestored []plan.Span) (lost int64, certain bool) {
 	file := h.fileOf(g)
 	if file == nil || len(unrestored) == 0 {
 		return 0, false
@@ -42,7 +42,7 @@ func (h *Healing) estimateLostRows(g rocks.Gap, unrestored []plan.Span) (lost in
 
 // countRestoredRows counts the rows in a gap that have got a record back from the raft logs.
 // After an error, it returns an upper bound: the number of all restored records.
-func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
+func (h *Plan) countRestoredRows(g rocks.Gap) (n int64) {
 	db := h.Store.DB
 	if h.Restored == 0 {
 		return 0
@@ -68,7 +68,7 @@ func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
 // estimateRows estimates the rows of a gap in the SST f; 0: unknown. If f opens, the gap is taken
 // to be one average block. If the gap is all of f, the estimate is the size of f, times the rows
 // per byte of other SSTs in its column family.
-func (h *Healing) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
+func (h *Plan) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
 	const samples = 16
 	cf := h.Store.DB.CF(g.CF)
 	if n, blocks := rowsOf(cf, f); n > 0 {

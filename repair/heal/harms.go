@@ -24,7 +24,7 @@ import (
 //
 // For example, a bad block of the write column family had the rows a to f, and the raft logs have
 // restored a to c. Keys is then a to f, and Damage is only d to f.
-func (h *Healing) Harms(r scan.Region) report.Harm {
+func (h *Plan) Harms(r scan.Region) report.Harm {
 	return report.Harm{
 		Lacks:    h.Lacks(r),       // why records may be missing; "": the replica is intact
 		Keys:     h.gapKeys(r),     // where they may be missing
@@ -38,7 +38,7 @@ func (h *Healing) Harms(r scan.Region) report.Harm {
 
 // Gaps returns why a region may lack records, and at which keys. why is "" if the region is intact.
 // Otherwise nil keys mean any key.
-func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
+func (h *Plan) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 	if why = h.Lacks(r); why != "" {
 		keys = h.gapKeys(r)
 	}
@@ -50,7 +50,7 @@ const anyCF = ""
 
 // gapKeys returns the spans in which a region with gaps may lack records. nil means anywhere in the
 // region: the damage has no known keys.
-func (h *Healing) gapKeys(r scan.Region) []plan.Gap {
+func (h *Plan) gapKeys(r scan.Region) []plan.Gap {
 	var anywhere []plan.Gap
 	gaps := h.gapsWithKnownKeys(r)
 	// A damaged write-ahead log can have had any key. At best its column family is known.
@@ -82,7 +82,7 @@ func condenseGaps(gaps []plan.Gap) (out []plan.Gap) {
 
 // gapsWithKnownKeys returns the keys of a region that are in unreadable parts of SSTs, and the rows
 // that lose or gain a version when their broken records are deleted.
-func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
+func (h *Plan) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 	d := r.State.Region
 	for _, g := range h.Store.DB.Gaps() {
 		s, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey)
@@ -100,7 +100,7 @@ func (h *Healing) gapsWithKnownKeys(r scan.Region) (out []plan.Gap) {
 
 // Lacks returns why the data of a region may lack records that it has applied; "" if they are
 // intact.
-func (h *Healing) Lacks(r scan.Region) string {
+func (h *Plan) Lacks(r scan.Region) string {
 	if h.hasUnreadableRows(r) {
 		return "some of its rows cannot be read"
 	}
@@ -119,7 +119,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 }
 
 // hasUnreadableRows tells whether an unreadable part of an SST overlaps a region.
-func (h *Healing) hasUnreadableRows(r scan.Region) bool {
+func (h *Plan) hasUnreadableRows(r scan.Region) bool {
 	lower, upper := r.Bounds()
 	return slices.ContainsFunc(h.Store.DB.Gaps(), func(g rocks.Gap) bool {
 		return g.CF != scan.CFRaft && string(g.First) < string(upper) &&
@@ -129,7 +129,7 @@ func (h *Healing) hasUnreadableRows(r scan.Region) bool {
 
 // countLostVersions counts the broken records of a region whose data are lost. A lock that can be
 // committed or rolled back loses no data, so it alone leaves the replica intact.
-func (h *Healing) countLostVersions(r scan.Region) (lost int) {
+func (h *Plan) countLostVersions(r scan.Region) (lost int) {
 	for _, b := range h.brokenIn(r.ID) {
 		if !b.losesOnlyLock {
 			lost++
@@ -140,7 +140,7 @@ func (h *Healing) countLostVersions(r scan.Region) (lost int) {
 
 // intactPredicate returns a function that tells whether a region has lost no record. Such a replica
 // must not change, or it would differ from the others.
-func (h *Healing) intactPredicate() func(region uint64) bool {
+func (h *Plan) intactPredicate() func(region uint64) bool {
 	known := map[uint64]bool{}
 	return func(region uint64) bool {
 		if _, ok := known[region]; !ok {
@@ -153,7 +153,7 @@ func (h *Healing) intactPredicate() func(region uint64) bool {
 
 // hasLostRawValues tells whether Titan has lost values of a region that may be RawKV pairs. No
 // write record points to such a value, so FindBroken does not notice its loss.
-func (h *Healing) hasLostRawValues(r scan.Region) bool {
+func (h *Plan) hasLostRawValues(r scan.Region) bool {
 	lost, ok := h.lostBlobs[r.ID]
 	return ok && h.mayBeRaw(lost)
 }
@@ -163,7 +163,7 @@ func (h *Healing) hasLostRawValues(r scan.Region) bool {
 //
 // It is also so if PD or another store had to give the descriptor back (Store.Restored). The
 // exception is a store whose write-ahead logs have a hole (Salvaged): walOf covers that loss.
-func (h *Healing) hasStateInGap(r scan.Region) bool {
+func (h *Plan) hasStateInGap(r scan.Region) bool {
 	if h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) {
 		return true
 	}
@@ -172,7 +172,7 @@ func (h *Healing) hasStateInGap(r scan.Region) bool {
 
 // isInGap tells whether a damaged SST may have had the newest record of a key of the raft column
 // family. It has not if TiKV has written the key again.
-func (h *Healing) isInGap(key []byte) bool {
+func (h *Plan) isInGap(key []byte) bool {
 	db := h.Store.DB
 	cf := db.CF(scan.CFRaft)
 	if cf.GapAt(key) == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Healing is the plan to take the unreadable parts out of the files of a store. heal.All returns
+// Plan is the plan to take the unreadable parts out of the files of a store. heal.All returns
 // it, and Complete adds it to the change of the store. The store must have been opened with
 // commit.OpenDamaged.
 //
@@ -29,7 +29,7 @@ import (
 //  3. cleanUp deletes "broken" records, such as a version whose value was in the block.
 //
 // Harms then tells the planner what each replica may still lack.
-type Healing struct {
+type Plan struct {
 	Store *scan.Store
 
 	// Options.
@@ -131,8 +131,8 @@ type Healing struct {
 //
 // A store without damage may still need a healing for its "leftovers". These are mainly the raft
 // logs of replicas that the store no longer has. With leftovers, all phases run.
-func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
-	h := &Healing{Store: s}
+func All(s *scan.Store, threads int, mend *plan.Mend) (*Plan, error) {
+	h := &Plan{Store: s}
 	if mend != nil {
 		h.mend, h.Collected = *mend, mend.Records
 	}
@@ -166,27 +166,27 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 
 // needsRestore tells whether phase 2 must run. It precedes each clean-up. It also runs for regions
 // that keep TiKV from starting, because compacted log entries may cure them.
-func (h *Healing) needsRestore() bool {
+func (h *Plan) needsRestore() bool {
 	return h.needsCleanUp() || len(h.Stops) > 0
 }
 
 // needsCleanUp tells whether phase 3 must run. Phase 2 can make this true: if a region has applied
 // compacted entries again, the store had lost writes, and counts as damaged.
-func (h *Healing) needsCleanUp() bool {
+func (h *Plan) needsCleanUp() bool {
 	return h.Damaged() || h.Collected
 }
 
 // changesStore tells, after all phases, whether the healing has anything to write.
-func (h *Healing) changesStore() bool {
+func (h *Plan) changesStore() bool {
 	changesRecords := h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0
 	return changesRecords || h.Damaged()
 }
 
 // stopsTiKV tells whether TiKV would not start with a region.
-func (h *Healing) stopsTiKV(r scan.Region) bool { return h.Stops[r.ID] != "" }
+func (h *Plan) stopsTiKV(r scan.Region) bool { return h.Stops[r.ID] != "" }
 
 // restore takes lost records back from the raft logs.
-func (h *Healing) restore(threads int) error {
+func (h *Plan) restore(threads int) error {
 	if err := h.FromLogs(); err != nil {
 		return err
 	}
@@ -197,7 +197,7 @@ func (h *Healing) restore(threads int) error {
 }
 
 // cleanUp deletes or replaces the records that the raft logs could not repair.
-func (h *Healing) cleanUp() error {
+func (h *Plan) cleanUp() error {
 	if err := h.dropUnusable(); err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (h *Healing) cleanUp() error {
 //     split of a parent creates the region again.
 //   - For a mend, also the remains of such a replica without a log, missing ingest files, and
 //     region records that PD or another store has given back.
-func (h *Healing) hasOnlyLeftovers(forMend bool) (bool, error) {
+func (h *Plan) hasOnlyLeftovers(forMend bool) (bool, error) {
 	if h.Damaged() {
 		return false, nil
 	}
@@ -229,7 +229,7 @@ func (h *Healing) hasOnlyLeftovers(forMend bool) (bool, error) {
 }
 
 // dropUnusable deletes from the view the records that TiKV still cannot use after FromLogs.
-func (h *Healing) dropUnusable() error {
+func (h *Plan) dropUnusable() error {
 	s := h.Store
 	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
 		return err
@@ -254,7 +254,7 @@ func (h *Healing) dropUnusable() error {
 }
 
 // Broken returns the number of broken records.
-func (h *Healing) Broken() int { return len(h.broken) }
+func (h *Plan) Broken() int { return len(h.broken) }
 
 // Solves tells whether the healing solves a problem of the store.
 func Solves(p problem.Problem) bool {

@@ -15,7 +15,7 @@ import (
 // again if the database has lost its newest writes. It fills a hole in the write-ahead logs. And it
 // fills the gaps of damaged SSTs and blob files. Call it before EmptyBlobs, which deletes the
 // pointers to lost values.
-func (h *Healing) FromLogs() error {
+func (h *Plan) FromLogs() error {
 	raftLogs := &relog.Logs{Store: h.Store}
 	if err := h.catchUp(raftLogs); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (h *Healing) FromLogs() error {
 }
 
 // catchUp applies compacted entries again, if the database has lost its newest writes.
-func (h *Healing) catchUp(raftLogs *relog.Logs) error {
+func (h *Plan) catchUp(raftLogs *relog.Logs) error {
 	planned, err := raftLogs.PlanCatchUp()
 	if planned == nil {
 		return err
@@ -42,7 +42,7 @@ func (h *Healing) catchUp(raftLogs *relog.Logs) error {
 }
 
 // lostInFiles returns the records that damaged SSTs and blob files may have had.
-func (h *Healing) lostInFiles() (l rows.Lost) {
+func (h *Plan) lostInFiles() (l rows.Lost) {
 	s := h.Store
 	ssts := h.seqsOfDamagedSSTs()
 	for _, g := range s.DB.Gaps() {
@@ -68,7 +68,7 @@ var allKeys = plan.Span{}
 type seqRange struct{ oldest, newest uint64 }
 
 // seqsOfDamagedSSTs returns the known sequence numbers of damaged and lost SSTs, by file number.
-func (h *Healing) seqsOfDamagedSSTs() map[uint64]seqRange {
+func (h *Plan) seqsOfDamagedSSTs() map[uint64]seqRange {
 	s := h.Store
 	ssts := map[uint64]seqRange{}
 	for _, cf := range rows.Families {

@@ -11,7 +11,7 @@ import (
 )
 
 // dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to.
-func (h *Healing) dropRawIfAsked() (err error) {
+func (h *Plan) dropRawIfAsked() (err error) {
 	if !h.mend.Raw {
 		return nil
 	}
@@ -30,7 +30,7 @@ func (h *Healing) dropRawIfAsked() (err error) {
 //
 // The first result lists the writes, records, versions and raw keys that the store loses, for the
 // operator's information. The second has the dangers that remain, which can make the mend refuse.
-func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
+func (h *Plan) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
 	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
 	h.Locks, h.Resolved = 0, ResolvedLocks{} // DropBroken counts them again
@@ -80,7 +80,7 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 //   - The log has entries, and no unapplied split of another region (Parent) will create the
 //     region.
 //   - The key of the record lies in an unreadable part of the raft column family.
-func (h *Healing) LostRecords() (ids []uint64, err error) {
+func (h *Plan) LostRecords() (ids []uint64, err error) {
 	remains, err := FindRemains(h.Store)
 	for _, r := range remains {
 		orphanedLog := r.hasLog && r.Parent == 0

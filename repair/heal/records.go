@@ -22,7 +22,7 @@ import (
 //
 // For example, the log ends at 50, and the lost applied index was 47. With the guess 50, TiKV never
 // applies 48 to 50. So addGuessed adds the missing versions of the committed entries itself.
-func (h *Healing) guessApplied() error {
+func (h *Plan) guessApplied() error {
 	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
 		r := &h.Store.Regions[i]
@@ -60,7 +60,7 @@ func (h *Healing) guessApplied() error {
 // hasLostApplyState tells whether a region has no apply state, or only an outdated one. A state is
 // outdated if two things hold: the log no longer reaches back to its applied index (Forgotten), and
 // a damaged SST may have had a newer state.
-func (h *Healing) hasLostApplyState(r *scan.Region) bool {
+func (h *Plan) hasLostApplyState(r *scan.Region) bool {
 	if r.Apply == nil {
 		return true
 	}
@@ -69,7 +69,7 @@ func (h *Healing) hasLostApplyState(r *scan.Region) bool {
 
 // addGuessed adds the guessed apply state of a region to the view. It then reads the log up to
 // commitIndex, and adds the versions and values that the data lack.
-func (h *Healing) addGuessed(r scan.Region, commitIndex uint64) error {
+func (h *Plan) addGuessed(r scan.Region, commitIndex uint64) error {
 	ov := h.Store.DB.NewOverlay()
 	err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), r.Apply.Raw)
 	ov.Close()
@@ -93,7 +93,7 @@ func (h *Healing) addGuessed(r scan.Region, commitIndex uint64) error {
 //
 // If the log was compacted, the state needs a truncated index with its term. The term of the last
 // compacted entry is unknown, so the first entry of the log takes its place.
-func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState, err error) {
+func (h *Plan) applyStateAt(region, last uint64) (a raftstate.RaftApplyState, err error) {
 	first, _, ok, err := h.Store.Raft.Bounds(region)
 	terms := raftlog.Terms{Store: h.Store.Raft, Region: region}
 	// A term of 0 is unknown. The commit index is set only if its term is known.

@@ -19,7 +19,7 @@ import (
 // equal, because each store deletes the same locks. Only a lagging replica is a danger: if entry 20
 // wrote the lock, a replica at index 18 would write it after the repair. So h.lockedAt records
 // index 20 for the region, and the planner replaces the replicas that have not reached it.
-func (h *Healing) dropStaleLocks() error {
+func (h *Plan) dropStaleLocks() error {
 	if !h.mayHaveStaleLocks {
 		return nil
 	}
@@ -103,7 +103,7 @@ func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bo
 // lastLockIndex returns the index of the last applied entry that has written a lock at one of the
 // keys, or an upper bound of that index. If the log no longer has such an entry, the bound is the
 // truncated index. It returns 0 for a replica without an apply state.
-func (h *Healing) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
+func (h *Plan) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
 	if r.Apply == nil {
 		return 0 // the plan does not keep this replica beside others
 	}

@@ -8,7 +8,7 @@ import (
 
 // readAllRecords checks all rows in one pass. Later steps read only the SSTs and the rows that this
 // pass has not found good. It also finds the damaged blob files of Titan, and sets h.damagedBlobs.
-func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
+func (h *Plan) readAllRecords(threads int) (found *check.Survey, err error) {
 	s := h.Store
 	pass := func() (*check.Survey, error) {
 		return check.Records(context.Background(), s, max(threads, 2), h.damagedBlobs)
@@ -45,7 +45,7 @@ func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 // values. In a store without other damage, survey notes them as gaps, like those of a damaged
 // block. The raft logs or other replicas can then fill them. In a damaged store, the faults may be
 // mere effects of the known damage. FindBroken looks at them later, when the known gaps are filled.
-func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
+func (h *Plan) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
 	s := h.Store
 	// HidesRows returns the known damage that may hide rows.
 	mayHideRows := s.HidesRows() != nil

@@ -32,7 +32,7 @@ var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPr
 
 // uncheckedRanges returns the parts of in that may have broken records. It leaves out the rows that
 // an earlier pass has found sound, if they have not changed since.
-func (h *Healing) uncheckedRanges(in keyRange) (out []keyRange) {
+func (h *Plan) uncheckedRanges(in keyRange) (out []keyRange) {
 	for _, s := range h.Store.Unchecked() {
 		// s has keys as in a region's range. Bounds turns them into database keys.
 		lower, upper := scan.Region{State: raftstate.RegionLocalState{
@@ -52,7 +52,7 @@ type rangeStream struct {
 }
 
 // recordsIn opens the records at or after a key. There must be at least one range.
-func (h *Healing) recordsIn(cf string, in []keyRange, from []byte) (*rangeStream, error) {
+func (h *Plan) recordsIn(cf string, in []keyRange, from []byte) (*rangeStream, error) {
 	v, err := h.Store.DB.CF(cf).NewStream(scan.MaxKey(from, in[0].lower), in[len(in)-1].upper, nil)
 	return &rangeStream{v, in}, err
 }
@@ -106,7 +106,7 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 
 // deleteWhere deletes the records of some ranges for which pick is true from the store's view. pick
 // gets a function that reads the value.
-func (h *Healing) deleteWhere(cf string, in []keyRange,
+func (h *Plan) deleteWhere(cf string, in []keyRange,
 	pick func(key []byte, value func() ([]byte, error)) (bool, error)) error {
 	const batch = 1 << 16 // keys in memory
 	// Each round collects a batch of keys, closes the stream, and then deletes the keys. from is
@@ -139,7 +139,7 @@ func (h *Healing) deleteWhere(cf string, in []keyRange,
 	return nil
 }
 
-func (h *Healing) delete(cf string, keys [][]byte) error {
+func (h *Plan) delete(cf string, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (h *Healing) delete(cf string, keys [][]byte) error {
 // rawMode returns the format of the store's RawKV data. If damage hides the format, rawMode
 // guesses. A store with records in the write column family is transactional (RawNone), and any
 // other is RawKV of API V1.
-func (h *Healing) rawMode() (scan.RawMode, error) {
+func (h *Plan) rawMode() (scan.RawMode, error) {
 	mode, err := h.Store.RawMode()
 	if !base.Unreadable(err) {
 		return mode, err
@@ -169,7 +169,7 @@ func (h *Healing) rawMode() (scan.RawMode, error) {
 
 // dropUndecodable deletes the records in some ranges that do not decode, and passes each to found.
 // The deletion cannot wait: the later search for the outcome of a lock needs records that decode.
-func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error {
+func (h *Plan) dropUndecodable(in []keyRange, found func(brokenRecord)) error {
 	mode, err := h.rawMode()
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error
 }
 
 // BadRecords returns the first records that were deleted because they do not decode.
-func (h *Healing) BadRecords() (out []problem.Problem) {
+func (h *Plan) BadRecords() (out []problem.Problem) {
 	const most = 20
 	n := 0
 	for _, b := range h.broken {
@@ -222,7 +222,7 @@ func (h *Healing) BadRecords() (out []problem.Problem) {
 
 // DropRaw deletes raw keys that are beside transactional data: the given ones, in upper-case hex,
 // or all. dropped is called for each region that loses some. The result is nil if there are none.
-func (h *Healing) DropRaw(keys []string, dropped func(scan.Region)) (*problem.StrayKeys, error) {
+func (h *Plan) DropRaw(keys []string, dropped func(scan.Region)) (*problem.StrayKeys, error) {
 	ranges, err := rangesOf(keys)
 	if err != nil {
 		return nil, err
@@ -261,7 +261,7 @@ func (h *Healing) DropRaw(keys []string, dropped func(scan.Region)) (*problem.St
 
 // findBadStates finds the states in the raft column family that do not decode. It notes each as a
 // gap, like a record in a damaged block, and keeps its key for DropBadStates.
-func (h *Healing) findBadStates() error {
+func (h *Plan) findBadStates() error {
 	cf := h.Store.DB.CF(scan.CFRaft)
 	v, err := cf.NewStream(nil, nil, nil)
 	if err != nil {
@@ -278,4 +278,4 @@ func (h *Healing) findBadStates() error {
 }
 
 // DropBadStates deletes the records that findBadStates has found.
-func (h *Healing) DropBadStates() error { return h.delete(scan.CFRaft, h.badStates) }
+func (h *Plan) DropBadStates() error { return h.delete(scan.CFRaft, h.badStates) }

@@ -63,7 +63,7 @@ func (b brokenRecord) gap(r raftstate.Region) (plan.Gap, bool) {
 }
 
 // brokenIn returns the broken records of a region.
-func (h *Healing) brokenIn(region uint64) []brokenRecord {
+func (h *Plan) brokenIn(region uint64) []brokenRecord {
 	if h.brokenByRegion == nil || h.indexedBroken != len(h.broken) {
 		h.brokenByRegion, h.indexedBroken = map[uint64][]brokenRecord{}, len(h.broken)
 		for _, b := range h.broken {
@@ -93,7 +93,7 @@ type recordKey struct {
 //
 // If lastReplica is true, no other store has these regions. Then a lock that this store cannot
 // decide is broken, too.
-func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
+func (h *Plan) FindBroken(keys []string, lastReplica bool) error {
 	ranges, err := rangesOf(keys)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 // restoreValuesFromLogs copies the values that broken records lack from the raft logs into the
 // view, and returns their number. It must not bring back a value that GC has deleted. So it skips a
 // value that has a RocksDB tombstone, if its row may have a newer version.
-func (h *Healing) restoreValuesFromLogs(broken []brokenRecord) (int64, error) {
+func (h *Plan) restoreValuesFromLogs(broken []brokenRecord) (int64, error) {
 	s := h.Store
 	var spans []plan.Span
 	for _, b := range broken {
@@ -174,7 +174,7 @@ func (h *Healing) restoreValuesFromLogs(broken []brokenRecord) (int64, error) {
 
 // mayHaveNewerVersion tells whether the row of a record without its value has a newer version, or
 // may have lost one: in a hole of the write-ahead logs (Salvaged), or in a damaged SST.
-func (h *Healing) mayHaveNewerVersion(b brokenRecord) bool {
+func (h *Plan) mayHaveNewerVersion(b brokenRecord) bool {
 	db := h.Store.DB
 	isVersion := b.delete[0].cf == scan.CFWrite // the first key is that of the record itself
 	if isVersion && !b.newest {
@@ -186,7 +186,7 @@ func (h *Healing) mayHaveNewerVersion(b brokenRecord) bool {
 }
 
 // findLostValues calls found for every version of a range without its value.
-func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
+func (h *Plan) findLostValues(r keyRange, found func(brokenRecord)) error {
 	unchecked := h.uncheckedRanges(r)
 	if len(unchecked) == 0 {
 		return nil
@@ -205,7 +205,7 @@ func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
 }
 
 // findLostValuesInRow is findLostValues for the current row of a cursor.
-func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
+func (h *Plan) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
 	prefix := c.Key
 	var newer mvcc.TS // of the Put or Delete after the current record; 0: there is none
 	isHidden := false // one of these newer versions stays
@@ -254,7 +254,7 @@ func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) 
 
 // hasTombstone tells whether the files of the store have a tombstone for a value. GC deletes the
 // value of an old version some time before the version, and no reader misses it.
-func (h *Healing) hasTombstone(key []byte) (bool, error) {
+func (h *Plan) hasTombstone(key []byte) (bool, error) {
 	db := h.Store.DB
 	p, err := db.CF(scan.CFDefault).NewPass(key, append(key, 0))
 	if err != nil {
@@ -267,7 +267,7 @@ func (h *Healing) hasTombstone(key []byte) (bool, error) {
 
 // hasValue tells whether the current row has a value. A value in a damaged blob file counts only if
 // it can be read.
-func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
+func (h *Plan) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 	// If the blob files were checked, EmptyBlobs has deleted all pointers to unreadable values. So
 	// the value need not be read.
 	if h.damagedBlobs != nil {
@@ -283,7 +283,7 @@ func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 // DropBroken deletes the broken records from the view. Readers then find the version before. It
 // leaves a region alone if skip returns true for it. It calls dropped once for each region that
 // loses a record. The result describes the lost versions, and is nil if there are none.
-func (h *Healing) DropBroken(skip func(region uint64) bool, dropped func(scan.Region)) (
+func (h *Plan) DropBroken(skip func(region uint64) bool, dropped func(scan.Region)) (
 	*problem.LostVersions, error) {
 	reported := map[uint64]bool{}
 	finder := h.Store.RegionFinder()

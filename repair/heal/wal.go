@@ -38,7 +38,7 @@ const (
 
 // refillWAL restores the writes in the hole from the raft logs, and notes the outcome for each
 // region in h.wal. A region without a note is walLost.
-func (h *Healing) refillWAL(raftLogs *relog.Logs) (err error) {
+func (h *Plan) refillWAL(raftLogs *relog.Logs) (err error) {
 	s := h.Store
 	hole := walHole{store: s, lost: lostInHole(s)}
 	// Lost deletions of GC can bring deleted rows back, and no raft log has these deletions.
@@ -233,7 +233,7 @@ func mayOutdate(e raftstate.Entry, recorded *raftstate.Region) bool {
 }
 
 // walOf returns what the damaged write-ahead logs have cost a region.
-func (h *Healing) walOf(r scan.Region) walState {
+func (h *Plan) walOf(r scan.Region) walState {
 	switch {
 	case !h.Store.DB.Salvaged:
 		return walIntact
@@ -245,7 +245,7 @@ func (h *Healing) walOf(r scan.Region) walState {
 
 // onlyCFLostInWAL returns the only column family of a region that may lack records of the
 // write-ahead logs, or anyCF. The lock column family is told apart, because no GC changes it.
-func (h *Healing) onlyCFLostInWAL(r scan.Region) string {
+func (h *Plan) onlyCFLostInWAL(r scan.Region) string {
 	s := h.Store
 	affectsOthers := holeAffects(s, scan.CFRaft) || holeAffects(s, scan.CFWrite) ||
 		holeAffects(s, scan.CFDefault)

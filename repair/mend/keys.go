@@ -12,25 +12,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Command is the name of the command.
-const Command region.Command = "mend"
+// Mend is the name of the command.
+const Mend region.Command = "mend"
 
 // RawKeys is a word that Args.Keys can have in place of a key. It selects all stray raw keys: keys
 // without a timestamp that a RawKV client has written into a store with transactional data.
 const RawKeys = "raw"
 
-// Args are the arguments of mend --key.
-type Args struct {
+// KeyArgs are the arguments of mend --key.
+type KeyArgs struct {
 	Keys []string `json:"keys,omitempty"` // user keys, in upper-case hex
 }
 
-func init() { region.Define[Args](Command) }
+func init() { region.Define[KeyArgs](Mend) }
 
 // Absolute implements region.Arguments. Args has no paths to make absolute.
-func (a Args) Absolute() region.Arguments { return a }
+func (a KeyArgs) Absolute() region.Arguments { return a }
 
 // namedKeys returns Keys without RawKeys.
-func (a Args) namedKeys() []string {
+func (a KeyArgs) namedKeys() []string {
 	return slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
 }
 
@@ -38,9 +38,9 @@ func (a Args) namedKeys() []string {
 //   - Delete the broken versions and locks at the keys. If a raft log still has a lost value,
 //     restore the value instead.
 //   - Delete the stray raw keys among the keys, or all of them with RawKeys.
-func (a Args) Plan(e *region.Edits) (changes bool, err error) {
+func (a KeyArgs) Plan(e *region.Edits) (changes bool, err error) {
 	// With Collected, old versions whose values GC has deleted count as broken, too.
-	h := &heal.Healing{Store: e.Store, Collected: true, Verdicts: e.Verdicts,
+	h := &heal.Plan{Store: e.Store, Collected: true, Verdicts: e.Verdicts,
 		KeepsUndecided: !e.Accepts(new(problem.UnresolvedLocks))}
 	// MultiStore reports a problem if a changed region has peers on other stores, because its
 	// replicas will differ.

@@ -47,7 +47,7 @@ func TestOnlyTheGivenKeysChange(t *testing.T) {
 	} {
 		now = now.Add(time.Second)
 		res, err := edits.Regions(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now,
-			Command: mend.Command, Args: mend.Args{Keys: []string{text.Hex([]byte(c.key))}}})
+			Command: mend.Mend, Args: mend.KeyArgs{Keys: []string{text.Hex([]byte(c.key))}}})
 		if err != nil {
 			t.Fatal(err)
 		}

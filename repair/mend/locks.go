@@ -27,20 +27,20 @@ type outcomes struct {
 }
 
 var askTakeOutcomes = ask.New("mend/outcomes",
-	func(e *region.Edits, _ context.Context, o outcomes) (ask.None, error) {
+	func(e *region.Edits, _ context.Context, o outcomes) (ask.Empty, error) {
 		e.Verdicts = o.Verdicts
 		for _, p := range o.Unresolved {
 			p.Store = e.Store.Ident.StoreID
 			e.Problems = append(e.Problems, p)
 		}
-		return ask.None{}, nil
+		return ask.Empty{}, nil
 	})
 
 // Consult implements region.Consulter.
 //
 // It reads the stores twice: as they are, and after their raft logs. A lock is resolved only if
 // both agree. TiKV would apply an entry on top of the edit, or discard one that the edit relies on.
-func (a Args) Consult(ctx context.Context, stores []ask.Store) error {
+func (a KeyArgs) Consult(ctx context.Context, stores []ask.Client) error {
 	keys := a.namedKeys()
 	if len(keys) == 0 {
 		return nil
@@ -67,12 +67,12 @@ type keyLock struct {
 	isAhead bool
 	// holdsData is false for a pessimistic and a shared lock, which need no verdict.
 	holdsData bool
-	verdict   txn.Verdict
+	verdict   txn.Status
 	needed    []uint64 // see cluster.JudgeTxn
 }
 
 // readLocks returns the locks of stores[0] by their keys, which are in hex.
-func readLocks(ctx context.Context, stores []ask.Store, keys []string,
+func readLocks(ctx context.Context, stores []ask.Client, keys []string,
 	o cluster.Options) (_ map[string]keyLock, err error) {
 	defer func() {
 		// The caller ignores damage, but must not go on with entries that are applied in memory.
@@ -140,7 +140,7 @@ func decideLocks(keys, dirs []string, applied, logged map[string]keyLock) (o out
 		case later.verdict.Outcome == txn.OutcomePending && applied[named.Primary].txn != k:
 			named.Cause = problem.LockPrimaryOpen
 		default:
-			o.Verdicts = append(o.Verdicts, txn.TxnVerdict{Txn: k, Verdict: now.verdict})
+			o.Verdicts = append(o.Verdicts, txn.TxnVerdict{Txn: k, Status: now.verdict})
 			continue
 		}
 		o.Unresolved = append(o.Unresolved,

@@ -21,11 +21,11 @@ import (
 //
 // Nothing is written here. Changes of the raft store go into h.Batch, and h.Put collects new
 // records of the raft column family. A danger is no error, but is added to h.Problems. The command
-// refuses later, unless the operator accepts the problem. The returned agent.Line describes the
-// change for the preview.
+// refuses later, unless the operator accepts the problem. The returned agent.RegionResult describes
+// the change for the preview.
 
 // planRegion plans the change of one region. It returns nil if there is nothing to do.
-func (h *regionPlanner) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) planRegion(rp *replay.RegionPlan) (*agent.RegionResult, error) {
 	switch h.command {
 	case ApplyTail:
 		return h.applyTail(rp)
@@ -45,7 +45,7 @@ func (h *regionPlanner) planRegion(rp *replay.RegionPlan) (*agent.Line, error) {
 //
 // If the only peer of the region is on this store, all entries of its log count as committed.
 // Otherwise, the raft records of this replica and of the sources tell how far the log is committed.
-func (h *regionPlanner) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) applyTail(rp *replay.RegionPlan) (*agent.RegionResult, error) {
 	before := rp.Derived
 	goal := replay.Goal{To: h.args.To}
 	for _, s := range h.sources {
@@ -57,7 +57,7 @@ func (h *regionPlanner) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if err != nil || t.To == t.From {
 		return nil, err
 	}
-	return &agent.Line{Region: rp.Region.ID, Action: applyText(t),
+	return &agent.RegionResult{Region: rp.Region.ID, Action: applyText(t),
 		Before: fmt.Sprintf("applied %d, last %d", before.Applied, before.Last),
 		After:  fmt.Sprintf("applied %d, last %d", t.To, rp.Derived.Last), Applied: &t}, nil
 }
@@ -88,7 +88,7 @@ func applyText(t replay.Applied) string {
 //
 // It adds a problem in three cases: TiKV would not start with the new records, the deleted entries
 // may change data, or the region has peers on other stores.
-func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.RegionResult, error) {
 	if rp.Derived.Last == rp.Derived.Applied {
 		return nil, nil
 	}
@@ -145,7 +145,7 @@ func (h *regionPlanner) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 		action = "truncate the raft log at the applied index: it is missing entries that were " +
 			"applied before they were persisted"
 	}
-	return &agent.Line{Region: rp.Region.ID, Action: action, Lost: rp.Unapplied.Lost,
+	return &agent.RegionResult{Region: rp.Region.ID, Action: action, Lost: rp.Unapplied.Lost,
 		Before: fmt.Sprintf("applied %d, last %d", rp.Derived.Applied, rp.Derived.Last),
 		After:  fmt.Sprintf("applied %d, last %d", d.Index, d.Index)}, nil
 }
@@ -173,7 +173,7 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 //
 // The new conf_ver has an unwanted effect: TiKV would also skip ingests, and admin commands such as
 // splits. So applySkipped first tries to apply these entries.
-func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
+func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.RegionResult, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
 		// Suggest the command that shows the region. %D stands for a data directory.
@@ -193,7 +193,7 @@ func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	line := &agent.Line{Region: r.ID, Action: "replace the peer list",
+	line := &agent.RegionResult{Region: r.ID, Action: "replace the peer list",
 		Before: replay.PeersText(r.State.Region), After: replay.PeersText(newRecord.Region)}
 	if line.Applied, err = h.applySkipped(rp); err != nil {
 		return nil, err

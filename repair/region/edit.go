@@ -34,9 +34,9 @@ type Options struct {
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
 	// Sources are the stores from which apply-tail --from takes log entries.
-	Sources []ask.Store
+	Sources []ask.Client
 	// Consulted are further stores for a Consulter. They answer the questions of package cluster.
-	Consulted []ask.Store
+	Consulted []ask.Client
 	// Others show whether the rows of a deleted replica survive; nil without a deployment.
 	Others repair.Others
 }
@@ -58,7 +58,7 @@ type Arguments interface {
 type Consulter interface {
 	// Consult runs on the control host, before Plan. stores are the opened store, and then
 	// Options.Consulted.
-	Consult(ctx context.Context, stores []ask.Store) error
+	Consult(ctx context.Context, stores []ask.Client) error
 }
 
 // decoders has a function for each command that reads its arguments from JSON.
@@ -78,7 +78,7 @@ func Define[A Arguments](commands ...Command) {
 // Edit changes regions of one stopped store, with preview, backup and undo. Attach must have been
 // called beside the data of store and of each source, so that they answer the calls of this
 // package.
-func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error) {
+func Edit(ctx context.Context, store ask.Client, o Options) (*agent.Result, error) {
 	if o.Args == nil {
 		o.Args = Args{}
 	}
@@ -88,7 +88,7 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 	}
 	// The sources stay locked until the end, because the edit may read their files. A far end that
 	// loses its link closes its store itself.
-	defer askClose.Try(context.Background(), append(slices.Clone(o.Sources), store), ask.None{})
+	defer askClose.Try(context.Background(), append(slices.Clone(o.Sources), store), ask.Empty{})
 	runOptions := repair.Options{Confirm: o.Confirm,
 		Options: agent.Options{Command: string(o.Command), DryRun: o.DryRun, Say: o.Say}}
 	// repair.One shows, confirms and writes the change. The function below only plans it: it opens
@@ -108,18 +108,18 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 				}
 			}
 			if c, ok := o.Args.(Consulter); ok && !start.Published {
-				if err := c.Consult(ctx, append([]ask.Store{store}, o.Consulted...)); err != nil {
+				if err := c.Consult(ctx, append([]ask.Client{store}, o.Consulted...)); err != nil {
 					return repair.Edit{}, start.explainSourceError(store, err)
 				}
 			}
-			return askPlan.Of(ctx, store, ask.None{})
+			return askPlan.Of(ctx, store, ask.Empty{})
 		})
 }
 
 // explainSourceError handles a source that cannot be read while an interrupted edit continues. The
 // edited store still has its fence then, so the returned error says how to finish or undo the edit.
 // Other errors stay unchanged. One of class ErrPartial has that explanation already.
-func (b editStart) explainSourceError(store ask.Store, err error) error {
+func (b editStart) explainSourceError(store ask.Client, err error) error {
 	isReadError := errors.Is(err, base.ErrIO) || base.Unreadable(err)
 	explained := errors.Is(err, base.ErrPartial)
 	if !b.Fenced || !isReadError || explained {

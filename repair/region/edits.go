@@ -100,7 +100,8 @@ func (e *Edits) MultiStore(peers []raftstate.Peer) {
 // Tombstone marks the peer as destroyed. At the next start, TiKV deletes the peer's log. It also
 // deletes the data, because no region covers them any more. The backup keeps the SSTs that hold
 // these data.
-func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent.Line, error) {
+func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent.RegionResult,
+	error) {
 	next, err := r.State.WithState(raftstate.Tombstone)
 	if err != nil {
 		return nil, err
@@ -117,7 +118,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 			Region: r.ID})
 	}
 	ssts := commit.SaveSSTs(e.Store, r, &e.Change.Save)
-	return &agent.Line{
+	return &agent.RegionResult{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
 			"next start (the undo files keep %s)", text.Plural(ssts, "SST", "SSTs")),

@@ -165,13 +165,13 @@ type filePart struct {
 
 // takeFile receives the path or the next bytes of a source's SST, and keeps the SST until the run
 // ends.
-func (h *regionPlanner) takeFile(_ context.Context, p filePart) (ask.None, error) {
+func (h *regionPlanner) takeFile(_ context.Context, p filePart) (ask.Empty, error) {
 	s, key := h.sources[p.Source], fileKey(&p.SST)
 	if p.Path != "" {
 		s.files[key] = p.Path
-		return ask.None{}, nil
+		return ask.Empty{}, nil
 	}
-	return ask.None{}, h.planning.Stopped(h.appendTo(s, key, p.Data))
+	return ask.Empty{}, h.planning.Stopped(h.appendTo(s, key, p.Data))
 }
 
 // appendTo appends data to the temporary copy of an SST, and creates the copy if it is new. In an
@@ -204,11 +204,11 @@ func (h *regionPlanner) endCopy() (err error) {
 }
 
 // planTaken plans the regions of the last batch.
-func (h *regionPlanner) planTaken(context.Context, ask.None) (ask.None, error) {
+func (h *regionPlanner) planTaken(context.Context, ask.Empty) (ask.Empty, error) {
 	if err := h.endCopy(); err != nil {
-		return ask.None{}, h.planning.Stopped(err)
+		return ask.Empty{}, h.planning.Stopped(err)
 	}
 	regions := len(h.sources[0].logs) // the same for each source
 	err := h.planNext(regions)
-	return ask.None{}, h.planning.Stopped(err)
+	return ask.Empty{}, h.planning.Stopped(err)
 }

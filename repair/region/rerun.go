@@ -17,8 +17,8 @@ import (
 // record is the repair record of an edit.
 type record struct {
 	commit.Record
-	Args  json.RawMessage `json:"args"`
-	Lines []agent.Line    `json:"lines"`
+	Args  json.RawMessage      `json:"args"`
+	Lines []agent.RegionResult `json:"lines"`
 }
 
 // continueEarlierRun looks for an interrupted edit with the same arguments. It returns true if the
@@ -35,7 +35,7 @@ func (e *Edits) continueEarlierRun() (published bool, err error) {
 	e.brokenBefore, e.Result.Lines = r.Broken, r.Lines
 	published, err = e.Resume(tx, &r.Record, e.options)
 	if !published { // the edit is planned again, and adds its lines again
-		e.Result.Lines = []agent.Line{}
+		e.Result.Lines = []agent.RegionResult{}
 	}
 	return published, err
 }

@@ -38,7 +38,8 @@ var (
 //
 // A source answers only for as many regions as fit its budget. If source A answers for 5 regions
 // and B for 3, the batch has the first 3. The other 2 logs of A wait for the next batch.
-func forwardLogs(ctx context.Context, store ask.Store, start editStart, sources []ask.Store) error {
+func forwardLogs(ctx context.Context, store ask.Client, start editStart,
+	sources []ask.Client) error {
 	next := batch{Logs: make([][]cluster.Log, len(sources))}
 	for _, s := range sources {
 		damage, err := checkSource(ctx, s, store, start)
@@ -79,14 +80,15 @@ func forwardLogs(ctx context.Context, store ask.Store, start editStart, sources 
 
 // checkSource opens a source, and returns its damage. It must be another stopped store of the same
 // cluster, without an unfinished repair.
-func checkSource(ctx context.Context, source, store ask.Store, start editStart) ([]problem.Portable,
+func checkSource(ctx context.Context, source, store ask.Client,
+	start editStart) ([]problem.Portable,
 	error) {
 	const another = "pass the directory of another store of the cluster to --from"
 	dir := source.Dir()
 	if path.Clean(dir) == path.Clean(store.Dir()) {
 		return nil, badSource(dir, "this is the store that the command changes", another)
 	}
-	switch s, err := askSource.Of(ctx, source, ask.None{}); {
+	switch s, err := askSource.Of(ctx, source, ask.Empty{}); {
 	case err != nil:
 		return nil, err
 	case s.ClusterID != start.ClusterID:
@@ -111,7 +113,7 @@ func badSource(dir, reason, next string) error {
 // forwardBatch sends one batch of logs to the store. The store answers with the SSTs that these
 // entries ingest, and that it lacks. forwardBatch forwards them from each source that has them.
 // Then it lets the store plan the changes of the regions in the batch.
-func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Store) error {
+func forwardBatch(ctx context.Context, store ask.Client, b batch, sources []ask.Client) error {
 	lacking, err := askTake.Of(ctx, store, b)
 	if err != nil {
 		return err
@@ -123,12 +125,12 @@ func forwardBatch(ctx context.Context, store ask.Store, b batch, sources []ask.S
 			}
 		}
 	}
-	return askPlanTaken.Do(ctx, store, ask.None{})
+	return askPlanTaken.Do(ctx, store, ask.Empty{})
 }
 
 // forwardSST copies an SST to the store, if the source has it. If both directories are on the
 // control host, it sends only the path.
-func forwardSST(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
+func forwardSST(ctx context.Context, store ask.Client, f filePart, source ask.Client) (err error) {
 	if store.Host() == "" && source.Host() == "" {
 		f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST})
 		if f.Path == "" { // the question has failed, or the source lacks the file
@@ -147,7 +149,7 @@ func forwardSST(ctx context.Context, store ask.Store, f filePart, source ask.Sto
 // partWriter hands each write to a store.
 type partWriter struct {
 	ctx   context.Context
-	store ask.Store
+	store ask.Client
 	part  filePart
 }
 
@@ -166,9 +168,9 @@ type sourceInfo struct {
 // Locate implements ask.Located.
 func (s *sourceInfo) Locate(h ask.Host) {
 	for i, p := range s.Damage {
-		one := []problem.JSON{p.JSON}
+		one := []problem.Record{p.Record}
 		agent.LocateProblems(h, one)
-		s.Damage[i].JSON = one[0]
+		s.Damage[i].Record = one[0]
 	}
 }
 
@@ -180,7 +182,7 @@ type openedSource struct {
 
 // openSource opens a store for reading. It ignores flags such as --raft-dir, which belong to the
 // edited store.
-func (b *directory) openSource(context.Context, ask.None) (sourceInfo, error) {
+func (b *directory) openSource(context.Context, ask.Empty) (sourceInfo, error) {
 	s, err := scan.Open(b.FS, b.local.Dir(), scan.Options{Mode: base.LockShared})
 	if err != nil {
 		return sourceInfo{}, err

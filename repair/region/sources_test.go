@@ -15,7 +15,7 @@ import (
 
 // distant is a store that counts the bytes of log entries in the largest question to it.
 type distant struct {
-	ask.Store
+	ask.Client
 	batches, largest *int
 }
 
@@ -29,7 +29,7 @@ func (d distant) Ask(ctx context.Context, c ask.Call) error {
 		}
 		*d.batches, *d.largest = *d.batches+1, max(*d.largest, size)
 	}
-	return d.Store.Ask(ctx, c)
+	return d.Client.Ask(ctx, c)
 }
 
 // However many batches the logs take, the store gets the same files.
@@ -38,14 +38,14 @@ func TestLogsTravelInBatches(t *testing.T) {
 	run := func(budget int) (r *agent.Result, batches, largest int) {
 		cluster.LogBudget = budget
 		fs := fixtures.Disk(fixtures.Mem(t, "multi5-lost3"))
-		at := func(dir string) ask.Store {
+		at := func(dir string) ask.Client {
 			l := ask.NewLocal(dir)
 			Attach(l, agent.Host{FS: fs, Scan: scan.Options{TempDir: "/tmp"}, Threads: 1})
 			return l
 		}
 		r, err := Edit(t.Context(), distant{at("/store1"), &batches, &largest}, Options{
 			Command: ApplyTail, Args: Args{From: []string{"/store3", "/store4"}},
-			Sources: []ask.Store{at("/store3"), at("/store4")}, Now: time.Unix(1_800_000_000, 0)})
+			Sources: []ask.Client{at("/store3"), at("/store4")}, Now: time.Unix(1_800_000_000, 0)})
 		if err != nil {
 			t.Fatal(err)
 		}

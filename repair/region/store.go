@@ -39,7 +39,7 @@ import (
 //   - regionPlanner computes these changes, and receives the log entries of the sources.
 var (
 	askBegin = ask.New("region/begin", (*directory).begin)
-	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p repair.Edit) bool {
+	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.Empty, p repair.Edit) bool {
 		return p.Prepared != nil && p.Result != nil
 	})
 	askClose = ask.New("region/close", (*directory).close)
@@ -57,16 +57,16 @@ type directory struct {
 func Attach(local *ask.Local, h agent.Host) {
 	d := &directory{Host: h, local: local}
 	local.Attach(d)
-	local.Defer(func() error { return askClose.Do(context.Background(), local, ask.None{}) })
+	local.Defer(func() error { return askClose.Do(context.Background(), local, ask.Empty{}) })
 }
 
 // close closes the opened stores. It ignores errors, because all writes have been synced.
-func (d *directory) close(context.Context, ask.None) (ask.None, error) {
+func (d *directory) close(context.Context, ask.Empty) (ask.Empty, error) {
 	for _, c := range d.opened {
 		c.Close()
 	}
 	d.opened = nil
-	return ask.None{}, nil
+	return ask.Empty{}, nil
 }
 
 // request has the fields of Options that the store needs.
@@ -143,8 +143,8 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 		Store:  s,
 		Record: e.buildRecord, // called when the backup is made
 		Verify: e.verify,      // called when the change is published
-		Result: &agent.Result{Command: string(req.Command), Lines: []agent.Line{},
-			Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},
+		Result: &agent.Result{Command: string(req.Command), Lines: []agent.RegionResult{},
+			Problems: []problem.Record{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},
 	}
 	// e.planning is the handle by which package agent describes the change, or explains an error.
 	e.planning = agent.Begin(d.local, &e.Part, e.options)
@@ -170,7 +170,7 @@ func (d *directory) startChange(e *Edits) (wanted []cluster.LogRange, err error)
 }
 
 // plan completes the change. It writes nothing.
-func (e *Edits) plan(context.Context, ask.None) (repair.Edit, error) {
+func (e *Edits) plan(context.Context, ask.Empty) (repair.Edit, error) {
 	if e.Change != nil { // nil: an earlier run has published the change
 		if err := e.buildChange(); err != nil {
 			return repair.Edit{}, e.planning.Stopped(err)

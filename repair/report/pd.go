@@ -22,7 +22,7 @@ func FromPD(e *pd.Evidence, tool string) *plan.PDReport {
 		SafePoint: e.SafePoint.TS, SafePointUnsure: !e.SafePointKnown,
 		GCNeverRan: e.SafePointKnown && e.SafePoint.TS == 0, SafePointSource: PDSource(e),
 		ConsistentWhy: e.ConsistentWhy, TSO: e.TSOFloor, AllocID: e.AllocID.Value,
-		DataDir: strings.Join(e.Dirs, ","), Left: &e.Summary,
+		DataDir: strings.Join(e.Dirs, ","), Left: &e.ClusterState,
 		Stores: slices.Clone(e.Stores), LocksResolved: e.LocksResolved,
 		LowSpaceRatio: e.LowSpaceRatio,
 	}

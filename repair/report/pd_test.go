@@ -219,7 +219,7 @@ func TestPDReportWords(t *testing.T) {
 		off.DRState != "" {
 		t.Errorf("%q, %q", on.DRState, off.DRState)
 	}
-	flash := FromPD(&pd.Evidence{Summary: pdstate.Summary{Stores: []pdstate.Store{
+	flash := FromPD(&pd.Evidence{ClusterState: pdstate.ClusterState{Stores: []pdstate.Store{
 		{ID: 9, Labels: map[string]string{"engine": "tiflash"}}, {ID: 2}}}}, "")
 	if flash.Stores[0].ID != 2 || flash.Stores[0].TiFlash() || !flash.Stores[1].TiFlash() {
 		t.Errorf("%+v", flash.Stores)

@@ -99,8 +99,8 @@ func beganAt(t *edit.Tx, f plan.Fingerprint) bool {
 // mayHaveLostRows tells whether an edit has stated a loss, or the operator has accepted one.
 func mayHaveLostRows(t *edit.Tx) bool {
 	var res struct {
-		Losses   plan.Losses    `json:"losses"`
-		Problems []problem.JSON `json:"problems"`
+		Losses   plan.Losses      `json:"losses"`
+		Problems []problem.Record `json:"problems"`
 	}
 	_ = t.Result(&res) // readRepairs has read the file
 	for _, p := range res.Problems {
@@ -117,7 +117,7 @@ func mayHaveLostRows(t *edit.Tx) bool {
 // destroyedPeers returns the peers that an edit has destroyed, and that their regions still list.
 func destroyedPeers(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
 	var res struct {
-		Lines []agent.Line `json:"regions"`
+		Lines []agent.RegionResult `json:"regions"`
 	}
 	_ = t.Result(&res) // readRepairs has read the file
 	for _, l := range res.Lines {

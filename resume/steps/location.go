@@ -25,7 +25,7 @@ var askLocation = ask.New("steps/location", local.describeDir)
 // Locate finds out whether some directories are where they last ran. deployed are the addresses
 // that a deployment gives its stores; nil without one. A directory that cannot be read is no
 // evidence: the command itself reports that.
-func Locate(ctx context.Context, dirs []ask.Store, deployed []string) location.Fact {
+func Locate(ctx context.Context, dirs []ask.Client, deployed []string) location.Status {
 	var seen []location.Dir
 	for _, o := range askLocation.Try(ctx, dirs, deployed == nil) {
 		o.Answer.Name = o.Dir()
@@ -64,7 +64,7 @@ func (l local) describeLocation(ctx context.Context, needsOwner bool) (location.
 		s.HasTwin = twin != nil && twin.Address == config.Address
 	}
 	if needsOwner {
-		s.Owner = resolve.This.FindOwner(ctx, config.Address)
+		s.Owner = resolve.ThisMachine.FindOwner(ctx, config.Address)
 	}
 	return location.Dir{Store: s}, nil
 }

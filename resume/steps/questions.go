@@ -94,15 +94,15 @@ func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 }
 
 // writePlan copies the plan from the backup of a repair to out.
-func (l local) writePlan(_ context.Context, planID string, out io.Writer) (ask.None, error) {
+func (l local) writePlan(_ context.Context, planID string, out io.Writer) (ask.Empty, error) {
 	path := planFile(l.fs, l.dir, planID)
 	f, err := l.fs.Open(path)
 	if err != nil {
-		return ask.None{}, base.IO("read", path, err)
+		return ask.Empty{}, base.IO("read", path, err)
 	}
 	defer f.Close()
 	_, err = io.Copy(out, f)
-	return ask.None{}, base.IO("read", path, err)
+	return ask.Empty{}, base.IO("read", path, err)
 }
 
 func planFile(fs base.FS, dir, planID string) string {

@@ -45,7 +45,7 @@ func (d Dirs) readSchema(ctx context.Context, all []facts) (*pdschema.Schema, er
 	if !slices.ContainsFunc(all, func(f facts) bool { return f.HasDatabases }) {
 		return nil, nil
 	}
-	var stores []ask.Store
+	var stores []ask.Client
 	for i, f := range all {
 		if f.Store != nil {
 			stores = append(stores, d.Stores[i])

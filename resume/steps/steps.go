@@ -27,11 +27,11 @@ import (
 // Dirs are the directories of the remaining PD members and stores, in any order. At least one is
 // needed, and all must belong to one cluster. Each answers the questions of Attach.
 type Dirs struct {
-	Stores []ask.Store
+	Stores []ask.Client
 	// Tablets accepts stores of partitioned-raft-kv.
 	Tablets bool
 	// Location is the result of Locate.
-	Location location.Fact
+	Location location.Status
 	// Loss is the LossSummary of the cluster's backup.State; it may be nil.
 	Loss *summary.Summary
 	// URL is the address that a deployment gives PD; "" without one.
@@ -66,7 +66,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 	in := restart.Input{Stores: []restart.KeptStore{}, Location: d.Location, URL: d.URL}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
 	err := ask.Each(ctx, d.Stores, ask.InTurn,
-		func(ctx context.Context, i int, s ask.Store) (err error) {
+		func(ctx context.Context, i int, s ask.Client) (err error) {
 			all[i], err = readFacts.Of(ctx, s, d.Tablets)
 			return err
 		})
@@ -85,7 +85,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		cluster, from = id, dir
 		return nil
 	}
-	var pds []ask.Store
+	var pds []ask.Client
 	// last is the answer of the store whose repair began last. The stores may name different
 	// repairs, because older releases left no backup on a store that a plan did not change.
 	var last facts
@@ -188,8 +188,8 @@ func backupDirs(recorded []string, stores []restart.KeptStore, dirs []string) []
 }
 
 // readPD reads the members of PD. A lost member whose database is unreadable adds only its faults.
-func readPD(ctx context.Context, dirs []ask.Store) (*pdstate.Summary, error) {
-	var members []*pd.Knowledge
+func readPD(ctx context.Context, dirs []ask.Client) (*pdstate.ClusterState, error) {
+	var members []*pd.MemberState
 	var lost []pdstate.Fault
 	for _, dir := range dirs {
 		k, err := show.AskPDMember(ctx, dir)
@@ -203,12 +203,12 @@ func readPD(ctx context.Context, dirs []ask.Store) (*pdstate.Summary, error) {
 		}
 	}
 	if len(members) == 0 {
-		return &pdstate.Summary{Dead: true, Faults: lost}, nil
+		return &pdstate.ClusterState{Dead: true, Faults: lost}, nil
 	}
 	_, e, err := pd.Join(members)
 	if err != nil {
 		return nil, err
 	}
 	e.Faults = append(e.Faults, lost...)
-	return &e.Summary, nil
+	return &e.ClusterState, nil
 }

@@ -68,7 +68,7 @@ func TestPlanOfAHostIsBounded(t *testing.T) {
 	defer session.Close()
 
 	near := vfs.NewMem()
-	d := Dirs{FS: base.NewMem(near), Temp: "/tmp", Stores: []ask.Store{ask.Remote(session)}}
+	d := Dirs{FS: base.NewMem(near), Temp: "/tmp", Stores: []ask.Client{ask.Remote(session)}}
 	_, err = d.Outline(t.Context(), 0, "recover-1")
 	if err == nil || !strings.Contains(err.Error(), "more than 1 MiB") {
 		t.Errorf("the error does not name the limit: %v", err)

@@ -385,7 +385,7 @@ func (c *checker) reportError(part string, err error) {
 		return
 	}
 	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
-		Hint: problem.Step(base.Advice(err))}
+		Hint: problem.NextStep(base.Advice(err))}
 	if c.store != nil {
 		p.Store = c.storeID()
 	}
@@ -412,7 +412,7 @@ func (c *checker) reportFileError(p *problem.DamagedFile, err error) {
 	}
 	p.Reason = base.Reason(err)
 	if errors.Is(err, base.ErrIO) {
-		p.Hint = problem.Step(base.Advice(err))
+		p.Hint = problem.NextStep(base.Advice(err))
 	}
 	c.reportDamagedFile(p)
 }

@@ -68,7 +68,7 @@ func (c *checker) readInstalledConfig(last release.Settings) release.Settings {
 	values, err := engine.Settings(config.Path, content)
 	if err != nil {
 		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path,
-			Reason: base.Reason(err), Change: problem.Step(advice.Words("correct the file"))})
+			Reason: base.Reason(err), Change: problem.NextStep(advice.Words("correct the file"))})
 		return config
 	}
 	// TiKV resolves symbolic links before it compares directories.

@@ -49,13 +49,14 @@ func (c *checker) checkMasterKey(config release.Settings) {
 			Value: config.Values[masterKey+".path"],
 			Reason: `it does not start ("mismatch master key file size"): ` +
 				"the key file has a wrong form",
-			Change: problem.Step(advice.Words("rewrite the key file with exactly 64 hex digits " +
-				"and one line feed, 65 bytes"))})
+			Change: problem.NextStep(
+				advice.Words("rewrite the key file with exactly 64 hex digits " +
+					"and one line feed, 65 bytes"))})
 	case isSealed && errors.Is(err, base.ErrUnsupported):
 		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path, Setting: masterKey,
 			Value:  cmp.Or(config.Values[masterKey+".path"], config.Values[masterKey+".type"]),
 			Reason: `it does not start ("Both master key failed"): the store needs another key`,
-			Change: problem.Step(advice.Words("copy [security.encryption] from last_tikv.toml to " +
+			Change: problem.NextStep(advice.Words("copy [security.encryption] from last_tikv.toml to " +
 				"the configuration file, and make sure that its key exists"))})
 	}
 }

@@ -22,12 +22,12 @@ type PDResult struct {
 	Problems  []problem.Problem `json:"-"`
 
 	// known is the data of the member, as OfPD got it; nil if there is none.
-	known *pd.Knowledge
+	known *pd.MemberState
 }
 
 // OfPD tells whether a stopped member of PD would start on its directory. k and err are the results
 // of pd.Read for dir. Damage becomes a problem in the result. Any other error is returned.
-func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
+func OfPD(dir string, k *pd.MemberState, err error) (*PDResult, error) {
 	// If the member cannot be read, its faults come with the error.
 	r, faults := &PDResult{Dir: dir, known: k}, pd.FaultsOf(err)
 	if err == nil {
@@ -53,7 +53,7 @@ func (r *PDResult) IsNew() bool { return r.known != nil && !r.known.Bootstrapped
 // JoinMembers returns what some members know together. It returns nil if there are none, if one
 // cannot be read, or if they belong to different clusters.
 func JoinMembers(members []*PDResult) *pd.Evidence {
-	var known []*pd.Knowledge
+	var known []*pd.MemberState
 	for _, m := range members {
 		known = append(known, m.known)
 	}
@@ -88,7 +88,7 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 	}
 	first := stores[at]
 	// own gets the members with the cluster id of the stores.
-	var own []*pd.Knowledge
+	var own []*pd.MemberState
 	for _, m := range members {
 		switch {
 		case m.known == nil:
@@ -108,7 +108,7 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 			t.NotChecked = append(t.NotChecked, fmt.Sprintf("the ids of PD: %v", err))
 		} else {
 			t.Problems = append(t.Problems,
-				restart.IDProblems(&e.Summary, maxID(stores, first.ClusterID))...)
+				restart.IDProblems(&e.ClusterState, maxID(stores, first.ClusterID))...)
 			t.Problems = slices.Concat(t.Problems, stalledGCProblems(e, own[0], stores),
 				findOrphans(e, stores),
 				findNewStores(e, stores))
@@ -124,7 +124,7 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 // clock is 0, unless the result relies on PD alone. Then it is PD's last timestamp. A store with a
 // commit after clock shows that PD's data are outdated, and safePoint does not hold for that store.
 func SafePoint(members []*PDResult, stated mvcc.TS) (safePoint, clock mvcc.TS) {
-	var known []*pd.Knowledge
+	var known []*pd.MemberState
 	for _, m := range members {
 		if m.known != nil && m.known.Bootstrapped {
 			known = append(known, m.known)

@@ -51,7 +51,7 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	r.regionsRead, r.survivors, r.splitting = p.RegionsRead, p.Survivors, p.Splitting
 	r.ahead, r.lastIndexes, r.labels = p.Ahead, p.LastIndexes, p.Labels
 	for _, x := range p.Problems {
-		x.JSON = x.MapDirs(locate)
+		x.Record = x.MapDirs(locate)
 		x.Where = strings.Replace(x.Where, p.Result.Dir, r.Dir, 1)
 		x.Details = bytes.ReplaceAll(x.Details, jsonPathPrefix(p.Result.Dir), jsonPathPrefix(r.Dir))
 		r.Problems = append(r.Problems, x.Unpack())

@@ -56,7 +56,7 @@ type TargetPD struct {
 }
 
 // ReadTargetPD takes the demands from a member of PD.
-func ReadTargetPD(k *pd.Knowledge) (TargetPD, error) {
+func ReadTargetPD(k *pd.MemberState) (TargetPD, error) {
 	t := TargetPD{release.Cluster{PD: k.Dir}, k.ClusterID.Value}
 	if raw, ok := k.Config["cluster-version"]; ok {
 		if err := json.Unmarshal(raw, &t.Version); err != nil {

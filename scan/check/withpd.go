@@ -78,7 +78,7 @@ func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem
 // describeNewStore also looks for an old store at the address of s.
 func describeNewStore(e *pd.Evidence, s *CheckResult) *problem.NewStore {
 	p := &problem.NewStore{Store: s.StoreID, Dir: s.Dir, Address: s.Address}
-	for _, old := range e.Summary.Stores {
+	for _, old := range e.ClusterState.Stores {
 		if old.Address == s.Address && old.State != pdstate.StoreTombstone {
 			p.OldStore = old.ID
 		}
@@ -134,7 +134,7 @@ func StalledGC(e *pd.Evidence) *problem.GCStalled {
 // stalledGCProblems returns the problem of StalledGC, with two exceptions. In a cluster that is
 // known to be younger than a day, GC may not have run yet. And stores without write records have no
 // versions to collect.
-func stalledGCProblems(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
+func stalledGCProblems(e *pd.Evidence, k *pd.MemberState, stores []*CheckResult) []problem.Problem {
 	born, err := time.Parse(time.RFC3339, k.BootstrapTime)
 	knownYoung := err == nil && e.TSOFloor.Time().Sub(born) < maxGCLag
 	hasWrites := slices.ContainsFunc(stores, func(s *CheckResult) bool {

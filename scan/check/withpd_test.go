@@ -39,8 +39,8 @@ func TestSuperseded(t *testing.T) {
 func TestStalledGC(t *testing.T) {
 	day := mvcc.TS(24*time.Hour.Milliseconds()) << 18
 	e := &pd.Evidence{SafePointKnown: true, TSOFloor: 10 * day}
-	old := &pd.Knowledge{BootstrapTime: "1970-01-02T00:00:00Z"}
-	young := &pd.Knowledge{BootstrapTime: "1970-01-10T12:00:00Z"}
+	old := &pd.MemberState{BootstrapTime: "1970-01-02T00:00:00Z"}
+	young := &pd.MemberState{BootstrapTime: "1970-01-10T12:00:00Z"}
 	written := []*CheckResult{{Counts: CheckCounts{Writes: 1}}}
 	if len(stalledGCProblems(e, old, written)) != 1 ||
 		stalledGCProblems(e, young, written) != nil ||

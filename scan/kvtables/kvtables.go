@@ -8,9 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Options returns the options for a database with TiKV's column families. They are in the order in
-// which TiKV creates them: default, lock, write, raft.
-func Options(families []string) rebuild.Options {
+// RebuildOptions returns the options for a database with TiKV's column families. They are in the
+// order in which TiKV creates them: default, lock, write, raft.
+func RebuildOptions(families []string) rebuild.Options {
 	return rebuild.Options{Families: families, Rank: rankOf,
 		Family: func(user, value []byte) string { return families[familyOf(user, value)] },
 		// GC's compaction filter drops records of these families without a tombstone.

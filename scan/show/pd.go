@@ -7,11 +7,11 @@ import (
 
 // PD has the data of one stopped PD cluster, from the directories of one or several members.
 type PD struct {
-	Kind       string          `json:"kind"` // pd
-	Members    []*pd.Knowledge `json:"members"`
-	Comparison pd.Comparison   `json:"comparison"`
-	Evidence   *PDEvidence     `json:"-"`
-	Recovery   PDRecovery      `json:"recovery"`
+	Kind       string            `json:"kind"` // pd
+	Members    []*pd.MemberState `json:"members"`
+	Comparison pd.Comparison     `json:"comparison"`
+	Evidence   *PDEvidence       `json:"-"`
+	Recovery   PDRecovery        `json:"recovery"`
 }
 
 // PDRecovery explains what the replication state means for the surviving stores.
@@ -49,7 +49,7 @@ func ReadPD(fs base.FS, dirs []string) (*PD, error) {
 }
 
 // PDMember is the data of one directory.
-type PDMember = pd.Knowledge
+type PDMember = pd.MemberState
 
 // ReadPDMember reads one directory. GroupPD combines the results.
 func ReadPDMember(fs base.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
@@ -59,7 +59,7 @@ func ReadPDMember(fs base.FS, dir string) (*PDMember, error) { return pd.Read(fs
 func GroupPD(ks []*PDMember) ([]*PD, error) {
 	type cluster struct{ pd, etcd uint64 }
 	var ids []cluster
-	groups := map[cluster][]*pd.Knowledge{}
+	groups := map[cluster][]*pd.MemberState{}
 	for _, k := range ks {
 		id := cluster{k.ClusterID.Value, k.Etcd.ClusterID}
 		if groups[id] == nil {
@@ -79,7 +79,7 @@ func GroupPD(ks []*PDMember) ([]*PD, error) {
 }
 
 // JoinPD combines the members of one cluster.
-func JoinPD(ks []*pd.Knowledge) (*PD, error) {
+func JoinPD(ks []*pd.MemberState) (*PD, error) {
 	c, e, err := pd.Join(ks)
 	if err != nil {
 		return nil, err

@@ -44,7 +44,8 @@ func TestRecovery(t *testing.T) {
 		{"async, and nothing was persisted", pd.DRAsync, pd.Certain, true, false, false, PDUnknown,
 			[]string{"a surviving site alone is not proven complete at any timestamp: why"}, true},
 	} {
-		e := &PDEvidence{Summary: pdstate.Summary{Dirs: []string{"pd"}, Given: 1, Voters: 3},
+		e := &PDEvidence{ClusterState: pdstate.ClusterState{Dirs: []string{"pd"}, Given: 1,
+			Voters: 3},
 			DRMode: "dr-auto-sync", TSOFloor: one.TS + 1001<<18,
 			DR: &pd.DRRecord{DRStatus: pd.DRStatus{State: c.state, StateID: 60},
 				Source: pd.Source{Certainty: c.certainty}}}

@@ -23,15 +23,15 @@ type pdAnswer struct{ pd.Portable }
 // Locate implements ask.Located: it adds the host to the paths in the answer.
 func (a *pdAnswer) Locate(h ask.Host) { a.MapDirs(h.Locate) }
 
-func (d PDDir) readMember(context.Context, ask.None) (pdAnswer, error) {
+func (d PDDir) readMember(context.Context, ask.Empty) (pdAnswer, error) {
 	k, err := ReadPDMember(d.FS, d.Dir)
 	// The error of a damaged member lists its faults. Pack puts them into the answer.
 	return pdAnswer{pd.Pack(k, err)}, err
 }
 
 // AskPDMember is ReadPDMember for a directory on any host.
-func AskPDMember(ctx context.Context, dir ask.Store) (*PDMember, error) {
-	a, err := pdMember.Of(ctx, dir, ask.None{})
+func AskPDMember(ctx context.Context, dir ask.Client) (*PDMember, error) {
+	a, err := pdMember.Of(ctx, dir, ask.Empty{})
 	if err == nil && a.Knowledge == nil {
 		err = base.IO("talk to", dir.Dir(), errors.New("its answer has no PD member"))
 	}

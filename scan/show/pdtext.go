@@ -55,7 +55,7 @@ type pdText struct {
 	// facts is the list so far. Each add method appends to it.
 	facts []Fact
 	// k is the member to describe; nil for the comparison of the members.
-	k *pd.Knowledge
+	k *pd.MemberState
 }
 
 func (t *pdText) add(name, format string, args ...any) {

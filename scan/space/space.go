@@ -71,7 +71,7 @@ type Backup struct {
 	Bytes    int64  `json:"bytes"`
 	Next     string `json:"next"` // the command that deletes it
 	// Advice is Next as a value.
-	Advice advice.Text `json:"advice,omitempty"`
+	Advice advice.Message `json:"advice,omitempty"`
 }
 
 // Report says what can be deleted from a store.
@@ -84,11 +84,11 @@ type Report struct {
 	// Skipped is the reason why most kinds of files were not looked for; empty: all were.
 	Skipped string `json:"skipped,omitempty"`
 	// Kept are SSTs that the database does not use, but that have the only copy of rows.
-	Kept []problem.JSON `json:"kept,omitempty"`
+	Kept []problem.Record `json:"kept,omitempty"`
 	// Compaction is nil without Options.Estimate, or if the database was not read.
 	Compaction *Compaction `json:"compaction,omitempty"`
 	// GC says why garbage collection keeps old versions. The caller sets it, if PD tells.
-	GC *problem.JSON `json:"gc,omitempty"`
+	GC *problem.Record `json:"gc,omitempty"`
 }
 
 // Options of Find.

@@ -24,7 +24,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, o repair.ClusterOptions)
 // Regions is region.Edit. It opens the sources of apply-tail in fs, too.
 func Regions(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	o region.Options) (*agent.Result, error) {
-	at := func(dir string) ask.Store {
+	at := func(dir string) ask.Client {
 		l := ask.NewLocal(dir)
 		region.Attach(l, agent.Host{FS: fs, Scan: so})
 		return l

@@ -210,7 +210,7 @@ func (v *verdict) judgeCertainty() {
 		isTrue := map[claim]bool{}
 		for _, row := range rows {
 			r := losses.At([]byte(row))
-			if r != nil && r.Fate == plan.FateLost && v.lacksVersion(row, r.Missing) {
+			if r != nil && r.Fate == plan.FateLost && v.lacksVersion(row, r.MissingWrites) {
 				isTrue[claimOf(*r)] = true
 			}
 		}
@@ -253,7 +253,7 @@ func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for, from
 // the time that a loss names.
-func (v *verdict) lacksVersion(row string, named plan.Missing) bool {
+func (v *verdict) lacksVersion(row string, named plan.MissingWrites) bool {
 	if v.isUnreachable(row) {
 		return false
 	}

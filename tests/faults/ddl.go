@@ -34,7 +34,7 @@ func (a age) withDDL(r *rand.Rand) age {
 
 // ownerOf returns the table whose definition has an id, and the field "partition" of it, if any.
 func (l *life) ownerOf(id int64) (table int64, partitioning string) {
-	if l.age.ddl != fillsPartition || id != describe(l.hot[0]).TableID {
+	if l.age.ddl != fillsPartition || id != describeRow(l.hot[0]).TableID {
 		return id, ""
 	}
 	const owner, old = 998, `[{"id":999,"name":{"O":"old"}}]`
@@ -59,7 +59,7 @@ func (o *outage) aimAtDDL(r *rand.Rand) {
 	name := choose(r, []string{"write/undecodable", "write/missing", "value/missing"})
 	log := l.logOf(l.hot[0])
 	rows := slices.DeleteFunc(slices.Clone(log.rows), func(row string) bool {
-		return describe(row).TableID != describe(l.hot[0]).TableID
+		return describeRow(row).TableID != describeRow(l.hot[0]).TableID
 	})
 	o.blows = nil
 	o.addBlow(name, l.membersOf(log, r)[0], choose(r, rows))

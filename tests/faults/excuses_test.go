@@ -60,11 +60,12 @@ func (h *hearing) addDisk(applied uint64, has rows) {
 }
 
 // nameLosses states one loss for table 1, and perhaps one for table 2.
-func (h *hearing) nameLosses(losses ...plan.Missing) {
+func (h *hearing) nameLosses(losses ...plan.MissingWrites) {
 	h.said.Losses = new(plan.Losses)
 	for i, m := range losses {
 		h.said.Losses.Ranges = append(h.said.Losses.Ranges,
-			plan.LossRange{Span: plan.TableSpan(int64(i + 1)), Name: fmt.Sprint(i + 1), Missing: m})
+			plan.LossRange{Span: plan.TableSpan(int64(i + 1)), Name: fmt.Sprint(i + 1),
+				MissingWrites: m})
 	}
 }
 
@@ -72,7 +73,7 @@ func (h *hearing) nameLosses(losses ...plan.Missing) {
 func (h *hearing) force(p problem.Problem) {
 	details, err := json.Marshal(p)
 	must(h.t, err)
-	h.said.Plan.Problems = []problem.JSON{{Name: p.Name(), Details: details}}
+	h.said.Plan.Problems = []problem.Record{{Name: p.Name(), Details: details}}
 	h.forced = []string{p.Name()}
 }
 
@@ -129,7 +130,7 @@ func deletedIn(table int64) *problem.RowsDeleted {
 		Ranges: []problem.KeyRows{{Start: keys.Start, End: keys.End, Rows: 1}}}
 }
 
-var possibleLoss = plan.Missing{Fate: plan.FatePossible, Cause: plan.LossStores}
+var possibleLoss = plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossStores}
 
 func TestExcuseOfDroppedTable(t *testing.T) {
 	h := newHearing(t)
@@ -201,7 +202,7 @@ func TestExcuseOfReturnedRow(t *testing.T) {
 	h.addDisk(2, rows{})
 	h.nameLosses(possibleLoss, possibleLoss)
 	h.expectOfRow(row2, oldPut, lossNotNamed)
-	h.nameLosses(possibleLoss, plan.Missing{Fate: plan.FatePossible, Since: 12})
+	h.nameLosses(possibleLoss, plan.MissingWrites{Fate: plan.FatePossible, Since: 12})
 	h.expectOfRow(row2, oldPut)
 }
 
@@ -215,7 +216,7 @@ func TestExcuseOfWarningAboutGC(t *testing.T) {
 func TestExcuseOfCertainLoss(t *testing.T) {
 	h := newHearing(t)
 	h.served = rows{row1: {oldPut}, row2: {oldPut}}
-	certain := plan.Missing{Fate: plan.FateLost, Cause: plan.LossEntries}
+	certain := plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossEntries}
 	h.nameLosses(certain, possibleLoss)
 	h.expect(h.judgeCertainty)
 	h.nameLosses(certain, certain)

@@ -135,13 +135,13 @@ type statement struct {
 	Plan struct {
 		ToTS        mvcc.TS `json:"to_ts"`
 		Losses      *plan.Losses
-		Problems    []problem.JSON
+		Problems    []problem.Record
 		Consistency struct {
 			plan.Consistency
 			SetBy plan.Lag `json:"set_by"` // zero without a lag
 		}
 	}
-	Stores  []struct{ Problems []problem.JSON }
+	Stores  []struct{ Problems []problem.Record }
 	Losses  *plan.Losses
 	Summary lossSummary `json:"loss_summary"`
 }
@@ -232,7 +232,7 @@ func (v *verdict) isRight(row string, want, got version) bool {
 // judgeRow judges a row that is not the true one.
 func (v *verdict) judgeRow(row string, want, got version) {
 	tell := func(kind findingKind, more string) {
-		v.find(kind, "%s (%X) is %s, and should be %s%s", describe(row), row, got, want, more)
+		v.find(kind, "%s (%X) is %s, and should be %s%s", describeRow(row), row, got, want, more)
 	}
 	if got.commit > v.at {
 		tell(notSound, ": it is newer than T")

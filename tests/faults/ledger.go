@@ -26,10 +26,10 @@ func ledgerRow(table, id int64) string {
 func (l *life) chooseLedger() bool {
 	used := map[int64]bool{}
 	for row := range l.history {
-		used[describe(row).TableID] = true
+		used[describeRow(row).TableID] = true
 	}
 	for p := range l.undecided {
-		used[describe(p.row).TableID] = true
+		used[describeRow(p.row).TableID] = true
 	}
 	for range 3 {
 		r := choose(l.Rand, l.open)
@@ -71,7 +71,7 @@ func (l *life) encodeLedgerRows(writes []rowWrite) []rowWrite {
 	const varint, compactBytes, column = 8, 2, 2
 	writes = slices.Clone(writes)
 	for i, w := range writes {
-		if w.value != "" && slices.Contains(l.ledger, describe(w.row).TableID) {
+		if w.value != "" && slices.Contains(l.ledger, describeRow(w.row).TableID) {
 			head := append(binary.AppendVarint([]byte{varint}, column), compactBytes)
 			writes[i].value = string(binary.AppendVarint(head, int64(len(w.value)))) + w.value
 		}

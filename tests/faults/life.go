@@ -142,7 +142,7 @@ func (l *life) chooseRows() {
 	regions := slices.DeleteFunc(slices.Clone(l.open),
 		func(r *openRegion) bool { return len(r.rows) == 0 })
 	ofTables := slices.DeleteFunc(slices.Clone(regions),
-		func(r *openRegion) bool { return describe(r.rows[0]).TableID == 0 })
+		func(r *openRegion) bool { return describeRow(r.rows[0]).TableID == 0 })
 	if len(ofTables) > 0 {
 		regions = ofTables
 	}

@@ -90,7 +90,7 @@ func readOrigin(t testing.TB, key originKey) *origin {
 		must(t, err)
 		o.safePoint, o.end = pd.Evidence.SafePoint.TS, pd.Evidence.TSOFloor
 		o.addresses = map[uint64]string{}
-		for _, s := range pd.Evidence.Summary.Stores {
+		for _, s := range pd.Evidence.ClusterState.Stores {
 			o.addresses[s.ID] = s.Address
 		}
 	} else {

@@ -222,7 +222,7 @@ func (rd *reader) legibleTables(states ...state) []int64 {
 	}
 	return slices.DeleteFunc(slices.Clone(rd.life.ledger), func(table int64) bool {
 		return slices.ContainsFunc(rd.life.hot, func(row string) bool {
-			return describe(row).TableID == table &&
+			return describeRow(row).TableID == table &&
 				slices.ContainsFunc(states, func(s state) bool {
 					return rd.falsified[row] && !s.rows[row].readsAs(rd.life.history.at(row, s.at))
 				})

@@ -155,11 +155,11 @@ func (v *verdict) judgeBefore(row string, commit mvcc.TS, saved string) {
 	}
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(v.life.undecided)),
 		func(p prewrite) bool { return p.row == row }) {
-		v.find(wrongReceipt, "%s was %s before %d, not %s", describe(row), truth, commit, saved)
+		v.find(wrongReceipt, "%s was %s before %d, not %s", describeRow(row), truth, commit, saved)
 	}
 }
 
-func isIndexEntry(row string) bool { return describe(row).Kind == mvcc.KeyIndex }
+func isIndexEntry(row string) bool { return describeRow(row).Kind == mvcc.KeyIndex }
 
 // judgeReceipt demands that the saved versions are true ones, and include the held ones.
 func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
@@ -173,15 +173,15 @@ func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
 				(truth.commit != x.commit || v.countVotes(row, x) >= len(v.holders(row, truth)))
 			switch {
 			case x.commit <= t, isIndexEntry(row), i > 0 && saved[row][i-1].commit == x.commit:
-				v.find(wrongReceipt, "%s: %s does not belong there", describe(row), x)
+				v.find(wrongReceipt, "%s: %s does not belong there", describeRow(row), x)
 			case !v.wasCommitted(row, x) && !lostValue && !looksTrue:
-				v.find(wrongReceipt, "%s: %s was never committed", describe(row), x)
+				v.find(wrongReceipt, "%s: %s was never committed", describeRow(row), x)
 			}
 		}
 		for _, x := range held[row] {
 			got := saved.at(row, x.commit)
 			if !isIndexEntry(row) && (got.commit != x.commit || got.broken) {
-				v.find(wrongReceipt, "%s (%X): %s is missing", describe(row), row, x)
+				v.find(wrongReceipt, "%s (%X): %s is missing", describeRow(row), row, x)
 			}
 		}
 	}

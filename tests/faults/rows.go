@@ -116,8 +116,8 @@ func keysOf(sets ...rows) []string {
 	return slices.Compact(keys)
 }
 
-// describe decodes an encoded key.
-func describe(row string) mvcc.KeyInfo {
+// describeRow decodes an encoded key.
+func describeRow(row string) mvcc.KeyInfo {
 	user, _, _ := mvcc.DecodeBytes([]byte(row))
 	return mvcc.DescribeUserKey(user)
 }

@@ -28,7 +28,7 @@ func tableKey(id int64) string { return metaKey("DB:1", fmt.Sprint("Table:", id)
 // if there is no table to drop, or if the region of the schema takes no writes.
 func (l *life) createSchema() bool {
 	database := metaKey("DBs", "DB:1")
-	if describe(l.hot[0]).TableID == 0 || l.logOf(database) == nil {
+	if describeRow(l.hot[0]).TableID == 0 || l.logOf(database) == nil {
 		return false
 	}
 	indexes := map[int64][]string{}
@@ -37,7 +37,7 @@ func (l *life) createSchema() bool {
 		keys = append(keys, p.row)
 	}
 	for _, row := range keys {
-		k := describe(row)
+		k := describeRow(row)
 		index := fmt.Sprintf(`{"id":%d,"idx_name":{"O":"i%[1]d"},"state":5}`, k.IndexID)
 		if k.Kind == mvcc.KeyIndex && !slices.Contains(indexes[k.TableID], index) {
 			indexes[k.TableID] = append(indexes[k.TableID], index)
@@ -72,14 +72,14 @@ func lastIDWrite() rowWrite {
 
 // dropTable deletes the table of the first hot row from the schema.
 func (l *life) dropTable() {
-	l.dropped = describe(l.hot[0]).TableID
+	l.dropped = describeRow(l.hot[0]).TableID
 	l.transact([]rowWrite{{row: tableKey(l.dropped)}})
 	l.droppedAt = l.now
 }
 
 // isDropped tells whether a row belongs to a table that no longer exists at a time.
 func (l *life) isDropped(row string, t mvcc.TS) bool {
-	return l.dropped != 0 && l.droppedAt <= t && describe(row).TableID == l.dropped
+	return l.dropped != 0 && l.droppedAt <= t && describeRow(row).TableID == l.dropped
 }
 
 // raiseCounters gives each table a counter above all row ids, as TiDB would have. A row above its
@@ -90,7 +90,7 @@ func (l *life) raiseCounters() {
 	}
 	counters := map[string]bool{}
 	for _, row := range keysOf(l.history) {
-		if id := describe(row).TableID; id != 0 && id != l.dropped {
+		if id := describeRow(row).TableID; id != 0 && id != l.dropped {
 			counters[metaKey("DB:1", fmt.Sprint("TID:", id))] = true
 		}
 	}
@@ -106,7 +106,7 @@ func (l *life) raiseCounters() {
 func (o *origin) splitSchema(t testing.TB) {
 	lastTable := int64(0)
 	for row := range o.rows {
-		lastTable = max(lastTable, describe(row).TableID)
+		lastTable = max(lastTable, describeRow(row).TableID)
 	}
 	from, to := metaKey("DB:1", ""), tableKey(lastTable)
 	at := slices.IndexFunc(o.open, func(r *openRegion) bool { return slot{key: from}.in(r.Region) })

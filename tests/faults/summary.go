@@ -161,8 +161,8 @@ func (v *verdict) judgeSummarized(row string, lost version, fate plan.Fate) {
 		(m.Until == 0 || m.OnLostStores || lost.commit <= m.Until)
 	switch {
 	case !isNamed && !hasKeyRange && (table != 0 || !isInPeriod):
-		v.find(notSummarized, "%s has lost %s, and its table is not named", describe(row), lost)
+		v.find(notSummarized, "%s has lost %s, and its table is not named", describeRow(row), lost)
 	case isNamed && needsPeriod && !isInPeriod && !v.isUnseenImport(lost):
-		v.find(notSummarized, "%s has lost %s, which is not in the period", describe(row), lost)
+		v.find(notSummarized, "%s has lost %s, which is not in the period", describeRow(row), lost)
 	}
 }

@@ -240,7 +240,7 @@ func (t *tiredPerson) judgeStart(adviser string, checked screen) {
 			!v.mayBeDeleted(row, want, got) && !v.isUnknowable(row, want, got) &&
 			!v.isGivenUp(row) &&
 			!v.followsMajority(row, want, got) {
-			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describe(row),
+			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describeRow(row),
 				row,
 				got, want)
 			return

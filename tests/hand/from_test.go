@@ -65,7 +65,7 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 				for _, p := range res.Problems {
 					named[regionOfProblem(t, p.Where)] = p.Name
 				}
-				lines := map[uint64]agent.Line{}
+				lines := map[uint64]agent.RegionResult{}
 				for _, l := range res.Lines {
 					lines[l.Region] = l
 				}

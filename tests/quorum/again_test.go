@@ -61,7 +61,7 @@ func TestTimesOfAResult(t *testing.T) {
 		res, err := edits.Apply(t.Context(), fixtures.Disk(f.fs), "/store2",
 			repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: young},
 				Threads: 2, Now: now, DryRun: dry,
-				Show: func(*repair.Summary) { time.Sleep(pause) }})
+				Show: func(*repair.Overview) { time.Sleep(pause) }})
 		must(t, err)
 		if res.Seconds < pause.Seconds() {
 			t.Errorf("dry run %v: %.3f s", dry, res.Seconds)

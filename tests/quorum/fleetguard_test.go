@@ -170,7 +170,7 @@ func TestReturnedStore(t *testing.T) {
 
 // twin is a store under another id. It counts the questions about rows, and the rows that it sends.
 type twin struct {
-	ask.Store
+	ask.Client
 	id          uint64
 	behind      bool
 	calls, rows int
@@ -183,7 +183,7 @@ func (s *twin) Ask(ctx context.Context, c ask.Call) error {
 	}
 	c.Out = io.MultiWriter(&plan.LineWriter{Add: func([]byte) error { s.rows++; return nil }},
 		c.Out)
-	err := s.Store.Ask(ctx, c)
+	err := s.Client.Ask(ctx, c)
 	if d, ok := c.Answer.(*guard.Description); ok {
 		d.StoreID, d.Partial, s.wanted = s.id, true, c.Arg.([]raftstate.Key)
 		for i := range d.Replicas {
@@ -242,8 +242,9 @@ func (w *twins) lost() (rows int64, kept *twin) {
 	defer gone.Close()
 	defer stays.Close()
 	stores := []*twin{
-		{Store: ask.NewLocal("/old", answering(gone, slices.Concat(w.schema, w.onlyOld))), id: old},
-		{Store: ask.NewLocal("/new", answering(stays, w.schema)),
+		{Client: ask.NewLocal("/old", answering(gone, slices.Concat(w.schema, w.onlyOld))),
+			id: old},
+		{Client: ask.NewLocal("/new", answering(stays, w.schema)),
 			id: stays.Ident.StoreID, behind: w.behind}}
 	var drop []plan.Action
 	for _, r := range gone.LiveRegions() {
@@ -373,23 +374,25 @@ func TestGuardDoubtsASplitSchema(t *testing.T) {
 	w.commit("/old", rowOf(1), 10, 11)
 	all, border := plan.DefinitionKeys(), raftstate.Key("mDB:5")
 	secondRegion, _ := all[0].Cut(border, nil)
-	complete := plan.Missing{Fate: plan.FateComplete}
+	complete := plan.MissingWrites{Fate: plan.FateComplete}
 	for _, c := range []struct {
 		what   string
 		read   []plan.Span
-		second plan.Missing // what the second region may lack
+		second plan.MissingWrites // what the second region may lack
 		lost   int64
 	}{
 		{"all was read", all, complete, 0},
 		{"the first region is elsewhere", []plan.Span{secondRegion, all[1]}, complete, 1},
 		{"the databases are elsewhere", all[:1], complete, 1},
-		{"a region ends after the row", all, plan.Missing{Fate: plan.FatePossible, Since: 20}, 0},
-		{"a region ends before the row", all, plan.Missing{Fate: plan.FatePossible, Since: 5}, 1},
+		{"a region ends after the row", all, plan.MissingWrites{Fate: plan.FatePossible, Since: 20},
+			0},
+		{"a region ends before the row", all, plan.MissingWrites{Fate: plan.FatePossible, Since: 5},
+			1},
 	} {
 		w.split = &plan.SplitSchema{Read: c.read}
 		w.losses = &plan.Losses{Ranges: []plan.LossRange{
-			{Span: plan.Span{End: border}, Missing: complete},
-			{Span: plan.Span{Start: border}, Missing: c.second}}}
+			{Span: plan.Span{End: border}, MissingWrites: complete},
+			{Span: plan.Span{Start: border}, MissingWrites: c.second}}}
 		w.want(c.what, c.lost)
 	}
 }

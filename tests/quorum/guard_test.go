@@ -138,7 +138,7 @@ func regionOn(t testing.TB, mem *vfs.MemFS, dir string, id uint64) raftstate.Reg
 func details[P any, T interface {
 	*P
 	problem.Problem
-}](t testing.TB, all []problem.JSON) (out []P) {
+}](t testing.TB, all []problem.Record) (out []P) {
 	for _, p := range all {
 		if p.Name == T(nil).Name() {
 			out = append(out, *new(P))
@@ -148,7 +148,7 @@ func details[P any, T interface {
 	return out
 }
 
-func storeProblems(res *repair.ClusterResult) (all []problem.JSON) {
+func storeProblems(res *repair.ClusterResult) (all []problem.Record) {
 	for _, s := range res.Stores {
 		all = append(all, s.Problems...)
 	}

@@ -21,7 +21,7 @@ import (
 
 // holey is a store whose reports make a proof of the planner wrong.
 type holey struct {
-	ask.Store
+	ask.Client
 	right *regexp.Regexp
 	wrong string
 	blind bool // the next examination sees no replica
@@ -31,7 +31,7 @@ func (h *holey) Ask(ctx context.Context, c ask.Call) error {
 	var b bytes.Buffer
 	out := c.Out
 	c.Out = &b
-	if err := h.Store.Ask(ctx, c); err != nil {
+	if err := h.Client.Ask(ctx, c); err != nil {
 		return err
 	}
 	if info, ok := c.Answer.(**readers.Info); ok && h.blind {
@@ -63,7 +63,7 @@ func TestExaminationFindsHolesInProofs(t *testing.T) {
 	} {
 		for _, blind := range []bool{false, true} {
 			mem := s.copyOf(t)
-			var stores []ask.Store
+			var stores []ask.Client
 			for _, store := range repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
 				stores = append(stores,
 					&holey{store, regexp.MustCompile(hole.right), hole.wrong, blind})

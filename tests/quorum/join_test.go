@@ -298,7 +298,7 @@ func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 		scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2,
 			Version: "test", Plan: plan.Options{PlanID: planID}, DryRun: true,
-			Show: func(s *repair.Summary) {
+			Show: func(s *repair.Overview) {
 				for _, p := range s.Reports.Peers {
 					if p.Gaps != "" {
 						t.Errorf("region %d on store %d: %s", p.RegionID, p.StoreID, p.Gaps)

@@ -88,7 +88,7 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 	must(t, err)
 	p, lacks := res.Plan, map[uint64]bool{}
 	c.force = slices.ContainsFunc(p.Problems,
-		func(p problem.JSON) bool { return p.Severity == problem.Error })
+		func(p problem.Record) bool { return p.Severity == problem.Error })
 	for _, r := range p.Regions {
 		c.oneVoter += plan.Btoi(r.WinnerStore != 0)
 		lacks[r.ID] = r.Cause.Kind == plan.CauseCommit || slices.ContainsFunc(p.Loss().Ranges,

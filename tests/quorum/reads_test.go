@@ -203,7 +203,7 @@ func (c *crowd) enter() (leave func()) {
 
 // crowded is a store that joins a crowd in each long step.
 type crowded struct {
-	ask.Store
+	ask.Client
 	steps  map[string]*crowd
 	memory *int64
 }
@@ -219,7 +219,7 @@ func (s crowded) Ask(ctx context.Context, c ask.Call) error {
 	case agent.Commit.Name():
 		defer s.steps["writing"].enter()()
 	}
-	return s.Store.Ask(ctx, c)
+	return s.Client.Ask(ctx, c)
 }
 
 // The stores of one machine read and write side by side, as far as threads and memory allow.

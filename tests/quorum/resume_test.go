@@ -32,7 +32,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 
 	member, err := pd.Read(fs, "/pd")
 	must(t, err)
-	_, e, err := pd.Join([]*pd.Knowledge{member})
+	_, e, err := pd.Join([]*pd.MemberState{member})
 	must(t, err)
 	returned := a.ids["/store2"]
 	for i := range e.Stores {
@@ -72,7 +72,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 
 // The plan has PD's list of stores, which marks those of TiFlash with a field of its own.
 func TestPlanWithTiFlashCanBeRead(t *testing.T) {
-	p := &plan.Plan{Format: plan.PlanFormat, PlanID: planID, PD: &pdstate.Summary{
+	p := &plan.Plan{Format: plan.PlanFormat, PlanID: planID, PD: &pdstate.ClusterState{
 		Stores: []pdstate.Store{{ID: 9, Labels: map[string]string{"engine": "tiflash"}}}}}
 	p.Seal()
 	b, err := p.Encode()

@@ -203,7 +203,7 @@ func (c *cluster) problems(pd string) (names []string) {
 		c.Errorf("check with %s: exit status %d, want 0", pd, status)
 	}
 	var checked struct {
-		Together struct{ Findings []problem.JSON }
+		Together struct{ Findings []problem.Record }
 	}
 	check(c.T, json.Unmarshal([]byte(output), &checked))
 	for _, p := range checked.Together.Findings {

@@ -194,10 +194,10 @@ func (c *cluster) run(want int, args ...string) string {
 type result struct {
 	State    string
 	Plan     *plan.Plan
-	Problems []problem.JSON
+	Problems []problem.Record
 	Losses   *plan.Losses
 	// Loss has the problems of a rewind that only the sum of several stores shows.
-	Loss struct{ Problems []problem.JSON }
+	Loss struct{ Problems []problem.Record }
 }
 
 func (c *cluster) parse(output string) (r result) {

@@ -129,7 +129,7 @@ func (c *cluster) tellKeysOfBR() {
 
 // stopLogBackupAsInPod pastes the command for Kubernetes, without its "kubectl exec".
 func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.Feed) {
-	for _, s := range restart.Steps(restart.Input{Live: &pdstate.Summary{Feeds: feeds},
+	for _, s := range restart.Steps(restart.Input{Live: &pdstate.ClusterState{Feeds: feeds},
 		URL: "http://" + c.pdAddress, Edited: true, MayLose: true,
 		Tools: restart.Tools{CurlInPod: "curl"}}) {
 		if s.Kind == restart.KindAfter && len(s.Feeds) > 0 {

@@ -45,13 +45,13 @@ func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	}
 	to := repair.ClusterOptions{Command: "reset", Plan: po, DryRun: o.DryRun, Quick: o.Quick,
 		Threads: o.Threads, Memory: o.Memory, Now: o.Now, Say: o.Say}
-	to.Show = func(s *repair.Summary) {
+	to.Show = func(s *repair.Overview) {
 		if o.Preview != nil && len(s.Stores) > 0 {
 			o.Preview(s.Stores[0])
 		}
 	}
 	if o.Ask {
-		to.Confirm = func(*repair.Summary) (bool, error) { return true, nil }
+		to.Confirm = func(*repair.Overview) (bool, error) { return true, nil }
 	}
 	res, err := repair.Cluster(ctx, repair.Local(fs, []string{dir}, so), to)
 	if res == nil {

@@ -1,4 +1,4 @@
-// Package rewind_test holds the rewind of whole stores to what real clients read, to the rules of
+// Package rewind holds the rewind of whole stores to what real clients read, to the rules of
 // TiKV's garbage collection and to real RocksDB.
 package rewind_test
 
@@ -270,7 +270,7 @@ func split(key string) (prefix string, ts mvcc.TS, ok bool) {
 }
 
 // problemNames are sorted, without those that to accepts.
-func problemNames(ps []problem.JSON) []string {
+func problemNames(ps []problem.Record) []string {
 	var out []string
 	for _, p := range ps {
 		if !slices.Contains(rowLosses, p.Name) {

@@ -24,7 +24,7 @@ func TestLossCountsRowsOnce(t *testing.T) {
 	var first *repair.Loss
 	for _, dirs := range [][]string{{"/store0", "/store1", "/store2"},
 		{"/store2", "/store0", "/store1"}} {
-		var s *repair.Summary
+		var s *repair.Overview
 		stores := repair.Local(fs, dirs, scan.Options{})
 		for i := 0; first != nil && i < len(stores); i++ {
 			stores[i] = throughJSON{stores[i]}
@@ -32,7 +32,7 @@ func TestLossCountsRowsOnce(t *testing.T) {
 		_, err := repair.Cluster(t.Context(), stores,
 			repair.ClusterOptions{
 				Command: "reset", Now: now, DryRun: true,
-				Show: func(got *repair.Summary) { s = got },
+				Show: func(got *repair.Overview) { s = got },
 				Plan: plan.Options{PlanID: "p", ToTS: at, SafePoint: 1}})
 		if err == nil || !strings.Contains(err.Error(), "only 184 of") {
 			t.Fatalf("%v: %v", dirs, err)
@@ -48,10 +48,10 @@ func TestLossCountsRowsOnce(t *testing.T) {
 }
 
 // throughJSON is a store whose previews travel as they do from a host.
-type throughJSON struct{ ask.Store }
+type throughJSON struct{ ask.Client }
 
 func (s throughJSON) Ask(ctx context.Context, c ask.Call) error {
-	err := s.Store.Ask(ctx, c)
+	err := s.Client.Ask(ctx, c)
 	if p, ok := c.Answer.(**agent.Prepared); ok && err == nil {
 		b, _ := json.Marshal(*p)
 		*p = nil

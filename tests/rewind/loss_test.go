@@ -157,7 +157,7 @@ func TestDeclinedRewindIsRefused(t *testing.T) {
 		[]string{dataDir}, scan.Options{}),
 		repair.ClusterOptions{Command: "reset", Now: now,
 			Plan:    plan.Options{PlanID: "p", ToTS: at, SafePoint: 1, Forced: rowLosses},
-			Confirm: func(*repair.Summary) (bool, error) { return false, nil }})
+			Confirm: func(*repair.Overview) (bool, error) { return false, nil }})
 	if !errors.Is(err, base.ErrDeclined) || res.State != commit.StateRefused ||
 		res.Stores[0].State != commit.StateRefused {
 		t.Errorf("%+v, %v", res, err)

@@ -8,21 +8,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// Details returns a line for each table of a loss statement: its keys, its rows, their time, and
-// the cause. The worst fate comes first, and within it the tables of users. l may be nil.
-func Details(l *plan.Losses) []Line {
+// LossDetails returns a line for each table of a loss statement: its keys, its rows, their time,
+// and the cause. The worst fate comes first, and within it the tables of users. l may be nil.
+func LossDetails(l *plan.Losses) []LabeledLine {
 	return listDetails(l, func(plan.TableLoss) bool { return true })
 }
 
 // CertainDetails is Details for the certain losses that have more to say than the short form: they
 // have a number of rows, or affect only some keys of a table.
-func CertainDetails(l *plan.Losses) []Line {
+func CertainDetails(l *plan.Losses) []LabeledLine {
 	return listDetails(l, func(t plan.TableLoss) bool {
 		return t.Fate == plan.FateLost && (t.Rows > 0 || t.Name != "" && t.Keys != "")
 	})
 }
 
-func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []Line) {
+func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []LabeledLine) {
 	if l == nil {
 		return nil
 	}
@@ -34,7 +34,7 @@ func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []Line) 
 			return cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name))
 		})
 		for _, t := range losses {
-			lines = append(lines, Line{labels[fate], t.Label() + ": " + describeMissing(t)})
+			lines = append(lines, LabeledLine{labels[fate], t.Label() + ": " + describeMissing(t)})
 		}
 	}
 	return lines
@@ -47,7 +47,7 @@ func describeMissing(t plan.TableLoss) string {
 	}
 	rows, written := "rows", " written"
 	if t.Rows > 0 {
-		rows = countRows(t.Rows, t.IndexEntries, t.Mixed)
+		rows = describeKeyCount(t.Rows, t.IndexEntries, t.Mixed)
 	} else if t.Since != 0 {
 		rows, written = "writes", ""
 	}

@@ -23,8 +23,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// Line is one line of the short form, or of the details.
-type Line struct {
+// LabeledLine is one line of the short form, or of the details.
+type LabeledLine struct {
 	Label Label
 	Text  string
 }
@@ -44,35 +44,35 @@ const (
 	Accepted  Label = "accepted"
 )
 
-// Heading stands above the short form.
-const Heading = "Data loss"
+// LossHeading stands above the short form.
+const LossHeading = "Data loss"
 
-// Add adds the short form under a heading. It returns that section, for details.
-func Add(d *console.Doc, heading string, s *summary.Summary) *console.Doc {
+// AddLoss adds the short form under a heading. It returns that section, for details.
+func AddLoss(d *console.Doc, heading string, s *summary.Summary) *console.Doc {
 	if s.IsEmpty() && !s.ForbidsTiDB() { // a lost schema outlasts the rest of its summary
 		heading += ": none"
 	}
 	section := d.Section("%s", heading)
-	AddLines(section, Short(s))
+	AddLines(section, ShortLoss(s))
 	return section
 }
 
 // AddLines adds lines with their labels in one column.
-func AddLines(d *console.Doc, lines []Line) {
+func AddLines(d *console.Doc, lines []LabeledLine) {
 	for _, l := range lines {
 		d.Field(string(l.Label), "%s", l.Text)
 	}
 }
 
-// Short returns the lines of the short form.
-func Short(s *summary.Summary) (lines []Line) {
+// ShortLoss returns the lines of the short form.
+func ShortLoss(s *summary.Summary) (lines []LabeledLine) {
 	if s == nil {
 		return nil
 	}
 	add := func(label Label, texts ...string) {
 		for _, text := range texts {
 			if text != "" {
-				lines = append(lines, Line{label, text})
+				lines = append(lines, LabeledLine{label, text})
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func describeGroup(tables []summary.Table, anyAge bool) string {
 	}
 	rows := "the last writes"
 	if areCounted {
-		rows = countRows(sum.Rows, sum.IndexEntries, sum.Mixed)
+		rows = describeKeyCount(sum.Rows, sum.IndexEntries, sum.Mixed)
 	} else if anyAge {
 		rows = "rows of any age"
 	}
@@ -150,9 +150,9 @@ func withCause(rows string, cause plan.LossCause) string {
 	return rows + "; " + cause.String()
 }
 
-// countRows words an estimate of keys, of which some are known to be index entries. mixed: the
-// others may include index entries, too.
-func countRows(keys, indexEntries int64, mixed bool) string {
+// describeKeyCount words an estimate of keys, of which some are known to be index entries. mixed:
+// the others may include index entries, too.
+func describeKeyCount(keys, indexEntries int64, mixed bool) string {
 	rows := text.Count(keys-indexEntries, "row", "rows")
 	entries := text.Count(indexEntries, "index entry", "index entries")
 	switch {

@@ -113,21 +113,21 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 // State reads the records and the configuration of PD. The records are the keys that PD keeps in
 // its etcd, read through etcd's JSON gateway: PD's own API does not tell the next id. This is the
 // description that a stopped PD's directory gives, in all releases.
-func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
+func (c *Client) State(ctx context.Context) (*pdstate.ClusterState, error) {
 	// Descriptors of regions can be many, and are not needed.
 	return c.readState(ctx, []keyRange{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
 }
 
 // Settings is State with only the configuration, the markers, the resource groups and the feeds.
 // It takes the same time for any number of placement rules.
-func (c *Client) Settings(ctx context.Context) (*pdstate.Summary, error) {
+func (c *Client) Settings(ctx context.Context) (*pdstate.ClusterState, error) {
 	return c.readState(ctx, []keyRange{{"/cluster/markers/", "/cluster/markers0"}})
 }
 
 // readState builds a Summary from ranges of etcd's keys, PD's configuration and its members. The
 // ranges are relative to /pd/<cluster id>. "0" follows "/" in ASCII, so "x0" ends the keys below
 // "x/".
-func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Summary, error) {
+func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.ClusterState, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Sum
 			return nil, err
 		}
 	}
-	return &e.Summary, nil
+	return &e.ClusterState, nil
 }
 
 // keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.

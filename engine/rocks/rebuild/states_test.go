@@ -241,7 +241,7 @@ func TestRowsOfAReturnedRegion(t *testing.T) {
 	file{number: 134, recs: back}.write(t, mem, 2)
 	file{number: 138, recs: old}.write(t, mem, 2)
 	db, err := rocks.Open(base.NewMem(mem), "db", rocks.Options{Manifest: rocks.ManifestMended,
-		Rebuild: kvtables.Options([]string{"default", "lock", "write", "raft"})})
+		Rebuild: kvtables.RebuildOptions([]string{"default", "lock", "write", "raft"})})
 	must(t, err)
 	defer db.Close()
 	s, err := db.CF("write").NewStream(nil, nil, nil)

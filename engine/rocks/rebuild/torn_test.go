@@ -120,7 +120,7 @@ func TestOutdatedTable(t *testing.T) {
 			Largest:  ikey.Key{User: []byte("zz"), Seq: 2, Kind: ikey.KindPut}}}}}
 		must(t, manifest.Write(fs, s.Path, append(slices.Clone(s.Records), added.Encode()), s.Path))
 		must(t, base.WriteFileSync(fs, "/data/info", []byte(log+end), ""))
-		o := kvtables.Options([]string{"default", "lock", "write", "raft"})
+		o := kvtables.RebuildOptions([]string{"default", "lock", "write", "raft"})
 		o.InfoLog.Path = "/data/info"
 		_, r, err := rebuild.State(fs, db, o)
 		must(t, err)

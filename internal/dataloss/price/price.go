@@ -54,8 +54,8 @@ type Count struct {
 	Damage error `json:"-"`
 }
 
-// Options of Find.
-type Options struct {
+// CountOptions of Find.
+type CountOptions struct {
 	T mvcc.TS
 	// ListAll lifts MaxListed.
 	ListAll bool
@@ -70,11 +70,12 @@ type Options struct {
 	InTurn bool
 }
 
-// Find returns the price of a rewind. records has the numbers of the rewind's own pass over the
-// stores. If damage hides the versions, they are the estimate. The stores must answer the questions
-// of package cluster.
-func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*Count, error) {
-	c := &counter{Options: o, tables: map[tableID]bool{}}
+// CountRewind returns the price of a rewind. records has the numbers of the rewind's own pass over
+// the stores. If damage hides the versions, they are the estimate. The stores must answer the
+// questions of package cluster.
+func CountRewind(ctx context.Context, stores []ask.Client, records Count, o CountOptions) (*Count,
+	error) {
+	c := &counter{CountOptions: o, tables: map[tableID]bool{}}
 	query := cluster.NewerOptions{SizeLimit: o.SizeLimit}
 	perStore := records.All.VersionsRemoved / int64(len(stores))
 	switch {
@@ -91,7 +92,7 @@ func Find(ctx context.Context, stores []ask.Store, records Count, o Options) (*C
 	}
 	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: o.ComparesValues,
 		Previous: o.ComparesValues && o.ComparesPrevious}
-	err := Read(ctx, stores, o, func(newer cluster.Newer) (err error) {
+	err := ReadNewer(ctx, stores, o, func(newer cluster.Newer) (err error) {
 		c.Exact = c.Txns != nil && !newer.MayLackVersions()
 		if c.Agreement, err = newer.FindAgreement(ctx, compared); err != nil {
 			return err
@@ -131,8 +132,8 @@ func changesMeta(t *rewrite.Tally) bool {
 // repair must end, or it would write them.
 var ErrViewChanged = errors.New("cannot revert the log entries that were applied in memory")
 
-// Read lets fn read the versions after o.T, and leaves the stores as they were.
-func Read(ctx context.Context, stores []ask.Store, o Options,
+// ReadNewer lets fn read the versions after o.T, and leaves the stores as they were.
+func ReadNewer(ctx context.Context, stores []ask.Client, o CountOptions,
 	fn func(cluster.Newer) error) (err error) {
 	defer func() {
 		if resetErr := cluster.Reset(ctx, stores); resetErr != nil {
@@ -166,14 +167,14 @@ func keptBy(t *rewrite.Tally) rewrite.Tally {
 // counter adds versions to a Count.
 type counter struct {
 	Count
-	Options
+	CountOptions
 	tables map[tableID]bool // that have a version
 
 	// key is that of the last version. inAll and inOnce say how often each tally has its row.
 	key           []byte
 	inAll, inOnce int64
 	// prefix describes that key, and space is its Space. isNoted tells that tables has its table.
-	prefix  keyprefix.Cache
+	prefix  keyprefix.PrefixCache
 	space   string
 	isNoted bool
 }

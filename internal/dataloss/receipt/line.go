@@ -57,7 +57,7 @@ type lineEncoder struct {
 
 	// prefix describes the key of the last line, and definitions are those of its table. If that is
 	// the key of a row, prefixJSON is its key_decoded, up to the handle.
-	prefix      keyprefix.Cache
+	prefix      keyprefix.PrefixCache
 	definitions price.Definitions
 	prefixJSON  []byte
 	// table is the definition for the last line; nil if no schema has its table. tableFields are
@@ -70,7 +70,7 @@ type lineEncoder struct {
 // rowEncoder turns stored rows of one table into JSON.
 type rowEncoder struct {
 	stored *tidb.Rows
-	json   rowjson.Encoder
+	json   rowjson.JSONEncoder
 }
 
 func newLineEncoder(c *Content) *lineEncoder {
@@ -94,10 +94,10 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 	if hasValue {
 		b = e.appendColumns(b, `,"row":`, v)
 	}
-	b = rowjson.AppendHex(append(b, `,"key":`...), v.Key)
+	b = rowjson.AppendJSONHex(append(b, `,"key":`...), v.Key)
 	b, handle := e.appendKeyInfo(append(b, `,"key_decoded":`...), v.Key)
 	if hasValue {
-		b = rowjson.AppendHex(append(b, `,"value":`...), v.Value)
+		b = rowjson.AppendJSONHex(append(b, `,"value":`...), v.Value)
 	} else if !v.Deleted {
 		b = append(b, `,"unreadable":true`...)
 	}
@@ -108,7 +108,7 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 		b = append(b, `,"before_unreadable":true`...)
 	default:
 		b = e.appendColumns(b, `,"before":`, next)
-		b = rowjson.AppendHex(append(b, `,"before_value":`...), next.Value)
+		b = rowjson.AppendJSONHex(append(b, `,"before_value":`...), next.Value)
 	}
 	if handle != nil {
 		b = append(append(append(b, `,"handle":"`...), handle...), '"')
@@ -148,9 +148,9 @@ func (e *lineEncoder) findTable(v *cluster.Row) {
 	if name.Name != "" {
 		label = name.DB + "." + name.Name
 	}
-	e.tableFields = rowjson.AppendString(append(e.tableFields[:0], `,"table":`...), []byte(label))
+	e.tableFields = rowjson.AppendJSONString(append(e.tableFields[:0], `,"table":`...), []byte(label))
 	if name.Name != "" && name.Partition != "" {
-		e.tableFields = rowjson.AppendString(append(e.tableFields, `,"partition":`...),
+		e.tableFields = rowjson.AppendJSONString(append(e.tableFields, `,"partition":`...),
 			[]byte(name.Partition))
 	}
 }
@@ -164,7 +164,7 @@ func (e *lineEncoder) appendColumns(b []byte, field string, v *cluster.Row) []by
 	rows, ok := e.rowEncoders[e.table.Info]
 	if !ok {
 		rows.stored = tidb.NewRows(e.table.Info)
-		rows.json = rowjson.NewEncoder(rows.stored.Columns)
+		rows.json = rowjson.NewJSONEncoder(rows.stored.Columns)
 		e.rowEncoders[e.table.Info] = rows
 	}
 	values, err := rows.stored.Decode(v.Key, v.Value)
@@ -184,7 +184,7 @@ func (e *lineEncoder) appendKeyInfo(b, user []byte) (_, digits []byte) {
 	b = append(b, e.prefixJSON...)
 	handle := e.prefix.Handle(user)
 	if len(handle) != 8 {
-		return append(rowjson.AppendHex(append(b, `,"common_handle":`...), handle), '}'), nil
+		return append(rowjson.AppendJSONHex(append(b, `,"common_handle":`...), handle), '}'), nil
 	}
 	const signBit = 1 << 63 // TiDB flips it
 	b = append(b, `,"handle":`...)

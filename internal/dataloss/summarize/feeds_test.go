@@ -26,7 +26,7 @@ func TestFeedMayHaveLostCommits(t *testing.T) {
 		for ts := f.Start + 1; ts <= f.Checkpoint; ts++ {
 			want = want || ts > since && (until == 0 || ts <= until) || rewound != 0 && ts > rewound
 		}
-		s = AddFeeds(s, &pdstate.Summary{Feeds: []pdstate.Feed{f}})
+		s = AddFeeds(s, &pdstate.ClusterState{Feeds: []pdstate.Feed{f}})
 		if got := summary.Merge(s, s).Feeds; len(got) != plan.Btoi(want) {
 			t.Fatalf("%#v, period %d to %d, T %d: %v", f, since, until, rewound, got)
 		}

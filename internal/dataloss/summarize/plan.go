@@ -22,7 +22,7 @@ type Evidence struct {
 	// Rewound are the tables in which the rewind deletes versions.
 	Rewound []*rewrite.TableLoss
 	// Problems are those of the stores and of the rewind. They may repeat those of the plan.
-	Problems []problem.JSON
+	Problems []problem.Record
 }
 
 // Plan returns the summary that a plan has stored. If the plan is of an older release, or only an
@@ -66,7 +66,7 @@ func New(p *plan.Plan, e Evidence) *summary.Summary {
 }
 
 // AddFeeds returns s with those feeds of a PD that may have copied lost commits. Both may be nil.
-func AddFeeds(s *summary.Summary, pd *pdstate.Summary) *summary.Summary {
+func AddFeeds(s *summary.Summary, pd *pdstate.ClusterState) *summary.Summary {
 	if pd == nil {
 		return s
 	}
@@ -81,7 +81,7 @@ func AddFeeds(s *summary.Summary, pd *pdstate.Summary) *summary.Summary {
 }
 
 // listAccepted returns the names in --force whose problems have occurred.
-func listAccepted(p *plan.Plan, problems []problem.JSON) []string {
+func listAccepted(p *plan.Plan, problems []problem.Record) []string {
 	names := listErrors(problems)
 	if len(p.LivingNodes) > 0 { // the deployment has found this problem, before the planner
 		names = append(names, new(problem.LivingStore).Name())
@@ -90,7 +90,7 @@ func listAccepted(p *plan.Plan, problems []problem.JSON) []string {
 }
 
 // listErrors returns the names of the problems that need --force.
-func listErrors(problems []problem.JSON) (names []string) {
+func listErrors(problems []problem.Record) (names []string) {
 	for _, p := range problems {
 		if p.Severity == problem.Error && !slices.Contains(names, p.Name) {
 			names = append(names, p.Name)

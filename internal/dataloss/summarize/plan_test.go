@@ -36,7 +36,7 @@ var allTables = plan.Span{Start: plan.TableSpan(4).Start, End: plan.TableSpan(22
 func TestEachLostTableCountsOnce(t *testing.T) {
 	want := []string{"shop.a", "shop.b", "shop.c", "shop.d", "shop.e", "shop.log", "mysql.user",
 		"mysql.stats_meta"}
-	hole := loss.Finding{Span: allTables, Missing: plan.Missing{Fate: plan.FateLost}}
+	hole := loss.Finding{Span: allTables, MissingWrites: plan.MissingWrites{Fate: plan.FateLost}}
 	s := New(planOf(hole), Evidence{Names: names})
 	if got := listNames(s.Of(summary.Certain)); !slices.Equal(got, want) {
 		t.Errorf("without a replica: %q", got)
@@ -54,18 +54,18 @@ func TestEachLostTableCountsOnce(t *testing.T) {
 func TestPeriod(t *testing.T) {
 	lags := func(table int64, since, until mvcc.TS) loss.Finding {
 		return loss.Finding{Span: plan.TableSpan(table),
-			Missing: plan.Missing{Fate: plan.FatePossible, Since: since, Until: until}}
+			MissingWrites: plan.MissingWrites{Fate: plan.FatePossible, Since: since, Until: until}}
 	}
 	lostStores := func(stopped int) *plan.Outage {
 		return &plan.Outage{Stopped: at(stopped), Newest: at(100), WorkedUntil: at(140),
 			WorkedUntilTime: at(140).RFC3339()}
 	}
-	feed := &pdstate.Summary{Feeds: []pdstate.Feed{{Checkpoint: at(30)}}}
+	feed := &pdstate.ClusterState{Feeds: []pdstate.Feed{{Checkpoint: at(30)}}}
 	for name, c := range map[string]struct {
 		found  []loss.Finding
 		outage *plan.Outage
 		toTS   mvcc.TS
-		pd     *pdstate.Summary
+		pd     *pdstate.ClusterState
 		want   *summary.Period
 	}{
 		"no loss": {},
@@ -112,7 +112,7 @@ func TestAcceptedProblems(t *testing.T) {
 
 // The stores repeat the problems of the plan.
 func TestRepeatedProblemIsOneLoss(t *testing.T) {
-	problems := []problem.JSON{{Name: new(problem.RewoundBefore).Name(), Severity: problem.Error,
+	problems := []problem.Record{{Name: new(problem.RewoundBefore).Name(), Severity: problem.Error,
 		Where: "region 7"}}
 	if s := New(&plan.Plan{Problems: problems}, Evidence{Problems: problems}); len(s.Tables) != 1 {
 		t.Errorf("the summary has %+v", s.Tables)

@@ -123,7 +123,7 @@ func listRewound(rewound []*rewrite.TableLoss) []summary.Table {
 
 // orLossesOfProblems returns tables. If these show no loss although a problem loses rows, it adds
 // the place of each such problem. An example is rewound-before, which no loss statement covers.
-func orLossesOfProblems(tables []summary.Table, problems []problem.JSON) []summary.Table {
+func orLossesOfProblems(tables []summary.Table, problems []problem.Record) []summary.Table {
 	showsLoss := func(t summary.Table) bool { return t.Certainty != summary.Unlikely }
 	if slices.ContainsFunc(tables, showsLoss) {
 		return tables
@@ -149,4 +149,4 @@ func orLossesOfProblems(tables []summary.Table, problems []problem.JSON) []summa
 }
 
 // describePlace names the data that a problem is about.
-func describePlace(p problem.JSON) string { return cmp.Or(p.Where, "the data of "+p.Name) }
+func describePlace(p problem.Record) string { return cmp.Or(p.Where, "the data of "+p.Name) }

@@ -185,10 +185,10 @@ func countRoles(nodes deploy.Nodes) map[deploy.Role]int {
 // Deployment is the cluster of --tiup or --kube, as it is now.
 type Deployment interface {
 	// AskPD returns the state of the running PD.
-	AskPD(ctx context.Context) (*pdstate.Summary, error)
+	AskPD(ctx context.Context) (*pdstate.ClusterState, error)
 	// FindUnreplaced returns the step that forgets those of some lost nodes that the deployment
 	// still has in their old form. The step is zero if there are none.
-	FindUnreplaced(ids []string, pd *pdstate.Summary) restart.Step
+	FindUnreplaced(ids []string, pd *pdstate.ClusterState) restart.Step
 }
 
 // FindOpen returns the steps of a note that are still open. d and nodes are nil without a
@@ -247,7 +247,7 @@ func (n Note) listMissing(nodes deploy.Nodes) string {
 	return strings.Join(missing, ", ")
 }
 
-func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.Summary, error) {
+func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.ClusterState, error) {
 	if d != nil {
 		return d.AskPD(ctx)
 	}
@@ -263,7 +263,7 @@ func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.Summa
 
 // DescribeRelaxed says which replicas a PD has not got back since a loss; "" if it has all. Without
 // a note, it finds only the worst case: one replica, although the cluster has had more stores.
-func (ns Notes) DescribeRelaxed(pd *pdstate.Summary) string {
+func (ns Notes) DescribeRelaxed(pd *pdstate.ClusterState) string {
 	var effects []string
 	for _, n := range ns.list() {
 		if n.ClusterID != pd.ClusterID || n.isOtherDeployment(Subject{Deployment: ns.Deployment}) ||

@@ -83,7 +83,7 @@ func describeRaise(s restart.Step) restart.Step {
 
 // Guard puts the command status before each line that can delete or start a lost disk. status
 // fails if such a disk is back. spell adds the flags that reach the hosts to a command.
-func Guard(steps []restart.Step, status advice.Text, spell advice.Speller) (all []restart.Step) {
+func Guard(steps []restart.Step, status advice.Message, spell advice.Speller) (all []restart.Step) {
 	all = []restart.Step{}
 	for _, s := range steps {
 		if s.Run != nil {
@@ -105,7 +105,7 @@ func Guard(steps []restart.Step, status advice.Text, spell advice.Speller) (all 
 
 // omitWithout returns a speller that leaves out --without, which fails for a forgotten node.
 func omitWithout(spell advice.Speller) advice.Speller {
-	return func(t advice.Text) advice.Text {
+	return func(t advice.Message) advice.Message {
 		t = slices.Clone(spell(t))
 		for i, part := range t {
 			if at := slices.Index(part.Command, advice.Arg{Text: "--without"}); at >= 0 {

@@ -16,8 +16,8 @@ import (
 
 type onlyPD struct{ Deployment }
 
-func (onlyPD) AskPD(context.Context) (*pdstate.Summary, error) {
-	return &pdstate.Summary{ClusterID: 1}, nil
+func (onlyPD) AskPD(context.Context) (*pdstate.ClusterState, error) {
+	return &pdstate.ClusterState{ClusterID: 1}, nil
 }
 
 func TestRereadsStayOpenUntilTheyAreDone(t *testing.T) {

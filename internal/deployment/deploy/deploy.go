@@ -45,7 +45,7 @@ type Deployment interface {
 	// that is so already. Stop fails with base.ErrInUse if people have to stop them.
 	Stop(ctx context.Context, s Scope) (Change, error)
 	// AdviseStop returns the next step of a command that has met a running server.
-	AdviseStop(s Scope) advice.Text
+	AdviseStop(s Scope) advice.Message
 
 	Setup
 	Starter
@@ -210,7 +210,7 @@ type Console struct {
 	Ask func(question string) (bool, error)
 	// Reach returns the data directories of some nodes. If a host does not answer, each question to
 	// its directories fails.
-	Reach func(Nodes) []ask.Store
+	Reach func(Nodes) []ask.Client
 }
 
 // ErrNoVolume is among the causes of an error of Route if the data directory does not exist.

@@ -19,7 +19,8 @@ import (
 const pdPatience = 10 * time.Second
 
 // AskRunningPD returns what a running member of PD knows of its cluster.
-func AskRunningPD(ctx context.Context, fs base.FS, d Deployment, member Node) (*pdstate.Summary,
+func AskRunningPD(ctx context.Context, fs base.FS, d Deployment,
+	member Node) (*pdstate.ClusterState,
 	error) {
 	client, err := connect(ctx, fs, d, member)
 	if err != nil {

@@ -79,7 +79,7 @@ func install(t *testing.T, kind Kind) trial {
 func (t trial) open(name string) (deploy.Deployment, error) {
 	return t.kind.Open(t.Context(), base.NewOS(), name, deploy.Console{Command: "recover",
 		Memory: 1 << 30, Say: t.Logf, Warn: t.Logf,
-		Reach: func(deploy.Nodes) []ask.Store { return nil }})
+		Reach: func(deploy.Nodes) []ask.Client { return nil }})
 }
 
 func TestContract(t *testing.T) {

@@ -387,7 +387,7 @@ func (c *cluster) setPaused(ctx context.Context, paused bool) error {
 }
 
 // AdviseStop returns the next step for a user whose command has met a running server.
-func (c *cluster) AdviseStop(deploy.Scope) advice.Text {
+func (c *cluster) AdviseStop(deploy.Scope) advice.Message {
 	if c.console.Command == "resume" {
 		return advice.Words("if a lost node still runs, power it off, and run the same command again")
 	}

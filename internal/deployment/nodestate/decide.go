@@ -17,7 +17,7 @@ const (
 )
 
 // Decide returns the state of each node. The first rule that names a node decides.
-func Decide(f Facts) Verdicts {
+func Decide(f Facts) Statuses {
 	d := decision{Facts: f}
 	d.set(f.Operator.Without, Excluded, "--without")
 	d.set(f.Operator.FailedStores, Failed, "--failed-stores")
@@ -36,7 +36,7 @@ func Decide(f Facts) Verdicts {
 // decision is one call of Decide.
 type decision struct {
 	Facts
-	verdicts Verdicts
+	verdicts Statuses
 }
 
 // undecided returns the nodes that no rule has named so far.
@@ -47,7 +47,7 @@ func (d *decision) undecided() deploy.Nodes {
 // set gives a state to those of nodes that have none yet.
 func (d *decision) set(nodes deploy.Nodes, s State, evidence string) {
 	for _, n := range d.undecided().Among(nodes) {
-		d.verdicts = append(d.verdicts, Verdict{Node: n, State: s, Evidence: evidence})
+		d.verdicts = append(d.verdicts, Status{Node: n, State: s, Evidence: evidence})
 	}
 }
 

@@ -34,7 +34,7 @@ var sites = []site{
 func (s site) facts(sight Sight) Facts {
 	return Facts{Nodes: deploy.Nodes{s.store, s.sound, s.member, s.client},
 		Operator: Operator{EntireCluster: true},
-		PD: pdstate.Summary{ClusterID: clusterID, Stores: []pdstate.Store{
+		PD: pdstate.ClusterState{ClusterID: clusterID, Stores: []pdstate.Store{
 			{ID: storeID, Address: s.store.Advertised}, {ID: 1, Address: s.sound.Advertised}}},
 		Seen: map[deploy.Node]Sight{s.store: sight,
 			s.sound: {Store: 1, Cluster: clusterID, HasReplicas: true}}}
@@ -67,7 +67,7 @@ var statements = map[string]func(f *Facts){
 	"id":      func(f *Facts) { f.Operator.FailedIDs = []uint64{storeID} },
 	"named":   func(f *Facts) { f.Operator.Named, f.Operator.EntireCluster = f.Nodes[:1], false },
 	"held":    func(f *Facts) { f.OutsideHold = f.Nodes[:1] },
-	"nopd":    func(f *Facts) { f.PD = pdstate.Summary{} },
+	"nopd":    func(f *Facts) { f.PD = pdstate.ClusterState{} },
 	"lost": func(f *Facts) {
 		f.Last.LastRepair = steps.LastRepair{ID: "r", LostNodes: f.Nodes[:1].IDs(),
 			FailedStores: []uint64{storeID}, Highest: storeID, ClusterID: clusterID, InPlace: true}
@@ -138,7 +138,7 @@ out+named          .    .    .     .      .   .     .     E     E       M       
 in                 .    .    .     .      .   .     .     E     E       M       S      B   B
 in+buried          U    U    U     U      U   U     U     U     U       U       U      U   U`
 
-func (s site) decide(sight string, said ...string) Verdict {
+func (s site) decide(sight string, said ...string) Status {
 	f := s.facts(sights[sight])
 	for _, name := range said {
 		statements[name](&f)
@@ -211,7 +211,7 @@ func TestServersBesideAStore(t *testing.T) {
 func TestIDsAreMatchedByCountOnlyIfThatFits(t *testing.T) {
 	for _, s := range sites {
 		f := s.facts(sights["silent"])
-		f.PD, f.Operator.FailedIDs = pdstate.Summary{}, []uint64{storeID, 6}
+		f.PD, f.Operator.FailedIDs = pdstate.ClusterState{}, []uint64{storeID, 6}
 		if out := Decide(f).LeftOut(); len(out) > 0 {
 			t.Errorf("%s: two ids give up %s", s.name, out.IDs())
 		}

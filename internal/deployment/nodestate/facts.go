@@ -23,10 +23,10 @@ type Facts struct {
 	Operator Operator
 	Last     LastRepair
 	// PD is zero if PD cannot tell, or was not asked.
-	PD pdstate.Summary
+	PD pdstate.ClusterState
 	// KeptPD is the same from only the members that the last repair has kept. Lost members that are
 	// back may have formed a second PD.
-	KeptPD pdstate.Summary
+	KeptPD pdstate.ClusterState
 	// Seen has the nodes that the run has tried to reach.
 	Seen map[deploy.Node]Sight
 }

@@ -81,7 +81,7 @@ func (d *decision) hasOtherStore(nodes deploy.Nodes, id uint64) bool {
 
 // findLife returns a problem if the operator gives up a store that runs, or has data that the
 // repair could use. It also does so if the node answers, and hides its data.
-func (d *decision) findLife(v Verdict) *problem.LivingStore {
+func (d *decision) findLife(v Status) *problem.LivingStore {
 	if !d.isNewlyGivenUp(v) {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (d *decision) findLife(v Verdict) *problem.LivingStore {
 
 // isNewlyGivenUp tells whether --failed-stores names the store of a node, and no repair has given
 // it up before. --without does not hide such a node.
-func (d *decision) isNewlyGivenUp(v Verdict) bool {
+func (d *decision) isNewlyGivenUp(v Status) bool {
 	n, id, last := v.Node, d.Seen[v.Node].Store, d.Last
 	wasGivenUp := slices.Contains(last.FailedStores, id) ||
 		last.InPlace && slices.Contains(LostAt(last.LastRepair, d.Nodes), n)

@@ -88,7 +88,7 @@ func (f Facts) hasLostStore(n deploy.Node) bool {
 }
 
 // IsInService tells whether PD knows a store, and has not begun to remove it.
-func IsInService(pd pdstate.Summary, store uint64) bool {
+func IsInService(pd pdstate.ClusterState, store uint64) bool {
 	return slices.ContainsFunc(pd.Stores, func(s pdstate.Store) bool {
 		return s.ID == store && s.State != pdstate.StoreOffline && s.State != pdstate.StoreTombstone
 	})

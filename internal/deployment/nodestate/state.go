@@ -51,8 +51,8 @@ func (s State) IsGone() bool { return slices.Contains(Gone, s) }
 // IsLeftOut tells whether every command goes on without a node in this state.
 func (s State) IsLeftOut() bool { return s >= Excluded && s <= OnLostHost }
 
-// Verdict is the state of one node.
-type Verdict struct {
+// Status is the state of one node.
+type Status struct {
 	Node  deploy.Node
 	State State
 	// Evidence says in a few words how the state is known, such as "lost at recover-…".
@@ -61,28 +61,28 @@ type Verdict struct {
 	Living *problem.LivingStore
 }
 
-// Verdicts has each node that is not Usable, in the order of the rules that have decided.
-type Verdicts []Verdict
+// Statuses has each node that is not Usable, in the order of the rules that have decided.
+type Statuses []Status
 
 // Of returns the verdict on a node.
-func (all Verdicts) Of(n deploy.Node) Verdict {
+func (all Statuses) Of(n deploy.Node) Status {
 	for _, v := range all {
 		if v.Node == n {
 			return v
 		}
 	}
-	return Verdict{Node: n}
+	return Status{Node: n}
 }
 
 // In returns the nodes that are in one of the states. Usable must not be among them.
-func (all Verdicts) In(states ...State) deploy.Nodes {
+func (all Statuses) In(states ...State) deploy.Nodes {
 	return all.where(func(s State) bool { return slices.Contains(states, s) })
 }
 
 // LeftOut returns the nodes that every command goes on without.
-func (all Verdicts) LeftOut() deploy.Nodes { return all.where(State.IsLeftOut) }
+func (all Statuses) LeftOut() deploy.Nodes { return all.where(State.IsLeftOut) }
 
-func (all Verdicts) where(f func(State) bool) (nodes deploy.Nodes) {
+func (all Statuses) where(f func(State) bool) (nodes deploy.Nodes) {
 	for _, v := range all {
 		if f(v.State) {
 			nodes = append(nodes, v.Node)

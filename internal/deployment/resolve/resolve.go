@@ -21,8 +21,8 @@ type Machine struct {
 	Interfaces func() ([]net.Addr, error)
 }
 
-// This is the machine on which the program runs. Only tests replace it.
-var This = Machine{net.DefaultResolver.LookupNetIP, net.InterfaceAddrs}
+// ThisMachine is the machine on which the program runs. Only tests replace it.
+var ThisMachine = Machine{net.DefaultResolver.LookupNetIP, net.InterfaceAddrs}
 
 // containerRanges are the default address pools of Docker and Podman.
 var containerRanges = []netip.Prefix{netip.MustParsePrefix("172.16.0.0/12"),

@@ -64,7 +64,7 @@ func (c *Cluster) findDeadHosts(ctx context.Context, lost deploy.Nodes) (hosts [
 
 // AskPD implements closing.Deployment. It asks no member that is left out: a lost one that has
 // returned has the old state.
-func (c *Cluster) AskPD(ctx context.Context) (pd *pdstate.Summary, err error) {
+func (c *Cluster) AskPD(ctx context.Context) (pd *pdstate.ClusterState, err error) {
 	err = errors.New("no member is left")
 	for _, member := range c.Remaining(deploy.PD) {
 		if c.Sight(member).State().IsGone() {
@@ -79,7 +79,7 @@ func (c *Cluster) AskPD(ctx context.Context) (pd *pdstate.Summary, err error) {
 
 // FindUnreplaced implements closing.Deployment. A new node may have the id of a lost one, and the
 // step would delete its data. So a node counts only if PD shows that its host has no new server.
-func (c *Cluster) FindUnreplaced(ids []string, pd *pdstate.Summary) restart.Step {
+func (c *Cluster) FindUnreplaced(ids []string, pd *pdstate.ClusterState) restart.Step {
 	listed := c.Nodes.Where(func(n deploy.Node) bool { return slices.Contains(ids, n.ID()) })
 	renewed := listed.Where(func(n deploy.Node) bool { return c.isRenewed(n, pd) })
 	old := listed.Where(func(n deploy.Node) bool { return len(renewed.Named(n.Host)) == 0 })
@@ -102,7 +102,7 @@ func (c *Cluster) FindUnreplaced(ids []string, pd *pdstate.Summary) restart.Step
 
 // isRenewed tells whether a store or a member with the id of a lost one is a part of the cluster,
 // or is about to join it.
-func (c *Cluster) isRenewed(n deploy.Node, pd *pdstate.Summary) bool {
+func (c *Cluster) isRenewed(n deploy.Node, pd *pdstate.ClusterState) bool {
 	state := c.Sight(n).State()
 	hasNewVolume := c.Capabilities().ReplacesVolumes && state == nodestate.Empty
 	if n.New || hasNewVolume {

@@ -28,10 +28,10 @@ func (forgetful) Replace(lost deploy.Nodes) restart.Step {
 
 type withPD struct {
 	*Cluster
-	pd *pdstate.Summary
+	pd *pdstate.ClusterState
 }
 
-func (c withPD) AskPD(context.Context) (*pdstate.Summary, error) { return c.pd, nil }
+func (c withPD) AskPD(context.Context) (*pdstate.ClusterState, error) { return c.pd, nil }
 
 // nodesOn gives each host, a letter, a member, a store and a TiDB.
 func nodesOn(hosts string) (nodes deploy.Nodes) {
@@ -69,7 +69,7 @@ func TestOpenClosingSteps(t *testing.T) {
 		{"abc", "abc", 5, ""},
 		{"ab", "ab", 1, ""}, // the operator's own choice, after all was back
 	} {
-		pd := &pdstate.Summary{ClusterID: 7, MaxReplicas: c.replicas,
+		pd := &pdstate.ClusterState{ClusterID: 7, MaxReplicas: c.replicas,
 			Stores: []pdstate.Store{{ID: 9, Address: "b:2", State: pdstate.StoreTombstone}}}
 		for _, n := range nodesOn(c.serving).Of(deploy.TiKV) {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: 1, Address: n.Advertised})
@@ -94,8 +94,8 @@ func TestOpenClosingSteps(t *testing.T) {
 func TestNoWithoutAfterScaleIn(t *testing.T) {
 	steps := closing.Guard([]restart.Step{{Kind: restart.KindForget, Commands: []string{"in"}},
 		{Kind: restart.KindScaleOut, Commands: []string{"out"}}},
-		advice.Text{{Command: []advice.Arg{{Text: "status"}, {Text: "--without"}, {Text: "b"}}}},
-		func(t advice.Text) advice.Text { return t })
+		advice.Message{{Command: []advice.Arg{{Text: "status"}, {Text: "--without"}, {Text: "b"}}}},
+		func(t advice.Message) advice.Message { return t })
 	if got := fmt.Sprint(steps[0].Commands, steps[2].Commands); got !=
 		"[tikv-repair status --without b && in] [tikv-repair status && out]" {
 		t.Error(got)

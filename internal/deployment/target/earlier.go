@@ -90,7 +90,7 @@ func isBackupDiscarded(note, onStores steps.LastRepair) bool {
 }
 
 var askLastRepair = ask.New("deploy/last-repair",
-	func(d Dir, _ context.Context, _ ask.None) (steps.LastRepair, error) {
+	func(d Dir, _ context.Context, _ ask.Empty) (steps.LastRepair, error) {
 		return steps.Last(d.FS, d.Path)
 	})
 
@@ -102,7 +102,7 @@ func (c *Cluster) askForLastRepair(ctx context.Context,
 	stores := nodes.Of(deploy.TiKV)
 	endpoints, _ := c.env.Connect(stores.Dirs())
 	// Skip a store that fails to answer. The command reports its error later.
-	answers := askLastRepair.Try(ctx, endpoints, ask.None{})
+	answers := askLastRepair.Try(ctx, endpoints, ask.Empty{})
 	for _, o := range answers {
 		if o.Err == nil && o.Answer.Supersedes(last) {
 			last = o.Answer

@@ -16,7 +16,7 @@ import (
 
 // CompareMembers compares PD's list of members with the deployment. newPDs are the nodes on which
 // PD has begun another cluster.
-func (c *Cluster) CompareMembers(pd *pdstate.Summary, newPDs deploy.Nodes) pdmembers.Result {
+func (c *Cluster) CompareMembers(pd *pdstate.ClusterState, newPDs deploy.Nodes) pdmembers.Result {
 	f := pdmembers.Facts{Nodes: c.Nodes.Of(deploy.PD), Disks: map[deploy.Node]pdmembers.Disk{},
 		Members: pd.EtcdMembers, Serves: pd == c.livePD,
 		JoinsByItself: c.Capabilities().JoinsMembers, HasMoved: c.HasMoved}
@@ -29,7 +29,7 @@ func (c *Cluster) CompareMembers(pd *pdstate.Summary, newPDs deploy.Nodes) pdmem
 	return pdmembers.Compare(f)
 }
 
-func (c *Cluster) diskOf(n deploy.Node, pd *pdstate.Summary) pdmembers.Disk {
+func (c *Cluster) diskOf(n deploy.Node, pd *pdstate.ClusterState) pdmembers.Disk {
 	sight, state := c.Sight(n), c.States.Of(n).State
 	isEmpty := state == nodestate.Empty || state == nodestate.Unused
 	switch {

@@ -49,12 +49,12 @@ func (c *Cluster) FindStoppedOthers(ctx context.Context) deploy.Nodes {
 // otherStores implements repair.Others.
 type otherStores struct{ c *Cluster }
 
-func (o otherStores) Connect() []ask.Store {
+func (o otherStores) Connect() []ask.Client {
 	stores, _ := o.c.env.Connect(o.c.listOtherStores().Dirs())
 	return stores
 }
 
-func (o otherStores) ReadPD(ctx context.Context) pdstate.Summary {
+func (o otherStores) ReadPD(ctx context.Context) pdstate.ClusterState {
 	if c := o.c; c.systemd != nil { // a command for one store has not asked whether PD runs
 		c.systemd.AskUnits(ctx, c.Remaining(deploy.PD))
 		c.livePD = nil

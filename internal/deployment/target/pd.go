@@ -95,7 +95,7 @@ func (c *Cluster) findLostMajority(ctx context.Context) (withoutData deploy.Node
 // ReadPDSummary returns PD's knowledge of the cluster. It asks the running PD, or else reads the
 // directories of the members. If both fail, the result is empty. It ignores errors: a command that
 // needs a member reports them itself.
-func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.Summary {
+func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.ClusterState {
 	if live := c.askRunningPD(ctx); live.ClusterID != 0 {
 		return *live
 	}
@@ -103,7 +103,7 @@ func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.Summary {
 }
 
 // readStoppedPD returns what the directories of some members know; empty if none can be read.
-func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate.Summary {
+func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate.ClusterState {
 	var members []*show.PDMember
 	dirs, _ := c.env.Connect(nodes.Dirs())
 	for _, dir := range dirs {
@@ -112,22 +112,22 @@ func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate
 		}
 	}
 	if len(members) == 0 {
-		return pdstate.Summary{}
+		return pdstate.ClusterState{}
 	}
 	pd, err := show.JoinPD(members)
 	if err != nil {
-		return pdstate.Summary{}
+		return pdstate.ClusterState{}
 	}
-	return pd.Evidence.Summary
+	return pd.Evidence.ClusterState
 }
 
 // askRunningPD asks PD over the network, and caches the answer for the run. The answer is empty,
 // with ClusterID 0, if no member that runs has a leader.
-func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.Summary {
+func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.ClusterState {
 	if c.livePD != nil {
 		return c.livePD
 	}
-	c.livePD = new(pdstate.Summary)
+	c.livePD = new(pdstate.ClusterState)
 	running := c.State().Running.Of(deploy.PD)
 	// After a revival, the deployment still lists the lost members, but PD does not.
 	members := c.Nodes.Of(deploy.PD).Without(c.States.In(nodestate.Lost))
@@ -169,7 +169,7 @@ func (c *Cluster) FirstMember() deploy.Node {
 // UseRunningPD is for a check of the entire cluster. It takes the running members out of the
 // arguments, because their files cannot be read, and asks PD over the network instead. The answer
 // is nil if there is none.
-func (c *Cluster) UseRunningPD(ctx context.Context) (answer *pdstate.Summary, runs bool) {
+func (c *Cluster) UseRunningPD(ctx context.Context) (answer *pdstate.ClusterState, runs bool) {
 	if !c.IsEntire() {
 		return nil, false
 	}

@@ -108,7 +108,7 @@ func (p *PDStart) readmit(back deploy.Nodes) {
 
 // ReadStoppedMembers reads the directories of the remaining members. If these are no majority, it
 // readmits the members that still have data, and reads again.
-func (p *PDStart) ReadStoppedMembers() (*pdstate.Summary, error) {
+func (p *PDStart) ReadStoppedMembers() (*pdstate.ClusterState, error) {
 	e, err := p.cluster.env.ReadPD(p.cluster.Remaining(deploy.PD).Dirs())
 	if err != nil || e == nil { // e is nil if no member remains
 		return nil, err
@@ -119,8 +119,8 @@ func (p *PDStart) ReadStoppedMembers() (*pdstate.Summary, error) {
 			return p.ReadStoppedMembers()
 		}
 	}
-	p.moved = p.cluster.CompareMembers(&e.Summary, nil).Moved
-	return &e.Summary, nil
+	p.moved = p.cluster.CompareMembers(&e.ClusterState, nil).Moved
+	return &e.ClusterState, nil
 }
 
 // HasMoved is for resume.Launcher. It answers for all members that ReadStoppedMembers has read.

@@ -159,7 +159,7 @@ func (c *Cluster) describeReturn(n deploy.Node) string {
 }
 
 // adviseOnReturns returns the next step of refuseReturns.
-func (c *Cluster) adviseOnReturns(hidden deploy.Nodes) advice.Text {
+func (c *Cluster) adviseOnReturns(hidden deploy.Nodes) advice.Message {
 	switch {
 	case !c.facts.Last.Started:
 		return advice.Say("only to discard their commits, run resume with --force=living-store; " +

@@ -131,7 +131,7 @@ func (c *Cluster) lookAtStartFiles(ctx context.Context) {
 	nodes = nodes.Where(func(n deploy.Node) bool { return c.Sight(n).Err == nil })
 	dirs, _ := c.env.Connect(nodes.Dirs())
 	answers, errs := make([]startFiles, len(nodes)), make([]error, len(nodes))
-	_ = ask.Each(ctx, dirs, ask.HereInTurn, func(ctx context.Context, i int, dir ask.Store) error {
+	_ = ask.Each(ctx, dirs, ask.HereInTurn, func(ctx context.Context, i int, dir ask.Client) error {
 		n := nodes[i]
 		answers[i], errs[i] = askStartFiles.Of(ctx, dir,
 			installedAt{Role: n.Role, UnitPath: c.systemd.UnitPath(n), Deploy: n.Deploy})

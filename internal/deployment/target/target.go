@@ -64,7 +64,7 @@ type Env struct {
 type Hosts interface {
 	// Connect opens the sessions that are not open yet, all at once. It does not try a failed one
 	// again until Disconnect. Each question to such a directory returns its error.
-	Connect(dirs []string) ([]ask.Store, []error)
+	Connect(dirs []string) ([]ask.Client, []error)
 	Disconnect() error
 	// ReadRepairState returns the state of the repair on some directories.
 	ReadRepairState(ctx context.Context, dirs []string) backup.State
@@ -112,7 +112,7 @@ type Cluster struct {
 type selection struct {
 	facts nodestate.Facts
 	// States has the verdict on each node.
-	States nodestate.Verdicts
+	States nodestate.Statuses
 	// LeftOut follows from States. Only PDStart changes it later.
 	LeftOut deploy.Nodes
 	// ArgNodes and pdFlagNodes become the arguments of the command, and the values of its --pd.
@@ -129,7 +129,7 @@ type selection struct {
 	returns        nodestate.Returns
 	hasAskedKeptPD bool
 	// livePD caches the answer of askRunningPD; nil before its first call.
-	livePD *pdstate.Summary
+	livePD *pdstate.ClusterState
 	// liveMember has given that answer.
 	liveMember deploy.Node
 }
@@ -187,8 +187,8 @@ func (c *Cluster) scope() deploy.Scope {
 }
 
 // Command returns a command for the deployment, without other arguments.
-func (c *Cluster) Command(name string) advice.Text {
-	return advice.Text{{Command: append([]advice.Arg{{Text: name}}, c.Flag.Args()...)}}
+func (c *Cluster) Command(name string) advice.Message {
+	return advice.Message{{Command: append([]advice.Arg{{Text: name}}, c.Flag.Args()...)}}
 }
 
 // Names returns a value of --without for some nodes: the host, if all of its nodes are among them.

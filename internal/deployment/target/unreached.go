@@ -77,7 +77,7 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 
 // AdviseOn returns better advice for an error of Select or of the command; nil if there is none.
 // class is the class of that error.
-func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
+func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Message {
 	needed := c.wanted.Without(c.LeftOut)
 	gone := needed.Among(c.States.In(nodestate.Gone...))
 	missing := gone.Where(c.isMissing)
@@ -104,7 +104,7 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) advice.Text {
 }
 
 // adviseOnLoss says how to continue if the gone nodes are lost. It never leaves out all stores.
-func (c *Cluster) adviseOnLoss(ctx context.Context, gone deploy.Nodes) advice.Text {
+func (c *Cluster) adviseOnLoss(ctx context.Context, gone deploy.Nodes) advice.Message {
 	if len(gone.Of(deploy.TiKV)) > 0 && len(c.Remaining(deploy.TiKV).Without(gone)) == 0 {
 		return advice.Words("a repair needs the data of at least one store. If all are " +
 			"permanently lost, restore a backup: docs/start.md#if-no-store-has-data")
@@ -115,7 +115,8 @@ func (c *Cluster) adviseOnLoss(ctx context.Context, gone deploy.Nodes) advice.Te
 
 // adviseBringingBack returns how to get the gone nodes back. next is the advice for the missing
 // ones among them.
-func (c *Cluster) adviseBringingBack(next advice.Text, gone, missing deploy.Nodes) advice.Text {
+func (c *Cluster) adviseBringingBack(next advice.Message, gone,
+	missing deploy.Nodes) advice.Message {
 	if empty := gone.Without(missing); len(missing) == 0 {
 		next = advice.Say("mount the disks of %s", strings.Join(empty.IDs(), ", "))
 	} else if len(empty) > 0 {
@@ -128,7 +129,7 @@ func (c *Cluster) adviseBringingBack(next advice.Text, gone, missing deploy.Node
 }
 
 // suggestLossFlags returns the flags of the command that declare the gone nodes lost.
-func (c *Cluster) suggestLossFlags(ctx context.Context, gone deploy.Nodes) advice.Text {
+func (c *Cluster) suggestLossFlags(ctx context.Context, gone deploy.Nodes) advice.Message {
 	ids := func(nodes deploy.Nodes) string { return strings.Join(nodes.IDs(), ",") }
 	stores := gone.CurrentStores(c.ReadPDSummary(ctx).Stores)
 	if len(stores) == 0 || !c.request.TakesFailedStores {

@@ -7,9 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Cache remembers the prefix that the rows of a table, or the entries of an index, have in common.
-// It is fastest if the keys ascend. The zero value is empty.
-type Cache struct {
+// PrefixCache remembers the prefix that the rows of a table, or the entries of an index, have in
+// common. It is fastest if the keys ascend. The zero value is empty.
+type PrefixCache struct {
 	// Info is the result of mvcc.DescribeUserKey for the last key, but without a handle or the
 	// values of an index entry.
 	Info mvcc.KeyInfo
@@ -18,7 +18,7 @@ type Cache struct {
 }
 
 // Advance sets Info for another user key. It returns false if Info is certain to be unchanged.
-func (c *Cache) Advance(user []byte) (changed bool) {
+func (c *PrefixCache) Advance(user []byte) (changed bool) {
 	if n := len(c.prefix); 0 < n && n < len(user) && bytes.Equal(user[:n], c.prefix) {
 		return false
 	}
@@ -37,4 +37,4 @@ func (c *Cache) Advance(user []byte) (changed bool) {
 }
 
 // Handle returns the end of the last key, if that is the key of a row. Eight bytes are an integer.
-func (c *Cache) Handle(user []byte) []byte { return user[len(c.prefix):] }
+func (c *PrefixCache) Handle(user []byte) []byte { return user[len(c.prefix):] }

@@ -21,7 +21,7 @@ func TestCacheAgreesWithDecoding(t *testing.T) {
 	}
 	for _, first := range keys {
 		for _, second := range keys {
-			var c Cache
+			var c PrefixCache
 			c.Advance(first)
 			before := c.Info
 			changed := c.Advance(second)

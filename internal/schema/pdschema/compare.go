@@ -94,7 +94,7 @@ type Correction struct {
 type comparison struct {
 	*Schema
 	Correction
-	pd         *pdstate.Summary
+	pd         *pdstate.ClusterState
 	lostStores bool
 	// names has the full name of each table and partition of the schema, by id.
 	names map[int64]string
@@ -103,8 +103,8 @@ type comparison struct {
 // Compare returns the correction for a PD; nil stands for a new one. It changes only records that
 // TiDB has made, and none if the schema is Partial. lostStores says that the cluster goes on
 // without some of its stores.
-func (s *Schema) Compare(pd *pdstate.Summary, lostStores bool) Correction {
-	c := &comparison{Schema: s, pd: cmp.Or(pd, &pdstate.Summary{}), lostStores: lostStores,
+func (s *Schema) Compare(pd *pdstate.ClusterState, lostStores bool) Correction {
+	c := &comparison{Schema: s, pd: cmp.Or(pd, &pdstate.ClusterState{}), lostStores: lostStores,
 		names: s.fullNames()}
 	c.Rules = c.pd.Rules
 	if s.Partial {

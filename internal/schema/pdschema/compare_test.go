@@ -48,11 +48,11 @@ func schemaWith(bits int) *Schema {
 var allTraits = 1<<len(traits) - 1
 
 // foreignPD returns a PD with records that look like TiDB's, and must stay.
-func foreignPD() *pdstate.Summary {
+func foreignPD() *pdstate.ClusterState {
 	rule := func(group, id string, table int64) pdstate.Rule {
 		return pdstate.Rule{GroupID: group, ID: id, StartKey: tableKey(table, ""), Count: 1}
 	}
-	return &pdstate.Summary{
+	return &pdstate.ClusterState{
 		Stores: []pdstate.Store{{ID: 1}, {ID: 2, Labels: map[string]string{"engine": "tiflash"}}},
 		Rules: []pdstate.Rule{defaultRule, rule("own", "table_rule_10_0", 10),
 			rule("TiDB_DDL_10", "by-hand", 10), rule("tiflash", "by-hand", 10),
@@ -69,7 +69,7 @@ func decode[T any](t *testing.T, r pdstate.Request) (body T) {
 }
 
 // obey changes a PD as its API would.
-func obey(t *testing.T, pd *pdstate.Summary, requests []pdstate.Request) {
+func obey(t *testing.T, pd *pdstate.ClusterState, requests []pdstate.Request) {
 	type operation struct {
 		pdstate.Rule
 		Action string
@@ -100,7 +100,7 @@ func obey(t *testing.T, pd *pdstate.Summary, requests []pdstate.Request) {
 	}
 }
 
-func recordsOf(pd *pdstate.Summary) string {
+func recordsOf(pd *pdstate.ClusterState) string {
 	lines := []string{toJSON(pd.LabelRules), toJSON(pd.ResourceGroups)}
 	for _, r := range pd.Rules {
 		lines = append(lines, toJSON(r))
@@ -109,7 +109,7 @@ func recordsOf(pd *pdstate.Summary) string {
 	return strings.Join(lines, "\n")
 }
 
-func pdWith(t *testing.T, bits int) *pdstate.Summary {
+func pdWith(t *testing.T, bits int) *pdstate.ClusterState {
 	pd := foreignPD()
 	obey(t, pd, schemaWith(bits).Compare(pd, false).Requests)
 	return pd
@@ -154,7 +154,7 @@ func TestSQLIfNoStoreFits(t *testing.T) {
 		"ALTER TABLE `shop`.`t` SET TIFLASH REPLICA 1;"}
 	withoutTiFlash := foreignPD()
 	withoutTiFlash.Stores[1].State = pdstate.StoreTombstone
-	for _, pd := range []*pdstate.Summary{nil, withoutTiFlash} {
+	for _, pd := range []*pdstate.ClusterState{nil, withoutTiFlash} {
 		c := schemaWith(allTraits).Compare(pd, false)
 		if !slices.Equal(c.SQL, want) || strings.Contains(toJSON(c.Requests), tiFlashGroup) {
 			t.Errorf("%q, %v", c.SQL, c.Requests)

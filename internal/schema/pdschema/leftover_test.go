@@ -50,7 +50,7 @@ func TestPrimaryRegionOfOlderTiDB(t *testing.T) {
 	s := schemaWith(1)
 	s.Policies[0].Rules = []pdstate.Rule{{Role: voter, Count: 2, LabelConstraints: in("a")},
 		{Role: follower, Count: 1, LabelConstraints: in("b")}}
-	pd := &pdstate.Summary{Rules: s.Compare(nil, false).Rules}
+	pd := &pdstate.ClusterState{Rules: s.Compare(nil, false).Rules}
 	for primary, fits := range map[string]bool{"a": true, "b": false} {
 		s.Policies = nil
 		err := s.addPolicy([]byte(`{"name":{"O":"p"},"regions":"a,b","primary_region":"` +

@@ -12,20 +12,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Row is a JSON object with the values of a row, sorted by the names of their columns. It is
+// JSONRow is a JSON object with the values of a row, sorted by the names of their columns. It is
 // encoded at once, because a map is too slow for millions of rows.
-type Row = json.RawMessage
+type JSONRow = json.RawMessage
 
-// New returns the row with these values; nil if values is nil.
-func New(columns []*tidb.Column, values []tidb.Value) Row {
+// NewJSONRow returns the row with these values; nil if values is nil.
+func NewJSONRow(columns []*tidb.Column, values []tidb.Value) JSONRow {
 	if values == nil {
 		return nil
 	}
-	return NewEncoder(columns).Append(nil, values)
+	return NewJSONEncoder(columns).Append(nil, values)
 }
 
-// Encoder encodes many rows with the same columns.
-type Encoder []field
+// JSONEncoder encodes many rows with the same columns.
+type JSONEncoder []field
 
 // field is one column of an Encoder. name is its name in JSON, with the colon.
 type field struct {
@@ -33,11 +33,11 @@ type field struct {
 	column int
 }
 
-// NewEncoder returns the encoder for some columns.
-func NewEncoder(columns []*tidb.Column) Encoder {
-	e := make(Encoder, len(columns))
+// NewJSONEncoder returns the encoder for some columns.
+func NewJSONEncoder(columns []*tidb.Column) JSONEncoder {
+	e := make(JSONEncoder, len(columns))
 	for i, c := range columns {
-		e[i] = field{append(AppendString(nil, []byte(c.Name)), ':'), i}
+		e[i] = field{append(AppendJSONString(nil, []byte(c.Name)), ':'), i}
 	}
 	slices.SortFunc(e,
 		func(a, b field) int { return cmp.Compare(columns[a.column].Name, columns[b.column].Name) })
@@ -45,7 +45,7 @@ func NewEncoder(columns []*tidb.Column) Encoder {
 }
 
 // Append appends the Row with these values, which are in the order of the columns.
-func (e Encoder) Append(b []byte, values []tidb.Value) []byte {
+func (e JSONEncoder) Append(b []byte, values []tidb.Value) []byte {
 	b = append(b, '{')
 	for n, f := range e {
 		if n > 0 {
@@ -65,13 +65,13 @@ func appendValue(b []byte, v tidb.Value) []byte {
 	case v.Form != tidb.Binary && isPlain(v.Data):
 		return appendQuoted(b, v.Data)
 	case v.Form == tidb.Binary || !utf8.Valid(v.Data):
-		return append(AppendHex(append(b, `{"hex":`...), v.Data), '}')
+		return append(AppendJSONHex(append(b, `{"hex":`...), v.Data), '}')
 	}
-	return AppendString(b, v.Data)
+	return AppendJSONString(b, v.Data)
 }
 
-// AppendString appends s as json.Marshal would encode that string.
-func AppendString(b, s []byte) []byte {
+// AppendJSONString appends s as json.Marshal would encode that string.
+func AppendJSONString(b, s []byte) []byte {
 	if isPlain(s) {
 		return appendQuoted(b, s)
 	}
@@ -103,9 +103,9 @@ var isSpecial = func() (table [256]byte) {
 	return table
 }()
 
-// AppendHex appends a JSON string with s in upper-case hex. Half of a deleted-rows file is hex, so
-// this converts four bytes at a time.
-func AppendHex(b, s []byte) []byte {
+// AppendJSONHex appends a JSON string with s in upper-case hex. Half of a deleted-rows file is hex,
+// so this converts four bytes at a time.
+func AppendJSONHex(b, s []byte) []byte {
 	from := len(b)
 	b = slices.Grow(b, 2*len(s)+len(`""`))[:from+2*len(s)+len(`""`)]
 	b[from], b[len(b)-1] = '"', '"'

@@ -25,7 +25,7 @@ func TestRowIsEncodedLikeAMap(t *testing.T) {
 	for r := range rune(0x2100) {
 		s := "a" + string(r)
 		want, _ := json.Marshal(map[string]string{"z": s, `"b`: ""})
-		got := New([]*tidb.Column{{Name: "z"}, {Name: `"b`}},
+		got := NewJSONRow([]*tidb.Column{{Name: "z"}, {Name: `"b`}},
 			[]tidb.Value{{Form: tidb.Text, Data: []byte(s)}, {Form: tidb.Text}})
 		if string(got) != string(want) {
 			t.Fatalf("%s, not %s", got, want)

@@ -36,7 +36,7 @@ func (s Store) hasGivenUp(store uint64) bool {
 
 // Facts are the input of Check.
 type Facts struct {
-	PD *pdstate.Summary
+	PD *pdstate.ClusterState
 	// Regions are those that PD remembers. They count only with KnowsRegions.
 	Regions      []raftstate.Region
 	KnowsRegions bool
@@ -122,7 +122,7 @@ func hasStore(stores []Store, id uint64) bool {
 }
 
 // findRecord returns PD's record of a store; zero if it has none.
-func findRecord(pd *pdstate.Summary, id uint64) pdstate.Store {
+func findRecord(pd *pdstate.ClusterState, id uint64) pdstate.Store {
 	if i := slices.IndexFunc(pd.Stores, func(s pdstate.Store) bool { return s.ID == id }); i >= 0 {
 		return pd.Stores[i]
 	}
@@ -149,7 +149,7 @@ func (r *Result) checkAddress(f Facts, s Store, starting []Store) {
 }
 
 // checkLabels applies strictly-match-label. PD merges the labels of a store into its record.
-func (r *Result) checkLabels(pd *pdstate.Summary, s Store) {
+func (r *Result) checkLabels(pd *pdstate.ClusterState, s Store) {
 	labels := map[string]string{}
 	if !slices.Contains(r.Forget, s.ID) {
 		maps.Copy(labels, findRecord(pd, s.ID).Labels)

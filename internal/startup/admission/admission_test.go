@@ -23,7 +23,7 @@ func newRegion(id uint64, start, end string, version uint64, stores ...uint64) *
 
 // newHealthy returns three stores with one region, as PD knows them.
 func newHealthy() Facts {
-	f := Facts{PD: &pdstate.Summary{LocationLabels: []string{"zone"}, StrictLabels: true},
+	f := Facts{PD: &pdstate.ClusterState{LocationLabels: []string{"zone"}, StrictLabels: true},
 		Regions: []raftstate.Region{*newRegion(9, "", "", 5, 1, 2, 3)}, KnowsRegions: true,
 		AllGiven: true, Current: true}
 	for id := uint64(1); id <= 3; id++ {

@@ -70,8 +70,8 @@ type Member struct {
 	Feeds    []pdstate.Feed
 }
 
-// Fact is the location of a cluster, with its evidence. The zero value is Unknown.
-type Fact struct {
+// Status is the location of a cluster, with its evidence. The zero value is Unknown.
+type Status struct {
 	Kind Kind
 	Dirs []Dir
 	// Doubt says why the Kind is Unknown. It is empty if nobody has looked at the entire cluster.
@@ -113,14 +113,14 @@ const (
 )
 
 // DeclareCopy returns the location of a cluster that the operator calls a copy.
-func (f Fact) DeclareCopy() Fact { return Fact{Kind: Moved, Dirs: f.Dirs, Basis: ByOperator} }
+func (f Status) DeclareCopy() Status { return Status{Kind: Moved, Dirs: f.Dirs, Basis: ByOperator} }
 
 // HasMoved tells whether the cluster has moved, or is a copy.
-func (f Fact) HasMoved() bool { return f.Kind == Moved }
+func (f Status) HasMoved() bool { return f.Kind == Moved }
 
 // OfHosts decides without a deployment. The stores that tell anything must agree.
-func OfHosts(dirs []Dir) Fact {
-	f, found := Fact{Dirs: dirs}, map[Kind]bool{}
+func OfHosts(dirs []Dir) Status {
+	f, found := Status{Dirs: dirs}, map[Kind]bool{}
 	for _, d := range dirs {
 		if d.Store != nil {
 			found[d.Store.locate()] = true
@@ -179,8 +179,8 @@ func (s Store) locate() Kind {
 
 // OfDeployment compares the last addresses of the stores with those that a deployment gives them.
 // It prefers PD's records, because a supervisor may have let TiKV rewrite last_tikv.toml.
-func OfDeployment(dirs []Dir, deployed []string) Fact {
-	f := Fact{Dirs: dirs}
+func OfDeployment(dirs []Dir, deployed []string) Status {
+	f := Status{Dirs: dirs}
 	last := f.addressesInPD()
 	if len(last) == 0 {
 		last = f.addressesInStores()
@@ -230,7 +230,7 @@ func normalize(address string) string {
 func isUsable(address string) bool { return !strings.HasSuffix(address, pdstate.NoAddress) }
 
 // members returns the directories of PD.
-func (f Fact) members() (all []Member) {
+func (f Status) members() (all []Member) {
 	for _, d := range f.Dirs {
 		if d.Member != nil {
 			all = append(all, *d.Member)
@@ -239,7 +239,7 @@ func (f Fact) members() (all []Member) {
 	return all
 }
 
-func (f Fact) addressesInPD() (addresses []string) {
+func (f Status) addressesInPD() (addresses []string) {
 	for _, m := range f.members() {
 		for _, s := range m.Stores {
 			if s.State != pdstate.StoreTombstone {
@@ -250,7 +250,7 @@ func (f Fact) addressesInPD() (addresses []string) {
 	return addresses
 }
 
-func (f Fact) addressesInStores() (addresses []string) {
+func (f Status) addressesInStores() (addresses []string) {
 	for _, d := range f.Dirs {
 		if d.Store != nil && d.Store.Address != "" {
 			addresses = append(addresses, d.Store.Address)
@@ -260,7 +260,7 @@ func (f Fact) addressesInStores() (addresses []string) {
 }
 
 // OldStores returns the addresses at which the stores last ran.
-func (f Fact) OldStores() []string {
+func (f Status) OldStores() []string {
 	if known := sortUsable(f.addressesInPD()); len(known) > 0 {
 		return known
 	}
@@ -274,7 +274,7 @@ func sortUsable(addresses []string) []string {
 }
 
 // Names returns the directories that pass a test, such as Dir.IsMember.
-func (f Fact) Names(passes func(Dir) bool) (names []string) {
+func (f Status) Names(passes func(Dir) bool) (names []string) {
 	for _, d := range f.Dirs {
 		if passes(d) {
 			names = append(names, d.Name)

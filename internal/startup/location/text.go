@@ -65,7 +65,7 @@ func QuoteURL(url, path string) string {
 
 // TrustedURL returns the first of PD's recorded client URLs if the cluster is still there, and
 // otherwise "".
-func (f Fact) TrustedURL(recorded ...string) string {
+func (f Status) TrustedURL(recorded ...string) string {
 	if f.Kind != Same || len(recorded) == 0 {
 		return ""
 	}
@@ -73,7 +73,7 @@ func (f Fact) TrustedURL(recorded ...string) string {
 }
 
 // Warnings returns the lines that must precede the start of any server; none unless it has moved.
-func (f Fact) Warnings() []string {
+func (f Status) Warnings() []string {
 	if !f.HasMoved() {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (f Fact) Warnings() []string {
 }
 
 // Warn puts the Warnings before a next step.
-func (f Fact) Warn(next advice.Text) advice.Text {
+func (f Status) Warn(next advice.Message) advice.Message {
 	for _, line := range slices.Backward(f.Warnings()) {
 		next = advice.Say("%s; %s", line, next)
 	}

@@ -31,16 +31,16 @@ const (
 	Earlier Kind = "before-suspected-lag"
 )
 
-// Trial has the flags in which the commands of the choices differ.
-type Trial struct {
+// RecoverFlags has the flags in which the commands of the choices differ.
+type RecoverFlags struct {
 	Kind Kind    `json:"kind"`
 	T    mvcc.TS `json:"-"` // of Short and Earlier
 	// Accepts are the problems that the command accepts with --force.
-	Accepts []problem.JSON `json:"accepts,omitempty"`
+	Accepts []problem.Record `json:"accepts,omitempty"`
 }
 
 // Forced returns the names of Accepts.
-func (t Trial) Forced() (names []string) {
+func (t RecoverFlags) Forced() (names []string) {
 	for _, p := range t.Accepts {
 		names = append(names, p.Name)
 	}
@@ -48,7 +48,7 @@ func (t Trial) Forced() (names []string) {
 }
 
 // ToTS returns the value of --to-ts; "" without a rewind.
-func (t Trial) ToTS() string {
+func (t RecoverFlags) ToTS() string {
 	switch t.Kind {
 	case Consistent:
 		return "consistent"
@@ -59,7 +59,7 @@ func (t Trial) ToTS() string {
 }
 
 // Flags returns the words that a trial adds to the command line.
-func (t Trial) Flags() (flags []string) {
+func (t RecoverFlags) Flags() (flags []string) {
 	if to := t.ToTS(); to != "" {
 		flags = []string{"--to-ts", to}
 	}
@@ -71,7 +71,7 @@ func (t Trial) Flags() (flags []string) {
 
 // Choice is one way to go on.
 type Choice struct {
-	Trial
+	RecoverFlags
 	Rehearsal
 	// Price is nil if the command rewinds nothing, or if its T is not known yet.
 	Price *Price
@@ -128,8 +128,8 @@ type Facts struct {
 }
 
 // Decide returns the choices. The last one is the advice. rehearse makes an entire dry run.
-func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
-	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: f.Plain}
+func Decide(f Facts, rehearse func(RecoverFlags) Rehearsal) []Choice {
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: f.Plain}
 	if keep.Plan == nil {
 		return []Choice{keep}
 	}
@@ -139,7 +139,7 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 		return []Choice{keep}
 	}
 	if f.OnlyPlanned && keep.ChangesStores() {
-		keep.Rehearsal = rehearse(keep.Trial)
+		keep.Rehearsal = rehearse(keep.RecoverFlags)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
 	if keep.ChangesStores() {
@@ -157,19 +157,20 @@ func Decide(f Facts, rehearse func(Trial) Rehearsal) []Choice {
 // moments. If they may be, and no region is in doubt otherwise, the command gets --to-ts
 // consistent. That flag then rewinds only in the first state, however late the operator pastes it.
 func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan, mayBeUnsynced bool) []Choice {
-	keep := Choice{Trial: Trial{Kind: KeepAll}, Rehearsal: unknown}
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: unknown}
 	if survey == nil {
 		return []Choice{keep}
 	}
 	if v := survey.Verdict(); mayBeUnsynced && v != nil && v.Outage == nil {
-		return []Choice{{Trial: Trial{Kind: Consistent}, Rehearsal: unknown, basis: v}}
+		return []Choice{{RecoverFlags: RecoverFlags{Kind: Consistent}, Rehearsal: unknown,
+			basis: v}}
 	}
-	return weigh(keep, survey, func(Trial) Rehearsal { return unknown })
+	return weigh(keep, survey, func(RecoverFlags) Rehearsal { return unknown })
 }
 
 // weigh returns keep and the rewinds, the recommended choice last. plain is the plan without a
 // rewind.
-func weigh(keep Choice, plain *plan.Plan, rehearse func(Trial) Rehearsal) []Choice {
+func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) Rehearsal) []Choice {
 	if keep.basis = plain.Verdict(); keep.basis == nil {
 		return []Choice{keep}
 	}
@@ -189,7 +190,7 @@ func weigh(keep Choice, plain *plan.Plan, rehearse func(Trial) Rehearsal) []Choi
 
 // listRewinds rehearses the rewinds that can repair something.
 func listRewinds(plain *plan.Plan, best Recommendation,
-	rehearse func(Trial) Rehearsal) (rewinds []Choice) {
+	rehearse func(RecoverFlags) Rehearsal) (rewinds []Choice) {
 	v := plain.Verdict()
 	add := func(c Choice, t mvcc.TS, estimate *plan.Price) {
 		c.basis = v
@@ -197,22 +198,22 @@ func listRewinds(plain *plan.Plan, best Recommendation,
 		rewinds = append(rewinds, c)
 	}
 	if consistent.Cures(plain) && (best.Kind == Consistent || !v.Outage.IsTooLate(v.TS)) {
-		rewind := rehearseRewind(Trial{Kind: Consistent}, rehearse)
+		rewind := rehearseRewind(RecoverFlags{Kind: Consistent}, rehearse)
 		v = cmp.Or(rewind.StaysWrong(), v)
 		add(rewind, v.TS, v.Price)
 		if best.Kind == Short {
-			add(rehearseRewind(best.Trial, rehearse), best.T, nil)
+			add(rehearseRewind(best.RecoverFlags, rehearse), best.T, nil)
 		}
 	}
 	if t := v.SilentSince; t != 0 {
-		add(rehearseRewind(Trial{Kind: Earlier, T: t}, rehearse), t, v.SilentPrice)
+		add(rehearseRewind(RecoverFlags{Kind: Earlier, T: t}, rehearse), t, v.SilentPrice)
 	}
 	return rewinds
 }
 
 // rehearseRewind rehearses a rewind.
-func rehearseRewind(t Trial, rehearse func(Trial) Rehearsal) Choice {
-	return acceptHarmless(Choice{Trial: t, Rehearsal: rehearse(t)}, rehearse)
+func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) Rehearsal) Choice {
+	return acceptHarmless(Choice{RecoverFlags: t, Rehearsal: rehearse(t)}, rehearse)
 }
 
 // acceptHarmless lets the command accept two refusals that cost no data:
@@ -220,9 +221,9 @@ func rehearseRewind(t Trial, rehearse func(Trial) Rehearsal) Choice {
 //   - PD's snapshot was taken shortly before those of the stores.
 //
 // One refusal can hide the other, so each new flag needs another rehearsal.
-func acceptHarmless(c Choice, rehearse func(Trial) Rehearsal) Choice {
+func acceptHarmless(c Choice, rehearse func(RecoverFlags) Rehearsal) Choice {
 	for {
-		i := slices.IndexFunc(c.Refusals, func(p problem.JSON) bool {
+		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
 			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD()
 			return isHarmless && !slices.Contains(c.Forced(), p.Name)
 		})
@@ -230,16 +231,16 @@ func acceptHarmless(c Choice, rehearse func(Trial) Rehearsal) Choice {
 			return c
 		}
 		c.Accepts = append(slices.Clip(c.Accepts), c.Refusals[i])
-		c.Rehearsal = rehearse(c.Trial)
+		c.Rehearsal = rehearse(c.RecoverFlags)
 	}
 }
 
-func isOldPD(p problem.JSON) bool { return p.Name == new(problem.PDBehindStore).Name() }
+func isOldPD(p problem.Record) bool { return p.Name == new(problem.PDBehindStore).Name() }
 
 // hasRecentPD tells whether PD and the recovery point are both within the ten minutes that TiDB
 // keeps at least. The safe point that PD has missed is then below the recovery point.
 func (c Choice) hasRecentPD() bool {
-	return c.Plan != nil && !slices.ContainsFunc(c.Refusals, func(p problem.JSON) bool {
+	return c.Plan != nil && !slices.ContainsFunc(c.Refusals, func(p problem.Record) bool {
 		if !isOldPD(p) {
 			return false
 		}
@@ -251,14 +252,14 @@ func (c Choice) hasRecentPD() bool {
 }
 
 // jobOf returns the details of a job-at-t; zero for any other problem.
-func jobOf(p problem.JSON) (job problem.JobAtT) {
+func jobOf(p problem.Record) (job problem.JobAtT) {
 	if p.Name == job.Name() {
 		_ = json.Unmarshal(p.Details, &job) // the planner has just encoded them
 	}
 	return job
 }
 
-func isResumingJob(p problem.JSON) bool { return jobOf(p).Resumes }
+func isResumingJob(p problem.Record) bool { return jobOf(p).Resumes }
 
 // prefersRewind tells whether a rewind stays recommended after its rehearsal. It does if a tear is
 // proven, and some flag lets it run. Otherwise it must not risk more than it prevents.
@@ -266,14 +267,14 @@ func prefersRewind(keep, rewind Choice) bool {
 	if keep.isNoRepair() {
 		return true // there is no other repair
 	}
-	added := slices.DeleteFunc(slices.Clone(rewind.Refusals), func(p problem.JSON) bool {
+	added := slices.DeleteFunc(slices.Clone(rewind.Refusals), func(p problem.Record) bool {
 		return slices.ContainsFunc(keep.Refusals,
-			func(o problem.JSON) bool { return o.Name == p.Name })
+			func(o problem.Record) bool { return o.Name == p.Name })
 	})
 	if rewind.Fails() || slices.ContainsFunc(added, isFatal) {
 		return false
 	}
-	risksRows := func(p problem.JSON) bool {
+	risksRows := func(p problem.Record) bool {
 		switch p.Name {
 		case new(problem.MostRowsLost).Name(): // it only guards against a mistyped T
 			return false

@@ -31,16 +31,16 @@ func planned(v plan.Consistency) Rehearsal {
 }
 
 // rewindMeets returns rehearsals that end with err, or with the problems that they do not accept.
-func rewindMeets(err error, problems ...problem.Problem) func(Trial) Rehearsal {
-	return func(t Trial) Rehearsal {
+func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) Rehearsal {
+	return func(t RecoverFlags) Rehearsal {
 		r := planned(plan.Consistency{TS: ago(2 * time.Second), Price: &plan.Price{Commits: 5}})
 		r.Err, r.Refusals = err, slices.DeleteFunc(problem.Describe(problems),
-			func(p problem.JSON) bool { return slices.Contains(t.Forced(), p.Name) })
+			func(p problem.Record) bool { return slices.Contains(t.Forced(), p.Name) })
 		return r
 	}
 }
 
-func commandOf(c Choice) advice.Text {
+func commandOf(c Choice) advice.Message {
 	return advice.Words(strings.Join(append([]string{"recover"}, c.Flags()...), " "))
 }
 
@@ -56,7 +56,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
 	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
 	for name, c := range map[string]struct {
-		rehearse         func(Trial) Rehearsal
+		rehearse         func(RecoverFlags) Rehearsal
 		ifUnsure, ifTorn string
 		saysIfUnsure     string
 	}{

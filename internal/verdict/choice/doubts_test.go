@@ -14,7 +14,7 @@ import (
 func lossOf(table int64, name string, fate plan.Fate, cause plan.LossCause,
 	since mvcc.TS) plan.LossRange {
 	return plan.LossRange{Span: plan.TableSpan(table), Table: table, Name: name,
-		Missing: plan.Missing{Fate: fate, Cause: cause, Since: since}}
+		MissingWrites: plan.MissingWrites{Fate: fate, Cause: cause, Since: since}}
 }
 
 func tablesOf(ids ...int64) plan.Tables { return plan.Tables{Regions: len(ids), IDs: ids} }

@@ -17,25 +17,26 @@ import (
 
 // JSON is a choice in the output of --json.
 type JSON struct {
-	Trial
+	RecoverFlags
 	Advised bool   `json:"advised"`
 	Reason  Reason `json:"reason,omitempty"`
 	// Command is absent if the choice needs no repair, or if that would fail.
 	Command    string            `json:"command,omitempty"`
-	Advice     advice.Text       `json:"advice,omitempty"` // Command in structured form
+	Advice     advice.Message    `json:"advice,omitempty"` // Command in structured form
 	Price      *Price            `json:"price,omitempty"`
 	StaysWrong *plan.Consistency `json:"consistency,omitempty"`
-	Refusals   []problem.JSON    `json:"refusals"`
+	Refusals   []problem.Record  `json:"refusals"`
 	// Rehearsed is false if the command may refuse for more reasons than Refusals.
 	Rehearsed bool   `json:"rehearsed"`
 	Failure   string `json:"failure,omitempty"`
 }
 
 // Describe returns the choices for --json. command returns the command line of one.
-func Describe(choices []Choice, command func(Choice) advice.Text) (out []JSON) {
+func Describe(choices []Choice, command func(Choice) advice.Message) (out []JSON) {
 	for i, c := range choices {
-		j := JSON{Trial: c.Trial, Advised: i == len(choices)-1, Reason: c.Reason, Price: c.Price,
-			StaysWrong: c.StaysWrong(), Refusals: append([]problem.JSON{}, c.Refusals...),
+		j := JSON{RecoverFlags: c.RecoverFlags, Advised: i == len(choices)-1, Reason: c.Reason,
+			Price:      c.Price,
+			StaysWrong: c.StaysWrong(), Refusals: append([]problem.Record{}, c.Refusals...),
 			Rehearsed: !c.IsOutcomeUnknown()}
 		if c.Fails() {
 			j.Failure = base.Reason(c.Err)
@@ -62,8 +63,8 @@ func (p *Price) String() string {
 // List words several choices as a list, each with its price and its command. The advised one is the
 // last. command returns the command line of a choice, or nil. refusals are the steps that announce
 // the refusals of the advised command.
-func List(choices []Choice, command func(Choice) advice.Text,
-	refusals advice.Text) (steps []advice.Text) {
+func List(choices []Choice, command func(Choice) advice.Message,
+	refusals advice.Message) (steps []advice.Message) {
 	for i, c := range choices {
 		words, line := fmt.Sprintf("%c. ", 'A'+i), command(c)
 		isAdvised := i == len(choices)-1
@@ -157,7 +158,7 @@ func (r Rehearsal) describeRefusals() string {
 }
 
 // Explain returns the warning before a command that is the only choice; nil if it needs none.
-func (c Choice) Explain() advice.Text {
+func (c Choice) Explain() advice.Message {
 	if c.Kind != KeepAll {
 		return advice.Words("the command rewinds only if the stopped stores show a replication " +
 			"lag. Its preview states the data loss")

@@ -23,10 +23,10 @@ type Rehearsal struct {
 	// StoreLoss is the loss summary of mend or tombstone; nil if they know of no loss.
 	StoreLoss *summary.Summary
 	// Refusals are the problems that the operator would have to settle.
-	Refusals []problem.JSON
+	Refusals []problem.Record
 	// Announced has one of the Refusals for each name, as the command's preview groups them.
 	// MissingStores are the stores that they call missing.
-	Announced     []problem.JSON
+	Announced     []problem.Record
 	MissingStores []uint64
 	// Forecast says how long the command would read, with and without --quick.
 	Forecast repair.Forecast
@@ -64,4 +64,4 @@ func (r Rehearsal) LacksRaftDir() bool {
 	return r.Fails() && base.Advice(r.Err).HasFlag("raft-lost")
 }
 
-func isFatal(p problem.JSON) bool { return !p.Forceable }
+func isFatal(p problem.Record) bool { return !p.Forceable }

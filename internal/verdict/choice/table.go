@@ -23,7 +23,7 @@ const (
 
 // Recommendation is a choice with its reason. It has no reason if there is nothing to weigh.
 type Recommendation struct {
-	Trial
+	RecoverFlags
 	Reason Reason
 }
 
@@ -37,10 +37,10 @@ type Recommendation struct {
 //
 // o is nil if all regions are proven complete.
 func Recommend(o *plan.Outage) Recommendation {
-	keep, rewind := Trial{Kind: KeepAll}, Trial{Kind: Consistent}
+	keep, rewind := RecoverFlags{Kind: KeepAll}, RecoverFlags{Kind: Consistent}
 	switch {
 	case o == nil, o.ConsistentTS == 0 && !o.IsPartial():
-		return Recommendation{Trial: keep}
+		return Recommendation{RecoverFlags: keep}
 	case o.Unsynced:
 		return Recommendation{rewind, Unsynced}
 	case o.KeptServing():
@@ -50,21 +50,21 @@ func Recommend(o *plan.Outage) Recommendation {
 	case o.LagIsProven && o.ConsistentTS != 0:
 		return Recommendation{rewind, ProvenLag}
 	case o.LagIsProven: // no recovery point repairs it
-		return Recommendation{Trial: keep}
+		return Recommendation{RecoverFlags: keep}
 	}
 	return Recommendation{chooseShortRewind(o), SuspectedLag}
 }
 
 // chooseShortRewind returns a rewind of at most plan.ShortRewind, or none if that cannot help.
-func chooseShortRewind(o *plan.Outage) Trial {
+func chooseShortRewind(o *plan.Outage) RecoverFlags {
 	switch {
 	case o.IsPartial(): // each suspected lag is older
 	case o.IsRecent(o.ConsistentTS):
-		return Trial{Kind: Consistent}
+		return RecoverFlags{Kind: Consistent}
 	case o.ShortTS != 0:
-		return Trial{Kind: Short, T: o.ShortTS}
+		return RecoverFlags{Kind: Short, T: o.ShortTS}
 	}
-	return Trial{Kind: KeepAll}
+	return RecoverFlags{Kind: KeepAll}
 }
 
 // RecommendInstead returns the recommendation, if the plan p does something else.

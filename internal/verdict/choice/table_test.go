@@ -77,7 +77,7 @@ func TestNoPromiseAfterASignOfLag(t *testing.T) {
 	for silent := range 2 {
 		r := planned(plan.Consistency{TS: ago(time.Second), Silent: plan.Tables{Regions: silent}})
 		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
-			Decide(Facts{Plain: r}, func(Trial) Rehearsal { return r })} {
+			Decide(Facts{Plain: r}, func(RecoverFlags) Rehearsal { return r })} {
 			if got := screen(all); strings.Contains(got, "last consistent time") != (silent == 0) {
 				t.Errorf("with %d older signs: %s", silent, got)
 			}
