@@ -28,27 +28,6 @@ type Damage struct {
 	Shared bool `json:"shared,omitempty"`
 }
 
-// Damages returns the spans in which a replica may have lost records for good. It returns nil if
-// the replica is intact, or if all records are restored.
-//
-// A report can have gaps without the details in p.Damage, for example if an older release has made
-// it. Each gap then counts as a possible loss, with the general cause LossGaps.
-func (p *PeerReport) Damages() (out []Damage) {
-	switch {
-	case p.Gaps == "" || p.Restored:
-		return nil
-	case len(p.Damage) > 0:
-		return p.Damage
-	case len(p.GapKeys) == 0:
-		entireRange := Span{Start: p.Region.StartKey, End: p.Region.EndKey}
-		return []Damage{{Gap: Gap{Span: entireRange}, Cause: LossGaps}}
-	}
-	for _, g := range p.GapKeys {
-		out = append(out, Damage{Gap: g, Cause: LossGaps})
-	}
-	return out
-}
-
 // Doubt says in which kinds of records a replica with gaps can differ from an intact one. A
 // comparison of the two replicas must cover these records. The locks can always differ.
 type Doubt struct {
@@ -80,16 +59,12 @@ func (d Doubt) Or(o Doubt) Doubt {
 	}
 }
 
-// Doubts returns the kinds of records in which a replica can differ from an intact one.
-func (p *PeerReport) Doubts() Doubt {
-	switch {
-	case p.Gaps == "":
-		// The replica is intact. This value adds nothing in Or.
-		return Doubt{Since: mvcc.MaxTS}
-	case p.Doubt == nil:
-		// The report has no details, so doubt all versions and values. If it does not even name the
-		// keys, doubt the region state and the apply state, too.
-		return Doubt{Writes: true, Values: true, States: len(p.GapKeys) == 0}
-	}
-	return *p.Doubt
+// Gap is a span in which a replica may lack records.
+type Gap struct {
+	Span
+	// CF is the column family that may lack records; "": any. A gap in the default column family
+	// concerns only values. If a write record or a lock has lost its value, a separate Gap says so.
+	CF string `json:"cf,omitempty"`
+	// ReplacedAt is set if only old versions are missing: newer ones had replaced them by then.
+	ReplacedAt mvcc.TS `json:"replaced_ts,omitempty"`
 }

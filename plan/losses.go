@@ -24,58 +24,6 @@ const (
 	FateComplete Fate = "complete"
 )
 
-// LossCause says why keys are not proven to be complete.
-type LossCause string
-
-// The causes of a loss. String explains each.
-const (
-	LossNoReplica   LossCause = "no-replica"
-	LossSST         LossCause = "damaged-sst"
-	LossWAL         LossCause = "damaged-wal"
-	LossGaps        LossCause = "damaged-replicas"
-	LossEntries     LossCause = "lost-log-entries"
-	LossRaftLog     LossCause = "damaged-raft-log"
-	LossStores      LossCause = "lost-stores"
-	LossOldReplica  LossCause = "old-replica"
-	LossRecreated   LossCause = "recreated-region"
-	LossDeleted     LossCause = "deleted-replica"
-	LossDisputed    LossCause = "replicas-differ"
-	LossChosen      LossCause = "chosen-replica"
-	LossUnconfirmed LossCause = "unconfirmed-value"
-	LossEarlier     LossCause = "earlier-repair"
-	LossSkewed      LossCause = "stores-of-different-times"
-	LossTorn        LossCause = "torn-transaction"
-	LossOutcome     LossCause = "lost-commit-record"
-	LossCollected   LossCause = "garbage-collected"
-	LossDefinition  LossCause = "lost-definition"
-	LossUnexplained LossCause = "unexplained"
-)
-
-var lossCauses = map[LossCause]string{
-	LossNoReplica:   "no replica survives",
-	LossSST:         "an SST or blob file is damaged or missing",
-	LossWAL:         "the write-ahead log is damaged",
-	LossGaps:        "no replica is intact",
-	LossEntries:     "committed log entries are lost",
-	LossRaftLog:     "raft logs have lost entries",
-	LossStores:      "a majority of the replicas is lost",
-	LossOldReplica:  "only an outdated replica survives",
-	LossRecreated:   "the region was recreated empty",
-	LossDeleted:     "a deleted replica has writes of its own",
-	LossDisputed:    "replicas differ, and no majority shows which one is right",
-	LossChosen:      "replicas differ, and only your --winner says which one is right",
-	LossUnconfirmed: "replicas differ, and the raft logs do not confirm the kept value",
-	LossEarlier:     "an earlier repair has continued with one replica",
-	LossSkewed:      "the stores stopped at different times",
-	LossTorn:        "committed transactions are missing these keys",
-	LossOutcome:     "the commit records of locked rows may be lost",
-	LossCollected:   "GC has deleted records after T",
-	LossDefinition:  "it has rows, and has lost its definition",
-	LossUnexplained: "the check of the plan has found writes that are missing in the result",
-}
-
-func (c LossCause) String() string { return lossCauses[c] }
-
 // Losses is the loss statement of a repair: it tells the operator which keys have lost writes,
 // which may have, and which are proven complete. It leaves out the versions that a rewind was asked
 // to delete, but includes the writes after T that only lost replicas had.
@@ -177,10 +125,6 @@ func (l *Losses) At(key []byte) *LossRange {
 // Loss returns the loss statement of a plan, with the rows that the guard has found since. It is
 // nil for a plan of an older version, and for one that rewinds a store without its cluster.
 func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
-
-// Verdict returns what a plan says about transactions, with the rows that the guard has found
-// since. It is nil for a plan of an older version.
-func (p *Plan) Verdict() *Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
 
 // KeepGuarded makes the findings of the guard a part of the plan. The caller must then call Seal.
 func (p *Plan) KeepGuarded() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }

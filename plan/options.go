@@ -80,12 +80,6 @@ func (o Options) At(found *Consistency) Options {
 	return o
 }
 
-// RegionStore names a peer.
-type RegionStore struct {
-	Region uint64 `json:"region_id"`
-	Store  uint64 `json:"store_id"`
-}
-
 // ByHand is one decision of the operator about one region: --winner, --tombstone or --recreate.
 type ByHand struct {
 	Region uint64 `json:"region_id"`

@@ -161,26 +161,6 @@ func (in Input) Unpack(ids []uint64) Input {
 // UnpackAll is Unpack for all regions. They then take ten times as much memory.
 func (in Input) UnpackAll() Input { return in.Unpack(in.Packed.In(Span{})) }
 
-// UnpackFor is Unpack for the regions that a plan changes, and for those whose keys it gives to
-// other regions.
-func (in Input) UnpackFor(p *Plan) Input {
-	var ids []uint64
-	for i := range p.Regions {
-		ids = append(ids, p.Regions[i].ID)
-	}
-	for _, s := range p.Stores {
-		for i := range s.Actions {
-			a := &s.Actions[i]
-			ids = append(ids, a.RegionID)
-			if a.Kind != ActionTombstone {
-				ids = append(ids,
-					in.Packed.In(Span{Start: a.New.Region.StartKey, End: a.New.Region.EndKey})...)
-			}
-		}
-	}
-	return in.Unpack(ids)
-}
-
 // AllRegions returns the regions of Regions, and then those of Packed.Regions.
 func (in Input) AllRegions() iter.Seq[RegionPeers] {
 	return func(yield func(RegionPeers) bool) {

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -117,4 +118,39 @@ type SnapshotReport struct {
 	Index    uint64 `json:"index"`    // of the snapshot's raft state; 0: it has none
 	Term     uint64 `json:"term"`
 	Reason   string `json:"reason,omitempty"`
+}
+
+// Damages returns the spans in which a replica may have lost records for good. It returns nil if
+// the replica is intact, or if all records are restored.
+//
+// A report can have gaps without the details in p.Damage, for example if an older release has made
+// it. Each gap then counts as a possible loss, with the general cause LossGaps.
+func (p *PeerReport) Damages() (out []Damage) {
+	switch {
+	case p.Gaps == "" || p.Restored:
+		return nil
+	case len(p.Damage) > 0:
+		return p.Damage
+	case len(p.GapKeys) == 0:
+		entireRange := Span{Start: p.Region.StartKey, End: p.Region.EndKey}
+		return []Damage{{Gap: Gap{Span: entireRange}, Cause: LossGaps}}
+	}
+	for _, g := range p.GapKeys {
+		out = append(out, Damage{Gap: g, Cause: LossGaps})
+	}
+	return out
+}
+
+// Doubts returns the kinds of records in which a replica can differ from an intact one.
+func (p *PeerReport) Doubts() Doubt {
+	switch {
+	case p.Gaps == "":
+		// The replica is intact. This value adds nothing in Or.
+		return Doubt{Since: mvcc.MaxTS}
+	case p.Doubt == nil:
+		// The report has no details, so doubt all versions and values. If it does not even name the
+		// keys, doubt the region state and the apply state, too.
+		return Doubt{Writes: true, Values: true, States: len(p.GapKeys) == 0}
+	}
+	return *p.Doubt
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -225,4 +226,39 @@ func (p *Plan) Blocking() (out []problem.Record) {
 		}
 	}
 	return out
+}
+
+// HasOldPD tells whether a plan was made with a directory of PD that is behind a store.
+func (p *Plan) HasOldPD() bool {
+	return slices.ContainsFunc(p.Problems,
+		func(j problem.Record) bool { return j.Name == new(problem.PDBehindStore).Name() })
+}
+
+// MayBeCollected tells whether the GC safe point may be above the T of a plan.
+func (p *Plan) MayBeCollected() bool {
+	return p.SafePoint > p.ToTS || !p.KnowsSafePoint() || p.HasOldPD()
+}
+
+// Verdict returns what a plan says about transactions, with the rows that the guard has found
+// since. It is nil for a plan of an older version.
+func (p *Plan) Verdict() *Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
+
+// UnpackChanged is Input.Unpack for the regions that the plan changes, and for those whose keys it
+// gives to other regions.
+func (p *Plan) UnpackChanged(in Input) Input {
+	var ids []uint64
+	for i := range p.Regions {
+		ids = append(ids, p.Regions[i].ID)
+	}
+	for _, s := range p.Stores {
+		for i := range s.Actions {
+			a := &s.Actions[i]
+			ids = append(ids, a.RegionID)
+			if a.Kind != ActionTombstone {
+				ids = append(ids,
+					in.Packed.In(Span{Start: a.New.Region.StartKey, End: a.New.Region.EndKey})...)
+			}
+		}
+	}
+	return in.Unpack(ids)
 }

@@ -149,7 +149,7 @@ func unflatten(object []byte, envelope any, names ...string) (json.RawMessage, e
 		if err != nil {
 			return nil, err
 		}
-		if err := d.Decode(new(unused)); err != nil { // skips the value
+		if err := d.Decode(new(json.RawMessage)); err != nil { // skips the value
 			return nil, err
 		}
 		field := bytes.TrimLeft(object[start:d.InputOffset()], ", \t\r\n")

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -13,35 +12,6 @@ import (
 // CompareEpoch orders epochs by version, then conf_ver.
 func CompareEpoch(a, b raftstate.Epoch) int {
 	return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.ConfVer, b.ConfVer))
-}
-
-// StartBeforeEnd tells whether the key start is before the end key end. An empty end key is after
-// all keys.
-func StartBeforeEnd(start, end raftstate.Key) bool {
-	return len(end) == 0 || bytes.Compare(start, end) < 0
-}
-
-// CompareEnds orders end keys; "" is the last.
-func CompareEnds(a, b raftstate.Key) int {
-	switch {
-	case len(a) == 0 && len(b) == 0:
-		return 0
-	case len(a) == 0:
-		return 1
-	case len(b) == 0:
-		return -1
-	}
-	return bytes.Compare(a, b)
-}
-
-// Overlaps tells whether two ranges share a key. An empty end key is after all keys.
-func Overlaps(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
-	return StartBeforeEnd(aStart, bEnd) && StartBeforeEnd(bStart, aEnd)
-}
-
-// Covers tells whether the first range contains the entire second range.
-func Covers(aStart, aEnd, bStart, bEnd raftstate.Key) bool {
-	return bytes.Compare(aStart, bStart) <= 0 && CompareEnds(aEnd, bEnd) >= 0
 }
 
 // Quorum tells whether have is true for a majority of the voters. In a joint configuration, it

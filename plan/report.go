@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -233,4 +234,17 @@ type EndReport struct {
 	Answers  uint64 `json:"answers"`
 	// Sampled: the raft logs have more transactions than the "txn" lines.
 	Sampled bool `json:"sampled,omitempty"`
+}
+
+// Layout says which kinds of keys a cluster has.
+type Layout struct {
+	Keyspaces bool `json:"keyspaces,omitempty"` // API V2
+	// NoTiDB: the stores show that there is no schema of TiDB. Keys may still look like its rows.
+	NoTiDB bool `json:"no_tidb,omitempty"`
+}
+
+// SystemDB tells whether a database is one of TiDB's own.
+func SystemDB(name string) bool {
+	return slices.Contains([]string{"mysql", "information_schema", "performance_schema",
+		"metrics_schema", "sys"}, strings.ToLower(name))
 }

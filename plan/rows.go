@@ -4,52 +4,10 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // If the replica that a plan keeps has gaps, other replicas may have the missing records. This file
 // has the types that say where the gaps are, and that carry such records in the plan.
-
-// Span is a part of the key space, as encoded keys.
-type Span struct {
-	Start raftstate.Key `json:"start_key"`
-	End   raftstate.Key `json:"end_key"` // "": the end of the key space
-}
-
-// Cut returns the part of a span inside a range; false if they do not overlap.
-func (s Span) Cut(start, end raftstate.Key) (Span, bool) {
-	if !Overlaps(s.Start, s.End, start, end) {
-		return Span{}, false
-	}
-	if string(start) > string(s.Start) {
-		s.Start = start
-	}
-	if CompareEnds(end, s.End) < 0 {
-		s.End = end
-	}
-	return s, true
-}
-
-// Hull returns the smallest span that covers two spans.
-func (s Span) Hull(o Span) Span {
-	if string(o.Start) < string(s.Start) {
-		s.Start = o.Start
-	}
-	if CompareEnds(o.End, s.End) > 0 {
-		s.End = o.End
-	}
-	return s
-}
-
-// Gap is a span in which a replica may lack records.
-type Gap struct {
-	Span
-	// CF is the column family that may lack records; "": any. A gap in the default column family
-	// concerns only values. If a write record or a lock has lost its value, a separate Gap says so.
-	CF string `json:"cf,omitempty"`
-	// ReplacedAt is set if only old versions are missing: newer ones had replaced them by then.
-	ReplacedAt mvcc.TS `json:"replaced_ts,omitempty"`
-}
 
 // The column families whose gaps the planner tells apart.
 const (

@@ -3,7 +3,6 @@ package plan
 import (
 	"encoding/binary"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -11,19 +10,6 @@ import (
 
 // SchemaSpan has the keys of TiDB's schema: those with the prefix m.
 var SchemaSpan = Span{Start: raftstate.Key("m"), End: raftstate.Key("n")}
-
-// Layout says which kinds of keys a cluster has.
-type Layout struct {
-	Keyspaces bool `json:"keyspaces,omitempty"` // API V2
-	// NoTiDB: the stores show that there is no schema of TiDB. Keys may still look like its rows.
-	NoTiDB bool `json:"no_tidb,omitempty"`
-}
-
-// SystemDB tells whether a database is one of TiDB's own.
-func SystemDB(name string) bool {
-	return slices.Contains([]string{"mysql", "information_schema", "performance_schema",
-		"metrics_schema", "sys"}, strings.ToLower(name))
-}
 
 // TableSpan returns the keys of a table.
 func TableSpan(id int64) Span { return Span{Start: tableKey(id), End: tableKey(id + 1)} }
@@ -65,14 +51,6 @@ func TableOf(k []byte) int64 {
 	copy(id[:], k[1:markerOffset])
 	id[7] = k[markerOffset+1]
 	return int64(binary.BigEndian.Uint64(id[:]) ^ signBit)
-}
-
-// ManyTables tells whether a span can have keys of a table, and keys outside of that table.
-func (s Span) ManyTables() bool {
-	if id := TableOf(s.Start); id != 0 {
-		return CompareEnds(s.End, tableKey(id+1)) > 0
-	}
-	return Overlaps(s.Start, s.End, raftstate.Key("t\x80"), raftstate.Key("t\x81"))
 }
 
 // IsIndexKey tells whether an encoded key is that of an index entry: "_i" follows the table id.

@@ -15,9 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// moreFiles is the next step if the process has too few file descriptors.
-const moreFiles = "raise the limit for this command, and run it again: ulimit -n 1000000"
-
 // descriptorPool bounds the open SSTs, blob files and temporary record files (SpillSuffix) of all
 // stores together. A merge can need more of them at once than the process may open. Above the
 // limit, the file that was opened first loses its descriptor, and its next read opens it again.

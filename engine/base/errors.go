@@ -224,3 +224,6 @@ func IsInterrupted(err error) bool {
 	return errors.Is(err, ErrInterrupted) || errors.Is(err, context.Canceled) ||
 		errors.Is(err, context.DeadlineExceeded)
 }
+
+// moreFiles is the next step if the process has too few file descriptors.
+const moreFiles = "raise the limit for this command, and run it again: ulimit -n 1000000"

@@ -49,7 +49,7 @@ var Invariants = []Invariant{
 func Check(in plan.Input, p *plan.Plan) []Violation {
 	// Packed regions are those that the planner has skipped as healthy. The invariants do not
 	// examine their replicas, so first verify that skipping them was right.
-	c := simulate(in.Sorted().UnpackFor(p), p)
+	c := simulate(p.UnpackChanged(in.Sorted()), p)
 	c.checkPacked()
 	if len(c.violations) > 0 {
 		return c.violations

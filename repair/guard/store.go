@@ -164,5 +164,5 @@ func Affected(in *plan.Input, p *plan.Plan, keys []raftstate.Key) plan.Input {
 	for _, k := range keys {
 		ids = append(ids, in.Packed.In(plan.Span{Start: k, End: append(slices.Clip(k), 0)})...)
 	}
-	return in.Sorted().UnpackFor(p).Unpack(ids)
+	return p.UnpackChanged(in.Sorted()).Unpack(ids)
 }
