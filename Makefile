@@ -4,7 +4,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION ?= $(shell packaging/version)
+VERSION ?= $(shell cmd/dist/version)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 
 # Time for each fuzz target, and how many run at once (each on one core).
@@ -79,11 +79,11 @@ dist: ## on Linux: make binaries, archives, packages and a container image for a
 	@[[ -n "$$SOURCE_DATE_EPOCH" ]] || { echo 'not a git checkout: set VERSION=v1.2.3 and SOURCE_DATE_EPOCH=SECONDS'; exit 1; }
 	rm -rf dist
 	for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(BUILD) -o dist/tikv-repair-linux-$$arch ./cmd/tikv-repair; done
-	cd packaging && CGO_ENABLED=0 $(UNOPTIMISED) go run -trimpath . '$(VERSION)'
+	cd cmd/dist && CGO_ENABLED=0 $(UNOPTIMISED) go run -trimpath . '$(VERSION)'
 
 .PHONY: dist-test
 dist-test: dist ## install and run everything in dist below a temporary directory (root, amd64; man-db, rpm, skopeo, umoci, qemu-user-static)
-	packaging/test.sh
+	cmd/dist/test.sh
 
 .PHONY: demo
 demo: build ## repair real TiKV directories of the fixtures before your eyes
@@ -154,16 +154,16 @@ lint: ## gofmt, go vet, staticcheck, the rules of tests/arch, and the tests of t
 .PHONY: race
 race: export GORACE ?= clear_shadow_mmap_threshold=67108864
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
-	@pkgs=$$(grep -rlE --include='*.go' --exclude='*_test.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster internal/dataloss export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
+	@pkgs=$$(grep -rlE --include='*.go' --exclude='*_test.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' internal/{repair,ops/resume,rpc,plan} internal/inspect/{cluster,export,compare} scan/replay core engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
-	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/check ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./internal/inspect/check ./cmd/tikv-repair ./tests/rewind
 	CGO_ENABLED=1 $(TEST) -race -short -run 'Parallel|Concurrent' ./engine/rocks/sst ./engine/titan
 	CGO_ENABLED=1 $(TEST) -race -run StoresWorkSideBySide ./tests/quorum
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters
 	FUZZTIME='$(FUZZTIME)' FUZZ_JOBS='$(FUZZ_JOBS)' FUZZ_TOTAL='$(FUZZ_TOTAL)' FUZZ_MINIMIZE='$(FUZZ_MINIMIZE)' FUZZ_GUIDE='$(FUZZ_GUIDE)' .ci/fuzz
-	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./plan/decide
+	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./internal/plan/planner
 
 # FIRST-LAST, or one seed with its whole story. SEED/1,3 leaves out its faults 1 and 3.
 # With "paste:" in front, the operator only pastes what check prints.
@@ -180,10 +180,10 @@ crash: ## cut the power at every write: the crash tests on whole directories
 RENEW ?=
 .PHONY: browser
 browser: ## click through the page of --html in headless Chromium, and compare its screenshots (chromium, fonts-dejavu-core)
-	go test -vet=off -timeout 5m -count=1 -tags $(TAGS),browser -run Browser ./cmd/page $(RENEW)
+	go test -vet=off -timeout 5m -count=1 -tags $(TAGS),browser -run Browser ./cmd/internal/htmlreport $(RENEW)
 
 # datadriven registers -rewrite; test binaries without it would reject the flag. What was expected before is kept by git alone,
-# so golden files with changes that are not committed are not overwritten. GOLDEN="./mvcc ./plan" limits it to these packages.
+# so golden files with changes that are not committed are not overwritten. GOLDEN="./mvcc ./raftstate" limits it to these packages.
 GOLDEN ?=
 .PHONY: golden
 golden: ## rewrite committed golden files from what the code does now; then read git diff (GOLDEN=packages)
@@ -210,7 +210,7 @@ bench-open: ## open a store of 100,000 SSTs, in at most three times the processo
 .PHONY: bench-plan
 bench-plan: build ## plan for 1,000 stores and a million regions: plain, with activity, and with --to-ts consistent
 	rm -rf .cache/bench/fleet
-	go test -count=1 -v -timeout 30m -run 'TestFleet$$' ./plan/decide -fleet $(CURDIR)/.cache/bench/fleet \
+	go test -count=1 -v -timeout 30m -run 'TestFleet$$' ./internal/plan/planner -fleet $(CURDIR)/.cache/bench/fleet \
 		-program $(CURDIR)/bin/tikv-repair
 
 .PHONY: microbench

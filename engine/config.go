@@ -12,7 +12,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // LastConfig is the file that TiKV writes at each start: the configuration in force, defaults
@@ -89,16 +90,16 @@ type EncryptionConfig struct {
 // LoadConfig reads last_tikv.toml of dir. If a repair has moved the file into its backup, it reads
 // that one. The result is nil if there is no file, and nil with a warning if the file is damaged.
 // Both are no errors, because the tool uses the file only for hints.
-func LoadConfig(fs base.FS, dir string) (*Config, []string, error) {
+func LoadConfig(fs fsys.FS, dir string) (*Config, []string, error) {
 	c, warnings, _, err := loadConfig(fs, dir)
 	return c, warnings, err
 }
 
 // loadConfig is LoadConfig with one more result: damage is the reason why TiKV would refuse to
 // start with this file, or nil.
-func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, err error) {
+func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, err error) {
 	name := fs.PathJoin(dir, LastConfig)
-	ok, err := base.Exists(fs, name)
+	ok, err := fsys.Exists(fs, name)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -109,13 +110,13 @@ func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, e
 		if err != nil || name == "" {
 			return nil, nil, nil, err
 		}
-		if ok, err := base.Exists(fs, name); err != nil || !ok {
+		if ok, err := fsys.Exists(fs, name); err != nil || !ok {
 			return nil, nil, nil, err
 		}
 		warnings = append(warnings, fmt.Sprintf(
 			"a repair has moved %s; the paths are read from %s", LastConfig, name))
 	}
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -130,9 +131,9 @@ func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, e
 		return nil, warnings, nil, nil // the repair moved it because of its damage
 	}
 	warnings = append(warnings, fmt.Sprintf("%s does not parse and is ignored: %s", name,
-		base.Reason(damage)))
-	return nil, warnings, base.Corruptf(name, 0, "%s. Without this file TiKV does not notice a "+
-		"changed enable-ttl: keep that setting in [storage] as it was", base.Reason(damage)), nil
+		errs.Reason(damage)))
+	return nil, warnings, errs.Corruptf(name, 0, "%s. Without this file TiKV does not notice a "+
+		"changed enable-ttl: keep that setting in [storage] as it was", errs.Reason(damage)), nil
 }
 
 // ParseConfig decodes last_tikv.toml (tikv/tikv master src/config/mod.rs TikvConfig). Settings of
@@ -181,7 +182,7 @@ const maxNesting = 200
 func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 	b = bytes.TrimPrefix(b, []byte("\ufeff")) // TiKV's parser skips a byte order mark
 	bad := func(line int, cause any) error {
-		return &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path,
+		return &errs.Error{Class: errs.ErrCorrupt, Op: "parse", Path: path,
 			Reason: fmt.Sprintf("line %d: %v", line, cause)}
 	}
 	// Refuse deep nesting before the recursive parser sees it.
@@ -215,9 +216,9 @@ func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 		for range line - 1 {
 			_, rest, _ = bytes.Cut(rest, []byte("\n"))
 		}
-		return nil, bad(line, base.AtCharacter(rest[min(column-1, len(rest)):], at))
+		return nil, bad(line, fsys.AtCharacter(rest[min(column-1, len(rest)):], at))
 	} else if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "parse", Path: path, Err: err}
 	}
 	return tree, nil
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 func TestParseSize(t *testing.T) {
@@ -78,7 +78,7 @@ data-encryption-method = "plaintext"
 		t.Errorf("warnings: %q", c.Warnings)
 	}
 	if _, err := engine.ParseConfig("last_tikv.toml", []byte("[storage\n")); !errors.Is(err,
-		base.ErrCorrupt) {
+		errs.ErrCorrupt) {
 		t.Errorf("not TOML: %v", err)
 	}
 }
@@ -88,7 +88,7 @@ func FuzzConfig(f *testing.F) {
 	f.Add([]byte("rocksdb = 5\nstorage = [1]\n[raft-engine]\ndir = 1979-05-27\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := engine.ParseConfig("last_tikv.toml", b)
-		if (c == nil) != errors.Is(err, base.ErrCorrupt) {
+		if (c == nil) != errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%v, %v", c, err)
 		}
 	})

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -23,7 +23,7 @@ func TestDiscoverFixtures(t *testing.T) {
 				dir := "/" + strings.TrimPrefix(store, "/")
 				l, err := engine.Discover(fs, dir, engine.Overrides{})
 				if name == "tablets-v2" {
-					if !errors.Is(err, base.ErrUnsupported) ||
+					if !errors.Is(err, errs.ErrUnsupported) ||
 						!strings.Contains(err.Error(), "partitioned-raft-kv") {
 						t.Errorf("%s: got %v, want a refusal", dir, err)
 					}

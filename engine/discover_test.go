@@ -10,8 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -38,9 +39,9 @@ func (tr tree) with(changes tree) tree {
 	return out
 }
 
-func (tr tree) fs(tb testing.TB) base.FS {
+func (tr tree) fs(tb testing.TB) fsys.FS {
 	tb.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	for p, content := range tr {
 		dir := path.Dir(p)
 		if strings.HasSuffix(p, "/") {
@@ -50,7 +51,7 @@ func (tr tree) fs(tb testing.TB) base.FS {
 			tb.Fatal(err)
 		}
 		if dir != p {
-			if err := base.WriteFileSync(fs, p, []byte(content), ""); err != nil {
+			if err := fsys.WriteFileSync(fs, p, []byte(content), ""); err != nil {
 				tb.Fatal(err)
 			}
 		}
@@ -95,38 +96,38 @@ func TestNotAStore(t *testing.T) {
 		reason string
 		next   string
 	}{
-		"missing": {store, "/nowhere", base.ErrNotStore, "no such directory", ""},
-		"a file":  {store, "/s/LOCK", base.ErrNotStore, "a file", ""},
-		"empty":   {tree{"/e/": ""}, "/e", base.ErrNotStore, "is empty", "mount"},
+		"missing": {store, "/nowhere", errs.ErrNotStore, "no such directory", ""},
+		"a file":  {store, "/s/LOCK", errs.ErrNotStore, "a file", ""},
+		"empty":   {tree{"/e/": ""}, "/e", errs.ErrNotStore, "is empty", "mount"},
 		"PD": {tree{"/p/member/snap/db": "", "/p/region-meta/CURRENT": ""}, "/p",
-			base.ErrNotStore, "PD data directory", "inspect /p"},
-		"db given": {store, "/s/db", base.ErrNotStore, "data directory is /s",
+			errs.ErrNotStore, "PD data directory", "inspect /p"},
+		"db given": {store, "/s/db", errs.ErrNotStore, "data directory is /s",
 			"name /s instead"},
-		"db given, slash": {store, "/s/db/", base.ErrNotStore, "data directory is /s",
+		"db given, slash": {store, "/s/db/", errs.ErrNotStore, "data directory is /s",
 			"name /s instead"},
-		"raft given": {store.with(rocksRaft), "/s/raft", base.ErrNotStore,
+		"raft given": {store.with(rocksRaft), "/s/raft", errs.ErrNotStore,
 			"data directory is /s", "name /s instead"},
-		"raft-engine": {store, "/s/raft-engine", base.ErrNotStore,
+		"raft-engine": {store, "/s/raft-engine", errs.ErrNotStore,
 			"a raft-engine directory; the data directory is /s", "name /s instead"},
 		"titandb given": {store.with(tree{"/s/db/titandb/000001.blob": ""}), "/s/db/titandb",
-			base.ErrNotStore, "Titan directory; the data directory is /s", ""},
+			errs.ErrNotStore, "Titan directory; the data directory is /s", ""},
 		"parent given": {tree{"/x/data/db/CURRENT": "", "/x/log/tikv.log": ""}, "/x",
-			base.ErrNotStore, "/x/data looks like", "name /x/data instead"},
-		"lone RocksDB": {tree{"/r/CURRENT": "", "/r/LOCK": ""}, "/r", base.ErrNotStore,
+			errs.ErrNotStore, "/x/data looks like", "name /x/data instead"},
+		"lone RocksDB": {tree{"/r/CURRENT": "", "/r/LOCK": ""}, "/r", errs.ErrNotStore,
 			"RocksDB inside a store", "storage.data-dir"},
-		"something else": {tree{"/h/notes.txt": ""}, "/h", base.ErrNotStore, "no db/",
+		"something else": {tree{"/h/notes.txt": ""}, "/h", errs.ErrNotStore, "no db/",
 			"storage.data-dir"},
-		"db is a file":  {tree{"/f/db": ""}, "/f", base.ErrNotStore, "db is not a directory", ""},
-		"never started": {tree{"/n/db/LOCK": ""}, "/n", base.ErrNotStore, "never started", ""},
-		"tablets": {tree{"/t/tablets/": "", "/t/" + raftlog: ""}, "/t", base.ErrUnsupported,
+		"db is a file":  {tree{"/f/db": ""}, "/f", errs.ErrNotStore, "db is not a directory", ""},
+		"never started": {tree{"/n/db/LOCK": ""}, "/n", errs.ErrNotStore, "never started", ""},
+		"tablets": {tree{"/t/tablets/": "", "/t/" + raftlog: ""}, "/t", errs.ErrUnsupported,
 			"partitioned-raft-kv", "inspect /t"},
-		"both engines": {store.with(tree{"/s/tablets/": ""}), "/s", base.ErrUnsupported,
+		"both engines": {store.with(tree{"/s/tablets/": ""}), "/s", errs.ErrUnsupported,
 			"db/ and tablets/", "belongs"},
 	} {
 		_, err := discover(t, tc.tree, tc.dir, engine.Overrides{})
 		if !errors.Is(err, tc.class) || !strings.Contains(err.Error(), tc.reason) ||
-			!strings.Contains(base.Next(err), tc.next) {
-			t.Errorf("%s: %v (next: %s)", name, err, base.Next(err))
+			!strings.Contains(errs.Next(err), tc.next) {
+			t.Errorf("%s: %v (next: %s)", name, err, errs.Next(err))
 		}
 	}
 }
@@ -213,7 +214,7 @@ func TestDamagedOptions(t *testing.T) {
 		path, used := "", ""
 		for _, d := range l.BadOptions {
 			path = d.Path
-			if !errors.Is(d.Err, base.ErrCorrupt) {
+			if !errors.Is(d.Err, errs.ErrCorrupt) {
 				t.Error(d.Err)
 			}
 		}
@@ -322,7 +323,7 @@ func TestRaftStore(t *testing.T) {
 			t.Errorf("%s: %s in %s", name, l.Raft, l.RaftDir)
 		case err == nil && strings.HasPrefix(name, "spill") && l.SpillDir != "/spill":
 			t.Errorf("%s: spill dir %q", name, l.SpillDir)
-		case err != nil && !errors.Is(err, base.ErrUsage) && base.Next(err) == "":
+		case err != nil && !errors.Is(err, errs.ErrUsage) && errs.Next(err) == "":
 			t.Errorf("%s: nothing to do next: %v", name, err)
 		}
 	}
@@ -391,8 +392,8 @@ func TestWALDir(t *testing.T) {
 		engine.Overrides{}); err != nil || l.RaftWALDir != "/rw" || l.KVWALDir != "/s/db" {
 		t.Errorf("raft WAL: %+v, %v", l, err)
 	}
-	if _, err := discover(t, raft, "/s", engine.Overrides{}); !errors.Is(err, base.ErrCorrupt) ||
-		!strings.Contains(base.Next(err), "--raft-wal-dir") {
+	if _, err := discover(t, raft, "/s", engine.Overrides{}); !errors.Is(err, errs.ErrCorrupt) ||
+		!strings.Contains(errs.Next(err), "--raft-wal-dir") {
 		t.Errorf("raft WAL dir missing: %v", err)
 	}
 	if l, err := discover(t, raft.with(tree{"/r2/": ""}), "/s",
@@ -446,15 +447,15 @@ func TestEncryption(t *testing.T) {
 	if err := mem.Rename("/data", "/moved"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := engine.Discover(base.NewMem(mem), "/moved",
-		engine.Overrides{}); !errors.Is(err, base.ErrUnsupported) {
+	if _, err := engine.Discover(fsys.NewMem(mem), "/moved",
+		engine.Overrides{}); !errors.Is(err, errs.ErrUnsupported) {
 		t.Errorf("without a key: %v", err)
 	}
 	if l, err := engine.Discover(fixtures.Disk(mem), "/moved", engine.Overrides{}); err != nil ||
 		!l.Encrypted {
 		t.Errorf("with the key: %+v, %v", l, err)
 	}
-	dict, err := base.ReadFile(base.NewMem(mem), "/moved/file.dict")
+	dict, err := fsys.ReadFile(fsys.NewMem(mem), "/moved/file.dict")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -467,12 +468,12 @@ func TestEncryption(t *testing.T) {
 		t.Errorf("stale dictionary: %+v, %v", l, err)
 	}
 	if _, err := discover(t, plain.with(tree{"/s/db/000004.log": ""}), "/s",
-		engine.Overrides{}); !errors.Is(err, base.ErrCorrupt) ||
+		engine.Overrides{}); !errors.Is(err, errs.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "key.dict: the file is missing") {
 		t.Errorf("an encrypted file without keys: %v", err)
 	}
 	if _, err := discover(t, plain.with(tree{"/s/file.dict": "x"}), "/s",
-		engine.Overrides{}); !errors.Is(err, base.ErrCorrupt) {
+		engine.Overrides{}); !errors.Is(err, errs.ErrCorrupt) {
 		t.Errorf("damaged dictionary: %v", err)
 	}
 }
@@ -504,7 +505,7 @@ func TestSymlinkAndRelativePath(t *testing.T) {
 	}
 	t.Chdir(home)
 	for _, dir := range []string{home, filepath.Join(root, "link"), ".", "../link", "../home/"} {
-		l, err := engine.Discover(base.NewOS(), dir, engine.Overrides{})
+		l, err := engine.Discover(fsys.NewOS(), dir, engine.Overrides{})
 		if err != nil {
 			t.Errorf("%s: %v", dir, err)
 			continue
@@ -514,8 +515,8 @@ func TestSymlinkAndRelativePath(t *testing.T) {
 		}
 	}
 	t.Chdir(filepath.Join(home, "db"))
-	if _, err := engine.Discover(base.NewOS(), ".", engine.Overrides{}); !errors.Is(err,
-		base.ErrNotStore) || !strings.Contains(base.Next(err), "name .. instead") {
+	if _, err := engine.Discover(fsys.NewOS(), ".", engine.Overrides{}); !errors.Is(err,
+		errs.ErrNotStore) || !strings.Contains(errs.Next(err), "name .. instead") {
 		t.Errorf("in db: %v", err)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // DefaultReserveSpace is TiKV's default of storage.reserve-space.
@@ -23,7 +23,7 @@ type Disk struct {
 
 // Disk describes the file system of the key-value database. ok is false if it does not report its
 // space.
-func (l *Layout) Disk(fs base.FS) (d Disk, ok bool) {
+func (l *Layout) Disk(fs fsys.FS) (d Disk, ok bool) {
 	disks := FindDisks(fs, l.KVDir)
 	if len(disks) == 0 {
 		return d, false
@@ -43,13 +43,13 @@ func (l *Layout) WrittenDirs() []string {
 
 // FindDisks returns the file systems of some directories, each once. It leaves out those that do
 // not report their space. It writes nothing, so it works on a read-only disk.
-func FindDisks(fs base.FS, dirs ...string) (disks []Disk) {
+func FindDisks(fs fsys.FS, dirs ...string) (disks []Disk) {
 	for _, dir := range dirs {
 		st, err := fs.Stat(dir)
 		if dir == "" || err != nil {
 			continue
 		}
-		id := fmt.Sprint(base.Machine(), st.DeviceID())
+		id := fmt.Sprint(fsys.Machine(), st.DeviceID())
 		if slices.ContainsFunc(disks, func(d Disk) bool { return d.ID == id }) {
 			continue
 		}

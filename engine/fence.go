@@ -9,8 +9,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // PanicMark is the file that keeps TiKV from starting as long as it exists (tikv/tikv master
@@ -36,16 +37,16 @@ type Fence struct {
 }
 
 // ReadFence reads the panic_mark_file of a data directory. It returns (nil, nil) if there is none.
-func ReadFence(fs base.FS, dir string) (*Fence, error) {
+func ReadFence(fs fsys.FS, dir string) (*Fence, error) {
 	name := fs.PathJoin(dir, PanicMark)
-	if ok, err := base.Exists(fs, name); errors.Is(err, syscall.ENOTDIR) {
+	if ok, err := fsys.Exists(fs, name); errors.Is(err, syscall.ENOTDIR) {
 		// dir is no directory. checkStore has the better message for that.
 		const acceptTablets = true
 		return nil, cmp.Or(checkStore(fs, dir, acceptTablets), err)
 	} else if err != nil || !ok {
 		return nil, err
 	}
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +58,7 @@ func ReadFence(fs base.FS, dir string) (*Fence, error) {
 	return &f, nil
 }
 
-// editOrder has the fields of a journal by which edit.List sorts.
+// editOrder has the fields of a journal by which journal.List sorts.
 type editOrder struct {
 	Sequence int
 	Started  string
@@ -73,7 +74,7 @@ func (o editOrder) isAfter(p editOrder) bool {
 //
 // It prefers the repairs whose fence has this size. Among equals it takes the newest, because no
 // repair begins while the store has the fence of another.
-func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
+func guessZeroedFencePlan(fs fsys.FS, dir string, size int) (id string) {
 	root := fs.PathJoin(dir, backupRoot)
 	names, err := fs.List(root)
 	if err != nil {
@@ -85,7 +86,7 @@ func guessZeroedFencePlan(fs base.FS, dir string, size int) (id string) {
 			Dir string
 			editOrder
 		}
-		b, err := base.ReadFile(fs, fs.PathJoin(root, name, "journal.json"))
+		b, err := fsys.ReadFile(fs, fs.PathJoin(root, name, "journal.json"))
 		if err != nil || json.Unmarshal(b, &j) != nil || checkPlanID(name) != nil {
 			continue
 		}
@@ -124,25 +125,25 @@ func parseFence(b []byte) Fence {
 // TakeOverMark writes the fence of a plan durably. It replaces any panic_mark_file, so the caller
 // must have saved that file. It does so by rename: there is a panic_mark_file at every moment, and
 // after a power failure a rerun never takes an incomplete fence for TiKV's own file.
-func TakeOverMark(fs base.FS, dir, planID string) error {
+func TakeOverMark(fs fsys.FS, dir, planID string) error {
 	if err := checkPlanID(planID); err != nil {
 		return err
 	}
 	tmp := fs.PathJoin(dir, fenceTemp)
-	like := base.ModelDir(fs, dir)
-	if err := base.WriteFileSync(fs, tmp, fenceText(dir, planID), like); err != nil {
+	like := fsys.ModelDir(fs, dir)
+	if err := fsys.WriteFileSync(fs, tmp, fenceText(dir, planID), like); err != nil {
 		return err
 	}
-	if err := base.IO("rename", tmp, fs.Rename(tmp, fs.PathJoin(dir, PanicMark))); err != nil {
+	if err := errs.IO("rename", tmp, fs.Rename(tmp, fs.PathJoin(dir, PanicMark))); err != nil {
 		return err
 	}
-	return base.SyncDir(fs, dir)
+	return fsys.SyncDir(fs, dir)
 }
 
 // RemoveFence removes the fence of a plan durably. If there is no panic_mark_file, that is no
 // error. If the file belongs to another plan or to TiKV, it remains and the error has class
 // ErrPlanMismatch.
-func RemoveFence(fs base.FS, dir, planID string) error {
+func RemoveFence(fs fsys.FS, dir, planID string) error {
 	if err := checkPlanID(planID); err != nil {
 		return err
 	}
@@ -155,22 +156,22 @@ func RemoveFence(fs base.FS, dir, planID string) error {
 		if there.PlanID != planID {
 			return fenceMismatchError(name, there, planID)
 		}
-		if err := base.IO("remove", name, fs.Remove(name)); err != nil {
+		if err := errs.IO("remove", name, fs.Remove(name)); err != nil {
 			return err
 		}
 	}
-	return base.SyncDir(fs, dir)
+	return fsys.SyncDir(fs, dir)
 }
 
 func fenceMismatchError(name string, there *Fence, planID string) error {
-	e := &base.Error{Class: base.ErrPlanMismatch, Op: "fence", Path: name}
+	e := &errs.Error{Class: errs.ErrPlanMismatch, Op: "fence", Path: name}
 	if there.Ours {
 		e.Reason = fmt.Sprintf("the store has the fence of plan %s, this is plan %s", there.PlanID,
 			planID)
-		e.Advice = advice.Words("finish, release or undo plan " + there.PlanID + " first")
+		e.Advice = hint.Words("finish, release or undo plan " + there.PlanID + " first")
 	} else {
 		e.Reason = "the file is not tikv-repair's: TiKV writes it when it finds its data corrupted"
-		e.Advice = advice.Words("find the reason in TiKV's log first")
+		e.Advice = hint.Words("find the reason in TiKV's log first")
 	}
 	return e
 }
@@ -185,7 +186,7 @@ func checkPlanID(id string) error {
 		}
 	}
 	if !ok {
-		return &base.Error{Class: base.ErrUsage, Op: "fence",
+		return &errs.Error{Class: errs.ErrUsage, Op: "fence",
 			Reason: fmt.Sprintf("%q is not a plan id", id)}
 	}
 	return nil
@@ -202,15 +203,15 @@ To see what was done and what is left to do, type:
 		fenceLine,
 		planID,
 		// Quote keeps only the line breaks at the end of a path. None may start a line here.
-		advice.Say("`status %D`", strings.TrimRight(dir, "\n")),
+		hint.Say("`status %D`", strings.TrimRight(dir, "\n")),
 	)
 }
 
 // FreeSpace returns the number of bytes that can still be written to the file system of dir.
-func FreeSpace(fs base.FS, dir string) (uint64, error) {
+func FreeSpace(fs fsys.FS, dir string) (uint64, error) {
 	u, err := fs.GetDiskUsage(dir)
 	if err != nil {
-		return 0, base.IO("get free space of", dir, err)
+		return 0, errs.IO("get free space of", dir, err)
 	}
 	return u.AvailBytes, nil
 }

@@ -10,28 +10,29 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 const mark = "/data/panic_mark_file"
 
-func fenceFS(t *testing.T) (*vfs.MemFS, base.FS) {
+func fenceFS(t *testing.T) (*vfs.MemFS, fsys.FS) {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	if err := fs.MkdirAll("/data", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := base.SyncDir(fs, "/"); err != nil {
+	if err := fsys.SyncDir(fs, "/"); err != nil {
 		t.Fatal(err)
 	}
 	return mem, fs
 }
 
-func crashed(mem *vfs.MemFS) base.FS { return base.NewMem(mem.CrashClone(vfs.CrashCloneCfg{})) }
+func crashed(mem *vfs.MemFS) fsys.FS { return fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{})) }
 
-func mustFence(t *testing.T, fs base.FS) *engine.Fence {
+func mustFence(t *testing.T, fs fsys.FS) *engine.Fence {
 	t.Helper()
 	f, err := engine.ReadFence(fs, "/data")
 	if err != nil {
@@ -61,7 +62,7 @@ func TestFenceUpAndDown(t *testing.T) {
 			}
 		}
 	}
-	if err := engine.RemoveFence(fs, "/data", "p-2"); !errors.Is(err, base.ErrPlanMismatch) ||
+	if err := engine.RemoveFence(fs, "/data", "p-2"); !errors.Is(err, errs.ErrPlanMismatch) ||
 		!strings.Contains(err.Error(), "p-1") {
 		t.Errorf("removing another plan's fence: %v", err)
 	}
@@ -82,16 +83,16 @@ func TestForeignMarkStays(t *testing.T) {
 		"tikv-repair plan: p-1\ntikv-repair plan: p-2\n", "tikv-repair plan: p 1\n",
 		"tikv-repair plan: p-1\r\n"} {
 		_, fs := fenceFS(t)
-		if err := base.WriteFileSync(fs, mark, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, mark, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 		if f := mustFence(t, fs); f == nil || f.Ours || f.PlanID != "" || string(f.Raw) != text {
 			t.Errorf("%q: %+v", text, f)
 		}
-		if err := engine.RemoveFence(fs, "/data", "p-1"); !errors.Is(err, base.ErrPlanMismatch) {
+		if err := engine.RemoveFence(fs, "/data", "p-1"); !errors.Is(err, errs.ErrPlanMismatch) {
 			t.Errorf("%q: %v", text, err)
 		}
-		if b, err := base.ReadFile(fs, mark); err != nil || string(b) != text {
+		if b, err := fsys.ReadFile(fs, mark); err != nil || string(b) != text {
 			t.Errorf("%q became %q, %v", text, b, err)
 		}
 	}
@@ -100,10 +101,10 @@ func TestForeignMarkStays(t *testing.T) {
 func TestBadPlanID(t *testing.T) {
 	_, fs := fenceFS(t)
 	for _, id := range []string{"", "a b", "a\nb", "a/b", strings.Repeat("x", 129)} {
-		if err := engine.TakeOverMark(fs, "/data", id); !errors.Is(err, base.ErrUsage) {
+		if err := engine.TakeOverMark(fs, "/data", id); !errors.Is(err, errs.ErrUsage) {
 			t.Errorf("%q: %v", id, err)
 		}
-		if err := engine.RemoveFence(fs, "/data", id); !errors.Is(err, base.ErrUsage) {
+		if err := engine.RemoveFence(fs, "/data", id); !errors.Is(err, errs.ErrUsage) {
 			t.Errorf("%q: %v", id, err)
 		}
 	}
@@ -135,7 +136,7 @@ func TestFenceCrashAtEveryOperation(t *testing.T) {
 	t.Logf("seed %d", seed)
 	for _, act := range []struct {
 		name string
-		call func(base.FS, string, string) error
+		call func(fsys.FS, string, string) error
 		had  bool // a fence is there before
 	}{{"write", engine.TakeOverMark, false}, {"remove", engine.RemoveFence, true}} {
 		ops := 0
@@ -153,12 +154,12 @@ func TestFenceCrashAtEveryOperation(t *testing.T) {
 				}
 				return nil
 			})
-			err := act.call(base.NewMem(errorfs.Wrap(mem, inject)), "/data", "p-1")
+			err := act.call(fsys.NewMem(errorfs.Wrap(mem, inject)), "/data", "p-1")
 			if done = err == nil; !done && !errors.Is(err, stop) {
 				t.Fatalf("%s, operation %d: %v", act.name, ops, err)
 			}
 			for _, keep := range []int{0, 50, 100} {
-				clone := base.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: keep,
+				clone := fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: keep,
 					RNG: rand.New(rand.NewPCG(seed, uint64(ops)))}))
 				if f := mustFence(t, clone); f != nil && (!f.Ours || f.PlanID != "p-1") {
 					t.Errorf("%s, operation %d, %d%% kept: %q", act.name, ops, keep, f.Raw)
@@ -181,8 +182,8 @@ func FuzzFence(f *testing.F) {
 	f.Add([]byte("This store is being repaired.\ntikv-repair plan: p-1\n"))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		fs := base.NewMem(vfs.NewMem())
-		if err := base.WriteFileSync(fs, "/panic_mark_file", b, ""); err != nil {
+		fs := fsys.NewMem(vfs.NewMem())
+		if err := fsys.WriteFileSync(fs, "/panic_mark_file", b, ""); err != nil {
 			t.Fatal(err)
 		}
 		got, err := engine.ReadFence(fs, "/")
@@ -200,11 +201,11 @@ func FuzzFence(f *testing.F) {
 }
 
 func TestFreeSpace(t *testing.T) {
-	free, err := engine.FreeSpace(base.NewOS(), t.TempDir())
+	free, err := engine.FreeSpace(fsys.NewOS(), t.TempDir())
 	if err != nil || free == 0 {
 		t.Errorf("%d, %v", free, err)
 	}
-	if _, err := engine.FreeSpace(base.NewOS(), t.TempDir()+"/none"); !errors.Is(err, base.ErrIO) {
+	if _, err := engine.FreeSpace(fsys.NewOS(), t.TempDir()+"/none"); !errors.Is(err, errs.ErrIO) {
 		t.Errorf("missing directory: %v", err)
 	}
 }
@@ -215,13 +216,13 @@ func TestUnreadableFence(t *testing.T) {
 	_, fs := fenceFS(t)
 	repair := func(id, started string) {
 		dir := fs.PathJoin("/data/tikv-repair", id)
-		if err := errors.Join(fs.MkdirAll(dir, 0o755), base.WriteFileSync(fs, dir+"/journal.json",
+		if err := errors.Join(fs.MkdirAll(dir, 0o755), fsys.WriteFileSync(fs, dir+"/journal.json",
 			[]byte(`{"dir":"/data","started":"`+started+`"}`), "")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	zeros := func(size int) {
-		err := base.WriteFileSync(fs, "/data/"+engine.PanicMark, make([]byte, size), "")
+		err := fsys.WriteFileSync(fs, "/data/"+engine.PanicMark, make([]byte, size), "")
 		if err != nil {
 			t.Fatal(err)
 		}

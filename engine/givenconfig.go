@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // The "given" configuration is TiKV's configuration file that the operator names with --config.
@@ -26,26 +27,26 @@ import (
 const MaxConfig = 1 << 20
 
 // ReadConfig reads a configuration file of TiKV that the operator has named.
-func ReadConfig(fs base.FS, path string) (*Config, error) {
+func ReadConfig(fs fsys.FS, path string) (*Config, error) {
 	return readGiven(fs, path, ParseConfig)
 }
 
 // ReadSettings reads the same file as ReadConfig, and returns all its settings by dotted name.
-func ReadSettings(fs base.FS, path string) (map[string]string, error) {
+func ReadSettings(fs fsys.FS, path string) (map[string]string, error) {
 	return readGiven(fs, path, Settings)
 }
 
-func readGiven[T any](fs base.FS, path string, parse func(string, []byte) (T, error)) (T, error) {
+func readGiven[T any](fs fsys.FS, path string, parse func(string, []byte) (T, error)) (T, error) {
 	var none T
-	b, err := base.ReadText(fs, path, MaxConfig)
+	b, err := fsys.ReadText(fs, path, MaxConfig)
 	if err != nil {
 		return none, err
 	}
 	v, err := parse(path, b)
 	if err != nil {
-		return none, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
-			Path: path, Reason: base.Reason(err),
-			Advice: advice.Words("pass the file with which you start TiKV")}
+		return none, &errs.Error{Class: errs.ErrUsage, Op: "read the configuration file",
+			Path: path, Reason: errs.Reason(err),
+			Advice: hint.Words("pass the file with which you start TiKV")}
 	}
 	return v, nil
 }
@@ -141,7 +142,7 @@ func (d *discovery) applyGivenConfig() (err error) {
 		d.warnUnusedf("%s", w)
 	}
 	dataDir := d.layout.Given.DataDir
-	ours := filepath.IsAbs(dataDir) && base.SameDir(d.fs, dataDir, d.layout.Dir)
+	ours := filepath.IsAbs(dataDir) && fsys.SameDir(d.fs, dataDir, d.layout.Dir)
 	for _, g := range d.givenDirs() {
 		belongsToStore := ours || d.isInside(g.path)
 		if *g.override == "" && belongsToStore && d.isNeeded(g) {
@@ -156,17 +157,17 @@ func (d *discovery) applyGivenConfig() (err error) {
 // store without a part of its data.
 func (d *discovery) refuseUnusedNeededDir() error {
 	for _, g := range d.givenDirs() {
-		if base.SameDir(d.fs, g.path, *g.used) || !d.isNeeded(g) {
+		if fsys.SameDir(d.fs, g.path, *g.used) || !d.isNeeded(g) {
 			continue
 		}
 		how := "set storage.data-dir of that file to " + d.layout.Dir
 		if g.flag != "" {
 			how = "specify it with " + g.flag
 		}
-		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.layout.Dir,
+		return &errs.Error{Class: errs.ErrUsage, Op: "open store", Path: d.layout.Dir,
 			Reason: fmt.Sprintf("%s of %s is %s, which has files that are missing in the store",
 				g.setting, d.layout.Given.Path, g.path),
-			Advice: advice.Words("if that directory belongs to this store, " + how + "; if not, " +
+			Advice: hint.Words("if that directory belongs to this store, " + how + "; if not, " +
 				"omit --config")}
 	}
 	return nil
@@ -184,7 +185,7 @@ func (d *discovery) checkUnusedGivenDirs() error {
 		forRaftEngine := strings.HasPrefix(g.setting, "raft-engine.")
 		usesRaftEngine := d.layout.Raft == RaftEngine
 		otherEngine := isRaftSetting && forRaftEngine != usesRaftEngine
-		if otherEngine || base.SameDir(d.fs, g.path, *g.used) {
+		if otherEngine || fsys.SameDir(d.fs, g.path, *g.used) {
 			continue
 		}
 		how := ""

@@ -11,8 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/options"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -121,8 +122,8 @@ const migratingMarker = "MIGRATING-RAFT"
 //     master key of an encrypted store is not known.
 //   - ErrCorrupt: a needed part is missing.
 //   - ErrUsage: an override does not fit.
-func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
-	if err := checkStore(fs, dir, o.Tablets); errors.Is(err, base.ErrNotStore) {
+func Discover(fs fsys.FS, dir string, o Overrides) (*Layout, error) {
+	if err := checkStore(fs, dir, o.Tablets); errors.Is(err, errs.ErrNotStore) {
 		return nil, cmp.Or(refuseTiFlashParent(fs, dir), err)
 	} else if err != nil {
 		return nil, err
@@ -149,7 +150,7 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 		d.loadKVOptions, d.findWALDirs, d.checkUnusedGivenDirs, d.detectBlobs, d.findInfoLogs,
 		d.findSharedLinks}
 	for _, step := range steps {
-		if err := step(); errors.Is(err, base.ErrCorrupt) {
+		if err := step(); errors.Is(err, errs.ErrCorrupt) {
 			// A part seems to be missing. If --config names a directory with files that the store
 			// lacks, that is the more helpful error.
 			return nil, cmp.Or(d.refuseUnusedNeededDir(), err)
@@ -162,7 +163,7 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 
 // discovery is the state of one Discover. Each step fills in a part of the layout.
 type discovery struct {
-	fs        base.FS
+	fs        fsys.FS
 	layout    *Layout
 	overrides Overrides
 
@@ -180,26 +181,26 @@ func (d *discovery) warnf(format string, args ...any) {
 func (d *discovery) join(elem ...string) string { return d.fs.PathJoin(elem...) }
 
 // isDir tells whether name is a directory. It is false if name cannot be read.
-func isDir(fs base.FS, name string) bool {
+func isDir(fs fsys.FS, name string) bool {
 	st, err := fs.Stat(name)
 	return err == nil && st.IsDir()
 }
 
 // SameDisk tells whether two paths are on the same file system. It is true if that is unknown.
-func SameDisk(fs base.FS, a, b string) bool {
+func SameDisk(fs fsys.FS, a, b string) bool {
 	sa, errA := fs.Stat(a)
 	sb, errB := fs.Stat(b)
 	return errA != nil || errB != nil || sa.DeviceID() == sb.DeviceID()
 }
 
 // list returns the names in dir, sorted. It returns none if dir does not exist.
-func list(fs base.FS, dir string) ([]string, error) {
+func list(fs fsys.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	slices.Sort(names)
 	return names, nil
@@ -207,7 +208,7 @@ func list(fs base.FS, dir string) ([]string, error) {
 
 // hasFile tells whether dir has a regular file, or a symbolic link to one, whose name ends with
 // suffix.
-func hasFile(fs base.FS, dir, suffix string) (bool, error) {
+func hasFile(fs fsys.FS, dir, suffix string) (bool, error) {
 	names, err := list(fs, dir)
 	if err != nil {
 		return false, err
@@ -232,7 +233,7 @@ func (d *discovery) detectMove() {
 		return
 	}
 	d.recordedDir = filepath.Clean(c.DataDir)
-	d.moved = !base.SameDir(d.fs, d.recordedDir, d.layout.Dir)
+	d.moved = !fsys.SameDir(d.fs, d.recordedDir, d.layout.Dir)
 	if d.moved {
 		d.layout.MovedFrom = d.recordedDir
 		d.warnf("%s", d.layout.MovedWarning())
@@ -325,12 +326,12 @@ func (d *discovery) readMarkers() error {
 		case strings.HasSuffix(n, ".REMOVE"):
 			d.warnf("TiKV was deleting %s when it stopped; the tool ignores it", path)
 		case n == PanicMark:
-			if d.layout.PanicMark, err = base.ReadFile(d.fs, path); err != nil {
+			if d.layout.PanicMark, err = fsys.ReadFile(d.fs, path); err != nil {
 				return err
 			}
 			d.layout.HasPanicMark = true
 		case n == migratingMarker:
-			b, err := base.ReadFile(d.fs, path)
+			b, err := fsys.ReadFile(d.fs, path)
 			if err != nil {
 				return err
 			}
@@ -389,7 +390,7 @@ func (d *discovery) detectBlobs() error {
 	d.layout.HasTitan = blobs
 	m, err := titan.LoadManifest(d.fs, d.layout.TitanDir)
 	switch {
-	case errors.Is(err, base.ErrCorrupt) || errors.Is(err, os.ErrNotExist):
+	case errors.Is(err, errs.ErrCorrupt) || errors.Is(err, os.ErrNotExist):
 		// Lost values look the same as values that were never there. So assume that there are blob
 		// files.
 		d.layout.HasTitan = true
@@ -439,17 +440,17 @@ func (d *discovery) loadOptions(dir string) (*options.Options, error) {
 	return o, err
 }
 
-func missingPartError(path, reason, next string) *base.Error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: path, Reason: reason,
-		Advice: advice.Words(next)}
+func missingPartError(path, reason, next string) *errs.Error {
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "open store", Path: path, Reason: reason,
+		Advice: hint.Words(next)}
 }
 
 func unsupportedError(path, reason, next string) error {
-	return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: path, Reason: reason,
-		Advice: advice.Words(next)}
+	return &errs.Error{Class: errs.ErrUnsupported, Op: "open store", Path: path, Reason: reason,
+		Advice: hint.Words(next)}
 }
 
 func notADir(flag, path string) error {
-	return &base.Error{Class: base.ErrUsage, Op: "open store", Path: path, Reason: flag +
+	return &errs.Error{Class: errs.ErrUsage, Op: "open store", Path: path, Reason: flag +
 		" does not name a directory"}
 }

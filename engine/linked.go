@@ -10,8 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
@@ -49,7 +50,7 @@ type Linked []LinkedFile
 // FindLinked returns the linked files of a data directory of TiKV or PD. l adds the parts of a
 // store that are not in their usual places; it may be nil. Links among the undo files of the
 // directory do not count: an engine writes only into those that an undo has put back.
-func FindLinked(fs base.FS, dataDir string, l *Layout) (Linked, error) {
+func FindLinked(fs fsys.FS, dataDir string, l *Layout) (Linked, error) {
 	var dirs []string
 	if l != nil {
 		dirs = slices.DeleteFunc([]string{l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
@@ -84,7 +85,7 @@ type namedFile struct {
 	others uint64
 }
 
-func (s *linkSearch) searchPart(fs base.FS, dir string) error {
+func (s *linkSearch) searchPart(fs fsys.FS, dir string) error {
 	names, err := listIfDir(fs, dir)
 	if err != nil {
 		return err
@@ -125,14 +126,14 @@ func isImmutable(name string) bool {
 // countOtherNames counts the hard links of a file besides path, and the target of a symbolic link.
 // besideLock tells whether the directory of path has a lock file. If the directory of the target
 // has none, no server uses it: the operator has moved the file there, for example off a full disk.
-func countOtherNames(fs base.FS, path string, info vfs.FileInfo, besideLock bool) (uint64, error) {
-	others := base.Links(info) - 1
-	dir, dirErr := base.RealPath(fs, fs.PathDir(path))
-	target, err := base.RealPath(fs, path)
+func countOtherNames(fs fsys.FS, path string, info vfs.FileInfo, besideLock bool) (uint64, error) {
+	others := fsys.Links(info) - 1
+	dir, dirErr := fsys.RealPath(fs, fs.PathDir(path))
+	target, err := fsys.RealPath(fs, path)
 	if err = errors.Join(dirErr, err); err != nil || target == fs.PathJoin(dir, fs.PathBase(path)) {
 		return others, err
 	}
-	isUsed, err := base.Exists(fs, fs.PathJoin(fs.PathDir(target), lockName))
+	isUsed, err := fsys.Exists(fs, fs.PathJoin(fs.PathDir(target), lockName))
 	if isUsed || !besideLock {
 		return ^uint64(0), err // our own links do not explain this name
 	}
@@ -140,7 +141,7 @@ func countOtherNames(fs base.FS, path string, info vfs.FileInfo, besideLock bool
 }
 
 // result returns the files that have a name outside of the undo files.
-func (s *linkSearch) result(fs base.FS) (linked Linked, _ error) {
+func (s *linkSearch) result(fs fsys.FS) (linked Linked, _ error) {
 	if len(s.found) == 0 {
 		return nil, nil
 	}
@@ -157,14 +158,14 @@ func (s *linkSearch) result(fs base.FS) (linked Linked, _ error) {
 	return linked, nil
 }
 
-func (s *linkSearch) subtractOwnLinks(fs base.FS, path string) error {
+func (s *linkSearch) subtractOwnLinks(fs fsys.FS, path string) error {
 	info, err := statIfThere(fs, path)
 	if err != nil || info == nil {
 		return err
 	}
 	if !info.IsDir() {
 		for i := range s.found {
-			if f := &s.found[i]; f.others > 0 && base.SameFile(f.info, info) {
+			if f := &s.found[i]; f.others > 0 && fsys.SameFile(f.info, info) {
 				f.others--
 			}
 		}
@@ -180,22 +181,22 @@ func (s *linkSearch) subtractOwnLinks(fs base.FS, path string) error {
 }
 
 // statIfThere returns nil for a file that does not exist.
-func statIfThere(fs base.FS, path string) (vfs.FileInfo, error) {
+func statIfThere(fs fsys.FS, path string) (vfs.FileInfo, error) {
 	info, err := fs.Stat(path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}
-	return info, base.IO("stat", path, err)
+	return info, errs.IO("stat", path, err)
 }
 
 // listIfDir returns the sorted names in dir; nil if it is no directory.
-func listIfDir(fs base.FS, dir string) ([]string, error) {
+func listIfDir(fs fsys.FS, dir string) ([]string, error) {
 	if info, err := statIfThere(fs, dir); err != nil || info == nil || !info.IsDir() {
 		return nil, err
 	}
 	names, err := fs.List(dir)
 	slices.Sort(names)
-	return names, base.IO("list", dir, err)
+	return names, errs.IO("list", dir, err)
 }
 
 // Bytes returns the size of all files.
@@ -216,7 +217,7 @@ func isLock(f LinkedFile) bool { return strings.HasSuffix(f.Path, "/"+lockName) 
 
 // Unshare replaces each file by a copy, the lock files last. The caller must hold the exclusive
 // locks. No content changes, so a crash does no harm, and a second search finds the rest.
-func (l Linked) Unshare(fs base.FS) error {
+func (l Linked) Unshare(fs fsys.FS) error {
 	if len(l) == 0 {
 		return nil
 	}
@@ -229,9 +230,9 @@ func (l Linked) Unshare(fs base.FS) error {
 		}
 		err := fs.Truncate(f.Path, f.Bytes) // it copies a file that has other names
 		if errors.Is(err, syscall.ENOSPC) {
-			return &base.Error{Class: base.ErrIO, Op: "copy", Path: f.Path, Err: err,
+			return &errs.Error{Class: errs.ErrIO, Op: "copy", Path: f.Path, Err: err,
 				Reason: "a linked copy shares this file, and the server would write into it",
-				Advice: advice.Words("free some space, or delete the linked copy; then run the " +
+				Advice: hint.Words("free some space, or delete the linked copy; then run the " +
 					"same command again")}
 		} else if err != nil {
 			return err
@@ -241,7 +242,7 @@ func (l Linked) Unshare(fs base.FS) error {
 }
 
 // Unshare gives a locked data directory its own copies of all linked files. l is as for FindLinked.
-func Unshare(fs base.FS, dataDir string, l *Layout) error {
+func Unshare(fs fsys.FS, dataDir string, l *Layout) error {
 	linked, err := FindLinked(fs, dataDir, l)
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 var (
@@ -60,7 +60,7 @@ func TestUnshareCopiesOnlyWhatServersWrite(t *testing.T) {
 		if c.isCopy {
 			dir, other = other, dir
 		}
-		check(t, engine.Unshare(base.NewOS(), dir, nil))
+		check(t, engine.Unshare(fsys.NewOS(), dir, nil))
 		for _, name := range slices.Concat(writtenFiles, constantFiles) {
 			ours, theirs := statOf(t, dir, name), statOf(t, other, name)
 			content, err := os.ReadFile(filepath.Join(dir, name))
@@ -80,7 +80,7 @@ func TestOwnLinksAreNoLinkedCopy(t *testing.T) {
 	const log = "raft-engine/0000000000000001.raftlog"
 	dir := makeFiles(t)
 	count := func() int {
-		linked, err := engine.FindLinked(base.NewOS(), dir, nil)
+		linked, err := engine.FindLinked(fsys.NewOS(), dir, nil)
 		check(t, err)
 		return len(linked)
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // An operator may try a repair on a copy of a store. If /data/tikv/raft-engine is a symbolic link
@@ -30,7 +30,7 @@ func (s SharedLink) String() string {
 func (s SharedLink) refusal(dir string) error {
 	return unsupportedError(dir, s.String()+": a repair would change both stores",
 		fmt.Sprintf("in the store that is the copy, replace the link by a copy of %s; if the other "+
-			"store is not needed, remove its link or its db", advice.Quote(s.Target)))
+			"store is not needed, remove its link or its db", hint.Quote(s.Target)))
 }
 
 // findSharedLinks warns of each link that leads out of the data directory. If it finds another
@@ -41,7 +41,7 @@ func (s SharedLink) refusal(dir string) error {
 // links.
 func (d *discovery) findSharedLinks() error {
 	l := d.layout
-	home, err := base.RealPath(d.fs, l.Dir)
+	home, err := fsys.RealPath(d.fs, l.Dir)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (d *discovery) findSharedLinks() error {
 			continue
 		}
 		skip = append(skip, part)
-		target, err := base.RealPath(d.fs, part)
+		target, err := fsys.RealPath(d.fs, part)
 		if err != nil {
 			return err
 		}
@@ -86,16 +86,16 @@ func (d *discovery) findSharedLinks() error {
 // similarPaths.
 func (d *discovery) findOtherUser(part, target string) string {
 	isOther := func(dir string) bool {
-		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
+		marks, _ := fsys.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
 		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) &&
-			!base.SameDir(d.fs, dir, d.layout.Dir)
+			!fsys.SameDir(d.fs, dir, d.layout.Dir)
 	}
 	if dir := filepath.Dir(target); isOther(dir) {
 		return dir
 	}
 	rel, _ := filepath.Rel(d.layout.Dir, part) // part is inside
 	for _, dir := range append([]string{d.recordedDir}, d.similarPaths()...) {
-		if dir != "" && base.SameDir(d.fs, d.join(dir, rel), target) && isOther(dir) {
+		if dir != "" && fsys.SameDir(d.fs, d.join(dir, rel), target) && isOther(dir) {
 			return dir
 		}
 	}

@@ -3,7 +3,7 @@ package engine
 import (
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // lockName is the name of every lock file: TiKV's, RocksDB's, Titan's and raft-engine's.
@@ -15,13 +15,13 @@ type Locks struct {
 	// Missing are lock files that an engine would have made and that do not exist, because the
 	// store was copied without them. Nothing is locked instead.
 	Missing []string
-	base.Held
+	fsys.Held
 }
 
 // lockFile is one lock file with the kinds of lock to take on it.
 type lockFile struct {
 	path  string
-	kinds []base.LockKind
+	kinds []fsys.LockKind
 }
 
 // lockFiles lists the lock files of the store. The first is the one that TiKV locks first.
@@ -29,8 +29,8 @@ type lockFile struct {
 // RocksDB and Titan lock with fcntl(2). TiKV and raft-engine use the crate fs2, which calls
 // flock(2), but TiKV pins a fork that may call fcntl(2). A lock of one kind does not block the
 // other kind, so their files get both.
-func (l *Layout) lockFiles(fs base.FS) []lockFile {
-	both, fcntl := []base.LockKind{base.Flock, base.Fcntl}, []base.LockKind{base.Fcntl}
+func (l *Layout) lockFiles(fs fsys.FS) []lockFile {
+	both, fcntl := []fsys.LockKind{fsys.Flock, fsys.Fcntl}, []fsys.LockKind{fsys.Fcntl}
 	out := []lockFile{{l.Dir, both}, {l.KVDir, fcntl}}
 	if l.TitanDir != "" {
 		out = append(out, lockFile{l.TitanDir, fcntl})
@@ -54,13 +54,13 @@ func (l *Layout) lockFiles(fs base.FS) []lockFile {
 // kernel knows it. A shared lock needs only read permission, so it works on a read-only mount. An
 // exclusive lock needs write permission. A writer and its preview are refused if a part of the
 // store is a link into another store (Layout.Shared).
-func (l *Layout) Lock(fs base.FS, mode base.LockMode) (*Locks, error) {
-	if mode != base.LockShared && len(l.Shared) > 0 {
+func (l *Layout) Lock(fs fsys.FS, mode fsys.LockMode) (*Locks, error) {
+	if mode != fsys.LockShared && len(l.Shared) > 0 {
 		return nil, l.Shared[0].refusal(l.Dir)
 	}
 	locks := &Locks{}
 	for _, lf := range l.lockFiles(fs) {
-		there, err := base.Exists(fs, lf.path)
+		there, err := fsys.Exists(fs, lf.path)
 		if err != nil {
 			return nil, errors.Join(err, locks.Close())
 		}

@@ -10,8 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
 )
@@ -51,7 +52,7 @@ func TestLockWhileTiKVRuns(t *testing.T) {
 		root := fixtures.Dir(t, fixture)
 		dir := filepath.Join(root, "data")
 		before := times(t, root)
-		disk := base.NewOS()
+		disk := fsys.NewOS()
 		for _, f := range files {
 			_, name, _ := strings.Cut(f, " ")
 			pid, release := lockholder.Hold(t, dir, f)
@@ -59,17 +60,17 @@ func TestLockWhileTiKVRuns(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, mode := range []base.LockMode{base.LockShared, base.LockExclusive} {
+			for _, mode := range []fsys.LockMode{fsys.LockShared, fsys.LockExclusive} {
 				_, err := l.Lock(disk, mode)
-				var e *base.Error
-				if !errors.Is(err, base.ErrInUse) || !errors.As(err, &e) ||
+				var e *errs.Error
+				if !errors.Is(err, errs.ErrInUse) || !errors.As(err, &e) ||
 					e.Path != filepath.Join(dir, name) ||
 					!strings.Contains(err.Error(), fmt.Sprintf("process %d ", pid)) {
 					t.Errorf("%s, mode %d: %v", f, mode, err)
 				}
 			}
 			release()
-			locks, err := l.Lock(disk, base.LockExclusive)
+			locks, err := l.Lock(disk, fsys.LockExclusive)
 			if err != nil {
 				t.Fatalf("%s: after the process ended: %v", f, err)
 			}
@@ -93,12 +94,12 @@ func TestLockWhileTiKVRuns(t *testing.T) {
 // nothing locked.
 func TestReadersAndWriter(t *testing.T) {
 	dir := filepath.Join(fixtures.Dir(t, "single-titan"), "data")
-	disk := base.NewOS()
+	disk := fsys.NewOS()
 	l, err := engine.Discover(disk, dir, engine.Overrides{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	lock := func(mode base.LockMode, want error) *engine.Locks {
+	lock := func(mode fsys.LockMode, want error) *engine.Locks {
 		t.Helper()
 		locks, err := l.Lock(disk, mode)
 		if !errors.Is(err, want) {
@@ -106,24 +107,24 @@ func TestReadersAndWriter(t *testing.T) {
 		}
 		return locks
 	}
-	r1, r2 := lock(base.LockShared, nil), lock(base.LockShared, nil)
-	lock(base.LockExclusive, base.ErrInUse)
+	r1, r2 := lock(fsys.LockShared, nil), lock(fsys.LockShared, nil)
+	lock(fsys.LockExclusive, errs.ErrInUse)
 	r1.Close()
-	lock(base.LockExclusive, base.ErrInUse)
+	lock(fsys.LockExclusive, errs.ErrInUse)
 	r2.Close()
-	w := lock(base.LockExclusive, nil)
-	lock(base.LockShared, base.ErrInUse)
+	w := lock(fsys.LockExclusive, nil)
+	lock(fsys.LockShared, errs.ErrInUse)
 	if err := errors.Join(w.Close(), w.Close()); err != nil {
 		t.Error(err)
 	}
-	lock(base.LockShared, nil).Close()
+	lock(fsys.LockShared, nil).Close()
 }
 
 // Lock files and directories that cannot be written: readers work. (To root every file is writable;
 // there the modes do not matter.)
 func TestReadOnlyStore(t *testing.T) {
 	dir := filepath.Join(fixtures.Dir(t, "single-default"), "data")
-	disk := base.NewOS()
+	disk := fsys.NewOS()
 	l, err := engine.Discover(disk, dir, engine.Overrides{})
 	if err != nil {
 		t.Fatal(err)
@@ -137,14 +138,14 @@ func TestReadOnlyStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.Chmod(dir, 0o755)
-	locks, err := l.Lock(disk, base.LockShared)
+	locks, err := l.Lock(disk, fsys.LockShared)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer locks.Close()
 	if os.Getuid() != 0 {
-		if _, err := l.Lock(disk, base.LockExclusive); !errors.Is(err, base.ErrIO) &&
-			!errors.Is(err, base.ErrInUse) {
+		if _, err := l.Lock(disk, fsys.LockExclusive); !errors.Is(err, errs.ErrIO) &&
+			!errors.Is(err, errs.ErrInUse) {
 			t.Errorf("writer: %v", err)
 		}
 	}
@@ -158,12 +159,12 @@ func TestMissingLockFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	disk := base.NewOS()
+	disk := fsys.NewOS()
 	l, err := engine.Discover(disk, dir, engine.Overrides{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks, err := l.Lock(disk, base.LockExclusive)
+	locks, err := l.Lock(disk, fsys.LockExclusive)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // ErrTablets is the reason why a store of partitioned-raft-kv is refused.
@@ -21,13 +22,13 @@ var ErrTablets = errors.New("this is a store of partitioned-raft-kv (tablets/), 
 
 // checkStore returns nil if dir is a TiKV data directory. Otherwise the error says what the
 // operator has probably named instead. A store of partitioned-raft-kv needs acceptTablets.
-func checkStore(fs base.FS, dir string, acceptTablets bool) error {
+func checkStore(fs fsys.FS, dir string, acceptTablets bool) error {
 	st, err := fs.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return notStore(dir, "there is no such directory", "")
 	case err != nil:
-		return base.IO("open store", dir, err)
+		return errs.IO("open store", dir, err)
 	case !st.IsDir():
 		return notStore(dir, "this is a file, not a directory",
 			"specify the TiKV data directory (storage.data-dir). If a pattern such as store* has "+
@@ -46,8 +47,8 @@ func checkStore(fs base.FS, dir string, acceptTablets bool) error {
 	case has("tablets") && acceptTablets:
 		return nil
 	case has("tablets"):
-		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir, Err: ErrTablets,
-			Advice: advice.Say("to see what it holds: `inspect %D`", dir)}
+		return &errs.Error{Class: errs.ErrUnsupported, Op: "open store", Path: dir, Err: ErrTablets,
+			Advice: hint.Say("to see what it holds: `inspect %D`", dir)}
 	case has("db"):
 		return checkKV(fs, dir)
 	case len(names) == 0 || slices.Equal(names, []string{"lost+found"}):
@@ -55,20 +56,20 @@ func checkStore(fs base.FS, dir string, acceptTablets bool) error {
 	case isDir(fs, fs.PathJoin(dir, "member", "snap")) ||
 		isDir(fs, fs.PathJoin(dir, "member", "wal")):
 		return withAdvice(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
-			advice.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
+			hint.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
 	}
 	return suggestDataDir(fs, dir, names)
 }
 
 // suggestDataDir returns the error for dir, which is no store and has the entries names. It looks
 // for the data directory that the operator meant: above dir, in a deployment of tiup, or below dir.
-func suggestDataDir(fs base.FS, dir string, names []string) error {
+func suggestDataDir(fs fsys.FS, dir string, names []string) error {
 	if part := describeStorePart(names); part != "" {
 		// db/titandb and raft/raft-engine are two levels deep.
 		for _, up := range []string{parentDir(dir), parentDir(parentDir(dir))} {
 			if isDir(fs, fs.PathJoin(up, "db")) {
 				return notStore(dir, fmt.Sprintf("this is %s; the data directory is %s", part, up),
-					"name "+advice.Quote(up)+" instead")
+					"name "+hint.Quote(up)+" instead")
 			}
 		}
 		return notStore(dir, fmt.Sprintf("this is %s, not a data directory", part),
@@ -76,28 +77,28 @@ func suggestDataDir(fs base.FS, dir string, names []string) error {
 	}
 	if data := cmp.Or(DeployedData(fs, dir, "tikv"), DeployedData(fs, dir, "pd")); data != "" {
 		return notStore(dir, "this is a TiUP deploy directory; the data directory is "+data,
-			"name "+advice.Quote(data)+" instead")
+			"name "+hint.Quote(data)+" instead")
 	}
 	if found := findDataDirs(fs, dir, names); len(found) > 1 {
 		return withAdvice(notStore(dir, "there is no db/ in it, but it has data directories", ""),
-			advice.Say("name these instead: `check %D`", found))
+			hint.Say("name these instead: `check %D`", found))
 	}
 	for _, n := range names {
 		child := fs.PathJoin(dir, n)
 		if data := DeployedData(fs, child, "tikv"); data != "" {
 			return notStore(dir, "this directory has TiUP deploy directories; "+
-				"the data directory of "+n+" is "+data, "name "+advice.Quote(data)+" instead")
+				"the data directory of "+n+" is "+data, "name "+hint.Quote(data)+" instead")
 		}
-		if ok, err := base.Exists(fs, fs.PathJoin(child, "db", "CURRENT")); err == nil && ok {
+		if ok, err := fsys.Exists(fs, fs.PathJoin(child, "db", "CURRENT")); err == nil && ok {
 			return notStore(dir, "there is no db/ in it; "+child+" looks like a data directory",
-				"name "+advice.Quote(child)+" instead")
+				"name "+hint.Quote(child)+" instead")
 		}
 	}
 	return noData(dir, errNoDB, "specify the TiKV data directory (storage.data-dir)")
 }
 
 // findDataDirs returns the data directories of PD and of TiKV below a directory.
-func findDataDirs(fs base.FS, dir string, names []string) (found []string) {
+func findDataDirs(fs fsys.FS, dir string, names []string) (found []string) {
 	for _, name := range names {
 		// tiup playground has them in tikv-0/data and pd-0/data.
 		for _, child := range []string{fs.PathJoin(dir, name), fs.PathJoin(dir, name, "data")} {
@@ -138,8 +139,8 @@ var (
 
 // DeployedData returns the data directory that belongs to a deploy directory of tiup. It returns ""
 // if dir is none, or if only a shell could tell the directory. server is tikv or pd.
-func DeployedData(fs base.FS, dir, server string) string {
-	script, _ := base.ReadText(fs, fs.PathJoin(dir, "scripts", "run_"+server+".sh"), MaxConfig)
+func DeployedData(fs fsys.FS, dir, server string) string {
+	script, _ := fsys.ReadText(fs, fs.PathJoin(dir, "scripts", "run_"+server+".sh"), MaxConfig)
 	script = shellComment.ReplaceAll(script, nil)
 	var data string
 	for _, m := range dataDirFlag.FindAllSubmatch(script, -1) {
@@ -173,15 +174,15 @@ func constantOf(script []byte, name string) string {
 }
 
 // checkKV returns nil if dir/db is a RocksDB database.
-func checkKV(fs base.FS, dir string) error {
+func checkKV(fs fsys.FS, dir string) error {
 	kv := fs.PathJoin(dir, "db")
 	if st, err := fs.Stat(kv); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return base.IO("stat", kv, err)
+		return errs.IO("stat", kv, err)
 	} else if err != nil || !st.IsDir() {
 		return notStore(dir, "db is not a directory", "")
 	}
 	// Check the common case first: listing the directory can be slow.
-	if ok, err := base.Exists(fs, fs.PathJoin(kv, "CURRENT")); err == nil && ok {
+	if ok, err := fsys.Exists(fs, fs.PathJoin(kv, "CURRENT")); err == nil && ok {
 		return nil
 	}
 	names, err := list(fs, kv)
@@ -216,9 +217,9 @@ func describeStorePart(names []string) string {
 	return ""
 }
 
-func notStore(dir, reason, next string) *base.Error {
-	return &base.Error{Class: base.ErrNotStore, Op: "open store", Path: dir, Reason: reason,
-		Advice: advice.Words(next)}
+func notStore(dir, reason, next string) *errs.Error {
+	return &errs.Error{Class: errs.ErrNotStore, Op: "open store", Path: dir, Reason: reason,
+		Advice: hint.Words(next)}
 }
 
 // parentDir returns the parent of dir. dir can be relative.
@@ -231,7 +232,7 @@ func parentDir(dir string) string {
 }
 
 // withAdvice gives an error a next step with commands.
-func withAdvice(e *base.Error, next advice.Message) error {
+func withAdvice(e *errs.Error, next hint.Message) error {
 	e.Advice = next
 	return e
 }

@@ -7,14 +7,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Closed describes the files of a store for which TiKV's user lacks permissions. For example, a
 // tool that ran as root has left a file that only root can read. Owner is the user that TiKV is
 // assumed to run as.
 type Closed struct {
-	Owner base.Owner
+	Owner fsys.Owner
 	// Unsure is set if root owns the key-value database, and Owner owns only the data directory.
 	// TiKV may then run as root, and be able to open the files after all.
 	Unsure bool
@@ -29,7 +29,7 @@ type Closed struct {
 // FindClosed returns the files that TiKV's user cannot open; nil if there are none. It takes the
 // owner of the key-value database's directory for that user, because TiKV creates the directory. It
 // does not read access control lists.
-func FindClosed(fs base.FS, l *Layout) *Closed {
+func FindClosed(fs fsys.FS, l *Layout) *Closed {
 	f := &closedFinder{fs: fs}
 	// Find TiKV's user and groups. If root owns the key-value database, the owner of the data
 	// directory counts. That is unsure, because TiKV may run as root.
@@ -38,7 +38,7 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 		if err != nil {
 			return nil
 		}
-		o, _ := base.OwnerOf(st)
+		o, _ := fsys.OwnerOf(st)
 		if o.GID != 0 {
 			f.groups = append(f.groups, strconv.Itoa(o.GID))
 		}
@@ -87,7 +87,7 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 // permissions.
 type closedFinder struct {
 	Closed
-	fs     base.FS
+	fs     fsys.FS
 	groups []string        // ids of the groups that TiKV is assumed to be in
 	seen   map[string]bool // paths that walk has visited; the parts of a store can overlap
 }
@@ -119,7 +119,7 @@ func (f *closedFinder) addIfClosed(path string) bool {
 	if err != nil {
 		return false
 	}
-	o, _ := base.OwnerOf(st)
+	o, _ := fsys.OwnerOf(st)
 	mode, need := st.Mode().Perm(), permissionsFor(f.fs.PathBase(path), st.IsDir())
 	ownerBits, groupBits, otherBits := mode>>6, (mode>>3)&0o7, mode&0o7
 	have := otherBits

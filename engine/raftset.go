@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // This file is the step of Discover that finds the raft log. A "raft data set" is TiKV's term for
@@ -35,7 +36,7 @@ func (d *discovery) findRaftStore() error { return d.tolerateMissingRaft(d.findR
 // tolerateMissingRaft turns an error about missing raft data into a warning if the caller does not
 // need the data. The regions of partitioned-raft-kv are in the raft data, so such a store needs it.
 func (d *discovery) tolerateMissingRaft(err error) error {
-	if !d.overrides.NoRaft || d.layout.Tablets || !errors.Is(err, base.ErrCorrupt) {
+	if !d.overrides.NoRaft || d.layout.Tablets || !errors.Is(err, errs.ErrCorrupt) {
 		return err
 	}
 	if d.layout.RaftDir == "" {
@@ -125,7 +126,7 @@ func (d *discovery) useRaftOverride() error {
 	case isEngine:
 		d.layout.Raft = RaftEngine
 	default:
-		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: dir,
+		return &errs.Error{Class: errs.ErrUsage, Op: "open store", Path: dir,
 			Reason: "--raft-dir holds neither raft-engine files (*.raftlog) nor a RocksDB (CURRENT)"}
 	}
 	d.layout.RaftDir = dir
@@ -138,7 +139,7 @@ func (d *discovery) useRaftOverride() error {
 
 func (d *discovery) hasData(kind RaftKind, dir string) (bool, error) {
 	if kind == RaftRocks {
-		return base.Exists(d.fs, d.join(dir, "CURRENT"))
+		return fsys.Exists(d.fs, d.join(dir, "CURRENT"))
 	}
 	return hasFile(d.fs, dir, ".raftlog")
 }
@@ -149,7 +150,7 @@ func (d *discovery) hasData(kind RaftKind, dir string) (bool, error) {
 func (d *discovery) raftDirCandidates(kind RaftKind) []string {
 	var out []string
 	add := func(path string) {
-		same := func(p string) bool { return base.SameDir(d.fs, p, path) }
+		same := func(p string) bool { return fsys.SameDir(d.fs, p, path) }
 		if path != "" && !slices.ContainsFunc(out, same) {
 			out = append(out, path)
 		}
@@ -319,7 +320,7 @@ func (d *discovery) chooseWithoutData() (raftSet, error) {
 		fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
 			strings.Join(d.raftDirCandidates(RaftEngine), ", "),
 			strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
-		advice.Say("mount the raft directory, or specify it with --raft-dir (raft-engine.dir or "+
+		hint.Say("mount the raft directory, or specify it with --raft-dir (raft-engine.dir or "+
 			"raftstore.raftdb-path of TiKV's configuration); if it is permanently lost: `mend "+
 			"--raft-lost %D`", d.layout.Dir))
 }
@@ -351,7 +352,7 @@ func (d *discovery) isSource(path string, kind RaftKind, found string) bool {
 			continue
 		}
 		matchesByName := d.recordedDir == "" && filepath.Base(c) == filepath.Base(path)
-		if base.SameDir(d.fs, c, path) || matchesByName {
+		if fsys.SameDir(d.fs, c, path) || matchesByName {
 			return true
 		}
 	}
@@ -401,7 +402,7 @@ func (d *discovery) warnAboutOther(set raftSet) error {
 		} else if ok {
 			continue // the other side of a migration; choose has warned
 		}
-		nested := len(names) == 1 && base.SameDir(d.fs, d.join(dir, names[0]), set.dir)
+		nested := len(names) == 1 && fsys.SameDir(d.fs, d.join(dir, names[0]), set.dir)
 		switch {
 		case len(names) == 0:
 			d.warnf("%s is empty; the raft data is in %s", dir, set.dir)

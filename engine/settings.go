@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Settings flattens a TiKV configuration: "rocksdb.defaultcf.titan.min-blob-size" → "32KiB".
@@ -49,7 +49,7 @@ func flatten(prefix string, v any, out map[string]string) {
 
 // findConfigInBackups returns the newest last_tikv.toml that a repair has moved into its backup, or
 // "". Without the file, nothing else in the store names a raft directory outside of it.
-func findConfigInBackups(fs base.FS, dir string) (string, error) {
+func findConfigInBackups(fs fsys.FS, dir string) (string, error) {
 	root := fs.PathJoin(dir, backupRoot)
 	plans, err := list(fs, root)
 	if err != nil {
@@ -57,7 +57,7 @@ func findConfigInBackups(fs base.FS, dir string) (string, error) {
 	}
 	best, bestAt := "", editOrder{}
 	for _, p := range plans {
-		b, err := base.ReadFile(fs, fs.PathJoin(root, p, "journal.json"))
+		b, err := fsys.ReadFile(fs, fs.PathJoin(root, p, "journal.json"))
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -34,10 +35,10 @@ dir = ""
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
-	if _, err := engine.Settings("f", []byte("[rocksdb")); !errors.Is(err, base.ErrCorrupt) {
+	if _, err := engine.Settings("f", []byte("[rocksdb")); !errors.Is(err, errs.ErrCorrupt) {
 		t.Error(err)
 	}
-	raw, err := base.ReadFile(base.NewMem(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml")
+	raw, err := fsys.ReadFile(fsys.NewMem(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +53,7 @@ dir = ""
 func TestSetAsideConfigStillNamesPaths(t *testing.T) {
 	outside := store.with(tree{"/s/" + raftlog: "-", "/s/raft-engine/LOCK": "-",
 		"/raft/0000000000000001.raftlog": "", "/s/last_tikv.toml": "-"})
-	if _, err := discover(t, outside, "/s", engine.Overrides{}); !errors.Is(err, base.ErrCorrupt) {
+	if _, err := discover(t, outside, "/s", engine.Overrides{}); !errors.Is(err, errs.ErrCorrupt) {
 		t.Errorf("without a backup: %v", err)
 	}
 	backup := func(id, started, moved, dir string) tree {

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // TiFlash contains a changed TiKV, its proxy. The directory of the proxy has the files of a store,
@@ -27,9 +28,9 @@ var ErrTiFlash = errors.New("this directory belongs to TiFlash, whose rows tikv-
 
 // TiFlashError refuses a directory of TiFlash. sign says how it was recognised.
 func TiFlashError(dir, sign string) error {
-	return &base.Error{Class: base.ErrNotStore, Op: "open store", Path: dir,
+	return &errs.Error{Class: errs.ErrNotStore, Op: "open store", Path: dir,
 		Err: fmt.Errorf("%w (%s)", ErrTiFlash, sign),
-		Advice: advice.Say("leave it out: TiFlash copies its rows from TiKV. If TiFlash does not " +
+		Advice: hint.Say("leave it out: TiFlash copies its rows from TiKV. If TiFlash does not " +
 			"start, remove its store from PD, and start it on empty directories")}
 }
 
@@ -42,7 +43,7 @@ func (c *Config) Labelled() bool { return c != nil && c.DataDir != "" }
 // as a phrase for a message; otherwise "". c is last_tikv.toml of dir, and may be nil.
 //
 // The label "engine" decides. File names count only if the labels are unknown.
-func proxySign(fs base.FS, dir string, c *Config) string {
+func proxySign(fs fsys.FS, dir string, c *Config) string {
 	if c != nil && strings.HasPrefix(c.Engine, "tiflash") {
 		return fmt.Sprintf("%s has the label engine = %q", LastConfig, c.Engine)
 	}
@@ -51,7 +52,7 @@ func proxySign(fs base.FS, dir string, c *Config) string {
 	}
 	// This empty file is there if TiFlash keeps the raft logs in its own files, too.
 	const placeholder = "raft-engine/ps_engine.raftlog"
-	if ok, _ := base.Exists(fs, fs.PathJoin(dir, placeholder)); ok {
+	if ok, _ := fsys.Exists(fs, fs.PathJoin(dir, placeholder)); ok {
 		return "it has the file " + placeholder
 	}
 	if abs, err := filepath.Abs(dir); err == nil &&
@@ -63,16 +64,16 @@ func proxySign(fs base.FS, dir string, c *Config) string {
 }
 
 // hasTiFlashFiles tells whether TiFlash keeps its own files in a directory, or is deployed there.
-func hasTiFlashFiles(fs base.FS, dir string) bool {
+func hasTiFlashFiles(fs fsys.FS, dir string) bool {
 	has := func(elem ...string) bool { return isDir(fs, fs.PathJoin(dir, fs.PathJoin(elem...))) }
-	deployed, _ := base.Exists(fs, fs.PathJoin(dir, "scripts", "run_tiflash.sh"))
+	deployed, _ := fsys.Exists(fs, fs.PathJoin(dir, "scripts", "run_tiflash.sh"))
 	hasRowsIn := func(sub string) bool { return has(sub, "metadata") && has(sub, "data") }
 	return deployed || hasRowsIn(".") || hasRowsIn("db")
 }
 
 // refuseTiFlashParent returns an error if a directory that is no store has the files of TiFlash, or
 // the directory of its proxy.
-func refuseTiFlashParent(fs base.FS, dir string) error {
+func refuseTiFlashParent(fs fsys.FS, dir string) error {
 	if hasTiFlashFiles(fs, dir) {
 		return TiFlashError(dir, "it has the files of TiFlash")
 	}

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // These steps of Discover find the write-ahead logs (WALs) and the encryption keys of a store. They
@@ -81,7 +81,7 @@ func (d *discovery) chooseWALDir(w walDirHints) (string, error) {
 		recorded, source = w.options, "wal_dir of OPTIONS"
 	}
 	path := d.resolve(recorded)
-	if recorded == "" || base.SameDir(d.fs, path, w.db) {
+	if recorded == "" || fsys.SameDir(d.fs, path, w.db) {
 		return w.db, nil
 	}
 	there := isDir(d.fs, path)
@@ -154,7 +154,7 @@ func (d *discovery) unlockEncryption() error {
 	d.layout.BadKeys = dict.Damage
 	// file.dict lists the files by absolute path, below dict.Home. If that is another directory,
 	// the store was moved, and TiKV would not find its keys.
-	if encrypted && !base.SameDir(d.fs, dict.Home, d.layout.Dir) {
+	if encrypted && !fsys.SameDir(d.fs, dict.Home, d.layout.Dir) {
 		d.layout.KeysFrom = dict.Home
 	}
 	if dict.Torn > 0 && dict.Damage == nil {

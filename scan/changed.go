@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -64,7 +64,7 @@ func (v *View) findWrittenRows(ctx context.Context, other *View, keys Span,
 	for n, more := 0, in.First(); more; n, more = n+1, in.Next() {
 		if n%1024 == 0 {
 			track.At(in.User())
-			if err := base.Interrupted(ctx); err != nil {
+			if err := errs.Interrupted(ctx); err != nil {
 				return rows, err
 			}
 		}

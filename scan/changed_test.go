@@ -5,9 +5,9 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -29,10 +29,10 @@ func TestSliceOfChanges(t *testing.T) {
 			}
 			return v
 		}
-		lower, upper := scan.Bounds(plan.Span{})
+		lower, upper := scan.Bounds(keyrange.Span{})
 		for i := range fixtures.Sample(4, 40) {
 			a, b := anyView(), anyView()
-			restore := caps.Shrink(3 * (i % 2))
+			restore := limits.Shrink(3 * (i % 2))
 			written, err := a.SliceOfChanges(t.Context(), b, lower, upper, new(scan.Meter))
 			restore()
 			want := listChanges(t, a, b, a.SliceOf(lower, upper))

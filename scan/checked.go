@@ -6,10 +6,10 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // This file saves a second read of rows that are known to be good. After a pass over all rows,
@@ -19,7 +19,7 @@ import (
 // RowSet is a set of rows in bounded memory. If it gets many spans, it joins neighbours, so it can
 // have more rows than were added. The zero value is empty.
 type RowSet struct {
-	spans []plan.Span // unsorted, and may overlap
+	spans []keyrange.Span // unsorted, and may overlap
 }
 
 // maxSpans bounds the spans of a RowSet.
@@ -33,8 +33,9 @@ func (r *RowSet) Add(first, last []byte) {
 	if beforeData || afterData {
 		return
 	}
-	// The keys of a plan.Span lack the leading 'z'. A key outside of the data leaves its side open.
-	var s plan.Span
+	// The keys of a keyrange.Span lack the leading 'z'. A key outside of the data leaves its side
+	// open.
+	var s keyrange.Span
 	if border, ok := mvcc.RowBorder(first); ok {
 		s.Start = bytes.Clone(border[1:])
 	}
@@ -55,21 +56,21 @@ func (r *RowSet) Join(o *RowSet) {
 }
 
 // add adds a span. At maxSpans, it joins neighbours until at most half as many are left.
-func (r *RowSet) add(s plan.Span) {
+func (r *RowSet) add(s keyrange.Span) {
 	r.spans = append(r.spans, s)
-	limit := caps.Of(maxSpans)
+	limit := limits.Of(maxSpans)
 	if len(r.spans) < limit {
 		return
 	}
-	all := plan.Union(r.spans)
+	all := keyrange.Union(r.spans)
 	r.spans = r.spans[:0]
 	for some := range slices.Chunk(all, 2*len(all)/limit+1) {
-		r.spans = append(r.spans, plan.Span{Start: some[0].Start, End: some[len(some)-1].End})
+		r.spans = append(r.spans, keyrange.Span{Start: some[0].Start, End: some[len(some)-1].End})
 	}
 }
 
 // Spans returns the rows as sorted and disjoint spans.
-func (r *RowSet) Spans() []plan.Span { return plan.Union(r.spans) }
+func (r *RowSet) Spans() []keyrange.Span { return keyrange.Union(r.spans) }
 
 // rowCheck is the result of a pass over all rows. Checked creates it, and each call of Unchecked
 // brings it up to date.
@@ -78,7 +79,7 @@ type rowCheck struct {
 	// doubts are the rows that the pass could not confirm, or that have changed since.
 	doubts RowSet
 	// spans caches doubts.Spans().
-	spans []plan.Span
+	spans []keyrange.Span
 	// seen is the position up to which doubts includes the changes.
 	seen viewPosition
 }
@@ -92,10 +93,10 @@ func (s *Store) Checked(doubts RowSet) {
 // Unchecked returns the rows that a later step must read again, as sorted and disjoint spans. These
 // are the doubts that were passed to Checked, and the rows that have changed since. If Checked was
 // not called, the result is one span without bounds: all rows.
-func (s *Store) Unchecked() []plan.Span {
+func (s *Store) Unchecked() []keyrange.Span {
 	c := s.rowCheck
 	if c == nil {
-		return []plan.Span{{}}
+		return []keyrange.Span{{}}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +130,7 @@ func (c *viewPosition) advance(rows *RowSet, s *Store) bool {
 		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
 			if err := c.addNewer(rows, chunk); err != nil {
 				// Count all rows as changed. The caller meets the error when it reads them.
-				rows.add(plan.Span{})
+				rows.add(keyrange.Span{})
 			}
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -25,11 +25,11 @@ func TestRowSet(t *testing.T) {
 		}
 		for i := range n {
 			for _, key := range [][]byte{mvcc.LockKey(row(2 * i)), mvcc.DataKey(row(2*i), 0)} {
-				if !plan.HasKey(spans, key[1:]) {
+				if !keyrange.HasKey(spans, key[1:]) {
 					t.Fatalf("row %d of %d is missing", i, n)
 				}
 			}
-			if n < maxSpans && plan.HasKey(spans, mvcc.LockKey(row(2*i + 1))[1:]) {
+			if n < maxSpans && keyrange.HasKey(spans, mvcc.LockKey(row(2*i + 1))[1:]) {
 				t.Fatalf("the row after row %d of %d is there", i, n)
 			}
 		}

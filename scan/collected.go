@@ -5,13 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -32,7 +32,7 @@ const gcLife = time.Minute
 //
 // The result has two parts. Trace is a reason to suspect GC at any key, or GCNone. Destroyed has
 // the spans in which the files actually show deleted records.
-func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
+func (s *Store) Collected(t mvcc.TS) (replicastate.Collected, error) {
 	cf := s.DB.CF(CFWrite)
 	w := gcWalk{store: s, t: t, earliestGC: mvcc.FromTime(t.Time().Add(gcLife), false),
 		manifestSinceT: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
@@ -40,10 +40,10 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	w.addDrops() // the SSTs that the MANIFEST deletes without a replacement
 	snapshot, err := w.readTraces()
 	// Assume the worst of an unreadable SST: a compaction may have written it.
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		w.compacted, err = true, nil
 	}
-	return plan.Collected{Destroyed: w.destroyedSpans(), Trace: w.chooseTrace(snapshot),
+	return replicastate.Collected{Destroyed: w.destroyedSpans(), Trace: w.chooseTrace(snapshot),
 		EarlyCompaction: w.compactedEarly, Searched: true}, err
 }
 

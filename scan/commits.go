@@ -6,13 +6,13 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Version is a write record as a file holds it. Newer records or tombstones may hide it.
@@ -42,7 +42,7 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 	if bounds == nil {
 		return err
 	}
-	allKeys := []plan.Span{{}}
+	allKeys := []keyrange.Span{{}}
 	for _, f := range s.DB.CF(CFWrite).Files() {
 		if b := bounds.Of(f.Number); b.Trust && (b.Max <= after || b.Min > until) {
 			continue
@@ -62,9 +62,10 @@ func (s *Store) EachLoggedVersion(fn func(*Version)) error {
 
 // EachVersionIn calls fn for the write records of one SST in some spans, with the index of their
 // span. If the spans are sorted, it reads no block twice. It skips what cannot be read.
-func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int, *Version)) error {
+func (s *Store) EachVersionIn(f rocks.LevelFile, spans []keyrange.Span,
+	fn func(int, *Version)) error {
 	t, done, err := s.DB.CF(CFWrite).Table(f.FileMeta)
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return nil
 	} else if err != nil {
 		return err
@@ -73,7 +74,7 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 	for i := 0; i < len(spans) && err == nil; i++ {
 		err = s.eachRecordInSpan(b, spans[i], decodeVersionsFor(func(v *Version) { fn(i, v) }))
 		// After damage, the next span gets a new reader without the error.
-		if base.Unreadable(b.Err()) {
+		if errs.Unreadable(b.Err()) {
 			b.Close()
 			b = t.NewBatches()
 		}
@@ -85,7 +86,8 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 
 // eachRecordInSpan calls fn for the records that b has in a span. It returns an error only if the
 // run is stopped. A read error stays in b.Err.
-func (s *Store) eachRecordInSpan(b *sst.Batches, span plan.Span, fn func(ikey.Key, []byte)) error {
+func (s *Store) eachRecordInSpan(b *sst.Batches, span keyrange.Span,
+	fn func(ikey.Key, []byte)) error {
 	lower, upper := Bounds(span)
 	b.Until = upper
 	more := b.SeekGE(lower)

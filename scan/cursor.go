@@ -7,7 +7,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -190,7 +190,7 @@ func (c *Cursor) skipValues() {
 func (c *Cursor) countMove() {
 	c.moves++
 	if c.moves%1024 == 1 {
-		c.noteError(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
+		c.noteError(cmp.Or(errs.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
 	}
 }
 
@@ -311,7 +311,7 @@ func (c *Cursor) noteError(err error) {
 	if err == nil || c.err != nil {
 		return
 	}
-	ignored := c.in.SkipDamage && base.Unreadable(err)
+	ignored := c.in.SkipDamage && errs.Unreadable(err)
 	if !ignored {
 		c.err = err
 	}

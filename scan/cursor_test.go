@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -166,7 +166,7 @@ func TestCursorStopsAtAnInterrupt(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	c := openForCursor(t, "single-default").NewCursor(ctx, allKeys)
-	if more, err := c.Next(), c.Close(); more || !errors.Is(err, base.ErrInterrupted) {
+	if more, err := c.Next(), c.Close(); more || !errors.Is(err, errs.ErrInterrupted) {
 		t.Errorf("a row: %t; error: %v", more, err)
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -91,10 +91,10 @@ func (l *damageList) addManifest(db *rocks.DB) {
 	}
 	// Unnamed counts the SSTs outside of a MANIFEST whose end is cut off.
 	if db.Unnamed > 0 {
-		l.addFile(db.State.Path, noCF, base.Corruptf("", 0,
+		l.addFile(db.State.Path, noCF, errs.Corruptf("", 0,
 			"the file ends in the middle of a record, and %s not named in it: data that is "+
 				"only there is lost, and TiKV deletes such tables when it starts",
-			text.Plural(db.Unnamed, "table is", "tables are")))
+			humanize.Plural(db.Unnamed, "table is", "tables are")))
 	}
 }
 
@@ -166,7 +166,7 @@ const noCF = ""
 
 // addFileOfError adds the file that err names. err may be nil.
 func (l *damageList) addFileOfError(err error) {
-	if e, ok := errors.AsType[*base.Error](err); ok {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		l.addFile(e.Path, noCF, e)
 	}
 }
@@ -182,14 +182,14 @@ func (l *damageList) addFile(path, cf string, err error) {
 		return
 	}
 	l.add(&problem.DamagedFile{Store: l.store.Ident.StoreID, Path: path, CF: cf,
-		Reason: base.Reason(err)})
+		Reason: errs.Reason(err)})
 }
 
 // AsUnsupported returns the problem for an error about a file whose format this tool does not know.
 // It returns nil for all other errors, also for those with a next step, such as a missing key.
 func AsUnsupported(store uint64, path string, err error) *problem.UnsupportedFormat {
-	e, ok := errors.AsType[*base.Error](err)
-	if !ok || !errors.Is(err, base.ErrUnsupported) || base.Advice(err) != nil {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || !errors.Is(err, errs.ErrUnsupported) || errs.Advice(err) != nil {
 		return nil
 	}
 	return &problem.UnsupportedFormat{Store: store, Path: cmp.Or(path, e.Path), Reason: e.Reason}
@@ -201,7 +201,7 @@ func (l *damageList) addKeys(path, cf string, first, last []byte, err error) {
 		return
 	}
 	l.add(&problem.UnreadableKeys{Store: l.store.Ident.StoreID, Dir: l.store.Layout.Dir, Path: path,
-		CF: cf, First: keyText(first), Last: keyText(last), Reason: base.Reason(err)})
+		CF: cf, First: keyText(first), Last: keyText(last), Reason: errs.Reason(err)})
 }
 
 func (l *damageList) add(problems ...problem.Problem) {
@@ -231,7 +231,7 @@ func keyText(key []byte) string {
 		return "the end"
 	}
 	if len(key) < 2 || key[0] != mvcc.DataPrefix {
-		return text.Hex(key)
+		return humanize.Hex(key)
 	}
 	var user []byte
 	// A marker follows each group of eight bytes. It is 0xFF, less the number of padding bytes.
@@ -253,7 +253,7 @@ func keyText(key []byte) string {
 func (s *Store) checkFamilies() error {
 	for _, cf := range families {
 		if s.DB.CF(cf) == nil {
-			return base.Corruptf(s.DB.State.Path, 0, "it has no column family %q: its end is lost",
+			return errs.Corruptf(s.DB.State.Path, 0, "it has no column family %q: its end is lost",
 				cf)
 		}
 	}

@@ -5,11 +5,12 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Store.Collected tells whether GC may have deleted versions that a read at the timestamp t
@@ -23,25 +24,26 @@ import (
 //
 // These methods collect the key ranges of the traces that may be later than t in gcWalk.found.
 
-// destroyedSpan is a plan.Destroyed with the sequence number of its last tombstone; 0: it has none.
+// destroyedSpan is a replicastate.Destroyed with the sequence number of its last tombstone; 0: it
+// has none.
 type destroyedSpan struct {
-	plan.Destroyed
+	replicastate.Destroyed
 	seq uint64
 }
 
 // hasLiveReplica tells whether a live replica has keys of a span. TiKV also deletes SSTs and writes
 // tombstones when a replica has moved to another store. That is no loss.
-func (w *gcWalk) hasLiveReplica(s plan.Span) bool {
+func (w *gcWalk) hasLiveReplica(s keyrange.Span) bool {
 	// w.live has database keys. Cut off their 'z' to compare them with s.
 	i := sort.Search(len(w.live), func(i int) bool {
-		return plan.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
+		return keyrange.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
 	})
-	return i < len(w.live) && plan.StartBeforeEnd(w.live[i].Lower[1:], s.End)
+	return i < len(w.live) && keyrange.StartBeforeEnd(w.live[i].Lower[1:], s.End)
 }
 
 // rowSpan returns the rows from one database key to another, both included. A key outside of the
 // data stands for the end of the key space on its side.
-func rowSpan(first, last []byte) (s plan.Span) {
+func rowSpan(first, last []byte) (s keyrange.Span) {
 	if row, ok := mvcc.RowBorder(first); ok {
 		s.Start = bytes.Clone(row[1:])
 	}
@@ -62,7 +64,7 @@ func (w *gcWalk) addDrops() {
 			// d.Top is the lowest level number among the deleted files. A compaction takes its
 			// tombstones from above the last level. So it cannot be the cause if all files were in
 			// the last level.
-			x := plan.Destroyed{Span: rowSpan(f.Smallest.User, f.Largest.User),
+			x := replicastate.Destroyed{Span: rowSpan(f.Smallest.User, f.Largest.User),
 				OldSSTs:        !f.Created().IsZero() && f.Created().Before(w.t.Time()),
 				MaybeCompacted: d.Top < manifest.NumLevels-1}
 			switch {
@@ -92,7 +94,7 @@ func (w *gcWalk) addRangeTombstones(tombstones []ikey.RangeDel) {
 		}
 		// The records up to w.manifestSinceT.Seq were written before t.
 		if d.Seq > w.manifestSinceT.Seq && w.hasLiveReplica(s) {
-			w.found = append(w.found, destroyedSpan{plan.Destroyed{Span: s}, d.Seq})
+			w.found = append(w.found, destroyedSpan{replicastate.Destroyed{Span: s}, d.Seq})
 		}
 	}
 }
@@ -122,7 +124,7 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 		case deleted && kind == mvcc.WritePut:
 			// The row existed at t. It may extend the last span, whichever call added that.
 			const firstExtendable = 0
-			w.addSpan(firstExtendable, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
+			w.addSpan(firstExtendable, destroyedSpan{replicastate.Destroyed{Span: s, Rows: 1}, seq})
 		case deleted && kind == 0:
 			// Only the tombstone is left, so the version may have been a row.
 			w.unknownDeleted = true
@@ -142,7 +144,7 @@ func (w *gcWalk) addSpan(first int, x destroyedSpan) {
 		sameKind := (last.Rows > 0) == (x.Rows > 0)
 		ascending := bytes.Compare(last.Start, x.Start) <= 0
 		if sameKind && len(last.End) > 0 && isSameIndex(last.End, x.Start) && ascending {
-			if plan.CompareEnds(x.End, last.End) > 0 {
+			if keyrange.CompareEnds(x.End, last.End) > 0 {
 				last.End = x.End
 			}
 			last.Rows, last.seq = last.Rows+x.Rows, max(last.seq, x.seq)
@@ -157,8 +159,8 @@ func (w *gcWalk) addSpan(first int, x destroyedSpan) {
 // outside of all tables.
 func isSameIndex(a, b []byte) bool {
 	const rows, index = 12, 21 // the encoded lengths of t{id}_r and t{id}_i{id}
-	if plan.TableOf(a) == 0 || plan.TableOf(b) == 0 {
-		return plan.TableOf(a) == plan.TableOf(b)
+	if keyrange.TableOf(a) == 0 || keyrange.TableOf(b) == 0 {
+		return keyrange.TableOf(a) == keyrange.TableOf(b)
 	}
 	n := rows
 	if a[rows-1] == 'i' {
@@ -171,7 +173,7 @@ func isSameIndex(a, b []byte) bool {
 //
 // It marks a span as Early if its tombstones were written before the store's first record with a
 // timestamp above t. These tombstones are older than t, unless the store has lagged.
-func (w *gcWalk) destroyedSpans() (out []plan.Destroyed) {
+func (w *gcWalk) destroyedSpans() (out []replicastate.Destroyed) {
 	for _, d := range w.found {
 		d.Early = d.seq != 0 && d.seq < w.firstSeqAfterT
 		out = append(out, d.Destroyed)

@@ -5,20 +5,21 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Edges returns the first and the last transactional row of a span, regardless of regions. seek
 // says which rows count. committed has the sorted start_ts of the transactions whose locks count as
 // committed. Damage sets Unsure in the result.
-func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
-	committed []mvcc.TS) (plan.Edges, error) {
+func (s *Store) Edges(ctx context.Context, span keyrange.Span, seek replicastate.Seek,
+	committed []mvcc.TS) (replicastate.Edges, error) {
 	lower, upper := Bounds(span)
 	f := edgeFinder{Seek: seek, committed: committed, upper: upper,
 		c: s.NewCursor(ctx, Selection{Lower: lower, Upper: upper})}
-	var e plan.Edges
+	var e replicastate.Edges
 	found := f.findFrom(lower)
 	if found {
 		e.First = f.edge
@@ -29,7 +30,7 @@ func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 	}
 	err := f.c.Close()
 	e.Unsure = f.undecodable
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		e.Unsure, err = true, nil
 	}
 	return e, err
@@ -38,14 +39,14 @@ func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 // edgeFinder is the state of one call of Edges. It narrows the range between key and upper, in
 // which the last row lies.
 type edgeFinder struct {
-	plan.Seek
+	replicastate.Seek
 	committed []mvcc.TS
 	c         *Cursor
 
 	// key and edge are the highest row that findFrom has found: its database key, and its form in
 	// the result.
 	key  []byte
-	edge plan.Edge
+	edge replicastate.Edge
 	// upper is the database key at which the search ends. findFrom lowers it when it finds none.
 	upper []byte
 	// undecodable is set when a key, a lock or a version does not decode.
@@ -69,7 +70,7 @@ func (f *edgeFinder) findFrom(key []byte) bool {
 			f.undecodable = true
 			continue
 		}
-		f.key, f.edge = bytes.Clone(f.c.Key), plan.Edge{Key: bytes.Clone(user), TS: ts}
+		f.key, f.edge = bytes.Clone(f.c.Key), replicastate.Edge{Key: bytes.Clone(user), TS: ts}
 		return true
 	}
 	f.upper = key

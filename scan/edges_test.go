@@ -5,9 +5,10 @@ import (
 	"encoding/binary"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 func TestEdgesAreThoseOfAScan(t *testing.T) {
@@ -16,9 +17,9 @@ func TestEdgesAreThoseOfAScan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spans := []plan.Span{{}, plan.SchemaSpan}
+	spans := []keyrange.Span{{}, keyrange.SchemaSpan}
 	for id := range int64(200) {
-		spans = append(spans, plan.TableSpan(id))
+		spans = append(spans, keyrange.TableSpan(id))
 	}
 	found := 0
 	for _, at := range []mvcc.TS{471397435989295105, newest} {
@@ -32,18 +33,18 @@ func TestEdgesAreThoseOfAScan(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var want plan.Edges
+			var want replicastate.Edges
 			for rows.Next() {
-				e := plan.Edge{Key: bytes.Clone(rows.UserKey()), TS: rows.CommitTS()}
-				want.Append(plan.Edges{First: e, Last: e})
+				e := replicastate.Edge{Key: bytes.Clone(rows.UserKey()), TS: rows.CommitTS()}
+				want.Append(replicastate.Edges{First: e, Last: e})
 			}
 			rows.Close()
-			got, err := s.Edges(t.Context(), span, plan.Seek{At: at}, nil)
+			got, err := s.Edges(t.Context(), span, replicastate.Seek{At: at}, nil)
 			if err != nil || got.Unsure || !bytes.Equal(got.First.Key, want.First.Key) ||
 				!bytes.Equal(got.Last.Key, want.Last.Key) || got.Last.TS != want.Last.TS {
 				t.Fatalf("%v at %d: %v, %v; want %v", span, at, got, err, want)
 			}
-			found += plan.Btoi(got.Found())
+			found += replicastate.Btoi(got.Found())
 		}
 	}
 	if found < 40 {
@@ -77,20 +78,20 @@ func TestEdgesOfLocksAndDeletedRows(t *testing.T) {
 	}
 	o.Close()
 	for _, c := range []struct {
-		seek      plan.Seek
+		seek      replicastate.Seek
 		committed []mvcc.TS
 		last      int64
 	}{
-		{plan.Seek{At: 15}, nil, 2},
-		{plan.Seek{At: 40}, nil, 1},
-		{plan.Seek{At: 40, Deleted: true}, nil, 2},
-		{plan.Seek{At: 40, Deleted: true, DeletedAfter: 19}, nil, 2},
-		{plan.Seek{At: 40, Deleted: true, DeletedAfter: 20}, nil, 1},
-		{plan.Seek{At: 15, Deleted: true, DeletedAfter: 20}, nil, 2},
-		{plan.Seek{At: 40}, []mvcc.TS{30}, 3},
-		{plan.Seek{At: mvcc.MaxTS}, nil, 3},
+		{replicastate.Seek{At: 15}, nil, 2},
+		{replicastate.Seek{At: 40}, nil, 1},
+		{replicastate.Seek{At: 40, Deleted: true}, nil, 2},
+		{replicastate.Seek{At: 40, Deleted: true, DeletedAfter: 19}, nil, 2},
+		{replicastate.Seek{At: 40, Deleted: true, DeletedAfter: 20}, nil, 1},
+		{replicastate.Seek{At: 15, Deleted: true, DeletedAfter: 20}, nil, 2},
+		{replicastate.Seek{At: 40}, []mvcc.TS{30}, 3},
+		{replicastate.Seek{At: mvcc.MaxTS}, nil, 3},
 	} {
-		got, err := s.Edges(t.Context(), plan.TableSpan(table), c.seek, c.committed)
+		got, err := s.Edges(t.Context(), keyrange.TableSpan(table), c.seek, c.committed)
 		if err != nil || !bytes.Equal(got.Last.Key, recordKey(table, c.last)) {
 			t.Errorf("%+v: %v, %v", c, got, err)
 		}

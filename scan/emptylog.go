@@ -3,10 +3,10 @@ package scan
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -63,9 +63,9 @@ func (s *Store) checkEmptyLog(raft raftlog.Store, path string) error {
 		// Lacks adds the problem to Store.Damage.
 		s.Lacks(p)
 	case behind > 0 && s.Raft == nil: // a power failure leaves the same
-		s.Layout.Warnings = append(s.Layout.Warnings, advice.Say("%s is empty, and the last "+
+		s.Layout.Warnings = append(s.Layout.Warnings, hint.Say("%s is empty, and the last "+
 			"writes of %s are only in the raft log. To read them, first: `apply-tail %D`",
-			path, text.Plural(behind, "region", "regions"), s.Layout.Dir).String())
+			path, humanize.Plural(behind, "region", "regions"), s.Layout.Dir).String())
 	}
 	return err
 }

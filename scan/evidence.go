@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
 // This file reads the locks of a store. Package txn then decides: did the transaction of a
@@ -176,7 +176,7 @@ func (e *Evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
 func (e *Evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
 	key, last := mvcc.LockKey(user), mvcc.DataKey(user, 0)
 	v, _, ok, err := e.s.DB.CF(CFLock).Get(key)
-	if !ok && (err == nil || base.Unreadable(err)) {
+	if !ok && (err == nil || errs.Unreadable(err)) {
 		for _, cf := range []string{CFWrite, CFLock} {
 			if gap := e.s.DB.CF(cf).GapIn(key, last); gap != nil {
 				return nil, fmt.Errorf("%w: %w", txn.ErrHidden, gap)

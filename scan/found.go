@@ -6,37 +6,38 @@ import (
 	"math"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/found"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/lostfiles"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file implements Options.Search. Package found looks in other directories for files that a
-// store lacks. The store is then read through a file system that shows these files at their proper
-// paths. The search moves no file.
+// This file implements Options.Search. Package lostfiles looks in other directories for files that
+// a store lacks. The store is then read through a file system that shows these files at their
+// proper paths. The search moves no file.
 
 // Discover is engine.Discover. With Options.Search it also accepts a store whose raft log files
 // are all elsewhere.
-func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
+func Discover(fs fsys.FS, dir string, o Options) (*engine.Layout, error) {
 	l, err := engine.Discover(fs, dir, o.Places())
-	if !o.Search || !errors.Is(err, base.ErrCorrupt) {
+	if !o.Search || !errors.Is(err, errs.ErrCorrupt) {
 		return l, err
 	}
 	// The layout is damaged, perhaps only because the raft files are missing. Detect it again with
 	// RaftLost, which accepts that, and search for the files. If they are not found, the first
 	// error stays. The store is not locked yet, so search as a reader (LockShared), which writes
 	// nothing into the data directory.
-	o.Overrides.RaftLost, o.Mode = true, base.LockShared
+	o.Overrides.RaftLost, o.Mode = true, fsys.LockShared
 	withoutRaft, retryErr := engine.Discover(fs, dir, o.Places())
 	if retryErr != nil {
 		return nil, err
 	}
 	s := &Store{FS: fs, Layout: withoutRaft, options: o}
 	searchErr := s.searchMissingFiles()
-	if base.IsInterrupted(searchErr) || errors.Is(searchErr, base.ErrUsage) {
+	if errs.IsInterrupted(searchErr) || errors.Is(searchErr, errs.ErrUsage) {
 		return nil, searchErr
 	}
 	if s.FoundRaft() {
@@ -52,12 +53,12 @@ func (s *Store) searchMissingFiles() error {
 	if !s.options.Search || s.Layout.Tablets || s.Found.View != nil {
 		return nil
 	}
-	o := found.Options{Folders: s.options.LookIn, Families: families,
+	o := lostfiles.Options{Folders: s.options.LookIn, Families: families,
 		Misfits: s.countMismatchedRegions}
 	if s.options.TempDir != "" {
 		o.Temp = s.FS.PathJoin(s.options.TempDir, "found-"+rand.Text())
 	}
-	r, err := found.Search(s.FS, s.Layout, o)
+	r, err := lostfiles.Search(s.FS, s.Layout, o)
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (s *Store) searchMissingFiles() error {
 }
 
 // Disk returns FS without the files that were found elsewhere.
-func (s *Store) Disk() base.FS {
+func (s *Store) Disk() fsys.FS {
 	if s.Found.View == nil {
 		return s.FS
 	}
@@ -78,7 +79,7 @@ func (s *Store) Disk() base.FS {
 
 // FoundRaft tells whether files of the raft store were found elsewhere.
 func (s *Store) FoundRaft() bool {
-	return slices.ContainsFunc(s.Found.Files, func(f found.File) bool { return f.Raft })
+	return slices.ContainsFunc(s.Found.Files, func(f lostfiles.File) bool { return f.Raft })
 }
 
 // fileSearchProblems returns a problem for each file that was found elsewhere, and the problems of
@@ -113,9 +114,9 @@ const ClosedWarning = " cannot be read, and may have missing files: if it belong
 	"the command as root, or log in as root@HOST"
 
 // countMismatchedRegions opens the store on trial through fs. It counts the regions on which the
-// key-value database and the raft store contradict each other. That is how found.Search recognises
-// a log of another store or time. An unreadable store counts as math.MaxInt.
-func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
+// key-value database and the raft store contradict each other. That is how lostfiles.Search
+// recognises a log of another store or time. An unreadable store counts as math.MaxInt.
+func (s *Store) countMismatchedRegions(fs fsys.FS) (n int, err error) {
 	l := *s.Layout
 	trial := &Store{FS: fs, Layout: &l, options: s.options.PastDamage()}
 	// The trial reads past damage, also in the write-ahead logs (LogsWhole). It must not start
@@ -129,7 +130,7 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	trial.options.NoRaft = l.NoRaft
 	defer func() { err = errors.Join(err, trial.closeParts()) }()
 	err = trial.open()
-	if base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
+	if errs.Unreadable(err) || errors.Is(err, errs.ErrNotStore) {
 		return math.MaxInt, nil
 	}
 	if err != nil || trial.Raft == nil {
@@ -148,14 +149,14 @@ func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 		}
 		return nil
 	})
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return math.MaxInt, nil
 	} else if err != nil {
 		return 0, err
 	}
 	for _, id := range logged {
 		// A log that still has the first entry of its region is no contradiction. The region may be
-		// so new that its record was in the lost end of the database: see heal.Remain.
+		// so new that its record was in the lost end of the database: see salvage.Remain.
 		first, _, hasEntries, _ := trial.Raft.Bounds(id)
 		truncated := hasEntries && first > raftstate.InitLogIndex+1
 		if truncated && !recorded[id] {

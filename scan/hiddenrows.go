@@ -3,8 +3,8 @@ package scan
 import (
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 )
 
 // HidesRows returns the first damage that may hide rows, or show old ones; nil if there is none. A
@@ -40,7 +40,7 @@ func (s *Store) harmlessDamagedFiles() map[string]bool {
 		harmless[d.Path] = true
 	}
 	markHarmless := func(err error) {
-		if e, ok := errors.AsType[*base.Error](err); ok {
+		if e, ok := errors.AsType[*errs.Error](err); ok {
 			harmless[e.Path] = true
 		}
 	}

@@ -11,9 +11,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -22,7 +23,7 @@ import (
 // lost record only sets IdentLost; recoverLostIdent then looks for the ids elsewhere.
 func (s *Store) loadIdent() error {
 	ok, err := s.readIdent()
-	if s.options.SkipDamage && base.Unreadable(err) {
+	if s.options.SkipDamage && errs.Unreadable(err) {
 		s.IdentLost = true
 		// The identity also has the API version, which readers need to decode the rows.
 		s.Ident.APIVersion, _ = s.Layout.LastAPI()
@@ -32,11 +33,11 @@ func (s *Store) loadIdent() error {
 		return err
 	}
 	if !ok {
-		return &base.Error{Class: base.ErrNotStore, Op: "read store identity", Path: s.Layout.KVDir,
+		return &errs.Error{Class: errs.ErrNotStore, Op: "read store identity", Path: s.Layout.KVDir,
 			CF: CFDefault,
 			Reason: "the store has no identity and holds no data: it was never bootstrapped, or its " +
 				"write-ahead log is missing",
-			Advice: advice.Say("look for the missing files: `check %D`; if they are lost, leave "+
+			Advice: hint.Say("look for the missing files: `check %D`; if they are lost, leave "+
 				"this directory out, and recover asks for the number of the store", s.Layout.Dir)}
 	}
 	return nil
@@ -47,8 +48,8 @@ func (s *Store) loadIdent() error {
 // An absent record is an error in two cases: a write-ahead log is damaged, or the store has
 // regions. Otherwise the directory counts as a store that was never bootstrapped.
 func (s *Store) readIdent() (exists bool, err error) {
-	corrupt := func(cause error) *base.Error {
-		return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
+	corrupt := func(cause error) *errs.Error {
+		return &errs.Error{Class: errs.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
 			CF: CFDefault, Err: cause}
 	}
 	v, _, exists, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey())
@@ -66,7 +67,7 @@ func (s *Store) readIdent() (exists bool, err error) {
 	if logDamage := s.DB.Log.Err(); logDamage != nil {
 		e := corrupt(logDamage)
 		e.Reason = "no readable record has it, and part of the write-ahead log is damaged"
-		e.Advice = advice.Say("`check %D`", s.Layout.Dir)
+		e.Advice = hint.Say("`check %D`", s.Layout.Dir)
 		return false, e
 	}
 	if s.hasRegionRecords() { // TiKV writes the identity first
@@ -149,7 +150,7 @@ func (s *Store) recoverLostIdent() error {
 		id.APIVersion = s.Ident.APIVersion
 		s.Ident = id
 		// A reader needs the ids only in s.Ident. A writer must also restore the record.
-		if s.options.Mode == base.LockShared {
+		if s.options.Mode == fsys.LockShared {
 			return nil
 		}
 		return s.Identify(id)
@@ -159,8 +160,8 @@ func (s *Store) recoverLostIdent() error {
 
 // identOfBackup returns the identity in the newest record of a repair that can be read.
 func (s *Store) identOfBackup() (id raftstate.StoreIdent, from string, err error) {
-	txs, err := edit.List(s.FS, s.Layout.Dir)
-	if err != nil && !base.Unreadable(err) {
+	txs, err := journal.List(s.FS, s.Layout.Dir)
+	if err != nil && !errs.Unreadable(err) {
 		return id, "", err
 	}
 	for _, tx := range slices.Backward(txs) {

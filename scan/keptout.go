@@ -1,7 +1,7 @@
 package scan
 
 import (
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -37,7 +37,7 @@ func (s *Store) KeptOut() (out, unsure []uint64, err error) {
 		switch {
 		case kind != raftstate.KeyApplyState || notTombstone[id]:
 			// This is another kind of record, or the apply state of an existing replica.
-		case err != nil && !base.Unreadable(err):
+		case err != nil && !errs.Unreadable(err):
 			return nil, nil, err
 		case err != nil || hasRaftState:
 			// The region has a raft state, or may have one that cannot be read.

@@ -3,8 +3,8 @@ package scan
 import (
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/release"
+	"github.com/tikv-repair/tikv-repair/core/compat"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 )
 
 // Line is the RocksDB version that wrote the store, and the TiKV releases that use it.
@@ -66,7 +66,7 @@ func (s *Store) NewerRelease() *problem.NewerRelease {
 	if o == nil {
 		return nil
 	}
-	p := release.CheckRocksDB(o.RocksDBVersion, o.Path)
+	p := compat.CheckRocksDB(o.RocksDBVersion, o.Path)
 	if p != nil {
 		p.Store = s.Ident.StoreID
 	}

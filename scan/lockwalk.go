@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
 // A transaction is committed once its primary key is, while its other keys may still have locks. A

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/found"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/limits"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/lostfiles"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -29,7 +29,7 @@ func (s *Store) Met(err error) {
 	known := slices.ContainsFunc(s.entryDamage, func(q *problem.RaftLogDamage) bool {
 		return *q == *p
 	})
-	if !known && len(s.entryDamage) < caps.Of(maxEntryDamage) {
+	if !known && len(s.entryDamage) < limits.Of(maxEntryDamage) {
 		s.entryDamage = append(s.entryDamage, p)
 	}
 }
@@ -58,8 +58,8 @@ func (l readableLog) Entries(region, from, to uint64, fn func(raftstate.Entry) e
 // EntryDamage turns the error of an unreadable raft log entry into a problem.
 func (s *Store) EntryDamage(err error) *problem.RaftLogDamage {
 	p := &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir, Reason: err.Error()}
-	if e, ok := errors.AsType[*base.Error](err); ok && e.Path != "" {
-		p.Path, p.Reason = e.Path, base.Reason(err)
+	if e, ok := errors.AsType[*errs.Error](err); ok && e.Path != "" {
+		p.Path, p.Reason = e.Path, errs.Reason(err)
 		if e.Region != 0 {
 			p.Reason += fmt.Sprintf(" (entries of region %d)", e.Region)
 		}
@@ -86,7 +86,7 @@ func (s *Store) LogCut() bool {
 func (s *Store) LogAfterDamage(region, index uint64) bool {
 	e, ok := s.Raft.(*raftlog.Engine)
 	return ok && e.AfterDamage(region, index) &&
-		!slices.ContainsFunc(s.Found.Files, func(f found.File) bool { return f.Unproven })
+		!slices.ContainsFunc(s.Found.Files, func(f lostfiles.File) bool { return f.Unproven })
 }
 
 // raftLogDamage lists the parts of raft-engine's files that TiKV drops without a message.
@@ -133,7 +133,7 @@ func (s *Store) raftLogDamage() []problem.Problem {
 		add(path, "TiKV ignores the file, because there is a gap in the file numbers")
 	}
 	if n := rep.DroppedAtomic; n > 0 {
-		add(rep.Dir, text.Plural(n, "atomic group of the rewrite queue has no end",
+		add(rep.Dir, humanize.Plural(n, "atomic group of the rewrite queue has no end",
 			"atomic groups of the rewrite queue have no end"))
 	}
 	return ps

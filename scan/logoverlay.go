@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -16,8 +16,9 @@ import (
 // on. The overlay skips entries that TiKV would refuse, such as those with a stale epoch. It also
 // leaves out range deletes and ingested files; package replay can apply those.
 type LogOverlay struct {
-	// Spans limits the overlay to these keys. They must be sorted and disjoint, as from plan.Union.
-	Spans []plan.Span
+	// Spans limits the overlay to these keys. They must be sorted and disjoint, as from
+	// keyrange.Union.
+	Spans []keyrange.Span
 	// Keep, unless nil, is a further filter: Add skips a request for which it returns false.
 	Keep func(raftstate.Request) bool
 	// History keeps every record that was ever written. Deletes are ignored, and a put hides no
@@ -86,7 +87,7 @@ func (l *LogOverlay) Add(e raftstate.Entry) bool {
 		put := req.Op == raftstate.OpPut
 		deletes := req.Op == raftstate.OpDelete && !l.History
 		changesKey := put || deletes
-		if !changesKey || !plan.HasKey(l.Spans, req.Key) {
+		if !changesKey || !keyrange.HasKey(l.Spans, req.Key) {
 			continue
 		}
 		if l.Keep != nil && !l.Keep(req) {

@@ -1,6 +1,6 @@
 package scan
 
-import "github.com/tikv-repair/tikv-repair/engine/base"
+import "github.com/tikv-repair/tikv-repair/core/errs"
 
 // findLostFiles looks for missing files that no MANIFEST shows, while the store is opened.
 //
@@ -10,7 +10,7 @@ func (s *Store) findLostFiles() error {
 	if err := s.findLostLog(); err != nil || s.DB == nil || !s.DB.MayLackTables() {
 		return err
 	}
-	unknown := base.Corruptf(s.DB.Dir, 0,
+	unknown := errs.Corruptf(s.DB.Dir, 0,
 		"without the MANIFEST, only RocksDB's info log can rule out a lost SST, and it does not")
 	for _, name := range []string{CFDefault, CFLock, CFWrite} {
 		if cf := s.DB.CF(name); cf != nil {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -67,7 +67,7 @@ func (s *Store) findLostLog() error {
 		const firstLostSeq = 1
 		db.NoteLostLog(oldest.Number-1, firstLostSeq, "a write-ahead log is missing: "+why)
 	}
-	if base.Unreadable(err) { // the readers of these files report it
+	if errs.Unreadable(err) { // the readers of these files report it
 		return nil
 	}
 	return err
@@ -126,8 +126,8 @@ func (s *Store) wasRepaired() (bool, error) {
 	names, err := s.FS.List(s.Layout.Dir)
 	return slices.ContainsFunc(names, func(name string) bool {
 		return name == "tikv-repair" || strings.HasPrefix(name, "tikv-repair.rewound-") ||
-			strings.HasPrefix(name, edit.RecordPrefix)
-	}), base.IO("list", s.Layout.Dir, err)
+			strings.HasPrefix(name, journal.RecordPrefix)
+	}), errs.IO("list", s.Layout.Dir, err)
 }
 
 // findRowWithoutApplyState looks for proof that records of the raft column family are lost. It
@@ -271,7 +271,7 @@ func (s *Store) withRaft(fn func(raftlog.Store) error) (err error) {
 	temporary := &Store{FS: s.FS, Layout: s.Layout, options: s.options}
 	temporary.options.NoRaft = false
 	defer func() { err = errors.Join(err, temporary.closeParts()) }()
-	if err := temporary.openRaft(); base.IsInterrupted(err) {
+	if err := temporary.openRaft(); errs.IsInterrupted(err) {
 		return err
 	} else if err != nil || temporary.Raft == nil {
 		return nil

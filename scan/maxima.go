@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/limits"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -41,14 +42,14 @@ func (m *Maxima) add(f raftstate.Facts, format string, args ...any) {
 // the SST properties cannot be trusted. It skips the default column family: a value there is
 // older than its lock or write record.
 //
-// The store must have been opened with its raft store. If base.Unreadable accepts the error, some
+// The store must have been opened with its raft store. If errs.Unreadable accepts the error, some
 // parts cannot be read, and the result is that of the others.
 func (s *Store) Maxima() (*Maxima, error) {
 	m := &Maxima{}
 	m.add(raftstate.Facts{MaxID: s.Ident.StoreID}, "the id of the store %s", s.Layout.Dir)
 	var damage error
 	m.Newest, damage = s.NewestCommit()
-	if damage != nil && !base.Unreadable(damage) {
+	if damage != nil && !errs.Unreadable(damage) {
 		return nil, damage
 	}
 	m.add(raftstate.Facts{MaxTS: m.Newest}, "newest commit in %s", s.Layout.Dir)
@@ -58,13 +59,13 @@ func (s *Store) Maxima() (*Maxima, error) {
 		m.add(f, "lock in %s", s.Layout.Dir)
 		return nil
 	})
-	if err != nil && !base.Unreadable(err) {
+	if err != nil && !errs.Unreadable(err) {
 		return nil, err
 	}
 	damage = cmp.Or(damage, err)
 	// The raft store can have regions without a record, and the other way round.
 	ids, err := s.Raft.Regions()
-	if err != nil && !base.Unreadable(err) {
+	if err != nil && !errs.Unreadable(err) {
 		return nil, err
 	}
 	damage = cmp.Or(damage, err)
@@ -82,13 +83,13 @@ func (s *Store) Maxima() (*Maxima, error) {
 		m.add(f, "record of region %d in %s", r.ID, s.Layout.Dir)
 		return nil
 	})
-	if err != nil && !base.Unreadable(err) {
+	if err != nil && !errs.Unreadable(err) {
 		return nil, err
 	}
 	damage = cmp.Or(damage, err)
 	slices.Sort(ids)
 	err = s.addLogMaxima(m, slices.Compact(ids), truncated)
-	if err != nil && !base.Unreadable(err) {
+	if err != nil && !errs.Unreadable(err) {
 		return nil, err
 	}
 	return m, cmp.Or(damage, err)
@@ -104,14 +105,14 @@ func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
 	defer ph.End()
 	// The regions are read in parallel. then.Do runs the changes of m and damage one after the
 	// other, in the order of the regions.
-	err := s.InOrder(len(regions), func(i int, then base.Then) error {
+	err := s.InOrder(len(regions), func(i int, then fsys.Then) error {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
 		id := regions[i]
 		noteDamage := func(err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
 		top, err := s.readLogMaxima(id, truncated[id], then, noteDamage)
-		if err != nil && !base.Unreadable(err) {
+		if err != nil && !errs.Unreadable(err) {
 			return err
 		}
 		then.Do(func() {
@@ -172,7 +173,7 @@ func (s *Store) KnownLog(id uint64) *IntactLog {
 // log, and if visit fails. The caller then reads the log in its own way.
 func (s *Store) ReadLongLog(id uint64, visit func(raftstate.Entry) error) *IntactLog {
 	first, last, has, err := s.Raft.Bounds(id)
-	if err != nil || !has || last-first < uint64(caps.Of(longLog)) {
+	if err != nil || !has || last-first < uint64(limits.Of(longLog)) {
 		return nil
 	}
 	known := s.KnownLog(id)
@@ -206,7 +207,7 @@ func (s *Store) HasLongIntactLog(id, first, last uint64) bool {
 
 // readLogMaxima reads the raft log of the region with an id. It skips damaged entries, and calls
 // noteDamage for those above the truncated index. With an error, top has the maxima so far.
-func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
+func (s *Store) readLogMaxima(id, truncated uint64, then fsys.Then,
 	noteDamage func(error)) (top logMaxima, err error) {
 	if log := s.ReadLongLog(id, nil); log != nil {
 		return log.top, nil
@@ -219,10 +220,10 @@ func (s *Store) readLogMaxima(id, truncated uint64, then base.Then,
 		}
 		return raftlog.Readable(s.Raft, id, from, to, onUnreadable, func(e raftstate.Entry) error {
 			if err := top.add(e); err != nil {
-				onDamage(&base.Error{Class: base.ErrCorrupt,
+				onDamage(&errs.Error{Class: errs.ErrCorrupt,
 					Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
 					Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
-					Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
+					Advice: hint.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
 			}
 			return nil
 		})

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -126,7 +126,7 @@ func TestMaximaOfDamagedStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := s.Maxima()
-	if !base.Unreadable(err) || got == nil || got.TS != want.TS || got.ID != want.ID {
+	if !errs.Unreadable(err) || got == nil || got.TS != want.TS || got.ID != want.ID {
 		t.Errorf("%+v, %v; want %+v and the damage", got, err, want)
 	}
 }

@@ -7,9 +7,10 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 )
 
 // The command mend repairs the damaged files of one store. If a replica has lost records, mend
@@ -24,13 +25,13 @@ type Mended struct {
 	Gaps map[uint64]string
 	// Deleted has one element for each mend that has deleted replicas: the fingerprint of the store
 	// after that mend. The element is zero if that release of the tool did not record it.
-	Deleted []plan.Fingerprint
+	Deleted []replicastate.Fingerprint
 	// Kept has the details of the gaps, by region id. Unlike Gaps, it covers only the last mend
 	// that has kept replicas, and describes them as they were then.
-	Kept map[uint64]plan.KeptReplica
+	Kept map[uint64]replicastate.KeptReplica
 	// After is the fingerprint of the store after that mend. Kept is true only as long as the store
 	// has this fingerprint.
-	After plan.Fingerprint
+	After replicastate.Fingerprint
 }
 
 // inheritsGaps tells whether the present replica r may have the gaps of g, which a mend has kept on
@@ -38,28 +39,29 @@ type Mended struct {
 //
 // In the same region, it does if it is still the same peer. A new peer was filled from a snapshot.
 // In another region, it does if the ranges overlap: splits and merges pass the gaps on.
-func inheritsGaps(r Region, g plan.KeptReplica, store uint64) bool {
+func inheritsGaps(r Region, g replicastate.KeptReplica, store uint64) bool {
 	d := r.State.Region
 	own, _ := d.PeerOn(store)
 	if r.ID == g.RegionID {
 		return own.ID == g.PeerID
 	}
-	return plan.Overlaps(d.StartKey, d.EndKey, g.Start, g.End)
+	return keyrange.Overlaps(d.StartKey, d.EndKey, g.Start, g.End)
 }
 
-// Mended reads the results of the store's repairs, which edit.List has returned.
-func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
+// Mended reads the results of the store's repairs, which journal.List has returned.
+func (s *Store) Mended(repairs []*journal.Tx) (Mended, error) {
 	m := Mended{Gaps: map[uint64]string{}}
 	for _, tx := range repairs {
 		var err error
 		// tx.J is the journal of the repair. If it is unreadable, only the id shows that the repair
 		// was a mend.
-		unreadableMend := tx.J.State == edit.Unreadable && strings.HasPrefix(tx.J.PlanID, "mend-")
-		finishedMend := tx.J.State == edit.Done && tx.J.Command == "mend"
+		unreadableMend := tx.J.State == journal.Unreadable &&
+			strings.HasPrefix(tx.J.PlanID, "mend-")
+		finishedMend := tx.J.State == journal.Done && tx.J.Command == "mend"
 		switch {
 		case unreadableMend || finishedMend:
 			err = m.addMend(s, tx)
-		case tx.J.State == edit.Done && len(m.Gaps) > 0:
+		case tx.J.State == journal.Done && len(m.Gaps) > 0:
 			err = m.addPlan(s, tx)
 		}
 		if err != nil {
@@ -70,19 +72,19 @@ func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
 }
 
 // addMend updates all fields of m from the result that a mend has stored in its backup.
-func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
+func (m *Mended) addMend(s *Store, tx *journal.Tx) error {
 	var result struct {
-		Kept    bool               `json:"kept_with_gaps"`
-		Gaps    []plan.KeptReplica `json:"gaps"`
-		After   plan.Fingerprint   `json:"fingerprint_after"`
+		Kept    bool                       `json:"kept_with_gaps"`
+		Gaps    []replicastate.KeptReplica `json:"gaps"`
+		After   replicastate.Fingerprint   `json:"fingerprint_after"`
 		Regions []struct {
 			Replaced bool `json:"replaced"`
 		} `json:"regions"`
 	}
 	switch err := tx.Result(&result); {
-	case errors.Is(err, base.ErrCorrupt):
+	case errors.Is(err, errs.ErrCorrupt):
 		result.Kept = true // the result is unreadable: assume that replicas have gaps
-	case err != nil && tx.J.State == edit.Unreadable && base.Unreadable(err):
+	case err != nil && tx.J.State == journal.Unreadable && errs.Unreadable(err):
 		return nil // the mend did not finish
 	case err != nil:
 		return err
@@ -98,11 +100,11 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 		return nil
 	}
 	gaps := result.Gaps
-	m.Kept, m.After = map[uint64]plan.KeptReplica{}, result.After
+	m.Kept, m.After = map[uint64]replicastate.KeptReplica{}, result.After
 	for _, g := range gaps {
 		m.Kept[g.RegionID] = g
 	}
-	slices.SortFunc(gaps, func(a, b plan.KeptReplica) int {
+	slices.SortFunc(gaps, func(a, b replicastate.KeptReplica) int {
 		return bytes.Compare(a.Start, b.Start)
 	})
 	// The regions may have split or merged since the mend, so find them by their ranges.
@@ -116,9 +118,10 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 		// release that writes no list.
 		mayHaveGaps := len(gaps) == 0
 		i := sort.Search(len(gaps), func(i int) bool {
-			return plan.StartBeforeEnd(d.StartKey, gaps[i].End)
+			return keyrange.StartBeforeEnd(d.StartKey, gaps[i].End)
 		})
-		for ; i < len(gaps) && !mayHaveGaps && plan.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
+		for ; i < len(gaps) && !mayHaveGaps &&
+			keyrange.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
 			mayHaveGaps = inheritsGaps(r, gaps[i], s.Ident.StoreID)
 		}
 		if mayHaveGaps {
@@ -132,7 +135,7 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 // plan of that repair has changed on this store. If the plan has kept a replica with gaps, the
 // other replicas are made from it. They lack the same records, so it is no longer worse than they
 // are.
-func (m *Mended) addPlan(s *Store, tx *edit.Tx) error {
+func (m *Mended) addPlan(s *Store, tx *journal.Tx) error {
 	var p struct {
 		Cluster struct {
 			Stores []struct {
@@ -143,7 +146,7 @@ func (m *Mended) addPlan(s *Store, tx *edit.Tx) error {
 			} `json:"stores"`
 		} `json:"cluster_plan"`
 	}
-	if err := tx.Plan(&p); err != nil && !base.Unreadable(err) {
+	if err := tx.Plan(&p); err != nil && !errs.Unreadable(err) {
 		return err
 	}
 	for _, on := range p.Cluster.Stores {

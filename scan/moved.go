@@ -7,11 +7,11 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // An edit moves the records of the write-ahead logs into new SSTs, and a rewind replaces all files
@@ -95,7 +95,7 @@ func (m *movedRecords) addOverlaps() {
 	var previous *Region
 	for r := range m.regions.Regions() {
 		if previous != nil &&
-			plan.StartBeforeEnd(r.State.Region.StartKey, previous.State.Region.EndKey) {
+			keyrange.StartBeforeEnd(r.State.Region.StartKey, previous.State.Region.EndKey) {
 			m.unsure.Add(previous.Bounds())
 		}
 		previous = r

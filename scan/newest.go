@@ -5,7 +5,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -16,11 +17,11 @@ import (
 // of all API V2 raw entries. It uses the properties of the SSTs and the write-ahead log. It reads
 // an entire SST only if the properties cannot be trusted.
 //
-// If base.Unreadable accepts the error, some SSTs cannot be read, and the timestamp is that of
+// If errs.Unreadable accepts the error, some SSTs cannot be read, and the timestamp is that of
 // the others.
 func (s *Store) NewestCommit() (mvcc.TS, error) {
 	newest, err := s.newestIn(CFWrite, 0)
-	if err != nil && !base.Unreadable(err) {
+	if err != nil && !errs.Unreadable(err) {
 		return newest, err
 	}
 	if s.Ident.APIVersion != raftstate.APIV2 {
@@ -108,7 +109,7 @@ func (s *Store) newestIn(cfName string, newest mvcc.TS) (mvcc.TS, error) {
 			continue
 		}
 		err := eachCommitInSST(s.FS, cf, f, func(_ []byte, ts mvcc.TS) { newest = max(newest, ts) })
-		if err != nil && !base.Unreadable(err) {
+		if err != nil && !errs.Unreadable(err) {
 			return 0, err
 		}
 		damage = cmp.Or(damage, err)
@@ -229,7 +230,7 @@ func (at RegionFinder) raiseRegionsOfSST(cfName string, f rocks.LevelFile, hi mv
 }
 
 // eachCommitInSST reads an entire SST and calls note for each key that carries a commit timestamp.
-func eachCommitInSST(fs base.FS, cf *rocks.CF, f rocks.LevelFile,
+func eachCommitInSST(fs fsys.FS, cf *rocks.CF, f rocks.LevelFile,
 	note func(prefix []byte, ts mvcc.TS)) error {
 	t, done, err := cf.Table(f.FileMeta)
 	if err != nil {

@@ -3,12 +3,12 @@ package scan
 import (
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/scan/kvtables"
 )
 
 // PartTitan is the PartError.Part of Titan's blob files.
@@ -28,7 +28,7 @@ type PartError struct {
 //
 // An error does not mean damage: another process uses the store, or the directory for temporary
 // files cannot be used.
-func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, error) {
+func OpenParts(fs fsys.FS, l *engine.Layout, o Options) (*Store, []PartError, error) {
 	locks, err := l.Lock(fs, o.Mode)
 	if err != nil {
 		return nil, nil, err
@@ -69,7 +69,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
 		HeadProps: boundProps, Bound: boundOf,
-		Manifest: s.options.Manifest, Rebuild: kvtables.RebuildOptions(families)})
+		Manifest: s.options.Manifest, Rebuild: RebuildOptions(families)})
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (s *Store) openTitan() (err error) {
 func (s *Store) salvageTitanIfNeeded(openErr error) (err error) {
 	stopped := s.AsOf.IsZero() // AsOf is the time at which a running store is read
 	switch {
-	case base.Unreadable(openErr):
+	case errs.Unreadable(openErr):
 		s.TitanMended = openErr
 	case openErr != nil:
 		return openErr
@@ -115,7 +115,7 @@ func (s *Store) salvageTitanIfNeeded(openErr error) (err error) {
 	case s.Titan.Unnamed > 0 && stopped:
 		// The MANIFEST lacks blob files, so its end may be lost. That holds only for a stopped
 		// store: a running Titan writes each file before it names the file.
-		s.TitanMended = base.Corruptf(s.Titan.Manifest().Path, 0, "it does not name all blob files")
+		s.TitanMended = errs.Corruptf(s.Titan.Manifest().Path, 0, "it does not name all blob files")
 	default:
 		return nil
 	}
@@ -126,7 +126,7 @@ func (s *Store) salvageTitanIfNeeded(openErr error) (err error) {
 // isTempDirError reports whether an error is about the directory for temporary files. Such an error
 // is no damage of the store.
 func (s *Store) isTempDirError(err error) bool {
-	e, ok := errors.AsType[*base.Error](err)
+	e, ok := errors.AsType[*errs.Error](err)
 	temp := s.Spill().Temp
 	return ok && temp != "" && e.Path == temp
 }

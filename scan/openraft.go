@@ -5,9 +5,9 @@ import (
 	"math"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
@@ -111,8 +111,8 @@ func (s *Store) recoveryMode() (raftlog.Mode, error) {
 	}
 	mode, err := raftlog.ParseMode(c.RaftEngine.RecoveryMode)
 	if err != nil {
-		err := base.Unsupportedf(c.Path, "%s: %v", raftlog.ModeSetting, err)
-		err.Advice = advice.Say("set it to %q, TiKV's default", raftlog.TolerateTail)
+		err := errs.Unsupportedf(c.Path, "%s: %v", raftlog.ModeSetting, err)
+		err.Advice = hint.Say("set it to %q, TiKV's default", raftlog.TolerateTail)
 		return "", err
 	}
 	return mode, nil

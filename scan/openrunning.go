@@ -4,9 +4,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 )
@@ -14,8 +15,8 @@ import (
 // Running lets Open read a store while TiKV runs on it. Disk is the file system without decryption,
 // and Over adds decryption and the tool's other layers to a file system.
 type Running struct {
-	Disk base.FS
-	Over func(base.FS) base.FS
+	Disk fsys.FS
+	Over func(fsys.FS) fsys.FS
 	Now  func() time.Time
 }
 
@@ -25,7 +26,7 @@ type Running struct {
 const maxSnapshots = 5
 
 // openRunning opens a store as it is now. It takes no lock of TiKV, and writes nothing.
-func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
+func openRunning(fs fsys.FS, l *engine.Layout, o Options) (*Store, error) {
 	raft := []string{l.RaftDir}
 	for _, dir := range []string{l.RaftWALDir, l.SpillDir} {
 		if dir != "" {
@@ -36,7 +37,7 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	if l.TitanDir != "" {
 		dirs = append(dirs, l.TitanDir)
 	}
-	frozen := base.NewFrozen(o.Running.Disk, dirs, raft)
+	frozen := fsys.NewFrozen(o.Running.Disk, dirs, raft)
 	s, err := openWithRetries(fs, frozen, l.Dir, o)
 	if err != nil {
 		return nil, errors.Join(err, frozen.Close())
@@ -47,10 +48,10 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 
 // openWithRetries takes snapshots of the files until one is intact. TiKV changes the files
 // meanwhile, so a snapshot can look damaged although the store is not.
-func openWithRetries(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store, error) {
+func openWithRetries(fs fsys.FS, frozen *fsys.Frozen, dir string, o Options) (*Store, error) {
 	for range maxSnapshots - 1 {
 		s, err := openFrozen(fs, frozen, dir, o)
-		if base.Unreadable(err) {
+		if errs.Unreadable(err) {
 			continue
 		}
 		if err != nil {
@@ -59,7 +60,7 @@ func openWithRetries(fs base.FS, frozen *base.Frozen, dir string, o Options) (*S
 		if s.isIntact() {
 			return s, nil
 		}
-		if err := s.Close(); err != nil && !base.Unreadable(err) {
+		if err := s.Close(); err != nil && !errs.Unreadable(err) {
 			return nil, err
 		}
 	}
@@ -73,15 +74,15 @@ func openWithRetries(fs base.FS, frozen *base.Frozen, dir string, o Options) (*S
 
 // withStopAdvice adds the next step to an error about damaged files of a running store.
 func withStopAdvice(dir string, err error) error {
-	if !errors.Is(err, base.ErrCorrupt) {
+	if !errors.Is(err, errs.ErrCorrupt) {
 		return err
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: "read the running store", Path: dir,
-		Err: err, Advice: advice.Say("stop TiKV, and then: `check %D`", dir)}
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "read the running store", Path: dir,
+		Err: err, Advice: hint.Say("stop TiKV, and then: `check %D`", dir)}
 }
 
 // openFrozen takes a new snapshot of the files of a running store, and opens the store from it.
-func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store, error) {
+func openFrozen(fs fsys.FS, frozen *fsys.Frozen, dir string, o Options) (*Store, error) {
 	ph := progress.Begin(fs, "opening the files of the running store").Items(0, "files")
 	err := frozen.Take(func() error { return ph.Did(1) })
 	ph.End()
@@ -121,7 +122,7 @@ func (s *Store) isIntact() bool {
 		}
 		first, _, ok, err := s.Raft.Bounds(r.ID)
 		if ok && first > r.Apply.AppliedIndex+1 {
-			return base.ErrCorrupt
+			return errs.ErrCorrupt
 		}
 		return err
 	})

@@ -3,9 +3,9 @@ package scan
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // FileOwner returns a problem if the owner of the store cannot open all its files.
@@ -17,7 +17,7 @@ func (s *Store) FileOwner() *problem.FileOwner {
 	const maxListedFiles = 10
 	roots := ""
 	for _, root := range inaccessible.Roots {
-		roots += " " + advice.Quote(root)
+		roots += " " + hint.Quote(root)
 	}
 	command := fmt.Sprintf("chown -RH %d:%d%s", inaccessible.Owner.UID, inaccessible.Owner.GID,
 		roots)

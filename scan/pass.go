@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Pass caches the results of reading all rows of a store, so that check reads them only once. After
@@ -36,7 +36,7 @@ type Pass struct {
 
 // PassedReplica is one replica of a Pass.
 type PassedReplica struct {
-	plan.Span
+	keyrange.Span
 	Sum Sum
 	// Clean tells that all records of the replica decode and have their values, as Store.Checked
 	// defines it.
@@ -93,7 +93,7 @@ func (s *Store) Passed() Pass {
 	p := s.options.Pass
 	// ssts is nil until KeepPass has run. TitanMended is damage in Titan's MANIFEST, which may
 	// affect the value of any row.
-	if p == nil || p.ssts == nil || s.options.Mode == base.LockExclusive || s.TitanMended != nil {
+	if p == nil || p.ssts == nil || s.options.Mode == fsys.LockExclusive || s.TitanMended != nil {
 		return Pass{}
 	}
 	out := Pass{GoodSSTs: p.GoodSSTs, Replicas: map[uint64]PassedReplica{}, Rule: p.Rule}
@@ -102,7 +102,7 @@ func (s *Store) Passed() Pass {
 		r, found := p.Replicas[region.ID]
 		current := region.State.Region
 		sameRange := bytes.Equal(r.Start, current.StartKey) && bytes.Equal(r.End, current.EndKey)
-		if !found || !region.Live() || !sameRange || plan.Touches(unsure, r.Span) {
+		if !found || !region.Live() || !sameRange || keyrange.Touches(unsure, r.Span) {
 			continue
 		}
 		// Both views must have the same records of the replica from the write-ahead logs. They do
@@ -128,7 +128,7 @@ func (s *Store) PassedAll() bool {
 // findUnsureRows returns the rows for which the pass says nothing about another view of the store.
 // viewSSTs are the SSTs of that view. A row is unsure if it lies in the range of an SST with a
 // fault, or of an SST that only one of the two views has.
-func (p *Pass) findUnsureRows(viewSSTs map[uint64]*manifest.FileMeta) []plan.Span {
+func (p *Pass) findUnsureRows(viewSSTs map[uint64]*manifest.FileMeta) []keyrange.Span {
 	all := maps.Clone(p.ssts)
 	maps.Copy(all, viewSSTs)
 	var rows RowSet

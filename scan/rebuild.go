@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // If the MANIFEST is lost, package rebuild infers which SSTs are live, and their order. It returns

@@ -11,9 +11,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // RegionHash is the hash of everything that a client can read of one region.
@@ -30,7 +30,7 @@ type RegionHash struct {
 }
 
 // ExpiringHash is the hash of raw pairs with a TTL. It keeps their expiries apart, because healthy
-// replicas may differ in them: see plan.ExpiryTolerance.
+// replicas may differ in them: see replicastate.ExpiryTolerance.
 type ExpiringHash struct {
 	Pairs    int64  `json:"pairs"`
 	Hash     string `json:"hash"`          // of the keys, timestamps and values
@@ -50,7 +50,7 @@ type ExpiringHash struct {
 type HashRule struct {
 	// Tables are the tables and indexes that exist. The rows of all others are left out, unless
 	// they were committed after Collected.
-	Tables plan.LiveTables
+	Tables replicastate.LiveTables
 	// Collected is the time up to which GC may have deleted versions.
 	Collected mvcc.TS
 	// Now is in seconds since 1970. Raw pairs that may have expired by then do not count.
@@ -64,7 +64,7 @@ func (r *HashRule) leavesOut(rows *Rows) bool {
 	}
 	isRawPair := rows.segs[rows.seg].raw != RawNone
 	if isRawPair {
-		return plan.MayHaveExpired(rows.Expire(), r.Now)
+		return replicastate.MayHaveExpired(rows.Expire(), r.Now)
 	}
 	return rows.CommitTS() <= r.Collected && r.Tables.Dropped(rows.UserKey())
 }
@@ -90,7 +90,7 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	threads := s.Threads(runtime.GOMAXPROCS(0), CFWrite, CFDefault)
 	var mu sync.Mutex
 	out := map[uint64]RegionHash{}
-	g, ctx := base.NewGroup(ctx)
+	g, ctx := fsys.NewGroup(ctx)
 	g.SetLimit(threads)
 	// One goroutine reads a run of neighbouring regions. Runs differ in size, so several for each
 	// thread balance the load.

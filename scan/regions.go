@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -107,7 +107,7 @@ func (s *Store) readRegions(fn func(Region) error) error {
 		}
 		r.Raw = r.State.Raw // the same bytes: there can be very many regions
 		r.Apply, r.ApplyErr = s.readApplyState(applies, id)
-		if r.ApplyErr != nil && !base.Unreadable(r.ApplyErr) {
+		if r.ApplyErr != nil && !errs.Unreadable(r.ApplyErr) {
 			return r.ApplyErr
 		}
 		if err := fn(r); err != nil {
@@ -127,7 +127,7 @@ func (s *Store) readApplyState(in *rocks.Stream, region uint64) (*raftstate.Raft
 	}
 	a, err := raftstate.ParseRaftApplyState(in.Value())
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read apply state",
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read apply state",
 			Path: s.Layout.KVDir,
 			CF:   CFRaft, Region: region, Err: err}
 	}

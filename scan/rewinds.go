@@ -3,10 +3,11 @@ package scan
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // A rewind deletes versions from the data, but old raft log entries may still contain them. A later
@@ -24,19 +25,19 @@ const rewindMark = "tikv-repair.rewound-%d-%d"
 
 // rewindOf reads the rewind from the backup of the repair tx. It returns false if the repair has no
 // rewind, if its files are not in place, or if its record is unreadable.
-func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
+func rewindOf(tx *journal.Tx) (Rewind, bool, error) {
 	var record struct {
 		T       mvcc.TS `json:"to_ts"`
 		Cluster struct {
-			Floors plan.Floors `json:"floors"`
+			Floors replicastate.Floors `json:"floors"`
 		} `json:"cluster_plan"`
 	}
 	// Only in these two states of the journal are all new files of the repair in place.
-	if tx.J.State != edit.Done && tx.J.State != edit.Published {
+	if tx.J.State != journal.Done && tx.J.State != journal.Published {
 		return Rewind{}, false, nil
 	}
 	err := tx.Plan(&record)
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return Rewind{}, false, nil
 	}
 	if err != nil {
@@ -50,23 +51,23 @@ func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
 
 // MarkRewind creates the marker file in dir, if the repair tx has rewound the store. Call it before
 // the backup is deleted.
-func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
+func MarkRewind(fs fsys.FS, dir string, tx *journal.Tx) error {
 	r, ok, err := rewindOf(tx)
 	if err != nil || !ok {
 		return err
 	}
 	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
-	if err := base.WriteFileSync(fs, path, nil, base.ModelDir(fs, dir)); err != nil {
+	if err := fsys.WriteFileSync(fs, path, nil, fsys.ModelDir(fs, dir)); err != nil {
 		return err
 	}
-	return base.SyncDir(fs, dir)
+	return fsys.SyncDir(fs, dir)
 }
 
 // Rewinds returns the rewinds of which a store has a backup or a marker file.
-func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
+func Rewinds(fs fsys.FS, dir string) (out []Rewind, err error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	for _, name := range names {
 		var r Rewind
@@ -75,7 +76,7 @@ func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
 		}
 	}
 	// The repairs that List returns count even if it also returns an error.
-	repairs, listErr := edit.List(fs, dir)
+	repairs, listErr := journal.List(fs, dir)
 	for _, tx := range repairs {
 		r, ok, err := rewindOf(tx)
 		if err != nil {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -26,12 +26,12 @@ func (s *Store) NewRowProbe(at mvcc.TS) *RowProbe { return &RowProbe{store: s, a
 // that damage hides does not exist.
 func (p *RowProbe) Exists(row []byte) (bool, error) {
 	_, record, err := p.Find(row)
-	return record != nil, base.IgnoreUnreadable(err)
+	return record != nil, errs.IgnoreUnreadable(err)
 }
 
 // Find returns the version that a reader finds for a row. commit is 0 if there is none. record is
 // nil unless it is a Put, and is valid until the next call. If damage may hide another version,
-// base.Unreadable is true for the error.
+// errs.Unreadable is true for the error.
 func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
 	// After a lookup without an error, the stream has passed only records up to that row.
 	isAhead := p.writes != nil && p.writes.Err() == nil && bytes.Compare(row, p.first) > 0
@@ -52,7 +52,7 @@ func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
 		if readErr := write.Read(p.writes.Value()); readErr == nil {
 			reading.See(write)
 		} else {
-			err = base.Corruptf(p.store.Layout.KVDir, 0, "%v", readErr)
+			err = errs.Corruptf(p.store.Layout.KVDir, 0, "%v", readErr)
 		}
 		ok = !reading.Ended && p.writes.Next()
 	}
@@ -71,5 +71,5 @@ func (p *RowProbe) Close() error {
 	if p.writes == nil {
 		return nil
 	}
-	return base.IgnoreUnreadable(p.writes.Close())
+	return errs.IgnoreUnreadable(p.writes.Close())
 }

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
 // Rows iterates over the rows that a client would read at the time T of a View, in the order of
@@ -109,7 +109,7 @@ func (r *Rows) Next() bool {
 	for r.err == nil && r.seg < len(r.segs) {
 		r.steps++
 		if r.steps%1024 == 1 {
-			if r.err = base.Interrupted(r.ctx); r.err != nil {
+			if r.err = errs.Interrupted(r.ctx); r.err != nil {
 				return false
 			}
 			r.track.At(r.prefix)
@@ -309,9 +309,9 @@ func (r *Rows) skipNewer(it *rocks.Stream) bool {
 
 // corruptError returns the error for a bad record, with the command that shows its key.
 func (r *Rows) corruptError(op, cf string, key []byte, reason string, err error) error {
-	next := advice.Say("look at the key with: `mvcc --db-key %s %D`", text.Hex(key),
+	next := hint.Say("look at the key with: `mvcc --db-key %s %D`", humanize.Hex(key),
 		r.v.Store.Layout.Dir)
-	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: r.v.Store.Layout.KVDir, CF: cf,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: op, Path: r.v.Store.Layout.KVDir, CF: cf,
 		Key: bytes.Clone(key), Reason: reason, Err: err, Advice: next}
 }
 
@@ -330,7 +330,7 @@ func (r *Rows) StartTS() mvcc.TS { return r.row.start }
 func (r *Rows) Expire() uint64 { return r.row.expire }
 
 // Value reads the row's value. It is valid until the next call of Next. An error of class
-// base.ErrCorrupt means that only this row cannot be read; the error says what to do next. Next
+// errs.ErrCorrupt means that only this row cannot be read; the error says what to do next. Next
 // continues with the following row.
 func (r *Rows) Value() ([]byte, error) {
 	if r.row.err != nil || !r.row.inDefaultCF {
@@ -344,14 +344,14 @@ func (r *Rows) Value() ([]byte, error) {
 			fmt.Sprintf("the value of the version committed at %s is missing", r.row.commit), nil)
 	}
 	// Add advice to damage that has none yet.
-	if errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
+	if errors.Is(err, errs.ErrCorrupt) && errs.Next(err) == "" {
 		err = r.corruptError("read value", CFDefault, key, "", err)
 	}
 	return v, err
 }
 
-// Err returns the error that ended the iteration early: class base.ErrInterrupted, base.ErrIO or
-// base.ErrCorrupt.
+// Err returns the error that ended the iteration early: class errs.ErrInterrupted, errs.ErrIO or
+// errs.ErrCorrupt.
 func (r *Rows) Err() error { return r.err }
 
 // Close closes the iterators.

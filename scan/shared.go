@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 )
 
@@ -39,7 +39,7 @@ func (sh *Shared) Close() error {
 
 // shared returns Options.Shared; nil if this store must not use it.
 func (s *Store) shared() *Shared {
-	sh, mayChange := s.options.Shared, s.options.Mode == base.LockExclusive || !s.AsOf.IsZero()
+	sh, mayChange := s.options.Shared, s.options.Mode == fsys.LockExclusive || !s.AsOf.IsZero()
 	if sh == nil || !sh.enabled.Load() || mayChange || s.Layout.Tablets {
 		return nil
 	}

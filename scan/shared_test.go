@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -20,9 +20,9 @@ func TestSharedChangesNoView(t *testing.T) {
 		for _, damage := range []string{"never", "before", "between"} {
 			fs := fixtures.Disk(fixtures.Mem(t, "v857-power3"))
 			cutOut := func(when string) {
-				b, err := base.ReadFile(fs, wal)
+				b, err := fsys.ReadFile(fs, wal)
 				if when == damage {
-					err = base.ReplaceFile(fs, wal, ".tmp", slices.Delete(b, 32<<10, 64<<10), "")
+					err = fsys.ReplaceFile(fs, wal, ".tmp", slices.Delete(b, 32<<10, 64<<10), "")
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -44,9 +44,9 @@ func TestSharedChangesNoView(t *testing.T) {
 }
 
 // describeLogs opens a view, and adds a record that no other view may see.
-func describeLogs(t *testing.T, fs base.FS, use rocks.LogUse, shared *scan.Shared) string {
+func describeLogs(t *testing.T, fs fsys.FS, use rocks.LogUse, shared *scan.Shared) string {
 	s, err := scan.Open(fs, "/store0",
-		scan.Options{Mode: base.LockShared, Logs: use, Shared: shared, SkipDamage: true})
+		scan.Options{Mode: fsys.LockShared, Logs: use, Shared: shared, SkipDamage: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,12 +3,12 @@ package scan
 import (
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // ListedBytes estimates DataBytes from the sizes of files, without opening the store. It passes
 // over those that it cannot see.
-func ListedBytes(fs base.FS, dataDir string) (n int64) {
+func ListedBytes(fs fsys.FS, dataDir string) (n int64) {
 	db := fs.PathJoin(dataDir, "db")
 	for _, dir := range []string{db, fs.PathJoin(db, "titandb")} {
 		names, _ := fs.List(dir)

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"sort"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -93,7 +93,7 @@ func (v *View) segments(lower, upper []byte) []segment {
 }
 
 // Bounds returns a span as database keys.
-func Bounds(s plan.Span) (lower, upper []byte) {
+func Bounds(s keyrange.Span) (lower, upper []byte) {
 	return Region{State: raftstate.RegionLocalState{
 		Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
 }

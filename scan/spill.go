@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 )
 
@@ -33,7 +33,7 @@ func (s *Store) Spill() rocks.Spill {
 	switch {
 	case s.options.SpillDir != "":
 		dir = s.options.SpillDir
-	case s.options.Mode == base.LockExclusive: // only a writer may use the data directory
+	case s.options.Mode == fsys.LockExclusive: // only a writer may use the data directory
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
 	case s.options.TempDir != "":
 		if s.temp == "" { // keep the name, so that each call returns the same directory

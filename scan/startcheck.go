@@ -1,8 +1,9 @@
 package scan
 
 import (
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -15,14 +16,14 @@ func (s *Store) RaftStateOf(region uint64) (*raftstate.RaftLocalState, error) {
 	}
 	st, err := raftstate.ParseRaftLocalState(raw)
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read raft state",
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read raft state",
 			Path: s.Layout.RaftDir, Region: region, Err: err}
 	}
 	return &st, nil
 }
 
 // StartCheck applies the rules that TiKV checks when it starts, and returns the violations. An
-// error of class base.ErrCorrupt means that a log entry could not be read. TiKV treats such an
+// error of class errs.ErrCorrupt means that a log entry could not be read. TiKV treats such an
 // entry as missing. The violations are valid with this error, too.
 func (s *Store) StartCheck(r Region, raft *raftstate.RaftLocalState) ([]raftstate.Violation,
 	error) {
@@ -52,7 +53,7 @@ func (s *Store) SnapshotState(region uint64) (*raftstate.RaftLocalState, error) 
 	}
 	st, err := raftstate.ParseRaftLocalState(b)
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read snapshot raft state",
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read snapshot raft state",
 			Path: s.Layout.KVDir, CF: CFRaft, Region: region, Err: err}
 	}
 	return &st, nil
@@ -62,7 +63,7 @@ func (s *Store) SnapshotState(region uint64) (*raftstate.RaftLocalState, error) 
 func (s *Store) Fenced() bool { return Fenced(s.FS, s.Layout.Dir) }
 
 // Fenced reports whether a directory has our fence.
-func Fenced(fs base.FS, dir string) bool {
+func Fenced(fs fsys.FS, dir string) bool {
 	f, err := engine.ReadFence(fs, dir)
 	return err == nil && f != nil && f.Ours
 }

@@ -18,22 +18,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/engine/found"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/engine/lostfiles"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/scan/kvtables"
 )
 
 // The column families of TiKV's key-value database (tikv/tikv
@@ -49,7 +49,7 @@ const (
 type Options struct {
 	Overrides engine.Overrides
 	// Mode of the file locks: shared for readers, exclusive for writers.
-	Mode base.LockMode
+	Mode fsys.LockMode
 	// Memory is how many bytes the records of the write-ahead logs may take. The other records go
 	// to SpillDir or TempDir. If there is no such directory, or Memory is 0, there is no limit.
 	Memory int64
@@ -128,7 +128,7 @@ func (o Options) PastDamage() Options {
 // Store is one opened data directory. Several goroutines may read from it at the same time, but not
 // from the raft store or from Titan's file handles.
 type Store struct {
-	FS     base.FS
+	FS     fsys.FS
 	Layout *engine.Layout
 	DB     *rocks.DB
 	// Tablets are the databases that DB joins; none if the store has a single one.
@@ -153,10 +153,10 @@ type Store struct {
 
 	// UnknownRecords are set by a repair that has searched all rows. It treats them as damage, but
 	// only in its view: the planner decides whether it may write that.
-	UnknownRecords []plan.UnknownRecords
+	UnknownRecords []replicastate.UnknownRecords
 
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
-	Found found.Result
+	Found lostfiles.Result
 	// Unlisted are the SSTs outside of the MANIFEST that have the only copy of records.
 	Unlisted []*problem.UnlistedSST
 	// unlistedRead is set by FindUnlisted, so that it searches only once.
@@ -193,7 +193,7 @@ type Store struct {
 	dbBefore   *rocks.DB
 	raftBefore *raftlog.Engine
 	locks      *engine.Locks
-	frozen     *base.Frozen // the files of a running store
+	frozen     *fsys.Frozen // the files of a running store
 	options    Options
 	// temp names the store's subdirectory of Options.TempDir. Spill sets it on first use.
 	temp string
@@ -201,14 +201,14 @@ type Store struct {
 
 // Open detects the layout of dir, locks the store and opens all its parts. If TiKV runs on it, see
 // Options.Running. The caller must call Close.
-func Open(fs base.FS, dir string, o Options) (*Store, error) {
+func Open(fs fsys.FS, dir string, o Options) (*Store, error) {
 	l, err := Discover(fs, dir, o)
 	if err != nil {
 		return nil, err
 	}
 	locks, err := l.Lock(fs, o.Mode)
 	// A fence means that a repair is at work, and not TiKV.
-	if errors.Is(err, base.ErrInUse) && o.Running != nil && !l.HasPanicMark {
+	if errors.Is(err, errs.ErrInUse) && o.Running != nil && !l.HasPanicMark {
 		return openRunning(fs, l, o)
 	}
 	if err != nil {
@@ -228,11 +228,11 @@ func Open(fs base.FS, dir string, o Options) (*Store, error) {
 
 // withMendAdvice adds the next step to an error about damaged files.
 func withMendAdvice(dir string, err error) error {
-	if !errors.Is(err, base.ErrCorrupt) || base.Next(err) != "" {
+	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) != "" {
 		return err
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: dir, Err: err,
-		Advice: advice.Say("if there is a copy of the file, restore it; otherwise: `mend %D`", dir)}
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "open store", Path: dir, Err: err,
+		Advice: hint.Say("if there is a copy of the file, restore it; otherwise: `mend %D`", dir)}
 }
 
 // open opens all parts of a store whose FS, Layout and options are set. After an error, the caller
@@ -246,7 +246,7 @@ func (s *Store) open() error {
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
 		Bound: boundOf, Stop: s.options.Stop, SkipDamage: s.options.SkipDamage,
 		Logs:     s.options.Logs,
-		Manifest: s.options.Manifest, Rebuild: kvtables.RebuildOptions(families),
+		Manifest: s.options.Manifest, Rebuild: RebuildOptions(families),
 		Before: s.dbBefore}
 	if err = s.openDB(o); err != nil {
 		return err
@@ -290,7 +290,10 @@ func (s *Store) open() error {
 func (s *Store) openDB(o rocks.Options) (err error) {
 	if !s.Layout.Tablets {
 		o.Logged, o.Rebuild.InfoLog = true, infolog.Place(s.Layout.InfoLog)
-		o.Repairs = func() ([]manifest.Replaced, error) { return edit.Replaced(s.FS, s.Layout.Dir) }
+		o.Repairs = func() ([]manifest.Replaced, error) {
+			return journal.Replaced(s.FS,
+				s.Layout.Dir)
+		}
 		if sh := s.shared(); sh != nil {
 			sh.opening.Lock()
 			defer sh.opening.Unlock()
@@ -311,7 +314,7 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 }
 
 // OpenLocked opens a store that the caller has locked. Close does not release these locks.
-func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
+func OpenLocked(fs fsys.FS, l *engine.Layout, o Options) (*Store, error) {
 	s := &Store{FS: fs, Layout: l, options: o}
 	if err := s.open(); err != nil {
 		s.Close()
@@ -326,7 +329,7 @@ func (s *Store) Strict() {
 	s.options.SkipDamage, s.options.Logs, s.options.Manifest = false, rocks.LogsReplayed,
 		rocks.ManifestNeeded
 	s.options.Overrides.RaftLost, s.options.Search = false, false
-	s.FS, s.Found = s.Disk(), found.Result{}
+	s.FS, s.Found = s.Disk(), lostfiles.Result{}
 }
 
 // FailAtDamage ends SkipDamage at once, for a store in which no damage was found.
@@ -409,11 +412,11 @@ func (s *Store) Value(cf string, kind ikey.Kind, user, value []byte) ([]byte, er
 	}
 	if s.Titan == nil {
 		dir := s.FS.PathJoin(s.Layout.KVDir, "titandb")
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read value", Path: dir,
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read value", Path: dir,
 			CF: cf, Key: user,
 			Reason: "rows have their values in Titan's blob files, and there are none",
-			Advice: advice.Say("if they are elsewhere: `--titan-dir=DIR`; if they are lost: "+
-				"mkdir -p %s, and then: `mend %D`", advice.Quote(dir), s.Layout.Dir)}
+			Advice: hint.Say("if they are elsewhere: `--titan-dir=DIR`; if they are lost: "+
+				"mkdir -p %s, and then: `mend %D`", hint.Quote(dir), s.Layout.Dir)}
 	}
 	return s.Titan.Get(value, user)
 }
@@ -424,7 +427,7 @@ func (s *Store) HasRawV2() bool { return s.Ident.APIVersion == raftstate.APIV2 }
 // MayBeEncrypted is false if the store certainly has no dictionary of encrypted files or of keys.
 func (s *Store) MayBeEncrypted() bool {
 	for _, name := range []string{crypt.FileDict, crypt.KeyDict} {
-		if there, err := base.Exists(s.FS, s.FS.PathJoin(s.Layout.Dir, name)); there || err != nil {
+		if there, err := fsys.Exists(s.FS, s.FS.PathJoin(s.Layout.Dir, name)); there || err != nil {
 			return true
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // SumRule says which records a Sum must cover. Replicas at the same log index may differ in the
@@ -100,16 +100,16 @@ func (m *Sums) forget(changed func(replicaAt) bool) {
 }
 
 // forgetIn forgets the replicas that overlap sorted spans.
-func (m *Sums) forgetIn(spans []plan.Span) {
+func (m *Sums) forgetIn(spans []keyrange.Span) {
 	if len(spans) == 0 {
 		return
 	}
 	m.forget(func(at replicaAt) bool {
 		// Find the first span that ends after the start of the replica.
 		i := sort.Search(len(spans), func(i int) bool {
-			return plan.StartBeforeEnd([]byte(at.start), spans[i].End)
+			return keyrange.StartBeforeEnd([]byte(at.start), spans[i].End)
 		})
-		return i < len(spans) && plan.StartBeforeEnd(spans[i].Start, []byte(at.end))
+		return i < len(spans) && keyrange.StartBeforeEnd(spans[i].Start, []byte(at.end))
 	})
 }
 

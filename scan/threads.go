@@ -1,7 +1,7 @@
 package scan
 
 import (
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 )
 
@@ -51,32 +51,32 @@ func (s *Store) logThreads() int {
 //
 // A raft RocksDB allows only one thread. So does a healed store, because healing caches its results
 // for each region.
-func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
+func (s *Store) InOrder(n int, work func(i int, then fsys.Then) error) error {
 	threads := s.logThreads()
 	if _, isRaftEngine := s.Raft.(*raftlog.Engine); !isRaftEngine || s.Healed {
 		threads = 1
 	}
-	return base.InOrder(threads, n, work)
+	return fsys.InOrder(threads, n, work)
 }
 
 // ForRegions calls work for each region of the store, as InOrder does. With Options.NoRegions, the
 // regions are not in memory, and it uses one thread.
-func (s *Store) ForRegions(work func(Region, base.Then) error) error {
+func (s *Store) ForRegions(work func(Region, fsys.Then) error) error {
 	if s.options.NoRegions {
 		return s.readRegions(func(r Region) error {
-			// The regions come from disk one by one. InOrder only provides the base.Then.
+			// The regions come from disk one by one. InOrder only provides the fsys.Then.
 			const threads, items = 1, 1
-			return base.InOrder(threads, items,
-				func(_ int, then base.Then) error { return work(r, then) })
+			return fsys.InOrder(threads, items,
+				func(_ int, then fsys.Then) error { return work(r, then) })
 		})
 	}
 	return s.InOrder(len(s.Regions),
-		func(i int, then base.Then) error { return work(s.Regions[i], then) })
+		func(i int, then fsys.Then) error { return work(s.Regions[i], then) })
 }
 
 // MetThen returns a function with which a worker of InOrder reports an unreadable raft log entry.
 // Met adds the entry to the damage of the store. The call is queued with then, so that the damage
 // is listed in the order of the items.
-func (s *Store) MetThen(then base.Then) func(error) {
+func (s *Store) MetThen(then fsys.Then) func(error) {
 	return func(err error) { then.Do(func() { s.Met(err) }) }
 }

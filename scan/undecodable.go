@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -80,22 +80,22 @@ func UndecodableState(key, value []byte) (err error) {
 
 // BadRecord returns the error for a record with a data key that does not decode.
 func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
-	next := advice.Say("to delete all records that do not decode: `mend --key all %D`",
+	next := hint.Say("to delete all records that do not decode: `mend --key all %D`",
 		s.Layout.Dir)
 	if mvcc.UnknownType(err) != 0 {
-		err = fmt.Errorf("%w: %w", err, base.ErrUnsupported)
-		next = advice.Say("a newer TiKV may have written it. To compare the replicas, check all " +
+		err = fmt.Errorf("%w: %w", err, errs.ErrUnsupported)
+		next = hint.Say("a newer TiKV may have written it. To compare the replicas, check all " +
 			"stores: `check DIR…`")
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
 		Key: bytes.Clone(key), Err: err, Advice: next}
 }
 
 // handleBadRegionState returns the error for a region state that does not decode. If damage is
 // skipped, the state counts as lost, and the result is nil.
 func (s *Store) handleBadRegionState(id uint64, err error) error {
-	err = &base.Error{Class: base.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
-		CF: CFRaft, Region: id, Err: err, Advice: advice.Say("`mend %D`", s.Layout.Dir)}
+	err = &errs.Error{Class: errs.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
+		CF: CFRaft, Region: id, Err: err, Advice: hint.Say("`mend %D`", s.Layout.Dir)}
 	if !s.options.SkipDamage {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -14,8 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -139,7 +139,7 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 		return err
 	}
 	// A long value is needed only if the view has its version, so the values come last.
-	hasValues := func(u *rocks.Unlisted) int { return plan.Btoi(u.CF == CFDefault) }
+	hasValues := func(u *rocks.Unlisted) int { return replicastate.Btoi(u.CF == CFDefault) }
 	slices.SortStableFunc(all,
 		func(a, b *rocks.Unlisted) int { return hasValues(a) - hasValues(b) })
 	for _, u := range all {

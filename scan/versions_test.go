@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -16,7 +16,7 @@ import (
 // With a span for every second row, many spans share a block.
 func TestVersionsOfManySpansAreReadOnce(t *testing.T) {
 	fs := progress.NewPulse(time.Now, func() error { return nil }).
-		Watch(base.NewMem(fixtures.Mem(t, "v857-levels")))
+		Watch(fsys.NewMem(fixtures.Mem(t, "v857-levels")))
 	s, err := scan.Open(fs, "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -24,15 +24,15 @@ func TestVersionsOfManySpansAreReadOnce(t *testing.T) {
 	defer s.Close()
 	compared := 0
 	for _, f := range s.DB.CF(scan.CFWrite).Files() {
-		var spans []plan.Span
+		var spans []keyrange.Span
 		var last []byte
 		var want []int // versions, by span
 		rows := 0
-		if err := s.EachVersionIn(f, []plan.Span{{}}, func(_ int, v *scan.Version) {
+		if err := s.EachVersionIn(f, []keyrange.Span{{}}, func(_ int, v *scan.Version) {
 			if !bytes.Equal(v.Key, last) {
 				if last, rows = bytes.Clone(v.Key), rows+1; rows%2 == 0 {
 					end := slices.Concat(last[1:], bytes.Repeat([]byte{0xFF}, 9))
-					spans = append(spans, plan.Span{Start: last[1:], End: end})
+					spans = append(spans, keyrange.Span{Start: last[1:], End: end})
 					want = append(want, 0)
 				}
 			}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
+	"github.com/tikv-repair/tikv-repair/core/limits"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
 // View is the data that clients read from this store at one timestamp. It follows the rules of
@@ -68,7 +68,7 @@ func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*Vi
 		if !createsVersion(d) || overflowed {
 			return nil
 		}
-		if len(v.commits) == caps.Of(maxCommits) {
+		if len(v.commits) == limits.Of(maxCommits) {
 			// There are too many: keep the decider instead of its decisions.
 			v.commits, v.decider = nil, created
 			return nil

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
@@ -72,7 +72,7 @@ func applyWithProblems(t *testing.T, names []string,
 func TestAcceptedProblemsAreFollowedToTheEnd(t *testing.T) {
 	lostSchema := new(problem.LostSchema).Name()
 	others := slices.DeleteFunc(problem.Names(), func(name string) bool {
-		_, isDeclared := summary.FollowUpOf(name)
+		_, isDeclared := loss.FollowUpOf(name)
 		return !isDeclared || name == lostSchema
 	})
 	for _, names := range [][]string{others, {lostSchema}} {
@@ -89,8 +89,8 @@ func TestAcceptedProblemsAreFollowedToTheEnd(t *testing.T) {
 			for _, name := range names {
 				answers := func(s restart.Step) bool { return slices.Contains(s.Problems, name) }
 				i := slices.IndexFunc(inspected.Steps, answers)
-				followUp, _ := summary.FollowUpOf(name)
-				if hasStep := i >= 0; hasStep == (followUp == summary.Nothing) ||
+				followUp, _ := loss.FollowUpOf(name)
+				if hasStep := i >= 0; hasStep == (followUp == loss.Nothing) ||
 					hasStep != slices.ContainsFunc(resumed.Steps, answers) {
 					t.Errorf("%s has the step %d in inspect, and resume may differ", name, i)
 				}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -107,14 +107,14 @@ func hurt(t *testing.T, mem *vfs.MemFS, file string, change func([]byte) []byte)
 		}
 		return file + " gone"
 	}
-	fs := base.NewMem(mem)
-	b, err := base.ReadFile(fs, file)
+	fs := fsys.NewMem(mem)
+	b, err := fsys.ReadFile(fs, file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	was := len(b)
 	b = change(b)
-	if err := base.WriteFileSync(fs, file, b, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, file, b, ""); err != nil {
 		t.Fatal(err)
 	}
 	if len(b) < was {

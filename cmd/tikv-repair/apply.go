@@ -7,15 +7,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // apply and release are the last two commands of a repair with a plan file. The operator runs apply
@@ -31,10 +31,10 @@ type applyOptions struct {
 
 func (a *app) applyCmd() *cobra.Command {
 	var o applyOptions
-	cmd := console.Command("apply", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("apply", func(cmd *cobra.Command, args []string) error {
 		switch several := len(args) != 1 || len(o.pd) > 0; {
 		case o.until != "" && (several || o.out != ""):
-			return console.Usagef("--until is for one store, without --pd and -o")
+			return term.Usagef("--until is for one store, without --pd and -o")
 		case several:
 			return a.applyAll(cmd.Context(), args, &o)
 		}
@@ -42,7 +42,7 @@ func (a *app) applyCmd() *cobra.Command {
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if o.until != "" && o.until != "fence" {
-			return console.Usagef("--until is fence, not %q", o.until)
+			return term.Usagef("--until is fence, not %q", o.until)
 		}
 		a.checkBeforeStop = func() error { return a.checkPlanFile(o.plan) }
 		return nil
@@ -51,7 +51,7 @@ func (a *app) applyCmd() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
 	f.StringVarP(&o.out, "output", "o", "", "write the result, for release, to this `file`")
-	f.Var((*console.Places)(&o.pd), "pd",
+	f.Var((*term.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.until, "until", "", "stop after this `step`: fence")
 	o.addCommon(a, f)
@@ -79,7 +79,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	var shown []problem.Record
 	options := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
-		OnlyFence: o.until != "", Typed: backup.Repeatable(a.Typed())}
+		OnlyFence: o.until != "", Typed: undo.Repeatable(a.Typed())}
 	options.Show = func(s *repair.Overview) {
 		// Each of these describes the incomplete end of a file, which TiKV would drop, too.
 		for _, tail := range s.DroppedTails {
@@ -104,7 +104,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	}
 	err = a.explainRefusal(screen, shown, err)
 	addLossSummary(res, p, slices.Concat(p.Forced, forced))
-	return printOutcome(a, res, err, func(r *agent.Result) *console.Doc {
+	return printOutcome(a, res, err, func(r *agent.Result) *term.Doc {
 		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
 	})
 }
@@ -116,7 +116,7 @@ func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err
 		return nil, nil, err
 	}
 	if o.out != "" {
-		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
+		if err := collect.MayReplace(a.FS, o.out, collect.ResultFile); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -127,7 +127,7 @@ func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err
 // readPlanFile reads --plan.
 func (a *app) readPlanFile(path string) (*plan.Plan, error) {
 	if path == "" {
-		return nil, console.Usagef("missing flag: --plan FILE, the file that plan has written")
+		return nil, term.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
 	return agent.ReadPlan(a.FS, path)
 }
@@ -135,7 +135,7 @@ func (a *app) readPlanFile(path string) (*plan.Plan, error) {
 func (a *app) releaseCmd() *cobra.Command {
 	var file string
 	var yes bool
-	cmd := console.Command("release", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("release", func(cmd *cobra.Command, args []string) error {
 		return a.release(cmd.Context(), args, file, yes)
 	})
 	f := cmd.Flags()
@@ -159,7 +159,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	// Gather the results of apply from all paths. Each store checks all of them before it removes
 	// its fence, and names the stores whose result is missing.
 	request := releaseArgs{Plan: newSentPlan(p, planFile)}
-	var dirs []console.Store
+	var dirs []term.Store
 	results, err := askResults.All(ctx, a.AtAll(stores), request.Plan, nil)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 		}
 	}
 	if len(dirs) == 0 {
-		return console.Usagef("missing argument: the data directory of a stopped store")
+		return term.Usagef("missing argument: the data directory of a stopped store")
 	}
 	var out releasedStores
 	// released becomes true if a store is now ready to start. Only then do the next steps follow.
@@ -187,7 +187,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 		out.Stores = append(out.Stores, res)
 		out.Released = out.Stores[0] // --json also has the first store on its own
 		text := "%s has no fence: there is nothing to release."
-		if res.State == backup.StateReleased {
+		if res.State == undo.StateReleased {
 			released, text = true, "Released: %s"
 		}
 		if res.NotCompared > 0 {
@@ -201,7 +201,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 			released = true
 		}
 		if !a.JSON {
-			var d console.Doc
+			var d term.Doc
 			d.Line(text, dir)
 			if err := a.PrintDoc(&d); err != nil {
 				return err
@@ -226,6 +226,6 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 // releasedStores is the JSON result of the command release. The fields of the first store also
 // stand at the top level, where scripts for a single store read them.
 type releasedStores struct {
-	*backup.Released
-	Stores []*backup.Released `json:"stores"`
+	*undo.Released
+	Stores []*undo.Released `json:"stores"`
 }

@@ -7,15 +7,15 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
 // This file lets the operator review a plan before it runs. "recover --dry-run -o FILE" saves the
@@ -34,14 +34,14 @@ func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 }
 
 // keptPlanDoc says how to apply the plan that keepPlan has written.
-func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
+func keptPlanDoc(file string, dirs, pds []string) *term.Doc {
 	// Backticks enclose a suggested command. %F is a file, and %D are data directories.
-	next := advice.Say("`apply --plan %F %D`", file, dirs)
+	next := hint.Say("`apply --plan %F %D`", file, dirs)
 	for _, dir := range pds {
-		next[0].Command = append(next[0].Command, advice.Arg{Text: "--pd"},
-			advice.Arg{Text: dir, Kind: advice.Dir})
+		next[0].Command = append(next[0].Command, hint.Arg{Text: "--pd"},
+			hint.Arg{Text: dir, Kind: hint.Dir})
 	}
-	d := new(console.Doc)
+	d := new(term.Doc)
 	d.Section("No store has changed. The plan is in %s. To apply it:", file).Line("%s", next)
 	return d
 }
@@ -63,7 +63,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		return err
 	}
 	if knownPD != nil && knownPD.ClusterID != p.ClusterID {
-		return console.Usagef("the plan is for cluster %d, and %s is a PD of cluster %d",
+		return term.Usagef("the plan is for cluster %d, and %s is a PD of cluster %d",
 			p.ClusterID, o.pd[0], knownPD.ClusterID)
 	}
 	if len(stores) == 0 {
@@ -82,12 +82,12 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced},
 		Now:  a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		Step: a.sayStep, Show: func(s *repair.Overview) {
-			shown = preview.Problems(s)
+			shown = render.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
 		}}
 	if !o.yes {
 		options.Confirm = func(s *repair.Overview) (bool, error) {
-			return a.Ask(preview.Question(s), o.yes)
+			return a.Ask(render.Question(s), o.yes)
 		}
 	}
 	res, err := a.runCluster(ctx, stores, o.pd, options)
@@ -96,15 +96,15 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		err = cmp.Or(err, writeErr)
 	}
 	err = a.explainRefusal(screen, shown, err)
-	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
-		return screen.ClusterEnd(r, func() *console.Doc {
+	return printOutcome(a, res, err, func(r *repair.ClusterResult) *term.Doc {
+		return screen.ClusterEnd(r, func() *term.Doc {
 			// If the plan changes at most one store, no fence is left, and no release is
 			// needed.
 			if p.Busy() <= 1 {
 				return a.afterRepairDoc(plan.RestartOf(p), r.LossSummary, slices.Concat(o.pd, dirs),
 					"--plan", o.plan)
 			}
-			d := new(console.Doc)
+			d := new(term.Doc)
 			d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)
 			return d
 		})
@@ -125,14 +125,14 @@ func (a *app) writeResults(path string, all []*agent.Result) error {
 			return err
 		}
 	}
-	return base.WriteOutputBytes(a.FS, path, b.Bytes())
+	return fsys.WriteOutputBytes(a.FS, path, b.Bytes())
 }
 
 // applyToPD is apply for directories of PD alone. It moves region-meta, PD's database of regions,
 // into the backup of the plan. PD then no longer knows the regions from before the repair.
 func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) error {
 	if o.dryRun || o.out != "" {
-		return console.Usagef("--dry-run and -o apply only to stores: omit them, " +
+		return term.Usagef("--dry-run and -o apply only to stores: omit them, " +
 			"or specify a store")
 	}
 	members, err := a.Reach(o.pd)
@@ -144,14 +144,14 @@ func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) erro
 	}); err != nil {
 		return err
 	}
-	var d console.Doc
+	var d term.Doc
 	for _, m := range a.AtAll(members) {
 		err := agent.SetMetaAside.Do(ctx, m, agent.Stamp{PlanID: p.PlanID, Version: a.Version,
 			Now: a.Now()})
 		if err != nil {
 			return err
 		}
-		d.Verdict(console.OK, "Done: the region cache of %s is cleared.", m.Dir())
+		d.Verdict(term.OK, "Done: the region cache of %s is cleared.", m.Dir())
 	}
 	return a.OutputDoc(struct {
 		PlanID string   `json:"plan_id"`

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -86,7 +86,7 @@ func TestApplyOfAllStoresChecksAllFirst(t *testing.T) {
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1")
 	s.run(0, "recover --quick --failed-stores 1,5,9 -n -o /plan"+s.all())
-	shop.ChangeRow(t, base.NewMem(s.mem), "/store1")
+	shop.ChangeRow(t, fsys.NewMem(s.mem), "/store1")
 	s.run(12, "apply -y --plan /plan -o /all"+s.all())
 	s.wantFences("a refusal", "")
 	if _, err := s.mem.Stat("/all"); err == nil {
@@ -98,7 +98,7 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
-	shop.ChangeRow(t, base.NewMem(s.mem), "/store3")
+	shop.ChangeRow(t, fsys.NewMem(s.mem), "/store3")
 	// A plan from reports keeps that replica. One of recover would replace it.
 	if status, out := s.plan("--to-ts 470610641898176515", "--force=most-rows-lost"); status != 0 {
 		t.Fatalf("plan: status %d\n%s", status, out)
@@ -119,7 +119,7 @@ func TestPlanShowsTearsThatLocksProve(t *testing.T) {
 	s := newCarried(t, "multi3-lost2", "/store0", "/store1", "/store2")
 	var newest mvcc.TS
 	for _, dir := range s.dirs {
-		shop.Write(t, base.NewMem(s.mem), dir, func(store *scan.Store, ov *rocks.Overlay) {
+		shop.Write(t, fsys.NewMem(s.mem), dir, func(store *scan.Store, ov *rocks.Overlay) {
 			var err error
 			if newest == 0 {
 				newest, err = store.NewestCommit()

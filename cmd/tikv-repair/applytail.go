@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 )
 
 // applyTailCmd returns the command apply-tail. It applies the committed, unapplied raft log entries
@@ -12,7 +12,7 @@ import (
 func (a *app) applyTailCmd() *cobra.Command {
 	var o editOptions
 	var to uint64
-	cmd := console.Command("apply-tail", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("apply-tail", func(cmd *cobra.Command, args []string) error {
 		stores, err := a.Reach(args)
 		if err != nil {
 			return err
@@ -26,14 +26,14 @@ func (a *app) applyTailCmd() *cobra.Command {
 		if o.sources, err = a.Reach(from); err != nil {
 			return err
 		}
-		ra := region.Args{Regions: o.ids(), To: to}
+		ra := regionedit.Args{Regions: o.ids(), To: to}
 		for _, s := range o.sources {
 			ra.From = append(ra.From, s.Name)
 		}
-		return a.editRegions(cmd, args[0], region.ApplyTail, ra, &o)
+		return a.editRegions(cmd, args[0], regionedit.ApplyTail, ra, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
-	cmd.Flags().Var(new(console.Places), "from",
+	cmd.Flags().Var(new(term.Places), "from",
 		"data `directory` of a more complete store; repeat for more")
 	cmd.Flags().Uint64Var(&to, "to-index", 0, "apply entries up to this `index`")
 	return cmd

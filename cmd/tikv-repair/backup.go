@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // A repair keeps the old files of each directory in a backup. The command undo puts them back, and
@@ -25,7 +25,7 @@ func (a *app) discardCmd() *cobra.Command { return a.backupCmd("discard", a.runD
 func (a *app) backupCmd(name string,
 	run func(context.Context, []string, backupOptions) error) *cobra.Command {
 	var flags backupOptions
-	cmd := console.Command(name, func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command(name, func(cmd *cobra.Command, args []string) error {
 		// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 		if err := a.OneStore(args); err != nil {
 			return err
@@ -33,11 +33,11 @@ func (a *app) backupCmd(name string,
 		return run(cmd.Context(), args, flags)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if flags.until != "" && undoneUntil[backup.UndoStep(flags.until)] == "" {
-			return console.Usagef("--until is check, fence or restore, not %q", flags.until)
+		if flags.until != "" && undoneUntil[undo.UndoStep(flags.until)] == "" {
+			return term.Usagef("--until is check, fence or restore, not %q", flags.until)
 		}
 		if flags.plan != "" && flags.planID != "" {
-			return console.Usagef("--plan and --plan-id exclude each other")
+			return term.Usagef("--plan and --plan-id exclude each other")
 		}
 		if flags.plan != "" {
 			a.checkBeforeStop = func() error { return a.checkPlanFile(flags.plan) }
@@ -58,18 +58,18 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 		return err
 	}
 	dirs := a.AtAll(stores)
-	backups, err := backup.UndoAll(ctx, dirs, options)
+	backups, err := undo.UndoAll(ctx, dirs, options)
 	if err != nil {
 		return err
 	}
 	results := pairWithDirs(backups, dirs)
-	anyChanged := slices.ContainsFunc(results, func(u preview.Undone) bool { return !u.Unchanged })
+	anyChanged := slices.ContainsFunc(results, func(u render.Undone) bool { return !u.Unchanged })
 	if flags.until != "" && anyChanged { // say only how far the undo has come
-		d := new(console.Doc)
+		d := new(term.Doc)
 		d.Line("%s", undoneUntil[options.Until])
 		return a.outputBackups(backups, dirs, d)
 	}
-	d := preview.UndoEnd(results)
+	d := render.UndoEnd(results)
 	state := a.deployed.AdviseOnHold(a.AdviseOnStart(ctx, a.StateOnAllHosts(ctx, stores)))
 	for _, b := range backups {
 		b.SetNext(state.Next)
@@ -91,15 +91,15 @@ func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions
 		return state.Refusal("discard")
 	}
 	dirs := a.AtAll(stores)
-	backups, err := backup.DiscardAll(ctx, dirs, options)
+	backups, err := undo.DiscardAll(ctx, dirs, options)
 	if err != nil {
 		return err
 	}
-	return a.outputBackups(backups, dirs, preview.DiscardEnd(pairWithDirs(backups, dirs)))
+	return a.outputBackups(backups, dirs, render.DiscardEnd(pairWithDirs(backups, dirs)))
 }
 
 // forbidsDiscard tells whether a mixed repair still needs the backup, to be finished or undone.
-func forbidsDiscard(state backup.State, repairID string) bool {
+func forbidsDiscard(state undo.State, repairID string) bool {
 	isOtherRepair := repairID != "" && repairID != state.RepairID // it may be deleted, to make room
 	// If another run has locked a store, discard fails at that lock anyway.
 	lockedByOtherRun := len(state.Busy) > 0
@@ -125,19 +125,19 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 
 // undoneUntil has the last line of undo --until. The operator takes all stores through one step
 // before the next.
-var undoneUntil = map[backup.UndoStep]string{
-	backup.UndoCheck: "Checked; nothing was written. When all stores are checked, " +
+var undoneUntil = map[undo.UndoStep]string{
+	undo.UndoCheck: "Checked; nothing was written. When all stores are checked, " +
 		"use --until fence.",
-	backup.UndoFence: "Fenced: TiKV cannot start. When all stores are fenced, use --until restore.",
-	backup.UndoRestore: "Restored, and still fenced. When all stores are restored, repeat " +
+	undo.UndoFence: "Fenced: TiKV cannot start. When all stores are fenced, use --until restore.",
+	undo.UndoRestore: "Restored, and still fenced. When all stores are restored, repeat " +
 		"without --until.",
 }
 
 // resolveBackupFlags turns the flags into options. The operator has to answer
 // question before anything changes.
 func (a *app) resolveBackupFlags(args []string, flags backupOptions,
-	question string) (backup.Options, error) {
-	o := backup.Options{RepairID: flags.planID, Spell: a.Spell, Until: backup.UndoStep(flags.until)}
+	question string) (undo.Options, error) {
+	o := undo.Options{RepairID: flags.planID, Spell: a.Spell, Until: undo.UndoStep(flags.until)}
 	if flags.plan != "" {
 		p, err := a.readPlanFile(flags.plan)
 		if err != nil {
@@ -148,12 +148,12 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	// Let the command reach the other directories that a backup names. An entire deployment needs
 	// none of them: each node is given, or left out on purpose.
 	if a.deployed == nil || !a.deployed.IsEntire() {
-		o.Reach = func(pdDirs []string) []ask.Client { return a.AtAll(a.TryReach(pdDirs)) }
-		o.Others = func(storeDirs []string) []ask.Client {
+		o.Reach = func(pdDirs []string) []rpc.Client { return a.AtAll(a.TryReach(pdDirs)) }
+		o.Others = func(storeDirs []string) []rpc.Client {
 			return a.reachOrWarn(a.currentStoreDirs(args, storeDirs))
 		}
 	}
-	o.Confirm = func(chosen []*backup.Repair) (bool, error) {
+	o.Confirm = func(chosen []*undo.Repair) (bool, error) {
 		a.sayChosen(chosen)
 		return a.Ask(question, flags.yes)
 	}
@@ -179,8 +179,8 @@ func (a *app) currentStoreDirs(args, recorded []string) []string {
 }
 
 // reachOrWarn returns the stores that it can connect to, and warns of the others.
-func (a *app) reachOrWarn(places []string) []ask.Client {
-	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {
+func (a *app) reachOrWarn(places []string) []rpc.Client {
+	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s term.Store) bool {
 		if s.Err != nil {
 			a.Warn("%v", s.Err)
 		}
@@ -189,9 +189,9 @@ func (a *app) reachOrWarn(places []string) []ask.Client {
 }
 
 // sayChosen describes each repair once, with the backups of all its directories.
-func (a *app) sayChosen(chosen []*backup.Repair) {
+func (a *app) sayChosen(chosen []*undo.Repair) {
 	for i, b := range chosen {
-		same := func(other *backup.Repair) bool { return other.RepairID == b.RepairID }
+		same := func(other *undo.Repair) bool { return other.RepairID == b.RepairID }
 		if slices.IndexFunc(chosen, same) < i { // this repair is described already
 			continue
 		}
@@ -214,23 +214,23 @@ func (a *app) sayChosen(chosen []*backup.Repair) {
 			command += " to " + b.ToTime
 		}
 		if len(chosen) > 1 {
-			where = ", in " + text.Plural(dirs, "directory", "directories")
+			where = ", in " + humanize.Plural(dirs, "directory", "directories")
 		}
 		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID, command, b.Started,
-			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
-			console.Bytes(uint64(bytes)), where)
+			strings.Join(slices.Compact(states), " or "), humanize.Plural(files, "file", "files"),
+			term.Bytes(uint64(bytes)), where)
 	}
 }
 
-func pairWithDirs(backups []*backup.Repair, dirs []ask.Client) (results []preview.Undone) {
+func pairWithDirs(backups []*undo.Repair, dirs []rpc.Client) (results []render.Undone) {
 	for i, b := range backups {
-		results = append(results, preview.Undone{Dir: dirs[i].Dir(), Repair: b})
+		results = append(results, render.Undone{Dir: dirs[i].Dir(), Repair: b})
 	}
 	return results
 }
 
 // outputBackups prints d or, with --json, the backups.
-func (a *app) outputBackups(backups []*backup.Repair, dirs []ask.Client, d *console.Doc) error {
+func (a *app) outputBackups(backups []*undo.Repair, dirs []rpc.Client, d *term.Doc) error {
 	if len(dirs) == 1 {
 		return a.OutputDoc(backups[0], d)
 	}
@@ -239,11 +239,11 @@ func (a *app) outputBackups(backups []*backup.Repair, dirs []ask.Client, d *cons
 
 // finishedBackups is the JSON form of the result of undo and discard for several stores.
 type finishedBackups struct {
-	Stores []*backup.Repair `json:"stores"`
+	Stores []*undo.Repair `json:"stores"`
 }
 
-// Spell implements console.Advised.
-func (f finishedBackups) Spell(spell advice.Speller) {
+// Spell implements term.Advised.
+func (f finishedBackups) Spell(spell hint.Speller) {
 	for _, b := range f.Stores {
 		b.Spell(spell)
 	}

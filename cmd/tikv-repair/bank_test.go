@@ -13,10 +13,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 	logs "github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
@@ -57,7 +58,7 @@ func eachBank(t *testing.T, f func(*site)) {
 }
 
 func (s *site) file(name string) []byte {
-	b, err := base.ReadFile(base.NewMem(s.mem), name)
+	b, err := fsys.ReadFile(fsys.NewMem(s.mem), name)
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -73,7 +74,7 @@ func (s *site) run(status int, line string, dirs ...string) (stdout, stderr stri
 	env.Now = func() time.Time { return now }
 	s.runs++
 	if s.inject != nil {
-		env.FS = base.NewMem(errorfs.Wrap(s.mem, s.inject))
+		env.FS = fsys.NewMem(errorfs.Wrap(s.mem, s.inject))
 	}
 	if got := newApp(env).Run(s.Context(), append(strings.Fields(line), dirs...)); got != status {
 		s.Fatalf("%s: status %d, want %d\n%s%s", line, got, status, &out, &talk)
@@ -85,7 +86,7 @@ func (s *site) failed() string {
 	if len(s.facts.Failed) == 0 {
 		return ""
 	}
-	return " --failed-stores " + strings.ReplaceAll(text.IDs(s.facts.Failed), " ", "") + " "
+	return " --failed-stores " + strings.ReplaceAll(humanize.IDs(s.facts.Failed), " ", "") + " "
 }
 
 // recover runs recover, and returns its plan.
@@ -124,7 +125,7 @@ func TestBankIsTornWithoutT(t *testing.T) {
 	fixtures.Long(t)
 	eachBank(t, func(s *site) {
 		c := s.recover(0, "--pd /pd --dry-run --html /page.html").Consistency
-		if c.State != plan.TxnsTorn || c.Torn == 0 || c.Torn > len(s.facts.Torn)+8 ||
+		if c.State != report.TxnsTorn || c.Torn == 0 || c.Torn > len(s.facts.Torn)+8 ||
 			uint64(c.TornSince) <= s.facts.WholeUntil || c.Price == nil || c.Price.Commits == 0 ||
 			slices.ContainsFunc(c.TornIn.IDs, func(id int64) bool {
 				return slices.Contains(s.facts.Idle, id)
@@ -175,7 +176,7 @@ func TestBankBalancesAtTheConsistentT(t *testing.T) {
 		// The site of DR Auto-Sync was restarted after T, so its MANIFEST proves nothing about GC.
 		if c := p.Consistency; !c.HoldsWithoutGC() || c.Collected != (s.facts.Failed[0] == 4) ||
 			c.TS != p.ToTS || c.Price.Commits == 0 ||
-			c.State != plan.TxnsWhole && !c.Collected &&
+			c.State != report.TxnsWhole && !c.Collected &&
 				!slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
 			s.Errorf("%+v", c)
 		}
@@ -369,7 +370,7 @@ func TestRepairCommitsThePrimary(t *testing.T) {
 // eachStore calls f with each store as TiKV has it after it has applied its logs.
 func (s *site) eachStore(f func(*scan.Store) error) {
 	for _, dir := range s.dirs {
-		st, err := scan.Open(base.NewMem(s.mem), dir, scan.Options{})
+		st, err := scan.Open(fsys.NewMem(s.mem), dir, scan.Options{})
 		if err != nil {
 			s.Fatal(err)
 		}

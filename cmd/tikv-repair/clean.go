@@ -3,24 +3,24 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 )
 
 func (a *app) cleanCmd() *cobra.Command {
 	var dryRun, yes, space bool
 	checkCount := func(dirs int) error {
 		if dirs > 1 && (a.Keys.Config != "" || a.Overridden()) {
-			return console.Usagef("--config and the flags for directories are for one store: " +
+			return term.Usagef("--config and the flags for directories are for one store: " +
 				"clean one store at a time")
 		}
 		return nil
 	}
-	cmd := console.Command("clean", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("clean", func(cmd *cobra.Command, args []string) error {
 		if space {
 			if a.Keys.Config != "" {
-				return console.Usagef("--space and --config cannot be combined")
+				return term.Usagef("--space and --config cannot be combined")
 			}
 			return a.cleanSpace(cmd.Context(), args, dryRun, yes)
 		}
@@ -37,8 +37,8 @@ func (a *app) cleanCmd() *cobra.Command {
 			return err
 		}
 		res, err := a.cleanAll(cmd.Context(), args, o)
-		return printOutcome(a, res, err, func(r *clean.Result) *console.Doc {
-			return warnOfMove(place, preview.CleanEnd(r))
+		return printOutcome(a, res, err, func(r *clean.Result) *term.Doc {
+			return warnOfMove(place, render.CleanEnd(r))
 		})
 	})
 	cmd.PreRun = func(*cobra.Command, []string) {

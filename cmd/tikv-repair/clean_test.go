@@ -9,11 +9,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -45,7 +45,7 @@ func files(t *testing.T, mem *vfs.MemFS, dir string) map[string]string {
 	}
 	out := map[string]string{}
 	for _, n := range names {
-		b, err := base.ReadFile(base.NewMem(mem), dir+"/"+n)
+		b, err := fsys.ReadFile(fsys.NewMem(mem), dir+"/"+n)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,11 +147,11 @@ func vfsCopy(from, to *vfs.MemFS, src, dest string) error {
 		return err
 	}
 	if !st.IsDir() {
-		b, err := base.ReadFile(base.NewMem(from), src)
+		b, err := fsys.ReadFile(fsys.NewMem(from), src)
 		if err != nil {
 			return err
 		}
-		return base.WriteFileSync(base.NewMem(to), dest, b, "")
+		return fsys.WriteFileSync(fsys.NewMem(to), dest, b, "")
 	}
 	if err := to.MkdirAll(dest, 0o755); err != nil {
 		return err

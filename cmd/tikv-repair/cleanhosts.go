@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 // cleanArgs are the arguments of askClean and askSpace.
@@ -27,25 +27,25 @@ type cleanArgs struct {
 	DryRun, Yes, OnlyDamaged bool
 }
 
-func cleanOptions(a *look.App, dryRun bool) clean.Options {
+func cleanOptions(a *readcmd.App, dryRun bool) clean.Options {
 	return clean.Options{Overrides: a.ScanOptions().Overrides, Config: a.Keys.Config,
 		DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
 }
 
 var (
-	askSee   = ask.New("clean/see", surveyForClean)
-	askClean = ask.New("clean", cleanOne).Checked(ask.NotNil)
-	askSpace = ask.New("clean/space", cleanSpace).Checked(ask.NotNil)
+	askSee   = rpc.New("clean/see", surveyForClean)
+	askClean = rpc.New("clean", cleanOne).Checked(rpc.NotNil)
+	askSpace = rpc.New("clean/space", cleanSpace).Checked(rpc.NotNil)
 )
 
-func surveyForClean(j look.Job, _ context.Context, _ ask.Empty) (clean.Seen, error) {
+func surveyForClean(j readcmd.Job, _ context.Context, _ rpc.Empty) (clean.Seen, error) {
 	const dryRun = false
 	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, dryRun))
 	s.Dir = j.Name
 	return s, err
 }
 
-func cleanOne(j look.Job, _ context.Context, c cleanArgs) (res *clean.Result, err error) {
+func cleanOne(j readcmd.Job, _ context.Context, c cleanArgs) (res *clean.Result, err error) {
 	o := cleanOptions(j.App, c.DryRun)
 	o.OnlyDamaged = c.OnlyDamaged
 	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
@@ -54,14 +54,14 @@ func cleanOne(j look.Job, _ context.Context, c cleanArgs) (res *clean.Result, er
 	o.Preview = func(r *clean.Result) { res = r }
 	o.Confirm = func() (bool, error) { return c.Yes, nil }
 	_, err = clean.Run(j.FS, []string{j.Dir}, o)
-	if err != nil && !errors.Is(err, base.ErrDeclined) {
+	if err != nil && !errors.Is(err, errs.ErrDeclined) {
 		return nil, err
 	}
 	res.Dirs[0].Dir = j.Name
 	return res, nil
 }
 
-func cleanSpace(j look.Job, _ context.Context, c cleanArgs) (*clean.SpaceResult, error) {
+func cleanSpace(j readcmd.Job, _ context.Context, c cleanArgs) (*clean.SpaceResult, error) {
 	return clean.Space(j.FS, []string{j.Dir},
 		clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
 }
@@ -74,7 +74,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	}
 	// During a mixed repair, clean may run only if it is the suggested next step.
 	if _, err := a.refuseIfMixed(ctx, clean.Command, stores,
-		func(s backup.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
+		func(s undo.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
 		return nil, err
 	}
 	if !anyRemote(stores) {
@@ -83,7 +83,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	// Each host cleans alone, so it first learns about the other directories.
 	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
-		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), ask.Empty{}, nil); err != nil {
+		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), rpc.Empty{}, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -150,15 +150,15 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 }
 
 // reachOnce is Reach, but refuses a remote directory that is given twice.
-func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
+func (a *app) reachOnce(dirs []string) ([]term.Store, error) {
 	stores, err := a.Reach(dirs)
 	if err != nil {
 		return stores, err
 	}
 	for i, s := range stores {
-		hasSameName := func(t console.Store) bool { return t.Name == s.Name }
+		hasSameName := func(t term.Store) bool { return t.Name == s.Name }
 		if s.Session != nil && slices.ContainsFunc(stores[:i], hasSameName) {
-			return stores, console.Usagef("%s is specified twice", s.Name)
+			return stores, term.Usagef("%s is specified twice", s.Name)
 		}
 	}
 	return stores, nil
@@ -166,8 +166,8 @@ func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
 
 // askAll asks all stores, even if some fail, and passes each answer to add. It returns the first
 // error.
-func askAll[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
-	stores []console.Store, args cleanArgs, add func(R)) error {
+func askAll[R any](ctx context.Context, a *app, q rpc.Question[cleanArgs, R],
+	stores []term.Store, args cleanArgs, add func(R)) error {
 	var errs []error
 	for _, o := range q.Try(ctx, a.AtAll(stores), args) {
 		errs = append(errs, o.Err)
@@ -181,8 +181,8 @@ func askAll[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
 // markPartial turns the error of a lost connection into ErrPartial, because the change may have
 // begun.
 func markPartial(err error) error {
-	if !remote.Unreachable(err) {
+	if !transport.Unreachable(err) {
 		return err
 	}
-	return &base.Error{Class: base.ErrPartial, Op: "stopped half-way", Err: err}
+	return &errs.Error{Class: errs.ErrPartial, Op: "stopped half-way", Err: err}
 }

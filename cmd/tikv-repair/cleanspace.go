@@ -4,10 +4,10 @@ import (
 	"context"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
 // cleanSpace is clean with the flag --space.
@@ -18,7 +18,7 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	o := clean.SpaceOptions{Open: a.ScanOptions(), DryRun: dryRun,
 		Preview: func(r *clean.SpaceResult) {
 			for _, s := range r.Stores {
-				a.ShowDoc(look.SpaceDoc(s))
+				a.ShowDoc(readcmd.SpaceDoc(s))
 			}
 		},
 		Confirm: func() (bool, error) { return a.Ask("Delete these files permanently?", yes) },
@@ -27,15 +27,15 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	if err != nil {
 		return err
 	}
-	size := console.Bytes(uint64(res.Bytes))
-	var d console.Doc
+	size := term.Bytes(uint64(res.Bytes))
+	var d term.Doc
 	switch res.State {
 	case commit.StateUnchanged:
-		d.Verdict(console.OK, "Nothing to delete in %s.", strings.Join(dirs, ", "))
+		d.Verdict(term.OK, "Nothing to delete in %s.", strings.Join(dirs, ", "))
 	case commit.StateDryRun:
-		d.Verdict(console.Unmarked, "Dry run, nothing was deleted: %s would become free.", size)
+		d.Verdict(term.Unmarked, "Dry run, nothing was deleted: %s would become free.", size)
 	default:
-		d.Verdict(console.OK, "Done: deleted %s.", size)
+		d.Verdict(term.OK, "Done: deleted %s.", size)
 	}
 	return a.OutputDoc(res, &d)
 }

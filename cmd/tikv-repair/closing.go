@@ -4,25 +4,25 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/startup/location"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // spellClosing makes the steps that follow resume ready to paste.
 func (a *app) spellClosing(steps []restart.Step) []restart.Step {
-	steps = closing.Guard(closing.Order(steps, nil), advice.Say("`status DIR…`"), a.Spell)
+	steps = closing.Guard(closing.Order(steps, nil), hint.Say("`status DIR…`"), a.Spell)
 	a.SpellSteps(steps)
 	return steps
 }
 
 // closingSubject returns the cluster of this run. d and nodes are nil without a deployment.
-func (a *app) closingSubject(repair backup.State, dirs []string) (s closing.Subject,
+func (a *app) closingSubject(repair undo.State, dirs []string) (s closing.Subject,
 	d closing.Deployment, nodes deploy.Nodes) {
 	s = closing.Subject{RepairID: repair.RepairID, Dirs: dirs}
 	if t := a.deployed; t != nil {
@@ -43,7 +43,7 @@ func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 
 // findOpenSteps returns the closing steps that the cluster of some directories still needs. They
 // wait while another repair is under way.
-func (a *app) findOpenSteps(ctx context.Context, s backup.State, place location.Status,
+func (a *app) findOpenSteps(ctx context.Context, s undo.State, place relocation.Status,
 	dirs []string) []restart.Step {
 	if s.Mixed() || s.Resuming {
 		return nil
@@ -55,13 +55,13 @@ func (a *app) findOpenSteps(ctx context.Context, s backup.State, place location.
 		subject.RepairID = ""
 	}
 	for _, note := range notes.Find(subject) {
-		if s.Phase == backup.Done && s.RepairID != note.RepairID {
+		if s.Phase == undo.Done && s.RepairID != note.RepairID {
 			continue
 		}
 		steps, err := notes.FindOpen(ctx, note, deployment, nodes)
 		if err != nil {
 			a.Warn("the steps that resume has left in %s may still be open. Cannot ask PD: %s",
-				note.File, base.Reason(err))
+				note.File, errs.Reason(err))
 		}
 		open = append(open, steps...)
 	}

@@ -12,21 +12,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // collect is the first step of a repair through files: collect, plan, apply. It reads stores and
@@ -44,7 +44,7 @@ type collectOptions struct {
 
 func (a *app) collectCmd() *cobra.Command {
 	var o collectOptions
-	cmd := console.Command("collect", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("collect", func(cmd *cobra.Command, args []string) error {
 		return a.collect(cmd, args, &o)
 	})
 	cmd.Args = dirsOrPD(&o.pd)
@@ -52,10 +52,10 @@ func (a *app) collectCmd() *cobra.Command {
 	f.StringVarP(&o.out, "output", "o", "", "write the report to this `file`")
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will rewind, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
-	f.Var((*console.Places)(&o.pd), "pd",
+	f.Var((*term.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.answer, "answer", "", "answer the questions of this `plan`")
-	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
+	f.BoolVar(&o.quick, "quick", false, term.QuickHelp)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"the raft directory is missing, and permanently lost")
 	a.StoreFlags(f)
@@ -70,7 +70,7 @@ func dirsOrPD(pd *[]string) cobra.PositionalArgs {
 			return nil
 		}
 		const many = true
-		return console.DirArgs(many)(cmd, args)
+		return term.DirArgs(many)(cmd, args)
 	}
 }
 
@@ -100,14 +100,14 @@ type collectedStore struct {
 func (o *collectOptions) check(dirs []string) error {
 	switch {
 	case o.out == "":
-		return console.Usagef("missing flag: -o FILE, the file for the report")
+		return term.Usagef("missing flag: -o FILE, the file for the report")
 	case o.answer != "" && o.toTS+o.safePoint != "":
-		return console.Usagef("--answer takes everything from the plan: " +
+		return term.Usagef("--answer takes everything from the plan: " +
 			"omit --to-ts and --safe-point")
 	case o.answer != "" && len(o.pd) > 0:
-		return console.Usagef("--answer is about stores: omit --pd")
+		return term.Usagef("--answer is about stores: omit --pd")
 	case len(dirs) == 0 && o.toTS+o.safePoint != "":
-		return console.Usagef("--to-ts and --safe-point go into reports of stores: leave them " +
+		return term.Usagef("--to-ts and --safe-point go into reports of stores: leave them " +
 			"out, or specify the stores")
 	}
 	return nil
@@ -117,7 +117,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	dirs = a.WithoutLinks(dirs)
 	dirsErr := a.OneStore(dirs)
 	flagsErr := o.check(dirs)
-	outErr := report.MayReplace(a.FS, o.out, report.ReportFile)
+	outErr := collect.MayReplace(a.FS, o.out, collect.ReportFile)
 	if err := cmp.Or(dirsErr, flagsErr, outErr); err != nil {
 		return err
 	}
@@ -137,10 +137,10 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	}
 	if o.answer != "" && len(args.Answer.File.AllQuestions()) == 0 {
 		// Write an empty file, so that a script can take the same steps for every plan.
-		if err := base.WriteOutputBytes(a.FS, o.out, nil); err != nil {
+		if err := fsys.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
 		}
-		var d console.Doc
+		var d term.Doc
 		d.Next("Nothing to do: %s has no questions. Next, on each store: `apply --plan %F DIR`",
 			o.answer, o.answer)
 		return a.PrintDoc(&d)
@@ -165,13 +165,13 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 }
 
 // writeReport writes the report of PD, and those of all stores.
-func (a *app) writeReport(ctx context.Context, stores []console.Store, file string,
+func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
 	args collectArgs) (*collectResult, error) {
-	c := &collectResult{File: file, Format: plan.ReportFormat, Stores: []collectedStore{},
+	c := &collectResult{File: file, Format: report.ReportFormat, Stores: []collectedStore{},
 		PD: []collectedPD{}}
-	err := report.WriteFile(a.FS, file, func(w io.Writer) error {
+	err := collect.WriteFile(a.FS, file, func(w io.Writer) error {
 		for _, p := range args.PD {
-			if err := report.WritePD(w, p); err != nil {
+			if err := collect.WritePD(w, p); err != nil {
 				return err
 			}
 			c.PD = append(c.PD, collectedPD{args.PDDirs, p.ClusterID, len(p.Stores),
@@ -181,7 +181,7 @@ func (a *app) writeReport(ctx context.Context, stores []console.Store, file stri
 		for _, s := range all {
 			c.Stores, c.tablets = append(c.Stores, s.Store), c.tablets || s.Tablets
 		}
-		return cmp.Or(err, base.TransientError(a.FS)) // it may have hit the files of PD
+		return cmp.Or(err, fsys.TransientError(a.FS)) // it may have hit the files of PD
 	})
 	return c, err
 }
@@ -192,11 +192,12 @@ type collectArgs struct {
 	ToTS, SafePoint             mvcc.TS
 	Consistent, Quick, RaftLost bool
 	Answer                      *sentPlan
-	PD                          []*plan.PDReport
+	PD                          []*report.PDReport
 	PDDirs                      []string
 }
 
-func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c collectArgs, err error) {
+func (a *app) collectArgs(o *collectOptions, evidence *describe.PDEvidence) (c collectArgs,
+	err error) {
 	// --answer implies --raft-lost, so that the operator need not repeat the flag of the report.
 	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
 	if evidence != nil {
@@ -204,15 +205,15 @@ func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c colle
 	}
 	// Consistent asks for a report whose T the command plan finds later. That is also needed for
 	// min-resolved-ts without --pd, because only PD knows that time.
-	waitsForPD := o.toTS == look.MinResolvedTS && evidence == nil
-	c.Consistent = o.toTS == console.Consistent || waitsForPD
+	waitsForPD := o.toTS == readcmd.MinResolvedTS && evidence == nil
+	c.Consistent = o.toTS == term.Consistent || waitsForPD
 	if o.toTS != "" && !c.Consistent {
 		if c.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return c, err
 		}
 	}
 	if o.safePoint != "" {
-		if c.SafePoint, err = look.ParseSafePoint(o.safePoint); err != nil {
+		if c.SafePoint, err = readcmd.ParseSafePoint(o.safePoint); err != nil {
 			return c, err
 		}
 	}
@@ -228,7 +229,7 @@ func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c colle
 
 // options returns the options with which one store writes its report. With --answer, the store
 // answers the questions of a plan instead, and must be read as that plan expects.
-func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
+func (c collectArgs) options(a *readcmd.App) (ro agent.CollectOptions, err error) {
 	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
 	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
 	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
@@ -252,10 +253,11 @@ type collectAnswer struct {
 	Tablets bool
 }
 
-var askCollect = ask.NewOutput("collect", collectStore)
+var askCollect = rpc.NewOutput("collect", collectStore)
 
 // collectStore writes the report of one store.
-func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer) (r collectAnswer,
+func collectStore(a readcmd.Job, ctx context.Context, c collectArgs,
+	out io.Writer) (r collectAnswer,
 	err error) {
 	// Damage does not fail collect (Known), because the report passes all of it to the planner.
 	a.Known = func(problem.Problem) bool { return true }
@@ -287,7 +289,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 			// PD is given. Refuse a store of another cluster, and one of TiFlash.
 			pd := c.PD[0]
 			if !s.IdentLost && s.Ident.ClusterID != pd.ClusterID {
-				err := console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
+				err := term.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
 					a.Name, s.Ident.ClusterID, c.PDDirs[0], pd.ClusterID)
 				return s, errors.Join(err, s.Close())
 			}
@@ -305,27 +307,28 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	a.TellOpened(s)
 	r.Store, r.Tablets = collectedStore{a.Name, s.Ident.StoreID, int(regions)}, s.Layout.Tablets
 	// The planner would take the effects of a transient error for damage.
-	return r, cmp.Or(err, base.TransientError(a.FS))
+	return r, cmp.Or(err, fsys.TransientError(a.FS))
 }
 
 // doc returns the text of the result, with the next command. answers is true for --answer.
-func (c *collectResult) doc(answers bool) *console.Doc {
-	d := new(console.Doc)
+func (c *collectResult) doc(answers bool) *term.Doc {
+	d := new(term.Doc)
 	for _, p := range c.PD {
 		d.Line("%s: PD of cluster %d, %s, %s", strings.Join(p.Dirs, ", "), p.ClusterID,
-			text.Plural(p.Stores, "store", "stores"), text.Plural(p.Regions, "region", "regions"))
+			humanize.Plural(p.Stores, "store", "stores"), humanize.Plural(p.Regions, "region",
+				"regions"))
 	}
-	d.List(len(c.Stores), 3*console.LinesShown, func(d *console.Doc, i int) {
+	d.List(len(c.Stores), 3*term.LinesShown, func(d *term.Doc, i int) {
 		if s := c.Stores[i]; s.StoreID == 0 {
 			d.Line("%s: a store without identity", s.Dir)
 		} else {
 			d.Line("%s: store %d, %s", s.Dir, s.StoreID,
-				text.Plural(s.Regions, "region", "regions"))
+				humanize.Plural(s.Regions, "region", "regions"))
 		}
 	})
-	next := advice.Say("`plan %F …`", c.File)
+	next := hint.Say("`plan %F …`", c.File)
 	if answers {
-		next = advice.Say("`plan REPORT… %F -o PLAN`", c.File)
+		next = hint.Say("`plan REPORT… %F -o PLAN`", c.File)
 	}
 	if c.tablets {
 		d.Line("Written to %s. plan refuses it, because a store is one of partitioned-raft-kv.",

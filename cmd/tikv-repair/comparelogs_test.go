@@ -5,7 +5,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -15,7 +15,7 @@ func TestCompareCountsDifferentCommittedEntries(t *testing.T) {
 	w := newPower3(t)
 	const compare = "compare --region 8" + threeStores
 	commit := func(dir string, term uint64) {
-		w.must(many.AppendEntry(base.NewMem(w.mem), dir, 8,
+		w.must(many.AppendEntry(fsys.NewMem(w.mem), dir, 8,
 			func(raftstate.Region) eraftpb.Entry { return eraftpb.Entry{Term: term} }))
 	}
 	w.run(0, compare, "0 different")

@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // completeValues calls registerValues only if a shell asks for completions. It would slow down each
@@ -52,7 +52,7 @@ func repairIDs(dirs []string) []string {
 	var ids []string
 	for _, dir := range dirs {
 		// The shell has no place for an error: it then offers nothing.
-		backups, _ := backup.Status(base.NewOS(), dir)
+		backups, _ := undo.Status(fsys.NewOS(), dir)
 		for _, b := range backups {
 			ids = append(ids, b.RepairID)
 		}

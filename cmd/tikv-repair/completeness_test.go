@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -145,7 +145,7 @@ func (s *site) rewriteValue(at mvcc.TS, has, was, now string) {
 		key, value := must(hex.DecodeString(fields[0])), must(hex.DecodeString(fields[1]))
 		if bytes.HasPrefix(value, []byte(has)) {
 			putInto(s.T, s.mem, s.dirs, writeRecord(key, mvcc.WritePut, at, at+1),
-				plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, at),
+				report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, at),
 					Value: bytes.ReplaceAll(value, []byte(was), []byte(now))})
 			return
 		}
@@ -179,7 +179,7 @@ func TestEachReaderAvoidsAWrongReplica(t *testing.T) {
 		fmt.Sprintf("diff --from %d --to %d", at-1, at+1),
 		fmt.Sprintf("history --json --since %d --until %d", at-1, at+1)}
 	s := newSite(t, "tidb-mistakes")
-	rows, _ := s.run(0, fmt.Sprintf("dump --at %d --from %X", at, show.TableRowKey(117, 0)),
+	rows, _ := s.run(0, fmt.Sprintf("dump --at %d --from %X", at, describe.TableRowKey(117, 0)),
 		s.dirs...)
 	transfer := must(hex.DecodeString(strings.Fields(rows)[0]))
 	deletion := writeRecord(transfer, mvcc.WriteDelete, at, at+1)
@@ -213,7 +213,7 @@ func TestHistoryCountsDroppedTables(t *testing.T) {
 	}
 	at := must(mvcc.ParseTS(beforeMistakes))
 	putInto(t, s.mem, s.dirs,
-		writeRecord(show.TableRowKey(tables[0].ID, 1), mvcc.WriteDelete, at+1, at+2))
+		writeRecord(describe.TableRowKey(tables[0].ID, 1), mvcc.WriteDelete, at+1, at+2))
 	out, _ = s.run(0, "history --verbose --since "+beforeMistakes+" --until "+afterMistakes,
 		s.dirs...)
 	s.wantTexts(out, "shop.archive")
@@ -223,7 +223,7 @@ func TestHistoryCountsDroppedTables(t *testing.T) {
 func TestRerunOfADumpKnowsTheDamage(t *testing.T) {
 	t.Parallel()
 	s := &site{T: t, mem: shop.Mem(t)}
-	fs := base.NewMem(s.mem)
+	fs := fsys.NewMem(s.mem)
 	addRows(t, fs, "/data", 3000)
 	store := must(scan.Open(fs, "/data", scan.Options{}))
 	sst := store.DB.TablePath(slices.MaxFunc(store.DB.CF(scan.CFWrite).Files(),

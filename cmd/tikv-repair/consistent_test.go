@@ -12,9 +12,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -48,7 +50,7 @@ func survivors(t *testing.T, fixture string, dirs ...string) *site {
 		if slices.Contains(dirs, dir) {
 			continue
 		}
-		st, err := scan.Open(base.NewMem(s.mem), dir, scan.Options{NoRaft: true}.PastDamage())
+		st, err := scan.Open(fsys.NewMem(s.mem), dir, scan.Options{NoRaft: true}.PastDamage())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,22 +76,22 @@ func TestConsistentDoesNotReadOldRows(t *testing.T) {
 	s := newSite(t, "bank-lost2-catching-up-1")
 	want := s.recover(0, "--pd /pd --to-ts consistent --dry-run").ToTS
 	long := want.Time().AddDate(-1, 0, 0)
-	var records []plan.Record
+	var records []report.Record
 	for i := range uint64(50_000) {
 		key := append(binary.BigEndian.AppendUint64([]byte("t"), 130^1<<63), "_s"...)
 		ts := mvcc.FromTime(long.Add(time.Duration(i)*time.Millisecond), false)
-		records = append(records, plan.Record{CF: scan.CFWrite,
+		records = append(records, report.Record{CF: scan.CFWrite,
 			Key: mvcc.DataKey(binary.BigEndian.AppendUint64(key, i), ts),
 			Value: mvcc.Write{Type: mvcc.WritePut, StartTS: ts - 1,
 				HasShortValue: true}.Append(nil)})
 	}
-	old, err := many.AddSST(base.NewMem(s.mem), "/store0", 6, long.Add(time.Hour), records)
+	old, err := many.AddSST(fsys.NewMem(s.mem), "/store0", 6, long.Add(time.Hour), records)
 	if err != nil {
 		t.Fatal(err)
 	}
 	reads := 0
 	s.inject = func(op errorfs.Op) error {
-		reads += plan.Btoi(op.Path == old && op.Kind == errorfs.OpFileReadAt)
+		reads += replicastate.Btoi(op.Path == old && op.Kind == errorfs.OpFileReadAt)
 		return nil
 	}
 	got := s.recover(0, "--pd /pd --quick --threads 1 --dry-run").Consistency.TS

@@ -3,20 +3,20 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 )
 
 func (a *app) cutTailCmd() *cobra.Command {
 	var o editOptions
 	var keep bool
-	cmd := console.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
-		return a.editRegions(cmd, args[0], region.CutTail,
-			region.Args{Regions: o.ids(), KeepHistory: keep}, &o)
+	cmd := term.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.CutTail,
+			regionedit.Args{Regions: o.ids(), KeepHistory: keep}, &o)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if o.all == (len(o.regions) > 0) { // both flags, or neither
-			return console.Usagef("missing flag: --regions IDS, or --all")
+			return term.Usagef("missing flag: --regions IDS, or --all")
 		}
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/badinput"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
@@ -60,7 +60,7 @@ func (w *ward) run(args []string) said {
 	var stdout, stderr bytes.Buffer
 	status := newApp(memEnv(w.mem, &stdout, &stderr)).Run(context.Background(), args)
 	if args[0] == "collect" && status == 0 {
-		b, err := base.ReadFile(base.NewMem(w.mem), "/report")
+		b, err := fsys.ReadFile(fsys.NewMem(w.mem), "/report")
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -85,13 +85,13 @@ func admit(t *testing.T, mem *vfs.MemFS, dir string, at, end uint64, region int,
 // try damages one file, runs every command, and puts the file back.
 func (w *ward) try(f sick, label string, hurt []byte) {
 	name := path.Join(w.dir, f.name)
-	fs := base.NewMem(w.mem)
-	whole, err := base.ReadFile(fs, name)
+	fs := fsys.NewMem(w.mem)
+	whole, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	put := func(b []byte) {
-		if err := base.WriteFileSync(fs, name, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, name, b, ""); err != nil {
 			w.t.Fatal(err)
 		}
 	}
@@ -194,7 +194,7 @@ func TestReadersNameDamage(t *testing.T) {
 
 // damage hurts a file in many places, one at a time.
 func (w *ward) damage(f sick, r *rand.Rand) {
-	whole, err := base.ReadFile(base.NewMem(w.mem), path.Join(w.dir, f.name))
+	whole, err := fsys.ReadFile(fsys.NewMem(w.mem), path.Join(w.dir, f.name))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -245,13 +245,13 @@ func TestDamageHasOneName(t *testing.T) {
 	} {
 		t.Run(path.Base(c.file), func(t *testing.T) {
 			w := &ward{t: t, mem: fixtures.Mem(t, "single-titan"), dir: dir}
-			fs, name := base.NewMem(w.mem), path.Join(dir, c.file)
-			b, err := base.ReadFile(fs, name)
+			fs, name := fsys.NewMem(w.mem), path.Join(dir, c.file)
+			b, err := fsys.ReadFile(fs, name)
 			if err == nil {
 				err = fs.Remove(name)
 			}
 			if err == nil && c.hurt != nil {
-				err = base.WriteFileSync(fs, name, c.hurt(b), "")
+				err = fsys.WriteFileSync(fs, name, c.hurt(b), "")
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -305,8 +305,8 @@ func TestDamagedLastConfig(t *testing.T) {
 	const file = "/data/last_tikv.toml"
 	for name, content := range map[string]string{"empty": "", "zeros": "\x00", "cut": "a = tr"} {
 		mem := fixtures.Mem(t, "single-default")
-		fs := base.NewMem(mem)
-		if err := base.WriteFileSync(fs, file, []byte(content), ""); err != nil {
+		fs := fsys.NewMem(mem)
+		if err := fsys.WriteFileSync(fs, file, []byte(content), ""); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct {

@@ -12,28 +12,28 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/kinds"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/kinds"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // With --tiup or --kube, the operator names a cluster instead of its directories. This file wraps
-// each command: package target selects the servers (nodes), and stops them if necessary. The
+// each command: package ops selects the servers (nodes), and stops them if necessary. The
 // command then runs with the HOST:DIR arguments and the flags that the operator would have typed.
 
 func addDeploymentFlags(f *pflag.FlagSet) {
 	for _, kind := range kinds.All {
 		f.String(kind.Flag, "", kind.Help)
 	}
-	f.Var(new(console.List), "without", "exclude these hosts, `nodes` or pods")
+	f.Var(new(term.List), "without", "exclude these hosts, `nodes` or pods")
 }
 
 // addDeploymentSupport wraps the Args and RunE of a command, so that it can take its directories
@@ -43,16 +43,16 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch kind, err := kinds.Select(cmd.Flags().Changed); {
 		case err != nil:
-			return console.Usagef("%v", err)
+			return term.Usagef("%v", err)
 		case kind != nil && cmd.Name() == "plan":
-			return console.Usagef("plan reads reports, and no hosts: omit --%s", kind.Flag)
+			return term.Usagef("plan reads reports, and no hosts: omit --%s", kind.Flag)
 		case kind != nil:
 			return nil // RunE checks the arguments when the nodes are known
 		}
 		return checkArgs(cmd, args)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !console.NamesDeployment(cmd) {
+		if !term.NamesDeployment(cmd) {
 			return run(cmd, args)
 		}
 		err := a.runDeployed(cmd, args, func(dirs []string) error {
@@ -77,14 +77,14 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	}
 	a.Hosts.Close = func() {
 		if err := d.Close(); err != nil {
-			a.Warn("%v; %s", err, base.Advice(err))
+			a.Warn("%v; %s", err, errs.Advice(err))
 		}
 	}
 	// Suggested commands must repeat --tiup or --kube with the value that the deployment gives.
 	if err := a.SetHostFlag(d.Topology().Flag); err != nil {
 		return err
 	}
-	t := target.New(d, a.requestOf(cmd, args), a.targetEnv(cmd))
+	t := ops.New(d, a.requestOf(cmd, args), a.targetEnv(cmd))
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten, a.Hosts.WorkDir = t, t.RouteTo, t.Shorten, t.WorkDir
 	ctx := cmd.Context()
 	if err := t.Select(ctx); err != nil {
@@ -131,12 +131,12 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 		Ask: func(question string) (bool, error) {
 			const assumeYes = false // --yes does not answer these questions
 			yes, err := a.Ask(question, assumeYes)
-			if errors.Is(err, base.ErrDeclined) {
+			if errors.Is(err, errs.ErrDeclined) {
 				return false, nil
 			}
 			return yes, err
 		},
-		Reach: func(nodes deploy.Nodes) []ask.Client { return a.AtAll(a.TryReach(nodes.Dirs())) }}
+		Reach: func(nodes deploy.Nodes) []rpc.Client { return a.AtAll(a.TryReach(nodes.Dirs())) }}
 	return kind.Open(cmd.Context(), a.FS, cmd.Flag(kind.Flag).Value.String(), c)
 }
 
@@ -147,20 +147,20 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	if t == nil {
 		return err
 	}
-	if next := t.AdviseOn(ctx, console.ClassOf(err), err); next != nil {
+	if next := t.AdviseOn(ctx, term.ClassOf(err), err); next != nil {
 		err = advise(err, next)
 	}
-	var start advice.Message
+	var start hint.Message
 	steps := a.findStepsForDisabledUnits(ctx, err)
 	switch {
 	case t.LeavesServersHeld() && !a.ResultSuggests("resume"):
-		start = advice.Say("the servers stay stopped until you type: %s", t.Command("resume"))
+		start = hint.Say("the servers stay stopped until you type: %s", t.Command("resume"))
 	case err != nil && !t.IsCheck() && len(steps) == 1 && steps[0].Kind == restart.KindStart:
-		start = advice.Words("the servers are stopped and disabled. To start the cluster as it " +
+		start = hint.Words("the servers are stopped and disabled. To start the cluster as it " +
 			"is:\n    " + strings.Join(steps[0].Commands, " && "))
 	case len(steps) > 0:
-		var d console.Doc
-		d.Section("systemd").Append(look.RestartDoc(steps))
+		var d term.Doc
+		d.Section("systemd").Append(readcmd.RestartDoc(steps))
 		a.ShowDoc(&d)
 	}
 	switch {
@@ -172,7 +172,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	case a.NextStep(err) == nil:
 		return advise(err, start)
 	}
-	return advise(err, advice.Say("%s; %s", a.NextStep(err), start))
+	return advise(err, hint.Say("%s; %s", a.NextStep(err), start))
 }
 
 // findStepsForDisabledUnits returns the way to enable units, unless the output has one already.
@@ -183,7 +183,7 @@ func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restar
 		return nil
 	}
 	return t.StepsForDisabledUnits(ctx, func() bool {
-		isRefused := t.HasBegunRepair() || errors.Is(err, base.ErrDeclined) ||
+		isRefused := t.HasBegunRepair() || errors.Is(err, errs.ErrDeclined) ||
 			resume.FoundNoRepair(err)
 		switch {
 		case err != nil && !isRefused:
@@ -196,9 +196,9 @@ func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restar
 }
 
 // requestOf returns a command line as a value.
-func (a *app) requestOf(cmd *cobra.Command, args []string) target.Request {
+func (a *app) requestOf(cmd *cobra.Command, args []string) ops.Request {
 	has := cmd.Flags().Changed
-	return target.Request{Command: cmd.Name(), Args: args,
+	return ops.Request{Command: cmd.Name(), Args: args,
 		Without:       *listFlag(cmd, "without"),
 		FailedStores:  *listFlag(cmd, "failed-stores"),
 		TiFlashStores: *listFlag(cmd, "tiflash-stores"),
@@ -216,7 +216,7 @@ func (a *app) requestOf(cmd *cobra.Command, args []string) target.Request {
 }
 
 // setFlags gives a command the flags that name nodes.
-func (a *app) setFlags(cmd *cobra.Command, typed target.Arguments) error {
+func (a *app) setFlags(cmd *cobra.Command, typed ops.Arguments) error {
 	*listFlag(cmd, "without"), cmd.Flag("without").Changed = typed.Without, typed.Without != nil
 	*listFlag(cmd, "failed-stores") = typed.FailedStores
 	*listFlag(cmd, "tiflash-stores") = typed.TiFlashStores
@@ -224,7 +224,7 @@ func (a *app) setFlags(cmd *cobra.Command, typed target.Arguments) error {
 		if err := cmd.Flags().Set("pd", dir); err != nil {
 			return err
 		}
-		if _, takesOneDir := cmd.Flag("pd").Value.(*console.OnePlace); takesOneDir {
+		if _, takesOneDir := cmd.Flag("pd").Value.(*term.OnePlace); takesOneDir {
 			a.Args = append([]string{"--pd=" + dir}, a.Args...) // for the far end
 			break
 		}
@@ -233,36 +233,36 @@ func (a *app) setFlags(cmd *cobra.Command, typed target.Arguments) error {
 }
 
 // listFlag returns the value of a flag; an empty one if the command has no such flag.
-func listFlag(cmd *cobra.Command, flag string) *console.List {
+func listFlag(cmd *cobra.Command, flag string) *term.List {
 	if f := cmd.Flag(flag); f != nil {
-		return f.Value.(*console.List)
+		return f.Value.(*term.List)
 	}
-	return new(console.List)
+	return new(term.List)
 }
 
 func isSet(cmd *cobra.Command, flag string) bool {
 	return cmd.Flag(flag) != nil && cmd.Flag(flag).Value.String() == "true"
 }
 
-// targetConsole implements target.Hosts and target.Screen for one command.
+// targetConsole implements ops.Hosts and ops.Screen for one command.
 type targetConsole struct {
 	*app
 	cmd *cobra.Command
 }
 
-func (a *app) targetEnv(cmd *cobra.Command) target.Env {
+func (a *app) targetEnv(cmd *cobra.Command) ops.Env {
 	c := targetConsole{a, cmd}
-	return target.Env{FS: a.FS, CacheDir: a.CacheDir, Now: a.Now, Hosts: c, Screen: c}
+	return ops.Env{FS: a.FS, CacheDir: a.CacheDir, Now: a.Now, Hosts: c, Screen: c}
 }
 
-func (c targetConsole) Connect(dirs []string) (stores []ask.Client, errs []error) {
+func (c targetConsole) Connect(dirs []string) (stores []rpc.Client, errs []error) {
 	for _, place := range c.TryReach(dirs) {
 		stores, errs = append(stores, c.At(place)), append(errs, place.Err)
 	}
 	return stores, errs
 }
 
-func (c targetConsole) ReadRepairState(ctx context.Context, dirs []string) backup.State {
+func (c targetConsole) ReadRepairState(ctx context.Context, dirs []string) undo.State {
 	return c.State(ctx, c.TryReach(dirs))
 }
 
@@ -275,7 +275,7 @@ func (c targetConsole) WriteReports(ctx context.Context, dirs []string, quick bo
 
 func (c targetConsole) LogError(what string, err error) { c.Log.Info(what, "error", err.Error()) }
 
-func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(look.RestartDoc(steps)) }
+func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(readcmd.RestartDoc(steps)) }
 
 func (c targetConsole) ConfirmStop(stop deploy.Change, question string) error {
 	c.showChanges(c.cmd.Name()+" first makes these changes. No data changes yet:", stop)

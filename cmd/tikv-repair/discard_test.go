@@ -14,9 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -138,7 +138,7 @@ func TestResumeAfterEarlyDiscard(t *testing.T) {
 // playStart changes the stores as a start of TiKV does for the journals.
 func playStart(t *testing.T, disk *vfs.MemFS, stores string) {
 	for _, dir := range strings.Fields(stores) {
-		if err := base.WriteFileSync(base.NewMem(disk), dir+"/db/CURRENT",
+		if err := fsys.WriteFileSync(fsys.NewMem(disk), dir+"/db/CURRENT",
 			[]byte("MANIFEST-000999\n"), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +156,7 @@ func TestDiscardInServiceClosesTheRepair(t *testing.T) {
 			strings.Contains(out, "tikv-repair discard") {
 			t.Error(out)
 		}
-		if left, err := edit.List(base.NewMem(disk), "/store0"); err != nil || len(left) > 0 {
+		if left, err := journal.List(fsys.NewMem(disk), "/store0"); err != nil || len(left) > 0 {
 			t.Errorf("%d repairs, %v", len(left), err)
 		}
 	}
@@ -179,7 +179,7 @@ func TestUndoAfterDiscardOnAnIdleStore(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
 		"recover --yes --failed-stores 5,8,9 --force=empty-region,lost-schema --pd /pd"+stores)
 	for _, dir := range strings.Fields(stores) {
-		if must(edit.List(base.NewMem(disk), dir))[0].J.Idle {
+		if must(journal.List(fsys.NewMem(disk), dir))[0].J.Idle {
 			wantOn(t, disk, 0, "discard --yes "+dir, "open steps are kept")
 			wantOn(t, disk, 0, "undo --yes"+stores)
 			if state := stateOn(t, disk, stores); state != "undone " {
@@ -194,14 +194,14 @@ func TestUndoAfterDiscardOnAnIdleStore(t *testing.T) {
 func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
 		recoverSurvivors+" --to-ts 2026-11-21T04:58:57Z", "discard --yes"+twoStores)
-	fs := base.NewMem(disk)
-	file := must(edit.List(fs, "/store0"))[0].Backup() + "/plan.json"
+	fs := fsys.NewMem(disk)
+	file := must(journal.List(fs, "/store0"))[0].Backup() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)
-	if found := rows.Find(must(base.ReadFile(fs, file))); found != nil {
+	if found := rows.Find(must(fsys.ReadFile(fs, file))); found != nil {
 		t.Errorf("the record has %s", found)
 	}
 	other := repairedDisk(t, "multi5-lost3")
-	if err := base.WriteFileSync(base.NewMem(other), "/plan", must(base.ReadFile(fs, file)),
+	if err := fsys.WriteFileSync(fsys.NewMem(other), "/plan", must(fsys.ReadFile(fs, file)),
 		""); err != nil {
 		t.Fatal(err)
 	}
@@ -210,12 +210,12 @@ func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 
 // The search finds the values that TestNoFileHasPlaintextOfAnEncryptedStore finds in the plans.
 func TestRecordHasNoValues(t *testing.T) {
-	for _, damage := range []func(*testing.T, base.FS){loseRows, flipValue} {
+	for _, damage := range []func(*testing.T, fsys.FS){loseRows, flipValue} {
 		w := newSecretCluster(t, "v857-power3", false, damage)
 		w.want(0, "recover --yes"+withKey+secretStores)
 		w.want(0, "discard --yes"+withKey+secretStores)
 		leaks := w.leaks()
-		isRecord := func(name string) bool { return strings.Contains(name, edit.RecordPrefix) }
+		isRecord := func(name string) bool { return strings.Contains(name, journal.RecordPrefix) }
 		if leaks == nil || slices.ContainsFunc(leaks, isRecord) {
 			t.Errorf("these files have values: %q", leaks)
 		}
@@ -230,7 +230,7 @@ func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 		disk := clone(repaired)
 		var n atomic.Int64
 		env := memEnv(disk, io.Discard, io.Discard)
-		env.FS = base.NewMem(errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		env.FS = fsys.NewMem(errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && n.Add(1) > writes {
 				return syscall.EIO
 			}
@@ -240,7 +240,7 @@ func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 		for _, left := range []*vfs.MemFS{clone(disk), disk.CrashClone(vfs.CrashCloneCfg{})} {
 			before := stateOn(t, left, twoStores)
 			wantOn(t, left, 0, "discard --yes /store0")
-			repairs := must(backup.Status(base.NewMem(left), "/store0"))
+			repairs := must(undo.Status(fsys.NewMem(left), "/store0"))
 			if after := stateOn(t, left, twoStores); before != want || after != want ||
 				len(repairs) != 1 || !repairs[0].Discarded || repairs[0].Result == nil {
 				t.Fatalf("after %d writes: %s\nthen: %s\n%d repairs", writes, before, after,

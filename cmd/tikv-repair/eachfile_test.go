@@ -15,7 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -26,7 +26,7 @@ type operator struct {
 	t     *testing.T
 	mem   *vfs.MemFS
 	name  string   // of the fixture
-	disk  base.FS  // nil: mem
+	disk  fsys.FS  // nil: mem
 	flags []string // for every command
 	said  string   // by the commands that have changed the store
 }
@@ -198,7 +198,7 @@ func TestRecoverEachFile(t *testing.T) {
 		func(o *operator, file string) { o.must(o.mem.Remove(file)) },
 		func(o *operator, file string) { o.write(file, nil) },
 		func(o *operator, file string) {
-			data, err := base.ReadFile(base.NewMem(o.mem), file)
+			data, err := fsys.ReadFile(fsys.NewMem(o.mem), file)
 			o.must(err)
 			if len(data) > 0 {
 				data[len(data)/3] ^= 0x10

@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -37,10 +37,10 @@ func TestFixturesOnHosts(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.fixture, func(t *testing.T) {
 			s := newTwoSides(t, c.fixture)
-			fs := base.NewMem(s.far)
-			if b, err := base.ReadFile(fs, c.zeroed); err == nil && c.zeroed != "" {
+			fs := fsys.NewMem(s.far)
+			if b, err := fsys.ReadFile(fs, c.zeroed); err == nil && c.zeroed != "" {
 				clear(b[:4096])
-				if err := base.WriteFileSync(fs, c.zeroed, b, ""); err != nil {
+				if err := fsys.WriteFileSync(fs, c.zeroed, b, ""); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -88,7 +88,7 @@ func TestTrafficOfRecover(t *testing.T) {
 	ts := mvcc.TS(fixtures.Facts(t, "single-default").T3)
 	cost := func(regions, rows int) (calls int, sent, stored int64) {
 		dir := filepath.Join(fixtures.Dir(t, "single-default"), "data")
-		fs, n := base.NewOS(), new(hosts.Net)
+		fs, n := fsys.NewOS(), new(hosts.Net)
 		if err := many.Grow(fs, dir, ts, regions, regions); err != nil {
 			t.Fatal(err)
 		}
@@ -124,8 +124,8 @@ func TestUndoChecksAllStores(t *testing.T) {
 	if status, out := s.run(t, "recover --failed-stores 1,5,9"+stores, "yes"); status != 0 {
 		t.Fatal(out)
 	}
-	fs := base.NewMem(s.far)
-	if err := base.WriteFileSync(fs, "/store1/db/CURRENT", []byte("MANIFEST-000999\n"),
+	fs := fsys.NewMem(s.far)
+	if err := fsys.WriteFileSync(fs, "/store1/db/CURRENT", []byte("MANIFEST-000999\n"),
 		""); err != nil {
 		t.Fatal(err)
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -196,7 +196,7 @@ func TestSourceIsCut(t *testing.T) {
 		n := new(hosts.Net)
 		e := s.env(n, &out, "")
 		link := e.Remote.Link
-		e.Remote.Link = func(at remote.Address) (io.ReadWriteCloser, error) {
+		e.Remote.Link = func(at transport.Address) (io.ReadWriteCloser, error) {
 			pipes, err := link(at)
 			if at.Host != "h3" {
 				return pipes, err
@@ -236,15 +236,16 @@ func TestSilentSource(t *testing.T) {
 // mend refuses to delete a replica with rows that the other stores lack.
 func TestMendComparesRowsOnOtherHosts(t *testing.T) {
 	t.Parallel()
-	version := func(ts mvcc.TS) plan.Record {
+	version := func(ts mvcc.TS) report.Record {
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: ts - 1, HasShortValue: true,
 			ShortValue: []byte("v")}
-		return plan.Record{CF: "write", Key: mvcc.DataKey([]byte("trow"), ts), Value: w.Append(nil)}
+		return report.Record{CF: "write", Key: mvcc.DataKey([]byte("trow"), ts),
+			Value: w.Append(nil)}
 	}
 	mem := withRecords(t, "multi3-lost2", "/store0", version(20), version(10),
-		plan.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
+		report.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
 	for _, dir := range []string{"/store1", "/store2"} {
-		if err := many.Put(base.NewMem(mem), dir, version(10)); err != nil {
+		if err := many.Put(fsys.NewMem(mem), dir, version(10)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -267,7 +268,7 @@ var (
 func TestJSONNamesTheHost(t *testing.T) {
 	t.Parallel()
 	s := newTwoSides(t, "single-levels")
-	fs := base.NewMem(s.far)
+	fs := fsys.NewMem(s.far)
 	lines := []string{"tombstone -y --regions 4 --force=last-replica", "status", "undo -y",
 		"verify --quick --to-ts 470610466663301130", "", "cut-tail --all -n", "mend -n", "check",
 		"scan --cf write --limit 1", "region", "inspect --space", "clean --space -n", "recover -n"}
@@ -305,7 +306,7 @@ func TestRowsKeepPathsOfTheStore(t *testing.T) {
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: 9, HasShortValue: true,
 		ShortValue: []byte("/data/db")}
 	s := twoSides{vfs.NewMem(), withRecords(t, "single-levels", "/data",
-		plan.Record{CF: "write", Key: mvcc.DataKey([]byte("/data"), 10), Value: w.Append(nil)})}
+		report.Record{CF: "write", Key: mvcc.DataKey([]byte("/data"), 10), Value: w.Append(nil)})}
 	for _, line := range []string{"scan --cf write --limit 1", "mvcc --key 2F64617461"} {
 		var here strings.Builder
 		newApp(memEnv(s.far, &here, io.Discard)).Run(t.Context(),
@@ -337,7 +338,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 		contains(t, out.String(), texts...)
 		return out.String()
 	}
-	hasMeta := func() bool { return must(base.Exists(base.NewMem(s.far), "/pd/region-meta")) }
+	hasMeta := func() bool { return must(fsys.Exists(fsys.NewMem(s.far), "/pd/region-meta")) }
 	want("", 0, "recover --failed-stores 1,5,9 --pd h3:/pd"+stores)
 	if out := want("h2", 8, "status"+stores, "h2:/store1: could not be read", "done", "h1:/store0",
 		"Not reached: h2:/store1. Do not start TiKV",
@@ -354,7 +355,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 	}
 	want("", 0, "undo"+stores, "PD's region cache (region-meta) is restored: h3:/pd")
 	want("", 0, "discard"+stores)
-	if !hasMeta() || must(base.Exists(base.NewMem(s.far), "/pd/tikv-repair")) {
+	if !hasMeta() || must(fsys.Exists(fsys.NewMem(s.far), "/pd/tikv-repair")) {
 		t.Error("PD lacks its region-meta, or keeps a backup")
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -69,7 +69,7 @@ func changeRecord(change func(*raftstate.Region)) fault {
 // harm commits a fault at the n-th row of oddTable that has one short version, and returns the id
 // of its region.
 func harm(t *testing.T, mem *vfs.MemFS, dir string, n int, do fault) (region uint64) {
-	shop.Write(t, base.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, fsys.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
 		c := s.NewCursor(t.Context(), scan.Selection{Lower: []byte("z"), Upper: []byte("{")})
 		var key, value []byte
 		for key == nil && c.Next() {

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -16,7 +16,7 @@ func TestCollectedBlobFile(t *testing.T) {
 	t.Parallel()
 	rows := func(collected bool, command ...string) map[string]string {
 		o := newOperator(t, "single-titan")
-		disk := base.NewMem(o.mem)
+		disk := fsys.NewMem(o.mem)
 		s, err := scan.Open(disk, "/data", scan.Options{})
 		o.must(err)
 		m := s.Titan.Manifest()

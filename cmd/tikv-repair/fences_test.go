@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -52,7 +52,7 @@ func (c *fencedCluster) fences(dirs, want string) {
 
 func (c *fencedCluster) write(path, content string) {
 	c.t.Helper()
-	if err := base.WriteOutputBytes(fixtures.Disk(c.mem), path, []byte(content)); err != nil {
+	if err := fsys.WriteOutputBytes(fixtures.Disk(c.mem), path, []byte(content)); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -84,7 +84,7 @@ func TestIdleStoresAreFenced(t *testing.T) {
 	contains(t, c.run(0, "recover -y"+threeStores), "Nothing to do")
 	for dir := range strings.FieldsSeq(threeStores) {
 		contains(t, c.run(0, "status --json "+dir), `"can_undo": true`)
-		current, err := base.ReadFile(fixtures.Disk(c.mem), dir+"/db/CURRENT")
+		current, err := fsys.ReadFile(fixtures.Disk(c.mem), dir+"/db/CURRENT")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestCutDuringUndoOfOneStore(t *testing.T) {
 		t.Fatal(out)
 	}
 	current := func(s twoSides) string {
-		b, _ := base.ReadFile(fixtures.Disk(s.far), "/store0/db/CURRENT")
+		b, _ := fsys.ReadFile(fixtures.Disk(s.far), "/store0/db/CURRENT")
 		return string(b)
 	}
 	const line = "undo -y h1:/store0"
@@ -213,14 +213,14 @@ func TestJoinedFilesFromWindows(t *testing.T) {
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3")}
 	c.run(0, "recover -n -o /plan --to-ts consistent"+threeStores)
-	joined := ""
+	joined := "\ufeff"
 	for dir := range strings.FieldsSeq(threeStores) {
 		c.run(0, "apply -y --plan /plan -o /result "+dir)
-		b, err := base.ReadFile(fixtures.Disk(c.mem), "/result")
+		b, err := fsys.ReadFile(fixtures.Disk(c.mem), "/result")
 		if err != nil {
 			t.Fatal(err)
 		}
-		joined += "\ufeff" + strings.ReplaceAll(string(b), "\n", "\r\n")
+		joined += strings.ReplaceAll(string(b), "\n", "\r\n")
 	}
 	c.write("/results", joined)
 	contains(t, c.run(0, "release -y --plan /plan /store0 /results"), "Released")

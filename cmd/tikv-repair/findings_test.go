@@ -8,13 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/space"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -23,9 +24,9 @@ import (
 func TestStaleLock(t *testing.T) {
 	fixtures.Long(t)
 	user := []byte("t\x80odd")
-	commit := plan.Record{CF: "write", Key: mvcc.DataKey(user, 9),
+	commit := report.Record{CF: "write", Key: mvcc.DataKey(user, 9),
 		Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 8}.Append(nil)}
-	value := plan.Record{CF: "default", Key: mvcc.DataKey(user, 8), Value: []byte("long")}
+	value := report.Record{CF: "default", Key: mvcc.DataKey(user, 8), Value: []byte("long")}
 	lock := func(kind byte, start mvcc.TS) []byte {
 		return mvcc.Lock{Type: kind, Primary: user, StartTS: start}.Append(nil)
 	}
@@ -50,9 +51,10 @@ func TestStaleLock(t *testing.T) {
 			t.Parallel()
 			w, dirs := withPDs{t, fixtures.Mem(t, "v857-power3")}, strings.Fields(threeStores)
 			for i, dir := range dirs {
-				records := []plan.Record{commit, value,
+				records := []report.Record{commit, value,
 					{CF: "lock", Key: mvcc.LockKey(user), Value: c.lock}}
-				w.must(many.Put(base.NewMem(w.mem), dir, records[:2+plan.Btoi(i < c.stores)]...))
+				w.must(many.Put(fsys.NewMem(w.mem), dir,
+					records[:2+replicastate.Btoi(i < c.stores)]...))
 			}
 			if bytes.Equal(c.lock, c.left) {
 				w.run(0, "check --verbose /store0", "stale-lock")
@@ -65,7 +67,7 @@ func TestStaleLock(t *testing.T) {
 				"Data loss: none", "!replica deleted", "!replicas deleted")
 			w.run(0, "check"+threeStores, "!stale-lock")
 			for _, dir := range dirs {
-				s, err := scan.Open(base.NewMem(w.mem), dir, scan.Options{})
+				s, err := scan.Open(fsys.NewMem(w.mem), dir, scan.Options{})
 				w.must(err)
 				left, _, _, err := s.DB.CF(scan.CFLock).Get(mvcc.LockKey(user))
 				if err != nil || !bytes.Equal(left, c.left) {
@@ -81,9 +83,9 @@ func TestStaleLock(t *testing.T) {
 func TestStaleLockInTheLog(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi3-lost2")}
-	s, err := scan.Open(base.NewMem(w.mem), "/store0", scan.Options{})
+	s, err := scan.Open(fsys.NewMem(w.mem), "/store0", scan.Options{})
 	w.must(err)
-	var commit plan.Record
+	var commit report.Record
 	var index uint64
 	for _, r := range s.LiveRegions() {
 		w.must(s.Raft.Entries(r.ID, r.Apply.TruncatedState.Index+1, r.Apply.AppliedIndex+1,
@@ -94,7 +96,7 @@ func TestStaleLockInTheLog(t *testing.T) {
 					now, _, _, _ := s.DB.CF(scan.CFLock).Get(key)
 					if l, bad := mvcc.ParseLock(now); bad == nil && !l.Pessimistic() &&
 						bytes.Equal(now, q.Value) {
-						index, commit = e.Index, plan.Record{CF: "write",
+						index, commit = e.Index, report.Record{CF: "write",
 							Key:   mvcc.AppendTS(key, l.StartTS+1),
 							Value: l.CommitRecord(0).Append(nil)}
 					}
@@ -103,13 +105,13 @@ func TestStaleLockInTheLog(t *testing.T) {
 			}))
 	}
 	w.must(s.Close())
-	w.must(many.Put(base.NewMem(w.mem), "/store0", commit))
+	w.must(many.Put(fsys.NewMem(w.mem), "/store0", commit))
 	w.run(0, "collect -o /r /store0")
-	var in plan.Input
-	w.must(report.ReadFile(base.NewMem(w.mem), "/r", &in))
+	var in report.Input
+	w.must(collect.ReadFile(fsys.NewMem(w.mem), "/r", &in))
 	w.must(in.Close())
 	if index == 0 || !slices.ContainsFunc(in.Peers,
-		func(p *plan.PeerReport) bool { return p.LockedAt == index }) {
+		func(p *report.PeerReport) bool { return p.LockedAt == index }) {
 		t.Errorf("the report does not name entry %d", index)
 	}
 }
@@ -129,7 +131,7 @@ func TestSpaceWithoutGC(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi3-lost2", fixtures.WithPD())}
 	w.run(0, "inspect --space /store0 /pd", "GC has never run", "a client must")
-	var all []space.Report
+	var all []diskusage.Report
 	w.must(json.Unmarshal(w.run(0, "inspect --space --json /store0 /pd"), &all))
 	// About 2,900 of its write records have a newer one, and each takes 40 to 300 bytes.
 	if r := all[0]; r.GC == nil || r.Compaction.Kept < 100<<10 || r.Compaction.Kept > 1<<20 {
@@ -146,8 +148,8 @@ func TestOrphanRegion(t *testing.T) {
 		Peers: []raftstate.Peer{{ID: 902, StoreID: 4}, {ID: 123, StoreID: 77}}}, false)
 	w.must(err)
 	w.run(0, "check --quick /pd /store0", "!orphan-region")
-	w.must(many.Put(base.NewMem(w.mem), "/store0",
-		plan.Record{CF: "raft", Key: raftstate.RegionStateKey(901), Value: state.Raw}))
+	w.must(many.Put(fsys.NewMem(w.mem), "/store0",
+		report.Record{CF: "raft", Key: raftstate.RegionStateKey(901), Value: state.Raw}))
 	w.run(0, "check --quick --verbose /pd /store0", "orphan-region",
 		"tombstone --regions 901 /store0", "!last copy", "!from 1970")
 	w.run(0, "region --peer-on 77 /store0", "901", "!keyspace")

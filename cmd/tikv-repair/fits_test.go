@@ -17,7 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -117,7 +117,7 @@ func playScreens(t *testing.T, name string, session []string) {
 	run := func(line string) (string, int) {
 		var out bytes.Buffer
 		env := memEnv(mem, &out, &out)
-		env.PipeColumns = console.Columns
+		env.PipeColumns = term.Columns
 		line += " --progress=none --threads=2"
 		line += has("/master.key", " --master-key-file=/master.key")
 		status := newApp(env).Run(t.Context(), strings.Fields(line))
@@ -200,14 +200,14 @@ func TestResumeScreensFit(t *testing.T) {
 	}
 	check("without tiup", func(stdout io.Writer) int {
 		a := quietApp(t, nil, new(strings.Builder))
-		a.Stdout, a.PipeColumns = stdout, console.Columns
+		a.Stdout, a.PipeColumns = stdout, term.Columns
 		return a.Run(t.Context(), append([]string{"resume", "--yes", "--pd-url", playPD(t).URL,
 			"--state", filepath.Join(t.TempDir(), "state")}, lost3(t)...))
 	})
 	check("with tiup", func(stdout io.Writer) int {
 		p, _ := withClients(t)
 		e := p.env(&hosts.Net{Down: p.down}, new(strings.Builder), "")
-		e.Stdout, e.PipeColumns = stdout, console.Columns
+		e.Stdout, e.PipeColumns = stdout, term.Columns
 		return newApp(e).Run(t.Context(), strings.Fields("resume --yes --tiup prod"))
 	})
 }
@@ -224,20 +224,20 @@ var (
 	parsersWords = regexp.MustCompile(`(?m)^.*(checksum mismatch|wal-mid-corruption)`)
 )
 
-// screensFit checks the output of a command line against the rule of console.Lines.
+// screensFit checks the output of a command line against the rule of term.Lines.
 func screensFit(line, out string) error {
 	screens := []string{out}
 	if at := planLine.FindStringIndex(out); at != nil && strings.Contains(out[at[1]:], "\nDone") {
 		screens = []string{out[:at[1]] + "the question\n", out[at[1]:]}
 	}
 	for _, s := range screens {
-		if n := strings.Count(s, "\n"); n > console.Lines {
+		if n := strings.Count(s, "\n"); n > term.Lines {
 			return fmt.Errorf("a screen has %d lines", n)
 		}
 	}
 	last := ""
 	for l := range strings.Lines(out) {
-		if n := utf8.RuneCountInString(l) - 1; n > console.Columns && !commandLine.MatchString(l) {
+		if n := utf8.RuneCountInString(l) - 1; n > term.Columns && !commandLine.MatchString(l) {
 			return fmt.Errorf("a line has %d columns: %s", n, l)
 		}
 		if !strings.HasPrefix(l, " ") && !commandLine.MatchString(l) {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -23,30 +23,30 @@ import (
 // In the fixture tidb-mistakes, only store1 has farRow. All three have the other rows.
 var (
 	storeTrio       = []string{"/store0", "/store1", "/store2"}
-	farRow, nearRow = show.TableRowKey(112, 105), show.TableRowKey(121, 7)
-	lockedRow       = show.TableRowKey(119, 45)
+	farRow, nearRow = describe.TableRowKey(112, 105), describe.TableRowKey(121, 7)
+	lockedRow       = describe.TableRowKey(119, 45)
 )
 
 const lockStart mvcc.TS = 471501380000000000
 
-func putInto(t *testing.T, mem *vfs.MemFS, dirs []string, records ...plan.Record) {
+func putInto(t *testing.T, mem *vfs.MemFS, dirs []string, records ...report.Record) {
 	t.Helper()
 	for _, dir := range dirs {
-		if err := many.Put(base.NewMem(mem), dir, records...); err != nil {
+		if err := many.Put(fsys.NewMem(mem), dir, records...); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 // prewrite locks a row of shop.notes with amount=14.
-func prewrite(user, primary []byte) plan.Record {
-	return plan.Record{CF: "lock", Key: mvcc.LockKey(user), Value: mvcc.Lock{Type: mvcc.LockPut,
+func prewrite(user, primary []byte) report.Record {
+	return report.Record{CF: "lock", Key: mvcc.LockKey(user), Value: mvcc.Lock{Type: mvcc.LockPut,
 		Primary: primary, StartTS: lockStart, HasShortValue: true,
 		ShortValue: []byte{0x80, 0, 1, 0, 0, 0, 1, 1, 0, 14}}.Append(nil)}
 }
 
-func writeRecord(user []byte, kind byte, start, commit mvcc.TS) plan.Record {
-	return plan.Record{CF: "write", Key: mvcc.DataKey(user, commit),
+func writeRecord(user []byte, kind byte, start, commit mvcc.TS) report.Record {
+	return report.Record{CF: "write", Key: mvcc.DataKey(user, commit),
 		Value: mvcc.Write{Type: kind, StartTS: start}.Append(nil)}
 }
 
@@ -64,15 +64,16 @@ func TestMendResolvesALockOnlyByItsOutcome(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		primary      []byte
-		records      []plan.Record // of the primary key
+		records      []report.Record // of the primary key
 		on           []string
 		decidesAlone bool // store0 does
 		outcome      string
 	}{
-		"far commit": {farRow, []plan.Record{writeRecord(farRow, mvcc.WriteLock, lockStart,
+		"far commit": {farRow, []report.Record{writeRecord(farRow, mvcc.WriteLock, lockStart,
 			lockStart+1)}, storeTrio[1:2], false, "committed"},
 		"far without a record": {farRow, nil, nil, false, "rolled back"},
-		"near rollback": {nearRow, []plan.Record{writeRecord(nearRow, mvcc.WriteRollback, lockStart,
+		"near rollback": {nearRow, []report.Record{writeRecord(nearRow, mvcc.WriteRollback,
+			lockStart,
 			lockStart)}, storeTrio, true, "rolled back"},
 		"near without a record": {nearRow, nil, nil, false, "rolled back"},
 	} {
@@ -123,10 +124,10 @@ func TestMendRollsBackThePrimaryKeyFirst(t *testing.T) {
 	putInto(t, mem, storeTrio, prewrite(lockedRow, nearRow), prewrite(nearRow, nearRow))
 	mend := func(status int, dir string, key []byte) (_, _ string) {
 		return runOn(t, mem, status, withOthers(dir, "--other-store", "mend", "--json",
-			"--force=multi-store", "--key", text.Hex(key))...)
+			"--force=multi-store", "--key", humanize.Hex(key))...)
 	}
 	out, _ := mend(1, "/store0", lockedRow)
-	contains(t, out, "primary-open", "--key "+text.Hex(nearRow))
+	contains(t, out, "primary-open", "--key "+humanize.Hex(nearRow))
 	for _, key := range [][]byte{nearRow, lockedRow} {
 		for _, dir := range storeTrio {
 			out, _ = mend(0, dir, key)
@@ -222,12 +223,12 @@ func TestSizeOfDeletedRows(t *testing.T) {
 	t.Parallel()
 	const rows, rowSize = 2000, 200
 	mem := fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())
-	var puts, deletes []plan.Record
+	var puts, deletes []report.Record
 	random := rand.NewChaCha8([32]byte{})
 	for i := range int64(rows) {
-		key, value := show.TableRowKey(121, 1e6+i), make([]byte, rowSize)
+		key, value := describe.TableRowKey(121, 1e6+i), make([]byte, rowSize)
 		random.Read(value)
-		puts = append(puts, plan.Record{CF: "write", Key: mvcc.DataKey(key, 2), Value: mvcc.Write{
+		puts = append(puts, report.Record{CF: "write", Key: mvcc.DataKey(key, 2), Value: mvcc.Write{
 			Type: mvcc.WritePut, StartTS: 1, HasShortValue: true, ShortValue: value}.Append(nil)})
 		for ts := mvcc.TS(102); i == 0 && ts > 4; ts -= 2 {
 			deletes = append(deletes, writeRecord(key, mvcc.WriteDelete, ts-1, ts))
@@ -244,8 +245,8 @@ func TestSizeOfDeletedRows(t *testing.T) {
 			number("kept_version_bytes", "inspect", "--space", "/pd")}
 	}
 	before := measure()
-	for _, records := range [][]plan.Record{puts, deletes} {
-		_, err := many.AddSST(base.NewMem(mem), "/store0", 0, lockStart.Time(), records)
+	for _, records := range [][]report.Record{puts, deletes} {
+		_, err := many.AddSST(fsys.NewMem(mem), "/store0", 0, lockStart.Time(), records)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -21,7 +21,7 @@ import (
 
 func (o *operator) read(file string) []byte {
 	o.t.Helper()
-	b, err := base.ReadFile(base.NewMem(o.mem), file)
+	b, err := fsys.ReadFile(fsys.NewMem(o.mem), file)
 	o.must(err)
 	return b
 }
@@ -29,7 +29,7 @@ func (o *operator) read(file string) []byte {
 func (o *operator) write(file string, content []byte) {
 	o.t.Helper()
 	o.must(o.mem.MkdirAll(path.Dir(file), 0o755))
-	o.must(base.WriteFileSync(base.NewMem(o.mem), file, content, ""))
+	o.must(fsys.WriteFileSync(fsys.NewMem(o.mem), file, content, ""))
 }
 
 func (o *operator) move(file, to string) {
@@ -89,12 +89,12 @@ func (o *operator) writeManifest(number uint64, st *manifest.State, changes ...*
 		records = append(records, e.Encode())
 	}
 	name := manifest.ManifestName(number)
-	o.must(manifest.Write(base.NewMem(o.mem), "/data/db/"+name, records, "/data/db/CURRENT"))
+	o.must(manifest.Write(fsys.NewMem(o.mem), "/data/db/"+name, records, "/data/db/CURRENT"))
 	o.write("/data/db/CURRENT", []byte(name+"\n"))
 }
 
 func (o *operator) version() *manifest.State {
-	st, err := manifest.Load(base.NewMem(o.mem), "/data/db")
+	st, err := manifest.Load(fsys.NewMem(o.mem), "/data/db")
 	o.must(err)
 	return st
 }
@@ -342,11 +342,11 @@ func TestLeftoversOfCompactions(t *testing.T) {
 
 // writeOlderVersions writes an SST that has the write records of another one, at an earlier time.
 func (o *operator) writeOlderVersions(from, to string) {
-	fs := base.NewMem(o.mem)
+	fs := fsys.NewMem(o.mem)
 	r, err := sst.Open(fs, from, sst.ReaderOptions{LargestSeq: ikey.MaxSeq})
 	o.must(err)
 	defer r.Close()
-	f, err := fs.Create(to, base.DiskWriteCategory)
+	f, err := fs.Create(to, fsys.DiskWriteCategory)
 	o.must(err)
 	w, it := sst.NewWriter(f, sst.OptionsLike(r)), r.NewIter()
 	defer it.Close()
@@ -356,5 +356,5 @@ func (o *operator) writeOlderVersions(from, to string) {
 		o.must(w.Add(k, it.Value()))
 	}
 	_, err = w.Finish()
-	o.must(base.Finish(f, err))
+	o.must(fsys.Finish(f, err))
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -16,7 +16,7 @@ import (
 var afterOutage = time.Date(2026, 11, 21, 5, 10, 0, 0, time.UTC)
 
 // wantAt runs a command at a time, and answers no to all questions.
-func wantAt(t *testing.T, now time.Time, env func(out *strings.Builder) console.Env, status int,
+func wantAt(t *testing.T, now time.Time, env func(out *strings.Builder) term.Env, status int,
 	line string, texts ...string) {
 	t.Helper()
 	var out strings.Builder
@@ -28,13 +28,13 @@ func wantAt(t *testing.T, now time.Time, env func(out *strings.Builder) console.
 	inOrder(t, out.String(), texts...)
 }
 
-func (p prod) declining(out *strings.Builder) console.Env {
+func (p prod) declining(out *strings.Builder) term.Env {
 	return p.env(&hosts.Net{Down: p.down}, out, "no")
 }
 
 func TestFutureTIsRefused(t *testing.T) {
 	disk := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
-	env := func(out *strings.Builder) console.Env { return memEnv(disk, out, out) }
+	env := func(out *strings.Builder) term.Env { return memEnv(disk, out, out) }
 	const lost, shanghai = " --failed-stores 1,5,9 --pd /pd", " --to-ts 2026-11-21T13:00:00Z"
 	wantAt(t, afterOutage, env, 0, "collect --to-ts consistent -o /reports"+twoStores)
 	for _, line := range []string{"reset --yes --pd /pd /store0", "plan /reports" + lost,
@@ -118,7 +118,7 @@ func TestStatusOfAStoppedCluster(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.want(0, recoverSite)
 	for _, dir := range strings.Fields(twoStores) {
-		if err := many.Start(base.NewMem(p.far), dir); err != nil {
+		if err := many.Start(fsys.NewMem(p.far), dir); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -21,15 +21,15 @@ func TestRowsOfAnOutdatedReplicaAreCounted(t *testing.T) {
 		r, _ := s.Region(36)
 		start, _, _ = mvcc.DecodeBytes(r.State.Region.StartKey)
 	})
-	rows := func(numbers ...byte) (records []plan.Record) {
+	rows := func(numbers ...byte) (records []report.Record) {
 		for _, n := range numbers {
 			put := mvcc.Write{Type: mvcc.WritePut, StartTS: 99, HasShortValue: true}
-			records = append(records, plan.Record{CF: "write", Value: put.Append(nil),
+			records = append(records, report.Record{CF: "write", Value: put.Append(nil),
 				Key: mvcc.DataKey(append(slices.Clip(start), 0, n), 100)})
 		}
 		return records
 	}
-	_, err := many.AddSST(base.NewMem(w.mem), "/store0", 0, time.Unix(1, 0), rows(1, 9))
+	_, err := many.AddSST(fsys.NewMem(w.mem), "/store0", 0, time.Unix(1, 0), rows(1, 9))
 	w.must(err)
 	w.put("/store0", rows(2, 3)...)
 	w.put("/store2", rows(2, 3, 4, 5, 6, 7)...)

@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // This file has the common code of the commands with which the operator edits regions by hand,
@@ -26,7 +26,7 @@ type writeFlags struct {
 }
 
 func (o *writeFlags) addForce(f *pflag.FlagSet) {
-	f.Var((*console.List)(&o.force), "force", "accept this `problem`; repeat for more")
+	f.Var((*term.List)(&o.force), "force", "accept this `problem`; repeat for more")
 }
 
 func (o *writeFlags) addAsk(f *pflag.FlagSet) {
@@ -38,12 +38,12 @@ func (o *writeFlags) addAsk(f *pflag.FlagSet) {
 // apply-tail, cut-tail, tombstone, set-peers and mend --key.
 type editOptions struct {
 	writeFlags
-	regions console.IDs
+	regions term.IDs
 	all     bool
 	// sources are the stores of apply-tail --from.
-	sources []console.Store
+	sources []term.Store
 	// consulted are the opened stores of mend --other-store.
-	consulted []ask.Client
+	consulted []rpc.Client
 }
 
 // add registers --regions with the given help text, and the common flags.
@@ -66,10 +66,10 @@ func (o *editOptions) ids() []uint64 {
 }
 
 // editRegions runs a command that edits single regions of one store.
-// It connects to dir, which is DIR or HOST:DIR. region.Edit does the work, and calls back to print
-// the preview and to ask the operator.
-func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command,
-	args region.Arguments, o *editOptions) error {
+// It connects to dir, which is DIR or HOST:DIR. regionedit.Edit does the work, and calls back to
+// print the preview and to ask the operator.
+func (a *app) editRegions(cmd *cobra.Command, dir string, command regionedit.Command,
+	args regionedit.Arguments, o *editOptions) error {
 	force, err := parseForce(o.force)
 	if err != nil {
 		return err
@@ -84,10 +84,10 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	if err != nil {
 		return err
 	}
-	options := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
+	options := regionedit.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
 		Consulted: o.consulted, Others: a.deployed.OtherStores(),
-		Typed: backup.Repeatable(a.Typed())}
+		Typed: undo.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	// screen formats the output. shown keeps the problems of the preview, so that explainRefusal
 	// can name all of them if the edit is refused.
@@ -98,11 +98,11 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command
 	}
 	options.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores) // for the progress display
-	res, err := region.Edit(cmd.Context(), a.At(stores[0]), options)
+	res, err := regionedit.Edit(cmd.Context(), a.At(stores[0]), options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	addLossSummary(res, nil, o.force)
 	return printOutcome(a, res, err,
-		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
+		func(r *agent.Result) *term.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 
 // parseForce returns the set of problems that --force accepts. An unknown name is an error.
@@ -110,7 +110,7 @@ func parseForce(list []string) (map[string]bool, error) {
 	force := map[string]bool{}
 	for _, n := range list {
 		if !slices.Contains(problem.Names(), n) {
-			return nil, console.Usagef("--force=%s: there is no such problem; known are %s", n,
+			return nil, term.Usagef("--force=%s: there is no such problem; known are %s", n,
 				strings.Join(problem.Names(), ", "))
 		}
 		force[n] = true

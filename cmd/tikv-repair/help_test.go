@@ -10,14 +10,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // quietApp is a command line whose output can be read.
-func quietApp(t *testing.T, stdout, stderr *strings.Builder) *console.App {
+func quietApp(t *testing.T, stdout, stderr *strings.Builder) *term.App {
 	t.Helper()
-	return newApp(console.Env{FS: base.NewOS(), Stdin: strings.NewReader(""), Stdout: stdout,
+	return newApp(term.Env{FS: fsys.NewOS(), Stdin: strings.NewReader(""), Stdout: stdout,
 		Stderr: stderr, TempDir: t.TempDir(), Now: time.Now,
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 }})
@@ -35,7 +35,7 @@ func TestHelp(t *testing.T) {
 		for _, a.Verbose = range []bool{false, true} {
 			checkHelp(t, cmd, a.Verbose)
 		}
-		if f := cmd.Flag("quick"); f != nil && f.Usage != console.QuickHelp {
+		if f := cmd.Flag("quick"); f != nil && f.Usage != term.QuickHelp {
 			t.Errorf("%s --quick has a meaning of its own: %s", cmd.Name(), f.Usage)
 		}
 		if cmd != a.Root {
@@ -64,7 +64,7 @@ func checkHelp(t *testing.T, cmd *cobra.Command, verbose bool) {
 	}
 	switch first, _, _ := strings.Cut(cmd.Long, "\n\n"); {
 	case verbose &&
-		(!strings.Contains(text, cmd.Long) || !strings.HasSuffix(text, console.ExitHelp)):
+		(!strings.Contains(text, cmd.Long) || !strings.HasSuffix(text, term.ExitHelp)):
 		t.Errorf("%s: the help with --verbose is not whole:\n%s", cmd.Name(), text)
 	case !verbose && (strings.Count(text, "\n") > 40 || !strings.Contains(text, first)):
 		t.Errorf("%s: the help does not fit:\n%s", cmd.Name(), text)

@@ -14,9 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -29,9 +29,9 @@ func newTwoSides(t *testing.T, fixture string) twoSides {
 }
 
 // env returns the control host. Each question gets this answer.
-func (s twoSides) env(n *hosts.Net, out io.Writer, answer string) console.Env {
-	n.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
-		console.ServeFar(context.Background(), memEnv(s.far, nil, nil), addCommands, pipes)
+func (s twoSides) env(n *hosts.Net, out io.Writer, answer string) term.Env {
+	n.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
+		term.ServeFar(context.Background(), memEnv(s.far, nil, nil), addCommands, pipes)
 	}
 	e := memEnv(s.control, out, out)
 	e.CacheDir = "/cache/tikv-repair"
@@ -42,7 +42,7 @@ type repeated string
 
 func (r repeated) Read(p []byte) (int, error) { return copy(p, r), nil }
 
-func answering(e console.Env, answer string) console.Env {
+func answering(e term.Env, answer string) term.Env {
 	e.Answers, e.Stdin = true, repeated(answer+"\n")
 	return e
 }
@@ -142,7 +142,7 @@ func TestStepsOnHosts(t *testing.T) {
 		"0 release --plan /plan"+both,
 		"0 clean -y h3:/pd"+both)
 	for _, name := range []string{"/result", "/proof", "/one.html", "/verify.html"} {
-		if ok, _ := base.Exists(base.NewMem(s.control), name); !ok {
+		if ok, _ := fsys.Exists(fsys.NewMem(s.control), name); !ok {
 			t.Errorf("the control host lacks %s", name)
 		}
 	}
@@ -152,14 +152,14 @@ func TestMendLooksAtOtherHosts(t *testing.T) {
 	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
 	// The first records of the log have the identity of the store.
-	fs := base.NewMem(s.far)
+	fs := fsys.NewMem(s.far)
 	const log = "/store0/db/000004.log"
-	b, err := base.ReadFile(fs, log)
+	b, err := fsys.ReadFile(fs, log)
 	if err != nil {
 		t.Fatal(err)
 	}
 	clear(b[:4096])
-	if err := base.WriteFileSync(fs, log, b, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, log, b, ""); err != nil {
 		t.Fatal(err)
 	}
 	const line = "mend -n h1:/store0 --pd h4:/pd --other-store h2:/store1 --other-store h3:/store2"
@@ -181,7 +181,7 @@ func TestSuggestionsRepeatTheWayToTheHost(t *testing.T) {
 func TestClosedOutputDoesNotStopRemoteRepair(t *testing.T) {
 	s, n := newTwoSides(t, "single-levels"), new(hosts.Net)
 	e := s.env(n, io.Discard, "yes")
-	e.Stdout = console.WriterFunc(func([]byte) error { return syscall.EPIPE })
+	e.Stdout = term.WriterFunc(func([]byte) error { return syscall.EPIPE })
 	const line = "tombstone --regions 4 --force=last-replica h1:/data"
 	if status := newApp(e).Run(t.Context(), strings.Fields(line)); status != 141 {
 		t.Errorf("status %d", status)

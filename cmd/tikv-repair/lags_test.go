@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
-	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
+	"github.com/tikv-repair/tikv-repair/core/limits"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -146,7 +146,7 @@ func TestPrintedHistoryHasAllKnownPartialTransactions(t *testing.T) {
 	out, _ := s.run(0, "recover --yes --pd /pd"+s.failed(), s.dirs...)
 	list, _ := s.run(0, regexp.MustCompile(`history --.*`).FindString(out))
 	partial = slices.DeleteFunc(partial,
-		func(txn plan.PartialTxn) bool { return txn.Missing[0].Table != "shop.accounts" })
+		func(txn report.PartialTxn) bool { return txn.Missing[0].Table != "shop.accounts" })
 	if len(partial) != 13 {
 		t.Fatalf("%d transfers are known to be partial", len(partial))
 	}
@@ -159,7 +159,7 @@ func TestPrintedHistoryHasAllKnownPartialTransactions(t *testing.T) {
 func TestHistoryCountsTheRowsThatItDoesNotList(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	const history = "history --verbose --since 2026-12-30T13:14:28.501Z --until " + farAhead
-	defer caps.Shrink(3)()
+	defer limits.Shrink(3)()
 	out, _ := s.run(2, history+" --json", s.dirs...)
 	var listed struct {
 		Transactions []cluster.Transaction

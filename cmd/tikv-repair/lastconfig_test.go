@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -46,21 +46,21 @@ func (c cleaned) remove(dir, prefix string) { c.Helper(); c.each(dir, prefix, c.
 // editOptions replaces the matches of a pattern in the OPTIONS files.
 func (c cleaned) editOptions(pattern, with string) {
 	c.Helper()
-	fs := base.NewMem(c.mem)
+	fs := fsys.NewMem(c.mem)
 	c.each("/data/db", "OPTIONS-", func(path string) error {
-		b, err := base.ReadFile(fs, path)
+		b, err := fsys.ReadFile(fs, path)
 		if err != nil {
 			return err
 		}
 		b = regexp.MustCompile(pattern).ReplaceAll(b, []byte(with))
-		return base.WriteFileSync(fs, path, b, "")
+		return fsys.WriteFileSync(fs, path, b, "")
 	})
 }
 
 // configure writes /tikv.toml.
 func (c cleaned) configure(text string) {
 	c.Helper()
-	if err := base.WriteFileSync(base.NewMem(c.mem), "/tikv.toml", []byte(text), ""); err != nil {
+	if err := fsys.WriteFileSync(fsys.NewMem(c.mem), "/tikv.toml", []byte(text), ""); err != nil {
 		c.Fatal(err)
 	}
 }
@@ -118,7 +118,7 @@ func TestMendKeepsTTL(t *testing.T) {
 	c := newCleaned(t, "raw-v1ttl")
 	c.remove("/data/db", "MANIFEST-")
 	c.want(0, "mend --yes")
-	s, err := scan.Open(base.NewMem(c.mem), "/data", scan.Options{})
+	s, err := scan.Open(fsys.NewMem(c.mem), "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,8 +136,8 @@ func TestMendKeepsTTL(t *testing.T) {
 
 func TestOtherFactsWithoutLastConfig(t *testing.T) {
 	loseIdentity := func(c cleaned) {
-		if err := many.Delete(base.NewMem(c.mem), "/data",
-			plan.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey()}); err != nil {
+		if err := many.Delete(fsys.NewMem(c.mem), "/data",
+			report.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey()}); err != nil {
 			c.Fatal(err)
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -36,8 +36,8 @@ func (p prod) runOthers() {
 		`case $3 in tikv-[23].service) echo ActiveState=active; echo SubState=running; esac`)
 }
 
-func (p prod) put(dir string, records ...plan.Record) {
-	if err := many.Put(base.NewMem(p.far), dir, records...); err != nil {
+func (p prod) put(dir string, records ...report.Record) {
+	if err := many.Put(fsys.NewMem(p.far), dir, records...); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -83,15 +83,15 @@ func TestTombstoneKeepsTheLastReplica(t *testing.T) {
 }
 
 // ownRow returns a version in region 580 of v857-power3.
-func ownRow(p prod) plan.Record {
-	s := must(scan.Open(base.NewMem(p.far), "/store0", scan.Options{}))
+func ownRow(p prod) report.Record {
+	s := must(scan.Open(fsys.NewMem(p.far), "/store0", scan.Options{}))
 	defer s.Close()
 	r, _ := s.Region(580)
 	start := append([]byte{mvcc.DataPrefix}, r.State.Region.StartKey...)
 	key := append(must(mvcc.UserKey(start)), 1)
 	const ts = mvcc.TS(471206272322240000)
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: ts - 1, HasShortValue: true, ShortValue: key}
-	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts), Value: w.Append(nil)}
+	return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts), Value: w.Append(nil)}
 }
 
 func TestCommandsKeepARowThatOneReplicaHas(t *testing.T) {
@@ -101,7 +101,7 @@ func TestCommandsKeepARowThatOneReplicaHas(t *testing.T) {
 	const onlyPeer = "set-peers -n --force=multi-store --regions 580 --peer "
 	p.want(1, onlyPeer+"9000@4 h1:2", "error rows-deleted, store 1", "missing 1 row")
 	p.want(0, onlyPeer+"9000@1 h0:1")
-	p.put("/store0", plan.Record{CF: scan.CFRaft, Key: raftstate.ApplyStateKey(580),
+	p.put("/store0", report.Record{CF: scan.CFRaft, Key: raftstate.ApplyStateKey(580),
 		Value: []byte{0xFF}})
 	p.want(1, "mend --other-replicas=whole h0:1", "error rows-deleted", "missing 1 row")
 }
@@ -121,9 +121,9 @@ func TestMendOfANodeNeedsNoMoreFlags(t *testing.T) {
 // A peer without a record and without a tombstone would start empty, and vote.
 func TestMendLeavesNoEmptyVoter(t *testing.T) {
 	p := newProdOfThree(t, "v857-power3")
-	fs := base.NewMem(p.far)
+	fs := fsys.NewMem(p.far)
 	if err := many.Delete(fs, "/store0",
-		plan.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(580)}); err != nil {
+		report.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(580)}); err != nil {
 		t.Fatal(err)
 	}
 	p.want(0, "mend --other-replicas=whole --without pd h0:1", "remove-peer")

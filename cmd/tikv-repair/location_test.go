@@ -15,8 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/resolve"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -30,9 +30,9 @@ const (
 // playMachine gives this machine one address. originalName resolves to nameIP, unless that is "".
 // The test must not be parallel.
 func playMachine(t *testing.T, ownIP, nameIP string) {
-	before := resolve.ThisMachine
-	t.Cleanup(func() { resolve.ThisMachine = before })
-	resolve.ThisMachine = resolve.Machine{
+	before := steps.ThisMachine
+	t.Cleanup(func() { steps.ThisMachine = before })
+	steps.ThisMachine = steps.Machine{
 		LookUp: func(_ context.Context, _, name string) ([]netip.Addr, error) {
 			if name != originalName || nameIP == "" {
 				return nil, errors.New("no such host")
@@ -59,7 +59,7 @@ func newPlaced(t *testing.T, host string, hasOldPaths bool) placed {
 	p := placed{prod{twoSides: newTwoSides(t, "v857-power3"), t: t, bin: t.TempDir()},
 		fmt.Sprint(closed.Listener.Addr().(*net.TCPAddr).Port)}
 	replace := func(file, old, new string) {
-		content := must(base.ReadFile(base.NewMem(p.far), file))
+		content := must(fsys.ReadFile(fsys.NewMem(p.far), file))
 		if !bytes.Contains(content, []byte(old)) {
 			t.Fatalf("%s has no %s", file, old)
 		}

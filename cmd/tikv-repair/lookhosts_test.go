@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -58,14 +58,14 @@ func TestLookAtHosts(t *testing.T) {
 func TestCheckOfDamagedHosts(t *testing.T) {
 	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
-	fs := base.NewMem(s.far)
+	fs := fsys.NewMem(s.far)
 	const log = "/store0/db/000004.log"
-	b, err := base.ReadFile(fs, log)
+	b, err := fsys.ReadFile(fs, log)
 	if err != nil {
 		t.Fatal(err)
 	}
 	clear(b[len(b)/2:][:64])
-	if err := base.WriteFileSync(fs, log, b, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, log, b, ""); err != nil {
 		t.Fatal(err)
 	}
 	looksTheSame(t, s, "check --quick")

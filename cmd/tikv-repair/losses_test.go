@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )

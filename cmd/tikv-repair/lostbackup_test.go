@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -15,10 +15,10 @@ import (
 func TestLostBackup(t *testing.T) {
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
-	const backup = "/data/" + edit.BackupRoot
+	const backup = "/data/" + journal.BackupRoot
 	for _, name := range []string{"journal.json", "plan.json"} {
 		disk := clone(mem)
-		err := base.WriteFileSync(base.NewMem(disk), backup+"/shop/"+name, make([]byte, 512), "")
+		err := fsys.WriteFileSync(fsys.NewMem(disk), backup+"/shop/"+name, make([]byte, 512), "")
 		if err != nil {
 			t.Fatal(err)
 		}

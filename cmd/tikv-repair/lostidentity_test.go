@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
@@ -20,7 +20,7 @@ func TestLostIdentity(t *testing.T) {
 	const table, log = "/data/db/000016.sst", "/srv/tikv/single-clean-stop/tikv0.log"
 	whole := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, whole) // leaves a backup
-	s, err := scan.Open(base.NewMem(whole), "/data", scan.Options{})
+	s, err := scan.Open(fsys.NewMem(whole), "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,11 +31,11 @@ func TestLostIdentity(t *testing.T) {
 		if err := mem.MkdirAll(mem.PathDir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := base.WriteFileSync(base.NewMem(mem), path, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(fsys.NewMem(mem), path, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b, err := base.ReadFile(base.NewMem(whole), table)
+	b, err := fsys.ReadFile(fsys.NewMem(whole), table)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestLostIdentity(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			mem := clone(whole)
 			if test.add != nil {
-				if err := mem.RemoveAll("/data/" + edit.BackupRoot); err != nil {
+				if err := mem.RemoveAll("/data/" + journal.BackupRoot); err != nil {
 					t.Fatal(err)
 				}
 				test.add(mem)
@@ -85,7 +85,7 @@ func TestLostIdentity(t *testing.T) {
 			if status != 0 || !strings.Contains(said, test.from) {
 				t.Fatalf("%s: exit status %d\n%s%s", line, status, out, said)
 			}
-			s, err := scan.Open(base.NewMem(mem), "/data", scan.Options{})
+			s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}

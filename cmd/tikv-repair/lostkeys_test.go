@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -56,12 +56,12 @@ func TestMendFileDict(t *testing.T) {
 			}
 			name := d.name
 			mem := clone(whole)
-			fs := base.NewMem(mem)
-			b, err := base.ReadFile(fs, file)
+			fs := fsys.NewMem(mem)
+			b, err := fsys.ReadFile(fs, file)
 			if b = d.damage(b); b == nil {
 				err = errors.Join(err, mem.Remove(file))
 			} else {
-				err = errors.Join(err, base.WriteFileSync(fs, file, b, ""))
+				err = errors.Join(err, fsys.WriteFileSync(fs, file, b, ""))
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -121,7 +121,7 @@ func TestCleanEntersKeys(t *testing.T) {
 	run(0, "clean --yes /data", "Done: cleaned /data")
 	run(0, "check --quick --for 8.5.7 /data", "TiKV 8.5.7 will open this store")
 	run(0, "undo --yes /data", "")
-	d, err := crypt.Load(base.NewMem(mem), "/data")
+	d, err := crypt.Load(fsys.NewMem(mem), "/data")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,11 +142,11 @@ func TestCleanEntersKeys(t *testing.T) {
 func TestDamagedBlobFile(t *testing.T) {
 	const file = "/data/db/titandb/000005.blob"
 	mem := fixtures.Mem(t, "single-titan")
-	fs := base.NewMem(mem)
-	b, err := base.ReadFile(fs, file)
+	fs := fsys.NewMem(mem)
+	b, err := fsys.ReadFile(fs, file)
 	if err == nil {
 		b[len(b)/2] ^= 1
-		err = base.WriteFileSync(fs, file, b, "")
+		err = fsys.WriteFileSync(fs, file, b, "")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -160,8 +160,8 @@ func TestDamagedBlobFile(t *testing.T) {
 // Nobody can mend key.dict, and PD has other members: the error names this step.
 func TestDamageElsewhere(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-encrypted")
-	fs := base.NewMem(mem)
-	if err := base.WriteFileSync(fs, "/data/key.dict", []byte("x"), ""); err != nil {
+	fs := fsys.NewMem(mem)
+	if err := fsys.WriteFileSync(fs, "/data/key.dict", []byte("x"), ""); err != nil {
 		t.Fatal(err)
 	}
 	status, _, errs := runWithKey(t, mem, "mend --dry-run /data")
@@ -169,9 +169,9 @@ func TestDamageElsewhere(t *testing.T) {
 		t.Errorf("key.dict: exit status %d\n%s", status, errs)
 	}
 	mem = fixtures.Mem(t, "multi5-lost3")
-	fs = base.NewMem(mem)
+	fs = fsys.NewMem(mem)
 	if err := errors.Join(mem.MkdirAll("/pd/member/snap", 0o755), mem.MkdirAll("/pd/member/wal",
-		0o755), base.WriteFileSync(fs, "/pd/member/snap/db", []byte("x"), "")); err != nil {
+		0o755), fsys.WriteFileSync(fs, "/pd/member/snap/db", []byte("x"), "")); err != nil {
 		t.Fatal(err)
 	}
 	status, _, errs = runWithKey(t, mem, "recover --failed-stores 2,7,8 --pd /pd --dry-run "+
@@ -186,9 +186,9 @@ func TestDamageElsewhere(t *testing.T) {
 func TestUnusedDictionaries(t *testing.T) {
 	for _, names := range [][]string{{"file.dict", "key.dict"}, {"file.dict"}, {"key.dict"}} {
 		mem := fixtures.Mem(t, "single-default")
-		fs := base.NewMem(mem)
+		fs := fsys.NewMem(mem)
 		for _, name := range names {
-			if err := base.WriteFileSync(fs, "/data/"+name, nil, ""); err != nil {
+			if err := fsys.WriteFileSync(fs, "/data/"+name, nil, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -202,7 +202,7 @@ func TestUnusedDictionaries(t *testing.T) {
 			}
 		}
 		for _, name := range names {
-			if there, err := base.Exists(fs, "/data/"+name); there || err != nil {
+			if there, err := fsys.Exists(fs, "/data/"+name); there || err != nil {
 				t.Errorf("%s is still there: %v", name, err)
 			}
 		}

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -18,7 +18,7 @@ func TestLostRegionRecord(t *testing.T) {
 			"mend --yes --other-replicas=whole /store0 " + unverified} {
 			t.Run(lost.Name+" "+repair, func(t *testing.T) {
 				mem := fixtures.Mem(t, "v857-power3", fixtures.WithPD())
-				if err := lost.Make(base.NewMem(mem), "/store0"); err != nil {
+				if err := lost.Make(fsys.NewMem(mem), "/store0"); err != nil {
 					t.Fatal(err)
 				}
 				for _, got := range []said{read(t, mem, repair),

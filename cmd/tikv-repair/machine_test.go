@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -115,7 +115,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 				} else if strings.HasPrefix(st.Name(), "deleted-rows-") {
 					want, uid, gid = 0o600, 1000, 1000 // beside the store, for the user of sudo
 				}
-				o, _ := base.OwnerOf(st)
+				o, _ := fsys.OwnerOf(st)
 				if int(o.UID) != uid || int(o.GID) != gid || st.Mode().Perm() != want {
 					t.Errorf("after %s: %s has owner %v and mode %s", script, path, o, st.Mode())
 				}
@@ -204,13 +204,13 @@ func TestFewFileDescriptors(t *testing.T) {
 	mem := fixtures.Mem(t, name)
 	for _, s := range stores {
 		for i := range ssts {
-			var records []plan.Record
+			var records []report.Record
 			for _, key := range []string{"u", "v"} {
 				rollback := mvcc.Write{Type: mvcc.WriteRollback, StartTS: ts - mvcc.TS(i)}
-				records = append(records, plan.Record{CF: scan.CFWrite,
+				records = append(records, report.Record{CF: scan.CFWrite,
 					Key: mvcc.DataKey([]byte(key), rollback.StartTS), Value: rollback.Append(nil)})
 			}
-			if _, err := many.AddSST(base.NewMem(mem), "/"+s, 0, time.Now(), records); err != nil {
+			if _, err := many.AddSST(fsys.NewMem(mem), "/"+s, 0, time.Now(), records); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 )
 
 // Stamped by -ldflags "-X main.version=… -X main.revision=…".
@@ -38,22 +38,22 @@ func init() {
 func main() { os.Exit(Main()) }
 
 // Main runs the tool on the machine that it is on, and returns the exit status.
-func Main() int { return console.Main(version, addCommands) }
+func Main() int { return term.Main(version, addCommands) }
 
 // app is one run of the command line, for the commands that write.
 type app struct {
-	*look.App
-	deployed *target.Cluster // nil without --tiup and --kube
+	*readcmd.App
+	deployed *ops.Cluster // nil without --tiup and --kube
 	// checkBeforeStop is set by the PreRunE of some commands: see precheck.go.
 	checkBeforeStop func() error
 	// permanentLoss is the part of earlier repairs that a new one must respect. refuseIfMixed
 	// sets it.
-	permanentLoss *summary.Summary
+	permanentLoss *loss.Summary
 }
 
 // addCommands lists the commands in the order in which an operator needs them.
-func addCommands(c *console.App) {
-	a := &app{App: look.New(c)}
+func addCommands(c *term.App) {
+	a := &app{App: readcmd.New(c)}
 	addDeploymentFlags(a.Root.PersistentFlags())
 	looks := a.Commands()
 	// take moves a reading command out of looks, so that the help lists it in another group.
@@ -66,15 +66,15 @@ func addCommands(c *console.App) {
 	outage := []*cobra.Command{take("check"), a.WithHTML(a.recoverCmd()), a.resumeCmd(),
 		a.undoCmd(), a.discardCmd(), take("dump")}
 	a.AddGroups(
-		console.Group{Title: "In an outage", Commands: outage},
-		console.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},
-		console.Group{Title: "Other repairs", Commands: []*cobra.Command{
+		term.Group{Title: "In an outage", Commands: outage},
+		term.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},
+		term.Group{Title: "Other repairs", Commands: []*cobra.Command{
 			a.WithHTML(a.resetCmd()), a.mendCmd(), a.cleanCmd()}},
-		console.Group{Title: "Repair a fleet step by step", Commands: []*cobra.Command{
+		term.Group{Title: "Repair a fleet step by step", Commands: []*cobra.Command{
 			a.WithHTML(a.collectCmd()), a.WithHTML(a.planCmd()), a.applyCmd(),
 			a.WithHTML(a.verifyCmd()), a.releaseCmd(),
 		}},
-		console.Group{Title: "One region by hand", Commands: []*cobra.Command{
+		term.Group{Title: "One region by hand", Commands: []*cobra.Command{
 			a.applyTailCmd(), a.cutTailCmd(), a.tombstoneCmd(), a.setPeersCmd(),
 		}},
 	)
@@ -83,7 +83,7 @@ func addCommands(c *console.App) {
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
-	a.Instead = map[string]advice.Message{"reset": advice.Say("`recover --to-ts T DIR…`")}
+	a.Instead = map[string]hint.Message{"reset": hint.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

@@ -21,8 +21,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -107,7 +107,7 @@ func scripts(t *testing.T) testscript.Params {
 				if neg || len(args) != 1 {
 					ts.Fatalf("usage: changerow DIR")
 				}
-				shop.ChangeRow(t, base.NewOS(), ts.MkAbs(args[0]))
+				shop.ChangeRow(t, fsys.NewOS(), ts.MkAbs(args[0]))
 			},
 			// status N ARGS… runs tikv-repair and wants exit status N.
 			"status": func(ts *testscript.TestScript, neg bool, args []string) {
@@ -168,17 +168,17 @@ func fields(path string, v any, fn func(string)) {
 }
 
 // inMemory is an app on a fixture in memory: no file of the machine is touched.
-func inMemory(t *testing.T, fixture string) (a *console.App, mem *vfs.MemFS, stdout,
+func inMemory(t *testing.T, fixture string) (a *term.App, mem *vfs.MemFS, stdout,
 	stderr *bytes.Buffer) {
 	t.Helper()
 	mem, stdout, stderr = fixtures.Mem(t, fixture), new(bytes.Buffer), new(bytes.Buffer)
 	return newApp(memEnv(mem, stdout, stderr)), mem, stdout, stderr
 }
 
-func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) console.Env {
+func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) term.Env {
 	clock := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
-	return console.Env{
-		Version: version, FS: base.NewMem(mem), Stdin: strings.NewReader(""), Stdout: stdout,
+	return term.Env{
+		Version: version, FS: fsys.NewMem(mem), Stdin: strings.NewReader(""), Stdout: stdout,
 		Stderr: stderr, OutputDirs: []string{"/"},
 		TempDir: "/tmp", Now: func() time.Time { return clock },
 		Every:   func(time.Duration, func()) func() { return func() {} },
@@ -187,8 +187,8 @@ func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) console.Env {
 }
 
 // newApp is a command line in the world of a test.
-func newApp(e console.Env) *console.App {
-	a := console.New(e)
+func newApp(e term.Env) *term.App {
+	a := term.New(e)
 	addCommands(a)
 	return a
 }
@@ -232,7 +232,7 @@ func TestLogFile(t *testing.T) {
 			"100", "--log-file", "/repair.log", "/data"}); status != 0 {
 			t.Fatalf("status %d\n%s", status, &stderr)
 		}
-		b, err := base.ReadFile(base.NewMem(mem), "/repair.log")
+		b, err := fsys.ReadFile(fsys.NewMem(mem), "/repair.log")
 		if err != nil {
 			t.Fatal(err)
 		}

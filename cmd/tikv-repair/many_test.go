@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -50,7 +50,7 @@ func TestManyTables(t *testing.T) {
 	// The start of the process is no cost of the tables. With few of them, it would decide.
 	start := leastOfThree(inspect)
 	ts := mvcc.TS(fixtures.Facts(t, "single-levels").T3)
-	if err := many.Link(base.NewOS(), dir, ts, manyTables); err != nil {
+	if err := many.Link(fsys.NewOS(), dir, ts, manyTables); err != nil {
 		t.Fatal(err)
 	}
 	if !*assertsTime {

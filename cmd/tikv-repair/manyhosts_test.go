@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -19,7 +19,7 @@ import (
 func roundTrips(t *testing.T, n, more int) map[string]int {
 	const toTS = 470610466663301130
 	s := newTwoSides(t, "single-default")
-	fs := base.NewMem(s.far)
+	fs := fsys.NewMem(s.far)
 	if err := many.Grow(fs, "/data", toTS, more, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 		t.Fatalf("status %d\n%s", status, &out)
 	}
 	calls, _ := net.Wait()
-	byHost, most := map[*remote.Session]map[string]int{}, map[string]int{}
+	byHost, most := map[*transport.Session]map[string]int{}, map[string]int{}
 	for _, c := range calls {
 		if byHost[c.Session] == nil {
 			byHost[c.Session] = map[string]int{}

@@ -17,12 +17,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/record"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -62,7 +62,7 @@ type testLog struct {
 
 func appendLog(t *testing.T, dir string) *testLog {
 	t.Helper()
-	s, err := scan.Open(base.NewOS(), dir, scan.Options{})
+	s, err := scan.Open(fsys.NewOS(), dir, scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +223,7 @@ func TestMemoryBoundOfIngest(t *testing.T) {
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}
-	f, err := base.NewOS().Create(files[0], base.DiskWriteCategory)
+	f, err := fsys.NewOS().Create(files[0], fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +280,7 @@ func rowsAt(t *testing.T, dir string, ts mvcc.TS) []byte {
 // deletes checks that each value of the long log has its tombstone.
 func deletes(t *testing.T, dir string, values int) {
 	t.Helper()
-	s, err := scan.Open(base.NewOS(), dir, scan.Options{})
+	s, err := scan.Open(fsys.NewOS(), dir, scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,16 +7,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/scan/show"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // allKeys is the value of --key for all keys of the store.
@@ -37,7 +37,7 @@ type mendOptions struct {
 // --key=all, it repairs the entire store.
 func (a *app) mendCmd() *cobra.Command {
 	var o mendOptions
-	cmd := console.Command("mend", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("mend", func(cmd *cobra.Command, args []string) error {
 		if editsKeys(cmd) {
 			return a.mendKeys(cmd, args[0], &o)
 		}
@@ -49,10 +49,10 @@ func (a *app) mendCmd() *cobra.Command {
 	a.LookInFlag(f)
 	f.StringVar(&o.others, "other-replicas", "",
 		"`state` of the other stores' replicas: whole (intact) or lost")
-	f.Var((*console.Places)(&o.stores), "other-store",
+	f.Var((*term.Places)(&o.stores), "other-store",
 		"look in this `directory` or report for intact replicas")
 	f.StringArrayVar(&o.keys, "key", nil, "drop the broken records of this `key`; all: everywhere")
-	f.Var((*console.OnePlace)(&o.pd), "pd", "data `directory` of the stopped PD, for lost records")
+	f.Var((*term.OnePlace)(&o.pd), "pd", "data `directory` of the stopped PD, for lost records")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of this store, if its identity is lost")
 	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of the cluster, if that is lost, too")
 	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft logs are permanently lost: make new ones")
@@ -72,19 +72,19 @@ func (o *mendOptions) parse() error {
 	case "", plan.OthersWhole:
 	case plan.OthersLost:
 		if len(o.stores) > 0 {
-			return console.Usagef("--other-store is for surviving stores: omit " +
+			return term.Usagef("--other-store is for surviving stores: omit " +
 				"--other-replicas=lost")
 		}
 	default:
-		return console.Usagef("--other-replicas is whole or lost, not %q", o.others)
+		return term.Usagef("--other-replicas is whole or lost, not %q", o.others)
 	}
 	for i, k := range o.keys {
-		if k != allKeys && k != mend.RawKeys {
-			user, err := show.ParseUserKey(k)
+		if k != allKeys && k != regionedit.RawKeys {
+			user, err := describe.ParseUserKey(k)
 			if err != nil {
-				return console.Usagef("--key=%s: %v", k, err)
+				return term.Usagef("--key=%s: %v", k, err)
 			}
-			o.keys[i] = text.Hex(user)
+			o.keys[i] = humanize.Hex(user)
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func (o *mendOptions) parse() error {
 func (a *app) mendKeys(cmd *cobra.Command, dir string, o *mendOptions) error {
 	for _, key := range o.keys {
 		if user, err := hex.DecodeString(key); err == nil { // not "raw"
-			a.Say("--key is read as %s", show.DescribeInput(user))
+			a.Say("--key is read as %s", describe.DescribeInput(user))
 		}
 	}
 	stores, err := a.Reach(append([]string{dir}, o.stores...))
@@ -103,10 +103,11 @@ func (a *app) mendKeys(cmd *cobra.Command, dir string, o *mendOptions) error {
 	}
 	// A loop over all stores may name this one, too.
 	places := slices.DeleteFunc(stores[1:],
-		func(s console.Store) bool { return s.Name == stores[0].Name })
-	return a.Consult(cmd.Context(), places, func(others []ask.Client) error {
+		func(s term.Store) bool { return s.Name == stores[0].Name })
+	return a.Consult(cmd.Context(), places, func(others []rpc.Client) error {
 		o.consulted = others
-		return a.editRegions(cmd, dir, mend.Mend, mend.KeyArgs{Keys: o.keys}, &o.editOptions)
+		return a.editRegions(cmd, dir, regionedit.Mend, regionedit.KeyArgs{Keys: o.keys},
+			&o.editOptions)
 	})
 }
 
@@ -134,11 +135,11 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	}
 	// Records deletes all broken records. If there are keys here, "all" is among them.
 	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
-		Raw: slices.Contains(o.keys, mend.RawKeys)}
+		Raw: slices.Contains(o.keys, regionedit.RawKeys)}
 	options := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
 		Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID,
-		Others: a.deployed.OtherStores(), Typed: backup.Repeatable(a.Typed())}
+		Others: a.deployed.OtherStores(), Typed: undo.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
 	// Keep the problems of the preview, so that the error of a refusal can cover all of them.
 	var shown []problem.Record
@@ -156,5 +157,5 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,
-		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
+		func(r *agent.Result) *term.Doc { return screen.StoreEnd(r, dir) })
 }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -25,16 +25,16 @@ func TestMendNamesTables(t *testing.T) {
 	} {
 		bad := clone(mem)
 		// After a repair, the raft logs are no proof: they lack the records that it has written.
-		if err := bad.RemoveAll("/data/" + edit.BackupRoot); err != nil {
+		if err := bad.RemoveAll("/data/" + journal.BackupRoot); err != nil {
 			t.Fatal(err)
 		}
-		disk := base.NewMem(bad)
-		b, err := base.ReadFile(disk, c.file)
+		disk := fsys.NewMem(bad)
+		b, err := fsys.ReadFile(disk, c.file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		b[c.at] ^= 0xFF
-		if err := base.WriteFileSync(disk, c.file, b, ""); err != nil {
+		if err := fsys.WriteFileSync(disk, c.file, b, ""); err != nil {
 			t.Fatal(err)
 		}
 		_, status, out, errs := onDisk(bad, "mend --dry-run /data", sector{})

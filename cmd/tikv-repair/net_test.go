@@ -4,17 +4,17 @@ import (
 	"context"
 	"io"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
 // overNet returns e with the network n. Unless n has far ends of its own, each host has the files
 // of e: h1:/data is /data.
-func overNet(e console.Env, n *hosts.Net) console.Env {
+func overNet(e term.Env, n *hosts.Net) term.Env {
 	if far := e; n.Far == nil {
-		n.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
-			console.ServeFar(context.Background(), far, addCommands, pipes)
+		n.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
+			term.ServeFar(context.Background(), far, addCommands, pipes)
 		}
 	}
 	e.Remote = n.Options()

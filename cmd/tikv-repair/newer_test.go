@@ -17,9 +17,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -83,19 +83,20 @@ func (w withPDs) editRecords(path string, edit func(records [][]byte) [][]byte) 
 
 // look calls fn with an opened store.
 func (w withPDs) look(dir string, fn func(*scan.Store)) {
-	s, err := scan.Open(base.NewMem(w.mem), dir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(w.mem), dir, scan.Options{})
 	w.must(err)
 	fn(s)
 	w.must(s.Close())
 }
 
-func (w withPDs) put(dir string, records ...plan.Record) {
-	w.must(many.Put(base.NewMem(w.mem), dir, records...))
+func (w withPDs) put(dir string, records ...report.Record) {
+	w.must(many.Put(fsys.NewMem(w.mem), dir, records...))
 }
 
 // newWAL adds a write-ahead log with one record, and returns its path.
 func (w withPDs) newWAL(dir string) string {
-	w.put(dir, plan.Record{CF: "default", Key: mvcc.DataKey([]byte("new"), 1), Value: []byte("v")})
+	w.put(dir, report.Record{CF: "default", Key: mvcc.DataKey([]byte("new"), 1),
+		Value: []byte("v")})
 	return slices.Max(w.filesIn(dir+"/db", ".log"))
 }
 
@@ -180,7 +181,7 @@ func TestNewerFileFormatsAreLeftAlone(t *testing.T) {
 			w.look("/store0", func(s *scan.Store) { id = s.Ident })
 			id.APIVersion = 3
 			w.put("/store0",
-				plan.Record{CF: "default", Key: raftstate.StoreIdentKey(), Value: id.Encode()})
+				report.Record{CF: "default", Key: raftstate.StoreIdentKey(), Value: id.Encode()})
 		},
 	} {
 		t.Run(reason, func(t *testing.T) {
@@ -304,10 +305,10 @@ func TestOneOddVersionIsDamage(t *testing.T) {
 }
 
 // recordsOfTypeX returns n records of a column family with a type that no TiKV has.
-func recordsOfTypeX(cf string, n int) (records []plan.Record) {
+func recordsOfTypeX(cf string, n int) (records []report.Record) {
 	for i := range n {
 		user := append([]byte("t\x80odd"), byte(i))
-		r := plan.Record{CF: cf, Key: mvcc.DataKey(user, 100), Value: []byte{'X', 99}}
+		r := report.Record{CF: cf, Key: mvcc.DataKey(user, 100), Value: []byte{'X', 99}}
 		if cf == "lock" {
 			r.Key = mvcc.LockKey(user)
 		}
@@ -370,7 +371,8 @@ func TestNewerRegionRecordsAreLeftAlone(t *testing.T) {
 				value, err := m.Marshal()
 				w.must(err)
 				w.put(dir,
-					plan.Record{CF: "raft", Key: raftstate.RegionStateKey(logRegion), Value: value})
+					report.Record{CF: "raft", Key: raftstate.RegionStateKey(logRegion),
+						Value: value})
 			}
 			w.expectUnsupported(reason, threeStores, "recover"+threeStores)
 		})
@@ -383,7 +385,7 @@ const logRegion = 10
 // appendAdmin adds a committed admin command to the log of a region. more are further fields.
 func (w withPDs) appendAdmin(dir string, region uint64, kind raft_cmdpb.AdminCmdType,
 	more ...byte) {
-	w.must(many.AppendEntry(base.NewMem(w.mem), dir, region,
+	w.must(many.AppendEntry(fsys.NewMem(w.mem), dir, region,
 		func(r raftstate.Region) eraftpb.Entry {
 			epoch := &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version}
 			data, err := (&raft_cmdpb.RaftCmdRequest{
@@ -404,7 +406,7 @@ func TestNewerLogEntriesAreLeftAlone(t *testing.T) {
 			w.appendAdmin("/store0", logRegion, raft_cmdpb.AdminCmdType_CompactLog, newField...)
 		},
 		"Entry: type 3": func(w withPDs) {
-			w.must(many.AppendEntry(base.NewMem(w.mem), "/store0", logRegion,
+			w.must(many.AppendEntry(fsys.NewMem(w.mem), "/store0", logRegion,
 				func(raftstate.Region) eraftpb.Entry { return eraftpb.Entry{EntryType: 3} }))
 		},
 	} {

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -30,14 +30,14 @@ func TestCheckSaysThatNoStoreHasData(t *testing.T) {
 func TestStoresWithoutRegionRecordsStillHaveData(t *testing.T) {
 	w := newPower3(t)
 	for dir := range strings.FieldsSeq(threeStores) {
-		var records []plan.Record
+		var records []report.Record
 		w.look(dir, func(s *scan.Store) {
 			for _, r := range s.Regions {
 				records = append(records,
-					plan.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(r.ID)})
+					report.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(r.ID)})
 			}
 		})
-		w.must(many.Delete(base.NewMem(w.mem), dir, records...))
+		w.must(many.Delete(fsys.NewMem(w.mem), dir, records...))
 	}
 	for _, line := range []string{"check", "check /pd", "check --quick", "check --quick /pd"} {
 		w.run(1, line+threeStores, "!no-data")

@@ -11,12 +11,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -29,21 +29,21 @@ func TestReadersDenyNoWrite(t *testing.T) {
 	value := []byte("\x80\x00\x00\x00\x00\x00") // a row of TiDB without columns
 
 	// The ways to write a key.
-	commit := func(key []byte) plan.Record {
+	commit := func(key []byte) report.Record {
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: at - 1, ShortValue: value,
 			HasShortValue: true}
-		return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, at), Value: w.Append(nil)}
+		return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, at), Value: w.Append(nil)}
 	}
-	putV1 := func(key []byte) plan.Record {
-		return plan.Record{CF: scan.CFDefault, Key: append([]byte("z"), key...), Value: value}
+	putV1 := func(key []byte) report.Record {
+		return report.Record{CF: scan.CFDefault, Key: append([]byte("z"), key...), Value: value}
 	}
-	putV1TTL := func(key []byte) plan.Record {
+	putV1TTL := func(key []byte) report.Record {
 		r := putV1(key)
 		r.Value = slices.Concat(value, make([]byte, 8))
 		return r
 	}
-	putV2 := func(key []byte) plan.Record {
-		return plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, at),
+	putV2 := func(key []byte) report.Record {
+		return report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, at),
 			Value: mvcc.AppendRawV2(nil, value, 0, false)}
 	}
 
@@ -118,19 +118,19 @@ func TestReadersDenyNoWrite(t *testing.T) {
 	rawBesideTiDB["inspect"] = answer{0, "API version +V1"}
 	rawBesideTiDB["scan"] = answer{2, "800000000000.*the key is not a transactional one"}
 	inSpace := func(key []byte) []byte { return append(mvcc.KeyspacePrefix(shop.Keyspace), key...) }
-	row := show.TableRowKey(shop.Orders, 77)
+	row := describe.TableRowKey(shop.Orders, 77)
 
 	kinds := []struct {
 		name   string
 		store  func(*testing.T) *vfs.MemFS
 		key    []byte
-		write  func([]byte) plan.Record
+		write  func([]byte) report.Record
 		flags  string // for history and diff
 		except answers
 	}{
 		{"TiDB", tidb, row, commit, "", nil},
-		{"TiDB, its own table", tidb, show.TableRowKey(20, 77), commit, "", uncounted},
-		{"TiDB, a dropped table", tidb, show.TableRowKey(8000, 77), commit, "",
+		{"TiDB, its own table", tidb, describe.TableRowKey(20, 77), commit, "", uncounted},
+		{"TiDB, a dropped table", tidb, describe.TableRowKey(8000, 77), commit, "",
 			with(uncounted, answer{0, "not counted: 1 key that differs in dropped"}, "compare")},
 		{"TiDB, a key before its own", tidb, []byte("/*app"), commit, "", besideTiDB},
 		{"TiDB, a key near its schema", tidb, []byte("myjfs\xFDA"), commit, "", besideTiDB},
@@ -194,12 +194,12 @@ func addSecondStore(t *testing.T, mem *vfs.MemFS, dir string) {
 	if err := cmp.Or(other.Rename("/data", dir), fixtures.ClonePath(other, mem, dir)); err != nil {
 		t.Fatal(err)
 	}
-	s, err := scan.Open(base.NewMem(mem), dir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(mem), dir, scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Close()
 	s.Ident.StoreID += 1000
 	putInto(t, mem, []string{dir},
-		plan.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: s.Ident.Encode()})
+		report.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: s.Ident.Encode()})
 }

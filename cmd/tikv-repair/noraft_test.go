@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -48,7 +48,7 @@ func TestRowsWithoutRaftLog(t *testing.T) {
 				}
 				whole = append(whole, got)
 			}
-			fs, dir := base.NewMem(w.mem), path.Join(w.dir, c.raft)
+			fs, dir := fsys.NewMem(w.mem), path.Join(w.dir, c.raft)
 			err := fs.RemoveAll(dir)
 			if err == nil && c.keepDir {
 				err = fs.MkdirAll(dir, 0o755)

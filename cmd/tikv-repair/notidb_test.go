@@ -11,7 +11,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -72,7 +72,7 @@ func TestScreensWithoutTiDB(t *testing.T) {
 				"recover -n " + c.lost, "recover -n --verbose --html /page " + c.lost} {
 				run("%s %s", command, c.store)
 			}
-			page := must(base.ReadFile(base.NewMem(mem), "/page"))
+			page := must(fsys.ReadFile(fsys.NewMem(mem), "/page"))
 			packed := regexp.MustCompile(`<pre id="data" hidden>([\w-]*)</pre>`).FindSubmatch(page)[1]
 			look("the page", string(bytes.Replace(page, packed, nil, 1)))
 			look("the map of the page", string(must(io.ReadAll(must(gzip.NewReader(

@@ -7,10 +7,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -27,10 +27,10 @@ var (
 )
 
 // withRecords returns a fixture into which another program has written records.
-func withRecords(t *testing.T, name, dir string, records ...plan.Record) *vfs.MemFS {
+func withRecords(t *testing.T, name, dir string, records ...report.Record) *vfs.MemFS {
 	t.Helper()
 	mem := fixtures.Mem(t, name)
-	if err := many.Put(base.NewMem(mem), dir, records...); err != nil {
+	if err := many.Put(fsys.NewMem(mem), dir, records...); err != nil {
 		t.Fatal(err)
 	}
 	return mem
@@ -64,7 +64,7 @@ func TestUndecodableRecords(t *testing.T) {
 	t.Parallel()
 	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
 	user, junk := []byte("t\x80odd"), []byte{'P', 1}
-	all := []plan.Record{
+	all := []report.Record{
 		{CF: "write", Key: []byte("zt\x80\x00\x00\x00\x00\x00\x00\x06F\xF9"), Value: junk},
 		{CF: "lock", Key: mvcc.LockKey(user), Value: []byte{'?'}},
 		{CF: "write", Key: mvcc.DataKey(user, oddT-1), Value: []byte{'?'}},
@@ -74,13 +74,13 @@ func TestUndecodableRecords(t *testing.T) {
 		{CF: "lock", Key: []byte("ztodd"), Value: junk},
 	}
 	for _, r := range fixtures.Some(2, all) {
-		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
+		t.Run(r.CF+" "+humanize.Hex(r.Key), func(t *testing.T) {
 			mem := withRecords(t, "v857-levels", "/data", r)
 			advice, _ := runOn(t, mem, 1, "check", "/data")
 			if _, refusal := runOn(t, mem, 2, resetOdd...); !advisedMend.MatchString(refusal) {
 				t.Errorf("reset does not name mend:\n%s", refusal)
 			}
-			if out := followAdvice(t, mem, advice); !strings.Contains(out, text.Hex(r.Key)) {
+			if out := followAdvice(t, mem, advice); !strings.Contains(out, humanize.Hex(r.Key)) {
 				t.Errorf("mend does not name the record:\n%s", out)
 			}
 			runOn(t, mem, 0, resetOdd...)
@@ -94,11 +94,11 @@ func TestUndecodableRecords(t *testing.T) {
 		mem := fixtures.Mem(t, "v857-levels")
 		args := []string{"mend", "--yes", "/data"}
 		for _, r := range all {
-			if _, err := many.AddSST(base.NewMem(mem), "/data", 0, oddT.Time(),
-				[]plan.Record{r}); err != nil {
+			if _, err := many.AddSST(fsys.NewMem(mem), "/data", 0, oddT.Time(),
+				[]report.Record{r}); err != nil {
 				t.Fatal(err)
 			}
-			args = append(args, "--key", text.Hex(r.Key))
+			args = append(args, "--key", humanize.Hex(r.Key))
 		}
 		runOn(t, mem, 0, args...)
 		runOn(t, mem, 0, resetOdd...)
@@ -114,7 +114,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	user := []byte("t\x80odd")
-	all := []plan.Record{
+	all := []report.Record{
 		{CF: "write", Key: mvcc.DataKey(user, 9),
 			Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 8}.Append(nil)}, // without its value
 		{CF: "write", Key: mvcc.DataKey(user, 9), Value: []byte{'?'}},
@@ -126,7 +126,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 	}
 	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
 	for _, r := range fixtures.Some(1, all) {
-		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
+		t.Run(r.CF+" "+humanize.Hex(r.Key), func(t *testing.T) {
 			for _, more := range [][]string{nil, resetOdd[2 : len(resetOdd)-1]} {
 				mem := withRecords(t, "v857-levels", "/data", r)
 				runOn(t, mem, 1, "check", "/data")
@@ -151,7 +151,7 @@ func TestUndecodableRecordOnOneReplica(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	mem := withRecords(t, "multi3-lost2", "/store0",
-		plan.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
+		report.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
 	mend := []string{"mend", "--yes", "--key", "all", "/store0"}
 	runOn(t, mem, 1, mend...)
 	out, _ := runOn(t, mem, 0, append(mend, "--other-store", "/store1", "--other-store",
@@ -164,7 +164,8 @@ func TestUndecodableRawValues(t *testing.T) {
 	t.Parallel()
 	for name, key := range map[string][]byte{"raw-v1ttl": []byte("zodd"),
 		"raw-v2": mvcc.DataKey([]byte("r\x00\x00\x00odd"), 7)} {
-		mem := withRecords(t, name, "/data", plan.Record{CF: "default", Key: key, Value: []byte{1}})
+		mem := withRecords(t, name, "/data", report.Record{CF: "default", Key: key,
+			Value: []byte{1}})
 		advice, _ := runOn(t, mem, 1, "check", "/data")
 		followAdvice(t, mem, advice)
 		runOn(t, mem, 0, "check", "/data")
@@ -185,7 +186,7 @@ func TestUndecodableRegionRecords(t *testing.T) {
 	for key, mend := range advised {
 		for _, command := range commands {
 			mem := withRecords(t, "multi3-lost2", "/store0",
-				plan.Record{CF: "raft", Key: []byte(key), Value: []byte{0xFF}})
+				report.Record{CF: "raft", Key: []byte(key), Value: []byte{0xFF}})
 			advice, _ := runOn(t, mem, 1, "check", "--quick", "/store0")
 			contains(t, advice, "tikv-repair "+mend)
 			runOn(t, mem, 0, command...)
@@ -197,9 +198,9 @@ func TestUndecodableRegionRecords(t *testing.T) {
 // A RawKV client has written once into a store with transactions.
 func TestStrayRawKey(t *testing.T) {
 	t.Parallel()
-	raw := plan.Record{CF: "default", Key: []byte("zcfg"), Value: []byte("v")}
+	raw := report.Record{CF: "default", Key: []byte("zcfg"), Value: []byte("v")}
 	there := func(mem *vfs.MemFS) bool {
-		s, err := scan.Open(base.NewMem(mem), "/data", scan.Options{})
+		s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

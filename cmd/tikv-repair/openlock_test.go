@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -17,7 +17,7 @@ import (
 // A lock on running stores is open only if a majority shows the lock of its primary key. mend never
 // relies on that.
 func TestMVCCOfLocksOnRunningStores(t *testing.T) {
-	root, disk := fixtures.Dir(t, "tidb-mistakes"), base.NewOS()
+	root, disk := fixtures.Dir(t, "tidb-mistakes"), fsys.NewOS()
 	withoutPrimary := prewrite(nearRow, append(nearRow[:len(nearRow):len(nearRow)], 1))
 	var dirs []string
 	for i, name := range storeTrio {
@@ -29,7 +29,7 @@ func TestMVCCOfLocksOnRunningStores(t *testing.T) {
 		if i == 0 {
 			continue // this one stays stopped
 		}
-		lock, err := disk.LockFile(filepath.Join(dir, "LOCK"), base.Flock, base.LockExclusive)
+		lock, err := disk.LockFile(filepath.Join(dir, "LOCK"), fsys.Flock, fsys.LockExclusive)
 		if err != nil {
 			t.Fatal(err)
 		}

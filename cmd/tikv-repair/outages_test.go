@@ -12,8 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/faults"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -231,10 +231,10 @@ func TestSeedsOfOldClusters(t *testing.T) {
 }
 
 // runInMemory is the faults.Program of this command line.
-func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (status int, stdout,
+func runInMemory(fs fsys.FS, n faults.Network, now time.Time, args []string) (status int, stdout,
 	stderr string) {
 	var out, errs strings.Builder
-	e := console.Env{Version: version, FS: fs, Stdin: strings.NewReader(""), Stdout: &out,
+	e := term.Env{Version: version, FS: fs, Stdin: strings.NewReader(""), Stdout: &out,
 		Stderr: &errs, TempDir: "/tmp", CacheDir: "/cache", Now: func() time.Time { return now },
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 }, OutputDirs: []string{"/"}}

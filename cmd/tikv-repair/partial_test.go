@@ -7,11 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -72,7 +73,8 @@ func TestPartialTransactionsAreNamed(t *testing.T) {
 		marked[v.Transaction] = v.Partial
 	}
 	if len(c.Partial) != 14 ||
-		slices.ContainsFunc(c.Partial, func(p plan.PartialTxn) bool { return !marked[p.StartTS] }) {
+		slices.ContainsFunc(c.Partial,
+			func(p report.PartialTxn) bool { return !marked[p.StartTS] }) {
 		t.Errorf("%v are marked, of %+v", marked, c.Partial)
 	}
 }
@@ -98,7 +100,8 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			}
 			for _, commit := range v.Lost {
 				for _, change := range commit.Changes {
-					if saved[bank.Version{Key: text.Hex(change.Row()), CommitTS: commit.CommitTS}] {
+					if saved[bank.Version{Key: humanize.Hex(change.Row()),
+						CommitTS: commit.CommitTS}] {
 						continue
 					}
 					unsaved++
@@ -111,7 +114,7 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			}
 			worked := p.Consistency.Outage.WorkedUntil
 			t.Logf("%d commits are lost, with %d rows in no file; at least %s of work",
-				len(v.Lost), unsaved, text.Between(p.ToTS, worked))
+				len(v.Lost), unsaved, humanize.Between(p.ToTS, worked))
 			if len(v.Faults) > 0 || worked < p.Price.Newest {
 				t.Errorf("%.300v", v.Faults)
 			}

@@ -9,8 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -53,23 +54,24 @@ func TestCheckGoesOnWithoutAnEmptyVolume(t *testing.T) {
 
 func TestCheckNamesANewStore(t *testing.T) {
 	w := newPower3(t)
-	fs := base.NewMem(w.mem)
+	fs := fsys.NewMem(w.mem)
 	old, err := scan.Open(fs, "/store2", scan.Options{})
 	w.must(err)
-	var records []plan.Record
+	var records []report.Record
 	for _, r := range old.Regions {
-		records = append(records, plan.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(r.ID)})
+		records = append(records, report.Record{CF: scan.CFRaft,
+			Key: raftstate.RegionStateKey(r.ID)})
 	}
 	ident := raftstate.StoreIdent{ClusterID: old.Ident.ClusterID, StoreID: 991}
 	w.must(old.Close())
 	w.must(many.Delete(fs, "/store2", records...))
 	w.must(many.Put(fs, "/store2",
-		plan.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: ident.Encode()}))
+		report.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: ident.Encode()}))
 	w.run(1, "check --verbose /pd"+threeStores, "error new-store", "/pd/api/v1/store/5?force",
 		"PD knows store 5 at")
-	config, err := base.ReadFile(fs, "/store2/last_tikv.toml")
+	config, err := fsys.ReadFile(fs, "/store2/last_tikv.toml")
 	w.must(err)
-	w.must(base.ReplaceFile(fs, "/store2/last_tikv.toml", ".tmp",
+	w.must(fsys.ReplaceFile(fs, "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45040")), ""))
 	w.run(1, "check --verbose /pd"+threeStores, "No other store has its address")
 }
@@ -212,7 +214,7 @@ func TestTiupCheckLeavesOutSilentClients(t *testing.T) {
 func TestPlanNamesAnEmptyReport(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "collect /store0 -o /0.report")
-	w.must(base.WriteFileSync(base.NewMem(w.mem), "/1.report", nil, ""))
+	w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/1.report", nil, ""))
 	w.run(1, "plan /0.report /1.report --failed-stores 5", "/1.report is empty")
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -27,7 +27,7 @@ import (
 
 // tappedDisk remembers all bytes that reach the disk, also those of files that are deleted later.
 type tappedDisk struct {
-	base.FS
+	fsys.FS
 	mu      sync.Mutex
 	written map[string][]byte
 	// failing is a suffix of the files that cannot be created; "": none.
@@ -106,9 +106,9 @@ const (
 )
 
 func newSecretCluster(t *testing.T, fixture string, isEncrypted bool,
-	damage func(*testing.T, base.FS)) *secretCluster {
+	damage func(*testing.T, fsys.FS)) *secretCluster {
 	c := &secretCluster{t: t, mem: fixtures.Mem(t, fixture), secrets: map[[secretBytes]byte]bool{}}
-	fs := base.NewMem(c.mem)
+	fs := fsys.NewMem(c.mem)
 	damage(t, fs)
 	for _, commit := range fixtures.History(t, fixture) {
 		if len(commit.Value) >= secretBytes {
@@ -121,7 +121,7 @@ func newSecretCluster(t *testing.T, fixture string, isEncrypted bool,
 		}
 	}
 	key := fmt.Appendf(nil, "%x\n", fixtures.MasterKey)
-	if err := base.WriteFileSync(fs, "/master.key", key, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, "/master.key", key, ""); err != nil {
 		t.Fatal(err)
 	}
 	c.disk = &tappedDisk{FS: fs, written: map[string][]byte{}}
@@ -156,7 +156,7 @@ func (c *secretCluster) leaks() []string {
 }
 
 // changeRow calls change for the nth row of a store whose newest version has a short value.
-func changeRow(t *testing.T, fs base.FS, dir string, n int, change func(*mvcc.Write) ikey.Kind) {
+func changeRow(t *testing.T, fs fsys.FS, dir string, n int, change func(*mvcc.Write) ikey.Kind) {
 	shop.Write(t, fs, dir, func(s *scan.Store, ov *rocks.Overlay) {
 		in := must(s.DB.CF(scan.CFWrite).NewStream([]byte("zt"), []byte("zu"), nil))
 		defer in.Close()
@@ -186,13 +186,13 @@ func changeRow(t *testing.T, fs base.FS, dir string, n int, change func(*mvcc.Wr
 }
 
 // loseRows takes another row from each replica of a region, so that a repair must combine them.
-func loseRows(t *testing.T, fs base.FS) {
+func loseRows(t *testing.T, fs fsys.FS) {
 	for i, dir := range strings.Fields(secretStores) {
 		changeRow(t, fs, dir, i, func(*mvcc.Write) ikey.Kind { return ikey.KindDelete })
 	}
 }
 
-func flipValue(t *testing.T, fs base.FS) {
+func flipValue(t *testing.T, fs fsys.FS) {
 	changeRow(t, fs, "/store1", 0, func(w *mvcc.Write) ikey.Kind {
 		w.ShortValue[len(w.ShortValue)-1] ^= 1
 		return ikey.KindPut
@@ -201,10 +201,10 @@ func flipValue(t *testing.T, fs base.FS) {
 
 func TestNoFileHasPlaintextOfAnEncryptedStore(t *testing.T) {
 	t.Parallel()
-	noDamage := func(*testing.T, base.FS) {}
+	noDamage := func(*testing.T, fsys.FS) {}
 	for _, c := range []struct {
 		name, fixture string
-		damage        func(*testing.T, base.FS)
+		damage        func(*testing.T, fsys.FS)
 		repair        string
 		// exposed is a file that has values if the stores are not encrypted. It tests the search.
 		exposed string
@@ -213,7 +213,7 @@ func TestNoFileHasPlaintextOfAnEncryptedStore(t *testing.T) {
 		{"a value differs", "v857-power3", flipValue, "recover", "plan.json.tmp"},
 		{"log entries are copied", "v857-power3-nosst", noDamage, "recover", "plan.json.tmp"},
 		{"a rewind spills", "v857-power3", noDamage, "reset --memory 20KiB --safe-point 1 " +
-			"--force=most-rows-lost --to-ts 471206264797134849", base.SpillSuffix},
+			"--force=most-rows-lost --to-ts 471206264797134849", fsys.SpillSuffix},
 	} {
 		for _, isEncrypted := range []bool{true, false} {
 			t.Run(fmt.Sprint(c.name, ", encrypted ", isEncrypted), func(t *testing.T) {
@@ -237,7 +237,7 @@ func TestNoFileHasPlaintextOfAnEncryptedStore(t *testing.T) {
 func TestEncryptedPlanIsContinued(t *testing.T) {
 	t.Parallel()
 	const repair, id = "recover --yes" + withKey + secretStores, "recover-20260102T150405Z-000000"
-	sound := newSecretCluster(t, "v857-power3", true, func(*testing.T, base.FS) {})
+	sound := newSecretCluster(t, "v857-power3", true, func(*testing.T, fsys.FS) {})
 	rows := sound.want(0, "dump --at 471206272451739649"+withKey+secretStores)
 	for _, way := range []string{"recover", "apply", "undo"} {
 		t.Run(way, func(t *testing.T) {
@@ -277,7 +277,7 @@ func TestEncryptedPlanIsContinued(t *testing.T) {
 func TestResumeWritesNoPlaintext(t *testing.T) {
 	t.Parallel()
 	const stores = withKey + " /store0 /store1"
-	w := newSecretCluster(t, "multi5-lost3", true, func(*testing.T, base.FS) {})
+	w := newSecretCluster(t, "multi5-lost3", true, func(*testing.T, fsys.FS) {})
 	if err := fixtures.ClonePath(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()), w.mem,
 		"/pd"); err != nil {
 		t.Fatal(err)

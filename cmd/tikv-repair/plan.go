@@ -10,19 +10,20 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 // planOptions are the flags of plan, recover and reset. Not every command has all of them.
@@ -40,22 +41,22 @@ type planOptions struct {
 	quick              bool
 	raftLost           bool   // recover
 	storeID, clusterID uint64 // recover
-	recreate           console.IDs
+	recreate           term.IDs
 }
 
 func (o *planOptions) add(f *pflag.FlagSet) {
-	f.Var((*console.List)(&o.failed), "failed-stores",
+	f.Var((*term.List)(&o.failed), "failed-stores",
 		"`ids` or addresses of permanently lost stores")
 	f.StringVar(&o.toTS, "to-ts", "", "also delete all commits after time `T`, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
-	f.Var((*console.List)(&o.tiflash), "tiflash-stores",
+	f.Var((*term.List)(&o.tiflash), "tiflash-stores",
 		"`ids` of the TiFlash stores; not needed with --pd")
 	f.Uint64Var(&o.allocID, "alloc-id", 0, "`id` above all ids of PD, if PD is lost")
-	f.Var((*console.List)(&o.winners), "winner",
+	f.Var((*term.List)(&o.winners), "winner",
 		"keep this replica: `region=store`; repeat for more")
-	f.Var((*console.List)(&o.tombstones), "tombstone",
+	f.Var((*term.List)(&o.tombstones), "tombstone",
 		"delete this replica: `region@store`; repeat for more")
-	f.Var((*console.Places)(&o.pd), "pd",
+	f.Var((*term.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	o.addForce(f)
 	// Only a problem and the rerun of a stored repair name --recreate.
@@ -65,7 +66,7 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 
 // buildPlanOptions turns the flags into the options of the planner. The plan id begins with
 // command.
-func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []*plan.PDReport,
+func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []*report.PDReport,
 	error) {
 	out, err := o.parse()
 	if err != nil {
@@ -83,7 +84,7 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 		return out, nil, err
 	}
 	// Without --pd, the command plan finds the min resolved ts later, in its reports.
-	if o.toTS == look.MinResolvedTS && (command != "plan" || evidence != nil) {
+	if o.toTS == readcmd.MinResolvedTS && (command != "plan" || evidence != nil) {
 		out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence)
 	}
 	return out, reports, err
@@ -92,32 +93,32 @@ func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []
 // parse returns the options of the planner that follow from the flags alone.
 func (o *planOptions) parse() (out plan.Options, err error) {
 	out = plan.Options{AllocID: o.allocID, Winners: map[uint64]uint64{},
-		Consistent: o.toTS == console.Consistent}
+		Consistent: o.toTS == term.Consistent}
 	out.Recreate = o.recreate
-	if o.toTS != "" && !out.Consistent && o.toTS != look.MinResolvedTS {
-		if out.ToTS, err = look.ParseT("to-ts", o.toTS); err != nil {
+	if o.toTS != "" && !out.Consistent && o.toTS != readcmd.MinResolvedTS {
+		if out.ToTS, err = readcmd.ParseT("to-ts", o.toTS); err != nil {
 			return out, err
 		}
 	}
 	if o.safePoint != "" {
 		if out.SafePoint, err = mvcc.ParseTS(o.safePoint); err != nil {
-			return out, console.Usagef("--safe-point: %v", err)
+			return out, term.Usagef("--safe-point: %v", err)
 		}
 		out.GCNeverRan = out.SafePoint == 0
 	}
 	for _, w := range o.winners {
 		region, store, err := parseIDPair(w, "=")
 		if err != nil {
-			return out, console.Usagef("--winner %s: %v", w, err)
+			return out, term.Usagef("--winner %s: %v", w, err)
 		}
 		out.Winners[region] = store
 	}
 	for _, w := range o.tombstones {
 		region, store, err := parseIDPair(w, "@")
 		if err != nil {
-			return out, console.Usagef("--tombstone %s: %v", w, err)
+			return out, term.Usagef("--tombstone %s: %v", w, err)
 		}
-		out.Tombstones = append(out.Tombstones, plan.RegionStore{Region: region, Store: store})
+		out.Tombstones = append(out.Tombstones, report.RegionStore{Region: region, Store: store})
 	}
 	force, err := parseForce(o.force)
 	if err != nil {
@@ -132,16 +133,16 @@ func (o *planOptions) parse() (out plan.Options, err error) {
 
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the
 // planner. pds know their addresses.
-func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport) (err error) {
+func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*report.PDReport) (err error) {
 	o.failed = append(o.failed, a.deployed.StillFailedStores()...)
 	if out.FailedStores, err = plan.FindStores(o.failed, pds); err != nil {
-		return console.Usagef("--failed-stores: %v", err)
+		return term.Usagef("--failed-stores: %v", err)
 	}
 	if out.TiFlashStores, err = plan.FindStores(o.tiflash, pds); err != nil {
-		return console.Usagef("--tiflash-stores: %v", err)
+		return term.Usagef("--tiflash-stores: %v", err)
 	}
 	if unknown := plan.UnknownStores(out.FailedStores, pds); len(unknown) > 0 {
-		a.Warn("PD does not know %s: check --failed-stores", text.Stores(unknown))
+		a.Warn("PD does not know %s: check --failed-stores", humanize.Stores(unknown))
 	}
 	return nil
 }
@@ -163,12 +164,12 @@ func parseIDPair(text, sign string) (region, store uint64, err error) {
 
 func (a *app) planCmd() *cobra.Command {
 	var o planOptions
-	cmd := console.Command("plan", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("plan", func(cmd *cobra.Command, args []string) error {
 		return a.plan(cmd.Context(), args, o.out, &o)
 	})
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return console.Usagef("missing argument: the reports of all surviving stores, " +
+			return term.Usagef("missing argument: the reports of all surviving stores, " +
 				"written by collect")
 		}
 		return nil
@@ -187,15 +188,15 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return err
 	}
 	defer a.WarnOfMemory()
-	var in plan.Input
-	if err := report.ReadFiles(a.FS, files, &in); err != nil {
+	var in report.Input
+	if err := collect.ReadFiles(a.FS, files, &in); err != nil {
 		return err
 	}
 	in.PD = append(in.PD, pd...)
 	if err := a.nameStores(&po, o, in.PD); err != nil {
 		return err
 	}
-	if o.toTS == look.MinResolvedTS && len(o.pd) == 0 {
+	if o.toTS == readcmd.MinResolvedTS && len(o.pd) == 0 {
 		if po.ToTS, err = a.findMinResolvedTS(in.PD); err != nil {
 			return err
 		}
@@ -205,7 +206,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	}
 	var sum *repair.Overview
 	err = a.Compute("deciding for all regions", func() (err error) {
-		sum, err = repair.PlanReports(ask.WithSay(ctx, a.Say), &in, po)
+		sum, err = repair.PlanReports(rpc.WithSay(ctx, a.Say), &in, po)
 		return err
 	})
 	if err != nil {
@@ -220,14 +221,14 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	// The screen is the result of plan, so --quiet does not hide it. --json does.
 	screen.Consistent, screen.Quiet = a.consistentPlanCommand(p), a.JSON
 	a.addToPage(sum)
-	d := new(console.Doc)
+	d := new(term.Doc)
 	// A plan without stores has decided nothing yet. Show its questions instead.
 	if len(p.Stores) > 0 {
 		d = screen.Cluster(sum)
 	} else {
-		d.List(len(p.Questions), console.LinesShown, func(d *console.Doc, i int) {
+		d.List(len(p.Questions), term.LinesShown, func(d *term.Doc, i int) {
 			q := p.Questions[i]
-			d.Line("No plan yet for %s: %s.", text.Stores(q.Stores), q.Reason)
+			d.Line("No plan yet for %s: %s.", humanize.Stores(q.Stores), q.Reason)
 		})
 	}
 	if a.JSON {
@@ -247,10 +248,10 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		})
 	}
 	if reason, next := screen.Refusal(bad); reason != "" {
-		if len(preview.MissingStores(bad)) > 0 {
+		if len(render.MissingStores(bad)) > 0 {
 			a.warnOfEmpty(files)
 		}
-		return &base.Error{Class: base.ErrProblems, Op: "plan", Reason: reason, Advice: next}
+		return &errs.Error{Class: errs.ErrProblems, Op: "plan", Reason: reason, Advice: next}
 	}
 	if out != "" {
 		if err := agent.WritePlan(a.FS, out, p); err != nil {
@@ -276,7 +277,7 @@ func (a *app) warnOfEmpty(files []string) {
 // A plan may have questions to the stores. If their answers could change an action or the loss
 // statement, p.Unchecked is set, and collect --answer comes next. Otherwise apply does.
 func (a *app) sayNextAfterPlan(p *plan.Plan, out string) {
-	questions := text.Plural(len(p.AllQuestions()), "question", "questions")
+	questions := humanize.Plural(len(p.AllQuestions()), "question", "questions")
 	switch {
 	case out == "" && p.Unchecked == nil:
 		a.Say("The plan was not written. To write it: -o FILE")
@@ -305,19 +306,19 @@ func (a *app) warnUnchecked(p *plan.Plan, file string) {
 	for _, c := range open {
 		a.Warn("the plan has not checked %s", c)
 	}
-	a.Say("%s", a.Spell(advice.Say("To check that, plan again after this command on each store: "+
+	a.Say("%s", a.Spell(hint.Say("To check that, plan again after this command on each store: "+
 		"`collect --answer %F DIR -o ANSWERS`", file)))
 }
 
 // findMinResolvedTS returns the newest time up to which a report of PD proves the data complete.
-func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
+func (a *app) findMinResolvedTS(pds []*report.PDReport) (mvcc.TS, error) {
 	if len(pds) == 0 {
-		return a.ParseTWithPD("to-ts", look.MinResolvedTS, nil) // fails, and asks for --pd
+		return a.ParseTWithPD("to-ts", readcmd.MinResolvedTS, nil) // fails, and asks for --pd
 	}
 	newest := pds[0]
 	for _, pd := range pds {
 		if pd.ConsistentTS == 0 {
-			return 0, console.Usagef("%s: no T is known to be consistent: %s; "+
+			return 0, term.Usagef("%s: no T is known to be consistent: %s; "+
 				"pass a timestamp with --to-ts", pd.DataDir, pd.ConsistentWhy)
 		}
 		if pd.ConsistentTS > newest.ConsistentTS {
@@ -331,10 +332,10 @@ func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 
 // consistentPlanCommand returns the command line of plan with --to-ts consistent. If p has a T, its
 // reports serve only that T. The advice then says to collect new reports first.
-func (a *app) consistentPlanCommand(p *plan.Plan) advice.Message {
-	again := console.WithT(a.Args, console.Consistent)
+func (a *app) consistentPlanCommand(p *plan.Plan) hint.Message {
+	again := term.WithT(a.Args, term.Consistent)
 	if p.ToTS != 0 {
-		return advice.Say("run collect again with --to-ts consistent; then: %s", again)
+		return hint.Say("run collect again with --to-ts consistent; then: %s", again)
 	}
 	return again
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // This file sends a plan file to stores on any host: to read their results, and to release them.
@@ -26,12 +26,12 @@ func newSentPlan(p *plan.Plan, file string) sentPlan {
 	return sentPlan{file, agent.PlanFile{Plan: p}}
 }
 
-func anyRemote(stores []console.Store) bool {
-	return slices.ContainsFunc(stores, func(s console.Store) bool { return s.Session != nil })
+func anyRemote(stores []term.Store) bool {
+	return slices.ContainsFunc(stores, func(s term.Store) bool { return s.Session != nil })
 }
 
 // isDir tells whether an argument is a data directory, and not a file with results.
-func (a *app) isDir(s console.Store) bool {
+func (a *app) isDir(s term.Store) bool {
 	if s.Session != nil {
 		return true
 	}
@@ -39,10 +39,10 @@ func (a *app) isDir(s console.Store) bool {
 	return err == nil && st.IsDir()
 }
 
-var askResults = ask.New("results", readResults)
+var askResults = rpc.New("results", readResults)
 
-func readResults(j look.Job, _ context.Context, s sentPlan) ([]*agent.Result, error) {
-	return backup.ReadResults(j.FS, j.Dir, s.File.Plan)
+func readResults(j readcmd.Job, _ context.Context, s sentPlan) ([]*agent.Result, error) {
+	return undo.ReadResults(j.FS, j.Dir, s.File.Plan)
 }
 
 // releaseArgs are the arguments of askRelease, which removes the fence of one store.
@@ -54,13 +54,13 @@ type releaseArgs struct {
 	ask func() (bool, error)
 }
 
-var askRelease = ask.New("release", releaseStore).Checked(ask.NotNil)
+var askRelease = rpc.New("release", releaseStore).Checked(rpc.NotNil)
 
-func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Released, error) {
+func releaseStore(j readcmd.Job, _ context.Context, o releaseArgs) (*undo.Released, error) {
 	if o.ask == nil {
 		o.ask = func() (bool, error) { return o.Yes, nil }
 	}
-	r, err := backup.Release(j.FS, j.Dir, backup.ReleaseOptions{Plan: o.Plan.File.Plan,
+	r, err := undo.Release(j.FS, j.Dir, undo.ReleaseOptions{Plan: o.Plan.File.Plan,
 		Results: o.Results, Overrides: j.ScanOptions().Overrides, Memory: int64(j.Memory),
 		Confirm: o.ask})
 	if r != nil {
@@ -71,11 +71,11 @@ func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Release
 
 // releaseOne removes the fence of a store. Another host cannot prompt the operator, so without
 // --yes it declines. releaseOne then prompts here, and sends the request again.
-func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
-	yes bool) (*backup.Released, error) {
+func (a *app) releaseOne(ctx context.Context, s term.Store, o releaseArgs,
+	yes bool) (*undo.Released, error) {
 	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
 	r, releaseErr := askRelease.Of(ctx, a.At(s), o)
-	needsPrompt := s.Session != nil && errors.Is(releaseErr, base.ErrDeclined)
+	needsPrompt := s.Session != nil && errors.Is(releaseErr, errs.ErrDeclined)
 	if !needsPrompt {
 		return r, releaseErr
 	}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 )
 
 // With --tiup or --kube, a command stops servers before it reads their files. So whatever can be
@@ -38,14 +38,14 @@ func (a *app) checkRepairFlags(cmd *cobra.Command, o *planOptions) error {
 // checkRunningCluster returns the refusal with which a repair is certain to end. If it finds none,
 // it shows what a rewind will delete.
 func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
-	deletedRows receipt.Options) error {
+	deletedRows deletedrows.Options) error {
 	ctx, t := cmd.Context(), a.deployed
 	if err := a.OneStore(t.ArgNodes.Dirs()); err != nil {
 		return err
 	}
 	if page := cmd.Flag("html").Value.String(); page != "" {
 		if _, err := a.FS.Stat(a.FS.PathDir(page)); err != nil {
-			return base.IO("create", page, err)
+			return errs.IO("create", page, err)
 		}
 	}
 	run := repair.Running{PD: t.ReadPDSummary(ctx), Plan: planner, Now: a.Now(),
@@ -72,18 +72,18 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 	const untouched = "; no server was stopped"
 	screen := a.screen(cmd.Name(), planner.Forced)
 	if found := screen.Blocking(outlook.Problems); len(found) > 0 {
-		var d console.Doc
-		d.Problems(preview.FirstOfEachName(found), nil)
+		var d term.Doc
+		d.Problems(render.FirstOfEachName(found), nil)
 		a.ShowDoc(&d)
 		reason, next := screen.Refusal(found)
-		return &base.Error{Class: base.ErrProblems, Op: cmd.Name(), Reason: reason + untouched,
+		return &errs.Error{Class: errs.ErrProblems, Op: cmd.Name(), Reason: reason + untouched,
 			Advice: next}
 	}
 	if run.MakesStopNeedless(cmd.Name(), outlook) {
-		return &base.Error{Class: base.ErrUsage, Op: cmd.Name(),
+		return &errs.Error{Class: errs.ErrUsage, Op: cmd.Name(),
 			Reason: "the rewind would delete nothing: no store has a commit after T, " +
 				outlook.T.RFC3339() + untouched,
-			Advice: advice.Say("check T and its zone. To find the time of a change: `history %D`",
+			Advice: hint.Say("check T and its zone. To find the time of a change: `history %D`",
 				t.ArgNodes.Dirs())}
 	}
 	if cmd.Flag("to-ts").Changed {
@@ -93,7 +93,7 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 }
 
 // describeOutlook says what a rewind will delete, before the question whether to stop.
-func describeOutlook(run repair.Running, o repair.Outlook) *console.Doc {
+func describeOutlook(run repair.Running, o repair.Outlook) *term.Doc {
 	at := "is chosen when the servers have stopped"
 	if o.T != 0 {
 		age := run.Now.Sub(o.T.Time()).Round(time.Second)
@@ -108,7 +108,7 @@ func describeOutlook(run repair.Running, o repair.Outlook) *console.Doc {
 	}
 	deletes := "unknown so far. The preview counts the commits after the stop"
 	if p := o.Price; p != nil {
-		deletes = text.Plural(p.Commits, "commit", "commits")
+		deletes = humanize.Plural(p.Commits, "commit", "commits")
 		if p.Estimated {
 			deletes = "about " + deletes
 		}
@@ -119,15 +119,15 @@ func describeOutlook(run repair.Running, o repair.Outlook) *console.Doc {
 			deletes += ", and all further commits until the stop"
 		}
 	}
-	d := new(console.Doc)
-	losstext.AddLines(d.Section("Rewind"),
-		[]losstext.LabeledLine{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}})
+	d := new(term.Doc)
+	render.AddLines(d.Section("Rewind"),
+		[]render.LabeledLine{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}})
 	return d
 }
 
 // checkPlanFile fails unless --plan names a plan. It spares a pipe, which can be read only once.
 func (a *app) checkPlanFile(path string) error {
-	if base.IsStream(a.FS, path) {
+	if fsys.IsStream(a.FS, path) {
 		return nil
 	}
 	_, err := a.readPlanFile(path)

@@ -11,10 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/livestore"
@@ -27,18 +28,18 @@ const idleRowBytes = 1000
 // withIdleRows returns a fixture with more rows in one region, all of them years old.
 func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.SSTReads {
 	t.Helper()
-	fs := base.NewMem(fixtures.Mem(t, fixture))
+	fs := fsys.NewMem(fixtures.Mem(t, fixture))
 	written := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	ts, rng := mvcc.FromTime(written, false), rand.NewChaCha8([32]byte{})
-	var writes, values []plan.Record
+	var writes, values []report.Record
 	for i := range rows {
 		key, value := fmt.Appendf(nil, "y%07d", i), make([]byte, idleRowBytes)
 		_, _ = rng.Read(value) // it has no end
 		write := mvcc.Write{Type: mvcc.WritePut, StartTS: ts}
 		writes = append(writes,
-			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts+1), Value: write.Append(nil)})
+			report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts+1), Value: write.Append(nil)})
 		values = append(values,
-			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, ts), Value: value})
+			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, ts), Value: value})
 	}
 	for _, dir := range dirs {
 		s, err := scan.Open(fs, dir, scan.Options{})
@@ -50,7 +51,7 @@ func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.S
 		if !here {
 			continue
 		}
-		for _, records := range [][]plan.Record{writes, values} {
+		for _, records := range [][]report.Record{writes, values} {
 			if _, err := many.AddSST(fs, dir, 6, written, records); err != nil {
 				t.Fatal(err)
 			}
@@ -103,7 +104,7 @@ func TestEqualReplicasAreReadOnce(t *testing.T) {
 	dirs := []string{"/store0", "/store1"} // both have the last region
 	ts := mvcc.FromTime(time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC), false)
 	write := mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts}
-	recent := plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), ts+1),
+	recent := report.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), ts+1),
 		Value: write.Append(nil)}
 	read := func(flags string, rows int) int64 {
 		fs := withIdleRows(t, fixture, dirs, rows)
@@ -192,7 +193,7 @@ func TestChecksumsOfRunningStore(t *testing.T) {
 	fixtures.Long(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	fixtures.CopyToDisk(t, shop.Mem(t), "/data", dir)
-	sst, err := many.AddSST(base.NewOS(), dir, 6, time.Now(), []plan.Record{{CF: scan.CFDefault,
+	sst, err := many.AddSST(fsys.NewOS(), dir, 6, time.Now(), []report.Record{{CF: scan.CFDefault,
 		Key: mvcc.DataKey([]byte("u"), 1), Value: make([]byte, idleRowBytes)}})
 	if err != nil {
 		t.Fatal(err)

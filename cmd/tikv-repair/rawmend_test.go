@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -28,7 +28,7 @@ func TestMendRaw(t *testing.T) {
 					}
 				}
 			}
-			if err := base.SyncDir(base.NewMem(mem), "/data/db"); err != nil {
+			if err := fsys.SyncDir(fsys.NewMem(mem), "/data/db"); err != nil {
 				t.Fatal(err)
 			}
 			// The id of a plan is its time, and discard keeps a record under that id.

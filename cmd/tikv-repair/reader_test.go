@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -123,7 +123,7 @@ func TestDumpBeforeARepairEqualsDumpAfterIt(t *testing.T) {
 func recoverWithout(t *testing.T, mem *vfs.MemFS, dirs []string) bool {
 	here, named := map[uint64]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {
-		s, err := scan.Open(base.NewMem(mem), dir, scan.Options{}.PastDamage())
+		s, err := scan.Open(fsys.NewMem(mem), dir, scan.Options{}.PastDamage())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,7 +157,7 @@ var problemName = regexp.MustCompile(`"name": "([-a-z]+)",\s+"severity": "error"
 func TestIntactReplicaBeatsMendedOnes(t *testing.T) {
 	t.Parallel()
 	mem := fixtures.Mem(t, "multi3-merging-late")
-	fs, all := base.NewMem(mem), []string{"/store0", "/store1", "/store2"}
+	fs, all := fsys.NewMem(mem), []string{"/store0", "/store1", "/store2"}
 	for _, dir := range all {
 		addRows(t, fs, dir, 600) // no raft log has them
 	}
@@ -187,7 +187,7 @@ func TestIntactReplicaBeatsMendedOnes(t *testing.T) {
 
 // changeRegion rewrites the descriptor of the region with the rows of Shop.orders.
 func changeRegion(t *testing.T, mem *vfs.MemFS, dir string, change func(*raftstate.Region)) {
-	shop.Write(t, base.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, fsys.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
 		lower, _ := tidb.RowRange(shop.Orders)
 		r, _ := s.RegionFinder().Find(mvcc.LockKey(lower))
 		d := r.State.Region
@@ -226,7 +226,7 @@ func TestHalfATransactionIsNamed(t *testing.T) {
 	} {
 		got := read(t, mem, line, "/data")
 		if strings.Contains(line, "/out") {
-			b, _ := base.ReadFile(base.NewMem(mem), "/out/Shop.orders-schema.sql")
+			b, _ := fsys.ReadFile(fsys.NewMem(mem), "/out/Shop.orders-schema.sql")
 			got.out = string(b)
 		}
 		if got.status != 2 || !strings.Contains(got.talk, absent) ||

@@ -11,13 +11,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -58,7 +58,7 @@ func TestReadersOnHosts(t *testing.T) {
 	for _, name := range clusterFixtures(t) {
 		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)
 		if name == "multi3-lost2" {
-			shop.ChangeRow(t, base.NewMem(mem), dirs[0])
+			shop.ChangeRow(t, fsys.NewMem(mem), dirs[0])
 		}
 		sameOnHosts(t, mem, dirs, dumpAll+" --format jsonl", diffAll, historyOf+" --json",
 			"dump --at consistent", "compare --json", "mvcc --json --table 80 --handle 1")
@@ -135,23 +135,26 @@ func TestReadersWorkBesideTheData(t *testing.T) {
 		root, size := fixtures.Dir(t, name), int64(0)
 		args := []string{"--rsh", hosts.Rsh, "--remote-path", "tikv-repair", "--threads", "1"}
 		for i, dir := range dirs {
-			size += addRows(t, base.NewOS(), root+dir, rows)
+			size += addRows(t, fsys.NewOS(), root+dir, rows)
 			args = append(args, fmt.Sprintf("h%d:%s%s", i, root, dir))
 		}
-		shop.ChangeRow(t, base.NewOS(), root+dirs[0])
+		shop.ChangeRow(t, fsys.NewOS(), root+dirs[0])
 		for i, line := range lines {
 			status := []int{2, 1}[i] // no majority tells which of the two rows is right
 			var out bytes.Buffer
 			var sessions sync.Map
 			env := memEnv(vfs.NewMem(), &out, &out)
-			env.Remote.Trace = func(s *remote.Session, _ string, _ bool) { sessions.Store(s, true) }
+			env.Remote.Trace = func(s *transport.Session, _ string, _ bool) {
+				sessions.Store(s,
+					true)
+			}
 			if got := newApp(env).Run(t.Context(),
 				append(strings.Fields(line), args...)); got != status {
 				t.Fatalf("%s: exit status %d\n%s", line, got, &out)
 			}
-			var sum remote.Traffic
+			var sum transport.Traffic
 			for s := range sessions.Range {
-				one := s.(*remote.Session).Traffic()
+				one := s.(*transport.Session).Traffic()
 				sum.Sent, sum.Calls = sum.Sent+one.Sent+one.Received, sum.Calls+one.Calls
 			}
 			t.Logf("%s: %d bytes of %d in %d round trips", line, sum.Sent, size, sum.Calls)
@@ -165,11 +168,11 @@ func TestReadersWorkBesideTheData(t *testing.T) {
 }
 
 // addRows adds rows of 1 KiB, each with a transaction of its own, and returns their size.
-func addRows(t *testing.T, fs base.FS, dir string, n int) (size int64) {
+func addRows(t *testing.T, fs fsys.FS, dir string, n int) (size int64) {
 	random := fixtures.Rand(t)
 	shop.Write(t, fs, dir, func(_ *scan.Store, ov *rocks.Overlay) {
 		for i := range n {
-			key, at := show.TableRowKey(9000, int64(i)), shop.T1+mvcc.TS(2*i)
+			key, at := describe.TableRowKey(9000, int64(i)), shop.T1+mvcc.TS(2*i)
 			value := make([]byte, 1024)
 			for j := range value {
 				value[j] = byte(random.Uint32())

@@ -15,9 +15,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -47,14 +48,14 @@ func TestFailingDisk(t *testing.T) {
 			commands = commands[:len(commands)-1]
 		}
 		for _, line := range commands {
-			var out, errs bytes.Buffer
-			e := memEnv(mem, &out, &errs)
+			var out, failures bytes.Buffer
+			e := memEnv(mem, &out, &failures)
 			e.FS = unreadable(mem, file)
 			status := newApp(e).Run(context.Background(),
 				append(strings.Fields(line)[1:], "--progress=none"))
-			said := out.String() + errs.String()
+			said := out.String() + failures.String()
 			if status != int(line[0]-'0') ||
-				!strings.Contains(errs.String(), "\n  next: "+base.FailingDisk.String()) ||
+				!strings.Contains(failures.String(), "\n  next: "+errs.FailingDisk.String()) ||
 				strings.Contains(said, "is missing") || strings.Contains(said, "command again") {
 				t.Errorf("%s: %s: exit status %d\n%s", file, line, status, said)
 			}
@@ -75,7 +76,7 @@ func onDisk(mem *vfs.MemFS, line string, bad sector) (read []sector, status int,
 	env := memEnv(mem, &o, &e)
 	var mu sync.Mutex // tables are read in parallel
 	seen := map[sector]bool{}
-	env.FS = base.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	env.FS = fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		s := sector{op.Path, op.Offset}
 		if op.Kind != errorfs.OpFileRead && op.Kind != errorfs.OpFileReadAt {
 			return nil
@@ -117,7 +118,7 @@ func eachReadError(t *testing.T, mem *vfs.MemFS, line string,
 		switch {
 		case status == 0:
 			why = "no error"
-		case !strings.Contains(said, "\n  next: "+base.CopyFirst):
+		case !strings.Contains(said, "\n  next: "+errs.CopyFirst):
 			why = "no advice to copy the files"
 		case !strings.Contains(said, "\nwarning: the disk cannot read ") &&
 			!strings.HasPrefix(said, "warning: the disk cannot read ") ||
@@ -204,7 +205,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 	const at = "470609716838400000"
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
-	before := fixtures.Tree(t, mem, "/data", edit.BackupRoot)
+	before := fixtures.Tree(t, mem, "/data", journal.BackupRoot)
 	for _, line := range []string{"mend --yes /data", "recover --yes /data",
 		"reset --yes --to-ts " + at + " --safe-point 1 /data", "clean --yes /data",
 		"tombstone --force=last-replica --yes --regions 2 /data"} {
@@ -214,7 +215,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 					return "undo: " + out + errs
 				}
 			}
-			return cmp.Diff(before, fixtures.Tree(t, disk, "/data", edit.BackupRoot))
+			return cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.BackupRoot))
 		})
 	}
 }
@@ -224,7 +225,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 func TestUnreadableFence(t *testing.T) {
 	const repair = "tombstone --force=last-replica --yes --regions 2 /data"
 	mem := fixtures.CrashMem(t, shop.Fixture)
-	before := fixtures.Tree(t, mem, "/data", edit.BackupRoot)
+	before := fixtures.Tree(t, mem, "/data", journal.BackupRoot)
 	bad := sector{path: "/data/" + engine.PanicMark}
 	for _, line := range []string{"3 " + repair, "8 inspect /data", "1 check /data"} {
 		_, status, _, said := onDisk(mem, line[2:], bad)
@@ -233,9 +234,9 @@ func TestUnreadableFence(t *testing.T) {
 			t.Errorf("%s: exit status %d\n%s", line, status, said)
 		}
 	}
-	fs := base.NewMem(mem)
-	fence, err := base.ReadFile(fs, bad.path)
-	err = errors.Join(err, base.WriteFileSync(fs, bad.path, make([]byte, len(fence)), ""))
+	fs := fsys.NewMem(mem)
+	fence, err := fsys.ReadFile(fs, bad.path)
+	err = errors.Join(err, fsys.WriteFileSync(fs, bad.path, make([]byte, len(fence)), ""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +248,7 @@ func TestUnreadableFence(t *testing.T) {
 		if _, err := disk.Stat(bad.path); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the fence is still there: %v", line, err)
 		}
-		diff := cmp.Diff(before, fixtures.Tree(t, disk, "/data", edit.BackupRoot))
+		diff := cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.BackupRoot))
 		if line != repair && diff != "" {
 			t.Error(diff)
 		}
@@ -260,7 +261,7 @@ func TestFailingDiskInRepair(t *testing.T) {
 		"--progress=none /data")
 	var writes atomic.Int64
 	mem := fixtures.CrashMem(t, "v857-levels")
-	run := func(mem *vfs.MemFS, fs base.FS) (int, string) {
+	run := func(mem *vfs.MemFS, fs fsys.FS) (int, string) {
 		var out, errs bytes.Buffer
 		e := memEnv(mem, &out, &errs)
 		e.FS = fs
@@ -275,15 +276,15 @@ func TestFailingDiskInRepair(t *testing.T) {
 		t.Fatalf("write %d failed: exit status %d\n%s", half, status, said)
 	}
 	status, said := run(mem, unreadable(mem, "/data/db/MANIFEST-000005"))
-	want := "next: " + base.CopyFirst + "; then, on the copy: tikv-repair undo COPY\n"
+	want := "next: " + errs.CopyFirst + "; then, on the copy: tikv-repair undo COPY\n"
 	if status != 3 || !strings.Contains(said, want) {
 		t.Errorf("exit status %d\n%s", status, said)
 	}
 }
 
 // unreadable returns fs with a read error in one file.
-func unreadable(fs vfs.FS, file string) base.FS {
-	return base.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+func unreadable(fs vfs.FS, file string) fsys.FS {
+	return fsys.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Path == file && (op.Kind == errorfs.OpFileRead || op.Kind == errorfs.OpFileReadAt) {
 			return syscall.EIO
 		}

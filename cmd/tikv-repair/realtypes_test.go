@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // realTypes is the fixture tidb-types. A real TiDB takes back the SQL that these tests pin: see
@@ -154,7 +154,7 @@ func TestRealTypesAreTakenBack(t *testing.T) {
 func TestRealTypesWithGivenSchema(t *testing.T) {
 	r := newRealTypes(t)
 	schema := "USE shop;" + r.answers["shop.ranges"].Create + ";" + r.answers["shop.random"].Create
-	err := base.WriteFileSync(base.NewMem(r.mem), "/schema.sql", []byte(schema), "")
+	err := fsys.WriteFileSync(fsys.NewMem(r.mem), "/schema.sql", []byte(schema), "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,14 +17,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/price"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -57,7 +58,7 @@ func (s *site) readReceipt(path string) (all []savedVersion) {
 type priced struct {
 	Plan        *plan.Plan
 	Loss        *repair.Loss
-	DeletedRows receipt.Receipt `json:"deleted_rows"`
+	DeletedRows deletedrows.Receipt `json:"deleted_rows"`
 }
 
 func (s *site) runPriced(line string) (p priced) {
@@ -133,7 +134,8 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 
 // compareLine demands that a line has the previous row, an exact handle, and the mark of a partial
 // transaction. rows are those just before its commit.
-func compareLine(t *testing.T, v savedVersion, rows map[string]string, partial []plan.PartialTxn) {
+func compareLine(t *testing.T, v savedVersion, rows map[string]string,
+	partial []report.PartialTxn) {
 	before, existed := rows[v.Key]
 	if existed != (v.BeforeValue != nil) || existed && *v.BeforeValue != before ||
 		strings.HasPrefix(v.Table, "shop.") && existed != (v.Before != nil) {
@@ -143,7 +145,7 @@ func compareLine(t *testing.T, v savedVersion, rows map[string]string, partial [
 		t.Errorf("the handle of %+v", v)
 	}
 	if v.Partial != slices.ContainsFunc(partial,
-		func(p plan.PartialTxn) bool { return p.StartTS == v.Transaction }) {
+		func(p report.PartialTxn) bool { return p.StartTS == v.Transaction }) {
 		t.Errorf("the mark of %+v", v)
 	}
 }
@@ -206,7 +208,7 @@ func TestReceiptReplacesNoFile(t *testing.T) {
 	if first.Saved || len(s.listReceipts()) > 0 {
 		t.Fatalf("a dry run has saved %+v", first)
 	}
-	if err := base.WriteOutputBytes(base.NewMem(s.mem), first.File, []byte("mine")); err != nil {
+	if err := fsys.WriteOutputBytes(fsys.NewMem(s.mem), first.File, []byte("mine")); err != nil {
 		t.Fatal(err)
 	}
 	before := fixtures.Tree(t, s.mem, "/", "")
@@ -239,7 +241,7 @@ func TestReceiptIsPrivateAndOutsideOfTheStore(t *testing.T) {
 	_, reset := smallRewind(t, "single-default")
 	var out bytes.Buffer
 	env := memEnv(vfs.NewMem(), &out, &out)
-	env.FS, env.OutputDirs = base.NewOS(), []string{store, link, home}
+	env.FS, env.OutputDirs = fsys.NewOS(), []string{store, link, home}
 	status := newApp(env).Run(t.Context(), append(strings.Fields(reset), "--yes", store))
 	files := must(os.ReadDir(home))
 	if status != 0 || len(files) != 1 || must(files[0].Info()).Mode() != 0o600 {
@@ -285,17 +287,17 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 	if err := s.mem.Remove(first.File); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.runPriced(reset).DeletedRows; got.Saved || got.NotSaved != receipt.Missing {
+	if got := s.runPriced(reset).DeletedRows; got.Saved || got.NotSaved != deletedrows.Missing {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestDamageAdvisesNoReceipt(t *testing.T) {
-	options := receipt.Options{FS: base.NewMem(vfs.NewMem())}
+	options := deletedrows.Options{FS: fsys.NewMem(vfs.NewMem())}
 	for _, encrypted := range []bool{false, true} {
-		got := options.FindObstacle(&price.Count{Damage: base.ErrCorrupt},
-			receipt.Rewind{Encrypted: encrypted})
-		if got.NotSaved != receipt.Damaged || got.NeedsFlag() {
+		got := options.FindObstacle(&deletedrows.Count{Damage: errs.ErrCorrupt},
+			deletedrows.Rewind{Encrypted: encrypted})
+		if got.NotSaved != deletedrows.Damaged || got.NeedsFlag() {
 			t.Errorf("%+v", got)
 		}
 	}
@@ -323,17 +325,17 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 
 // addNewerRows gives a store rows of one size, in one transaction some time after all others.
 func (s *site) addNewerRows(rows, size int, after time.Duration) {
-	var records []plan.Record
+	var records []report.Record
 	start := mvcc.FromTime(mvcc.TS(s.facts.End).Time().Add(after), true)
 	for i := range rows {
 		key := fmt.Appendf(nil, "newer%07d", i)
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
 		records = append(records,
-			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)},
-			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, start),
+			report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)},
+			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, start),
 				Value: make([]byte, size)})
 	}
-	if err := many.Put(base.NewMem(s.mem), s.dirs[0], records...); err != nil {
+	if err := many.Put(fsys.NewMem(s.mem), s.dirs[0], records...); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -347,7 +349,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 	}{
 		{fixture: "single-default", flags: " --deleted-rows none", want: "not saved: the command"},
 		{fixture: "single-encrypted", want: "NOT saved: the stores are encrypted"},
-		{fixture: "single-default", rows: price.MaxListed, want: "changes of about 100,"},
+		{fixture: "single-default", rows: deletedrows.MaxListed, want: "changes of about 100,"},
 	} {
 		s, reset := smallRewind(t, c.fixture)
 		if fixtures.IsEncrypted(c.fixture) {
@@ -355,7 +357,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 		}
 		reset += " --force=most-rows-lost"
 		if c.rows > 0 {
-			s.addNewerRows(c.rows, 1, receipt.MaxPeriod)
+			s.addNewerRows(c.rows, 1, deletedrows.MaxPeriod)
 		}
 		out, _ := s.run(0, reset+" --yes"+c.flags, s.dirs...)
 		if strings.Count(out, c.want) != 2 || len(s.listReceipts()) > 0 {
@@ -369,7 +371,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 
 func TestShortRewindSavesAnyNumberOfRows(t *testing.T) {
 	fixtures.Long(t)
-	for rows, size := range map[int]int{price.MaxListed + 1: 1, 33: 1 << 20} {
+	for rows, size := range map[int]int{deletedrows.MaxListed + 1: 1, 33: 1 << 20} {
 		s, reset := smallRewind(t, "single-default")
 		s.addNewerRows(rows, size, time.Second)
 		res := s.runPriced(reset + " --force=most-rows-lost")
@@ -394,8 +396,8 @@ func TestRevertedSchemaChanges(t *testing.T) {
 	s := newSite(t, "tidb-mistakes")
 	p := s.runPriced("reset --dry-run --pd /pd --to-ts 2026-12-30T12:48:31.647Z").Plan
 	p.JobsTakenBack = nil
-	shown := preview.CommandInfo{}.Cluster(&repair.Overview{Plan: p}).Text(
-		console.Format{Verbose: true})
+	shown := render.CommandInfo{}.Cluster(&repair.Overview{Plan: p}).Text(
+		term.Format{Verbose: true})
 	for _, want := range []string{"DROP TABLE shop.archive", "DROP TABLE shop.events",
 		"CREATE TABLE shop.scratch", "ALTER TABLE shop.accounts", "ADD INDEX shop.items."} {
 		if !strings.Contains(strings.Join(strings.Fields(shown), " "), want) {
@@ -409,14 +411,15 @@ func TestRevertedSchemaChanges(t *testing.T) {
 func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	end, key := mvcc.TS(s.facts.End), []byte("k")
-	var records []plan.Record
+	var records []report.Record
 	for i := range mvcc.TS(2) {
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: end + i}
 		records = append(records,
-			plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, end+9-i), Value: w.Append(nil)},
-			plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, end+i), Value: []byte{byte(i)}})
+			report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, end+9-i), Value: w.Append(nil)},
+			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, end+i),
+				Value: []byte{byte(i)}})
 	}
-	if err := many.Put(base.NewMem(s.mem), s.dirs[0], records...); err != nil {
+	if err := many.Put(fsys.NewMem(s.mem), s.dirs[0], records...); err != nil {
 		t.Fatal(err)
 	}
 	saved := slices.DeleteFunc(s.readReceipt(s.runPriced(reset).DeletedRows.File),

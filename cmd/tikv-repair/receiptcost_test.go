@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -28,7 +30,7 @@ func TestReceiptIsEstimated(t *testing.T) {
 	for name, c := range map[string]struct {
 		fixture string
 		to      mvcc.TS
-		added   []plan.Record
+		added   []report.Record
 	}{
 		"many types": {"tidb-types", 471501697910046722, nil},
 		"tables":     {"tidb-tables", 471397455505915905, nil},
@@ -36,17 +38,17 @@ func TestReceiptIsEstimated(t *testing.T) {
 		"deletions":  {"single-default", end, deletions},
 	} {
 		s := newSite(t, c.fixture)
-		fs := base.NewMem(s.mem)
+		fs := fsys.NewMem(s.mem)
 		if err := many.Put(fs, s.dirs[0], c.added...); err != nil {
 			t.Fatal(err)
 		}
-		var estimate receipt.Estimate
+		var estimate deletedrows.Estimate
 		var takes time.Duration
 		_, err := repair.Cluster(t.Context(), repair.Local(fs, s.dirs, scan.Options{}),
 			repair.ClusterOptions{Command: "reset", Threads: 1, Now: time.Unix(1, 0),
 				Plan: plan.Options{PlanID: "reset-1", ToTS: c.to, SafePoint: 1,
 					Forced: []string{"job-at-t", "most-rows-lost"}},
-				DeletedRows: receipt.Options{FS: fs, File: "/rows.jsonl"},
+				DeletedRows: deletedrows.Options{FS: fs, File: "/rows.jsonl"},
 				Show: func(s *repair.Overview) {
 					estimate, takes = s.DeletedRows.Estimate, s.Takes
 				}})
@@ -91,7 +93,7 @@ func TestSavingShowsItsProgress(t *testing.T) {
 		if json.Unmarshal([]byte(line), &sign) != nil || sign.Phase != "saving the deleted rows" {
 			continue
 		}
-		underWay += plan.Btoi(0 < sign.Done && sign.Done < lines)
+		underWay += replicastate.Btoi(0 < sign.Done && sign.Done < lines)
 		if sign.Total != lines || sign.Command.Left < sign.Left {
 			t.Errorf("for %d lines: %s", lines, line)
 		}

@@ -7,22 +7,22 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/receipt"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 )
 
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
-	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("recover", func(cmd *cobra.Command, args []string) error {
 		// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
 		if err := a.OneStore(args); err != nil {
 			return err
@@ -31,13 +31,13 @@ func (a *app) recoverCmd() *cobra.Command {
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if o.out != "" && !o.dryRun {
-			return console.Usagef("-o keeps a plan for later: add --dry-run")
+			return term.Usagef("-o keeps a plan for later: add --dry-run")
 		}
 		return a.checkRepairFlags(cmd, &o)
 	}
 	f := cmd.Flags()
 	o.add(f)
-	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
+	f.BoolVar(&o.quick, "quick", false, term.QuickHelp)
 	o.addDeletedRows(f)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"declare missing raft directories permanently lost")
@@ -57,17 +57,17 @@ func (o *planOptions) addDeletedRows(f *pflag.FlagSet) {
 }
 
 // receiptOptions reads --deleted-rows.
-func (a *app) receiptOptions(o *planOptions) (r receipt.Options, err error) {
-	r = receipt.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
+func (a *app) receiptOptions(o *planOptions) (r deletedrows.Options, err error) {
+	r = deletedrows.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
 	switch {
 	case o.out != "" && r.IsDemanded():
-		return r, console.Usagef("apply saves no deleted rows: omit -o, or --deleted-rows")
+		return r, term.Usagef("apply saves no deleted rows: omit -o, or --deleted-rows")
 	case o.out != "":
-		return receipt.Options{}, nil
+		return deletedrows.Options{}, nil
 	case r.File == "-":
-		return r, console.Usagef("--deleted-rows cannot write to standard output: specify a file")
+		return r, term.Usagef("--deleted-rows cannot write to standard output: specify a file")
 	case r.IsDemanded():
-		r.File, err = base.Abs(r.File)
+		r.File, err = fsys.Abs(r.File)
 	}
 	return r, err
 }
@@ -112,7 +112,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	if command == "recover" {
 		options.Foresee = func(f repair.Forecast) {
-			if line := preview.Forecast(f); line != "" {
+			if line := render.Forecast(f); line != "" {
 				a.Say("%s", line)
 			}
 		}
@@ -120,15 +120,15 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	// screen renders the preview and the result. With --verbose it may suggest another T, so it
 	// gets the operator's command line with --to-ts replaced (WithT).
 	screen := a.screen(command, planner.Forced)
-	screen.Consistent = console.WithT(a.Args, console.Consistent)
-	screen.History = func(flags []advice.Arg) advice.Message {
-		history := advice.Say("`history %D`", dirs)
+	screen.Consistent = term.WithT(a.Args, term.Consistent)
+	screen.History = func(flags []hint.Arg) hint.Message {
+		history := hint.Say("`history %D`", dirs)
 		history[0].Command = slices.Insert(history[0].Command, 1, flags...)
 		return history
 	}
 	if command == "recover" {
 		// Only recover gets this, because reset cannot run without a T or with lost stores.
-		screen.WithT = func(value string) advice.Message { return console.WithT(a.Args, value) }
+		screen.WithT = func(value string) hint.Message { return term.WithT(a.Args, value) }
 	}
 	// The driver calls Show with the preview. If it then refuses, its error names only the first
 	// problem. shown keeps all problems, so that explainRefusal can name them.
@@ -137,13 +137,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		for _, name := range s.Plan.Forced { // an interrupted run may have accepted more
 			screen.Accepted[name] = true
 		}
-		shown = preview.Problems(s)
+		shown = render.Problems(s)
 		a.addToPage(s)
 		a.ShowDoc(screen.Cluster(s))
 	}
 	if !o.yes {
 		options.Confirm = func(s *repair.Overview) (bool, error) {
-			return a.Ask(preview.Question(s), o.yes)
+			return a.Ask(render.Question(s), o.yes)
 		}
 	}
 	res, err := a.runCluster(cmd.Context(), stores, o.pd, options)
@@ -154,16 +154,16 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if res != nil { // a repair that was done before has shown no preview
 		a.Page.SetLossSummary(res.LossSummary)
 	}
-	var beforeStart advice.Message
+	var beforeStart hint.Message
 	if err == nil && res != nil {
 		beforeStart = a.findObstaclesToStart(cmd.Context(), res, o.pd, dirs)
 	}
 	// --json prints the result after an error, too.
-	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
+	return printOutcome(a, res, err, func(r *repair.ClusterResult) *term.Doc {
 		if o.out != "" && r.State == commit.StateDryRun {
 			return keptPlanDoc(o.out, dirs, o.pd)
 		}
-		d := screen.ClusterEnd(r, func() *console.Doc {
+		d := screen.ClusterEnd(r, func() *term.Doc {
 			return a.afterRepairDoc(r.Restart, r.LossSummary, slices.Concat(o.pd, dirs),
 				r.Stores[0].Dir)
 		})
@@ -171,8 +171,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			d = warnOfMove(a.findLocationOrWarn(slices.Concat(o.pd, dirs)), d)
 		}
 		if beforeStart != nil {
-			look.Steps(d.Section("Next"), beforeStart)
-			d.Result(console.Warning, "The stores need no repair, but the cluster would not serve.")
+			readcmd.Steps(d.Section("Next"), beforeStart)
+			d.Result(term.Warning, "The stores need no repair, but the cluster would not serve.")
 		}
 		return d
 	})
@@ -181,7 +181,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 // findObstaclesToStart keeps "Nothing to do" from being the last word if the cluster would not
 // serve. It then sets res.StartObstacles, and returns the next step; otherwise nil.
 func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResult,
-	pds, stores []string) advice.Message {
+	pds, stores []string) hint.Message {
 	if res.State != commit.StateUnchanged || res.DoneBefore || len(pds) == 0 {
 		return nil
 	}
@@ -190,14 +190,14 @@ func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResul
 	if !v.NeedsPreparation() {
 		return nil
 	}
-	a.deployed.ForbidStart(target.NoServerYet)
+	a.deployed.ForbidStart(ops.NoServerYet)
 	res.StartObstacles = problem.Describe(v.Obstacles())
 	return v.AdviseCheck(dirs)
 }
 
 // finishRepair runs after the driver has succeeded. finishPD moves PD's damaged LevelDBs into a
 // backup, and adds PD's other faults to res. With -o, finishRepair then writes the plan file.
-func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*plan.PDReport,
+func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*report.PDReport,
 	dirs []string, o *planOptions) error {
 	if res != nil {
 		if err := a.finishPD(command, res, pd, dirs, o); err != nil {

@@ -3,38 +3,38 @@ package main
 import (
 	"context"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // init lets each data directory answer the calls for the edit of a region, and for status, undo and
-// discard. The hook runs on the host of the directory, for each new ask.Local: the object that
+// discard. The hook runs on the host of the directory, for each new rpc.Local: the object that
 // answers the calls to one directory.
 func init() {
-	look.Attach(func(a *look.App, local *ask.Local) {
+	readcmd.Attach(func(a *readcmd.App, local *rpc.Local) {
 		options := a.ScanOptions()
-		region.Attach(local, a.HostOf(local.Dir()))
-		backup.Attach(local, a.FS,
-			backup.Options{Overrides: options.Overrides, Memory: options.Memory,
+		regionedit.Attach(local, a.HostOf(local.Dir()))
+		undo.Attach(local, a.FS,
+			undo.Options{Overrides: options.Overrides, Memory: options.Memory,
 				TempDir: options.TempDir})
 	})
 }
 
 // runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already
 // connected to the stores in dirs. runCluster connects to pdDirs, each a DIR or HOST:DIR of PD.
-func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []string,
+func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string,
 	o repair.ClusterOptions) (*repair.ClusterResult, error) {
 	pdMembers, err := a.Reach(pdDirs)
 	if err != nil {
 		return nil, err
 	}
-	// AtAll returns an ask.Client for each directory. Typed are flags of this command line. The
+	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
 	// backup keeps them, so that status can repeat them in its advice.
-	o.PDDirs, o.Typed = a.AtAll(pdMembers), backup.Repeatable(a.Typed())
+	o.PDDirs, o.Typed = a.AtAll(pdMembers), undo.Repeatable(a.Typed())
 	a.Track(dirs) // the progress display sums up the work on these stores
 	defer a.WarnOfMemory()
 	return repair.Cluster(ctx, a.AtAll(dirs), o)

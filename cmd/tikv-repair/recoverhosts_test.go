@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -88,17 +88,17 @@ func (c *cutCluster) must(far *vfs.MemFS, line string) {
 // It takes the locks, so no far end holds one.
 func (c *cutCluster) state(mem *vfs.MemFS) (free map[string]string, fenced int) {
 	c.t.Helper()
-	fs := base.NewMem(mem)
-	meta, _ := base.Exists(fs, "/pd/region-meta")
+	fs := fsys.NewMem(mem)
+	meta, _ := fsys.Exists(fs, "/pd/region-meta")
 	free = map[string]string{"/pd": fmt.Sprint(meta)}
 	for _, dir := range c.dirs {
-		s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+		s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		if f, _ := engine.ReadFence(fs, dir); f != nil {
 			fenced++
-		} else if sum, err := report.Fingerprint(s); err == nil {
+		} else if sum, err := collect.Fingerprint(s); err == nil {
 			free[dir] = sum.String()
 		}
 		s.Close()

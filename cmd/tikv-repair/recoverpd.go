@@ -4,18 +4,19 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
 // finishPD deals with the faults of PD, after recover or reset has dealt with the stores. It moves
@@ -25,7 +26,7 @@ import (
 // If stores were repaired, these faults are no error, because the printed restart steps cure them.
 // If no store needed a repair, no steps are printed. finishPD then returns an error with the cure,
 // so that the operator does not take the cluster for sound.
-func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDReport,
+func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*report.PDReport,
 	dirs []string, o *planOptions) error {
 	found := plan.JoinPDSummaries(pds)
 	// found is nil if the command has read no directory of PD.
@@ -51,20 +52,20 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	}
 	r.PDProblems, r.Restart = problem.Describe(problems), plan.RestartOf(&shown)
 	// next is the cure for the problems; nil if they need none.
-	next := look.PDNext(problems, slices.Concat(found.Dirs, dirs))
+	next := readcmd.PDNext(problems, slices.Concat(found.Dirs, dirs))
 	// A missing majority is only a warning: the operator may just not have named all members.
 	if unchanged && next == nil && !found.Majority() {
 		a.Warn("PD has no majority without its members %s. If they are permanently lost: %s",
 			strings.Join(found.Lost, ", "),
-			a.Spell(advice.Say("`inspect --pd-steps %D`", slices.Concat(found.Dirs, dirs))))
+			a.Spell(hint.Say("`inspect --pd-steps %D`", slices.Concat(found.Dirs, dirs))))
 	}
 	if !unchanged || next == nil {
 		return nil
 	}
-	var d console.Doc
+	var d term.Doc
 	d.Problems(r.PDProblems, nil)
 	a.ShowDoc(&d)
-	return &base.Error{Class: base.ErrProblems, Op: command,
+	return &errs.Error{Class: errs.ErrProblems, Op: command,
 		Reason: "the stores need no repair, but PD does", Advice: next}
 }
 
@@ -93,7 +94,7 @@ func (a *app) cleanDamaged(p *pdstate.ClusterState, o *planOptions, yes bool) ([
 		return nil, err
 	}
 	if res.State == commit.StateDone { // the repair may have moved region-meta already
-		a.ShowDoc(preview.CleanEnd(res))
+		a.ShowDoc(render.CleanEnd(res))
 	}
 	p.Faults = slices.DeleteFunc(p.Faults, isCuredByClean)
 	return dirs, nil

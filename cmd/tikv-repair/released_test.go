@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 )
 
 // --recreate destroys every copy of a region: the plan is the one of --tombstone.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -105,7 +105,7 @@ func today(t *testing.T) map[string]bool {
 			have["problem "+name] = true
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^  (\d+) +\w`).FindAllStringSubmatch(console.ExitHelp,
+	for _, m := range regexp.MustCompile(`(?m)^  (\d+) +\w`).FindAllStringSubmatch(term.ExitHelp,
 		-1) {
 		have["exit "+m[1]] = true
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -152,7 +152,7 @@ func TestTableOfReleases(t *testing.T) {
 }
 
 func backups(mem *vfs.MemFS) int {
-	names, err := mem.List("/data/" + edit.BackupRoot)
+	names, err := mem.List("/data/" + journal.BackupRoot)
 	if err != nil {
 		return 0 // no repair yet
 	}

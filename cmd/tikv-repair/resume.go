@@ -6,21 +6,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/startup/location"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
 func (a *app) resumeCmd() *cobra.Command {
 	var o resume.Options
 	var yes bool
-	cmd := console.Command("resume", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("resume", func(cmd *cobra.Command, args []string) error {
 		// The arguments are the data directories. With --plan, they name the results of the stores
 		// instead, as files or as directories.
 		o.Dirs = args
@@ -34,17 +34,17 @@ func (a *app) resumeCmd() *cobra.Command {
 			return err
 		}
 		if (o.Cert == "") != (o.Key == "") {
-			return console.Usagef("--cert and --key need each other")
+			return term.Usagef("--cert and --key need each other")
 		}
-		if o.Plan != "" && isSet(cmd, location.Flag) {
-			return console.Usagef("--isolate needs the directories of PD and of the stores: " +
+		if o.Plan != "" && isSet(cmd, relocation.Flag) {
+			return term.Usagef("--isolate needs the directories of PD and of the stores: " +
 				"pass them instead of --plan")
 		}
 		return nil
 	}
 	cmd.Args = func(_ *cobra.Command, args []string) (err error) {
 		for i, arg := range args {
-			if args[i], err = console.Place(arg); err != nil {
+			if args[i], err = term.Place(arg); err != nil {
 				return err
 			}
 		}
@@ -56,10 +56,10 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Cert, "cert", "", "certificate `file` of this client")
 	f.StringVar(&o.Key, "key", "", "key `file` of this client")
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
-	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
+	f.Var((*readcmd.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
-	f.Bool(location.Flag, false, "treat the cluster as a copy, and isolate it")
-	f.Var(new(console.List), "force", "accept this `problem`, and start anyway")
+	f.Bool(relocation.Flag, false, "treat the cluster as a copy, and isolate it")
+	f.Var(new(term.List), "force", "accept this `problem`, and start anyway")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "show the steps, and send nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)
@@ -73,9 +73,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	// if a repair keeps pods stopped (Holds). Otherwise, and with --plan, PD must run already.
 	controlsServers := deployment != nil && (deployment.IsEntire() || deployment.State().Holds)
 	launches := controlsServers && o.Plan == ""
-	isCopy := isSet(cmd, location.Flag)
+	isCopy := isSet(cmd, relocation.Flag)
 	if isCopy && deployment != nil && !deployment.IsEntire() {
-		return console.Usagef("--isolate works only on the entire cluster: name no node")
+		return term.Usagef("--isolate works only on the entire cluster: name no node")
 	}
 	if deployment != nil && !launches {
 		if err := deployment.SetPDConnection(cmd.Context(), &o); err != nil {
@@ -83,7 +83,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 	}
 	if o.URL == "" && !launches {
-		return console.Usagef("missing flag: --pd-url URL, the client URL of the running PD, " +
+		return term.Usagef("missing flag: --pd-url URL, the client URL of the running PD, " +
 			"such as http://HOST:2379")
 	}
 	var err error
@@ -92,7 +92,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	given := a.TryReach(slices.Concat(o.Dirs, o.Results))
 	if o.Plan != "" {
 		given = slices.DeleteFunc(given,
-			func(s console.Store) bool { return s.Err != nil || !a.isDir(s) })
+			func(s term.Store) bool { return s.Err != nil || !a.isDir(s) })
 	}
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
 	}
 	o.Clear = a.newClear(*listFlag(cmd, "force"))
-	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
+	o.Preview = func(steps []restart.Step) { a.ShowDoc(readcmd.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
 	}
@@ -140,32 +140,32 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	return printOutcome(a, res, err, resumeDoc)
 }
 
-func resumeDoc(r *resume.Result) *console.Doc {
-	d := new(console.Doc)
+func resumeDoc(r *resume.Result) *term.Doc {
+	d := new(term.Doc)
 	if r.LossSummary != nil {
-		losstext.AddLoss(d, losstext.LossHeading, r.LossSummary)
+		render.AddLoss(d, render.LossHeading, r.LossSummary)
 		d.Gap()
 	}
 	switch {
 	case r.State == resume.StateDryRun:
-		d.Verdict(console.Unmarked,
+		d.Verdict(term.Unmarked,
 			"Dry run, nothing was sent. To apply, repeat without --dry-run.")
 		return d
 	case r.NoSQL:
-		d.Result(console.Warning, "Done with PD and TiKV, but SQL is NOT available: "+
+		d.Result(term.Warning, "Done with PD and TiKV, but SQL is NOT available: "+
 			"no TiDB is running.")
 	case r.LossSummary.ForbidsTiDB():
-		d.Result(console.Warning, "Done with PD and TiKV. TiDB must never start on this cluster.")
+		d.Result(term.Warning, "Done with PD and TiKV. TiDB must never start on this cluster.")
 	case r.State == resume.StateBefore:
-		d.Result(console.OK, "Nothing to do: resume has already finished (%s).", r.File)
+		d.Result(term.OK, "Nothing to do: resume has already finished (%s).", r.File)
 	case r.State == stateReleased:
-		d.Result(console.OK, "Done: the servers can start again.")
+		d.Result(term.OK, "Done: the servers can start again.")
 	default:
-		d.Result(console.OK, "Done: all regions have a leader.")
+		d.Result(term.OK, "Done: all regions have a leader.")
 	}
 	if len(r.Left) > 0 {
 		d.Title("Left for you:")
-		d.Append(look.RestartDoc(r.Left))
+		d.Append(readcmd.RestartDoc(r.Left))
 	}
 	isLeft := func(command string) bool {
 		return slices.ContainsFunc(r.Left,

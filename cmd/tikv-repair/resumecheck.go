@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 )
 
 // newClear returns resume.Options.Clear, which checks the directories only once. forced are the

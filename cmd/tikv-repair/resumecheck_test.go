@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -26,7 +26,7 @@ func silentURL() string {
 func TestResumeRefusesSnapshotsOfDifferentMoments(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "v857-restored3", fixtures.WithPD())}
-	fs, resume := base.NewMem(w.mem), "resume --isolate --pd-url "+silentURL()+" /pd"+threeStores
+	fs, resume := fsys.NewMem(w.mem), "resume --isolate --pd-url "+silentURL()+" /pd"+threeStores
 	before := fixtures.Tree(t, fs, "/pd", "")
 	const repair = "recover --to-ts consistent --pd /pd" + threeStores
 	w.run(1, resume+" --yes", "stores-unfit", repair, "nothing was changed", "!loss: none",
@@ -52,9 +52,9 @@ func TestTiupStartsNoUnfitCopy(t *testing.T) {
 		strings.TrimPrefix(silentURL(), "http://127.0.0.1:")}
 	p.deployAt(otherIP)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
-	before := fixtures.Tree(t, base.NewMem(p.far), "/", "")
+	before := fixtures.Tree(t, fsys.NewMem(p.far), "/", "")
 	p.want(1, "resume --yes", "stores-unfit", "recover --tiup prod --to-ts consistent")
-	fixtures.SameTree(t, "the copy", fixtures.Tree(t, base.NewMem(p.far), "/", ""), before)
+	fixtures.SameTree(t, "the copy", fixtures.Tree(t, fsys.NewMem(p.far), "/", ""), before)
 	if ran := p.ran(); ran != "" {
 		t.Errorf("tiup has run: %s", ran)
 	}
@@ -65,13 +65,13 @@ func TestResumeStatesNoLossOfASoundCopy(t *testing.T) {
 	resume := "resume -n --isolate --pd-url " + silentURL() + " /pd"
 	w.run(0, resume+threeStores, "Isolate PD", "unchecked", "!loss: none")
 	w.run(1, resume+" /store0", "store-absent", "--failed-stores")
-	w.must(base.WriteFileSync(base.NewMem(w.mem), "/store1/panic_mark_file", nil, ""))
+	w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/store1/panic_mark_file", nil, ""))
 	w.run(1, resume+threeStores, "--force=panic-mark")
 }
 
 // fullBelow has no free byte below one path, which is a file system of its own.
 type fullBelow struct {
-	base.FS
+	fsys.FS
 	path string
 }
 
@@ -124,7 +124,7 @@ func TestNoStartOnAFullDisk(t *testing.T) {
 
 // restorePD makes a PD of another etcd cluster from /pd.
 func (w withPDs) restorePD(dir string, changes ...etcd.Change) {
-	fs := base.NewMem(w.mem)
+	fs := fsys.NewMem(w.mem)
 	old := must(etcd.Open(fs, "/pd/member", etcd.Options{}))
 	w.must(fs.MkdirAll(dir, 0o700))
 	self := etcd.Member{ID: 7, Name: "other", PeerURLs: old.Members[0].PeerURLs}
@@ -149,7 +149,7 @@ func TestCheckFindsStoresThatAreOlderThanGC(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())}
 	w.run(0, "check --quick /pd"+threeStores, "a quick check finds nothing to repair")
-	now, _ := must(pd.Read(base.NewMem(w.mem), "/pd")).TSOFloor()
+	now, _ := must(pd.Read(fsys.NewMem(w.mem), "/pd")).TSOFloor()
 	later := now + mvcc.TS(time.Hour.Milliseconds())<<18
 	w.restorePD("/later", etcd.Change{Key: []byte("/tidb/store/gcworker/saved_safe_point"),
 		Value: fmt.Append(nil, uint64(later))})

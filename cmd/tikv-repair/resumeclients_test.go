@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
@@ -165,7 +165,7 @@ func (p prod) stateFrom(file string, steps ...any) {
 	m["plan_id"] = backups[slices.IndexFunc(backups,
 		func(s string) bool { return strings.HasPrefix(s, "recover-") })]
 	m["steps"] = append(m["steps"].([]any), steps...)
-	err := base.WriteFileSync(base.NewMem(p.control), "/state", must(json.Marshal(m)), "")
+	err := fsys.WriteFileSync(fsys.NewMem(p.control), "/state", must(json.Marshal(m)), "")
 	if err != nil {
 		p.t.Fatal(err)
 	}

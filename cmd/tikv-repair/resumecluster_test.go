@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -42,7 +42,7 @@ func TestResumeOtherCluster(t *testing.T) {
 	refuses("plan", "--plan", plan)
 	refuses("no argument")
 	refuses("a plan of the other cluster", "--plan", "testdata/plan-6.5.12.json")
-	defer must(scan.Open(base.NewOS(), dirs[0], scan.Options{Mode: base.LockExclusive})).Close()
+	defer must(scan.Open(fsys.NewOS(), dirs[0], scan.Options{Mode: fsys.LockExclusive})).Close()
 	refuses("TiKV runs", dirs...)
 
 	// The own cluster is known by the backup of the repair, or by the name of the file.

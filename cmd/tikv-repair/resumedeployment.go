@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/startup/location"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // resumeDeployment is the command resume under --tiup or --kube. It brings the repaired cluster
@@ -29,16 +29,16 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	// Busy are directories that another run of this tool has locked. The end of the hold would
 	// delete the helper pods in which that run works.
 	if state.Holds && len(o.Cluster.Busy) > 0 {
-		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
-			Err: base.ErrOtherRun, Advice: o.Cluster.Steps}
+		return nil, &errs.Error{Class: errs.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
+			Err: errs.ErrOtherRun, Advice: o.Cluster.Steps}
 	}
 	// The end of a hold starts servers, and isolates nothing.
-	isCopy := o.Location.Basis == location.ByOperator
+	isCopy := o.Location.Basis == relocation.ByOperator
 	if done := resume.ResultOf(state.Resume); isCopy && cluster.IsResumeDoneWithPD() &&
 		(done == nil || !restart.Has(done.Steps, restart.KindMoved)) {
-		return nil, &base.Error{Class: base.ErrInUse, Op: "isolate the cluster",
+		return nil, &errs.Error{Class: errs.ErrInUse, Op: "isolate the cluster",
 			Reason: "an earlier resume has started it without an isolation",
-			Advice: advice.Say("if it is a copy, block the network to the original, and pause "+
+			Advice: hint.Say("if it is a copy, block the network to the original, and pause "+
 				"the tasks: docs/runbooks/backups.md#pause-without-resume; then: %s",
 				cluster.Command("resume"))}
 	}
@@ -74,12 +74,12 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 
 // isHeldWithoutRepair tells whether servers are held, but no repair is done and no resume has
 // begun. For example, the operator has declined the preview of the repair.
-func isHeldWithoutRepair(state deploy.State, phase backup.Phase) bool {
-	return state.Holds && state.Resume == nil && phase != backup.Done
+func isHeldWithoutRepair(state deploy.State, phase undo.Phase) bool {
+	return state.Holds && state.Resume == nil && phase != undo.Done
 }
 
 // isUnrepairedPart tells whether the run is about a part of the cluster without a repaired store.
-func (a *app) isUnrepairedPart(state deploy.State, phase backup.Phase) bool {
+func (a *app) isUnrepairedPart(state deploy.State, phase undo.Phase) bool {
 	t := a.deployed
 	if t.IsEntire() {
 		return false
@@ -88,7 +88,7 @@ func (a *app) isUnrepairedPart(state deploy.State, phase backup.Phase) bool {
 }
 
 // meansNoRepair tells whether resume.Run has failed with no repair to resume.
-func meansNoRepair(err error, state deploy.State, phase backup.Phase) bool {
+func meansNoRepair(err error, state deploy.State, phase undo.Phase) bool {
 	if resume.FoundNoRepair(err) {
 		return true
 	}
@@ -99,6 +99,6 @@ func meansNoRepair(err error, state deploy.State, phase backup.Phase) bool {
 
 // cannotReadStore tells whether err says that a store is damaged, absent, or locked by its server.
 func cannotReadStore(err error) bool {
-	lockedByServer := errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
-	return base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || lockedByServer
+	lockedByServer := errors.Is(err, errs.ErrInUse) && !errors.Is(err, errs.ErrOtherRun)
+	return errs.Unreadable(err) || errors.Is(err, errs.ErrNotStore) || lockedByServer
 }

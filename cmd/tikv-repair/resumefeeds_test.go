@@ -15,9 +15,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 

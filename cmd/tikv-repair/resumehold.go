@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
 // On Kubernetes, the servers that a repair has stopped are held until resume. This file ends such a
@@ -34,7 +34,7 @@ func (a *app) endHold(ctx context.Context, o resume.Options, yes bool) (*resume.
 		}
 	}
 	ending := a.prepareHoldEnding()
-	if a.deployed.HasBan(target.NoTiDB) && ending.change.Do == nil { // only clients are held
+	if a.deployed.HasBan(ops.NoTiDB) && ending.change.Do == nil { // only clients are held
 		return ending.result, nil
 	}
 	a.showChanges(ending.title, ending.change)
@@ -92,7 +92,7 @@ func (a *app) prepareHoldEnding() holdEnding {
 	case len(late) > 0:
 		// Late clients have copies or jobs from before the repair, so the manual steps come first.
 		// Print them now, and not again with the result.
-		before, after := target.SplitAtClients(result.Left)
+		before, after := ops.SplitAtClients(result.Left)
 		a.showManualSteps(before)
 		result.Left = append(result.Left[:0], after...)
 		const title = "Do the steps above that concern these clients. resume then makes these changes:"
@@ -104,5 +104,5 @@ func (a *app) prepareHoldEnding() holdEnding {
 
 func (a *app) showManualSteps(steps []restart.Step) {
 	a.SpellSteps(steps)
-	a.ShowDoc(look.RestartDoc(steps))
+	a.ShowDoc(readcmd.RestartDoc(steps))
 }

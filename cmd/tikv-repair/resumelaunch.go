@@ -4,16 +4,16 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/closing"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 )
 
 // launch is a resume under --tiup or --kube. It also stops the clients, and starts PD, TiKV and
@@ -23,7 +23,7 @@ import (
 // returns a deploy.Change, which the preview can show, and whose Run carries it out.
 type launch struct {
 	*app
-	pd *target.PDStart
+	pd *ops.PDStart
 	// stores and tidb are the nodes to start, and clients those to stop first. tidb and clients
 	// are empty for a part of the cluster.
 	stores, tidb, clients deploy.Nodes
@@ -103,7 +103,7 @@ func (l *launch) cleanStores(ctx context.Context, dirs []string, dryRun bool) er
 		_, err := l.cleanAll(ctx, dirs, o)
 		return err
 	}
-	var d console.Doc
+	var d term.Doc
 	d.Line("The stores have new paths, so resume sets last_tikv.toml aside. To list its settings: "+
 		"`clean --dry-run %D`", dirs)
 	l.ShowDoc(&d)
@@ -119,7 +119,7 @@ func (l *launch) stopClients(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return advise(err, advice.Say("TiKV must not start while clients run. Fix the cause of this "+
+	return advise(err, hint.Say("TiKV must not start while clients run. Fix the cause of this "+
 		"failure; only if a host is powered off, add: `--without HOST`"))
 }
 
@@ -159,7 +159,7 @@ func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 
 // showPreview shows the steps of resume, and the changes of the deployment among them.
 func (l *launch) showPreview(steps []restart.Step) {
-	t, d := l.deployed, look.ResumeDoc(steps)
+	t, d := l.deployed, readcmd.ResumeDoc(steps)
 	defer l.ShowDoc(d)
 	startTiDB := t.Restart(l.tidb)
 	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {
@@ -192,10 +192,10 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 			return
 		}
 		step := t.StartByHand("Run this line again, without hosts that are lost", c)
-		step.Why = base.Reason(err)
+		step.Why = errs.Reason(err)
 		res.Left = append(res.Left, step)
-		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
-			Advice: advice.Words("TiKV is serving: do the remaining manual steps")})
+		l.FailWith(&errs.Error{Class: errs.ErrPartial, Op: "resume", Err: err,
+			Advice: hint.Words("TiKV is serving: do the remaining manual steps")})
 	}
 	reportIfFailed(t.Restart(l.tidb), l.tidbErr)
 	joinErr := t.JoinMembers(ctx)
@@ -223,7 +223,7 @@ func (a *app) reportSQLOutage(ctx context.Context, res *resume.Result) {
 			return s.What == step.What && slices.Equal(s.Commands, step.Commands)
 		})
 		res.NoSQL, res.Left = true, slices.Insert(others, 0, step)
-		a.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Reason: "no TiDB runs",
-			Advice: advice.Words("TiKV is serving: do the remaining manual steps")})
+		a.FailWith(&errs.Error{Class: errs.ErrPartial, Op: "resume", Reason: "no TiDB runs",
+			Advice: hint.Words("TiKV is serving: do the remaining manual steps")})
 	}
 }

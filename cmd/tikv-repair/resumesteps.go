@@ -1,13 +1,13 @@
 package main
 
 import (
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summary"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/startup/location"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
 // Under --tiup and --kube, resume starts the servers itself. This file words the steps that remain
@@ -15,14 +15,14 @@ import (
 
 // afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
 // by which resume finds the repair, and dirs the directories that the command has used.
-func (a *app) afterRepairDoc(in restart.Input, loss *summary.Summary, dirs []string,
-	repaired ...string) *console.Doc {
-	in.Location, in.Loss = a.findLocationOrWarn(dirs), summary.Merge(loss, a.permanentLoss)
+func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string,
+	repaired ...string) *term.Doc {
+	in.Location, in.Loss = a.findLocationOrWarn(dirs), loss.Merge(lost, a.permanentLoss)
 	if a.deployed != nil {
 		in.URL = a.deployed.FirstMember().Advertised
 	}
 	if t := a.deployed; t == nil || !t.HasAllStores() {
-		return look.ShortDoc(in, repaired...)
+		return readcmd.ShortDoc(in, repaired...)
 	}
 	// Here resume does most steps itself, and BeforeStart must list only those for the operator. So
 	// adjust the input in three ways. First, the repair has already moved PD's region cache,
@@ -49,21 +49,21 @@ func (a *app) afterRepairDoc(in restart.Input, loss *summary.Summary, dirs []str
 		what = "first isolates it. It then " + what
 	}
 	steps := append(in.Warning(), restart.BeforeStart(in)...)
-	return look.RestartDoc(append(steps, restart.Step{
+	return readcmd.RestartDoc(append(steps, restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
-		Run:  advice.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
+		Run:  hint.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
 }
 
 // warnOfMove puts the warning for a cluster that has moved above a result.
-func warnOfMove(place location.Status, result *console.Doc) *console.Doc {
+func warnOfMove(place relocation.Status, result *term.Doc) *term.Doc {
 	if !place.HasMoved() {
 		return result
 	}
-	d := new(console.Doc)
+	d := new(term.Doc)
 	for _, line := range place.Warnings() {
 		d.Line("%s", line)
 	}
-	d.Line("Do not start any server before resume has isolated this cluster: %s", location.Runbook)
+	d.Line("Do not start any server before resume has isolated this cluster: %s", relocation.Runbook)
 	d.Gap()
 	d.Append(result)
 	return d
@@ -71,7 +71,7 @@ func warnOfMove(place location.Status, result *console.Doc) *console.Doc {
 
 // findLocationOrWarn is FindLocation for a screen that must be printed in any case. resume asks
 // again, and refuses after such an error.
-func (a *app) findLocationOrWarn(dirs []string) location.Status {
+func (a *app) findLocationOrWarn(dirs []string) relocation.Status {
 	place, err := a.FindLocation(a.Root.Context(), dirs)
 	if err != nil {
 		a.Warn("cannot tell whether this cluster is a copy: %v. Run check before you start "+

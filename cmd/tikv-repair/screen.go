@@ -6,25 +6,25 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/dataloss/summarize"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 )
 
 // This file has the output helpers that the repair commands share: for the preview before a repair,
 // its progress, a refusal, and the result.
 
-// screen returns the settings with which package preview renders the output of a command. forced
+// screen returns the settings with which package render renders the output of a command. forced
 // has the names of the problems that the operator has accepted with --force.
-func (a *app) screen(command string, forced ...[]string) preview.CommandInfo {
-	r := preview.CommandInfo{Command: command, Format: a.Format(), Quiet: a.Quiet,
+func (a *app) screen(command string, forced ...[]string) render.CommandInfo {
+	r := render.CommandInfo{Command: command, Format: a.Format(), Quiet: a.Quiet,
 		OneOutput: a.OneOutput,
 		Held:      a.deployed.IsHolding(), ForbidsTiDB: a.permanentLoss.ForbidsTiDB(),
 		Accepted: map[string]bool{}}
@@ -37,9 +37,9 @@ func (a *app) screen(command string, forced ...[]string) preview.CommandInfo {
 // screenAfterPlan is screen for the commands that carry out a plan file. If a rewind would make
 // torn transactions whole, the output suggests one, with the text in Run.Consistent. These commands
 // do not know the command line that made the plan, so the text only describes the steps.
-func (a *app) screenAfterPlan(command string, forced ...[]string) preview.CommandInfo {
+func (a *app) screenAfterPlan(command string, forced ...[]string) render.CommandInfo {
 	r := a.screen(command, forced...)
-	r.Consistent = advice.Say("run `undo DIR` on each store; then collect and plan again, with " +
+	r.Consistent = hint.Say("run `undo DIR` on each store; then collect and plan again, with " +
 		"--to-ts consistent")
 	return r
 }
@@ -48,7 +48,7 @@ func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Comman
 func (a *app) addToPage(s *repair.Overview) {
 	a.Page.Reports(s.Reports)
 	a.Page.Plan(s.Plan)
-	a.Page.Problems(preview.Problems(s))
+	a.Page.Problems(render.Problems(s))
 	a.Page.Loss(s.Loss)
 }
 
@@ -70,19 +70,19 @@ func (a *app) sayStep(format string, args ...any) {
 
 // explainRefusal replaces the error of a refused repair, which names only the first problem, by one
 // about all problems in shown. It returns other errors unchanged.
-func (a *app) explainRefusal(r preview.CommandInfo, shown []problem.Record, err error) error {
+func (a *app) explainRefusal(r render.CommandInfo, shown []problem.Record, err error) error {
 	reason, next := r.Refusal(shown)
-	if reason == "" || !errors.Is(console.ClassOf(err), base.ErrProblems) {
+	if reason == "" || !errors.Is(term.ClassOf(err), errs.ErrProblems) {
 		return err
 	}
 	a.Log.Info(err.Error())
-	return &base.Error{Class: base.ErrProblems, Op: r.Command, Reason: reason, Advice: next}
+	return &errs.Error{Class: errs.ErrProblems, Op: r.Command, Reason: reason, Advice: next}
 }
 
 // printOutcome prints res, the result of a repair, unless it is nil. err is the error of the
 // repair, and is passed on. With --json, res is printed even after an error. Otherwise it is
 // printed only on success, as the text that render makes.
-func printOutcome[T any](a *app, res *T, err error, render func(*T) *console.Doc) error {
+func printOutcome[T any](a *app, res *T, err error, render func(*T) *term.Doc) error {
 	if res == nil {
 		return err
 	}
@@ -97,13 +97,13 @@ func printOutcome[T any](a *app, res *T, err error, render func(*T) *console.Doc
 }
 
 func (a *app) showChanges(title string, changes ...deploy.Change) {
-	var d console.Doc
+	var d term.Doc
 	addChanges(d.Section("%s", title), changes...)
 	d.Gap()
 	a.ShowDoc(&d)
 }
 
-func addChanges(d *console.Doc, changes ...deploy.Change) {
+func addChanges(d *term.Doc, changes ...deploy.Change) {
 	for _, c := range changes {
 		for _, line := range c.Commands {
 			d.Verbatim(line)
@@ -119,6 +119,6 @@ func (a *app) confirm(command, question string, yes bool) error {
 	if ok, err := a.Ask(question, yes); err != nil || ok {
 		return err
 	}
-	return &base.Error{Class: base.ErrDeclined, Op: command,
+	return &errs.Error{Class: errs.ErrDeclined, Op: command,
 		Reason: "you did not answer yes; nothing was changed"}
 }

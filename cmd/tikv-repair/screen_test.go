@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -36,7 +36,7 @@ var secondsTaken = regexp.MustCompile(`\b[\d.]+ s\b`)
 // oneScreen compares a screen with testdata/screens, which UPDATE_SCRIPTS=1 renews.
 func oneScreen(t *testing.T, name, got string) {
 	t.Helper()
-	if n := strings.Count(got, "\n"); n > console.Lines {
+	if n := strings.Count(got, "\n"); n > term.Lines {
 		t.Errorf("%s has %d lines:\n%s", name, n, got)
 	}
 	got = secondsTaken.ReplaceAllString(got, "1 s")

@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -67,10 +67,10 @@ type filesSay struct {
 }
 
 func (e *explorer) look(w world) (s filesSay) {
-	fs := base.NewMem(w.far)
+	fs := fsys.NewMem(w.far)
 	for _, place := range append(slices.Clip(e.stores), sequencePD) {
 		_, dir, _ := strings.Cut(place, ":")
-		repairs, err := edit.List(fs, dir)
+		repairs, err := journal.List(fs, dir)
 		if err != nil {
 			e.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func (e *explorer) look(w world) (s filesSay) {
 		}
 		content := "unreadable"
 		if store, err := scan.Open(fs, dir, scan.Options{}); err == nil {
-			if sum, err := report.Fingerprint(store); err == nil {
+			if sum, err := collect.Fingerprint(store); err == nil {
 				content = sum.String()
 			}
 			store.Close()
@@ -203,10 +203,10 @@ func (e *explorer) shrink(far *vfs.MemFS) {
 	const wal = "/pd/member/wal/"
 	names, _ := far.List(wal)
 	for _, name := range names {
-		b, read := base.ReadFile(base.NewMem(far), wal+name)
+		b, read := fsys.ReadFile(fsys.NewMem(far), wal+name)
 		b = b[:min(len(b), len(bytes.TrimRight(b, "\x00"))/4096*4096+8192)]
 		err = errors.Join(err, read, far.Remove(wal+name),
-			base.WriteFileSync(base.NewMem(far), wal+name, b, ""))
+			fsys.WriteFileSync(fsys.NewMem(far), wal+name, b, ""))
 	}
 	if err != nil {
 		e.Fatal(err)

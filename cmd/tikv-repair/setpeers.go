@@ -6,35 +6,35 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
 func (a *app) setPeersCmd() *cobra.Command {
 	var o editOptions
 	var list []string
 	var peers []raftstate.Peer
-	cmd := console.Command("set-peers", func(cmd *cobra.Command, args []string) error {
-		return a.editRegions(cmd, args[0], region.SetPeers,
-			region.Args{Regions: o.ids(), Peers: peers}, &o)
+	cmd := term.Command("set-peers", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.SetPeers,
+			regionedit.Args{Regions: o.ids(), Peers: peers}, &o)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if len(o.regions) != 1 {
-			return console.Usagef("missing flag: --regions ID, the id of one region")
+			return term.Usagef("missing flag: --regions ID, the id of one region")
 		}
 		peers, err = parsePeers(list)
 		return err
 	}
 	o.add(a, cmd, "`id` of the region")
-	cmd.Flags().Var((*console.List)(&list), "peer",
+	cmd.Flags().Var((*term.List)(&list), "peer",
 		"a `peer`, as PEER@STORE or PEER@STORE:learner; repeat for each")
 	return cmd
 }
 
 func parsePeers(list []string) ([]raftstate.Peer, error) {
 	if len(list) == 0 {
-		return nil, console.Usagef("missing flag: --peer PEER@STORE, once for each peer")
+		return nil, term.Usagef("missing flag: --peer PEER@STORE, once for each peer")
 	}
 	var out []raftstate.Peer
 	for _, text := range list {
@@ -52,7 +52,7 @@ func parsePeers(list []string) ([]raftstate.Peer, error) {
 			ok = false
 		}
 		if !ok || err1 != nil || err2 != nil {
-			return nil, console.Usagef("--peer %q is not PEER_ID@STORE_ID or "+
+			return nil, term.Usagef("--peer %q is not PEER_ID@STORE_ID or "+
 				"PEER_ID@STORE_ID:learner", text)
 		}
 		out = append(out, p)

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -63,7 +63,7 @@ func TestCheckFindsASettingThatTheConfigurationHasLost(t *testing.T) {
 	for fixture, setting := range map[string]string{"raw-v1ttl": "storage.enable-ttl",
 		"raw-v2": "storage.api-version"} {
 		w := withPDs{t, fixtures.Mem(t, fixture)}
-		w.must(base.WriteFileSync(base.NewMem(w.mem), "/tikv.toml", []byte("[log]"), ""))
+		w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/tikv.toml", []byte("[log]"), ""))
 		w.run(1, "check --quick --config /tikv.toml /data", "error refused-setting", setting)
 	}
 }
@@ -81,9 +81,9 @@ func TestOnlyTheVerdictAdvisesAStart(t *testing.T) {
 func TestRecoverWithNothingToDoNamesAnObstacle(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "recover --yes --json --pd /pd"+threeStores, "!start_obstacles")
-	config, err := base.ReadFile(base.NewMem(w.mem), "/store2/last_tikv.toml")
+	config, err := fsys.ReadFile(fsys.NewMem(w.mem), "/store2/last_tikv.toml")
 	w.must(err)
-	w.must(base.ReplaceFile(base.NewMem(w.mem), "/store2/last_tikv.toml", ".tmp",
+	w.must(fsys.ReplaceFile(fsys.NewMem(w.mem), "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45020")), ""))
 	w.run(0, "recover --yes --pd /pd"+threeStores,
 		"do not start any server yet, because a quick check reports: address-taken")

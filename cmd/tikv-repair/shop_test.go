@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/verdict/choice"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 )
 
 // These tests repair the shop of a real TiDB. facts.json of each fixture has what SQL answered.

@@ -11,18 +11,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
 // smallDisk is a file system of 1 GiB.
 type smallDisk struct {
-	base.FS
+	fsys.FS
 	free uint64
 }
 
@@ -34,13 +34,13 @@ func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func onSmallDisk(t *testing.T, mem *vfs.MemFS, free uint64, line string) string {
 	t.Helper()
 	var out strings.Builder
-	env := func(w io.Writer) console.Env {
+	env := func(w io.Writer) term.Env {
 		e := memEnv(mem, w, io.Discard)
 		e.FS = smallDisk{e.FS, free}
 		return e
 	}
-	n := &hosts.Net{Far: func(_ remote.Address, pipes io.ReadWriteCloser) {
-		console.ServeFar(context.Background(), env(nil), addCommands, pipes)
+	n := &hosts.Net{Far: func(_ transport.Address, pipes io.ReadWriteCloser) {
+		term.ServeFar(context.Background(), env(nil), addCommands, pipes)
 	}}
 	e := overNet(env(&out), n)
 	if !strings.Contains(line, "--json") {
@@ -109,7 +109,7 @@ var discardLine = regexp.MustCompile(`\$ tikv-repair (discard .*)`)
 // resume is given one store, and names the command for all. That command works while TiKV runs.
 func TestResumeNamesDiscard(t *testing.T) {
 	fixtures.Long(t)
-	dirs, fs := lost3(t), base.NewOS()
+	dirs, fs := lost3(t), fsys.NewOS()
 	args := []string{"resume", "--yes", "--pd-url", playPD(t).URL,
 		"--state", filepath.Join(t.TempDir(), "state"), dirs[0]}
 	_, out := runApp(t, args...)
@@ -121,7 +121,7 @@ func TestResumeNamesDiscard(t *testing.T) {
 		t.Fatalf("%s\nthe second time:\n%s", out, again)
 	}
 	for _, dir := range dirs {
-		lock, err := fs.LockFile(filepath.Join(dir, "LOCK"), base.Flock, base.LockExclusive)
+		lock, err := fs.LockFile(filepath.Join(dir, "LOCK"), fsys.Flock, fsys.LockExclusive)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,7 +132,7 @@ func TestResumeNamesDiscard(t *testing.T) {
 		t.Fatalf("before TiKV has started: status %d\n%s", status, out)
 	}
 	for _, dir := range dirs {
-		err := base.WriteFileSync(fs, dir+"/db/CURRENT", []byte("MANIFEST-000999\n"), "")
+		err := fsys.WriteFileSync(fs, dir+"/db/CURRENT", []byte("MANIFEST-000999\n"), "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/scan/machine"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/discover"
 )
 
 // scenarios are the entries of the start screen: a situation, and the command to type in it. The
@@ -37,20 +37,20 @@ func forTiup(command string) string {
 // printStartScreen runs if no command is given. It prints the scenarios, with the data directories
 // of this machine.
 func (a *app) printStartScreen(*cobra.Command, []string) error {
-	f := machine.Find(a.FS)
+	f := discover.Find(a.FS)
 	return a.OutputDoc(f, startDoc(f))
 }
 
 // startDoc builds the start screen: the scenarios, the data directories found on this machine, and
 // the meaning of the placeholders. If the machine has no store, the commands use --tiup.
-func startDoc(found machine.Found) *console.Doc {
+func startDoc(found discover.Found) *term.Doc {
 	// soleCluster has the directories to fill into the commands. It is empty if they belong to
 	// several clusters, because only the operator can choose one.
 	soleCluster := found
 	if len(soleCluster.Clusters) > 1 {
-		soleCluster = machine.Found{}
+		soleCluster = discover.Found{}
 	}
-	d := new(console.Doc)
+	d := new(term.Doc)
 	for i, scenario := range scenarios {
 		situation, command := scenario[0], scenario[1]
 		if len(found.Stores) == 0 {
@@ -91,13 +91,13 @@ func startDoc(found machine.Found) *console.Doc {
 // fillInDirs replaces the placeholders in a command of scenarios by the directories in f. For
 // example, "check PD-DIR DIR…" becomes "check /pd /kv1 /kv2". A placeholder without a suitable
 // directory stays.
-func fillInDirs(command string, f machine.Found) advice.Message {
+func fillInDirs(command string, f discover.Found) hint.Message {
 	words := strings.Fields(command)
 	// "DIR DIR…" asks for at least two stores. If fewer were found, both placeholders stay.
 	if len(f.Stores) > 1 {
 		words = strings.Fields(strings.Replace(command, " DIR DIR…", " DIR…", 1))
 	}
-	var args []advice.Arg
+	var args []hint.Arg
 	for i, word := range words {
 		var dirs []string
 		switch {
@@ -110,20 +110,20 @@ func fillInDirs(command string, f machine.Found) advice.Message {
 			dirs = f.Stores
 		}
 		if len(dirs) == 0 {
-			args = append(args, advice.Arg{Text: word})
+			args = append(args, hint.Arg{Text: word})
 		}
 		for n, dir := range dirs {
 			if n > 0 && words[i-1] == "--pd" { // each directory needs its own flag
-				args = append(args, advice.Arg{Text: "--pd"})
+				args = append(args, hint.Arg{Text: "--pd"})
 			}
-			args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
+			args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
 		}
 	}
-	return advice.Message{{Command: args}}
+	return hint.Message{{Command: args}}
 }
 
 // addFound lists the directories of one cluster.
-func addFound(d *console.Doc, title string, pds, stores, running []string) {
+func addFound(d *term.Doc, title string, pds, stores, running []string) {
 	if len(pds)+len(stores) == 0 {
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/scan/machine"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/discover"
 )
 
 // The program alone prints the table of the README.
@@ -32,14 +32,14 @@ func TestStartIsREADME(t *testing.T) {
 
 func TestStartFillsInDirectories(t *testing.T) {
 	for _, c := range []struct {
-		found machine.Found
+		found discover.Found
 		want  []string
 	}{
-		{machine.Found{}, []string{"check --tiup CLUSTER", "check HOST:DIR"}},
-		{machine.Found{Stores: []string{"/my data"}},
+		{discover.Found{}, []string{"check --tiup CLUSTER", "check HOST:DIR"}},
+		{discover.Found{Stores: []string{"/my data"}},
 			[]string{"check PD-DIR '/my data'", "check '/my data'",
 				"compare DIR DIR…"}},
-		{machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p", "/q"},
+		{discover.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p", "/q"},
 			Running: []string{"/b"}},
 			[]string{"reset --to-ts T --pd /p --pd /q /a /b", "check DIR",
 				"compare /a /b", "check /p /q /a /b"}},
@@ -59,8 +59,8 @@ func TestStartFillsInDirectories(t *testing.T) {
 
 // If the machine has two clusters, no command names the directories of both.
 func TestStartDividesClusters(t *testing.T) {
-	text := startDoc(machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p"},
-		Clusters: []machine.Cluster{{PDs: []string{"/p"}, Stores: []string{"/a"}},
+	text := startDoc(discover.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p"},
+		Clusters: []discover.Cluster{{PDs: []string{"/p"}, Stores: []string{"/a"}},
 			{Stores: []string{"/b"}}}}).String()
 	for _, want := range []string{"  tikv-repair check PD-DIR DIR…\n",
 		"Found on this machine, cluster 1:\n/p  PD\n/a  a TiKV store\n",

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // refuseIfMixed returns the state of the cluster's repair, and an error if that state is mixed: the
@@ -18,11 +18,11 @@ import (
 // A mixed state is no error in two cases. The function allowed, which may be nil, accepts it. Or
 // another run has locked a store (Busy): the command then fails at that lock, with a better
 // message.
-func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
-	allowed func(backup.State) bool) (backup.State, error) {
+func (a *app) refuseIfMixed(ctx context.Context, command string, given []term.Store,
+	allowed func(undo.State) bool) (undo.State, error) {
 	s := a.State(ctx, given)
 	a.permanentLoss = s.LossSummary.Permanent()
-	if err := console.FindMalformedAnswer(given); err != nil {
+	if err := term.FindMalformedAnswer(given); err != nil {
 		return s, err
 	}
 	if !s.Mixed() || len(s.Busy) > 0 {
@@ -40,11 +40,11 @@ func (a *app) refuseIfMixed(ctx context.Context, command string, given []console
 //
 // The caller passes the error of the command through addAdvice. If a store has refused because of
 // the unfinished repair, addAdvice gives the error a next step for the entire cluster.
-func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []console.Store,
+func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []term.Store,
 	pds ...string) (addAdvice func(error) error, err error) {
 	given := slices.Concat(stores, a.TryReach(pds))
-	s, err := a.refuseIfMixed(ctx, command, given, func(s backup.State) bool {
-		return s.Phase == backup.Unfinished && s.GivenFenced
+	s, err := a.refuseIfMixed(ctx, command, given, func(s undo.State) bool {
+		return s.Phase == undo.Unfinished && s.GivenFenced
 	})
 	addAdvice = func(commandErr error) error { return adviseForCluster(s, commandErr) }
 	return addAdvice, err
@@ -53,17 +53,17 @@ func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []co
 // adviseForCluster widens the advice of a store that has refused because of a mixed repair. Such a
 // store returns ErrPlanMismatch, and its advice covers only its own directory. s.Steps is the next
 // step for the entire cluster, and s.Undo the undo of all its stores. Other errors stay unchanged.
-func adviseForCluster(s backup.State, err error) error {
-	next := slices.Clone(base.Advice(err))
+func adviseForCluster(s undo.State, err error) error {
+	next := slices.Clone(errs.Advice(err))
 	switch {
-	case !s.Mixed() || !errors.Is(console.ClassOf(err), base.ErrPlanMismatch):
+	case !s.Mixed() || !errors.Is(term.ClassOf(err), errs.ErrPlanMismatch):
 		return err
 	// Another command has begun the unfinished repair. Say how to go on with that one.
 	case next.Suggests("status"):
 		return advise(err, s.Steps)
 	// The repair cannot be finished. It must be undone before the store's advice can help.
 	case !next.Suggests("undo"):
-		return advise(err, advice.Say("%s; then: %s", s.Undo, next))
+		return advise(err, hint.Say("%s; then: %s", s.Undo, next))
 	}
 	// The store suggests undo. Replace that command by the one for all stores.
 	for i := range next {
@@ -76,23 +76,23 @@ func adviseForCluster(s backup.State, err error) error {
 
 // checkBeforeApply is refuseIfMixed for apply. It allows an unfinished repair by the same plan,
 // because the stores apply their parts one by one.
-func (a *app) checkBeforeApply(ctx context.Context, stores []console.Store, p *plan.Plan) error {
-	_, err := a.refuseIfMixed(ctx, "apply", stores, func(s backup.State) bool {
-		return s.Phase == backup.Unfinished && s.RepairID == p.PlanID
+func (a *app) checkBeforeApply(ctx context.Context, stores []term.Store, p *plan.Plan) error {
+	_, err := a.refuseIfMixed(ctx, "apply", stores, func(s undo.State) bool {
+		return s.Phase == undo.Unfinished && s.RepairID == p.PlanID
 	})
 	return err
 }
 
 // advise returns err with next as its next step. The text and the class stay the same.
-func advise(err error, next advice.Message) error {
-	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
+func advise(err error, next hint.Message) error {
+	return withNext{err, &errs.Error{Class: term.ClassOf(err), Advice: next}}
 }
 
 // withNext replaces the advice of an error. first has the new advice. Unwrap lists it first, so
 // that a search of the error tree finds it before the old advice.
 type withNext struct {
 	error
-	first *base.Error
+	first *errs.Error
 }
 
 func (e withNext) Unwrap() []error { return []error{e.first, e.error} }

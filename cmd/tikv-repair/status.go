@@ -8,37 +8,37 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/internal/losstext"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 func (a *app) statusCmd() *cobra.Command {
 	// DirArgs rewrites the paths in args. The JSON result also needs them as they were typed.
 	var typed []string
-	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("status", func(cmd *cobra.Command, args []string) error {
 		return a.printStatus(cmd.Context(), args, typed)
 	})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		typed = slices.Clone(args)
 		const many = true
-		return console.DirArgs(many)(cmd, args)
+		return term.DirArgs(many)(cmd, args)
 	}
 	return cmd
 }
 
 // statuses is the JSON form of the result of status, by directory.
-type statuses map[string][]*backup.Repair
+type statuses map[string][]*undo.Repair
 
-// Spell implements console.Advised.
-func (all statuses) Spell(spell advice.Speller) {
+// Spell implements term.Advised.
+func (all statuses) Spell(spell hint.Speller) {
 	for _, repairs := range all {
 		for _, b := range repairs {
 			b.Spell(spell)
@@ -53,32 +53,32 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
 	for _, s := range dirs[:len(args)] {
 		if s.Absent && a.deployed == nil { // a lost node of a deployment may have no directory
-			s.Err = &base.Error{Class: base.ErrNotStore, Op: "status", Path: s.Dir,
+			s.Err = &errs.Error{Class: errs.ErrNotStore, Op: "status", Path: s.Dir,
 				Reason: "there is no such directory",
-				Advice: advice.Words("correct the path, or mount its volume")}
+				Advice: hint.Words("correct the path, or mount its volume")}
 		}
 	}
 	place := a.findLocationOrWarn(args)
-	state := a.AdviseOnStart(ctx, backup.StateAt(dirs, place))
-	if state.Phase == backup.InService && a.deployed.HasOnlyStoppedStores(ctx) {
+	state := a.AdviseOnStart(ctx, undo.StateAt(dirs, place))
+	if state.Phase == undo.InService && a.deployed.HasOnlyStoppedStores(ctx) {
 		state.AdviseOnStop(args)
 	}
 	state = a.withResume(state, dirs)
 	var startSQL []restart.Step
-	if state.Phase == backup.InService && !state.Resuming && !state.Stopped {
+	if state.Phase == undo.InService && !state.Resuming && !state.Stopped {
 		startSQL = a.deployed.FindSQLOutage(ctx)
 		state.NoSQL = startSQL != nil
 	}
-	var errs []error
+	var failures []error
 	for i, s := range dirs[:len(args)] {
 		switch {
-		case base.IsInterrupted(s.Err):
+		case errs.IsInterrupted(s.Err):
 			return s.Err
-		case remote.Parse(s.Dir).Remote() &&
-			slices.ContainsFunc(dirs[:i], func(t *backup.DirStatus) bool { return t.Dir == s.Dir }):
-			return console.Usagef("%s is specified twice", s.Dir)
+		case transport.Parse(s.Dir).Remote() &&
+			slices.ContainsFunc(dirs[:i], func(t *undo.DirStatus) bool { return t.Dir == s.Dir }):
+			return term.Usagef("%s is specified twice", s.Dir)
 		case s.Err != nil:
-			errs = append(errs, s.Err)
+			failures = append(failures, s.Err)
 		default:
 			// Programs look a store up by its absolute path, or by the argument as they gave it.
 			all[args[i]], all[typed[i]] = s.Repairs, s.Repairs
@@ -91,21 +91,21 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 			}
 		}
 	}
-	if len(errs) < len(args) {
+	if len(failures) < len(args) {
 		open := append(startSQL, a.findOpenSteps(ctx, state, place, args)...)
 		d := warnOfMove(place, statusDoc(dirs, state, open...))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
 		}
 	}
-	return a.FirstError(errs)
+	return a.FirstError(failures)
 }
 
 // withResume returns s with resume as its next step, if a resume has begun and not finished. The
 // stores do not record that. On Kubernetes the hold does (AdviseOnHold), and elsewhere a file in
 // this user's cache. The cache is not asked if only some stores are repaired (Mixed). The methods
 // of a.deployed work on nil, which means that there is no deployment.
-func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
+func (a *app) withResume(s undo.State, dirs []*undo.DirStatus) undo.State {
 	if s.Mixed() || a.deployed.Capabilities().HoldsServers {
 		return a.deployed.AdviseOnHold(s)
 	}
@@ -124,8 +124,8 @@ const (
 	reasonsShown = 3 // why a repair has stopped, or TiKV does not start
 )
 
-func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step) *console.Doc {
-	d := new(console.Doc)
+func statusDoc(all []*undo.DirStatus, state undo.State, open ...restart.Step) *term.Doc {
+	d := new(term.Doc)
 	var lines []string
 	if state.Rejected != "" {
 		lines = append(lines, "The result must not be used: "+state.Rejected)
@@ -143,7 +143,7 @@ func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step
 			lines = append(lines, s.Dir+": "+s.Mark)
 		}
 	}
-	look.SomeLines(d, reasonsShown, lines)
+	readcmd.SomeLines(d, reasonsShown, lines)
 	d.Gap()
 	addRepairTable(d, all)
 	for _, s := range all {
@@ -161,23 +161,23 @@ func statusDoc(all []*backup.DirStatus, state backup.State, open ...restart.Step
 
 // addLoss adds the loss summary of the repairs that are in place, and their follow-ups. If there is
 // none, it adds the losses of the last closed repairs.
-func addLoss(d *console.Doc, all []*backup.DirStatus, state backup.State) {
+func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 	if state.LossSummary == nil {
-		closed := backup.ListClosed(all)
+		closed := undo.ListClosed(all)
 		for _, c := range closed[:min(len(closed), closedShown)] {
-			losstext.AddLoss(d, losstext.LossHeading+" of the closed repair "+c.RepairID,
+			render.AddLoss(d, render.LossHeading+" of the closed repair "+c.RepairID,
 				c.LossSummary)
 		}
 		return
 	}
-	losstext.AddLoss(d, losstext.LossHeading, state.LossSummary)
+	render.AddLoss(d, render.LossHeading, state.LossSummary)
 	if !state.Mixed() { // otherwise the repair must first be finished, or undone
-		losstext.AddFollowUps(d, state.LossSummary, listStores(all))
+		render.AddFollowUps(d, state.LossSummary, listStores(all))
 	}
 }
 
 // listStores returns the directories of the stores that have answered.
-func listStores(dirs []*backup.DirStatus) (stores []string) {
+func listStores(dirs []*undo.DirStatus) (stores []string) {
 	for _, d := range dirs {
 		if !d.PD && d.Err == nil {
 			stores = append(stores, d.Dir)
@@ -187,77 +187,77 @@ func listStores(dirs []*backup.DirStatus) (stores []string) {
 }
 
 // addState ends a result with the open closing steps, the next command, and the state.
-func addState(d *console.Doc, s backup.State, open ...restart.Step) {
+func addState(d *term.Doc, s undo.State, open ...restart.Step) {
 	title := "Next"
 	if len(open) > 0 {
 		d.Gap()
 		d.Title("Still open:")
-		d.Append(look.RestartDoc(open))
+		d.Append(readcmd.RestartDoc(open))
 		title = "After that"
 	}
-	look.Steps(d.Section("%s", title), s.Steps)
+	readcmd.Steps(d.Section("%s", title), s.Steps)
 	d.Gap()
 	mark, verdict := verdictOf(s)
-	if len(open) > 0 && mark == console.OK {
-		mark, verdict = console.Warning, verdict+". Steps after resume are still open"
+	if len(open) > 0 && mark == term.OK {
+		mark, verdict = term.Warning, verdict+". Steps after resume are still open"
 	}
 	d.Verdict(mark, "Result: %s.", verdict)
 }
 
 // verdictOf returns the state in sentences, with the stores that it does not cover.
-func verdictOf(s backup.State) (console.Mark, string) {
+func verdictOf(s undo.State) (term.Mark, string) {
 	// Each later rule overrides or extends the verdict of the earlier ones.
-	mark, verdict := console.OK, s.String()
-	if s.Phase != backup.Untouched {
-		of := text.Plural(s.Stores, "store", "stores")
+	mark, verdict := term.OK, s.String()
+	if s.Phase != undo.Untouched {
+		of := humanize.Plural(s.Stores, "store", "stores")
 		if s.Stores == 0 {
 			of = "PD"
 		}
 		verdict = fmt.Sprintf("the repair of %s is %s", of, s.Phase)
 	}
-	if s.Phase == backup.Done && s.UndoneLater != "" {
+	if s.Phase == undo.Done && s.UndoneLater != "" {
 		verdict = fmt.Sprintf("%s is undone, and the earlier %s stays", s.UndoneLater, s.RepairID)
 	}
 	if s.NoSQL {
-		mark, verdict = console.Warning, "TiKV has started, but SQL is NOT available: "+
+		mark, verdict = term.Warning, "TiKV has started, but SQL is NOT available: "+
 			"no TiDB is running"
 	}
 	if s.Stopped {
-		mark, verdict = console.Warning, "TiKV has run since the repair, but is STOPPED now"
+		mark, verdict = term.Warning, "TiKV has run since the repair, but is STOPPED now"
 	}
 	if s.Resuming {
-		mark, verdict = console.Warning, "the stores are ready, but resume is unfinished"
+		mark, verdict = term.Warning, "the stores are ready, but resume is unfinished"
 	}
 	if len(s.Busy) > 0 {
-		return console.Warning, fmt.Sprintf("another tikv-repair process is working on %s. Do "+
-			"not start TiKV", look.SomeDirs(s.Busy))
+		return term.Warning, fmt.Sprintf("another tikv-repair process is working on %s. Do "+
+			"not start TiKV", readcmd.SomeDirs(s.Busy))
 	}
 	// NotGiven counts stores of the repair that were not asked. NotReached were asked in vain.
 	if s.NotGiven > 0 {
-		mark, verdict = console.Warning, verdict+". Not specified: "+s.Missing()
+		mark, verdict = term.Warning, verdict+". Not specified: "+s.Missing()
 	}
 	if len(s.NotReached) > 0 {
-		verdict += ". Not reached: " + look.SomeDirs(s.NotReached)
+		verdict += ". Not reached: " + readcmd.SomeDirs(s.NotReached)
 	}
 	// Marked are the stores with a panic_mark_file that is no fence of a repair.
 	if len(s.Marked) > 0 {
 		marked := "panic_mark_file prevents TiKV from starting on " +
-			look.Stores(len(s.Marked), s.Stores)
-		mark, verdict = console.Failed, verdict+". "+marked
-		if s.Phase == backup.Untouched {
+			readcmd.Stores(len(s.Marked), s.Stores)
+		mark, verdict = term.Failed, verdict+". "+marked
+		if s.Phase == undo.Untouched {
 			verdict = marked
 		}
 	}
 	// A store that was not reached may hide an unfinished repair, unless TiKV has run since.
-	mayHideRepair := len(s.NotReached) > 0 && s.Phase != backup.InService
+	mayHideRepair := len(s.NotReached) > 0 && s.Phase != undo.InService
 	if s.Mixed() || mayHideRepair {
-		return console.Failed, verdict + ". Do not start TiKV"
+		return term.Failed, verdict + ". Do not start TiKV"
 	}
 	return mark, verdict
 }
 
 // addRepairTable prints a row for each repair and state, the newest repair of a store first.
-func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
+func addRepairTable(d *term.Doc, all []*undo.DirStatus) {
 	type key struct{ id, state string }
 	type row struct {
 		dirs  []string
@@ -286,14 +286,14 @@ func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 	t.Limit = repairsShown
 	for _, k := range order {
 		r := rows[k]
-		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, console.Bytes(uint64(r.bytes)),
-			look.SomeDirs(r.dirs))
+		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, term.Bytes(uint64(r.bytes)),
+			readcmd.SomeDirs(r.dirs))
 	}
 }
 
-func addOperationTable(d *console.Doc, b *backup.Repair) {
+func addOperationTable(d *term.Doc, b *undo.Repair) {
 	d.Line("%s, begun %s, ended %s; %s kept for undo", b.Command, cmp.Or(b.Started, "never"),
-		cmp.Or(b.Ended, "never"), text.Plural(b.SavedFiles, "file", "files"))
+		cmp.Or(b.Ended, "never"), humanize.Plural(b.SavedFiles, "file", "files"))
 	t := d.Table("id", "region", "kind")
 	for _, o := range b.Operations {
 		region := "all"

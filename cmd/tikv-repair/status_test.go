@@ -7,25 +7,25 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The state of 30 stores fits on a screen, with one command for all.
 func TestStatusOf30Stores(t *testing.T) {
-	var all []*backup.DirStatus
+	var all []*undo.DirStatus
 	for id := uint64(1); id <= 30; id++ {
-		b := &backup.Repair{RepairID: fmt.Sprint("mend-", id), State: "begun", Fenced: true,
-			Error: strings.Repeat("a long reason, ", 9), Operations: make([]backup.Operation, 50)}
-		all = append(all, &backup.DirStatus{Dir: fmt.Sprint("/my data/", id),
-			Repairs: []*backup.Repair{b}, Journals: []backup.Journal{
-				{RepairID: b.RepairID, Command: "mend", State: edit.Begun, Fenced: true}}})
+		b := &undo.Repair{RepairID: fmt.Sprint("mend-", id), State: "begun", Fenced: true,
+			Error: strings.Repeat("a long reason, ", 9), Operations: make([]undo.Operation, 50)}
+		all = append(all, &undo.DirStatus{Dir: fmt.Sprint("/my data/", id),
+			Repairs: []*undo.Repair{b}, Journals: []undo.Journal{
+				{RepairID: b.RepairID, Command: "mend", State: journal.Begun, Fenced: true}}})
 	}
-	all = append(all, &backup.DirStatus{Dir: "/pd", PD: true})
-	text := statusDoc(all, backup.StateOf(all)).Text(console.Format{Width: 100, Terminal: true})
+	all = append(all, &undo.DirStatus{Dir: "/pd", PD: true})
+	text := statusDoc(all, undo.StateOf(all)).Text(term.Format{Width: 100, Terminal: true})
 	contains(t, text, "\nNext\n  revert the repair:\n    tikv-repair undo ",
 		"'/my data/1' ", " '/my data/30' /pd\n",
 		"\nResult: the repair of 30 stores is unfinished. Do not start TiKV.\n")
@@ -93,11 +93,11 @@ func TestStatusSeesAnotherRun(t *testing.T) {
 		t.Helper()
 		var out strings.Builder
 		e := memEnv(nil, &out, &out)
-		e.FS = base.NewOS()
+		e.FS = fsys.NewOS()
 		newApp(e).Run(t.Context(), []string{"status", dir})
 		contains(t, out.String(), want)
 	}
-	held, err := base.NewOS().LockFile(lock, base.Fcntl, base.LockExclusive)
+	held, err := fsys.NewOS().LockFile(lock, fsys.Fcntl, fsys.LockExclusive)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,10 +129,10 @@ func TestResumeDoesNotContinueAfterUndo(t *testing.T) {
 // The undo files of PD do not have T, but belong to the same repair.
 func TestStatusListsARewindOnce(t *testing.T) {
 	const id, to = "reset-7", "2026-12-30T12:48:31.000Z"
-	d := new(console.Doc)
-	addRepairTable(d, []*backup.DirStatus{
-		{Dir: "/pd", PD: true, Repairs: []*backup.Repair{{RepairID: id, State: "done"}}},
-		{Dir: "/data", Repairs: []*backup.Repair{{RepairID: id, State: "done", ToTime: to}}}})
+	d := new(term.Doc)
+	addRepairTable(d, []*undo.DirStatus{
+		{Dir: "/pd", PD: true, Repairs: []*undo.Repair{{RepairID: id, State: "done"}}},
+		{Dir: "/data", Repairs: []*undo.Repair{{RepairID: id, State: "done", ToTime: to}}}})
 	if text := d.String(); strings.Count(text, id) != 1 || !strings.Contains(text, to) {
 		t.Error(text)
 	}

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -14,7 +14,7 @@ import (
 func TestStoredDeletedRows(t *testing.T) {
 	for _, file := range promise.Files(t, "deleted-rows.jsonl") {
 		s, stored := newSite(t, "tidb-torn-in-job"), must(os.ReadFile(file))
-		if err := base.WriteFileSync(base.NewMem(s.mem), "/lost.jsonl", stored, ""); err != nil {
+		if err := fsys.WriteFileSync(fsys.NewMem(s.mem), "/lost.jsonl", stored, ""); err != nil {
 			t.Fatal(err)
 		}
 		s.run(0, "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd "+

@@ -26,8 +26,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -72,9 +72,9 @@ func parse(args []string, whole bool) error {
 }
 
 // parseAdvice parses the commands of a text. Some command must have each of its lone flags.
-func parseAdvice(text advice.Message) error {
+func parseAdvice(text hint.Message) error {
 	for _, p := range text {
-		for _, name := range advice.FlagNames(p.Flags) {
+		for _, name := range hint.FlagNames(p.Flags) {
 			if !placeholder.MatchString(name) && !slices.ContainsFunc(realRoot().Commands(),
 				func(c *cobra.Command) bool { return c.Flag(name) != nil }) {
 				return errors.New("no command has --" + name)
@@ -82,7 +82,7 @@ func parseAdvice(text advice.Message) error {
 		}
 		var args []string
 		for _, a := range p.Command {
-			if a.Kind != advice.Literal && !strings.HasPrefix(a.Text, "--") {
+			if a.Kind != hint.Literal && !strings.HasPrefix(a.Text, "--") {
 				a.Text = "VALUE"
 			}
 			args = append(args, a.Text)
@@ -223,7 +223,7 @@ func constant(e ast.Expr) string {
 	return ""
 }
 
-// All hints of errors and results are in the code as formats of advice.Say, so none has to happen
+// All hints of errors and results are in the code as formats of hint.Say, so none has to happen
 // to be tested. A command in a plain string would escape both this test and the quoting.
 func TestCommandsOfCodeParse(t *testing.T) {
 	fixtures.Long(t)
@@ -234,8 +234,8 @@ func TestCommandsOfCodeParse(t *testing.T) {
 	format := regexp.MustCompile("^[^`]*`(--|[a-z][a-z-]* [^`]*`)")
 	verb := regexp.MustCompile(`%[-+# .\d]*[a-zA-CEG-Z]`)
 	eachFile(t, ".go", func(name, source string) {
-		if !strings.Contains(source, "tikv-repair ") && !strings.Contains(source, "/advice\"") &&
-			!strings.Contains(source, "/console\"") || strings.HasPrefix(name, "packaging/") {
+		if !strings.Contains(source, "tikv-repair ") && !strings.Contains(source, "/hint\"") &&
+			!strings.Contains(source, "/term\"") || strings.HasPrefix(name, "cmd/dist/") {
 			return
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), name, source, parser.SkipObjectResolution)
@@ -245,12 +245,12 @@ func TestCommandsOfCodeParse(t *testing.T) {
 		ast.Inspect(f, func(n ast.Node) bool {
 			e, _ := n.(ast.Expr)
 			s := constant(e)
-			if printedCommands(s) != nil && !strings.HasPrefix(name, "cmd/console/") {
-				t.Errorf("%s: use advice.Say for %q", name, s)
+			if printedCommands(s) != nil && !strings.HasPrefix(name, "cmd/internal/term/") {
+				t.Errorf("%s: use hint.Say for %q", name, s)
 			}
 			if format.MatchString(s) && !strings.HasPrefix(s, "SELECT ") {
 				total++
-				text := advice.Say(verb.ReplaceAllString(s, "%s"), values...)
+				text := hint.Say(verb.ReplaceAllString(s, "%s"), values...)
 				if err := parseAdvice(text); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
@@ -268,7 +268,7 @@ func shellReads(t *testing.T, commands []string) (all [][]string) {
 	t.Helper()
 	script := `PD_URL='"${PD_URL:?}"'; f() { printf '%s\0' "$@"; printf '\1'; }`
 	for _, c := range commands {
-		script += "\nf " + strings.TrimPrefix(c, advice.Program+" ")
+		script += "\nf " + strings.TrimPrefix(c, hint.Program+" ")
 	}
 	sh := exec.Command("sh")
 	sh.Stdin, sh.Dir = strings.NewReader(script), t.TempDir()
@@ -314,7 +314,7 @@ func invent(r *rand.Rand, v reflect.Value, field string, words []string) {
 
 func TestCommandsOfProblemsParse(t *testing.T) {
 	t.Parallel()
-	texts, err := os.ReadFile("../../plan/problem/texts.txt")
+	texts, err := os.ReadFile("../../core/problem/texts.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -334,7 +334,7 @@ func TestCommandsOfProblemsParse(t *testing.T) {
 			v := reflect.New(reflect.TypeOf(kind).Elem())
 			invent(r, v.Elem(), "", words)
 			for _, p := range problem.Advice(v.Interface().(problem.Problem)) {
-				if strings.Contains(p.Words, advice.Program+" ") ||
+				if strings.Contains(p.Words, hint.Program+" ") ||
 					strings.Contains(p.Words, "--force") {
 					t.Fatalf("%s: no backticks in %q", kind.Name(), p.Words)
 				}
@@ -342,7 +342,7 @@ func TestCommandsOfProblemsParse(t *testing.T) {
 					continue
 				}
 				seen[p.String()] = true
-				if err := parseAdvice(advice.Message{p}); err != nil {
+				if err := parseAdvice(hint.Message{p}); err != nil {
 					t.Errorf("%s: %v", kind.Name(), err)
 				}
 				var args []string
@@ -382,7 +382,7 @@ func (s oddStore) run(args ...string) string {
 	e := memEnv(s.mem, &out, &out)
 	e.OutColumns = func() int { return 200 }
 	newApp(e).Run(context.Background(), append(args, "--progress=none", oddDir))
-	if strings.ContainsFunc(strings.ReplaceAll(out.String(), "\n", ""), advice.IsControl) {
+	if strings.ContainsFunc(strings.ReplaceAll(out.String(), "\n", ""), hint.IsControl) {
 		s.t.Errorf("%s prints a control character: %q", args[0], &out)
 	}
 	return out.String()

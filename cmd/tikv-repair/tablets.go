@@ -5,17 +5,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-var withoutStore = advice.Say("start the cluster without this store, so that PD creates new " +
+var withoutStore = hint.Say("start the cluster without this store, so that PD creates new " +
 	"replicas from the others; to save the rows of this store: `dump --at T DIR`")
 
 // insteadOf has the alternative to each command that refuses a store of partitioned-raft-kv.
-var insteadOf = map[string]advice.Message{
+var insteadOf = map[string]hint.Message{
 	"recover":    problem.OnlineRecovery,
 	"apply":      problem.OnlineRecovery,
 	"release":    problem.OnlineRecovery,
@@ -23,14 +23,14 @@ var insteadOf = map[string]advice.Message{
 	"cut-tail":   problem.OnlineRecovery,
 	"tombstone":  problem.OnlineRecovery,
 	"set-peers":  problem.OnlineRecovery,
-	"reset": advice.Say("start the cluster, and then in TiDB: FLASHBACK CLUSTER TO " +
+	"reset": hint.Say("start the cluster, and then in TiDB: FLASHBACK CLUSTER TO " +
 		"TIMESTAMP 'T'; or print the rows of that time: `dump --at T DIR`"),
 	"mend":    withoutStore,
 	"clean":   withoutStore,
-	"undo":    advice.Say("there is nothing to undo: tikv-repair never changes such a store"),
-	"discard": advice.Say("there are no undo files: tikv-repair never changes such a store"),
-	"verify":  advice.Say("to find damage: `check DIR`"),
-	"inspect": advice.Say("omit --space: `inspect DIR`"),
+	"undo":    hint.Say("there is nothing to undo: tikv-repair never changes such a store"),
+	"discard": hint.Say("there are no undo files: tikv-repair never changes such a store"),
+	"verify":  hint.Say("to find damage: `check DIR`"),
+	"inspect": hint.Say("omit --space: `inspect DIR`"),
 }
 
 // addTabletsAdvice makes a command say what to do instead if it refuses a store of
@@ -42,11 +42,11 @@ func addTabletsAdvice(cmd *cobra.Command) {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
-		var e *base.Error
+		var e *errs.Error
 		if !errors.Is(err, scan.ErrTablets) || !errors.As(err, &e) {
 			return err
 		}
-		return &base.Error{Class: base.ErrUnsupported, Op: cmd.Name(), Path: e.Path,
+		return &errs.Error{Class: errs.ErrUnsupported, Op: cmd.Name(), Path: e.Path,
 			Err: scan.ErrTablets, Advice: insteadOf[cmd.Name()].In(e.Path)}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -36,7 +36,7 @@ func TestValuesCannotSteerTheTerminal(t *testing.T) {
 	}
 	const stores = " /store0 /store1 /store2"
 	for _, dir := range strings.Fields(stores) {
-		shop.Write(t, base.NewMem(mem), dir, replace)
+		shop.Write(t, fsys.NewMem(mem), dir, replace)
 	}
 	const (
 		period = " --from 2026-12-30T12:46:23Z --to 2026-12-30T12:46:25Z --table shop.accounts"
@@ -55,7 +55,7 @@ func TestValuesCannotSteerTheTerminal(t *testing.T) {
 			run := fmt.Sprintf("%s, terminal %t, status %d", line, isTerminal, status)
 			isExact := isLoaded && !isTerminal
 			shown := strings.NewReplacer("\n", "", "\t", "").Replace(out.String())
-			if strings.ContainsFunc(shown, advice.IsControl) != isExact {
+			if strings.ContainsFunc(shown, hint.IsControl) != isExact {
 				t.Errorf("%s: %.400q", run, shown)
 			}
 			if !isExact && !strings.Contains(shown, `\x1b`) && !strings.Contains(shown, name) {

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -257,7 +257,7 @@ func (o repairer) replicas() (lines []string) {
 		}
 	}
 	for _, name := range storeFolders {
-		s, err := scan.Open(base.NewOS(), filepath.Join(o.dir, name), scan.Options{})
+		s, err := scan.Open(fsys.NewOS(), filepath.Join(o.dir, name), scan.Options{})
 		check(err)
 		for _, r := range s.LiveRegions() {
 			sum := sha256.New()

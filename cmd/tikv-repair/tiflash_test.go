@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -67,13 +67,13 @@ func TestTiFlashByItsFiles(t *testing.T) {
 		w.must(w.mem.Rename(proxy, "/store3"))
 	}
 	w.must(w.mem.MkdirAll("/store3/raft-engine", 0o755))
-	w.must(base.WriteOutputBytes(base.NewMem(w.mem), "/store3/raft-engine/ps_engine.raftlog", nil))
+	w.must(fsys.WriteOutputBytes(fsys.NewMem(w.mem), "/store3/raft-engine/ps_engine.raftlog", nil))
 	w.run(10, "check /store3", isTiFlash)
 }
 
 func TestTiFlashByItsReplicas(t *testing.T) {
 	w := withLearners(t)
-	w.must(many.DeleteRows(base.NewMem(w.mem), "/store3"))
+	w.must(many.DeleteRows(fsys.NewMem(w.mem), "/store3"))
 	w.run(0, "inspect /store3")
 	w.remove("/store3/last_tikv.toml")
 	for _, line := range []string{"check", "recover /store0", "dump --at 1"} {

@@ -16,14 +16,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/deployment/target"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/tiup"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
-	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // prod is multi5-lost3 as a cluster of tiup. h2 has two of the lost stores, and h3 the third one
@@ -63,10 +63,10 @@ const prodDir = "/tiup/storage/cluster/clusters/prod/"
 
 // ofTiup adds text to a file of the cluster.
 func (p prod) ofTiup(name, text string) {
-	fs := base.NewMem(p.control)
-	old, _ := base.ReadFile(fs, prodDir+name)
+	fs := fsys.NewMem(p.control)
+	old, _ := fsys.ReadFile(fs, prodDir+name)
 	if err := errors.Join(fs.MkdirAll(prodDir, 0o700),
-		base.ReplaceFile(fs, prodDir+name, ".tmp", append(old, text...), "")); err != nil {
+		fsys.ReplaceFile(fs, prodDir+name, ".tmp", append(old, text...), "")); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -93,7 +93,7 @@ func (p prod) want(status int, line string, texts ...string) (string, []string) 
 	var mu sync.Mutex
 	var tried []string
 	link := e.Remote.Link
-	e.Remote.Link = func(at remote.Address) (io.ReadWriteCloser, error) {
+	e.Remote.Link = func(at transport.Address) (io.ReadWriteCloser, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		tried = append(tried, at.Host)
@@ -182,9 +182,9 @@ cluster enable prod -y -N h1:2379,h1:1,h1:2,h1:4000
 }
 
 func (p prod) write(name, text string) {
-	fs := base.NewMem(p.far)
+	fs := fsys.NewMem(p.far)
 	if err := errors.Join(fs.MkdirAll(path.Dir(name), 0o700),
-		base.WriteFileSync(fs, name, []byte(text), "")); err != nil {
+		fsys.WriteFileSync(fs, name, []byte(text), "")); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -222,7 +222,7 @@ func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
 	p.want(1, "check --quick --for 8.5.7 h1:1", "cluster-version")
 
 	const log = "/store1/db/000004.log" // it begins with the identity
-	b, err := base.ReadFile(base.NewMem(p.far), log)
+	b, err := fsys.ReadFile(fsys.NewMem(p.far), log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,21 +243,21 @@ func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
 }
 
 func TestTiupShortensSuggestions(t *testing.T) {
-	c, err := tiup.Load(base.NewMem(newProd(t, "").control), "/tiup", "prod")
+	c, err := tiup.Load(fsys.NewMem(newProd(t, "").control), "/tiup", "prod")
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := target.Cluster{Topology: deploy.Topology{Nodes: c.Nodes}}
+	run := ops.Cluster{Topology: deploy.Topology{Nodes: c.Nodes}}
 	run.LeftOut = c.Nodes.Named("h2", "h3")
 	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
-	for want, text := range map[string]advice.Message{
-		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),
-		"inspect --pd-steps":       advice.Say("`inspect --pd-steps PD-DIR… DIR…`"),
-		"check tidb@h1:/store0":    advice.Say("`check %D`", both[0]),
-		"check tidb@h1:/pd":        advice.Say("`check %D`", "tidb@h1:/pd"),
-		"check " + both[0] + " /x": advice.Say("`check %D /x`", both[0]),
+	for want, text := range map[string]hint.Message{
+		"recover -n":               hint.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),
+		"inspect --pd-steps":       hint.Say("`inspect --pd-steps PD-DIR… DIR…`"),
+		"check tidb@h1:/store0":    hint.Say("`check %D`", both[0]),
+		"check tidb@h1:/pd":        hint.Say("`check %D`", "tidb@h1:/pd"),
+		"check " + both[0] + " /x": hint.Say("`check %D /x`", both[0]),
 	} {
-		got := fmt.Sprint(advice.Part{Command: run.Shorten(text[0].Command)})
+		got := fmt.Sprint(hint.Part{Command: run.Shorten(text[0].Command)})
 		if got != "tikv-repair "+want {
 			t.Errorf("%s, want %s", got, want)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -101,7 +101,7 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 	}
 	p.want(0, "clean")
 	p.want(1, "resume", "while a scale-out is unfinished", unlock)
-	if err := base.RenameSync(base.NewMem(p.control), lock, lock+".aside"); err != nil {
+	if err := fsys.RenameSync(fsys.NewMem(p.control), lock, lock+".aside"); err != nil {
 		t.Fatal(err)
 	}
 	p.want(0, "resume -n", "stop prod -y -N h1:4000,h1:8250,h1:8251 ",
@@ -130,8 +130,8 @@ func TestTiupNamesTheStoreWithoutRaftLogs(t *testing.T) {
 
 // editMeta changes tiup's description of the cluster.
 func (p prod) editMeta(edit func(string) string) {
-	fs := base.NewMem(p.control)
-	meta := edit(string(must(base.ReadFile(fs, prodDir+"meta.yaml"))))
+	fs := fsys.NewMem(p.control)
+	meta := edit(string(must(fsys.ReadFile(fs, prodDir+"meta.yaml"))))
 	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
 		p.t.Fatal(err)
 	}

@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -82,12 +83,12 @@ func TestTiupStopsOnlyForAPersonOrANamedProblem(t *testing.T) {
 }
 
 // storesInUse is a file system in which TiKV holds the locks of all stores.
-type storesInUse struct{ base.FS }
+type storesInUse struct{ fsys.FS }
 
-func (fs storesInUse) LockFile(name string, kind base.LockKind, mode base.LockMode) (
+func (fs storesInUse) LockFile(name string, kind fsys.LockKind, mode fsys.LockMode) (
 	io.Closer, error) {
-	if strings.HasPrefix(name, "/store") && mode != base.LockProbe {
-		return nil, &base.Error{Class: base.ErrInUse, Op: "lock", Path: name}
+	if strings.HasPrefix(name, "/store") && mode != fsys.LockProbe {
+		return nil, &errs.Error{Class: errs.ErrInUse, Op: "lock", Path: name}
 	}
 	return fs.FS.LockFile(name, kind, mode)
 }
@@ -97,15 +98,16 @@ func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.runUnits()
 	// The fixture has no SST that would take time to read.
-	must(many.AddSST(base.NewMem(p.far), "/store0", 6, time.Now(),
-		[]plan.Record{{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), 1), Value: []byte("v")}}))
+	must(many.AddSST(fsys.NewMem(p.far), "/store0", 6, time.Now(),
+		[]report.Record{{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), 1),
+			Value: []byte("v")}}))
 	var out strings.Builder
 	network := &hosts.Net{Down: p.down}
 	e := p.env(network, &out, "")
-	network.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
+	network.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
 		far := memEnv(p.far, nil, nil)
 		far.FS = storesInUse{far.FS}
-		console.ServeFar(t.Context(), far, addCommands, pipes)
+		term.ServeFar(t.Context(), far, addCommands, pipes)
 	}
 	e.Patience = time.Nanosecond
 	newApp(e).Run(t.Context(), []string{"check", "--tiup", "prod"})
@@ -152,7 +154,7 @@ func TestTiupAdvisesNoStartOfDamagedStores(t *testing.T) {
 	}
 	for _, name := range logs {
 		if strings.HasSuffix(name, ".log") {
-			withPDs{t, p.far}.must(base.ReplaceFile(base.NewMem(p.far), "/store0/db/"+name, ".tmp",
+			withPDs{t, p.far}.must(fsys.ReplaceFile(fsys.NewMem(p.far), "/store0/db/"+name, ".tmp",
 				[]byte(strings.Repeat("damage", 20000)), ""))
 		}
 	}

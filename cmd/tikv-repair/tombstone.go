@@ -3,18 +3,19 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 )
 
 func (a *app) tombstoneCmd() *cobra.Command {
 	var o editOptions
-	cmd := console.Command("tombstone", func(cmd *cobra.Command, args []string) error {
-		return a.editRegions(cmd, args[0], region.Tombstone, region.Args{Regions: o.ids()}, &o)
+	cmd := term.Command("tombstone", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.Tombstone, regionedit.Args{Regions: o.ids()},
+			&o)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if len(o.regions) == 0 {
-			return console.Usagef("missing flag: --regions IDS")
+			return term.Usagef("missing flag: --regions IDS")
 		}
 		return nil
 	}

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -26,7 +26,7 @@ const randomValueSize = 100
 
 // twoVersionsEach returns rows with one version before a time, and one after it. Each version is a
 // transaction, and its value cannot be compressed.
-func twoVersionsEach(rows int, at mvcc.TS) (records []plan.Record) {
+func twoVersionsEach(rows int, at mvcc.TS) (records []report.Record) {
 	random := rand.NewChaCha8([32]byte{})
 	for i := range rows {
 		const table = "t\x80\x00\x00\x00\x00\x00\x77\x77_r"
@@ -35,7 +35,7 @@ func twoVersionsEach(rows int, at mvcc.TS) (records []plan.Record) {
 			w := mvcc.Write{Type: mvcc.WritePut, StartTS: start, HasShortValue: true,
 				ShortValue: make([]byte, randomValueSize)}
 			must(random.Read(w.ShortValue))
-			records = append(records, plan.Record{CF: scan.CFWrite,
+			records = append(records, report.Record{CF: scan.CFWrite,
 				Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)})
 		}
 	}
@@ -44,9 +44,9 @@ func twoVersionsEach(rows int, at mvcc.TS) (records []plan.Record) {
 
 // trafficOf runs commands on three snapshots that have more rows, from twoVersionsEach. It returns
 // the cost of the busiest host for each command, and the size of the smallest store.
-func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, size int64) {
+func trafficOf(t *testing.T, rows int, lines []string) (cost []transport.Traffic, size int64) {
 	s := newTwoSides(t, "v857-restored3")
-	fs, records := base.NewMem(s.far), twoVersionsEach(rows, restoredT)
+	fs, records := fsys.NewMem(s.far), twoVersionsEach(rows, restoredT)
 	size = math.MaxInt64
 	for _, dir := range []string{"/store0", "/store1", "/store2"} {
 		if err := many.Put(fs, dir, records...); err != nil {
@@ -68,10 +68,11 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 			!strings.Contains(out.String(), "match the plan at") {
 			t.Fatalf("%s: status %d\n%s", line, status, &out)
 		}
-		var most remote.Traffic
+		var most transport.Traffic
 		for _, call := range calls {
 			one := call.Session.Traffic()
-			most = remote.Traffic{Sent: max(most.Sent, one.Sent), Calls: max(most.Calls, one.Calls),
+			most = transport.Traffic{Sent: max(most.Sent, one.Sent), Calls: max(most.Calls,
+				one.Calls),
 				Received: max(most.Received, one.Received)}
 		}
 		cost = append(cost, most)
@@ -108,7 +109,7 @@ func TestTrafficOfDeletedRows(t *testing.T) {
 	received := func(rows int, flags string) (bytes int64) {
 		s := newTwoSides(t, "tidb-mistakes")
 		for _, dir := range []string{"/store0", "/store1", "/store2"} {
-			if err := many.Put(base.NewMem(s.far), dir, twoVersionsEach(rows, at)...); err != nil {
+			if err := many.Put(fsys.NewMem(s.far), dir, twoVersionsEach(rows, at)...); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -121,7 +122,7 @@ func TestTrafficOfDeletedRows(t *testing.T) {
 			t.Fatalf("status %d\n%s", status, &out)
 		}
 		calls, _ := n.Wait()
-		counted := map[*remote.Session]bool{}
+		counted := map[*transport.Session]bool{}
 		for _, call := range calls {
 			if !counted[call.Session] {
 				counted[call.Session], bytes = true, bytes+call.Session.Traffic().Received

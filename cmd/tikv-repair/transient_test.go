@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/faults"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -49,8 +49,8 @@ func TestTransientError(t *testing.T) {
 }
 
 // failImportListing returns fs with an error for the n-th listing of any import/. It counts them.
-func failImportListing(fs vfs.FS, n int64, count *atomic.Int64) base.FS {
-	return base.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+func failImportListing(fs vfs.FS, n int64, count *atomic.Int64) fsys.FS {
+	return fsys.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpList && strings.HasSuffix(op.Path, "/import") && count.Add(1) == n {
 			return syscall.ESTALE
 		}

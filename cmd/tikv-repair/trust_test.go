@@ -21,10 +21,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
@@ -57,7 +58,7 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 	e := s.env(n, &out, "yes")
 	honest := &hosts.Net{Far: n.Far}
 	e.OutColumns, r.hosts = func() int { return 100 }, map[string]bool{}
-	n.Far = func(at remote.Address, pipes io.ReadWriteCloser) {
+	n.Far = func(at transport.Address, pipes io.ReadWriteCloser) {
 		mu.Lock()
 		r.hosts[at.Host] = true
 		mu.Unlock()
@@ -65,7 +66,8 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 			honest.Far(at, pipes)
 			return
 		}
-		inner, server := remote.NewSession(at, honest.Options()), remote.NewServer(t.Context())
+		inner, server := transport.NewSession(at, honest.Options()),
+			transport.NewServer(t.Context())
 		if err := inner.Open(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -87,7 +89,7 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 	defer func() {
 		if p := recover(); p != nil {
 			stack := debug.Stack()
-			if inner, ok := p.(*base.Panic); ok {
+			if inner, ok := p.(*fsys.Panic); ok {
 				stack = inner.Stack
 			}
 			r.status, r.screen = crashed, fmt.Sprintf("%v\n%s", p, stack)
@@ -101,7 +103,7 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 }
 
 // forward gets the response of an honest far end.
-func forward(ctx context.Context, to *remote.Session, name string, request []byte) *response {
+func forward(ctx context.Context, to *transport.Session, name string, request []byte) *response {
 	r := &response{question: name}
 	body, err := to.Call(ctx, name, request)
 	r.err = err
@@ -206,7 +208,7 @@ func plannedSides(t *testing.T) (fresh func() twoSides) {
 			t.Fatalf("%s: status %d\n%s", line, status, out)
 		}
 	}
-	err := base.WriteFileSync(base.NewMem(s.control), "/secret", []byte(secret), "")
+	err := fsys.WriteFileSync(fsys.NewMem(s.control), "/secret", []byte(secret), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -260,19 +262,19 @@ func TestPatchedHostGetsNothing(t *testing.T) {
 
 // The far end speaks as a client of HTTP/2 does. The control host closes the link.
 func TestHostCannotAsk(t *testing.T) {
-	n := &hosts.Net{Far: func(_ remote.Address, pipes io.ReadWriteCloser) {
+	n := &hosts.Net{Far: func(_ transport.Address, pipes io.ReadWriteCloser) {
 		replies, end := io.Pipe()
 		go func() {
 			_, _ = io.Copy(io.Discard, pipes) // the requests of the control host
 			end.Close()
 		}()
-		link := func(remote.Address) (io.ReadWriteCloser, error) {
+		link := func(transport.Address) (io.ReadWriteCloser, error) {
 			return struct {
 				io.Reader
 				io.WriteCloser
 			}{replies, pipes}, nil
 		}
-		back := remote.NewSession(remote.Parse("control:/"), remote.Options{Link: link})
+		back := transport.NewSession(transport.Parse("control:/"), transport.Options{Link: link})
 		defer back.Close()
 		if back.Open(t.Context()) == nil {
 			_, _ = back.Call(t.Context(), "begin", nil)
@@ -399,11 +401,11 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 					r.output = []byte(text)
 				}
 				if fails {
-					r.err = &base.Error{Class: base.ErrIO, Op: text,
-						Advice: advice.Say("`%s`", text)}
+					r.err = &errs.Error{Class: errs.ErrIO, Op: text,
+						Advice: hint.Say("`%s`", text)}
 				}
 			})
-			log := string(must(base.ReadFile(base.NewMem(s.control), "/log")))
+			log := string(must(fsys.ReadFile(fsys.NewMem(s.control), "/log")))
 			if r.status == crashed || !strings.Contains(r.screen, `\x1b[31m`) ||
 				strings.ContainsAny(r.screen+log, "\x1b\a\r\u009b\u202e") {
 				t.Errorf("%s: status %d\n%q\n%q", line, r.status, r.screen, log)
@@ -427,7 +429,7 @@ func TestResultOfAHostDoesNotReplaceThePlan(t *testing.T) {
 	control := vfs.NewMem()
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: "plan-1"}
 	p.Seal()
-	if err := base.WriteFileSync(base.NewMem(control), "/plan", must(p.Encode()), ""); err != nil {
+	if err := fsys.WriteFileSync(fsys.NewMem(control), "/plan", must(p.Encode()), ""); err != nil {
 		t.Fatal(err)
 	}
 	status, out := twoSides{control, vfs.NewMem()}.run(t,

@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -26,7 +26,7 @@ func (w withPDs) interrupt(flags string) {
 	w.flip("/store1/db/000024.sst", 5000)
 	ctx, cancel := context.WithCancel(w.t.Context())
 	defer cancel()
-	stop := console.WriterFunc(func(p []byte) error {
+	stop := term.WriterFunc(func(p []byte) error {
 		if strings.Contains(string(p), "comparing the replicas") {
 			cancel()
 		}
@@ -94,7 +94,7 @@ func TestStatusKnowsAnUnfinishedResume(t *testing.T) {
 // cutBehindFence runs a command, and lets each write fail as soon as /store1 has a fence.
 func (w withPDs) cutBehindFence(line string) {
 	e := memEnv(w.mem, io.Discard, io.Discard)
-	e.FS = base.NewMem(errorfs.Wrap(w.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	e.FS = fsys.NewMem(errorfs.Wrap(w.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		fence, err := w.mem.Stat("/store1/panic_mark_file")
 		if err == nil && fence.Size() > 0 && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			return errorfs.ErrInjected

@@ -8,18 +8,19 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
 type verifyOptions struct {
@@ -32,22 +33,22 @@ type verifyOptions struct {
 
 func (a *app) verifyCmd() *cobra.Command {
 	var o verifyOptions
-	cmd := console.Command("verify", func(cmd *cobra.Command, args []string) error {
+	cmd := term.Command("verify", func(cmd *cobra.Command, args []string) error {
 		switch {
 		case o.plan != "" && o.toTS != "":
-			return console.Usagef("--to-ts and --plan exclude each other: the plan has its own T")
+			return term.Usagef("--to-ts and --plan exclude each other: the plan has its own T")
 		case o.plan != "" && o.quick:
-			return console.Usagef("--quick goes with --to-ts, not with --plan")
+			return term.Usagef("--quick goes with --to-ts, not with --plan")
 		case o.plan != "":
 			return a.verifyPlan(cmd, args, &o)
 		case len(args) > 1 || o.hash || o.out != "":
-			return console.Usagef("several directories, --hash and -o need --plan")
+			return term.Usagef("several directories, --hash and -o need --plan")
 		}
 		return a.verify(cmd.Context(), args[0], &o)
 	})
 	f := cmd.Flags()
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` (default that of the newest rewind)")
-	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
+	f.BoolVar(&o.quick, "quick", false, term.QuickHelp)
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
 	f.BoolVar(&o.hash, "hash", false, "compare the data of the replicas")
 	f.StringVarP(&o.out, "output", "o", "", "write the result for one store to this `file`")
@@ -69,11 +70,11 @@ type verifyAnswer struct {
 	verifyResult
 	// Unread: a part of the store cannot be read.
 	Unread bool
-	Next   advice.Message
+	Next   hint.Message
 }
 
-// Locate implements ask.Located.
-func (v *verifyAnswer) Locate(h ask.Host) {
+// Locate implements rpc.Located.
+func (v *verifyAnswer) Locate(h rpc.Host) {
 	v.Dir, v.Next = h.String(), h.Advice(v.Next)
 	verify.Locate(v.Findings, h)
 }
@@ -84,11 +85,11 @@ type verifyArgs struct {
 	Now  time.Time // of the control host
 }
 
-var askVerify = ask.New("verify", verifyStore)
+var askVerify = rpc.New("verify", verifyStore)
 
 // verifyStore verifies that one store is at T, as a rewind to T leaves it. The result holds only if
 // there is no violation, and all of the store could be read.
-func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer, err error) {
+func verifyStore(j readcmd.Job, ctx context.Context, o verifyArgs) (v verifyAnswer, err error) {
 	t := o.T
 	if t == 0 {
 		if t, err = newestRewind(j.FS, j.Dir); err != nil {
@@ -115,13 +116,13 @@ func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer,
 	before, err := agent.RewoundBefore(s, t)
 	// That test reads the backups of earlier repairs. If it meets damage, the result is still
 	// printed, and FailWith fails the run at its end.
-	unread := base.Unreadable(err)
+	unread := errs.Unreadable(err)
 	if unread {
 		j.FailWith(err)
 	} else if err != nil {
 		return v, err
 	}
-	v.Next = advice.Say("`reset --to-ts %s %D`", t, j.Dir)
+	v.Next = hint.Say("`reset --to-ts %s %D`", t, j.Dir)
 	if p := before; p != nil {
 		found = append(found, verify.Violation{Truth: p.Name(), What: problem.What(p)})
 		v.Next = problem.Advice(p)
@@ -134,8 +135,8 @@ func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer,
 }
 
 // newestRewind returns the T of the newest rewind that is done.
-func newestRewind(fs base.FS, dir string) (mvcc.TS, error) {
-	backups, err := backup.Status(fs, dir)
+func newestRewind(fs fsys.FS, dir string) (mvcc.TS, error) {
+	backups, err := undo.Status(fs, dir)
 	if err != nil {
 		return 0, err
 	}
@@ -144,13 +145,13 @@ func newestRewind(fs base.FS, dir string) (mvcc.TS, error) {
 			return b.ToTS, nil
 		}
 	}
-	return 0, look.MissingTime("to-ts")
+	return 0, readcmd.MissingTime("to-ts")
 }
 
 func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err error) {
 	args := verifyArgs{Full: !o.quick, Now: a.Now()}
 	if o.toTS != "" {
-		if args.T, err = look.ParseT("to-ts", o.toTS); err != nil {
+		if args.T, err = readcmd.ParseT("to-ts", o.toTS); err != nil {
 			return err
 		}
 	}
@@ -163,19 +164,19 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 		return err
 	}
 	a.Page.Violations(v.Findings)
-	var d console.Doc
-	d.List(len(v.Findings), 3*console.LinesShown, func(d *console.Doc, i int) {
+	var d term.Doc
+	d.List(len(v.Findings), 3*term.LinesShown, func(d *term.Doc, i int) {
 		d.Line("%s", v.Findings[i])
 	})
 	switch {
 	case len(v.Findings) > 0:
 	case v.Unread:
-		d.Verdict(console.Unmarked, "%s: all that can be read is at %s. The rest is not verified.",
+		d.Verdict(term.Unmarked, "%s: all that can be read is at %s. The rest is not verified.",
 			v.Dir, v.ToTime)
 	case o.quick:
-		d.Verdict(console.Unmarked, "%s is at %s. Older data was not read.", v.Dir, v.ToTime)
+		d.Verdict(term.Unmarked, "%s is at %s. Older data was not read.", v.Dir, v.ToTime)
 	default:
-		d.Verdict(console.Unmarked, "%s is at %s: all checks passed.", v.Dir, v.ToTime)
+		d.Verdict(term.Unmarked, "%s is at %s: all checks passed.", v.Dir, v.ToTime)
 	}
 	if err := a.OutputDoc(v.verifyResult, &d); err != nil {
 		return err
@@ -183,8 +184,8 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	if len(v.Findings) == 0 {
 		return nil
 	}
-	return &base.Error{Class: base.ErrProblems, Op: "verify", Path: v.Dir,
+	return &errs.Error{Class: errs.ErrProblems, Op: "verify", Path: v.Dir,
 		Reason: fmt.Sprintf("%s: this store is not at %s",
-			text.Plural(len(v.Findings), "problem", "problems"), v.ToTime),
+			humanize.Plural(len(v.Findings), "problem", "problems"), v.ToTime),
 		Advice: v.Next}
 }

@@ -7,17 +7,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -34,7 +34,7 @@ type verifiedPlan struct {
 	NotCompared int `json:"regions_not_compared"`
 	// Consistency is the plan's verdict on whole transactions. It is only copied from the plan, and
 	// does not affect Holds.
-	Consistency *plan.Consistency `json:"consistency,omitempty"`
+	Consistency *report.Consistency `json:"consistency,omitempty"`
 }
 
 // verifyPlan runs verify --plan, which checks that each store has carried out its part of a plan.
@@ -49,7 +49,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		return err
 	}
 	if o.out != "" && len(args) != 1 {
-		return console.Usagef("-o writes the proof of one store, not of %d", len(args))
+		return term.Usagef("-o writes the proof of one store, not of %d", len(args))
 	}
 	// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
 	if err := a.OneStore(args); err != nil {
@@ -73,7 +73,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		a.Page.Violations(proof.Violations)
 	}
 	if o.out != "" {
-		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
+		if err := collect.MayReplace(a.FS, o.out, collect.ResultFile); err != nil {
 			return err
 		}
 		if err := commit.WriteJSON(a.FS, o.out, v.Stores[0]); err != nil {
@@ -94,10 +94,10 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	if v.Holds {
 		return nil
 	}
-	return &base.Error{Class: base.ErrProblems, Op: "verify",
+	return &errs.Error{Class: errs.ErrProblems, Op: "verify",
 		Reason: fmt.Sprintf("%s: plan %s is not done",
-			text.Plural(problems+len(v.Differ), "problem", "problems"), p.PlanID),
-		Advice: advice.Say("`apply --plan %s DIR`; or `undo DIR` on each store", o.plan)}
+			humanize.Plural(problems+len(v.Differ), "problem", "problems"), p.PlanID),
+		Advice: hint.Say("`apply --plan %s DIR`; or `undo DIR` on each store", o.plan)}
 }
 
 type proofArgs struct {
@@ -105,18 +105,18 @@ type proofArgs struct {
 	Hash bool
 }
 
-var askProof = ask.New("verify/plan", verifyPart).Checked(ask.NotNil)
+var askProof = rpc.New("verify/plan", verifyPart).Checked(rpc.NotNil)
 
 // verifyPart returns the proof for one argument. If job.Dir is a directory, it verifies that store.
 // Otherwise job.Dir is a proof file, which must belong to the same plan.
-func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
+func verifyPart(job readcmd.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
 	p := o.Plan.File.Plan
 	// Damage that the plan has accepted does not fail the run.
 	job.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
 	arg := job.Dir
 	st, err := job.FS.Stat(arg)
 	if err != nil {
-		return nil, base.IO("open", arg, err)
+		return nil, errs.IO("open", arg, err)
 	}
 	if !st.IsDir() {
 		proof, err := verify.ReadProof(job.FS, arg)
@@ -124,9 +124,9 @@ func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, 
 			return proof, err
 		}
 		if proof.PlanHash != p.Hash {
-			return proof, &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: arg,
+			return proof, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read proof", Path: arg,
 				Reason: "it belongs to another plan, " + proof.PlanID,
-				Advice: advice.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
+				Advice: hint.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
 		}
 		return proof, nil
 	}
@@ -136,7 +136,7 @@ func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, 
 	}
 	defer s.Close()
 	m := new(scan.Meter)
-	stop := console.Watch(s.FS, "verify", m)
+	stop := term.Watch(s.FS, "verify", m)
 	defer stop()
 	return verify.Prove(ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
 		Threads: job.Threads, Meter: m})
@@ -144,7 +144,7 @@ func verifyPart(job look.Job, ctx context.Context, o proofArgs) (*verify.Proof, 
 
 // verifiedDoc renders the result as text: the violations, the finished stores, and the comparison
 // of the replicas.
-func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
+func verifiedDoc(v *verifiedPlan, o *verifyOptions) *term.Doc {
 	holds := ""
 	if v.Consistency.Holds() {
 		holds = ", all checks passed"
@@ -162,15 +162,15 @@ func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	for _, f := range v.Differ {
 		wrong = append(wrong, fmt.Sprint(f))
 	}
-	d := new(console.Doc)
-	look.SomeLines(d, 2*console.LinesShown, wrong)
-	look.SomeLines(d, console.LinesShown, done)
+	d := new(term.Doc)
+	readcmd.SomeLines(d, 2*term.LinesShown, wrong)
+	readcmd.SomeLines(d, term.LinesShown, done)
 	if o.hash {
 		d.Line("replicas: %s", v.describeReplicas())
 	}
 	if v.Holds {
-		d.Result(console.OK, "Result: the plan is done on %s.",
-			text.Plural(len(v.Stores), "store", "stores"))
+		d.Result(term.OK, "Result: the plan is done on %s.",
+			humanize.Plural(len(v.Stores), "store", "stores"))
 	}
 	return d
 }
@@ -184,16 +184,17 @@ func (v *verifiedPlan) describeReplicas() string {
 	var result string
 	switch {
 	case len(differing) > 0:
-		result = "those of " + text.Plural(len(differing), "region", "regions") + " differ"
+		result = "those of " + humanize.Plural(len(differing), "region", "regions") + " differ"
 	case v.Compared > 0:
-		result = "those of " + text.Plural(v.Compared, "region", "regions") + " hold the same data"
+		result = "those of " + humanize.Plural(v.Compared, "region", "regions") +
+			" hold the same data"
 	case v.NotCompared > 0:
 		result = "none were compared"
 	default:
 		result = "nothing to compare, because no region has two of them on the specified stores"
 	}
 	if v.NotCompared > 0 {
-		result += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
+		result += "; " + humanize.Plural(v.NotCompared, "region has", "regions have") +
 			" replicas on stores that were not specified, or raw pairs whose expiries leave a doubt"
 	}
 	return result

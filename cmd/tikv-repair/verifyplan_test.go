@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 )
 
 // Replicas that differ were compared, but do not "hold the same data".

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 )
 
 func (a *app) versionCmd() *cobra.Command {
@@ -23,7 +23,7 @@ func (a *app) versionCmd() *cobra.Command {
 					Go      string `json:"go"`
 				}{version, revision, runtime.Version()})
 			}
-			var d console.Doc
+			var d term.Doc
 			d.Line("tikv-repair %s", version)
 			d.Line("commit %s", revision)
 			d.Line("%s", runtime.Version())

@@ -22,7 +22,7 @@ JOURNAL = "tikv_repair.reentered"
 REVERTED = "tikv_repair.reverted"
 # TiCDC does not replicate these databases: those of a sink have its own rows.
 NOT_REPLICATED = ("mysql.", "sys.", "tidb_cdc.")
-# The doubts of internal/dataloss/receipt/doubts.go.
+# The doubts of internal/repair/deletedrows/doubts.go.
 DOUBTS = {
     "other-loss": "the repair may have lost commits that the file does not have",
     "other-stores": "the file has the rows of only one store",

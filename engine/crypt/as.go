@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // With encryption at rest, TiKV's file dictionary maps the name of each file to its key and IV. If
@@ -15,7 +15,7 @@ import (
 
 // As returns a decrypting view of an opened file that once had the path name. If fs has no
 // encryption layer, or name was not encrypted, it returns file itself. As closes file if it fails.
-func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
+func As(fs fsys.FS, file vfs.File, name string) (vfs.File, error) {
 	layer := findLayer(fs)
 	if layer == nil {
 		return file, nil
@@ -31,8 +31,8 @@ func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
 // CreateAs creates the file name with the key and the IV that the dictionary has for like. The
 // caller copies the moved file into it, and then renames it to like. The dictionary entry of like
 // is thus the same as before, and still decrypts the moved original.
-func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
-	f, err := fs.Create(name, base.DiskWriteCategory)
+func CreateAs(fs fsys.FS, name, like string) (vfs.File, error) {
+	f, err := fs.Create(name, fsys.DiskWriteCategory)
 	if err != nil {
 		return f, err
 	}
@@ -57,5 +57,5 @@ func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
 			return nil, err
 		}
 	}
-	return fs.OpenReadWrite(name, base.DiskWriteCategory)
+	return fs.OpenReadWrite(name, fsys.DiskWriteCategory)
 }

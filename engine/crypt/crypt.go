@@ -13,7 +13,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // FileDict is the name of the file dictionary inside the data directory.
@@ -110,12 +111,12 @@ const (
 )
 
 // Load reads <dir>/file.dict; (nil, nil) when encryption was never on.
-func Load(fs base.FS, dir string) (*Dict, error) {
+func Load(fs fsys.FS, dir string) (*Dict, error) {
 	name := fs.PathJoin(dir, FileDict)
-	if ok, err := base.Exists(fs, name); err != nil || !ok {
+	if ok, err := fsys.Exists(fs, name); err != nil || !ok {
 		return nil, err
 	}
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		return nil, err
 	}
@@ -125,24 +126,24 @@ func Load(fs base.FS, dir string) (*Dict, error) {
 // parseHeader splits a dictionary into its version, its content, and what follows.
 func parseHeader(name string, b []byte) (version int, content, rest []byte, err error) {
 	if len(b) < headerSize {
-		return 0, nil, nil, base.Corruptf(name, 0, "the file is %d bytes long, its header alone "+
+		return 0, nil, nil, errs.Corruptf(name, 0, "the file is %d bytes long, its header alone "+
 			"has %d", len(b), headerSize)
 	}
 	const versions = 16 // more than TiKV will ever have
 	if version = int(b[0]); version == 0 || version > versions {
-		return 0, nil, nil, base.Corruptf(name, 0, "its version is %d", version)
+		return 0, nil, nil, errs.Corruptf(name, 0, "its version is %d", version)
 	} else if version > 2 {
-		return 0, nil, nil, base.Unsupportedf(name, "it has version %d; versions 1 and 2 are known",
+		return 0, nil, nil, errs.Unsupportedf(name, "it has version %d; versions 1 and 2 are known",
 			version)
 	}
 	sum, size := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:])
 	if rest = b[headerSize:]; size > uint64(len(rest)) {
-		return 0, nil, nil, base.Corruptf(name, 8, "the header says %d bytes of content, the file "+
+		return 0, nil, nil, errs.Corruptf(name, 8, "the header says %d bytes of content, the file "+
 			"has %d", size, len(rest))
 	}
 	content, rest = rest[:size], rest[size:]
 	if got := crc32.ChecksumIEEE(content); got != sum {
-		return 0, nil, nil, base.Corruptf(name, 4, "the content has crc32 %08x, its header says "+
+		return 0, nil, nil, errs.Corruptf(name, 4, "the content has crc32 %08x, its header says "+
 			"%08x", got, sum)
 	}
 	return version, content, rest, nil
@@ -159,22 +160,22 @@ func Parse(name string, b []byte) (*Dict, error) {
 	size := len(content)
 	if d.Version == 1 {
 		if len(rest) > 0 {
-			return nil, base.Corruptf(name, headerSize+int64(size),
+			return nil, errs.Corruptf(name, headerSize+int64(size),
 				"%d bytes follow the content of a version 1 dictionary", len(rest))
 		}
 		var sealed encryptionpb.EncryptedContent
 		if err := sealed.Unmarshal(content); err != nil {
-			return nil, base.Corruptf(name, headerSize, "EncryptedContent does not decode: %v", err)
+			return nil, errs.Corruptf(name, headerSize, "EncryptedContent does not decode: %v", err)
 		}
 		if m := sealed.Metadata["method"]; string(m) != "plaintext" {
-			return nil, base.Unsupportedf(name, "file dictionary is sealed with %q; TiKV writes "+
+			return nil, errs.Unsupportedf(name, "file dictionary is sealed with %q; TiKV writes "+
 				"it as plaintext", m)
 		}
 		content = sealed.Content
 	}
 	var fd encryptionpb.FileDictionary
 	if err := fd.Unmarshal(content); err != nil {
-		return nil, base.Corruptf(name, headerSize, "FileDictionary does not decode: %v", err)
+		return nil, errs.Corruptf(name, headerSize, "FileDictionary does not decode: %v", err)
 	}
 	for file, info := range fd.Files {
 		d.insert(file, info)
@@ -195,12 +196,12 @@ func (d *Dict) replay(b []byte, off int64) error {
 		n, err := d.applyRecord(b)
 		switch {
 		case errors.Is(err, errTorn) && hasRecord(b): // its length is wrong
-			return base.Corruptf(d.Path, off, "a record is cut off, and others follow")
+			return errs.Corruptf(d.Path, off, "a record is cut off, and others follow")
 		case errors.Is(err, errTorn):
 			d.Torn = int64(len(b))
 			return nil
 		case err != nil:
-			return base.Corruptf(d.Path, off, "%v", err)
+			return errs.Corruptf(d.Path, off, "%v", err)
 		}
 		b, off = b[n:], off+int64(n)
 	}

@@ -11,14 +11,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The dictionary that TiKV wrote: 28 records, 10 of them removes.
 func TestRealDictionary(t *testing.T) {
-	fs := base.NewMem(fixtures.Mem(t, "single-encrypted"))
+	fs := fsys.NewMem(fixtures.Mem(t, "single-encrypted"))
 	d, err := crypt.Load(fs, "/data")
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +70,7 @@ func TestTornTail(t *testing.T) {
 		t.Errorf("%d cuts fall between records, want 29 for 28 records", edges)
 	}
 	for cut := range 16 {
-		if _, err := crypt.Parse("file.dict", whole[:cut]); !errors.Is(err, base.ErrCorrupt) {
+		if _, err := crypt.Parse("file.dict", whole[:cut]); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("header cut at %d: %v", cut, err)
 		}
 	}
@@ -80,7 +81,7 @@ func TestTornTail(t *testing.T) {
 	}
 	middle := bytes.Clone(whole)
 	middle[40] ^= 1
-	if _, err := crypt.Parse("file.dict", middle); !errors.Is(err, base.ErrCorrupt) ||
+	if _, err := crypt.Parse("file.dict", middle); !errors.Is(err, errs.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "offset 16") {
 		t.Errorf("damaged first record: %v", err)
 	}
@@ -151,21 +152,21 @@ func TestVersion1(t *testing.T) {
 		t.Errorf("plaintext: %+v", e)
 	}
 	if _, err := crypt.Parse("file.dict", append(file(1, marshal(t, sealed)), 0)); !errors.Is(err,
-		base.ErrCorrupt) {
+		errs.ErrCorrupt) {
 		t.Errorf("trailing byte: %v", err)
 	}
 	sealed.Metadata["method"] = []byte("aes256-gcm")
 	if _, err := crypt.Parse("file.dict", file(1, marshal(t, sealed))); !errors.Is(err,
-		base.ErrUnsupported) {
+		errs.ErrUnsupported) {
 		t.Errorf("sealed dictionary: %v", err)
 	}
-	if _, err := crypt.Parse("file.dict", file(3, inner)); !errors.Is(err, base.ErrUnsupported) {
+	if _, err := crypt.Parse("file.dict", file(3, inner)); !errors.Is(err, errs.ErrUnsupported) {
 		t.Errorf("version 3: %v", err)
 	}
 }
 
 func TestNoDictionary(t *testing.T) {
-	if d, err := crypt.Load(base.NewMem(vfs.NewMem()), "/"); d != nil || err != nil {
+	if d, err := crypt.Load(fsys.NewMem(vfs.NewMem()), "/"); d != nil || err != nil {
 		t.Errorf("%v, %v", d, err)
 	}
 }
@@ -187,7 +188,7 @@ func FuzzFileDict(f *testing.F) {
 		}
 		d, err := crypt.Parse("file.dict", b)
 		if err != nil {
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Errorf("error without a class: %v", err)
 			}
 			return

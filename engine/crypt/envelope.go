@@ -4,8 +4,9 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Envelope says how data that this tool keeps in a store is encrypted. It is stored beside that
@@ -18,7 +19,7 @@ type Envelope struct {
 
 // NewEnvelope returns an envelope with the current data key of the store in dir. If encryption has
 // been switched off, it takes another data key.
-func NewEnvelope(fs base.FS, dir string) (*Envelope, error) {
+func NewEnvelope(fs fsys.FS, dir string) (*Envelope, error) {
 	s, err := storeOf(fs, dir)
 	if err != nil {
 		return nil, err
@@ -35,14 +36,14 @@ func NewEnvelope(fs base.FS, dir string) (*Envelope, error) {
 		}
 	}
 	if e == nil {
-		return nil, base.Unsupportedf(fs.PathJoin(dir, KeyDict), "it has no data key")
+		return nil, errs.Unsupportedf(fs.PathJoin(dir, KeyDict), "it has no data key")
 	}
 	return e, err
 }
 
 // Stream returns the cipher that encrypts and decrypts the data. dir is the data directory, or a
 // directory below it. The cipher notices no damage, so the data needs a checksum.
-func (e *Envelope) Stream(fs base.FS, dir string) (cipher.Stream, error) {
+func (e *Envelope) Stream(fs fsys.FS, dir string) (cipher.Stream, error) {
 	s, err := storeOf(fs, dir)
 	if err != nil {
 		return nil, err
@@ -53,13 +54,13 @@ func (e *Envelope) Stream(fs base.FS, dir string) (cipher.Stream, error) {
 	}
 	block, err := Entry{Method: e.Method}.cipher(key)
 	if err != nil || len(e.IV) != blockSize {
-		return nil, base.Corruptf(dir, 0, "data key %d does not match %s", e.KeyID, e.Method)
+		return nil, errs.Corruptf(dir, 0, "data key %d does not match %s", e.KeyID, e.Method)
 	}
 	return cipher.NewCTR(block, e.IV), nil
 }
 
 // storeOf returns the encrypted store that dir belongs to.
-func storeOf(fs base.FS, dir string) (*store, error) {
+func storeOf(fs fsys.FS, dir string) (*store, error) {
 	if layer := findLayer(fs); layer != nil {
 		layer.mu.Lock()
 		defer layer.mu.Unlock()
@@ -67,7 +68,7 @@ func storeOf(fs base.FS, dir string) (*store, error) {
 			return p.store, err
 		}
 	}
-	return nil, &base.Error{Class: base.ErrUnsupported, Op: "find the data key for", Path: dir,
+	return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "find the data key for", Path: dir,
 		Reason: "the file is encrypted, and this is not the store that it comes from",
-		Advice: advice.Words("pass the file at its place in that store")}
+		Advice: hint.Words("pass the file at its place in that store")}
 }

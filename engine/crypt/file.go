@@ -10,8 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/emmansun/gmsm/sm4"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // blockSize is the size of a cipher block, for AES and for SM4.
@@ -32,9 +33,9 @@ func newFile(f vfs.File, e Entry, key []byte) (vfs.File, error) {
 		err = aes.KeySizeError(len(key))
 	}
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: e.Path,
+		return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "decrypt", Path: e.Path,
 			Reason: fmt.Sprintf("its data key %d does not match %s", e.KeyID, e.Method), Err: err,
-			Advice: advice.Words("restore " + KeyDict + " from a copy of this store")}
+			Advice: hint.Words("restore " + KeyDict + " from a copy of this store")}
 	}
 	return &file{File: f, block: block, iv: e.IV}, nil
 }
@@ -140,7 +141,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 
 // write encrypts into a buffer of its own: the caller may use p again, or repeat a failed write.
 func (f *file) write(p []byte, off int64, write func([]byte) (int, error)) (int, error) {
-	buf, release := base.AlignedBuffer()
+	buf, release := fsys.AlignedBuffer()
 	defer release()
 	done := 0
 	for done < len(p) {

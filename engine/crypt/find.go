@@ -14,7 +14,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // This file recovers lost entries of file.dict. An entry names the data key of a file, and its
@@ -91,8 +92,8 @@ func (s *store) findKeys() error {
 // names of the files whose keys are lost.
 func (s *store) describeDamage(found int, lost []string) {
 	what := ""
-	if e, ok := errors.AsType[*base.Error](s.dict.Damage); ok {
-		what = base.Reason(e) + "; "
+	if e, ok := errors.AsType[*errs.Error](s.dict.Damage); ok {
+		what = errs.Reason(e) + "; "
 	}
 	if what == "" && found == 0 {
 		return
@@ -109,7 +110,7 @@ func (s *store) describeDamage(found int, lost []string) {
 			what += fmt.Sprintf(" and %d more", more)
 		}
 	}
-	s.dict.Damage = base.Corruptf(s.dict.Path, 0, "%s", what)
+	s.dict.Damage = errs.Corruptf(s.dict.Path, 0, "%s", what)
 }
 
 // hasEncryptedFile tells whether there is an encrypted file.
@@ -119,7 +120,7 @@ func (s *store) hasEncryptedFile() (bool, error) {
 	s.mu.Unlock()
 	for name, e := range files {
 		if e.Method.Encrypted() {
-			if there, err := base.Exists(s.fs, s.currentPath(name)); err != nil || there {
+			if there, err := fsys.Exists(s.fs, s.currentPath(name)); err != nil || there {
 				return there, err
 			}
 		}
@@ -144,7 +145,7 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 		}
 		f, err := s.fs.Open(p.path)
 		if err != nil {
-			return base.IO("open", p.path, err)
+			return errs.IO("open", p.path, err)
 		}
 		defer f.Close()
 		// Test whether the content looks like this kind of file: as stored, and decrypted with its
@@ -173,7 +174,7 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 	// walk looks at the files below dir, which the dictionary calls name. err keeps the first
 	// error.
 	walk := func(dir, name string) {
-		walkErr := base.Walk(s.fs, dir, func(file string, st vfs.FileInfo) {
+		walkErr := fsys.Walk(s.fs, dir, func(file string, st vfs.FileInfo) {
 			if err == nil {
 				err = look(place{path: file, name: name + strings.TrimPrefix(file, dir)}, st.Size())
 			}
@@ -221,16 +222,16 @@ func (x *finder) find(p place) (*Entry, error) {
 	}
 	f, err := x.fs.Open(p.path)
 	if err != nil {
-		return nil, base.IO("open", p.path, err)
+		return nil, errs.IO("open", p.path, err)
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return nil, base.IO("stat", p.path, err)
+		return nil, errs.IO("stat", p.path, err)
 	}
 	const searched = 64 << 10 // bytes in which to look for signature.inside
 	begin := make([]byte, min(st.Size(), searched))
-	if err := base.ReadFullAt(f, p.path, begin, 0); err != nil || len(begin) < blockSize {
+	if err := fsys.ReadFullAt(f, p.path, begin, 0); err != nil || len(begin) < blockSize {
 		return nil, err
 	}
 	t := &trial{signature: sig, f: f, size: st.Size(), prefix: begin, keys: x.keys}
@@ -350,7 +351,7 @@ func (x *finder) collectHints() {
 	count := map[[blockSize]byte]int{}
 	left := sampleBytes
 	var names []string
-	_ = base.Walk(x.fs, x.dir, func(name string, _ vfs.FileInfo) { names = append(names, name) })
+	_ = fsys.Walk(x.fs, x.dir, func(name string, _ vfs.FileInfo) { names = append(names, name) })
 	for _, ext := range []string{".raftlog", ".sst"} {
 		for _, name := range slices.Backward(names) {
 			if path.Ext(name) != ext || left <= 0 {
@@ -396,8 +397,8 @@ func (x *finder) readEnds(name string, most int) (begin, end []byte) {
 	}
 	begin = make([]byte, min(st.Size(), int64(most), sampleBytes/4))
 	end = make([]byte, min(st.Size(), 16<<10))
-	if base.ReadFullAt(f, name, begin, 0) != nil ||
-		base.ReadFullAt(f, name, end, st.Size()-int64(len(end))) != nil {
+	if fsys.ReadFullAt(f, name, begin, 0) != nil ||
+		fsys.ReadFullAt(f, name, end, st.Size()-int64(len(end))) != nil {
 		return nil, nil
 	}
 	return bytes.TrimRight(begin, "\x00"), end

@@ -7,8 +7,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestFindKeys(t *testing.T) {
 	for _, archive := range []string{"single-encrypted", "v857-encrypted", "v857-encrypted-sm4"} {
 		mem := fixtures.Mem(t, archive)
-		fs := base.NewMem(mem)
+		fs := fsys.NewMem(mem)
 		whole, err := crypt.Load(fs, "/data")
 		must(t, err)
 		want := inData(whole)
@@ -60,7 +61,7 @@ func TestFindKeys(t *testing.T) {
 func TestWrongKeyByte(t *testing.T) {
 	const name = "/data/key.dict"
 	mem := fixtures.Mem(t, "v857-encrypted")
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	whole := read(t, fs, name)
 	for at := range fixtures.Every(5, 0, len(whole)-1) {
 		b := []byte(whole)
@@ -83,7 +84,7 @@ func TestWrongKeyByte(t *testing.T) {
 	b := []byte(whole)
 	b[50], b[90] = b[50]^1, b[90]^1
 	write(t, fs, name, string(b))
-	if _, _, err := crypt.Unlock(fixtures.Disk(mem), "/data"); !errors.Is(err, base.ErrCorrupt) {
+	if _, _, err := crypt.Unlock(fixtures.Disk(mem), "/data"); !errors.Is(err, errs.ErrCorrupt) {
 		t.Errorf("two wrong bytes: %v", err)
 	}
 }
@@ -118,7 +119,7 @@ func TestFindKeysOutside(t *testing.T) {
 	if read(t, fixtures.Disk(mem), "/data/db/000099.sst") == "" {
 		t.Error("the new dictionary cannot be read")
 	}
-	d, err := crypt.Load(base.NewMem(mem), "/data")
+	d, err := crypt.Load(fsys.NewMem(mem), "/data")
 	must(t, err)
 	if _, there := d.Get(moved); !there {
 		t.Errorf("the dictionary lacks %s", moved)

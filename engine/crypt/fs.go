@@ -11,8 +11,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // FS shows the encrypted files of stores as plaintext, and encrypts what is written. It finds out
@@ -27,14 +28,14 @@ import (
 // An "outside directory" belongs to a store, but is not below its data directory. An example is a
 // raft log on another disk.
 type FS struct {
-	base.FS
+	fsys.FS
 	keys Keys
 
 	mu sync.Mutex
 	// dirs caches the results of locateDir, by directory.
 	dirs map[string]place
 	// spills has the keys of the spill files that were written since a store was found to be
-	// encrypted. A spill file (base.SpillSuffix) is temporary, for records that do not fit into
+	// encrypted. A spill file (fsys.SpillSuffix) is temporary, for records that do not fit into
 	// memory.
 	spills map[string][]byte
 }
@@ -53,7 +54,7 @@ type place struct {
 
 // New returns the file system. It asks for a master key when the first encrypted file of a store is
 // opened.
-func New(fs base.FS, keys Keys) *FS {
+func New(fs fsys.FS, keys Keys) *FS {
 	return &FS{FS: fs, keys: keys, dirs: map[string]place{}, spills: map[string][]byte{}}
 }
 
@@ -109,7 +110,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 	}
 	// A part of a store, such as its logs, may be in a directory of its own.
 	p, err := f.locateOutsideDir(dir, func(name string) bool {
-		return base.SameDir(f.FS, name, dir)
+		return fsys.SameDir(f.FS, name, dir)
 	})
 	if err != nil {
 		return place{}, err
@@ -126,7 +127,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 	}
 	// A subdirectory db, the key-value database, marks a data directory.
 	if !p.inPlainStore {
-		p.inPlainStore, err = base.Exists(f.FS, f.PathJoin(dir, "db"))
+		p.inPlainStore, err = fsys.Exists(f.FS, f.PathJoin(dir, "db"))
 		if err != nil {
 			return place{}, err
 		}
@@ -134,7 +135,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 	if p.store == nil && !p.inPlainStore {
 		// A moved directory is missing at its old path, and has kept the last element of that path.
 		p, err = f.locateOutsideDir(dir, func(name string) bool {
-			there, err := base.Exists(f.FS, name)
+			there, err := fsys.Exists(f.FS, name)
 			return err == nil && !there && f.PathBase(name) == f.PathBase(dir)
 		})
 		if err != nil {
@@ -159,9 +160,9 @@ func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, err
 				continue
 			}
 			if found.store != nil && found.store != p.store {
-				return place{}, &base.Error{Class: base.ErrUnsupported, Op: "open", Path: dir,
+				return place{}, &errs.Error{Class: errs.ErrUnsupported, Op: "open", Path: dir,
 					Reason: "it may belong to several encrypted stores",
-					Advice: advice.Words("pass these stores one at a time")}
+					Advice: hint.Words("pass these stores one at a time")}
 			}
 			found = place{store: p.store, path: dir, name: name}
 		}
@@ -172,13 +173,13 @@ func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, err
 // Unlock makes sure that the encrypted files of the store in dir can be read. It returns the file
 // dictionary, which is nil if encryption was never on, and whether there are encrypted files.
 // outside are directories of the store that are not in dir: a lost dictionary does not name them.
-func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bool, err error) {
+func Unlock(fs fsys.FS, dir string, outside ...string) (dict *Dict, encrypted bool, err error) {
 	layer := findLayer(fs)
 	if layer == nil {
 		layer = New(fs, func(Seal) ([][]byte, error) {
-			return nil, &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir,
+			return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "open store", Path: dir,
 				Reason: "the store is encrypted at rest",
-				Advice: advice.Words("name its master key")}
+				Advice: hint.Words("name its master key")}
 		})
 	}
 	s, err := layer.loadStore(dir, outside)
@@ -197,7 +198,7 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 			return nil, true, err
 		}
 		damage = keys.damage
-	} else if damage = s.checkKeyDict(); damage != nil && !errors.Is(damage, base.ErrCorrupt) {
+	} else if damage = s.checkKeyDict(); damage != nil && !errors.Is(damage, errs.ErrCorrupt) {
 		return nil, false, damage
 	}
 	s.dict.Damage = cmp.Or(s.dict.Damage, damage)
@@ -242,12 +243,12 @@ func (f *FS) loadStore(dir string, outside []string) (*store, error) {
 
 // Enter rewrites the file dictionary of a moved store, so that it has the present paths. TiKV finds
 // the key of a file by its absolute path, without symbolic links.
-func Enter(fs base.FS, dir string) error {
+func Enter(fs fsys.FS, dir string) error {
 	layer := findLayer(fs)
 	if layer == nil {
 		return nil
 	}
-	home, err := base.RealPath(fs, dir)
+	home, err := fsys.RealPath(fs, dir)
 	if err != nil {
 		return err
 	}
@@ -280,12 +281,12 @@ func findLayer(fs vfs.FS) *FS {
 	return nil
 }
 
-// QuickEnd implements base.EndReader, a shortcut to the last bytes of a file. The shortcut does not
+// QuickEnd implements fsys.EndReader, a shortcut to the last bytes of a file. The shortcut does not
 // decrypt. So ok is false for a file that may be encrypted, and the caller must use Open.
 func (f *FS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
-	quick, ok := f.FS.(base.EndReader)
+	quick, ok := f.FS.(fsys.EndReader)
 	p, err := f.locateFile(name)
-	if !ok || err != nil || p.store != nil || strings.HasSuffix(name, base.SpillSuffix) {
+	if !ok || err != nil || p.store != nil || strings.HasSuffix(name, fsys.SpillSuffix) {
 		return nil, false
 	}
 	return quick.QuickEnd(name, size, buf)
@@ -297,7 +298,7 @@ func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 		return nil, err
 	}
 	file, err := f.FS.Open(name, opts...)
-	if strings.HasSuffix(name, base.SpillSuffix) && err == nil {
+	if strings.HasSuffix(name, fsys.SpillSuffix) && err == nil {
 		return f.wrapSpill(name, file)
 	}
 	return p.wrapFile(file, err)
@@ -368,7 +369,7 @@ func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 			return nil, err
 		}
 	}
-	spill := strings.HasSuffix(name, base.SpillSuffix)
+	spill := strings.HasSuffix(name, fsys.SpillSuffix)
 	if spill {
 		if err := f.createSpillKey(name); err != nil {
 			return nil, err
@@ -394,7 +395,7 @@ func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.Ope
 
 // ReuseForWrite is for engines that recycle their logs. This tool does not.
 func (f *FS) ReuseForWrite(_, name string, _ vfs.DiskWriteCategory) (vfs.File, error) {
-	return nil, base.Unsupportedf(name, "a file cannot be reused")
+	return nil, errs.Unsupportedf(name, "a file cannot be reused")
 }
 
 // Remove deletes a file. It keeps the dictionary entry, because a power failure may bring the file
@@ -465,10 +466,10 @@ func (f *FS) locateBoth(oldname, newname string) (from, to place, replaces bool,
 		return from, to, false, nil
 	}
 	if from.store != to.store {
-		return from, to, false, &base.Error{Class: base.ErrUnsupported, Op: "rename to",
+		return from, to, false, &errs.Error{Class: errs.ErrUnsupported, Op: "rename to",
 			Path: newname, Reason: "only one of the two directories belongs to the encrypted store",
-			Advice: advice.Words("mount both where TiKV has them, and run the command again")}
+			Advice: hint.Words("mount both where TiKV has them, and run the command again")}
 	}
-	replaces, err = base.Exists(f.FS, newname)
+	replaces, err = fsys.Exists(f.FS, newname)
 	return from, to, replaces, err
 }

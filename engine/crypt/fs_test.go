@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -28,17 +28,17 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func read(t testing.TB, fs base.FS, name string) string {
+func read(t testing.TB, fs fsys.FS, name string) string {
 	t.Helper()
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	must(t, err)
 	return string(b)
 }
 
-func write(t testing.TB, fs base.FS, name, content string) {
+func write(t testing.TB, fs fsys.FS, name, content string) {
 	t.Helper()
-	must(t, base.WriteFileSync(fs, name, []byte(content), ""))
-	must(t, base.SyncDir(fs, path.Dir(name)))
+	must(t, fsys.WriteFileSync(fs, name, []byte(content), ""))
+	must(t, fsys.SyncDir(fs, path.Dir(name)))
 }
 
 // TestAnyRange reads and writes at any offset, also inside a block of the cipher.
@@ -53,7 +53,7 @@ func TestAnyRange(t *testing.T) {
 	}
 	const name = "/data/db/000900.sst"
 	write(t, fs, name, string(want))
-	f, err := fs.OpenReadWrite(name, base.DiskWriteCategory)
+	f, err := fs.OpenReadWrite(name, fsys.DiskWriteCategory)
 	must(t, err)
 	defer f.Close()
 	for range 2000 {
@@ -68,7 +68,7 @@ func TestAnyRange(t *testing.T) {
 			must(t, err)
 			continue
 		}
-		must(t, base.ReadFullAt(f, name, part, int64(off)))
+		must(t, fsys.ReadFullAt(f, name, part, int64(off)))
 		if !bytes.Equal(part, want[off:off+len(part)]) {
 			t.Fatalf("seed %d: other bytes at %d", seed, off)
 		}
@@ -76,7 +76,7 @@ func TestAnyRange(t *testing.T) {
 	if read(t, fs, name) != string(want) {
 		t.Error("the file has other content")
 	}
-	if raw := read(t, base.NewMem(mem), name); len(raw) != len(want) ||
+	if raw := read(t, fsys.NewMem(mem), name); len(raw) != len(want) ||
 		strings.Contains(raw, string(want[:16])) {
 		t.Error("the file is not encrypted")
 	}
@@ -89,7 +89,7 @@ func TestReservedSpace(t *testing.T) {
 	fs := fixtures.Disk(mem)
 	const name, data = "/data/raft-engine/0000000000000900.raftlog", "sixteen bytes, and a few more"
 	write(t, fs, name, data)
-	write(t, base.NewMem(mem), "/raw", read(t, base.NewMem(mem), name)+string(make([]byte, 100)))
+	write(t, fsys.NewMem(mem), "/raw", read(t, fsys.NewMem(mem), name)+string(make([]byte, 100)))
 	must(t, mem.Rename("/raw", name))
 	f, err := fs.Open(name)
 	must(t, err)
@@ -98,7 +98,7 @@ func TestReservedSpace(t *testing.T) {
 	for off := reserved; off < 128; off++ {
 		for end := off + 1; end <= 128; end++ { // one byte more is in the last, incomplete block
 			b := make([]byte, end-off)
-			must(t, base.ReadFullAt(f, name, b, int64(off)))
+			must(t, fsys.ReadFullAt(f, name, b, int64(off)))
 			if len(bytes.Trim(b, "\x00")) > 0 {
 				t.Fatalf("[%d, %d) is %X", off, end, b)
 			}
@@ -116,14 +116,14 @@ func TestMoved(t *testing.T) {
 	must(t, mem.MkdirAll("/ssd/wal", 0o755))
 	// The log is in the dictionary under its own directory.
 	write(t, fixtures.Disk(mem), "/data/db/000901.log", "log")
-	dict := read(t, base.NewMem(mem), "/data/file.dict")
+	dict := read(t, fsys.NewMem(mem), "/data/file.dict")
 	d, err := crypt.Parse("file.dict", []byte(dict))
 	must(t, err)
 	e, _ := d.Get("/data/db/000901.log")
 	must(t, mem.Rename("/data/db/000901.log", "/ssd/wal/000901.log"))
 	record, err := crypt.Change("/old/wal/000901.log", &e)
 	must(t, err)
-	write(t, base.NewMem(mem), "/data/file.dict", dict+string(record))
+	write(t, fsys.NewMem(mem), "/data/file.dict", dict+string(record))
 	must(t, mem.Rename("/data", "/copy"))
 
 	fs := fixtures.Disk(mem)
@@ -155,10 +155,10 @@ func TestMoved(t *testing.T) {
 			t.Errorf("%s: read %q", name, got)
 		}
 	}
-	if got := read(t, base.NewMem(mem), "/other/db/wal/000901.log"); got != "a tail" {
+	if got := read(t, fsys.NewMem(mem), "/other/db/wal/000901.log"); got != "a tail" {
 		t.Errorf("the file of another store is encrypted: %q", got)
 	}
-	d, err = crypt.Load(base.NewMem(mem), "/copy")
+	d, err = crypt.Load(fsys.NewMem(mem), "/copy")
 	must(t, err)
 	for _, name := range []string{"/old/wal/000902.log", "/data/db/000903.sst",
 		"/old/wal/tikv-repair-1/000902.log"} {
@@ -174,12 +174,12 @@ func TestSpill(t *testing.T) {
 		mem := fixtures.Mem(t, archive)
 		fs := fixtures.Disk(mem)
 		read(t, fs, "/data/last_tikv.toml")
-		const name, records = "/tmp" + base.SpillSuffix, "the rows of a customer"
+		const name, records = "/tmp" + fsys.SpillSuffix, "the rows of a customer"
 		write(t, fs, name, records)
 		if got := read(t, fs, name); got != records {
 			t.Errorf("%s: %q", archive, got)
 		}
-		if raw := read(t, base.NewMem(mem), name); (raw != records) != encrypted {
+		if raw := read(t, fsys.NewMem(mem), name); (raw != records) != encrypted {
 			t.Errorf("%s: on the disk it is %q", archive, raw)
 		}
 	}
@@ -191,33 +191,33 @@ func TestPowerFailure(t *testing.T) {
 	const dir = "/data/db/"
 	steps := []struct {
 		name string
-		do   func(fs base.FS) error
+		do   func(fs fsys.FS) error
 		// what the files may hold, in order, from before the step on
 		want map[string][]string
 	}{
-		{"a new file takes the place of an old one", func(fs base.FS) error {
-			if err := base.WriteFileSync(fs, dir+"1.log.tikv-repair", []byte("new"),
+		{"a new file takes the place of an old one", func(fs fsys.FS) error {
+			if err := fsys.WriteFileSync(fs, dir+"1.log.tikv-repair", []byte("new"),
 				""); err != nil {
 				return err
 			}
-			return base.RenameSync(fs, dir+"1.log.tikv-repair", dir+"1.log")
+			return fsys.RenameSync(fs, dir+"1.log.tikv-repair", dir+"1.log")
 		}, map[string][]string{"1.log": {"old", "new"}}},
-		{"a plaintext file takes the place of an encrypted one", func(fs base.FS) error {
-			return base.RenameSync(fs, dir+"plain.log", dir+"1.log")
+		{"a plaintext file takes the place of an encrypted one", func(fs fsys.FS) error {
+			return fsys.RenameSync(fs, dir+"plain.log", dir+"1.log")
 		}, map[string][]string{"1.log": {"old", "plaintext"}}},
-		{"an encrypted file takes the place of a plaintext one", func(fs base.FS) error {
-			return base.RenameSync(fs, dir+"1.log", dir+"plain.log")
+		{"an encrypted file takes the place of a plaintext one", func(fs fsys.FS) error {
+			return fsys.RenameSync(fs, dir+"1.log", dir+"plain.log")
 		}, map[string][]string{"plain.log": {"plaintext", "old"}}},
-		{"a link, and the first name goes", func(fs base.FS) error {
+		{"a link, and the first name goes", func(fs fsys.FS) error {
 			if err := fs.Link(dir+"1.log", dir+"2.log"); err != nil {
 				return err
 			}
-			if err := base.SyncDir(fs, dir); err != nil {
+			if err := fsys.SyncDir(fs, dir); err != nil {
 				return err
 			}
-			return errors.Join(fs.Remove(dir+"1.log"), base.SyncDir(fs, dir))
+			return errors.Join(fs.Remove(dir+"1.log"), fsys.SyncDir(fs, dir))
 		}, map[string][]string{"1.log": {"old", ""}, "2.log": {"", "old"}}},
-		{"a link over an existing file fails", func(fs base.FS) error {
+		{"a link over an existing file fails", func(fs fsys.FS) error {
 			if err := fs.Link(dir+"1.log", dir+"3.log"); !errors.Is(err, os.ErrExist) {
 				return fmt.Errorf("linked: %w", err)
 			}
@@ -229,7 +229,7 @@ func TestPowerFailure(t *testing.T) {
 			start := fixtures.CrashMem(t, encrypted)
 			write(t, fixtures.Disk(start), dir+"1.log", "old")
 			write(t, fixtures.Disk(start), dir+"3.log", "other")
-			write(t, base.NewMem(start), dir+"plain.log", "plaintext")
+			write(t, fsys.NewMem(start), dir+"plain.log", "plaintext")
 			for off, cut := false, 1; !off; cut++ {
 				mem := start.CrashClone(vfs.CrashCloneCfg{})
 				n := 0
@@ -254,7 +254,7 @@ func TestPowerFailure(t *testing.T) {
 					for round := range 3 {
 						for name, want := range s.want {
 							got := ""
-							if there, err := base.Exists(fs, dir+name); err != nil {
+							if there, err := fsys.Exists(fs, dir+name); err != nil {
 								t.Fatal(err)
 							} else if there {
 								got = read(t, fs, dir+name)
@@ -269,7 +269,7 @@ func TestPowerFailure(t *testing.T) {
 								!errors.Is(err, os.ErrNotExist) {
 								t.Fatal(err)
 							}
-							must(t, base.SyncDir(fs, dir))
+							must(t, fsys.SyncDir(fs, dir))
 						} else {
 							write(t, fs, dir+"9.log", "later")
 						}
@@ -286,7 +286,7 @@ func BenchmarkRead(b *testing.B) {
 	mem := fixtures.Mem(b, encrypted)
 	fs := fixtures.Disk(mem)
 	const name, size = "/data/db/000900.sst", 16 << 20
-	must(b, base.WriteFileSync(fs, name, make([]byte, size), ""))
+	must(b, fsys.WriteFileSync(fs, name, make([]byte, size), ""))
 	f, err := fs.Open(name)
 	must(b, err)
 	defer f.Close()
@@ -294,7 +294,7 @@ func BenchmarkRead(b *testing.B) {
 	b.SetBytes(size)
 	for b.Loop() {
 		for off := int64(0); off < size; off += int64(len(buf)) {
-			must(b, base.ReadFullAt(f, name, buf, off))
+			must(b, fsys.ReadFullAt(f, name, buf, off))
 		}
 	}
 }

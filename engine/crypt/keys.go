@@ -7,8 +7,9 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // KeyDict is the name of the key dictionary inside the data directory. It has the data keys, sealed
@@ -37,21 +38,21 @@ type keyring struct {
 }
 
 // TryKeys tries to open the key dictionary of a store with other master keys than those of fs.
-func TryKeys(fs base.FS, dir string, keys Keys) error {
+func TryKeys(fs fsys.FS, dir string, keys Keys) error {
 	_, err := loadKeys(fs, dir, keys)
 	return err
 }
 
 // loadKeys decrypts the key dictionary of a store (tikv/tikv master
 // components/encryption/src/master_key/mem.rs, kms.rs).
-func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
+func loadKeys(fs fsys.FS, dir string, keys Keys) (*keyring, error) {
 	name := fs.PathJoin(dir, KeyDict)
-	if there, err := base.Exists(fs, name); err != nil {
+	if there, err := fsys.Exists(fs, name); err != nil {
 		return nil, err
 	} else if !there {
 		return nil, missingDictError(name)
 	}
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		return nil, err
 	}
@@ -59,18 +60,18 @@ func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
 	if err == nil {
 		return &keyring{KeyDictionary: dict}, nil
 	}
-	e, ok := errors.AsType[*base.Error](err)
-	if !ok || !errors.Is(err, base.ErrCorrupt) {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || !errors.Is(err, errs.ErrCorrupt) {
 		return nil, err
 	}
 	// The file is damaged. It is still usable if only one byte is wrong.
 	if corrected := correctOneByte(b); corrected != nil {
 		if dict, err := readKeys(name, corrected, Seal{Dir: dir}, keys); err == nil {
-			return &keyring{dict, base.Corruptf(name, 0, "%s; one byte is wrong, and its "+
-				"right value follows from the checksum", base.Reason(e)), corrected}, nil
+			return &keyring{dict, errs.Corruptf(name, 0, "%s; one byte is wrong, and its "+
+				"right value follows from the checksum", errs.Reason(e)), corrected}, nil
 		}
 	}
-	e.Advice = advice.Words(restoreAdvice) // e is a part of err
+	e.Advice = hint.Words(restoreAdvice) // e is a part of err
 	return nil, err
 }
 
@@ -81,12 +82,12 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 		return nil, err
 	}
 	if len(rest) > 0 {
-		return nil, base.Corruptf(name, int64(len(b)-len(rest)), "%d bytes follow the content",
+		return nil, errs.Corruptf(name, int64(len(b)-len(rest)), "%d bytes follow the content",
 			len(rest))
 	}
 	var sealed encryptionpb.EncryptedContent
 	if err := sealed.Unmarshal(content); err != nil {
-		return nil, base.Corruptf(name, headerSize, "EncryptedContent does not decode: %v", err)
+		return nil, errs.Corruptf(name, headerSize, "EncryptedContent does not decode: %v", err)
 	}
 	plain := sealed.Content
 	switch method := string(sealed.Metadata["method"]); method {
@@ -99,26 +100,26 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 			return nil, err
 		}
 		if plain = unseal(&sealed, candidates); plain == nil {
-			return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: name,
+			return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "decrypt", Path: name,
 				Reason: "this is not the master key of the store, or the file is damaged",
-				Advice: advice.Words("specify the right key with --master-key-file or " +
+				Advice: hint.Words("specify the right key with --master-key-file or " +
 					"--master-key-command")}
 		}
 	default:
-		return nil, base.Unsupportedf(name, "it is sealed with %q; aes256-gcm is known", method)
+		return nil, errs.Unsupportedf(name, "it is sealed with %q; aes256-gcm is known", method)
 	}
 	dict := new(encryptionpb.KeyDictionary)
 	if err := dict.Unmarshal(plain); err != nil {
-		return nil, base.Corruptf(name, headerSize, "KeyDictionary does not decode")
+		return nil, errs.Corruptf(name, headerSize, "KeyDictionary does not decode")
 	}
 	return dict, nil
 }
 
 // missingDictError is the error of a store with only one of its dictionaries.
 func missingDictError(name string) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: name,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: name,
 		Reason: "the file is missing, and without it nobody can read the encrypted files",
-		Advice: advice.Words(restoreAdvice)}
+		Advice: hint.Words(restoreAdvice)}
 }
 
 // restoreAdvice is the next step for a store without a good dictionary.

@@ -6,7 +6,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // In an encrypted store, the file dictionary maps each file name to its key id and IV: its Entry. A
@@ -27,7 +28,7 @@ type renameIntent struct {
 // already right.
 func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
 	// The name of the source must be durable: newStore looks for it.
-	if err := base.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
+	if err := fsys.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
 		return err
 	}
 	b, err := json.Marshal(renameIntent{From: from.name, To: to.name, Old: targetEntry,
@@ -42,11 +43,11 @@ func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
 	if err != nil {
 		return err
 	}
-	if err := base.WriteFileSync(s.fs, s.fs.PathJoin(s.dir, renameIntentFile), b,
+	if err := fsys.WriteFileSync(s.fs, s.fs.PathJoin(s.dir, renameIntentFile), b,
 		s.dict.Path); err != nil {
 		return err
 	}
-	if err := base.SyncDir(s.fs, s.dir); err != nil {
+	if err := fsys.SyncDir(s.fs, s.dir); err != nil {
 		return err
 	}
 	if err := s.set(to.name, sourceEntry); err != nil {
@@ -55,7 +56,7 @@ func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
 	if err := s.fs.Rename(from.path, to.path); err != nil {
 		return errors.Join(err, s.set(to.name, targetEntry))
 	}
-	if err := base.SyncDir(s.fs, s.fs.PathDir(to.path)); err != nil {
+	if err := fsys.SyncDir(s.fs, s.fs.PathDir(to.path)); err != nil {
 		return err
 	}
 	return s.removeRenameIntent()
@@ -67,7 +68,7 @@ func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
 func (s *store) isRenameDone(from, to string) (bool, error) {
 	var begin [2][]byte
 	for i, name := range []string{from, to} {
-		there, err := base.Exists(s.fs, name)
+		there, err := fsys.Exists(s.fs, name)
 		if err != nil {
 			return false, err
 		}
@@ -76,12 +77,12 @@ func (s *store) isRenameDone(from, to string) (bool, error) {
 		}
 		f, err := s.fs.Open(name)
 		if err != nil {
-			return false, base.IO("open", name, err)
+			return false, errs.IO("open", name, err)
 		}
 		begin[i], err = io.ReadAll(io.LimitReader(f, 4<<10))
 		f.Close()
 		if err != nil {
-			return false, base.IO("read", name, err)
+			return false, errs.IO("read", name, err)
 		}
 	}
 	return bytes.Equal(begin[0], begin[1]), nil
@@ -98,11 +99,11 @@ func (s *store) settleRename() error {
 
 func (s *store) removeRenameIntent() error {
 	name := s.fs.PathJoin(s.dir, renameIntentFile)
-	if there, err := base.Exists(s.fs, name); err != nil || !there {
+	if there, err := fsys.Exists(s.fs, name); err != nil || !there {
 		return err
 	}
 	if err := s.fs.Remove(name); err != nil {
-		return base.IO("remove", name, err)
+		return errs.IO("remove", name, err)
 	}
-	return base.SyncDir(s.fs, s.dir)
+	return fsys.SyncDir(s.fs, s.dir)
 }

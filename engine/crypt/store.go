@@ -15,8 +15,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // store manages the two dictionaries of a data directory with encryption at rest. key.dict has the
@@ -28,7 +29,7 @@ import (
 // an entry must be durable before its file appears under that name. And the entry stays when the
 // file is deleted, because a power failure may bring the file back.
 type store struct {
-	fs   base.FS
+	fs   fsys.FS
 	dir  string // data directory
 	home string // the same directory in the dictionary: where TiKV last ran
 	keys Keys   // gives the master key, which decrypts key.dict
@@ -68,7 +69,7 @@ const (
 // It also recovers, in memory, from a crash during the rename of one file over another. Such a
 // rename writes a renameIntent, gives the target the entry of the source, and then renames the
 // file. If the last step did not happen, the target needs its old entry back.
-func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
+func newStore(fs fsys.FS, dir string, keys Keys) (*store, error) {
 	d, err := loadDamaged(fs, dir)
 	if d == nil || err != nil {
 		return nil, err
@@ -77,10 +78,10 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 	s.home = s.findHome()
 	s.outsideDirs = s.findOutsideDirs()
 	name := fs.PathJoin(dir, renameIntentFile)
-	if there, err := base.Exists(fs, name); err != nil || !there {
+	if there, err := fsys.Exists(fs, name); err != nil || !there {
 		return s, err
 	}
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		return nil, err
 	}
@@ -105,12 +106,12 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 }
 
 // loadDamaged is Load for a dictionary that may be damaged, or missing while key.dict exists.
-func loadDamaged(fs base.FS, dir string) (*Dict, error) {
+func loadDamaged(fs fsys.FS, dir string) (*Dict, error) {
 	d, err := Load(fs, dir)
 	name := fs.PathJoin(dir, FileDict)
-	if errors.Is(err, base.ErrCorrupt) {
+	if errors.Is(err, errs.ErrCorrupt) {
 		damage := err
-		b, err := base.ReadFile(fs, name)
+		b, err := fsys.ReadFile(fs, name)
 		if err != nil {
 			return nil, err
 		}
@@ -119,10 +120,10 @@ func loadDamaged(fs base.FS, dir string) (*Dict, error) {
 	if err != nil || d != nil {
 		return d, err
 	}
-	if hasKeys, err := base.Exists(fs, fs.PathJoin(dir, KeyDict)); err != nil || !hasKeys {
+	if hasKeys, err := fsys.Exists(fs, fs.PathJoin(dir, KeyDict)); err != nil || !hasKeys {
 		return nil, err
 	}
-	return salvage(name, nil, base.Corruptf(name, 0, "the file is missing")), nil
+	return salvage(name, nil, errs.Corruptf(name, 0, "the file is missing")), nil
 }
 
 // findHome returns the path that the data directory has in the dictionary. It differs from s.dir if
@@ -205,10 +206,10 @@ func (s *store) dataKey(id uint64) ([]byte, error) {
 		return k.Key, nil
 	}
 	// This is no damage: mend must not take the files away.
-	return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt",
+	return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "decrypt",
 		Path:   s.fs.PathJoin(s.dir, KeyDict),
 		Reason: fmt.Sprintf("it is missing data key %d: it is older than the encrypted files", id),
-		Advice: advice.Words(restoreAdvice)}
+		Advice: hint.Words(restoreAdvice)}
 }
 
 // newEntry returns the entry of a new file, encrypted as TiKV would do it now. It is nil if TiKV
@@ -263,7 +264,7 @@ func (s *store) set(name string, e *Entry) error {
 	if err != nil {
 		// A part of the record may be on the disk. The next change writes the dictionary anew.
 		s.close()
-		return base.IO("write", s.dict.Path, err)
+		return errs.IO("write", s.dict.Path, err)
 	}
 	s.end += int64(n)
 	s.dict.put(name, e)
@@ -311,15 +312,15 @@ func (s *store) openForChanges() error {
 		if changed, err := s.hasChangedOnDisk(); err != nil {
 			return err
 		} else if changed {
-			return &base.Error{Class: base.ErrPlanMismatch, Op: "write", Path: s.dict.Path,
+			return &errs.Error{Class: errs.ErrPlanMismatch, Op: "write", Path: s.dict.Path,
 				Reason: "TiKV has changed the file since this run began",
-				Advice: advice.Words("stop TiKV, and run the command again")}
+				Advice: hint.Words("stop TiKV, and run the command again")}
 		}
 		s.wrote = true
 	}
 	for name := range s.dict.files {
 		if strings.HasPrefix(name, s.home+backups) {
-			if there, err := base.Exists(s.fs, s.currentPath(name)); err != nil {
+			if there, err := fsys.Exists(s.fs, s.currentPath(name)); err != nil {
 				return err
 			} else if !there {
 				delete(s.dict.files, name)
@@ -334,19 +335,19 @@ func (s *store) openForChanges() error {
 		return err
 	}
 	file := s.dict.Path
-	like, err := base.Like(s.fs, file)
+	like, err := fsys.Like(s.fs, file)
 	if err != nil {
 		return err
 	}
-	if err := base.ReplaceFile(s.fs, file, rewriteSuffix, b, like); err != nil {
+	if err := fsys.ReplaceFile(s.fs, file, rewriteSuffix, b, like); err != nil {
 		return err
 	}
 	if err := s.removeRenameIntent(); err != nil {
 		return err
 	}
-	f, err := s.fs.OpenReadWrite(file, base.DiskWriteCategory)
+	f, err := s.fs.OpenReadWrite(file, fsys.DiskWriteCategory)
 	if err != nil {
-		return base.IO("open", file, err)
+		return errs.IO("open", file, err)
 	}
 	s.records, s.end, s.renamePending = f, int64(len(b)), false
 	return nil
@@ -358,11 +359,11 @@ func (s *store) mendKeys() error {
 		return nil
 	}
 	name := s.fs.PathJoin(s.dir, KeyDict)
-	like, err := base.Like(s.fs, name)
+	like, err := fsys.Like(s.fs, name)
 	if err != nil {
 		return err
 	}
-	if err := base.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.corrected, like); err != nil {
+	if err := fsys.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.corrected, like); err != nil {
 		return err
 	}
 	s.dataKeys.damage = nil
@@ -373,7 +374,7 @@ func (s *store) mendKeys() error {
 // encrypted files.
 func (s *store) checkKeyDict() error {
 	name := s.fs.PathJoin(s.dir, KeyDict)
-	there, err := base.Exists(s.fs, name)
+	there, err := fsys.Exists(s.fs, name)
 	if err != nil {
 		return err
 	}
@@ -381,9 +382,9 @@ func (s *store) checkKeyDict() error {
 		if len(s.dict.files) == 0 { // TiKV removes file.dict
 			return nil
 		}
-		return base.Corruptf(name, 0, "the file is missing")
+		return errs.Corruptf(name, 0, "the file is missing")
 	}
-	b, err := base.ReadFile(s.fs, name)
+	b, err := fsys.ReadFile(s.fs, name)
 	if err != nil {
 		return err
 	}
@@ -402,11 +403,11 @@ func (s *store) removeDicts() error {
 	for _, name := range []string{FileDict, KeyDict} {
 		name = s.fs.PathJoin(s.dir, name)
 		if err := s.fs.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return base.IO("remove", name, err)
+			return errs.IO("remove", name, err)
 		}
 	}
 	s.wrote, s.dict.Damage, s.dict.files = true, nil, map[string]Entry{}
-	return base.SyncDir(s.fs, s.dir)
+	return fsys.SyncDir(s.fs, s.dir)
 }
 
 // hasChangedOnDisk tells whether somebody else has written the dictionary since it was read.
@@ -414,11 +415,11 @@ func (s *store) hasChangedOnDisk() (bool, error) {
 	if s.wrote {
 		return false, nil
 	}
-	there, err := base.Exists(s.fs, s.dict.Path)
+	there, err := fsys.Exists(s.fs, s.dict.Path)
 	if err != nil || !there {
 		hadContent := s.dict.sum != 0 // sum is the CRC of the file as it was read
 		return hadContent, err
 	}
-	b, err := base.ReadFile(s.fs, s.dict.Path)
+	b, err := fsys.ReadFile(s.fs, s.dict.Path)
 	return crc32.ChecksumIEEE(b) != s.dict.sum, err
 }

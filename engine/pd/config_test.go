@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
 // pd-ctl can change the default rule without the replication configuration.

@@ -10,9 +10,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 )
@@ -31,17 +32,17 @@ const StagedMember = "member.new"
 
 // isHalfReplaced tells whether resume was killed between its two renames. The directory must not
 // pass for an empty one then: a new PD would replace it.
-func isHalfReplaced(fs base.FS, dir string) bool {
+func isHalfReplaced(fs fsys.FS, dir string) bool {
 	return isDir(fs, dir, StagedMember) && !isDir(fs, dir, memberDir)
 }
 
-func isDir(fs base.FS, elem ...string) bool {
+func isDir(fs fsys.FS, elem ...string) bool {
 	st, err := fs.Stat(fs.PathJoin(elem...))
 	return err == nil && st.IsDir()
 }
 
 // Is tells whether dir looks like a PD data directory.
-func Is(fs base.FS, dir string) bool {
+func Is(fs fsys.FS, dir string) bool {
 	if isDir(fs, dir, memberDir, "snap") || isDir(fs, dir, memberDir, "wal") ||
 		isHalfReplaced(fs, dir) {
 		return true
@@ -55,7 +56,7 @@ func Is(fs base.FS, dir string) bool {
 
 // permissionError returns the error if this user may not look into dir. PD and etcd give their
 // directories mode 0700.
-func permissionError(fs base.FS, dir string) error {
+func permissionError(fs fsys.FS, dir string) error {
 	if _, err := fs.Stat(fs.PathJoin(dir, memberDir, "snap")); errors.Is(err, os.ErrPermission) {
 		return err
 	}
@@ -63,24 +64,24 @@ func permissionError(fs base.FS, dir string) error {
 }
 
 // Inside tells whether dir is a part of a PD data directory: member/, member/snap, region-meta.
-func Inside(fs base.FS, dir string) bool {
+func Inside(fs fsys.FS, dir string) bool {
 	above := filepath.Dir(filepath.Clean(dir))
 	return !isDir(fs, dir, "db") && (Is(fs, above) || Is(fs, filepath.Dir(above)))
 }
 
 // Check returns nil if dir is a PD data directory. Otherwise the error has class ErrNotStore and
 // says what dir is instead, or has class ErrIO if dir cannot be read.
-func Check(fs base.FS, dir string) error {
+func Check(fs fsys.FS, dir string) error {
 	notPD := func(reason, next string) error {
-		return &base.Error{Class: base.ErrNotStore, Op: "open PD directory", Path: dir,
-			Reason: reason, Advice: advice.Words(next)}
+		return &errs.Error{Class: errs.ErrNotStore, Op: "open PD directory", Path: dir,
+			Reason: reason, Advice: hint.Words(next)}
 	}
 	if isHalfReplaced(fs, dir) {
-		return &base.Error{Class: base.ErrPartial, Op: "open PD directory", Path: dir,
+		return &errs.Error{Class: errs.ErrPartial, Op: "open PD directory", Path: dir,
 			Reason: "resume was interrupted while it replaced the files of this member",
-			Advice: advice.Words("on its host, finish that: mv " +
-				advice.Quote(fs.PathJoin(dir, StagedMember)) + " " +
-				advice.Quote(fs.PathJoin(dir, memberDir)))}
+			Advice: hint.Words("on its host, finish that: mv " +
+				hint.Quote(fs.PathJoin(dir, StagedMember)) + " " +
+				hint.Quote(fs.PathJoin(dir, memberDir)))}
 	}
 	if Is(fs, dir) {
 		return nil
@@ -91,7 +92,7 @@ func Check(fs base.FS, dir string) error {
 	case errors.Is(err, os.ErrNotExist):
 		return notPD("there is no such directory", "")
 	case err != nil:
-		return base.IO("open PD directory", dir, err)
+		return errs.IO("open PD directory", dir, err)
 	case !st.IsDir():
 		return notPD("this is a file, not a directory", "name PD's data directory (data-dir)")
 	case isDir(fs, dir, "db"):
@@ -104,11 +105,11 @@ func Check(fs base.FS, dir string) error {
 			"name "+filepath.Dir(above)+" instead")
 	}
 	if err := permissionError(fs, dir); err != nil {
-		return base.IO("open PD directory", dir, err)
+		return errs.IO("open PD directory", dir, err)
 	}
 	if data := engine.DeployedData(fs, dir, "pd"); data != "" {
 		return notPD("this is a TiUP deploy directory; the data directory is "+data,
-			"name "+advice.Quote(data)+" instead")
+			"name "+hint.Quote(data)+" instead")
 	}
 	return notPD("there is no member/ with etcd's files in it",
 		"name PD's data directory (data-dir of pd-server)")
@@ -117,27 +118,27 @@ func Check(fs base.FS, dir string) error {
 // Lock takes a shared lock on the files that a running PD locks: those of etcd, and
 // region-meta/LOCK. It creates no file. If PD runs, the error has class ErrInUse, and names the
 // process if the kernel shows it.
-func Lock(fs base.FS, dir string) (*base.Held, error) { return LockAs(fs, dir, base.LockShared) }
+func Lock(fs fsys.FS, dir string) (*fsys.Held, error) { return LockAs(fs, dir, fsys.LockShared) }
 
 // LockAs is Lock with a mode: a writer keeps other readers out as well.
-func LockAs(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
-	l := new(base.Held)
+func LockAs(fs fsys.FS, dir string, mode fsys.LockMode) (*fsys.Held, error) {
+	l := new(fsys.Held)
 	etcdLocks, err := etcd.Lock(fs, fs.PathJoin(dir, memberDir), mode)
 	if err != nil {
 		return nil, err
 	}
 	*l = append(*l, etcdLocks)
 	path := fs.PathJoin(dir, regionmeta.Dir, lockFile)
-	there, err := base.Exists(fs, path)
+	there, err := fsys.Exists(fs, path)
 	// If region-meta is no directory, it has no lock file, and err does not matter.
 	if err != nil && isDir(fs, dir, regionmeta.Dir) {
 		return nil, errors.Join(err, l.Close())
 	}
 	if there {
-		c, err := fs.LockFile(path, base.Flock, mode)
-		var lockErr *base.Error
-		if errors.As(err, &lockErr) && lockErr.Class == base.ErrInUse {
-			lockErr.Advice = advice.Words(
+		c, err := fs.LockFile(path, fsys.Flock, mode)
+		var lockErr *errs.Error
+		if errors.As(err, &lockErr) && lockErr.Class == errs.ErrInUse {
+			lockErr.Advice = hint.Words(
 				"stop pd-server on this directory, then run the command again")
 		}
 		if err != nil {

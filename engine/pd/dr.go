@@ -8,7 +8,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // The states of DR Auto-Sync (docs/internals/formats/pd-data.md section 10.1).
@@ -112,19 +113,19 @@ const maxDRState = 1 << 20
 
 // readDRState reads the file DR_STATE (docs/internals/formats/pd-data.md section 10.2). PD writes
 // it without fsync and without rename. So an empty or cut file gives a warning, not an error.
-func readDRState(fs base.FS, dir string) (rec *DRRecord, warning string, err error) {
+func readDRState(fs fsys.FS, dir string) (rec *DRRecord, warning string, err error) {
 	path := fs.PathJoin(dir, drStateFile)
 	st, err := fs.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, "", nil
 	}
 	if err != nil {
-		return nil, "", base.IO("stat", path, err)
+		return nil, "", errs.IO("stat", path, err)
 	}
 	if st.Size() > maxDRState {
 		return nil, fmt.Sprintf("%s has %d bytes and is not read", path, st.Size()), nil
 	}
-	b, err := base.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path)
 	if err != nil {
 		return nil, "", err
 	}

@@ -8,10 +8,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -54,7 +55,7 @@ type Evidence struct {
 }
 
 // ReadAll reads the directories of several members.
-func ReadAll(fs base.FS, dirs []string) ([]*MemberState, error) {
+func ReadAll(fs fsys.FS, dirs []string) ([]*MemberState, error) {
 	var ks []*MemberState
 	for _, d := range dirs {
 		k, err := Read(fs, d)
@@ -71,10 +72,10 @@ func ReadAll(fs base.FS, dirs []string) ([]*MemberState, error) {
 func Join(ks []*MemberState) (Comparison, *Evidence, error) {
 	for _, k := range ks {
 		if k.ClusterID.Value != ks[0].ClusterID.Value {
-			return Comparison{}, nil, &base.Error{Class: base.ErrUsage, Op: "read PD", Path: k.Dir,
+			return Comparison{}, nil, &errs.Error{Class: errs.ErrUsage, Op: "read PD", Path: k.Dir,
 				Reason: fmt.Sprintf("this is a PD of cluster %d, %s one of cluster %d",
 					k.ClusterID.Value, ks[0].Dir, ks[0].ClusterID.Value),
-				Advice: advice.Words("pass directories of one cluster")}
+				Advice: hint.Words("pass directories of one cluster")}
 		}
 	}
 	c := Compare(ks)

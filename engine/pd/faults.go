@@ -5,10 +5,11 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // A fault is damage in the directory of a PD member. Its Cure names the remedy, and Starts is set
@@ -34,7 +35,7 @@ func (e *unreadableError) Unwrap() error { return e.error }
 // findStartFaults returns the damage that PD would meet at its start, each with its cure. It checks
 // all that PD opens (tikv/pd release-8.5 server/server.go startEtcd and startServer,
 // server/join/join.go).
-func findStartFaults(fs base.FS, dir string, start *etcd.Start) ([]pdstate.Fault, error) {
+func findStartFaults(fs fsys.FS, dir string, start *etcd.Start) ([]pdstate.Fault, error) {
 	// The simulated start of etcd has three outcomes:
 	//   - The start fails, but works without the files in Spare. The cure is to move them away.
 	//   - The start fails in any case. The member is lost, and must be replaced.
@@ -78,9 +79,9 @@ func findStartFaults(fs base.FS, dir string, start *etcd.Start) ([]pdstate.Fault
 
 // newFault describes an error of class ErrCorrupt.
 func newFault(err error, cure pdstate.Cure) pdstate.Fault {
-	var e *base.Error
+	var e *errs.Error
 	errors.As(err, &e)
-	return pdstate.Fault{Path: e.Path, Reason: e.Path + ": " + base.Reason(err), Cure: cure}
+	return pdstate.Fault{Path: e.Path, Reason: e.Path + ": " + errs.Reason(err), Cure: cure}
 }
 
 // newMoveFault describes an error whose cure is to move paths away.
@@ -92,12 +93,12 @@ func newMoveFault(err error, paths ...string) pdstate.Fault {
 
 // DamagedCaches returns a fault for each damaged LevelDB of PD. PD can do without both: it fills
 // region-meta from heartbeats, and hot-region is only a history for people.
-func DamagedCaches(fs base.FS, dir string) ([]pdstate.Fault, error) {
+func DamagedCaches(fs fsys.FS, dir string) ([]pdstate.Fault, error) {
 	var out []pdstate.Fault
 	for _, name := range []string{regionmeta.Dir, hotRegionDir} {
 		path := fs.PathJoin(dir, name)
 		starts, err := regionmeta.Simulate(fs, path)
-		if errors.Is(err, base.ErrCorrupt) {
+		if errors.Is(err, errs.ErrCorrupt) {
 			// The command clean sets a damaged directory aside. If the path is no directory, the
 			// cure is to move it away.
 			f := newFault(err, pdstate.CureClean)
@@ -119,18 +120,18 @@ var memberList = regexp.MustCompile(`^([^=,]*=(https?|unixs?)://[^,\s]+:\d+(,|$)
 // joinFault returns a fault if the file join exists, and is no list of members. PD reads this file
 // if it is started with --join. A member needs the list only for its first start, so the cure is to
 // move the file away.
-func joinFault(fs base.FS, dir string) ([]pdstate.Fault, error) {
+func joinFault(fs fsys.FS, dir string) ([]pdstate.Fault, error) {
 	path := fs.PathJoin(dir, joinFile)
-	if there, err := base.Exists(fs, path); err != nil || !there {
+	if there, err := fsys.Exists(fs, path); err != nil || !there {
 		return nil, err
 	}
-	b, err := base.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path)
 	if err != nil {
 		return nil, err
 	}
 	if memberList.MatchString(strings.TrimSpace(string(b))) {
 		return nil, nil
 	}
-	return []pdstate.Fault{newMoveFault(base.Corruptf(path, 0, "this is no list of members"),
+	return []pdstate.Fault{newMoveFault(errs.Corruptf(path, 0, "this is no list of members"),
 		path)}, nil
 }

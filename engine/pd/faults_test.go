@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -34,8 +34,8 @@ func damage(t *testing.T, mem *vfs.MemFS, dir, what string) {
 	for i, w := range words[2:] {
 		n[i], _ = strconv.Atoi(w)
 	}
-	fs := base.NewMem(mem)
-	b, _ := base.ReadFile(fs, file)
+	fs := fsys.NewMem(mem)
+	b, _ := fsys.ReadFile(fs, file)
 	if _, err := mem.Stat(file); err != nil && words[0] != "write" {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func damage(t *testing.T, mem *vfs.MemFS, dir, what string) {
 		b = bytes.Repeat([]byte{0xA5}, n[0])
 	}
 	if err == nil {
-		err = base.WriteFileSync(fs, file, b, "")
+		err = fsys.WriteFileSync(fs, file, b, "")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func damage(t *testing.T, mem *vfs.MemFS, dir, what string) {
 }
 
 // faultsIn returns the faults of a directory, and the first one that stops PD.
-func faultsIn(t *testing.T, fs base.FS, dir string) ([]pdstate.Fault, *pdstate.Fault) {
+func faultsIn(t *testing.T, fs fsys.FS, dir string) ([]pdstate.Fault, *pdstate.Fault) {
 	t.Helper()
 	k, err := Read(fs, dir)
 	found := FaultsOf(err)
@@ -92,7 +92,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 		for what := range strings.SplitSeq(w[1], ",") {
 			damage(t, mem, dir, what)
 		}
-		found, stops := faultsIn(t, base.NewMem(mem), dir)
+		found, stops := faultsIn(t, fsys.NewMem(mem), dir)
 		if (stops == nil) != (w[2] == "starts") {
 			t.Errorf("%sfaults: %+v", line, found)
 		}
@@ -107,7 +107,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 			}
 		}
 		cures[stops.Cure]++
-		if _, still := faultsIn(t, base.NewMem(mem), dir); still != nil && len(away) > 0 {
+		if _, still := faultsIn(t, fsys.NewMem(mem), dir); still != nil && len(away) > 0 {
 			t.Errorf("%safter moving %v: %+v", line, away, still)
 		}
 	}
@@ -121,7 +121,7 @@ func TestNoFaultInFixtures(t *testing.T) {
 	names := []string{"v857-power3", "multi3-dr-autosync", "v857-power3-nosst", "v857-restored3",
 		"bank-lost3-both-lag-6", "lost-promise"}
 	for _, name := range fixtures.Some(1, names) {
-		fs := base.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
+		fs := fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
 		if found, _ := faultsIn(t, fs, "/pd"); len(found) > 0 {
 			t.Errorf("%s: %+v", name, found)
 		}

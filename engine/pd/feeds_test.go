@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
 // keysOfBR are those that BR, TiDB and TiKV 8.5 have written in TestSQLBackups of tests/real. Only

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // The keys of a copied PD lead to the original cluster, and to its backups. This file has the
@@ -62,7 +62,7 @@ func Isolate(keys []etcd.KV) (changes []etcd.Change, _ error) {
 			changes = append(changes, etcd.Change{Key: kv.Key, Deletes: true})
 		}
 		if err != nil {
-			return nil, &base.Error{Class: base.ErrCorrupt, Op: "read PD's key",
+			return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read PD's key",
 				Path: string(kv.Key),
 				Err:  err}
 		}

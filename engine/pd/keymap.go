@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // keyRule says how to decode the keys of PD that match a pattern. In a pattern, R is /pd/<cluster

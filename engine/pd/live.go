@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
@@ -15,7 +15,7 @@ func Live(where string, keys []etcd.KV) (*Evidence, error) {
 	slices.SortFunc(keys, func(a, b etcd.KV) int { return bytes.Compare(a.Key, b.Key) })
 	member, err := decode(where, &etcd.State{Keys: keys})
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's keys", Path: where,
+		return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "read PD's keys", Path: where,
 			Err: err}
 	}
 	// Join also returns a comparison of the members, which says nothing for a single one.

@@ -1,8 +1,8 @@
 package pd
 
 import (
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // Portable is the result of Read in a form that survives JSON, for another host.

@@ -7,19 +7,20 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // Read reads a PD data directory whose PD is stopped. It holds shared locks while it reads and
 // writes nothing. Errors: ErrNotStore when dir is something else, ErrInUse while PD runs,
 // ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Lesser damage is listed in
 // the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
-func Read(fs base.FS, dir string) (*MemberState, error) {
+func Read(fs fsys.FS, dir string) (*MemberState, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
 	}
@@ -35,17 +36,17 @@ func Read(fs base.FS, dir string) (*MemberState, error) {
 }
 
 // ReadLocked is Read for a caller that holds the locks.
-func ReadLocked(fs base.FS, dir string) (*MemberState, error) {
+func ReadLocked(fs fsys.FS, dir string) (*MemberState, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
 	}
 	return read(fs, dir)
 }
 
-func read(fs base.FS, dir string) (*MemberState, error) {
+func read(fs fsys.FS, dir string) (*MemberState, error) {
 	st, err := etcd.Open(fs, fs.PathJoin(dir, memberDir),
 		etcd.Options{Locked: true, History: hasHistory})
-	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrNotStore) {
+	if errors.Is(err, errs.ErrCorrupt) || errors.Is(err, errs.ErrNotStore) {
 		return nil, cannotRead(fs, dir, nil, err, nil)
 	}
 	if err != nil {
@@ -53,7 +54,7 @@ func read(fs base.FS, dir string) (*MemberState, error) {
 	}
 	k, err := decode(dir, st)
 	if err != nil {
-		badKey := base.Corruptf(st.Backend, 0, "%v", err)
+		badKey := errs.Corruptf(st.Backend, 0, "%v", err)
 		return nil, cannotRead(fs, dir, st, badKey, badKey)
 	}
 	k.Etcd = k.etcdOf(st)
@@ -86,7 +87,7 @@ func read(fs base.FS, dir string) (*MemberState, error) {
 // cannotRead returns the error of Read for a database that cannot be read. The error carries the
 // directory's faults for FaultsOf. If the database did not open, st and badKey are nil. Otherwise
 // badKey is the error of the key that does not decode.
-func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) error {
+func cannotRead(fs fsys.FS, dir string, st *etcd.State, cause, badKey error) error {
 	var found []pdstate.Fault
 	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
 	if err == nil {
@@ -95,23 +96,23 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 	if err != nil {
 		return err
 	}
-	class := base.ErrCorrupt
-	if errors.Is(cause, base.ErrNotStore) {
-		class = base.ErrNotStore
+	class := errs.ErrCorrupt
+	if errors.Is(cause, errs.ErrNotStore) {
+		class = errs.ErrNotStore
 	}
-	return &base.Error{Class: class, Op: "read PD's database", Path: dir,
+	return &errs.Error{Class: class, Op: "read PD's database", Path: dir,
 		Err: &unreadableError{cause, found},
-		Advice: advice.Say("`check %D` tells how PD starts again. Until then, pass the directory "+
+		Advice: hint.Say("`check %D` tells how PD starts again. Until then, pass the directory "+
 			"of another PD member, or omit --pd", dir)}
 }
 
 // findFaults sets k.Faults, the damage that PD would meet at its start. It judges the placement
 // rules only if the member can start again and its database is intact. A damaged database may lack
 // rules that the other members have.
-func (k *MemberState) findFaults(fs base.FS, st *etcd.State) (err error) {
+func (k *MemberState) findFaults(fs fsys.FS, st *etcd.State) (err error) {
 	var badKey error
 	if k.badKey != "" {
-		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
+		badKey = errs.Corruptf(st.Backend, 0, "%s", k.badKey)
 	}
 	start, err := etcd.Simulate(fs, fs.PathJoin(k.Dir, memberDir), st, badKey)
 	if err != nil {
@@ -157,7 +158,7 @@ func (k *MemberState) etcdOf(s *etcd.State) Etcd {
 }
 
 // Addresses returns the client URLs of all members that a PD directory knows. It takes no locks.
-func Addresses(fs base.FS, dir string) []string {
+func Addresses(fs fsys.FS, dir string) []string {
 	var out []string
 	for _, a := range etcd.Published(fs, fs.PathJoin(dir, memberDir)) {
 		out = append(out, a.ClientURLs...)
@@ -193,7 +194,7 @@ func (k *MemberState) warn(format string, args ...any) {
 
 // readRegionMeta reads PD's cache of region descriptors. It only records an error in
 // RegionMetaError, because the rest of the directory is still usable.
-func (k *MemberState) readRegionMeta(fs base.FS) {
+func (k *MemberState) readRegionMeta(fs fsys.FS) {
 	m, err := regionmeta.Read(fs, k.Dir)
 	if err != nil {
 		k.RegionMetaError = err.Error()
@@ -265,7 +266,7 @@ func (k *MemberState) locksResolved() mvcc.TS {
 
 // addWarnings warns of unusual states of the directory (docs/internals/formats/pd-data.md section
 // 12.4).
-func (k *MemberState) addWarnings(fs base.FS) {
+func (k *MemberState) addWarnings(fs fsys.FS) {
 	if k.ClusterID.Value == 0 {
 		k.warn("there is no %s: this PD never started up completely", clusterIDKey)
 	}
@@ -284,7 +285,7 @@ func (k *MemberState) addWarnings(fs base.FS) {
 		k.warn("region-meta holds keys of PD up to 8.5 and of later ones; only those of the " +
 			"running version count")
 	}
-	if there, err := base.Exists(fs, fs.PathJoin(k.Dir, joinFile)); err == nil && there {
+	if there, err := fsys.Exists(fs, fs.PathJoin(k.Dir, joinFile)); err == nil && there {
 		k.warn("there is a file join: if member/ is ever removed, remove it too")
 	}
 }

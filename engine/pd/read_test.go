@@ -11,7 +11,8 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -26,15 +27,15 @@ func TestLive(t *testing.T) {
 	for _, c := range []string{"flock member/snap/db", "flock region-meta/LOCK",
 		"ofd member/wal/0000000000000000-0000000000000000.wal", "ofd member/wal/0.tmp"} {
 		pid, stop := lockholder.Hold(t, dir, c)
-		_, err := pd.Read(base.NewOS(), dir)
-		if !errors.Is(err, base.ErrInUse) ||
+		_, err := pd.Read(fsys.NewOS(), dir)
+		if !errors.Is(err, errs.ErrInUse) ||
 			!strings.Contains(err.Error(), fmt.Sprintf("process %d ", pid)) ||
-			!strings.Contains(base.Next(err), "pd-server") {
-			t.Errorf("%s: %v, next %q", c, err, base.Next(err))
+			!strings.Contains(errs.Next(err), "pd-server") {
+			t.Errorf("%s: %v, next %q", c, err, errs.Next(err))
 		}
 		stop()
 	}
-	if _, err := pd.Read(base.NewOS(), dir); err != nil {
+	if _, err := pd.Read(fsys.NewOS(), dir); err != nil {
 		t.Errorf("stopped: %v", err)
 	}
 }
@@ -51,7 +52,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range archives {
 		t.Run(name, func(t *testing.T) {
-			k, err := pd.Read(base.NewMem(fixtures.Mem(t, name, fixtures.WithPD())), "/pd")
+			k, err := pd.Read(fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD())), "/pd")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -252,8 +253,8 @@ func TestDamageBeside(t *testing.T) {
 			return strings.Join(k.Warnings, " ")
 		}, "file join"},
 	} {
-		fs := base.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
-		if err := base.WriteFileSync(fs, "/pd/"+c.file, []byte(c.content), ""); err != nil {
+		fs := fsys.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
+		if err := fsys.WriteFileSync(fs, "/pd/"+c.file, []byte(c.content), ""); err != nil {
 			t.Fatal(err)
 		}
 		k, err := pd.Read(fs, "/pd")
@@ -269,13 +270,13 @@ func TestDamageBeside(t *testing.T) {
 
 // What is no PD directory is told what it is.
 func TestNotPD(t *testing.T) {
-	fs := base.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
+	fs := fsys.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
 	for dir, want := range map[string]string{
 		"/nowhere": "no such directory", "/store0": "TiKV data directory", "/pd/DR_STATE": "a file",
 		"/pd/member": "part of a PD", "/pd/member/snap": "part of a PD",
 		"/expect": "no member/",
 	} {
-		if _, err := pd.Read(fs, dir); !errors.Is(err, base.ErrNotStore) ||
+		if _, err := pd.Read(fs, dir); !errors.Is(err, errs.ErrNotStore) ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dir, err)
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
 // ruleFaults returns one fault if PD would refuse its placement rules at its start; otherwise nil.

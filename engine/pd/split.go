@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // Members of one etcd cluster apply the same log, so the database of a lagging member is an earlier

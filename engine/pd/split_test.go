@@ -3,8 +3,8 @@ package pd
 import (
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 func TestMembersWithTwoHistories(t *testing.T) {

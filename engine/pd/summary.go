@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
 // summary combines the members of one cluster into the data that the steps before a restart need.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/resource_manager"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // This file decodes the resource groups and the attributes that TiDB keeps in PD.

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Meter counts how much of a piece of work is done, in bytes or in other units. Workers add to it,
@@ -89,7 +89,7 @@ func pulseOf(fs vfs.FS) *Pulse {
 
 // Stopped returns the error with which the run must stop, or nil. Loops that touch no file call it
 // from time to time.
-func Stopped(fs base.FS) error {
+func Stopped(fs fsys.FS) error {
 	p := pulseOf(fs)
 	if p == nil || p.unwinding.Load() {
 		return nil
@@ -99,7 +99,7 @@ func Stopped(fs base.FS) error {
 
 // Refused returns the error with which the run must stop, if a file operation was not done because
 // of it. Then results from those operations are not valid. Otherwise it returns nil.
-func Refused(fs base.FS) error {
+func Refused(fs fsys.FS) error {
 	if p := pulseOf(fs); p != nil && p.refused.Load() {
 		return p.stop()
 	}
@@ -109,7 +109,7 @@ func Refused(fs base.FS) error {
 // Unwind allows file operations again in a run that is being stopped. The run can then record its
 // state and delete temporary files. It must not change anything else. If the run need not stop,
 // Unwind does nothing.
-func Unwind(fs base.FS) {
+func Unwind(fs fsys.FS) {
 	if p := pulseOf(fs); p != nil && p.stop() != nil {
 		p.unwinding.Store(true)
 	}
@@ -149,7 +149,7 @@ type Phase struct {
 
 // Begin starts a phase on the pulse that watches fs. End must be called. A phase inside another
 // phase hides the outer one until it ends.
-func Begin(fs base.FS, name string) *Phase {
+func Begin(fs fsys.FS, name string) *Phase {
 	p := pulseOf(fs)
 	if p == nil {
 		return &Phase{Meter: new(Meter)}

@@ -9,24 +9,24 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // watchedFS is a file system that reports its bytes to a Pulse, the progress record of a run. After
 // Ctrl-C it begins no more operations. For the files, this is the same as a run that was killed
 // before the operation, and every edit can handle that.
 type watchedFS struct {
-	base.FS
+	fsys.FS
 	p *Pulse
 }
 
 // Watch returns fs with this pulse. It counts the bytes read and written, and refuses operations
 // once the run must stop.
-func (p *Pulse) Watch(fs base.FS) base.FS { return watchedFS{fs, p} }
+func (p *Pulse) Watch(fs fsys.FS) fsys.FS { return watchedFS{fs, p} }
 
 // Unrefused returns the file system without the interrupt check. Use it only to delete temporary
 // files.
-func Unrefused(fs base.FS) base.FS {
+func Unrefused(fs fsys.FS) fsys.FS {
 	if w, ok := fs.(watchedFS); ok {
 		return w.FS
 	}
@@ -39,7 +39,7 @@ func (w watchedFS) Unwrap() vfs.FS { return w.FS }
 // QuickEnd counts the bytes that it reads. If the run must stop, it reads nothing. ReadEnd then
 // opens the file in the usual way and gets the error.
 func (w watchedFS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
-	quick, ok := w.FS.(base.EndReader)
+	quick, ok := w.FS.(fsys.EndReader)
 	if !ok || w.p.checkStop() != nil {
 		return nil, false
 	}
@@ -177,7 +177,7 @@ func (w watchedFS) GetDiskUsage(name string) (vfs.DiskUsage, error) {
 	return w.FS.GetDiskUsage(name)
 }
 
-func (w watchedFS) LockFile(name string, kind base.LockKind, mode base.LockMode) (io.Closer,
+func (w watchedFS) LockFile(name string, kind fsys.LockKind, mode fsys.LockMode) (io.Closer,
 	error) {
 	if err := w.p.checkStop(); err != nil {
 		return nil, err

@@ -11,18 +11,19 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-var errStop = &base.Error{Class: base.ErrInterrupted, Op: "interrupted"}
+var errStop = &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted"}
 
 // Every operation is refused once the run is to end, closing excepted; nothing is done, the refusal
 // is known, and unwinding ends it.
 func TestWatchRefuses(t *testing.T) {
 	mem := vfs.NewMem()
-	under := base.NewMem(mem)
-	if err := base.WriteFileSync(under, "f", []byte("12345"), ""); err != nil {
+	under := fsys.NewMem(mem)
+	if err := fsys.WriteFileSync(under, "f", []byte("12345"), ""); err != nil {
 		t.Fatal(err)
 	}
 	var stop error
@@ -34,7 +35,7 @@ func TestWatchRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := fs.Create("g", base.DiskWriteCategory)
+	g, err := fs.Create("g", fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,17 +55,17 @@ func TestWatchRefuses(t *testing.T) {
 	for name, do := range map[string]func() error{
 		"open": func() error { _, err := fs.Open("f"); return err },
 		"create": func() error {
-			_, err := fs.Create("h", base.DiskWriteCategory)
+			_, err := fs.Create("h", fsys.DiskWriteCategory)
 			return err
 		},
 		"open directory": func() error { _, err := fs.OpenDir("/"); return err },
 		"open to write": func() error {
-			_, err := fs.OpenReadWrite("f", base.DiskWriteCategory)
+			_, err := fs.OpenReadWrite("f", fsys.DiskWriteCategory)
 			return err
 		},
 		"reuse": func() error {
 			_, err := fs.ReuseForWrite("f", "h",
-				base.DiskWriteCategory)
+				fsys.DiskWriteCategory)
 			return err
 		},
 		"link":       func() error { return fs.Link("f", "h") },
@@ -73,7 +74,7 @@ func TestWatchRefuses(t *testing.T) {
 		"rename":     func() error { return fs.Rename("f", "h") },
 		"mkdir":      func() error { return fs.MkdirAll("d", 0o755) },
 		"lock": func() error {
-			_, err := fs.LockFile("f", base.Flock, base.LockShared)
+			_, err := fs.LockFile("f", fsys.Flock, fsys.LockShared)
 			return err
 		},
 		"pebble's lock": func() error { _, err := fs.Lock("h"); return err },
@@ -96,13 +97,13 @@ func TestWatchRefuses(t *testing.T) {
 			return progress.Begin(fs, "items").Items(3,
 				"things").Did(1)
 		},
-		"direct reads": func() error { return progress.Stopped(base.ReadDirect(fs)) },
+		"direct reads": func() error { return progress.Stopped(fsys.ReadDirect(fs)) },
 	} {
-		if err := do(); !errors.Is(err, base.ErrInterrupted) {
+		if err := do(); !errors.Is(err, errs.ErrInterrupted) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if !p.Refused() || !errors.Is(progress.Refused(fs), base.ErrInterrupted) {
+	if !p.Refused() || !errors.Is(progress.Refused(fs), errs.ErrInterrupted) {
 		t.Error("the refusals are forgotten")
 	}
 	if names, err := mem.List("/"); err != nil || len(names) != 2 {
@@ -127,17 +128,17 @@ func TestWatchRefuses(t *testing.T) {
 func TestUnwindOfARunThatMayGoOn(t *testing.T) {
 	var stop error
 	p := progress.NewPulse(time.Now, func() error { return stop })
-	fs := p.Watch(base.NewMem(vfs.NewMem()))
+	fs := p.Watch(fsys.NewMem(vfs.NewMem()))
 	progress.Unwind(fs)
 	stop = errStop
-	if _, err := fs.List("/"); !errors.Is(err, base.ErrInterrupted) {
+	if _, err := fs.List("/"); !errors.Is(err, errs.ErrInterrupted) {
 		t.Error(err)
 	}
 }
 
 // What nobody watches counts for nobody, and is never refused.
 func TestUnwatched(t *testing.T) {
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	ph := progress.Begin(fs, "x").Items(3, "things")
 	if err := errors.Join(ph.Did(1), progress.Stopped(fs), progress.Refused(fs)); err != nil {
 		t.Error(err)
@@ -165,7 +166,7 @@ func TestWatchedRemoveAll(t *testing.T) {
 	if err := os.Symlink(kept, filepath.Join(gone, "link")); err != nil {
 		t.Fatal(err)
 	}
-	fs := progress.NewPulse(time.Now, func() error { return nil }).Watch(base.NewOS())
+	fs := progress.NewPulse(time.Now, func() error { return nil }).Watch(fsys.NewOS())
 	for range 2 { // the second time there is nothing
 		if err := fs.RemoveAll(gone); err != nil {
 			t.Error(err)
@@ -181,7 +182,7 @@ func TestWatchedRemoveAll(t *testing.T) {
 
 // unremovable is a directory in which nothing may be removed, as one of another user.
 type unremovable struct {
-	base.FS
+	fsys.FS
 	dir string
 }
 
@@ -204,7 +205,7 @@ func TestWatchedRemoveAllOfALinkThatStays(t *testing.T) {
 	}
 	fs := progress.NewPulse(time.Now, func() error {
 		return nil
-	}).Watch(unremovable{base.NewOS(), dir})
+	}).Watch(unremovable{fsys.NewOS(), dir})
 	if err := fs.RemoveAll(link); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("error %v", err)
 	}
@@ -222,11 +223,11 @@ func TestReadEndIsWatched(t *testing.T) {
 	}
 	var stop error
 	p := progress.NewPulse(time.Now, func() error { return stop })
-	fs, buf := p.Watch(base.NewOS()), make([]byte, 4097)
+	fs, buf := p.Watch(fsys.NewOS()), make([]byte, 4097)
 	ph := progress.Begin(fs, "reading").Reads(1 << 30)
 	defer ph.End()
 	n := testing.AllocsPerRun(10, func() {
-		if _, _, err := base.ReadEnd(fs, name, 10000, buf); err != nil {
+		if _, _, err := fsys.ReadEnd(fs, name, 10000, buf); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -237,7 +238,7 @@ func TestReadEndIsWatched(t *testing.T) {
 		t.Errorf("%d bytes are counted, 11 ends of 4096 have been read", s.Done)
 	}
 	stop = errStop
-	if _, _, err := base.ReadEnd(fs, name, 10000, buf); !errors.Is(err, base.ErrInterrupted) {
+	if _, _, err := fsys.ReadEnd(fs, name, 10000, buf); !errors.Is(err, errs.ErrInterrupted) {
 		t.Errorf("error %v", err)
 	}
 }

@@ -3,7 +3,7 @@ package progress
 import (
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // This file estimates how long a command will still run. A Pulse counts the bytes that pass through
@@ -32,7 +32,7 @@ const PerRegion = 96 << 10
 // Part returns fs with a new Pulse, so that the work on one of several stores is counted
 // separately. Stopping the Pulse of fs also stops the new one. Part returns fs and nil if fs is not
 // watched.
-func Part(fs base.FS) (base.FS, *Pulse) {
+func Part(fs fsys.FS) (fsys.FS, *Pulse) {
 	w, ok := fs.(watchedFS)
 	if !ok {
 		return fs, nil
@@ -43,7 +43,7 @@ func Part(fs base.FS) (base.FS, *Pulse) {
 
 // Expect forecasts the work that is left on fs until the command ends. It replaces the last
 // forecast.
-func Expect(fs base.FS, left int64) {
+func Expect(fs fsys.FS, left int64) {
 	if p := pulseOf(fs); p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -53,7 +53,7 @@ func Expect(fs base.FS, left int64) {
 
 // Watch begins a phase on fs, and marks it as the main phase: see Main. The caller reports its
 // progress in m, in bytes.
-func Watch(fs base.FS, name string, m *Meter) *Phase {
+func Watch(fs fsys.FS, name string, m *Meter) *Phase {
 	p := pulseOf(fs)
 	if p == nil {
 		return &Phase{Meter: m}
@@ -73,7 +73,7 @@ func (ph *Phase) Main() *Phase {
 }
 
 // WorkOn returns the work on fs. It is zero if fs is not watched.
-func WorkOn(fs base.FS) Work {
+func WorkOn(fs fsys.FS) Work {
 	p := pulseOf(fs)
 	if p == nil {
 		return Work{}

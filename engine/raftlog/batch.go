@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -159,7 +159,7 @@ func (o *outcome) bounds() (first, last uint64, ok bool) {
 func (o *outcome) appendEntries(list []raftstate.Entry) error {
 	i := list[0].Index
 	if first, last, ok := o.bounds(); ok && i > last+1 {
-		return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Region: o.region,
+		return &errs.Error{Class: errs.ErrUnsupported, Op: "plan raft edit", Region: o.region,
 			Reason: fmt.Sprintf(
 				"entry %d after a log of %d..%d leaves a hole: the engine would panic", i, first,
 				last)}

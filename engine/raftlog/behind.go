@@ -6,7 +6,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // findIntactBatchAfter returns the offset of an intact batch of this file after off, where decoding
@@ -16,10 +17,10 @@ import (
 // as sectors that ddrescue could not read. Otherwise they are preallocated space, or the former
 // content of a recycled file. Former batches fail their checksum, because raft-engine XORs it with
 // a signature: the file's number.
-func findIntactBatchAfter(fs base.FS, lf *logFile, version uint64, off int64) (int64, error) {
+func findIntactBatchAfter(fs fsys.FS, lf *logFile, version uint64, off int64) (int64, error) {
 	f, err := fs.Open(lf.path)
 	if err != nil {
-		return 0, base.IO("open", lf.path, err)
+		return 0, errs.IO("open", lf.path, err)
 	}
 	defer f.Close()
 	w := newWindow(f, lf.path, lf.size)

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -121,7 +121,7 @@ func newDir() testDir {
 }
 
 func (d testDir) write(name string, content []byte) testDir {
-	if err := base.WriteFileSync(base.NewMem(d.fs), d.fs.PathJoin("/re", name), content,
+	if err := fsys.WriteFileSync(fsys.NewMem(d.fs), d.fs.PathJoin("/re", name), content,
 		""); err != nil {
 		panic(err)
 	}
@@ -137,7 +137,7 @@ func (d testDir) rewrite(seq uint64, list ...*batchBuilder) testDir {
 }
 
 func (d testDir) open() (*Engine, *Report, error) {
-	return OpenEngine(base.NewMem(d.fs), "/re", "")
+	return OpenEngine(fsys.NewMem(d.fs), "/re", "")
 }
 
 // dump prints what an engine holds, one line per group: every entry is read and its data compared
@@ -316,6 +316,6 @@ func TestReplayAgreesWithModel(t *testing.T) {
 }
 
 // OpenEngine is OpenEngineMode with TiKV's default recovery mode.
-func OpenEngine(fs base.FS, dir, spillDir string) (*Engine, *Report, error) {
+func OpenEngine(fs fsys.FS, dir, spillDir string) (*Engine, *Report, error) {
 	return OpenEngineMode(fs, dir, spillDir, TolerateTail)
 }

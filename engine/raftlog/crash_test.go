@@ -15,9 +15,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -25,7 +26,7 @@ var errPower = errors.New("the power is off")
 
 // run is one run of a command on a file system that fails at one of its changing operations.
 type run struct {
-	fs  base.FS
+	fs  fsys.FS
 	mem *vfs.MemFS
 	// at is the operation that fails, from 1; 0: none. cut: the power goes off there.
 	at  int
@@ -41,7 +42,7 @@ type run struct {
 
 func newRun(before *vfs.MemFS, at int, cut bool) *run {
 	r := &run{mem: before.CrashClone(vfs.CrashCloneCfg{}), at: at, cut: cut}
-	r.fs = base.NewMem(errorfs.Wrap(r.mem, errorfs.InjectorFunc(r.inject)))
+	r.fs = fsys.NewMem(errorfs.Wrap(r.mem, errorfs.InjectorFunc(r.inject)))
 	return r
 }
 
@@ -74,17 +75,17 @@ func (r *run) inject(op errorfs.Op) error {
 }
 
 // apply does what a verb does: a new edit, or what is left of an interrupted one.
-func apply(fs base.FS, b *Batch) error {
+func apply(fs fsys.FS, b *Batch) error {
 	f, err := engine.ReadFence(fs, testData)
 	if err != nil {
 		return err
 	}
-	var tx *edit.Tx
+	var tx *journal.Tx
 	if f != nil {
-		if tx, err = edit.Open(fs, testData, f.PlanID); err != nil {
+		if tx, err = journal.Open(fs, testData, f.PlanID); err != nil {
 			return err
 		}
-		if tx.J.State == edit.Begun {
+		if tx.J.State == journal.Begun {
 			if err := tx.Restart(); err != nil {
 				return err
 			}
@@ -100,28 +101,28 @@ func apply(fs base.FS, b *Batch) error {
 				return err
 			}
 		}
-	} else if txs, err := edit.List(fs, testData); err != nil {
+	} else if txs, err := journal.List(fs, testData); err != nil {
 		return err
-	} else if len(txs) == 1 && txs[0].J.State == edit.Done {
+	} else if len(txs) == 1 && txs[0].J.State == journal.Done {
 		return nil
 	} else if tx, _, err = begin(fs, b); err != nil {
 		return err
 	}
 	switch tx.J.State {
-	case edit.Staged:
+	case journal.Staged:
 		if err := tx.Publish(); err != nil {
 			return err
 		}
 		fallthrough
-	case edit.Published:
+	case journal.Published:
 		return tx.Finish("result")
 	}
 	return tx.RemoveFence()
 }
 
 // undo takes back whatever is there.
-func undo(fs base.FS) error {
-	txs, err := edit.List(fs, testData)
+func undo(fs fsys.FS) error {
+	txs, err := journal.List(fs, testData)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func undo(fs base.FS) error {
 // is no file of a disk.
 func content(tb testing.TB, mem *vfs.MemFS) map[string]string {
 	tb.Helper()
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	names, err := fs.List(testData + "/raft-engine")
 	must(tb, err)
 	out := map[string]string{}
@@ -148,7 +149,7 @@ func content(tb testing.TB, mem *vfs.MemFS) map[string]string {
 		if strings.HasSuffix(n, ".truncating") {
 			continue
 		}
-		b, err := base.ReadFile(fs, path.Join(testData, "raft-engine", n))
+		b, err := fsys.ReadFile(fs, path.Join(testData, "raft-engine", n))
 		must(tb, err)
 		out[n] = string(b)
 	}
@@ -211,7 +212,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 					}
 					for _, mem := range append(r.left, r.mem) {
 						opens(t, "undo, "+r.what, mem, want)
-						again := base.NewMem(mem)
+						again := fsys.NewMem(mem)
 						if err := undo(again); err != nil {
 							t.Fatalf("undo, %s: again: %v", r.what, err)
 						}
@@ -229,7 +230,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 // opens demands the state of before or of after: no fence keeps a reader from looking.
 func opens(t *testing.T, what string, mem *vfs.MemFS, want string) {
 	t.Helper()
-	e, _, err := OpenEngine(base.NewMem(mem), testData+"/raft-engine", "")
+	e, _, err := OpenEngine(fsys.NewMem(mem), testData+"/raft-engine", "")
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
@@ -244,13 +245,13 @@ func examine(t *testing.T, what string, mem *vfs.MemFS, files, after map[string]
 	opens(t, what, mem, "2: 5..10 term 6 from 5 R=new\n3: R=x\n")
 	back := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 		RNG: rand.New(rand.NewPCG(1, 1))})
-	if err := undo(base.NewMem(back)); err != nil {
+	if err := undo(fsys.NewMem(back)); err != nil {
 		t.Fatalf("%s: undo: %v", what, err)
 	}
 	if got := content(t, back); !maps.Equal(got, files) {
 		t.Fatalf("%s: undone: %s", what, describe(got))
 	}
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	for range 2 {
 		if err := apply(fs, b()); err != nil {
 			t.Fatalf("%s: again: %v", what, err)
@@ -264,64 +265,64 @@ func examine(t *testing.T, what string, mem *vfs.MemFS, files, after map[string]
 // Once an engine has gone on behind the repair, or has changed what was to be cut, nothing is taken
 // back and nothing published.
 func TestUndoRefusesAfterAStart(t *testing.T) {
-	appendTo := func(fs base.FS, name string, p []byte) {
+	appendTo := func(fs fsys.FS, name string, p []byte) {
 		name = testData + "/raft-engine/" + name
-		b, err := base.ReadFile(fs, name)
+		b, err := fsys.ReadFile(fs, name)
 		if err != nil {
 			b = nil
 		}
-		must(t, base.WriteFileSync(fs, name, append(b, p...), ""))
+		must(t, fsys.WriteFileSync(fs, name, append(b, p...), ""))
 	}
 	b := script(t, put(2, "R", "new"))
 	more := nb().put(2, "R", "later").bytes(9)
 	for _, c := range []struct {
 		name, tail string
 		published  bool
-		spoil      func(fs base.FS)
+		spoil      func(fs fsys.FS)
 		refused    bool
 	}{
-		{"nothing happened", "zero tail", true, func(base.FS) {}, false},
-		{"the engine appended", "zero tail", true, func(fs base.FS) {
+		{"nothing happened", "zero tail", true, func(fsys.FS) {}, false},
+		{"the engine appended", "zero tail", true, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 9), more)
 		}, true},
-		{"the engine began the next file", "zero tail", true, func(fs base.FS) {
+		{"the engine began the next file", "zero tail", true, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 10), fileHeader(2))
 		}, true},
-		{"the new file is gone", "zero tail", true, func(fs base.FS) {
+		{"the new file is gone", "zero tail", true, func(fs fsys.FS) {
 			must(t, fs.Remove(testData+"/raft-engine/"+FileName(Append, 9)))
 		}, true},
-		{"the file before is gone", "zero tail", true, func(fs base.FS) {
+		{"the file before is gone", "zero tail", true, func(fs fsys.FS) {
 			must(t, fs.Remove(testData+"/raft-engine/"+FileName(Append, 8)))
 		}, true},
-		{"the file before grew", "zero tail", true, func(fs base.FS) {
+		{"the file before grew", "zero tail", true, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 8), []byte{1})
 		}, true},
-		{"the engine appended to a new last file", "bad header", true, func(fs base.FS) {
+		{"the engine appended to a new last file", "bad header", true, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 9), more)
 		}, true},
-		{"the engine wrote before publishing", "zero tail", false, func(fs base.FS) {
+		{"the engine wrote before publishing", "zero tail", false, func(fs fsys.FS) {
 			name := testData + "/raft-engine/" + FileName(Append, 8)
-			old, err := base.ReadFile(fs, name)
+			old, err := fsys.ReadFile(fs, name)
 			must(t, err)
 			at := bytes.LastIndexFunc(old, func(r rune) bool { return r != 0 }) + 100
 			old[at] = 7
-			must(t, base.WriteFileSync(fs, name, old, ""))
+			must(t, fsys.WriteFileSync(fs, name, old, ""))
 		}, true},
-		{"the engine cut its tail before publishing", "zero tail", false, func(fs base.FS) {
+		{"the engine cut its tail before publishing", "zero tail", false, func(fs fsys.FS) {
 			e := openData(t, fs)
 			f := e.report.Files[len(e.report.Files)-1]
 			must(t, fs.Truncate(f.Path, f.Valid))
 		}, false},
-		{"the engine began the file before publishing", "clean", false, func(fs base.FS) {
+		{"the engine began the file before publishing", "clean", false, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 9), fileHeader(2))
 		}, true},
-		{"the engine made the header anew before publishing", "no header", false, func(fs base.FS) {
+		{"the engine made the header anew before publishing", "no header", false, func(fs fsys.FS) {
 			appendTo(fs, FileName(Append, 9), fileHeader(1))
 		}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mem := dataDir(tails()[c.tail])
-			fs := base.NewMem(mem)
+			fs := fsys.NewMem(mem)
 			tx, _, err := begin(fs, b)
 			must(t, err)
 			if c.published {
@@ -329,22 +330,22 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 				must(t, tx.Finish(nil))
 			}
 			c.spoil(fs)
-			must(t, base.SyncDir(fs, testData+"/raft-engine"))
+			must(t, fsys.SyncDir(fs, testData+"/raft-engine"))
 			before := content(t, mem)
-			acts := map[string]func(tx *edit.Tx) error{"undo": func(tx *edit.Tx) error {
+			acts := map[string]func(tx *journal.Tx) error{"undo": func(tx *journal.Tx) error {
 				return tx.Undo(nil)
 			}}
 			if !c.published {
-				acts["publish"] = (*edit.Tx).Publish
+				acts["publish"] = (*journal.Tx).Publish
 			}
 			for what, act := range acts {
 				clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 					RNG: rand.New(rand.NewPCG(1, 1))})
-				tx, err := edit.Open(base.NewMem(clone), testData, "p1")
+				tx, err := journal.Open(fsys.NewMem(clone), testData, "p1")
 				must(t, err)
 				err = act(tx)
 				if (err != nil) != c.refused ||
-					err != nil && !errors.Is(err, base.ErrPlanMismatch) {
+					err != nil && !errors.Is(err, errs.ErrPlanMismatch) {
 					t.Errorf("%s: %v", what, err)
 				}
 				if got := content(t, clone); c.refused && !maps.Equal(got, before) {
@@ -357,8 +358,9 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 
 // A hard link of a file that is cut would lose the same bytes: no file can be both.
 func TestSavedFilesAreNotCut(t *testing.T) {
-	fs := base.NewMem(dataDir(tails()["zero tail"]))
-	tx, err := edit.Begin(fs, testData, "p1", "test", "plan", []string{testData + "/raft-engine"},
+	fs := fsys.NewMem(dataDir(tails()["zero tail"]))
+	tx, err := journal.Begin(fs, testData, "p1", "test", "plan",
+		[]string{testData + "/raft-engine"},
 		testTime)
 	must(t, err)
 	a, b := testData+"/raft-engine/"+FileName(Append, 7), testData+"/raft-engine/"+
@@ -373,7 +375,7 @@ func TestSavedFilesAreNotCut(t *testing.T) {
 	}
 	must(t, tx.Undo(nil))
 	must(t, tx.Discard())
-	if left, err := edit.List(fs, testData); err != nil || len(left) != 0 {
+	if left, err := journal.List(fs, testData); err != nil || len(left) != 0 {
 		t.Errorf("%v %v", left, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 func errIndex(want, got uint64) error {
@@ -88,7 +88,7 @@ func (c *blockCursor) readRaw(i uint32) ([]byte, error) {
 		c.closeFile()
 		f, err := c.e.fs.Open(lf.path)
 		if err != nil {
-			return nil, base.IO("open", lf.path, err)
+			return nil, errs.IO("open", lf.path, err)
 		}
 		c.file, c.fileIndex = f, ref.file
 	}
@@ -138,7 +138,7 @@ func (k *blockCache) offer(i uint32, raw []byte) {
 // corruptError places an error at the block that was loaded last.
 func (c *blockCursor) corruptError(err error) error {
 	ref := c.e.blocks[c.blockIndex]
-	return base.Corruptf(c.e.files[ref.file].path, ref.off, "%v", err)
+	return errs.Corruptf(c.e.files[ref.file].path, ref.off, "%v", err)
 }
 
 // VerifyBlocks reads every entries block that holds a live entry, in file order, and every live

@@ -11,7 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -58,7 +59,7 @@ func TestRecoveryMode(t *testing.T) {
 				if err != nil {
 					t.Errorf("not last: %v", err)
 				}
-			} else if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), c.not) {
+			} else if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(err.Error(), c.not) {
 				t.Errorf("not last: %v", err)
 			}
 			e, rep, err := newDir().write(FileName(Append, 1), c.first).rewrite(1).open()
@@ -149,14 +150,14 @@ func TestWhatIsALogFile(t *testing.T) {
 	write("0000000000000006.raftlog.reserved", batches(2, 6, nb().put(6, "R", "x")))
 	write("0000000000000006.raftlog.tikv-repair", batches(2, 6, nb().put(6, "R", "x")))
 	write("LOCK", nil)
-	e, rep, err := OpenEngine(base.NewOS(), dir, "")
+	e, rep, err := OpenEngine(fsys.NewOS(), dir, "")
 	must(t, err)
 	if got := dump(t, e); got != "3: R=x\n4: R=x\n5: R=x\n" || len(rep.Reserved) != 1 ||
 		len(rep.Ignored)+len(rep.Odd) != 0 {
 		t.Errorf("%q %+v", got, rep)
 	}
 	write("\xff", nil)
-	if _, rep, err = OpenEngine(base.NewOS(), dir, ""); err != nil || len(rep.Odd) != 1 {
+	if _, rep, err = OpenEngine(fsys.NewOS(), dir, ""); err != nil || len(rep.Odd) != 1 {
 		t.Errorf("%v %+v", err, rep)
 	}
 }
@@ -168,8 +169,8 @@ func TestSpillDir(t *testing.T) {
 	if err := d.fs.MkdirAll("/spill", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	fs := base.NewMem(d.fs)
-	if err := base.WriteFileSync(fs, "/spill/"+FileName(Append, 2),
+	fs := fsys.NewMem(d.fs)
+	if err := fsys.WriteFileSync(fs, "/spill/"+FileName(Append, 2),
 		batches(2, 2, nb().log(2, 7, 8, 6)), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +185,7 @@ func TestSpillDir(t *testing.T) {
 		dump(t, e) != "2: 9..9 term 6 from 9\n" {
 		t.Errorf("without spill: %v", err)
 	}
-	if err := base.WriteFileSync(fs, "/spill/"+FileName(Append, 3),
+	if err := fsys.WriteFileSync(fs, "/spill/"+FileName(Append, 3),
 		batches(2, 3, nb().log(4, 1, 2, 6)), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -195,11 +196,11 @@ func TestSpillDir(t *testing.T) {
 }
 
 func TestNoStore(t *testing.T) {
-	if _, _, err := newDir().write("LOCK", nil).open(); !errors.Is(err, base.ErrNotStore) {
+	if _, _, err := newDir().write("LOCK", nil).open(); !errors.Is(err, errs.ErrNotStore) {
 		t.Errorf("empty directory: %v", err)
 	}
-	if _, _, err := OpenEngine(base.NewMem(newDir().fs), "/missing", ""); !errors.Is(err,
-		base.ErrIO) {
+	if _, _, err := OpenEngine(fsys.NewMem(newDir().fs), "/missing", ""); !errors.Is(err,
+		errs.ErrIO) {
 		t.Errorf("missing directory: %v", err)
 	}
 }
@@ -250,7 +251,7 @@ func readAll(t *testing.T, d testDir, what string) (string, error) {
 			return got, nil
 		}
 	}
-	var te *base.Error
+	var te *errs.Error
 	if !errors.As(err, &te) {
 		t.Fatalf("%s: error without a class: %v", what, err)
 	}
@@ -280,9 +281,9 @@ func dumpRaw(t *testing.T, e *Engine) string {
 // typed error, or the state after a whole number of batches of the damaged file, never a mixture.
 func TestDamage(t *testing.T) {
 	d, _ := smallDir()
-	fs := base.NewMem(d.fs)
+	fs := fsys.NewMem(d.fs)
 	for _, name := range []string{FileName(Rewrite, 1), FileName(Append, 4), FileName(Append, 5)} {
-		content, err := base.ReadFile(fs, "/re/"+name)
+		content, err := fsys.ReadFile(fs, "/re/"+name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,7 @@ package raftlog
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -66,7 +66,7 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 		return Dropped{}, terms.Err
 	}
 	refuse := func(format string, args ...any) error {
-		return &base.Error{Class: base.ErrProblems, Op: "drop the tail", Region: d.Region,
+		return &errs.Error{Class: errs.ErrProblems, Op: "drop the tail", Region: d.Region,
 			Reason: fmt.Sprintf(format, args...)}
 	}
 	if !ok || term == 0 {
@@ -138,6 +138,6 @@ func checkIntactHistory(s Store, region, truncated, applied uint64) (raftstate.E
 }
 
 func missingEntryError(region, index uint64) error {
-	return &base.Error{Class: base.ErrProblems, Op: "keep the history of the log", Region: region,
+	return &errs.Error{Class: errs.ErrProblems, Op: "keep the history of the log", Region: region,
 		Reason: fmt.Sprintf("entry %d is not there", index)}
 }

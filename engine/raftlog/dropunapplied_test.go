@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -91,7 +92,7 @@ func TestDropUnapplied(t *testing.T) {
 				"none; log none"},
 	} {
 		mem := dataDir(dir())
-		fs := base.NewMem(mem)
+		fs := fsys.NewMem(mem)
 		s := openData(t, fs)
 		var b Batch
 		d, err := DropUnapplied(&b, s, Drop{Region: 2, Raft: c.raft, Apply: c.apply,
@@ -162,7 +163,7 @@ func TestDropUnappliedRefuses(t *testing.T) {
 		var b Batch
 		_, err := DropUnapplied(&b, s, Drop{Region: 2, Raft: c.raft, Apply: c.apply,
 			KeepHistory: c.keep})
-		if !errors.Is(err, base.ErrProblems) || !strings.Contains(err.Error(), c.want) ||
+		if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), c.want) ||
 			!b.Empty() {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -182,4 +183,4 @@ func TestDropUnappliedOfANewRegion(t *testing.T) {
 	}
 }
 
-var _ Sink = (*edit.Tx)(nil)
+var _ Sink = (*journal.Tx)(nil)

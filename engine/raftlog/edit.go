@@ -8,14 +8,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Sink receives the new files of an edit and the changes to old files. edit.Tx is a Sink. A dry run
-// uses one that only counts.
+// Sink receives the new files of an edit and the changes to old files. journal.Tx is a Sink. A dry
+// run uses one that only counts.
 type Sink interface {
 	// Create opens a new file under its staged name.
 	Create(final string) (vfs.File, error)
@@ -78,7 +78,7 @@ type EditCounts struct {
 func OpenDB(db *rocks.DB) (Store, error) {
 	cf := db.CF(defaultCF)
 	if cf == nil {
-		return nil, base.Corruptf(db.State.Path, 0, "a raft database without the column family %q",
+		return nil, errs.Corruptf(db.State.Path, 0, "a raft database without the column family %q",
 			defaultCF)
 	}
 	return &dbStore{rocksStore: rocksStore{&dbKV{cf: cf}}, db: db}, nil
@@ -100,9 +100,9 @@ func PlanEdit(s Store, b *Batch, now time.Time) (Edit, error) {
 		const rewriteAll = false
 		return planRocks(s, b, out, now, rewriteAll)
 	}
-	return nil, &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit",
+	return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "plan raft edit",
 		Reason: fmt.Sprintf("a %T can only be read", s),
-		Advice: advice.Words("open the raft database with OpenDB")}
+		Advice: hint.Words("open the raft database with OpenDB")}
 }
 
 // noRegion is the region of an error that concerns no single region.
@@ -110,7 +110,7 @@ const noRegion = 0
 
 // readBackError returns the error for an edited store with unexpected content.
 func readBackError(region uint64, format string, args ...any) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "read the edited raft log back", Region: region,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "read the edited raft log back", Region: region,
 		Reason: fmt.Sprintf(format, args...)}
 }
 

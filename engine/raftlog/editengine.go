@@ -5,8 +5,9 @@ import (
 	"io"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // engineEdit implements Edit for raft-engine. raft-engine replays its log files in order when it
@@ -102,7 +103,7 @@ func (p *engineEdit) choosePaths() error {
 		}
 	}
 	if p.seq > maxSeq {
-		return base.Unsupportedf(p.final, "file number %d leaves no room for the names that follow",
+		return errs.Unsupportedf(p.final, "file number %d leaves no room for the names that follow",
 			p.seq)
 	}
 	p.next = name(p.seq + 1)
@@ -111,10 +112,10 @@ func (p *engineEdit) choosePaths() error {
 		free = append(free, p.final)
 	}
 	for _, f := range free {
-		if there, err := base.Exists(e.fs, f); err != nil {
+		if there, err := fsys.Exists(e.fs, f); err != nil {
 			return err
 		} else if there {
-			return base.Unsupportedf(f,
+			return errs.Unsupportedf(f,
 				"there is already a file with the name of a future log file")
 		}
 	}
@@ -126,12 +127,12 @@ func (p *engineEdit) choosePaths() error {
 // log. A new state on top would make a guess permanent. Also, a server could then open the
 // directory only with a setting that may change before it starts.
 func skippedBatchesError(f *FileReport) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "plan raft edit", Path: f.Path, Offset: f.Valid,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "plan raft edit", Path: f.Path, Offset: f.Valid,
 		Reason: fmt.Sprintf("%s; %d bytes are skipped there because %s is %q, and newer files "+
 			"follow: raft states may be older than what the replicas have promised, so nothing "+
 			"is written to this raft store",
 			f.Stop, f.Size-f.Valid, ModeSetting, TolerateAny),
-		Advice: advice.Words("restore the file from a copy; without one, let the other replicas " +
+		Advice: hint.Words("restore the file from a copy; without one, let the other replicas " +
 			"serve and add this store again")}
 }
 
@@ -147,11 +148,11 @@ func (p *engineEdit) checkAllowed(outcomes []*outcome) error {
 			// version 1, and panics if it replays an entry below that index.
 			first, have := p.e.appendFirst[op.region]
 			if p.version == 1 && have && op.entries[0].Index < first && !cleaned[op.region] {
-				return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.final,
+				return &errs.Error{Class: errs.ErrUnsupported, Op: "plan raft edit", Path: p.final,
 					Region: op.region,
 					Reason: fmt.Sprintf("entry %d lies below the first one of the append files, "+
 						"%d: TiKV 6.1.0 does not start on such a file", op.entries[0].Index, first),
-					Advice: advice.Words("clean the region and write its entire log again")}
+					Advice: hint.Words("clean the region and write its entire log again")}
 			}
 		}
 	}
@@ -163,7 +164,7 @@ func (p *engineEdit) checkAllowed(outcomes []*outcome) error {
 		}
 		for _, k := range p.e.Keys(o.region) {
 			if _, again := o.put.get(string(k)); !again && string(k) != stateKey {
-				return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.final,
+				return &errs.Error{Class: errs.ErrUnsupported, Op: "plan raft edit", Path: p.final,
 					Region: o.region,
 					Reason: fmt.Sprintf("the region has the key %X besides its raft state: "+
 						"cleaning it would lose what raftstore-v2 keeps there", k)}
@@ -215,8 +216,8 @@ func stageLog(sink Sink, final, like, next string, write func(io.Writer) error) 
 	if err != nil {
 		return err
 	}
-	if err := base.Finish(f, write(f)); err != nil {
-		return base.IO("write", final, err)
+	if err := fsys.Finish(f, write(f)); err != nil {
+		return errs.IO("write", final, err)
 	}
 	if err := sink.Add(final, like); err != nil {
 		return err
@@ -240,7 +241,7 @@ func (p *engineEdit) Published() (Store, error) { return p.openAndVerify(p.e.fs)
 
 // openAndVerify reads the new file, and compares the result with what was there before and with the
 // batch.
-func (p *engineEdit) openAndVerify(fs base.FS) (Store, error) {
+func (p *engineEdit) openAndVerify(fs fsys.FS) (Store, error) {
 	after, rep, err := Open(fs, p.e.dir, Options{SpillDir: p.e.spill, Mode: p.e.requestedMode,
 		Salvage: p.e.mode == Salvage, Before: p.e})
 	if err != nil {

@@ -1,13 +1,12 @@
 package raftlog
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -15,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file handles raft logs that TiKV keeps in a RocksDB, and not in raft-engine. dbKV reads the
-// records. rocksEdit implements Edit: it writes one new SST and a new MANIFEST.
+// This file handles raft logs that TiKV keeps in a RocksDB, and not in raft-engine. rockskv.go reads
+// the records. rocksEdit implements Edit: it writes one new SST and a new MANIFEST.
 
 // defaultCF is the one column family of a raft RocksDB.
 const defaultCF = "default"
@@ -38,92 +37,6 @@ func (s *dbStore) Close() error {
 		return s.db.Close()
 	}
 	return nil
-}
-
-// dbKV shows a column family as a KV.
-//
-// Most callers look up one region after the other. So dbKV keeps a stream open: the block that it
-// has decoded also has the next regions. If the stream is in use or damaged, each lookup opens its
-// own, which reads only the SSTs that it needs.
-type dbKV struct {
-	cf *rocks.CF
-	mu sync.Mutex // of the fields below
-	// stream is the shared stream. The first jump opens it and sets opened; it stays nil if that
-	// fails.
-	stream *rocks.Stream
-	opened bool
-}
-
-// jump moves the open stream to the first record at or after key. It returns nil if that fails.
-func (k *dbKV) jump(key []byte) *rocks.Stream {
-	if !k.opened {
-		k.opened = true
-		// Ignore the error: the caller then reads without the shared stream, and meets the error
-		// again if it concerns that lookup.
-		k.stream, _ = k.cf.NewStream(nil, nil, nil)
-	}
-	if k.stream == nil {
-		return nil
-	}
-	k.stream.Jump(key)
-	if k.stream.Err() != nil {
-		return nil
-	}
-	return k.stream
-}
-
-func (k *dbKV) Get(key []byte) ([]byte, bool, error) {
-	// Try the shared iterator if it is free. Unless it finds a plain value, do a normal lookup.
-	if k.mu.TryLock() {
-		defer k.mu.Unlock()
-		v := k.jump(key)
-		found := v != nil && v.Valid() && bytes.Equal(v.User(), key)
-		if found && v.Kind() != ikey.KindBlobIndex {
-			return bytes.Clone(v.Value()), true, nil
-		}
-	}
-	v, kind, ok, err := k.cf.Get(key)
-	if err != nil && err == k.cf.GapAt(key) {
-		// As in raft-engine, a state is missing if damage has taken it. The database lists the gap.
-		return nil, false, nil
-	}
-	if ok && kind == ikey.KindBlobIndex {
-		return nil, false, errBlob(key)
-	}
-	return v, ok, err
-}
-
-func (k *dbKV) Scan(start, end []byte, fn func(key, value []byte) error) error {
-	if k.mu.TryLock() {
-		defer k.mu.Unlock()
-		if v := k.jump(start); v != nil {
-			return scanTo(v, v.Valid(), end, fn)
-		}
-	}
-	v, err := k.cf.NewStream(start, end, nil)
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return scanTo(v, v.First(), end, fn)
-}
-
-// scanTo calls fn for the records from the current one, if there is one, to end.
-func scanTo(v *rocks.Stream, ok bool, end []byte, fn func(key, value []byte) error) error {
-	for ; ok && (end == nil || bytes.Compare(v.User(), end) < 0); ok = v.Next() {
-		if v.Kind() == ikey.KindBlobIndex {
-			return errBlob(v.User())
-		}
-		if err := fn(v.User(), v.Value()); err != nil {
-			return err
-		}
-	}
-	return v.Err()
-}
-
-func errBlob(key []byte) error {
-	return &base.Error{Class: base.ErrUnsupported, Op: "read raft log", Key: bytes.Clone(key),
-		Reason: "the raft database keeps values in Titan blob files"}
 }
 
 // rocksEdit adds one L0 SST to a raft RocksDB. The SST has the content of the WALs and the
@@ -161,13 +74,13 @@ func planRocks(s *dbStore, b *Batch, outcomes []*outcome, now time.Time, rewrite
 		return p, nil
 	}
 	if err := s.db.Log.Err(); err != nil && !rewriteAll {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "plan raft edit", Path: s.db.WALDir,
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "plan raft edit", Path: s.db.WALDir,
 			Err:    err,
 			Reason: "the write-ahead logs of the raft database are damaged"}
 	}
 	for _, name := range s.db.Names() {
 		if name != defaultCF && !s.db.CF(name).Log().Empty() {
-			return nil, base.Unsupportedf(s.db.Dir, "the raft database has the column family %q "+
+			return nil, errs.Unsupportedf(s.db.Dir, "the raft database has the column family %q "+
 				"with records in its write-ahead logs", name)
 		}
 	}
@@ -178,7 +91,7 @@ func planRocks(s *dbStore, b *Batch, outcomes []*outcome, now time.Time, rewrite
 		}
 	}
 	if end := p.run.Number(s.db.LastSeq + 1); end > ikey.MaxSeq {
-		return nil, base.Unsupportedf(s.db.Dir, "the sequence numbers are used up")
+		return nil, errs.Unsupportedf(s.db.Dir, "the sequence numbers are used up")
 	}
 	p.run.Sort()
 	var err error
@@ -204,7 +117,7 @@ func (p *rocksEdit) addRecords(o *outcome) error {
 	}
 	for _, pair := range o.put {
 		if k := pair.key; k != stateKey {
-			return &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit", Path: p.s.db.Dir,
+			return &errs.Error{Class: errs.ErrUnsupported, Op: "plan raft edit", Path: p.s.db.Dir,
 				Region: o.region,
 				Reason: fmt.Sprintf("a raft database has no place for the key %X", k)}
 		}
@@ -332,7 +245,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 		return err
 	}
 	// The new MANIFEST gets the owner and the mode of the file like.
-	like, err := base.Like(db.FS, db.State.Path)
+	like, err := fsys.Like(db.FS, db.State.Path)
 	if err != nil {
 		return err
 	}
@@ -346,7 +259,7 @@ func (p *rocksEdit) Stage(sink Sink) error {
 		save = append(save, l.Path)
 	}
 	if p.rewriteAll { // what is gone already cannot be saved
-		if save, err = base.Existing(db.FS, save); err != nil {
+		if save, err = fsys.Existing(db.FS, save); err != nil {
 			return err
 		}
 	}
@@ -402,8 +315,8 @@ func (p *rocksEdit) writeSST(sink Sink) (*sst.Meta, error) {
 		return w.Finish()
 	}
 	meta, err := writeRecords(sst.NewWriter(f, o))
-	if err := base.Finish(f, err); err != nil {
-		return nil, base.IO("write", p.sstPath, err)
+	if err := fsys.Finish(f, err); err != nil {
+		return nil, errs.IO("write", p.sstPath, err)
 	}
 	return &meta, sink.Add(p.sstPath, like)
 }
@@ -427,7 +340,7 @@ func (p *rocksEdit) sstOptions() (o sst.WriterOptions, like string, err error) {
 	}
 	o = sst.WriterOptions{CFID: cf.Meta.ID, CFName: defaultCF}
 	if newest == nil || p.rewriteAll { // the old tables may be damaged
-		like, err = base.Like(p.s.db.FS, p.s.db.State.Path)
+		like, err = fsys.Like(p.s.db.FS, p.s.db.State.Path)
 		if err != nil {
 			return o, "", err
 		}

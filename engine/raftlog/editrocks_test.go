@@ -10,8 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -19,7 +20,7 @@ import (
 )
 
 // openRaftDB reads the raft RocksDB of a fixture in memory.
-func openRaftDB(tb testing.TB, fs base.FS) *dbStore {
+func openRaftDB(tb testing.TB, fs fsys.FS) *dbStore {
 	tb.Helper()
 	db, err := rocks.Open(fs, testData+"/raft", rocks.Options{})
 	must(tb, err)
@@ -108,7 +109,7 @@ func rocksBatch(t *testing.T, s Store, was map[string]string) (b *Batch, want ma
 
 func TestRocksEdit(t *testing.T) {
 	mem := fixtures.CrashMem(t, "single-raftdb")
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	s := openRaftDB(t, fs)
 	was := rows(t, s.kv)
 	before := tree(t, fs, testData+"/raft")
@@ -119,9 +120,9 @@ func TestRocksEdit(t *testing.T) {
 	if sum.Regions == 0 || sum.Deleted == 0 || sum.Entries == 0 || p.Bytes() == 0 || p.Empty() {
 		t.Errorf("%+v", sum)
 	}
-	tx, err := edit.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
+	tx, err := journal.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
 	must(t, err)
-	if _, err := p.Staged(edit.StagedSuffix); err == nil {
+	if _, err := p.Staged(journal.StagedSuffix); err == nil {
 		t.Error("read back before it was staged")
 	}
 	must(t, stage(tx, p))
@@ -183,7 +184,7 @@ func readsBlocksOnce(t *testing.T, s *dbStore) {
 }
 
 // tree is the content of a directory.
-func tree(tb testing.TB, fs base.FS, dir string) map[string]string {
+func tree(tb testing.TB, fs fsys.FS, dir string) map[string]string {
 	tb.Helper()
 	names, err := fs.List(dir)
 	must(tb, err)
@@ -193,7 +194,7 @@ func tree(tb testing.TB, fs base.FS, dir string) map[string]string {
 		if st, err := fs.Stat(p); err != nil || st.IsDir() {
 			continue
 		}
-		b, err := base.ReadFile(fs, p)
+		b, err := fsys.ReadFile(fs, p)
 		must(tb, err)
 		out[n] = string(b)
 	}
@@ -209,7 +210,7 @@ func TestRocksEditRandom(t *testing.T) {
 	if ok, err := vfs.Clone(src, mem, testData+"/raft", testData+"/raft"); err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	for round := 0; round < 12; round++ {
 		s := openRaftDB(t, fs)
 		want := rows(t, s.kv)
@@ -224,7 +225,7 @@ func TestRocksEditRandom(t *testing.T) {
 		p, err := PlanEdit(s, b, testTime)
 		must(t, err)
 		id := fmt.Sprintf("p%d", round)
-		tx, err := edit.Begin(fs, testData, id, "test", "plan", p.Dirs(), testTime)
+		tx, err := journal.Begin(fs, testData, id, "test", "plan", p.Dirs(), testTime)
 		must(t, err)
 		must(t, stage(tx, p))
 		must(t, tx.Publish())
@@ -283,18 +284,18 @@ func randomStep(t *testing.T, rng *rand.Rand, b *Batch, want map[string]string, 
 }
 
 func TestRocksEditRefuses(t *testing.T) {
-	fs := base.NewMem(fixtures.Mem(t, "single-raftdb"))
+	fs := fsys.NewMem(fixtures.Mem(t, "single-raftdb"))
 	s := openRaftDB(t, fs)
 	ids, err := s.Regions()
 	must(t, err)
 	if _, err := PlanEdit(s, script(t, put(ids[0], "x", "y")), testTime); !errors.Is(err,
-		base.ErrUnsupported) || !strings.Contains(err.Error(), "no place for the key") {
+		errs.ErrUnsupported) || !strings.Contains(err.Error(), "no place for the key") {
 		t.Errorf("another key: %v", err)
 	}
 	_, last, _, err := s.Bounds(ids[1])
 	must(t, err)
 	if _, err := PlanEdit(s, script(t, entries(t, ids[1], last+2, last+2, 9)),
-		testTime); !errors.Is(err, base.ErrUnsupported) {
+		testTime); !errors.Is(err, errs.ErrUnsupported) {
 		t.Errorf("a hole: %v", err)
 	}
 	p, err := PlanEdit(s, &Batch{}, testTime)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -19,7 +19,7 @@ const stateKey = "\x52"
 // Engine is a stopped raft-engine directory. It keeps 12 bytes per entry and opens files when
 // entries are read. Several goroutines may read at the same time.
 type Engine struct {
-	fs base.FS
+	fs fsys.FS
 	// files are the live files, rewrite queue first. Open sets them, and blocks and groups.
 	files []logFile
 	// blocks says where the entries of each log batch are, in the order of the files.

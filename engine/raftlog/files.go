@@ -11,7 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Queue is one of the two independent sequences of files.
@@ -116,12 +117,12 @@ type listing struct {
 
 // scanDirs lists the log files of raft-engine's directories: the main one, and its spill-dir if
 // there is one. It merges them by number, and drops the files before a hole in the numbers.
-func scanDirs(fs base.FS, dirs ...string) (listing, error) {
+func scanDirs(fs fsys.FS, dirs ...string) (listing, error) {
 	var l listing
 	for _, dir := range dirs {
 		names, err := fs.List(dir)
 		if err != nil {
-			return l, base.IO("list", dir, err)
+			return l, errs.IO("list", dir, err)
 		}
 		slices.Sort(names)
 		for _, name := range names {
@@ -136,7 +137,7 @@ func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 				continue // a dangling symbolic link is no file to the engine
 			}
 			if err != nil {
-				return l, base.IO("stat", path, err)
+				return l, errs.IO("stat", path, err)
 			}
 			if !st.Mode().IsRegular() {
 				continue

@@ -11,7 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -185,7 +186,7 @@ func TestRaftEngineEqualsTikvCtl(t *testing.T) {
 		}
 		mem := fixtures.Mem(t, archive)
 		for _, dir := range fixtures.Stores(t, archive) {
-			if ok, _ := base.Exists(fixtures.Disk(mem), dir+"/raft-engine"); !ok {
+			if ok, _ := fsys.Exists(fixtures.Disk(mem), dir+"/raft-engine"); !ok {
 				continue
 			}
 			t.Run(archive+dir, func(t *testing.T) {
@@ -219,10 +220,10 @@ func TestRaftEngineEqualsTikvCtl(t *testing.T) {
 }
 
 func TestEncryptedIsRefusedByName(t *testing.T) {
-	_, _, err := OpenEngine(base.NewMem(fixtures.Mem(t, "single-encrypted")), "/data/raft-engine",
+	_, _, err := OpenEngine(fsys.NewMem(fixtures.Mem(t, "single-encrypted")), "/data/raft-engine",
 		"")
 	if err == nil || !strings.Contains(err.Error(), "encrypted at rest") ||
-		base.ErrUnsupported != err.(*base.Error).Class {
+		errs.ErrUnsupported != err.(*errs.Error).Class {
 		t.Fatalf("got %v", err)
 	}
 }

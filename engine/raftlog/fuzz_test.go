@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -59,7 +59,7 @@ func FuzzFile(f *testing.F) {
 func openFuzzed(t *testing.T, content []byte) {
 	e, rep, err := newDir().write(FileName(Append, 5), content).open()
 	if err != nil {
-		if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Fatal(err)
 		}
 		return
@@ -80,7 +80,7 @@ func openFuzzed(t *testing.T, content []byte) {
 			next = x.Index + 1
 			return nil
 		})
-		if err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Fatal(err)
 		}
 	}

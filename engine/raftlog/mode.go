@@ -3,8 +3,8 @@ package raftlog
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 )
 
 // Mode is raft-engine's setting recovery-mode: what an engine does at its start with bytes that do
@@ -57,13 +57,13 @@ func (m Mode) checkTolerated(lf *logFile, last bool, off int64, cause error) err
 		return nil
 	}
 	if m != Absolute {
-		return base.Corruptf(lf.path, off, "%v; newer files follow this one, so TiKV does not "+
+		return errs.Corruptf(lf.path, off, "%v; newer files follow this one, so TiKV does not "+
 			"open this raft-engine either", cause)
 	}
-	err := base.Corruptf(lf.path, off,
+	err := errs.Corruptf(lf.path, off,
 		"%v; TiKV does not open this raft-engine either, because %s is %q", cause, ModeSetting, m)
 	if last {
-		err.Advice = advice.Say("a TiKV that was killed, or stopped by SIGTERM, leaves such an "+
+		err.Advice = hint.Say("a TiKV that was killed, or stopped by SIGTERM, leaves such an "+
 			"end of its last file behind; to read and start without it, "+
 			"set %s to %q in TiKV's configuration and in last_tikv.toml", ModeSetting, TolerateTail)
 	}

@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 )
 
 func TestParseMode(t *testing.T) {
@@ -24,7 +25,7 @@ func TestParseMode(t *testing.T) {
 }
 
 func (d testDir) openMode(m Mode) (*Engine, *Report, error) {
-	return OpenEngineMode(base.NewMem(d.fs), "/re", "", m)
+	return OpenEngineMode(fsys.NewMem(d.fs), "/re", "", m)
 }
 
 // The table of the three modes: each damage in the last append file, and in one that another
@@ -82,14 +83,14 @@ func TestRecoveryModes(t *testing.T) {
 			} {
 				e, rep, err := x.d.openMode(x.mode)
 				if x.want == refuses {
-					if !errors.Is(err, base.ErrCorrupt) {
+					if !errors.Is(err, errs.ErrCorrupt) {
 						t.Errorf("%s, %s: %v", x.what, x.mode, err)
 						continue
 					}
-					advice := strings.Contains(base.Next(err), ModeSetting)
+					advice := strings.Contains(errs.Next(err), ModeSetting)
 					if strings.Contains(err.Error(), ModeSetting) != (x.mode == Absolute) ||
 						advice != (x.mode == Absolute && x.what == "last") {
-						t.Errorf("%s, %s: %v; %s", x.what, x.mode, err, base.Next(err))
+						t.Errorf("%s, %s: %v; %s", x.what, x.mode, err, errs.Next(err))
 					}
 					continue
 				}
@@ -129,7 +130,7 @@ func TestRecoveryModesOfTheRewriteQueue(t *testing.T) {
 		{inner, TolerateAny, "2: R=old\n4: R=y\n5: R=z\n"},
 	} {
 		e, _, err := x.d.openMode(x.mode)
-		if x.want == "" && !errors.Is(err, base.ErrCorrupt) ||
+		if x.want == "" && !errors.Is(err, errs.ErrCorrupt) ||
 			x.want != "" && (err != nil || dump(t, e) != x.want) {
 			t.Errorf("%s: %v, want %q", x.mode, err, x.want)
 		}
@@ -140,7 +141,7 @@ func TestRecoveryModesOfTheRewriteQueue(t *testing.T) {
 func TestSkippedEntriesLeaveAHole(t *testing.T) {
 	content := batches(2, 1, nb().log(2, 5, 6, 6), nb().log(2, 7, 8, 6))
 	d := newDir().write(FileName(Append, 1), content[:len(content)-1]).log(2, nb().log(2, 9, 9, 6))
-	if _, _, err := d.openMode(TolerateAny); !errors.Is(err, base.ErrCorrupt) ||
+	if _, _, err := d.openMode(TolerateAny); !errors.Is(err, errs.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "memtable has a hole: entry 9 after 6") {
 		t.Errorf("%v", err)
 	}
@@ -184,7 +185,7 @@ func TestEditsUnderEachMode(t *testing.T) {
 			{"inner rewrite tail", newDir().write(FileName(Rewrite, 1), dirty).rewrite(2).log(1,
 				nb().put(2, "R", "z")), m == TolerateAny, false},
 		} {
-			fs := base.NewMem(dataDir(c.d))
+			fs := fsys.NewMem(dataDir(c.d))
 			e, rep, err := OpenEngineMode(fs, testData+"/raft-engine", "", m)
 			if (err == nil) != c.opens {
 				t.Fatalf("%s, %s: %v", c.name, m, err)
@@ -194,9 +195,9 @@ func TestEditsUnderEachMode(t *testing.T) {
 			}
 			p, err := PlanEdit(e, &b, testTime)
 			if slices.ContainsFunc(rep.Files, func(f FileReport) bool { return f.Skipped }) {
-				if !errors.Is(err, base.ErrCorrupt) ||
+				if !errors.Is(err, errs.ErrCorrupt) ||
 					!strings.Contains(err.Error(), "nothing is written to this raft store") ||
-					base.Next(err) == "" {
+					errs.Next(err) == "" {
 					t.Errorf("%s, %s: %v", c.name, m, err)
 				}
 				// What asks for nothing is still allowed: other parts of a store can be repaired.
@@ -209,7 +210,7 @@ func TestEditsUnderEachMode(t *testing.T) {
 				t.Fatalf("%s, %s: %v %+v", c.name, m, err, p)
 			}
 			// The edited directory opens under every mode, with the same content.
-			tx, err := edit.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
+			tx, err := journal.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
 			must(t, err)
 			must(t, stage(tx, p))
 			must(t, tx.Publish())

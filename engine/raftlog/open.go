@@ -8,8 +8,9 @@ import (
 	"os"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
@@ -36,14 +37,14 @@ type Options struct {
 }
 
 // OpenEngineMode is Open with a recovery mode and no other option.
-func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Report, error) {
+func OpenEngineMode(fs fsys.FS, dir, spillDir string, mode Mode) (*Engine, *Report, error) {
 	return Open(fs, dir, Options{SpillDir: spillDir, Mode: mode})
 }
 
 // Open reads a raft-engine directory as TiKV does: the rewrite queue, then the append queue over
 // it. Errors: class ErrCorrupt where TiKV would refuse to open, ErrUnsupported for files that are
 // encrypted or of a newer format, ErrNotStore when there is no log file, ErrIO.
-func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
+func Open(fs fsys.FS, dir string, o Options) (*Engine, *Report, error) {
 	mode := cmp.Or(o.Mode, TolerateTail)
 	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: memtables{},
 		appended: memtables{},
@@ -119,7 +120,7 @@ func (r *recovery) listFiles() (listing, error) {
 		return l, nil
 	}
 	if empty {
-		return l, &base.Error{Class: base.ErrNotStore, Op: "open raft-engine", Path: r.dir,
+		return l, &errs.Error{Class: errs.ErrNotStore, Op: "open raft-engine", Path: r.dir,
 			Reason: "it holds no .raftlog and no .rewrite file"}
 	}
 	return l, refuseEncrypted(r.fs, &l)
@@ -131,7 +132,7 @@ func (r *recovery) listFiles() (listing, error) {
 //
 // An encrypted store looks like that if its file dictionary is lost. The test must come before the
 // replay, because the default recovery mode takes a last file with a bad header for empty.
-func refuseEncrypted(fs base.FS, l *listing) error {
+func refuseEncrypted(fs fsys.FS, l *listing) error {
 	badFile := ""
 	for q := range l.queues {
 		for i := range l.queues[q] {
@@ -152,21 +153,21 @@ func refuseEncrypted(fs base.FS, l *listing) error {
 	if badFile == "" {
 		return nil
 	}
-	err := base.Unsupportedf(badFile, "no file has raft-engine's header: they are encrypted at "+
+	err := errs.Unsupportedf(badFile, "no file has raft-engine's header: they are encrypted at "+
 		"rest, and file.dict is lost")
-	err.Advice = advice.Words("restore file.dict from a copy")
+	err.Advice = hint.Words("restore file.dict from a copy")
 	return err
 }
 
 // readHead returns the first n bytes of a file, or all of a shorter one.
-func readHead(fs base.FS, lf *logFile, n int) ([]byte, error) {
+func readHead(fs fsys.FS, lf *logFile, n int) ([]byte, error) {
 	f, err := fs.Open(lf.path)
 	if err != nil {
-		return nil, base.IO("open", lf.path, err)
+		return nil, errs.IO("open", lf.path, err)
 	}
 	defer f.Close()
 	head := make([]byte, min(int64(n), lf.size))
-	return head, base.ReadFullAt(f, lf.path, head, 0)
+	return head, fsys.ReadFullAt(f, lf.path, head, 0)
 }
 
 // isUnsupported tells whether a scan has stopped at bytes of a newer TiKV, and not at damage.
@@ -264,7 +265,7 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 		}
 		refusal := r.mode.checkTolerated(&lf, last, scanned.valid, scanned.bad)
 		if report.Unsupported {
-			refusal = base.UnknownTypef(lf.path, scanned.valid, "%v", scanned.bad)
+			refusal = errs.UnknownTypef(lf.path, scanned.valid, "%v", scanned.bad)
 		}
 		if refusal != nil {
 			r.salvageIfAllowed()
@@ -292,7 +293,7 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 // after entry 10. TiKV usually panics there. With several recovery threads it may not: each thread
 // replays a part of the files, and a later Clean or Compact can hide the hole.
 func replayError(path string, off int64, cause error) error {
-	return base.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
+	return errs.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
 		"several raft-engine.recovery-threads, may start without noticing", cause)
 }
 
@@ -303,11 +304,11 @@ func (e *Engine) classifyTail(lf *logFile, off int64) (Tail, error) {
 	}
 	f, err := e.fs.Open(lf.path)
 	if err != nil {
-		return "", base.IO("open", lf.path, err)
+		return "", errs.IO("open", lf.path, err)
 	}
 	defer f.Close()
 	b := make([]byte, min(lf.size-off, 64<<10))
-	if err := base.ReadFullAt(f, lf.path, b, off); err != nil {
+	if err := fsys.ReadFullAt(f, lf.path, b, off); err != nil {
 		return "", err
 	}
 	// Zeros that follow data in one block of an encrypted file look like noise.

@@ -3,7 +3,8 @@ package raftlog
 import (
 	"encoding/binary"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Outline describes one file of raft-engine, so that its place among the others can be found.
@@ -15,10 +16,10 @@ type Outline struct {
 }
 
 // ReadOutline reads a file as file number seq. The result is nil if no batch can be read.
-func ReadOutline(fs base.FS, path string, seq uint64) (*Outline, error) {
+func ReadOutline(fs fsys.FS, path string, seq uint64) (*Outline, error) {
 	st, err := fs.Stat(path)
 	if err != nil {
-		return nil, base.IO("stat", path, err)
+		return nil, errs.IO("stat", path, err)
 	}
 	o := &Outline{first: map[uint64]uint64{}, next: map[uint64]uint64{}}
 	lf := &logFile{seq: seq, path: path, size: st.Size()}
@@ -59,15 +60,15 @@ func (o *Outline) Continues(before *Outline) bool {
 
 // NumberOf returns the number that a file has mixed into its checksums: the low 32 bits. It is 0
 // for a file of version 1. ok is false if the file is not of raft-engine, or has no batch.
-func NumberOf(fs base.FS, path string) (seq uint64, ok bool, err error) {
+func NumberOf(fs fsys.FS, path string) (seq uint64, ok bool, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return 0, false, base.IO("open", path, err)
+		return 0, false, errs.IO("open", path, err)
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return 0, false, base.IO("stat", path, err)
+		return 0, false, errs.IO("stat", path, err)
 	}
 	if st.Size() < int64(headerLenV2+batchHeaderLen) {
 		return 0, false, nil

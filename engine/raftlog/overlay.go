@@ -7,13 +7,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // overlay shows a directory as it will be after publishing: staged files have their final names,
 // and truncated files their new length. It is read only.
 type overlay struct {
-	base.FS
+	fsys.FS
 	staged map[string]string // final path → staged path
 	size   map[string]int64  // path → bytes that stay
 	gone   map[string]bool   // paths of files that will be removed
@@ -59,7 +60,7 @@ func (o overlay) Create(name string, _ vfs.DiskWriteCategory) (vfs.File, error) 
 }
 
 func (o overlay) Truncate(name string, _ int64) error {
-	return base.IO("truncate", name, errReadOnly)
+	return errs.IO("truncate", name, errReadOnly)
 }
 
 func (o overlay) Rename(_, name string) error {

@@ -8,8 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 )
 
 // A staged file that is not what was to be written is found before anything is published, and so is
@@ -39,29 +40,30 @@ func TestReadBack(t *testing.T) {
 		"a region that stayed":        other(nb().log(2, 10, 11, 8), nb().put(2, "R", "new")),
 	} {
 		mem := dataDir(tails()["zero tail"])
-		fs := base.NewMem(mem)
+		fs := fsys.NewMem(mem)
 		tx, p, err := begin(fs, b())
 		must(t, err)
 		final := p.Summary().File
-		content, err := base.ReadFile(fs, final+edit.StagedSuffix)
+		content, err := fsys.ReadFile(fs, final+journal.StagedSuffix)
 		must(t, err)
-		must(t, base.WriteFileSync(fs, final+edit.StagedSuffix, spoil(slices.Clone(content)), ""))
-		if _, err := p.Staged(edit.StagedSuffix); err == nil {
+		must(t, fsys.WriteFileSync(fs, final+journal.StagedSuffix, spoil(slices.Clone(content)),
+			""))
+		if _, err := p.Staged(journal.StagedSuffix); err == nil {
 			t.Errorf("%s: not found before publishing", name)
 		}
-		if err := tx.Publish(); !errors.Is(err, base.ErrPlanMismatch) {
+		if err := tx.Publish(); !errors.Is(err, errs.ErrPlanMismatch) {
 			t.Errorf("%s: published: %v", name, err)
 		}
-		clone := base.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
+		clone := fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 			RNG: rand.New(rand.NewPCG(1, 1))}))
-		again, err := edit.Open(clone, testData, "p1")
+		again, err := journal.Open(clone, testData, "p1")
 		must(t, err)
 		if err := again.Undo(nil); err != nil {
 			t.Errorf("%s: undo: %v", name, err)
 		}
-		must(t, base.WriteFileSync(fs, final+edit.StagedSuffix, content, ""))
+		must(t, fsys.WriteFileSync(fs, final+journal.StagedSuffix, content, ""))
 		must(t, tx.Publish())
-		must(t, base.WriteFileSync(fs, final, spoil(slices.Clone(content)), ""))
+		must(t, fsys.WriteFileSync(fs, final, spoil(slices.Clone(content)), ""))
 		if _, err := p.Published(); err == nil {
 			t.Errorf("%s: not found after publishing", name)
 		}
@@ -70,7 +72,7 @@ func TestReadBack(t *testing.T) {
 
 // The view of what is not published yet is for reading.
 func TestOverlayIsReadOnly(t *testing.T) {
-	o := overlay{FS: base.NewMem(dataDir(tails()["clean"]))}
+	o := overlay{FS: fsys.NewMem(dataDir(tails()["clean"]))}
 	_, err := o.Create("/x", vfs.WriteCategoryUnspecified)
 	for what, err := range map[string]error{"create": err, "truncate": o.Truncate("/x", 0),
 		"rename": o.Rename("/x", "/y"), "remove": o.Remove("/x")} {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -18,7 +18,7 @@ import (
 //	… N-1 | N | N+1 [ours]       after the rename: TiKV still does not start
 //	N+1 [ours]                   after the old files are removed
 type Renewal struct {
-	fs  base.FS
+	fs  fsys.FS
 	old Store
 	b   *Batch
 	// outcomes are the expected states of the regions that b changes.
@@ -45,7 +45,7 @@ type Renewal struct {
 // copied. If a needed entry cannot be read, b must delete the region's log and state with Clean.
 //
 // If old is a RocksDB instead of raft-engine, the result is an edit that rewrites it as one SST.
-func PlanRenewal(fs base.FS, old Store, dir string, replaced []string,
+func PlanRenewal(fs fsys.FS, old Store, dir string, replaced []string,
 	needed func(region uint64) uint64, b *Batch, now time.Time) (Edit, error) {
 	expected, err := b.outcomes(old)
 	if err != nil {
@@ -83,14 +83,14 @@ func (r *Renewal) Summary() EditCounts {
 
 // Stage writes the new file into sink, under a temporary name.
 func (r *Renewal) Stage(sink Sink) error {
-	if err := base.MakeDir(r.fs, r.dir); err != nil {
+	if err := fsys.MakeDir(r.fs, r.dir); err != nil {
 		return err
 	}
-	// like is the file whose owner and mode the new file gets. If the directory is empty, base.Like
+	// like is the file whose owner and mode the new file gets. If the directory is empty, fsys.Like
 	// returns the directory itself. Then look in its parent.
-	like, err := base.Like(r.fs, r.fs.PathJoin(r.dir, "LOCK"))
+	like, err := fsys.Like(r.fs, r.fs.PathJoin(r.dir, "LOCK"))
 	if like == r.dir {
-		like, err = base.Like(r.fs, r.fs.PathJoin(r.fs.PathDir(r.dir), "LOCK"))
+		like, err = fsys.Like(r.fs, r.fs.PathJoin(r.fs.PathDir(r.dir), "LOCK"))
 	}
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (r *Renewal) Staged(suffix string) (Store, error) {
 func (r *Renewal) Published() (Store, error) { return r.openAndVerify(r.fs) }
 
 // openAndVerify reads the new store, and compares its regions with the old ones and the batch.
-func (r *Renewal) openAndVerify(fs base.FS) (Store, error) {
+func (r *Renewal) openAndVerify(fs fsys.FS) (Store, error) {
 	const noSpillDir = ""
 	after, _, err := OpenEngineMode(fs, r.dir, noSpillDir, Absolute)
 	if err != nil {

@@ -4,7 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // resume lets Open skip the files of raft-engine that it has replayed before. For example, a repair
@@ -72,7 +73,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 
 // endsAtValid tells whether a file has lost the bytes after its last good batch, and nothing else.
 // It reads that batch back.
-func endsAtValid(fs base.FS, listed, old logFile, rep FileReport) (bool, error) {
+func endsAtValid(fs fsys.FS, listed, old logFile, rep FileReport) (bool, error) {
 	// rep.Valid is the offset after the last good batch. If a torn batch was cut off, a full replay
 	// would verify the entries of the batch that is now the last. So its result could differ.
 	if listed.size != rep.Valid || rep.Torn || rep.BadHeader != "" || rep.Batches == 0 {
@@ -80,7 +81,7 @@ func endsAtValid(fs base.FS, listed, old logFile, rep FileReport) (bool, error) 
 	}
 	f, err := fs.Open(listed.path)
 	if err != nil {
-		return false, base.IO("open", listed.path, err)
+		return false, errs.IO("open", listed.path, err)
 	}
 	defer f.Close()
 	b := new(batch)

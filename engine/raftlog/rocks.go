@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -39,7 +39,7 @@ func (r rocksStore) first(start, end []byte) (key []byte, err error) {
 }
 
 func badKey(key []byte) error {
-	err := base.Corruptf("", 0, "this key does not belong into a raft database")
+	err := errs.Corruptf("", 0, "this key does not belong into a raft database")
 	err.Key = append([]byte{}, key...)
 	return err
 }
@@ -103,7 +103,7 @@ func rocksEntry(region, index uint64, raw []byte) (raftstate.Entry, error) {
 		err = errIndex(index, e.Index)
 	}
 	if err != nil {
-		ce := base.Corruptf("", 0, "%v", err)
+		ce := errs.Corruptf("", 0, "%v", err)
 		ce.Region, ce.Key = region, raftstate.RaftLogKey(region, index)
 		return e, ce
 	}

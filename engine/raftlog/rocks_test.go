@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -147,7 +147,7 @@ func TestRocksRefusesForeignKeys(t *testing.T) {
 	m := &memKV{}
 	m.put(foreign, nil)
 	s, _ := OpenRocks(m)
-	if _, err := s.Regions(); !errors.Is(err, base.ErrCorrupt) ||
+	if _, err := s.Regions(); !errors.Is(err, errs.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "01020000000000000003") {
 		t.Errorf("got %v", err)
 	}
@@ -155,7 +155,7 @@ func TestRocksRefusesForeignKeys(t *testing.T) {
 	m.put(raftstate.RaftLogKey(3, 7), entryBytes(6, 8, ""))
 	s, _ = OpenRocks(m)
 	err := s.Entries(3, 0, 100, func(raftstate.Entry) error { return nil })
-	if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(),
+	if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(err.Error(),
 		"index 7 says that it is 8") {
 		t.Errorf("got %v", err)
 	}

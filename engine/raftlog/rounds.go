@@ -4,7 +4,7 @@ import (
 	"context"
 	"unsafe"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -36,7 +36,7 @@ type rounds struct {
 	// filling is the round that add appends to. replaying is the round before it. start swaps them.
 	filling, replaying []heldBatch
 	size               int         // bytes of filling
-	busy               *base.Group // the goroutines that work on replaying; nil if there are none
+	busy               *fsys.Group // the goroutines that work on replaying; nil if there are none
 }
 
 // add queues b, and starts the round if it is full. To avoid a copy, it takes the buffers of b, and
@@ -71,7 +71,7 @@ func (r *rounds) start() error {
 	// Free the spare buffers that add has not reused. They are not counted in roundSize.
 	clear(round[len(round):cap(round)])
 	r.filling, r.replaying, r.size = r.replaying[:0], round, 0
-	r.busy, _ = base.NewGroup(context.Background())
+	r.busy, _ = fsys.NewGroup(context.Background())
 	r.busy.Go(func() error {
 		for i := range round {
 			if err := r.replay(&round[i].batch, round[i].block); err != nil {
@@ -113,7 +113,7 @@ func (p *historyBuilder) addRound(round []heldBatch, threads int) error {
 		return nil
 	}
 	parts := min(threads, len(round))
-	return base.InOrder(threads, parts, func(i int, then base.Then) error {
+	return fsys.InOrder(threads, parts, func(i int, then fsys.Then) error {
 		part := round[i*len(round)/parts : (i+1)*len(round)/parts]
 		var plain []byte // eachAdmin reuses this buffer for each decoded block
 		for k := range part {

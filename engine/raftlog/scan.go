@@ -7,7 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // This file reads one log file of raft-engine; scanFile is the entry point. After the file header
@@ -56,7 +57,7 @@ func (w *window) get(off int64, n int) ([]byte, error) {
 		}
 		have := copy(w.buf, kept)
 		w.n = 0
-		if err := base.ReadFullAt(w.f, w.path, w.buf[have:want], off+int64(have)); err != nil {
+		if err := fsys.ReadFullAt(w.f, w.path, w.buf[have:want], off+int64(have)); err != nil {
 			return nil, err
 		}
 		w.at, w.n = off, want
@@ -157,7 +158,7 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 			return err
 		}
 		copy(b.section, v)
-	} else if err := base.ReadFullAt(w.f, w.path, b.section, start); err != nil {
+	} else if err := fsys.ReadFullAt(w.f, w.path, b.section, start); err != nil {
 		return err
 	}
 	if b.items, err = decodeItems(b.items, b.section); err != nil {
@@ -200,11 +201,11 @@ const (
 // final batch holds: if its entries block is broken the batch counts as not written (raft-engine
 // 0.4.0 and later; src/file_pipe_log/reader.rs). err is an I/O error or one of fn; bad content is
 // in the result. If entries is true, each batch comes with its entries block.
-func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (fileScan, error) {
+func scanFile(fs fsys.FS, lf *logFile, entries bool, fn func(b *batch) error) (fileScan, error) {
 	var s fileScan
 	f, err := fs.Open(lf.path)
 	if err != nil {
-		return s, base.IO("open", lf.path, err)
+		return s, errs.IO("open", lf.path, err)
 	}
 	defer f.Close()
 	w := newWindow(f, lf.path, lf.size)
@@ -347,5 +348,5 @@ func readBlock(w *window, ref block, buf []byte) ([]byte, error) {
 		return append(buf[:0], w.buf[ref.off-w.at:][:ref.len]...), nil
 	}
 	raw := make([]byte, ref.len)
-	return raw, base.ReadFullAt(w.f, w.path, raw, ref.off)
+	return raw, fsys.ReadFullAt(w.f, w.path, raw, ref.off)
 }

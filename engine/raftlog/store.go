@@ -1,12 +1,12 @@
 // Package raftlog reads and changes the raft store of a stopped TiKV: raft-engine files or a raft
 // RocksDB. Store and PlanEdit work the same for both. The package never writes to a file that an
-// engine reads. An edit stages new files, and package edit publishes them.
+// engine reads. An edit stages new files, and package journal publishes them.
 package raftlog
 
 import (
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -76,7 +76,7 @@ func Readable(s Store, region, from, to uint64, bad func(error),
 		if err == nil {
 			return nil
 		}
-		if fnErr != nil || !base.Unreadable(err) {
+		if fnErr != nil || !errs.Unreadable(err) {
 			return err
 		}
 		bad(err)
@@ -87,10 +87,10 @@ func Readable(s Store, region, from, to uint64, bad func(error),
 
 // withRegion names the region in an error that lacks it.
 func withRegion(err error, region uint64) error {
-	if e, ok := err.(*base.Error); ok && e.Region == 0 {
+	if e, ok := err.(*errs.Error); ok && e.Region == 0 {
 		e.Region = region
 	}
 	return err
 }
 
-func isCorrupt(err error) bool { return errors.Is(err, base.ErrCorrupt) }
+func isCorrupt(err error) bool { return errors.Is(err, errs.ErrCorrupt) }

@@ -13,8 +13,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -233,7 +234,7 @@ const testData = "/data"
 
 func dataDir(d testDir) *vfs.MemFS {
 	fs := vfs.NewCrashableMem()
-	mfs := base.NewMem(fs)
+	mfs := fsys.NewMem(fs)
 	if err := fs.MkdirAll(testData+"/raft-engine", 0o755); err != nil {
 		panic(err)
 	}
@@ -242,23 +243,23 @@ func dataDir(d testDir) *vfs.MemFS {
 		panic(err)
 	}
 	for _, n := range names {
-		b, err := base.ReadFile(base.NewMem(d.fs), "/re/"+n)
+		b, err := fsys.ReadFile(fsys.NewMem(d.fs), "/re/"+n)
 		if err == nil {
-			err = base.WriteFileSync(mfs, testData+"/raft-engine/"+n, b, "")
+			err = fsys.WriteFileSync(mfs, testData+"/raft-engine/"+n, b, "")
 		}
 		if err != nil {
 			panic(err)
 		}
 	}
 	for _, p := range []string{testData + "/raft-engine", testData, "/"} {
-		if err := base.SyncDir(mfs, p); err != nil {
+		if err := fsys.SyncDir(mfs, p); err != nil {
 			panic(err)
 		}
 	}
 	return fs
 }
 
-func openData(tb testing.TB, fs base.FS) *Engine {
+func openData(tb testing.TB, fs fsys.FS) *Engine {
 	tb.Helper()
 	e, _, err := OpenEngine(fs, testData+"/raft-engine", "")
 	must(tb, err)
@@ -268,7 +269,7 @@ func openData(tb testing.TB, fs base.FS) *Engine {
 var testTime = time.Date(2026, 9, 21, 12, 0, 0, 0, time.UTC)
 
 // begin plans and stages a batch.
-func begin(fs base.FS, b *Batch) (*edit.Tx, Edit, error) {
+func begin(fs fsys.FS, b *Batch) (*journal.Tx, Edit, error) {
 	e, _, err := OpenEngine(fs, testData+"/raft-engine", "")
 	if err != nil {
 		return nil, nil, err
@@ -277,18 +278,18 @@ func begin(fs base.FS, b *Batch) (*edit.Tx, Edit, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	tx, err := edit.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
+	tx, err := journal.Begin(fs, testData, "p1", "test", "plan", p.Dirs(), testTime)
 	if err != nil {
 		return nil, nil, err
 	}
 	return tx, p, stage(tx, p)
 }
 
-func stage(tx *edit.Tx, p Edit) error {
+func stage(tx *journal.Tx, p Edit) error {
 	if err := p.Stage(tx); err != nil {
 		return err
 	}
-	s, err := p.Staged(edit.StagedSuffix)
+	s, err := p.Staged(journal.StagedSuffix)
 	if err != nil {
 		return err
 	}
@@ -363,7 +364,7 @@ func TestEngineEdit(t *testing.T) {
 		} {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
 				mem := dataDir(d)
-				fs := base.NewMem(mem)
+				fs := fsys.NewMem(mem)
 				if got := dump(t, openData(t, fs)); got != tailsHold {
 					t.Fatalf("before: %s", got)
 				}
@@ -424,7 +425,7 @@ func TestEngineEditPlacesTheFile(t *testing.T) {
 		must(t, err)
 		p, err := PlanEdit(e, script(t, put(2, "R", "y")), testTime)
 		if err != nil {
-			if !strings.Contains(err.Error(), c.want) || !errors.Is(err, base.ErrUnsupported) {
+			if !strings.Contains(err.Error(), c.want) || !errors.Is(err, errs.ErrUnsupported) {
 				t.Errorf("%s: %v", c.name, err)
 			}
 			continue
@@ -437,9 +438,9 @@ func TestEngineEditPlacesTheFile(t *testing.T) {
 
 	d := newDir().log(3, nb().put(2, "R", "x"))
 	must(t, d.fs.MkdirAll("/spill", 0o755))
-	must(t, base.WriteFileSync(base.NewMem(d.fs), "/spill/"+FileName(Append, 4),
+	must(t, fsys.WriteFileSync(fsys.NewMem(d.fs), "/spill/"+FileName(Append, 4),
 		append(batches(2, 4, nb().put(2, "R", "y")), 0, 0), ""))
-	e, _, err := OpenEngine(base.NewMem(d.fs), "/re", "/spill")
+	e, _, err := OpenEngine(fsys.NewMem(d.fs), "/re", "/spill")
 	must(t, err)
 	p, err := PlanEdit(e, script(t, put(2, "R", "z")), testTime)
 	must(t, err)
@@ -478,7 +479,7 @@ func TestEngineEditRefuses(t *testing.T) {
 			}
 			continue
 		}
-		if p, err := PlanEdit(e, c.b, testTime); !errors.Is(err, base.ErrUnsupported) ||
+		if p, err := PlanEdit(e, c.b, testTime); !errors.Is(err, errs.ErrUnsupported) ||
 			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v %v", c.name, p, err)
 		}
@@ -491,7 +492,7 @@ func TestEngineEditRefuses(t *testing.T) {
 		t.Error(err)
 	}
 	s, _ := OpenRocks(&memKV{})
-	if _, err := PlanEdit(s, script(t, clean(2)), testTime); !errors.Is(err, base.ErrUnsupported) {
+	if _, err := PlanEdit(s, script(t, clean(2)), testTime); !errors.Is(err, errs.ErrUnsupported) {
 		t.Errorf("a store that cannot be changed: %v", err)
 	}
 	p, err := PlanEdit(e, &Batch{}, testTime)

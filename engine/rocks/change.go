@@ -8,7 +8,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -76,7 +76,7 @@ func (db *DB) FreeNumber() (uint64, error) {
 	for _, dir := range []string{db.Dir, db.WALDir} {
 		names, err := db.FS.List(dir)
 		if err != nil {
-			return 0, base.IO("list", dir, err)
+			return 0, errs.IO("list", dir, err)
 		}
 		for _, name := range names {
 			if _, no, ok := manifest.ParseFileName(name); ok {

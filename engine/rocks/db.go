@@ -14,7 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
@@ -27,7 +27,7 @@ import (
 //
 // Invariant: every sequence in the view <= LastSeq <= ikey.MaxSeq.
 type DB struct {
-	FS          base.FS
+	FS          fsys.FS
 	Dir, WALDir string
 	State       *manifest.State
 	// Log is the report of the replay of the write-ahead logs.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -16,7 +16,7 @@ func TestOpenRealStores(t *testing.T) {
 	for _, name := range []string{"single-default", "single-levels", "single-lz4-ranges",
 		"single-titan", "raw-v2"} {
 		t.Run(name, func(t *testing.T) {
-			fs := base.NewMem(fixtures.Mem(t, name))
+			fs := fsys.NewMem(fixtures.Mem(t, name))
 			db, err := rocks.Open(fs, "/data/db", rocks.Options{})
 			if err != nil {
 				t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -27,8 +27,8 @@ func TestCheckTableAsksTheFilter(t *testing.T) {
 		t.Run("extractor "+o.PrefixExtractor,
 			func(t *testing.T) {
 				mem := vfs.NewMem()
-				fs := base.NewMem(mem)
-				f, err := fs.Create("000001.sst", base.DiskWriteCategory)
+				fs := fsys.NewMem(mem)
+				f, err := fs.Create("000001.sst", fsys.DiskWriteCategory)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -57,7 +57,7 @@ func TestCheckTableAsksTheFilter(t *testing.T) {
 				if bad := found(); len(bad) > 0 {
 					t.Fatal(bad)
 				}
-				whole, err := base.ReadFile(fs, "000001.sst")
+				whole, err := fsys.ReadFile(fs, "000001.sst")
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -74,7 +74,7 @@ func TestCheckTableAsksTheFilter(t *testing.T) {
 				bits[at] &= bits[at] - 1
 				sum := crc32.Checksum(filter[:len(filter)-4], crc32.MakeTable(crc32.Castagnoli))
 				binary.LittleEndian.PutUint32(filter[len(filter)-4:], (sum>>15|sum<<17)+0xa282ead8)
-				if err := base.WriteFileSync(fs, "000001.sst", whole, ""); err != nil {
+				if err := fsys.WriteFileSync(fs, "000001.sst", whole, ""); err != nil {
 					t.Fatal(err)
 				}
 				if bad := found(); len(bad) != 1 || bad[0].Rule != 3 ||

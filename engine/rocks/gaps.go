@@ -10,7 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -138,7 +139,7 @@ func (db *DB) addGapsOfTornTables() {
 		for _, cf := range db.State.CFs {
 			if t.CF == cf.ID && t.SmallestSeq < firstWALSeq {
 				db.gaps.add(Gap{cf.Name, t.Path, t.Number, t.Smallest.User, t.Largest.User,
-					base.Corruptf(t.Path, 0, "the end of the SST is missing")})
+					errs.Corruptf(t.Path, 0, "the end of the SST is missing")})
 			}
 		}
 	}
@@ -158,12 +159,12 @@ func (db *DB) addGapsOfLostTables() {
 		for _, l := range db.Rebuilt.Lost {
 			if l.CF == cf.ID && !db.isCoveredByWALs(cf.Name, l.FileMeta) {
 				db.gaps.add(Gap{cf.Name, l.Path, l.Number, l.Smallest.User, l.Largest.User,
-					base.Corruptf(l.Path, 0, "the SST was in the database, and it does not open")})
+					errs.Corruptf(l.Path, 0, "the SST was in the database, and it does not open")})
 			}
 		}
 		for _, path := range db.Rebuilt.Unreadable {
 			db.gaps.add(Gap{CF: cf.Name, Path: path, Last: []byte{0xFF},
-				Err: base.Corruptf(path, 0, "no table can be read from it")})
+				Err: errs.Corruptf(path, 0, "no table can be read from it")})
 		}
 	}
 }
@@ -251,7 +252,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 	var mu sync.Mutex
 	damaged := map[uint64]bool{}
 	heads := map[*CF]*Heads{} // summaries of the tables' properties, collected on the way
-	g, _ := base.NewGroup(context.Background())
+	g, _ := fsys.NewGroup(context.Background())
 	g.SetLimit(max(1, threads))
 	for _, cf := range db.cfs {
 		h := &Heads{bounds: make(map[uint64]Bound, len(cf.Files()))}
@@ -263,7 +264,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 			g.Go(func() error {
 				fs := db.FS
 				if f.Size >= minDirect {
-					fs = base.ReadDirect(fs)
+					fs = fsys.ReadDirect(fs)
 				}
 				found := checkTable(fs, db.TablePath(f.Number), cf.Meta.Name, f, nil,
 					func(r *sst.Reader) {
@@ -276,7 +277,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 					return nil
 				}
 				// A violation without Err is damage, too: readable records break a rule.
-				if err := found[0].Err; err != nil && !base.Unreadable(err) {
+				if err := found[0].Err; err != nil && !errs.Unreadable(err) {
 					return err
 				}
 				mu.Lock()

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -93,7 +94,7 @@ func (db *DB) findLost() error {
 	}
 	names, err := db.FS.List(db.Dir)
 	if err != nil {
-		return base.IO("list", db.Dir, err)
+		return errs.IO("list", db.Dir, err)
 	}
 	there := make(map[uint64]bool, len(names)) // true: exists as .sst; false: only as .ldb
 	for _, name := range names {
@@ -137,7 +138,7 @@ func (cf *CF) Lost() []LostTable {
 }
 
 // Heads reads the ends of all live tables of the family once, in parallel. If tables are lost, it
-// returns the heads of the others and an error that base.Unreadable accepts.
+// returns the heads of the others and an error that errs.Unreadable accepts.
 func (cf *CF) Heads() (*Heads, error) {
 	cf.headsMu.Lock()
 	defer cf.headsMu.Unlock()
@@ -159,7 +160,7 @@ func (cf *CF) Heads() (*Heads, error) {
 			return nil
 		}
 		head, err := in.read(files[i].FileMeta)
-		if base.Unreadable(err) {
+		if errs.Unreadable(err) {
 			lost[i] = err
 			return ph.Did(1)
 		}
@@ -177,7 +178,7 @@ func (cf *CF) Heads() (*Heads, error) {
 	}
 	// Each goroutine claims headBatch files at a time.
 	var next atomic.Int64
-	g, _ := base.NewGroup(context.Background())
+	g, _ := fsys.NewGroup(context.Background())
 	for range min(headReaders, (len(files)+headBatch-1)/headBatch) {
 		g.Go(func() error {
 			in := newHeadsReader(cf)

@@ -3,7 +3,7 @@ package rocks_test
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -11,11 +11,11 @@ import (
 // A write-ahead log in the middle is all zeros, as after ddrescue. Some column families have
 // flushed newer records, so a repair keeps all that can be read, and knows that rows are missing.
 func TestLogOfZeros(t *testing.T) {
-	fs := base.NewMem(fixtures.Mem(t, "single-levels"))
+	fs := fsys.NewMem(fixtures.Mem(t, "single-levels"))
 	const path = "/data/db/000163.log"
 	st, err := fs.Stat(path)
 	if err == nil {
-		err = base.WriteFileSync(fs, path, make([]byte, st.Size()), "")
+		err = fsys.WriteFileSync(fs, path, make([]byte, st.Size()), "")
 	}
 	if err != nil {
 		t.Fatal(err)

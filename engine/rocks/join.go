@@ -4,7 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
@@ -26,7 +27,7 @@ type Piece struct {
 //
 // The view has the tables of all pieces, each cut to the range of its piece. Sequences of different
 // databases are never compared, because no key is in two pieces. Close the view before the pieces.
-func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) (*DB, error) {
+func Join(fs fsys.FS, dir string, families []string, pieces []Piece, o Options) (*DB, error) {
 	edits := []*manifest.Edit{}
 	for id, name := range families[1:] { // a new state already has family 0
 		edits = append(edits, &manifest.Edit{CF: uint32(id + 1), AddCF: &name})
@@ -41,7 +42,7 @@ func Join(fs base.FS, dir string, families []string, pieces []Piece, o Options) 
 				continue
 			}
 			if !cf.log.Empty() {
-				return nil, base.Unsupportedf(p.DB.WALDir, "the write-ahead log has records")
+				return nil, errs.Unsupportedf(p.DB.WALDir, "the write-ahead log has records")
 			}
 			lastSeq = max(lastSeq, p.DB.LastSeq)
 			depth := 0 // number of sorted runs of the piece so far

@@ -6,8 +6,9 @@ import (
 	"os"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
@@ -176,29 +177,29 @@ const spillBlock = 32 << 10
 
 // moveToFile writes the run as a table into the spill directory and empties the run. Of several
 // records with the same internal key it writes one.
-func (s Spill) moveToFile(fs base.FS, name string, run *Run) (path string, err error) {
+func (s Spill) moveToFile(fs fsys.FS, name string, run *Run) (path string, err error) {
 	if s.Temp != "" {
 		defer func() { err = s.explainTempDirError(err) }()
-		exists, err := base.Exists(fs, s.Temp)
+		exists, err := fsys.Exists(fs, s.Temp)
 		if err != nil {
 			return "", err
 		}
 		if !exists {
-			return "", base.IO("find", s.Temp, os.ErrNotExist)
+			return "", errs.IO("find", s.Temp, os.ErrNotExist)
 		}
 	}
 	if err := fs.MkdirAll(s.Dir, 0o700); err != nil {
-		return "", base.IO("create directory", s.Dir, err)
+		return "", errs.IO("create directory", s.Dir, err)
 	}
-	path = fs.PathJoin(s.Dir, name+base.SpillSuffix)
-	f, err := fs.Create(path, base.DiskWriteCategory)
+	path = fs.PathJoin(s.Dir, name+fsys.SpillSuffix)
+	f, err := fs.Create(path, fsys.DiskWriteCategory)
 	if err != nil {
-		return "", base.IO("create", path, err)
+		return "", errs.IO("create", path, err)
 	}
-	f = base.WriteDirect(f)
+	f = fsys.WriteDirect(f)
 	writeErr := writeRun(sst.NewWriter(f, sst.WriterOptions{BlockSize: spillBlock}), run)
 	if err := errors.Join(writeErr, f.Close()); err != nil {
-		return "", base.IO("write", path, err)
+		return "", errs.IO("write", path, err)
 	}
 	run.reset()
 	return path, nil
@@ -225,12 +226,12 @@ func writeRun(w *sst.Writer, run *Run) error {
 // explainTempDirError makes clear that a file operation failed in the directory for temporary
 // files, not in the store.
 func (s Spill) explainTempDirError(err error) error {
-	if !errors.Is(err, base.ErrIO) {
+	if !errors.Is(err, errs.ErrIO) {
 		return err
 	}
-	return &base.Error{Class: base.ErrIO, Op: "write records that exceed --memory",
+	return &errs.Error{Class: errs.ErrIO, Op: "write records that exceed --memory",
 		Path: s.Temp, Err: err,
-		Advice: advice.Words("set TMPDIR to a directory with free space, or raise --memory")}
+		Advice: hint.Words("set TMPDIR to a directory with free space, or raise --memory")}
 }
 
 // spillLog moves the log records of a family from memory into a file.
@@ -272,11 +273,11 @@ func (db *DB) finishLog(cf *CF) error {
 }
 
 // clear deletes the spill directory.
-func (s Spill) clear(fs base.FS) error {
+func (s Spill) clear(fs fsys.FS) error {
 	if s.Dir == "" {
 		return nil
 	}
-	exists, err := base.Exists(fs, s.Dir)
+	exists, err := fsys.Exists(fs, s.Dir)
 	if err != nil && s.Temp != "" {
 		return nil // no file was written into a temporary directory that cannot be read
 	}
@@ -286,5 +287,5 @@ func (s Spill) clear(fs base.FS) error {
 	if !exists {
 		return nil
 	}
-	return base.IO("remove", s.Dir, fs.RemoveAll(s.Dir))
+	return errs.IO("remove", s.Dir, fs.RemoveAll(s.Dir))
 }

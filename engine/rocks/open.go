@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 )
@@ -77,7 +78,7 @@ type Options struct {
 //
 // Damaged logs are no error: see DB.Log, the report of the replay, and DB.Salvaged. A caller that
 // writes must refuse damaged logs, unless the operator accepts them.
-func Open(fs base.FS, dir string, o Options) (*DB, error) {
+func Open(fs fsys.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
 		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
 		joinedPaths: o.joinedPaths,
@@ -125,7 +126,7 @@ func (db *DB) loadFamilies(o Options) error {
 	if o.Logged && db.Rebuilt == nil {
 		names, err := db.FS.List(db.Dir)
 		if err != nil {
-			return base.IO("list", db.Dir, err)
+			return errs.IO("list", db.Dir, err)
 		}
 		db.witness = db.State.Witness(names) // the evidence of which logs must exist
 	}

@@ -5,7 +5,8 @@ import (
 	"math/big"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -28,7 +29,7 @@ const repairer = "DB Repairer"
 func (o Origin) ByRepair() bool { return o.DB == repairer }
 
 // ReadOrigin reads the properties of an SST.
-func ReadOrigin(fs base.FS, path string) (Origin, error) {
+func ReadOrigin(fs fsys.FS, path string) (Origin, error) {
 	r, err := sst.Open(fs, path, sst.ReaderOptions{LargestSeq: ikey.MaxSeq, IgnoreStoredSeq: true})
 	if err != nil {
 		return Origin{}, err
@@ -96,13 +97,13 @@ func foreignTo(f *manifest.FileMeta) func(*sst.Properties) bool {
 
 // Whole tells whether an SST reads without damage, and has the size, the keys and the sequence
 // numbers that the MANIFEST says.
-func Whole(fs base.FS, path string, f *manifest.FileMeta) (bool, error) {
+func Whole(fs fsys.FS, path string, f *manifest.FileMeta) (bool, error) {
 	const unknownCF = ""
 	violations := checkTable(fs, path, unknownCF, LevelFile{FileMeta: f}, nil, func(*sst.Reader) {})
 	if len(violations) == 0 {
 		return true, nil
 	}
-	if err := violations[0].Err; err != nil && !base.Unreadable(err) {
+	if err := violations[0].Err; err != nil && !errs.Unreadable(err) {
 		return false, err // the check has failed, which does not show damage
 	}
 	return false, nil

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -144,7 +144,7 @@ func (db *DB) External(cf, path string) (*External, error) {
 func (x *External) read(r *sst.Reader) (err error) {
 	seq, global := r.GlobalSeq()
 	if !global {
-		return base.Unsupportedf(x.Path, "the SST was not made to be ingested")
+		return errs.Unsupportedf(x.Path, "the SST was not made to be ingested")
 	}
 	x.hasStoredSeq = seq != 0
 	if err := r.VerifyChecksums(); err != nil {

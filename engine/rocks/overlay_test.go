@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -19,7 +19,7 @@ import (
 // external writes a table to be ingested, with value for each of the keys.
 func external(t *testing.T, fs vfs.FS, path string, keys []string, value string) {
 	t.Helper()
-	f, err := base.NewMem(fs).Create(path, base.DiskWriteCategory)
+	f, err := fsys.NewMem(fs).Create(path, fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestOverlayKeepsTheOrder(t *testing.T) {
 	for round := range uint64(fixtures.Sample(12, 60)) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		fs := fixtures.Mem(t, "single-levels")
-		db, err := Open(base.NewMem(fs), "/data/db",
+		db, err := Open(fsys.NewMem(fs), "/data/db",
 			Options{Spill: Spill{Dir: "/spill", Limit: 4 << 10 << (round % 3 * 8)}})
 		if err != nil {
 			t.Fatal(err)
@@ -190,7 +190,7 @@ func getsStopAtTheFirst(t *testing.T, cf *CF, want map[string]string) (bottom in
 
 // The MANIFEST of a draft gives an ingested table its own epoch, by sequence.
 func TestDraftOrdersBySequence(t *testing.T) {
-	db, err := Open(base.NewMem(fixtures.Mem(t, "single-levels")), "/data/db", Options{})
+	db, err := Open(fsys.NewMem(fixtures.Mem(t, "single-levels")), "/data/db", Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

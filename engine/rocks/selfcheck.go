@@ -8,7 +8,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -117,7 +118,7 @@ func (db *DB) SelfCheckWith(o SelfCheckOptions) []Violation {
 		}
 	}
 	// Each task collects its own violations, so their order does not depend on the threads.
-	g, _ := base.NewGroup(context.Background())
+	g, _ := fsys.NewGroup(context.Background())
 	g.SetLimit(max(1, o.Threads))
 	for _, t := range tasks {
 		g.Go(func() error {
@@ -183,13 +184,13 @@ func (c *selfCheck) checkMeta(cf *CF, f LevelFile) {
 // CheckTable reads one table at path completely, as SelfCheckWith does with a live file: checksums,
 // order, boundaries, sequences. In addition it asks the filter for every key, because TiKV cannot
 // find a key that the filter denies. Use it for tables that this tool has written.
-func CheckTable(fs base.FS, path, cf string, f LevelFile,
+func CheckTable(fs fsys.FS, path, cf string, f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error) []Violation {
-	return checkTable(base.ReadDirect(fs), path, cf, f, batch, func(*sst.Reader) {})
+	return checkTable(fsys.ReadDirect(fs), path, cf, f, batch, func(*sst.Reader) {})
 }
 
 // checkTable is CheckTable without ReadDirect. It calls opened with the table.
-func checkTable(fs base.FS, path, cf string, f LevelFile,
+func checkTable(fs fsys.FS, path, cf string, f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error,
 	opened func(*sst.Reader)) []Violation {
 	c := &selfCheck{o: SelfCheckOptions{Batch: batch}}
@@ -241,7 +242,7 @@ func (c *selfCheck) checkPresent(cf *CF, f LevelFile) {
 	switch {
 	case err != nil:
 		c.violations = append(c.violations, Violation{Rule: RuleFiles, CF: name, Path: path,
-			Err: base.IO("stat", path, err)})
+			Err: errs.IO("stat", path, err)})
 	case f.Size != 0 && uint64(st.Size()) != f.Size:
 		c.add(RuleFiles, name, path, "file has %d bytes, the MANIFEST says %d", st.Size(), f.Size)
 	}
@@ -310,7 +311,7 @@ func (c *selfCheck) readAll(name, path string, f LevelFile, r *sst.Reader) {
 	}
 	if err := in.Err(); err != nil {
 		rule := RuleBounds
-		if errors.Is(err, base.ErrIO) {
+		if errors.Is(err, errs.ErrIO) {
 			rule = RuleFiles
 		}
 		c.violations = append(c.violations, Violation{Rule: rule, CF: name, Path: path, Err: err})
@@ -441,7 +442,7 @@ func (c *selfCheck) checkFileNumbers() {
 		names, err := c.db.FS.List(dir)
 		if err != nil {
 			c.violations = append(c.violations,
-				Violation{Rule: RuleNextFile, Path: dir, Err: base.IO("list", dir, err)})
+				Violation{Rule: RuleNextFile, Path: dir, Err: errs.IO("list", dir, err)})
 			continue
 		}
 		for _, n := range names {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
@@ -13,7 +13,7 @@ import (
 // Used and calls Flush, which moves the records into a temporary SST. Spools.Each reads all records
 // back.
 type Spool struct {
-	fs   base.FS
+	fs   fsys.FS
 	temp Spill
 	name string
 	// files are the paths that Flush has written, in key order.
@@ -27,7 +27,7 @@ type Spool struct {
 
 // NewSpool returns a spool whose file names begin with name. If s has no directory, all records
 // stay in memory.
-func NewSpool(fs base.FS, s Spill, name string) *Spool {
+func NewSpool(fs fsys.FS, s Spill, name string) *Spool {
 	return &Spool{fs: fs, temp: s, name: name}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -160,7 +160,7 @@ func TestStreamGivesWhatIsVisible(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fs := fixtures.Disk(fixtures.Mem(t, name))
 			dir := "/data/db"
-			if ok, err := base.Exists(fs, dir); err != nil || !ok {
+			if ok, err := fsys.Exists(fs, dir); err != nil || !ok {
 				dir = "/store0/db"
 			}
 			db, err := rocks.Open(fs, dir, rocks.Options{})

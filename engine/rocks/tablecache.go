@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -16,7 +16,7 @@ import (
 // reader without users stays open in an LRU list of at most limit readers. The limit is needed
 // because a reader holds a file descriptor and its index block, and a store can have 100,000 files.
 type tableCache struct {
-	fs   base.FS
+	fs   fsys.FS
 	path func(number uint64) string
 	// skip makes the readers skip damaged blocks. It returns the callback to which the reader of f
 	// reports each skipped part. If skip is nil, damage is an error.
@@ -43,7 +43,7 @@ type cachedTable struct {
 	err    error
 }
 
-func newTableCache(fs base.FS, limit int, path func(uint64) string) *tableCache {
+func newTableCache(fs fsys.FS, limit int, path func(uint64) string) *tableCache {
 	return &tableCache{fs: fs, path: path, open: map[uint64]*cachedTable{}, idle: list.New(),
 		limit: limit}
 }

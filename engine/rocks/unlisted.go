@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -58,7 +58,7 @@ func (db *DB) Unlisted() (out []*Unlisted, err error) {
 			continue
 		default: // the SST's own properties must tell its family
 			o, err := ReadOrigin(db.FS, u.Path)
-			if base.Unreadable(err) {
+			if errs.Unreadable(err) {
 				continue
 			} else if err != nil {
 				return nil, err
@@ -106,7 +106,7 @@ type Record struct {
 func (u *Unlisted) open() (*sst.Reader, error) {
 	r, err := sst.Open(u.db.FS, u.Path, sst.ReaderOptions{CF: u.CF, LargestSeq: u.seq,
 		Skip: func(sst.Gap) {}})
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return nil, nil
 	}
 	return r, err

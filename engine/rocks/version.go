@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"encoding/binary"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
@@ -46,14 +47,14 @@ const (
 // loadVersion returns the version of the database. rep is nil unless the version was rebuilt from
 // the tables. mended is no failure: it is the damage of CURRENT or the MANIFEST that made
 // loadVersion use another source.
-func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
+func loadVersion(fs fsys.FS, dir string, o Options) (st *manifest.State, rep *rebuild.Report,
 	mended, err error) {
 	if o.Manifest != ManifestIgnored {
 		st, err = loadCurrentManifest(fs, dir, o)
 		if err == nil {
 			return st, nil, nil, nil
 		}
-		if o.Manifest == ManifestNeeded || !base.Unreadable(err) {
+		if o.Manifest == ManifestNeeded || !errs.Unreadable(err) {
 			return st, nil, nil, err
 		}
 		mended = err
@@ -89,7 +90,7 @@ func loadVersion(fs base.FS, dir string, o Options) (st *manifest.State, rep *re
 
 // loadCurrentManifest loads the MANIFEST that CURRENT names. With ManifestMended, it also fails if
 // the MANIFEST reads well, but seems to have lost its last records.
-func loadCurrentManifest(fs base.FS, dir string, o Options) (*manifest.State, error) {
+func loadCurrentManifest(fs fsys.FS, dir string, o Options) (*manifest.State, error) {
 	st, err := manifest.Load(fs, dir)
 	if err != nil {
 		return nil, err
@@ -102,10 +103,10 @@ func loadCurrentManifest(fs base.FS, dir string, o Options) (*manifest.State, er
 
 // readFirstWALSeq returns the first sequence number in the write-ahead logs; 0 if no log begins
 // well.
-func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
+func readFirstWALSeq(fs fsys.FS, dir string) (uint64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return 0, base.IO("list", dir, err)
+		return 0, errs.IO("list", dir, err)
 	}
 	first := uint64(0)
 	for _, name := range names {
@@ -116,7 +117,7 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 		path := fs.PathJoin(dir, name)
 		f, err := fs.Open(path)
 		if err != nil {
-			return 0, base.IO("open", path, err)
+			return 0, errs.IO("open", path, err)
 		}
 		batch, _, err := wal.NewReader(f, path, n).Next()
 		if err == nil && len(batch) >= 8 { // a write batch begins with its sequence number
@@ -125,7 +126,7 @@ func readFirstWALSeq(fs base.FS, dir string) (uint64, error) {
 			}
 		}
 		if err := f.Close(); err != nil {
-			return 0, base.IO("close", path, err)
+			return 0, errs.IO("close", path, err)
 		}
 	}
 	return first, nil
@@ -163,7 +164,7 @@ func (db *DB) detectLostManifestEnd() (damage, err error) {
 	if unnamed == 0 {
 		return nil, nil
 	}
-	return base.Corruptf(db.State.Path, 0, "its end is lost: it does not name table %d",
+	return errs.Corruptf(db.State.Path, 0, "its end is lost: it does not name table %d",
 		unnamed), nil
 }
 

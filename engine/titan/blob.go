@@ -13,7 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // Index is the value of a blob index record (type 0x11): where the real value is.
@@ -88,7 +88,7 @@ type header struct {
 
 func parseHeader(path string, b []byte) (header, error) {
 	if len(b) < 8 || binary.LittleEndian.Uint32(b) != headerMagic {
-		return header{}, base.Corruptf(path, 0, "not a blob file: bad header magic")
+		return header{}, errs.Corruptf(path, 0, "not a blob file: bad header magic")
 	}
 	h := header{version: binary.LittleEndian.Uint32(b[4:])}
 	switch h.version {
@@ -99,11 +99,11 @@ func parseHeader(path string, b []byte) (header, error) {
 	case 3:
 		h.size = 20
 	default:
-		return header{}, base.Unsupportedf(path,
+		return header{}, errs.Unsupportedf(path,
 			"blob file has version %d; versions 1 to 3 are known", h.version)
 	}
 	if len(b) < h.size {
-		return header{}, base.Corruptf(path, 0, "blob file header is cut off")
+		return header{}, errs.Corruptf(path, 0, "blob file header is cut off")
 	}
 	if h.version >= 2 {
 		h.flags = binary.LittleEndian.Uint32(b[8:])
@@ -115,12 +115,12 @@ func parseHeader(path string, b []byte) (header, error) {
 	tooSmall := h.blockSize > 0 && h.blockSize < 512 // a file system has no smaller blocks
 	switch {
 	case h.flags&^flagDict != 0:
-		return header{}, base.Unsupportedf(path, "blob file has unknown flags %#x", h.flags)
+		return header{}, errs.Unsupportedf(path, "blob file has unknown flags %#x", h.flags)
 	case h.flags&flagDict != 0:
-		return header{}, base.Unsupportedf(path, "blob file is compressed with a dictionary "+
+		return header{}, errs.Unsupportedf(path, "blob file is compressed with a dictionary "+
 			"(zstd-dict-size)")
 	case h.blockSize > maxRecord || !powerOfTwo || tooSmall:
-		return header{}, base.Corruptf(path, 12, "block size %d is not plausible", h.blockSize)
+		return header{}, errs.Corruptf(path, 12, "block size %d is not plausible", h.blockSize)
 	}
 	return h, nil
 }
@@ -129,12 +129,12 @@ func parseHeader(path string, b []byte) (header, error) {
 // footerSize bytes.
 func parseFooter(path string, off int64, b []byte) (hasMeta bool, err error) {
 	if magic := binary.LittleEndian.Uint64(b[20:]); magic != footerMagic {
-		return false, base.Corruptf(path, off+20, "blob file footer has magic %016x: the file is "+
+		return false, errs.Corruptf(path, off+20, "blob file footer has magic %016x: the file is "+
 			"cut off or damaged", magic)
 	}
 	if got, want := crc32.Checksum(b[:28], castagnoli),
 		binary.LittleEndian.Uint32(b[28:]); got != want {
-		return false, base.Corruptf(path, off, "blob file footer has checksum %08x, expected %08x",
+		return false, errs.Corruptf(path, off, "blob file footer has checksum %08x, expected %08x",
 			got, want)
 	}
 	return !allZero(b[:20]), nil
@@ -252,9 +252,9 @@ func readAt(r io.ReaderAt, path string, b []byte, off int64) error {
 	case n == len(b):
 		return nil
 	case err == nil || errors.Is(err, io.EOF):
-		return base.Corruptf(path, off, "the file ends %d bytes early", len(b)-n)
+		return errs.Corruptf(path, off, "the file ends %d bytes early", len(b)-n)
 	default:
-		return base.IO("read", path, err)
+		return errs.IO("read", path, err)
 	}
 }
 

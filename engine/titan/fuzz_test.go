@@ -6,7 +6,8 @@ import (
 	"io"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -28,7 +29,7 @@ func FuzzIndex(f *testing.F) {
 }
 
 func FuzzManifest(f *testing.F) {
-	b, err := base.ReadFile(base.NewMem(fixtures.Mem(f, "single-titan")),
+	b, err := fsys.ReadFile(fsys.NewMem(fixtures.Mem(f, "single-titan")),
 		fixtureDir+"/MANIFEST-000001")
 	if err != nil {
 		f.Fatal(err)
@@ -38,7 +39,7 @@ func FuzzManifest(f *testing.F) {
 		edit(12, 2)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := titan.ParseManifest("M", b)
-		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Errorf("error without a class: %v", err)
 		}
 		if err == nil && (m.Torn < 0 || m.Torn > int64(len(b))) {
@@ -54,7 +55,7 @@ func FuzzEdit(f *testing.F) {
 	f.Add(edit(11, 2, 100, 12, 2))
 	f.Fuzz(func(t *testing.T, e []byte) {
 		m, err := titan.ParseManifest("M", manifest(e))
-		if err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("error without a class: %v", err)
 		}
 		if err == nil && m.Torn != 0 {
@@ -75,7 +76,7 @@ func FuzzBlobRecord(f *testing.F) {
 		blob := w.finish()
 		s := store(t, map[int][]byte{5: blob}, edit(11, 5, len(blob)))
 		v, err := s.Get(index(5, off, size), []byte("k"))
-		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Errorf("error without a class: %v", err)
 		}
 		if walkErr := s.Walk(5, func(_, _ int64, key, value []byte) error {
@@ -99,7 +100,7 @@ func FuzzBlobFile(f *testing.F) {
 		_, err := s.Get(index(5, off, size), []byte("k"))
 		walkErr := s.Walk(5, func(_, _ int64, _, _ []byte) error { return nil })
 		for _, e := range []error{err, walkErr} {
-			if e != nil && !errors.Is(e, base.ErrCorrupt) && !errors.Is(e, base.ErrUnsupported) {
+			if e != nil && !errors.Is(e, errs.ErrCorrupt) && !errors.Is(e, errs.ErrUnsupported) {
 				t.Errorf("error without a class: %v", e)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 )
 
@@ -118,7 +118,7 @@ func manifest(edits ...[]byte) []byte {
 
 func store(t testing.TB, blobs map[int][]byte, edits ...[]byte) *titan.Store {
 	t.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	if err := fs.MkdirAll("/t", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func store(t testing.TB, blobs map[int][]byte, edits ...[]byte) *titan.Store {
 		files[fmt.Sprintf("%06d.blob", n)] = b
 	}
 	for n, b := range files {
-		if err := base.WriteFileSync(fs, "/t/"+n, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/t/"+n, b, ""); err != nil {
 			t.Fatal(err)
 		}
 	}

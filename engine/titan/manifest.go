@@ -12,7 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
@@ -52,35 +53,35 @@ func (m *Manifest) Sorted() []File {
 
 // LoadManifest reads the MANIFEST that <dir>/CURRENT names. If dir has no CURRENT, no MANIFEST
 // and no blob file, Titan was never on, and the result is nil.
-func LoadManifest(fs base.FS, dir string) (*Manifest, error) {
+func LoadManifest(fs fsys.FS, dir string) (*Manifest, error) {
 	current := fs.PathJoin(dir, "CURRENT")
-	if ok, err := base.Exists(fs, current); err != nil {
+	if ok, err := fsys.Exists(fs, current); err != nil {
 		return nil, err
 	} else if !ok {
 		names, err := fs.List(dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, base.IO("list", dir, err)
+			return nil, errs.IO("list", dir, err)
 		}
 		if slices.ContainsFunc(names, func(n string) bool {
 			return strings.HasPrefix(n, "MANIFEST-") || strings.HasSuffix(n, ".blob")
 		}) {
-			return nil, base.Corruptf(current, 0, "the file is missing, but Titan's files exist")
+			return nil, errs.Corruptf(current, 0, "the file is missing, but Titan's files exist")
 		}
 		return nil, nil
 	}
-	b, err := base.ReadFile(fs, current)
+	b, err := fsys.ReadFile(fs, current)
 	if err != nil {
 		return nil, err
 	}
 	name, ok := strings.CutSuffix(string(b), "\n")
 	digits, isManifest := strings.CutPrefix(name, "MANIFEST-")
 	if !ok || !isManifest || digits == "" || strings.Trim(digits, "0123456789") != "" {
-		return nil, base.Corruptf(current, 0, "does not name a MANIFEST")
+		return nil, errs.Corruptf(current, 0, "does not name a MANIFEST")
 	}
 	path := fs.PathJoin(dir, name)
-	b, err = base.ReadFile(fs, path)
+	b, err = fsys.ReadFile(fs, path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, base.Corruptf(current, 0, "it names %s, which is missing", path)
+		return nil, errs.Corruptf(current, 0, "it names %s, which is missing", path)
 	}
 	if err != nil {
 		return nil, err
@@ -94,9 +95,9 @@ func ParseManifest(path string, b []byte) (*Manifest, error) {
 	torn, err := eachRecord(path, b, func(off int64, record []byte) error {
 		switch err := m.apply(record); {
 		case errors.Is(err, errUnknownTag):
-			return base.UnknownTypef(path, off, "%v", err)
+			return errs.UnknownTypef(path, off, "%v", err)
 		case err != nil:
-			return base.Corruptf(path, off, "%v", err)
+			return errs.Corruptf(path, off, "%v", err)
 		}
 		return nil
 	})
@@ -126,7 +127,7 @@ func eachRecord(path string, b []byte, fn func(off int64, record []byte) error) 
 		case errors.As(err, &damage) && damage.Kind.Torn():
 			torn = int64(len(b)) - damage.Offset
 		case errors.As(err, &damage):
-			return 0, base.Corruptf(path, damage.Offset, "%s", damage.Reason)
+			return 0, errs.Corruptf(path, damage.Offset, "%s", damage.Reason)
 		default:
 			return 0, err
 		}

@@ -7,7 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Titan has its own MANIFEST, which lists the live blob files. This file helps to replace it after
@@ -16,10 +17,10 @@ import (
 
 // Salvage opens a directory whose MANIFEST is damaged, and counts every blob file in it as live. An
 // obsolete file among them does no harm: Titan deletes files to which no record points.
-func Salvage(fs base.FS, dir string) (*Store, error) {
+func Salvage(fs fsys.FS, dir string) (*Store, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	// This manifest exists only in memory, and its path is a placeholder. All files are assigned to
 	// column family 0, which is default.
@@ -36,7 +37,7 @@ func Salvage(fs base.FS, dir string) (*Store, error) {
 		}
 		m.NextNumber = max(m.NextNumber, n+1)
 		f, err := s.describe(n)
-		if err != nil && !base.Unreadable(err) {
+		if err != nil && !errs.Unreadable(err) {
 			return nil, err
 		}
 		m.Files[n] = f // a damaged file is live, too
@@ -49,7 +50,7 @@ func Salvage(fs base.FS, dir string) (*Store, error) {
 func (s *Store) describe(number uint64) (File, error) {
 	st, err := s.fs.Stat(s.Path(number))
 	if err != nil {
-		return File{}, base.IO("stat", s.Path(number), err)
+		return File{}, errs.IO("stat", s.Path(number), err)
 	}
 	f := File{Number: number, Size: uint64(st.Size())}
 	// Walk looks the file up in the manifest, so list it there during this call. HasMeta is still
@@ -93,7 +94,7 @@ func (s *Store) FindDamage() (map[uint64]bool, error) {
 		if err == nil {
 			continue
 		}
-		if !base.Unreadable(err) {
+		if !errs.Unreadable(err) {
 			return nil, err
 		}
 		if !containsFile(s.Missing, f.Number) {

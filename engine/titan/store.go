@@ -16,7 +16,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // maxOpen is how many blob files are kept open.
@@ -24,7 +25,7 @@ const maxOpen = 64
 
 // Store reads the live blob files of one titandb directory. Its methods may be called concurrently.
 type Store struct {
-	fs       base.FS
+	fs       fsys.FS
 	dir      string
 	manifest *Manifest
 	// Missing are the live blob files that were not there at Open. FindDamage adds the damaged
@@ -61,7 +62,7 @@ type handle struct {
 
 // Open reads the MANIFEST of dir, normally <data-dir>/db/titandb. If Titan was never enabled, the
 // result is nil.
-func Open(fs base.FS, dir string) (*Store, error) {
+func Open(fs fsys.FS, dir string) (*Store, error) {
 	m, err := LoadManifest(fs, dir)
 	if err != nil || m == nil {
 		return nil, err
@@ -70,7 +71,7 @@ func Open(fs base.FS, dir string) (*Store, error) {
 		damage: map[uint64]error{}}
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	there := make(map[string]bool, len(names))
 	for _, n := range names {
@@ -95,7 +96,7 @@ func Open(fs base.FS, dir string) (*Store, error) {
 
 // Gone returns the error for a live blob file that is missing.
 func (s *Store) Gone(number uint64) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: s.Path(number),
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: s.Path(number),
 		Reason: "blob file is live in " + s.manifest.Path + " but not on disk: its values are lost",
 		Err:    os.ErrNotExist}
 }
@@ -113,13 +114,13 @@ func (s *Store) Damage(number uint64) error {
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var errs []error
+	var failures []error
 	for n, h := range s.open {
-		errs = append(errs, base.IO("close", h.path, h.f.Close()))
+		failures = append(failures, errs.IO("close", h.path, h.f.Close()))
 		delete(s.open, n)
 	}
 	s.lru.Init()
-	return errors.Join(errs...)
+	return errors.Join(failures...)
 }
 
 // Manifest is the state that was read at Open; do not change it.
@@ -133,11 +134,11 @@ func (s *Store) Path(number uint64) string {
 func blobName(number uint64) string { return fmt.Sprintf("%06d.blob", number) }
 
 // Get returns the value that a blob index record of userKey points to. Every failure is a
-// *base.Error with the path of the blob file, the offset and the key. The value is lost then.
+// *errs.Error with the path of the blob file, the offset and the key. The value is lost then.
 func (s *Store) Get(index, userKey []byte) ([]byte, error) {
 	x, err := ParseIndex(index)
 	if err != nil {
-		return nil, withKey(base.Corruptf(s.manifest.Path, 0, "%v", err), userKey)
+		return nil, withKey(errs.Corruptf(s.manifest.Path, 0, "%v", err), userKey)
 	}
 	value, err := s.get(x, userKey)
 	if err != nil {
@@ -147,7 +148,7 @@ func (s *Store) Get(index, userKey []byte) ([]byte, error) {
 }
 
 func withKey(err error, key []byte) error {
-	var e *base.Error
+	var e *errs.Error
 	if !errors.As(err, &e) || e.Key != nil {
 		return err
 	}
@@ -168,7 +169,7 @@ func (s *Store) get(x Index, userKey []byte) ([]byte, error) {
 	end := uint64(h.end)
 	if x.Size < recordHeader || x.Offset < uint64(h.header.size) || x.Offset > end ||
 		x.Size > end-x.Offset {
-		return nil, base.Corruptf(h.path, int64(min(x.Offset, end)),
+		return nil, errs.Corruptf(h.path, int64(min(x.Offset, end)),
 			"blob index points to offset %d, size %d; records of the file are between %d and %d",
 			x.Offset, x.Size, h.header.size, end)
 	}
@@ -182,7 +183,7 @@ func (s *Store) get(x Index, userKey []byte) ([]byte, error) {
 		return nil, recordError(h.path, off, err)
 	}
 	if !bytes.Equal(key, userKey) {
-		return nil, base.Corruptf(h.path, off, "record belongs to key %X", clip(key))
+		return nil, errs.Corruptf(h.path, off, "record belongs to key %X", clip(key))
 	}
 	if parts := s.checked[x.File]; parts != nil {
 		parts.add(h, off, int64(x.Size))
@@ -192,9 +193,9 @@ func (s *Store) get(x Index, userKey []byte) ([]byte, error) {
 
 func recordError(path string, off int64, err error) error {
 	if errors.Is(err, errCompression) {
-		return base.Unsupportedf(path, "blob record at offset %d: %v", off, err)
+		return errs.Unsupportedf(path, "blob record at offset %d: %v", off, err)
 	}
-	return base.Corruptf(path, off, "%v", err)
+	return errs.Corruptf(path, off, "%v", err)
 }
 
 // acquire gives an open blob file; release it after use.
@@ -208,7 +209,7 @@ func (s *Store) acquire(number uint64) (*handle, error) {
 	}
 	file, live := s.manifest.Files[number]
 	if !live {
-		return nil, base.Corruptf(s.Path(number), 0,
+		return nil, errs.Corruptf(s.Path(number), 0,
 			"blob file is not live in %s: the value is lost", s.manifest.Path)
 	}
 	h, err := s.load(file)
@@ -246,7 +247,7 @@ func (s *Store) load(file File) (_ *handle, err error) {
 		return nil, s.Gone(file.Number)
 	}
 	if err != nil {
-		return nil, base.IO("open", path, err)
+		return nil, errs.IO("open", path, err)
 	}
 	defer func() {
 		if err != nil {
@@ -255,17 +256,17 @@ func (s *Store) load(file File) (_ *handle, err error) {
 	}()
 	st, err := f.Stat()
 	if err != nil {
-		return nil, base.IO("stat", path, err)
+		return nil, errs.IO("stat", path, err)
 	}
 	h := &handle{number: file.Number, path: path, f: f, end: st.Size()}
-	if err = h.readEnds(); errors.Is(err, base.ErrUnsupported) && !h.hasDictionary() {
-		err = base.ConfirmFormat(s.fs, path, err, s.checkHeader)
+	if err = h.readEnds(); errors.Is(err, errs.ErrUnsupported) && !h.hasDictionary() {
+		err = fsys.ConfirmFormat(s.fs, path, err, s.checkHeader)
 	}
-	if errors.Is(err, base.ErrCorrupt) {
+	if errors.Is(err, errs.ErrCorrupt) {
 		h.damage, err = err, nil
 	}
 	if uint64(st.Size()) != file.Size {
-		h.damage = base.Corruptf(path, 0, "blob file has %d bytes, %s says %d", st.Size(),
+		h.damage = errs.Corruptf(path, 0, "blob file has %d bytes, %s says %d", st.Size(),
 			s.manifest.Path, file.Size)
 	}
 	return h, err
@@ -277,7 +278,7 @@ const longestHeader = 20
 func (s *Store) checkHeader(path string) error {
 	f, err := s.fs.Open(path)
 	if err != nil {
-		return base.IO("open", path, err)
+		return errs.IO("open", path, err)
 	}
 	defer f.Close()
 	head := make([]byte, longestHeader)
@@ -311,7 +312,7 @@ func (h *handle) readEnds() error {
 		return err
 	}
 	if size < int64(h.header.size)+footerSize {
-		return base.Corruptf(h.path, 0, "blob file of %d bytes has no room for header and footer",
+		return errs.Corruptf(h.path, 0, "blob file of %d bytes has no room for header and footer",
 			size)
 	}
 	foot := make([]byte, footerSize)
@@ -346,7 +347,7 @@ func (s *Store) walkOutside(number uint64, skipped []part, fn visitor) error {
 		return h.damage
 	}
 	if h.hasMeta {
-		return base.Unsupportedf(h.path, "blob file has meta blocks")
+		return errs.Unsupportedf(h.path, "blob file has meta blocks")
 	}
 	in := window{h: h, end: h.end}
 	if err := in.checkPadding(int64(h.header.size), min(h.firstRecord(), h.end)); err != nil {
@@ -362,7 +363,7 @@ func (s *Store) walkOutside(number uint64, skipped []part, fn visitor) error {
 	}
 	// Compare the count if the MANIFEST has one. An aligned file may have lost records to holes.
 	if f := s.manifest.Files[number]; f.HasMeta && h.header.blockSize == 0 && count != f.Entries {
-		return base.Corruptf(h.path, 0, "blob file has %d records, %s says %d", count,
+		return errs.Corruptf(h.path, 0, "blob file has %d records, %s says %d", count,
 			s.manifest.Path, f.Entries)
 	}
 	return nil
@@ -373,7 +374,7 @@ func (h *handle) walk(off, end int64, fn visitor) (count uint64, _ error) {
 	in := window{h: h, end: end}
 	for off < end {
 		if end-off < recordHeader {
-			return 0, base.Corruptf(h.path, off, "%d stray bytes before the footer", end-off)
+			return 0, errs.Corruptf(h.path, off, "%d stray bytes before the footer", end-off)
 		}
 		head, err := in.read(off, recordHeader)
 		if err != nil {
@@ -387,7 +388,7 @@ func (h *handle) walk(off, end int64, fn visitor) (count uint64, _ error) {
 		}
 		n := recordHeader + int64(binary.LittleEndian.Uint32(head[4:]))
 		if n > end-off {
-			return 0, base.Corruptf(h.path, off, "record of %d bytes runs into the footer", n)
+			return 0, errs.Corruptf(h.path, off, "record of %d bytes runs into the footer", n)
 		}
 		buf, err := in.read(off, n)
 		if err != nil {
@@ -451,7 +452,7 @@ func (w *window) checkPadding(from, to int64) error {
 		return err
 	}
 	if !allZero(b) {
-		return base.Corruptf(w.h.path, from, "there is data where the block size %d of the header "+
+		return errs.Corruptf(w.h.path, from, "there is data where the block size %d of the header "+
 			"leaves a gap", w.h.header.blockSize)
 	}
 	return nil

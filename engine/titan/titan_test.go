@@ -12,7 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -30,7 +31,7 @@ func index(file, off, size uint64) []byte {
 func openFixture(t *testing.T) (*titan.Store, *vfs.MemFS) {
 	t.Helper()
 	mem := fixtures.Mem(t, "single-titan")
-	s, err := titan.Open(base.NewMem(mem), fixtureDir)
+	s, err := titan.Open(fsys.NewMem(mem), fixtureDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,8 +120,8 @@ func TestGetRefuses(t *testing.T) {
 		"long index":            {append(index(2, off, size), 0), key, "trailing"},
 	} {
 		_, err := s.Get(tc.index, tc.key)
-		var e *base.Error
-		if !errors.Is(err, base.ErrCorrupt) || !errors.As(err, &e) ||
+		var e *errs.Error
+		if !errors.Is(err, errs.ErrCorrupt) || !errors.As(err, &e) ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 			continue
@@ -134,9 +135,9 @@ func TestGetRefuses(t *testing.T) {
 // Each flipped byte of a real blob file is noticed by Open of the file, or by Walk.
 func TestEveryFlippedByteIsNoticed(t *testing.T) {
 	mem := fixtures.Mem(t, "single-titan")
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	const name = fixtureDir + "/000008.blob"
-	content, err := base.ReadFile(fs, name)
+	content, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +147,7 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 		}
 		damaged := bytes.Clone(content)
 		damaged[i] ^= 0x10
-		if err := base.WriteFileSync(fs, name, damaged, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, name, damaged, ""); err != nil {
 			t.Fatal(err)
 		}
 		s, err := titan.Open(fs, fixtureDir)
@@ -158,7 +159,7 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 		if err == nil && n == s.Manifest().Files[8].Entries {
 			t.Errorf("byte %d flipped: not noticed", i)
 		}
-		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Errorf("byte %d flipped: %v", i, err)
 		}
 		s.Close()
@@ -166,20 +167,20 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 }
 
 func TestBlobFileGoneOrCut(t *testing.T) {
-	for name, damage := range map[string]func(fs base.FS, path string) error{
-		"gone": func(fs base.FS, path string) error { return fs.Remove(path) },
-		"cut": func(fs base.FS, path string) error {
-			b, err := base.ReadFile(fs, path)
+	for name, damage := range map[string]func(fs fsys.FS, path string) error{
+		"gone": func(fs fsys.FS, path string) error { return fs.Remove(path) },
+		"cut": func(fs fsys.FS, path string) error {
+			b, err := fsys.ReadFile(fs, path)
 			if err != nil {
 				return err
 			}
-			return base.WriteFileSync(fs, path, b[:len(b)-1], "")
+			return fsys.WriteFileSync(fs, path, b[:len(b)-1], "")
 		},
-		"empty": func(fs base.FS, path string) error {
-			return base.WriteFileSync(fs, path, nil, "")
+		"empty": func(fs fsys.FS, path string) error {
+			return fsys.WriteFileSync(fs, path, nil, "")
 		},
 	} {
-		fs := base.NewMem(fixtures.Mem(t, "single-titan"))
+		fs := fsys.NewMem(fixtures.Mem(t, "single-titan"))
 		if err := damage(fs, fixtureDir+"/000002.blob"); err != nil {
 			t.Fatal(err)
 		}
@@ -187,7 +188,7 @@ func TestBlobFileGoneOrCut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Get(index(2, 20, 100), []byte("k")); !errors.Is(err, base.ErrCorrupt) ||
+		if _, err := s.Get(index(2, 20, 100), []byte("k")); !errors.Is(err, errs.ErrCorrupt) ||
 			!strings.Contains(err.Error(), "000002.blob") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -288,7 +289,7 @@ func TestRefusedByName(t *testing.T) {
 		"zlib":       {zlib.finish(), index(5, off, size), "type 2"},
 	} {
 		s := store(t, map[int][]byte{5: tc.blob}, edit(11, 5, len(tc.blob)))
-		if _, err := s.Get(tc.index, []byte("k")); !errors.Is(err, base.ErrUnsupported) ||
+		if _, err := s.Get(tc.index, []byte("k")); !errors.Is(err, errs.ErrUnsupported) ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -305,7 +306,7 @@ func TestSizeBombs(t *testing.T) {
 			s := store(t, map[int][]byte{5: blob}, edit(11, 5, len(blob)))
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			if _, err := s.Get(index(5, off, size), []byte("k")); !errors.Is(err, base.ErrCorrupt) {
+			if _, err := s.Get(index(5, off, size), []byte("k")); !errors.Is(err, errs.ErrCorrupt) {
 				t.Errorf("compression %d, claim %d: %v", c, claim, err)
 			}
 			runtime.ReadMemStats(&after)
@@ -339,7 +340,7 @@ func TestManifestRules(t *testing.T) {
 		"wide level":       {manifest(edit(14, 3, 50, 1, 1<<40)), "32 bits"},
 		"flipped bit":      {flip(good, 9), "checksum"},
 	} {
-		if _, err := titan.ParseManifest("M", tc.b); !errors.Is(err, base.ErrCorrupt) ||
+		if _, err := titan.ParseManifest("M", tc.b); !errors.Is(err, errs.ErrCorrupt) ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
@@ -367,7 +368,7 @@ func flip(b []byte, i int) []byte {
 }
 
 func TestOpenWithoutTitan(t *testing.T) {
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	s, err := titan.Open(fs, "/nowhere")
 	if s != nil || err != nil {
 		t.Fatalf("%v, %v", s, err)
@@ -377,10 +378,10 @@ func TestOpenWithoutTitan(t *testing.T) {
 		if err := fs.MkdirAll("/t", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := base.WriteFileSync(fs, "/t/CURRENT", []byte(bad), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/t/CURRENT", []byte(bad), ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := titan.Open(fs, "/t"); !errors.Is(err, base.ErrCorrupt) {
+		if _, err := titan.Open(fs, "/t"); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("CURRENT %q: %v", bad, err)
 		}
 	}
@@ -401,7 +402,7 @@ func TestReadDamaged(t *testing.T) {
 	} {
 		s := store(t, map[int][]byte{7: damage(bytes.Clone(whole))}, edit(1, 9),
 			edit(13, 7, len(whole), 2, 0, "k", "l", 10, 2))
-		if _, err := s.Get(index(7, off, size), []byte("k")); !errors.Is(err, base.ErrCorrupt) {
+		if _, err := s.Get(index(7, off, size), []byte("k")); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%s: strict: %v", name, err)
 		}
 		if bad, err := s.FindDamage(); err != nil || !bad[7] {

@@ -3,7 +3,8 @@ package titan
 import (
 	"bytes"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Whole tells whether dir has an intact copy of the blob file that the MANIFEST describes as want.
@@ -12,14 +13,14 @@ import (
 //
 // A different file could match in all three. Even then no reader gets the value of another key,
 // because Store.Get compares the key of each record.
-func (m *Manifest) Whole(fs base.FS, dir string, want File) (bool, error) {
+func (m *Manifest) Whole(fs fsys.FS, dir string, want File) (bool, error) {
 	// describe computes a MANIFEST entry from the content of the file. It changes the file list of
 	// its Store while it does so. So it gets a temporary Store, and m stays unchanged.
 	s := &Store{fs: fs, dir: dir, manifest: &Manifest{Path: m.Path, Files: map[uint64]File{}},
 		open: map[uint64]*handle{}}
 	defer s.Close()
 	got, err := s.describe(want.Number)
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return false, nil
 	}
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -43,13 +44,13 @@ type Snapshot struct {
 const maxSnapshotMeta = 1 << 20
 
 // listDir returns the sorted names in a directory; none if it does not exist.
-func listDir(fs base.FS, dir string) ([]string, error) {
+func listDir(fs fsys.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
 	slices.Sort(names)
-	return names, base.IO("list", dir, err)
+	return names, errs.IO("list", dir, err)
 }
 
 // Snapshots returns the snapshots in snap/, sorted by key. For the same key, a received snapshot
@@ -108,7 +109,7 @@ func (sn *Snapshot) readMeta() {
 	sn.Meta, sn.Problem = &m, ""
 }
 
-func readMetaFile(fs base.FS, path string) (raftstate.SnapshotMeta, error) {
+func readMetaFile(fs fsys.FS, path string) (raftstate.SnapshotMeta, error) {
 	var none raftstate.SnapshotMeta
 	st, err := fs.Stat(path)
 	if err != nil {
@@ -117,7 +118,7 @@ func readMetaFile(fs base.FS, path string) (raftstate.SnapshotMeta, error) {
 	if st.Size() > maxSnapshotMeta {
 		return none, fmt.Errorf("the file is too large for a SnapshotMeta: %d bytes", st.Size())
 	}
-	b, err := base.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path)
 	if err != nil {
 		return none, err
 	}
@@ -178,7 +179,7 @@ func (sn *Snapshot) Incomplete(ctx context.Context, contents bool, done func(int
 			}
 		}
 		switch {
-		case base.IsInterrupted(err):
+		case errs.IsInterrupted(err):
 			return "", err
 		case err != nil:
 			return fmt.Sprintf("%s cannot be read: %v", name, err), nil
@@ -215,11 +216,11 @@ const zeroNothing = -1
 
 // crcOf returns the CRC-32 (IEEE) of a file. The 8 bytes at the offset zeroAt count as 0, unless
 // that offset is zeroNothing. done, if not nil, gets the size of each read.
-func crcOf(ctx context.Context, fs base.FS, path string, zeroAt int64, done func(int64)) (uint32,
+func crcOf(ctx context.Context, fs fsys.FS, path string, zeroAt int64, done func(int64)) (uint32,
 	error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return 0, base.IO("open", path, err)
+		return 0, errs.IO("open", path, err)
 	}
 	defer f.Close()
 	h := crc32.NewIEEE()
@@ -228,7 +229,7 @@ func crcOf(ctx context.Context, fs base.FS, path string, zeroAt int64, done func
 	}
 	buf := make([]byte, crcBuffer)
 	for {
-		if err := base.Interrupted(ctx); err != nil {
+		if err := errs.Interrupted(ctx); err != nil {
 			return 0, err
 		}
 		n, err := f.Read(buf)
@@ -240,9 +241,9 @@ func crcOf(ctx context.Context, fs base.FS, path string, zeroAt int64, done func
 		case errors.Is(err, io.EOF):
 			return h.Sum32(), nil
 		case err != nil:
-			return 0, base.IO("read", path, err)
+			return 0, errs.IO("read", path, err)
 		case n == 0:
-			return 0, base.IO("read", path, io.ErrNoProgress)
+			return 0, errs.IO("read", path, io.ErrNoProgress)
 		}
 	}
 }
@@ -264,7 +265,7 @@ func (z *zeroingHash) Write(b []byte) (int, error) {
 }
 
 // globalSeqOffset returns the offset of the global sequence number in an SST.
-func globalSeqOffset(fs base.FS, path, cf string) (int64, bool) {
+func globalSeqOffset(fs fsys.FS, path, cf string) (int64, bool) {
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, LargestSeq: ikey.MaxSeq})
 	if err != nil {
 		return 0, false
@@ -282,7 +283,7 @@ type Import struct {
 }
 
 // FirstKey returns the lowest key of a file; nil if it cannot be read.
-func (f Import) FirstKey(fs base.FS) []byte {
+func (f Import) FirstKey(fs fsys.FS) []byte {
 	r, err := sst.Open(fs, f.Path, sst.ReaderOptions{CF: f.CF, LargestSeq: ikey.MaxSeq})
 	if err != nil {
 		return nil

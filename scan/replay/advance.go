@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -69,7 +69,7 @@ func (c *catchUpRun) dropLogBeforeSnapshot(b *raftlog.Batch, lastShared uint64) 
 	if hasEntries && last < lastShared {
 		// The log has only entries from before a snapshot. The new entries follow the snapshot.
 		if lastShared != indexes.Truncated.Index {
-			return &base.Error{Class: base.ErrCorrupt, Op: "append to the raft log",
+			return &errs.Error{Class: errs.ErrCorrupt, Op: "append to the raft log",
 				Path: c.store.Layout.RaftDir, Region: id,
 				Reason: fmt.Sprintf("the log ends with entry %d, but should contain entry %d", last,
 					lastShared)}
@@ -110,7 +110,7 @@ func applyLog(s *scan.Store, rp *RegionPlan, log logView, limit uint64) (Applied
 	// An applied entry counts as committed, so result.To is both the applied and the commit index.
 	raw := state.WithApplied(result.To, result.To, term)
 	if raw == nil {
-		return result, &base.Error{Class: base.ErrCorrupt, Op: "move the applied index",
+		return result, &errs.Error{Class: errs.ErrCorrupt, Op: "move the applied index",
 			Path: s.Layout.KVDir, CF: scan.CFRaft, Region: r.ID,
 			Reason: "its apply state does not decode strictly"}
 	}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -35,7 +35,7 @@ type Course struct {
 
 // regionChange is an entry that changes the descriptor.
 type regionChange struct {
-	plan.RegionStep
+	replicastate.RegionStep
 	// state is the peer state after the entry. children are the regions that it splits off.
 	state    raftstate.PeerState
 	children []raftstate.Region
@@ -71,7 +71,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 	}
 	// Without an admin command, the entry is the conf change by which raft leaves a joint
 	// configuration.
-	change := regionChange{RegionStep: plan.RegionStep{Index: e.Index,
+	change := regionChange{RegionStep: replicastate.RegionStep{Index: e.Index,
 		Type: raftstate.AdminChangePeerV2}}
 	if cmd.Admin != nil {
 		change.Type = cmd.Admin.Type
@@ -98,8 +98,8 @@ func (c *Course) At(index uint64) (state raftstate.RegionLocalState, children []
 }
 
 // Steps returns the entries that change the descriptor, by index.
-func (c *Course) Steps() map[uint64]plan.RegionStep {
-	steps := map[uint64]plan.RegionStep{}
+func (c *Course) Steps() map[uint64]replicastate.RegionStep {
+	steps := map[uint64]replicastate.RegionStep{}
 	for _, change := range c.changes {
 		steps[change.Index] = change.RegionStep
 	}
@@ -134,7 +134,7 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 			continue
 		}
 		raft, err := s.RaftStateOf(r.ID)
-		if base.Unreadable(err) { // that costs only the unapplied entries of this replica
+		if errs.Unreadable(err) { // that costs only the unapplied entries of this replica
 			s.Met(err)
 			a.done[r.ID] = &Ahead{State: r.State, Stopped: &Stop{
 				Index:  raftstate.Derive(nil, r.Apply).Applied + 1,
@@ -219,7 +219,7 @@ func (l *unappliedLog) follow(last uint64) error {
 		return nil
 	}
 	err := l.view.eachEntry(l.course.End+1, last+1, l.course.Take)
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		l.view.store.Met(err)
 		err = nil
 	}
@@ -238,7 +238,7 @@ func (a *readAhead) addMergeEntries(target *unappliedLog) error {
 		if source == nil {
 			continue
 		}
-		if err := source.endWith(&plan.MergeEntries{Entry: change.entry},
+		if err := source.endWith(&replicastate.MergeEntries{Entry: change.entry},
 			change.merge.Commit); err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (a *readAhead) addMergeEntries(target *unappliedLog) error {
 }
 
 // endWith follows the log up to last, with the entries that a merge carries.
-func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
+func (l *unappliedLog) endWith(merge *replicastate.MergeEntries, last uint64) error {
 	list, err := mergeEntries(l.view.store, l.region.ID, merge)
 	if err != nil {
 		return err

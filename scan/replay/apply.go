@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -211,7 +211,7 @@ func (w *applier) write(requests []raftstate.Request) (reason string, err error)
 
 // isStep tells whether a command is the region change that a plan expects. When raft itself leaves
 // a joint configuration, the entry is a conf change without a command.
-func isStep(c raftstate.Command, s plan.RegionStep) bool {
+func isStep(c raftstate.Command, s replicastate.RegionStep) bool {
 	if c.Admin == nil {
 		return c.Kind == raftstate.CommandConfChange && s.Type == raftstate.AdminChangePeerV2
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -44,7 +44,7 @@ func TestAppliedTailEqualsTheReplicaThatIsAhead(t *testing.T) {
 	}
 }
 
-func openStore(t *testing.T, fs base.FS, dir string) *scan.Store {
+func openStore(t *testing.T, fs fsys.FS, dir string) *scan.Store {
 	t.Helper()
 	s, err := scan.Open(fs, dir, scan.Options{})
 	if err != nil {

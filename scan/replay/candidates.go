@@ -3,7 +3,7 @@ package replay
 import (
 	"math"
 
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 

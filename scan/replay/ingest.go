@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -24,8 +24,8 @@ func openImportSST(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks
 		return nil, absent, true, nil
 	}
 	x, err = s.DB.External(m.CF, path)
-	damaged := errors.Is(err, base.ErrCorrupt)
-	if damaged || errors.Is(err, base.ErrUnsupported) {
+	damaged := errors.Is(err, errs.ErrCorrupt)
+	if damaged || errors.Is(err, errs.ErrUnsupported) {
 		return nil, fmt.Sprintf("the file that it ingests cannot be used: %v", err), damaged, nil
 	}
 	return x, "", false, err

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/tablets"
@@ -28,7 +28,7 @@ type logView struct {
 	// steps has, by log index, the entries that change the region descriptor or state, such as
 	// splits. Any admin entry that is not listed is a no-op. If steps is nil, these changes are
 	// unknown, and applyEntries stops before the first entry that changes the region.
-	steps map[uint64]plan.RegionStep
+	steps map[uint64]replicastate.RegionStep
 	// tablet is set in a store of partitioned-raft-kv, where each region has its own RocksDB, the
 	// tablet. The tablet may have flushed some writes of these entries already.
 	tablet *tablets.Tablet

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // ApplyPlanned applies the log entries that a plan names, on top of the store's view. The caller
 // must write the apply state. If the store does not match the plan, reason says why.
-func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, reason string,
+func ApplyPlanned(s *scan.Store, r scan.Region, p *replicastate.ApplyLog) (t Applied, reason string,
 	err error) {
 	if r.Apply == nil || r.Apply.AppliedIndex != p.From {
 		return t, "its applied index is not the one in the plan", nil
@@ -47,7 +47,7 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	}
 	// The steps are the entries that change the region. The map must exist even if it is empty:
 	// with nil, applyEntries would not know that the plan has listed all of them.
-	log.steps = map[uint64]plan.RegionStep{}
+	log.steps = map[uint64]replicastate.RegionStep{}
 	for _, st := range p.Steps {
 		log.steps[st.Index] = st
 	}
@@ -69,7 +69,8 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 // mergeEntries returns the last log entries of a region that is merged into another region. The
 // CommitMerge entry of the other region contains them. They replace own entries with the same
 // index.
-func mergeEntries(s *scan.Store, region uint64, m *plan.MergeEntries) (out []raftstate.Entry,
+func mergeEntries(s *scan.Store, region uint64, m *replicastate.MergeEntries) (
+	out []raftstate.Entry,
 	err error) {
 	take := func(e raftstate.Entry) error {
 		source, list, err := raftstate.MergeEntries(e)

@@ -3,9 +3,9 @@ package replay
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -26,7 +26,7 @@ type Goal struct {
 	Proven bool
 	// Steps are the entries that change the region. Without them, BringTo stops in front of the
 	// first one.
-	Steps map[uint64]plan.RegionStep
+	Steps map[uint64]replicastate.RegionStep
 }
 
 // catchUpRun is one run of BringTo. The "own" log is that of the replica that catches up. A

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -101,7 +101,7 @@ func TestBringToRefuses(t *testing.T) {
 		"a term that falls": {From: "x", Region: 1, Before: EntryID{5, 5},
 			List: []raftstate.Entry{entry(6, 6), entry(7, 5)}},
 	} {
-		if _, _, err := l.Log(1); !errors.Is(err, base.ErrCorrupt) {
+		if _, _, err := l.Log(1); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if _, absent, err := l.Log(2); absent == "" || err != nil {

@@ -3,8 +3,8 @@ package replay
 import (
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 

@@ -3,7 +3,7 @@ package replay
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -144,7 +144,7 @@ func (l *ListSource) Log(region uint64) (SourceLog, string, error) {
 	last := l.Before
 	for _, e := range l.List {
 		if e.Index != last.Index+1 || e.Term < last.Term {
-			return SourceLog{}, "", base.Corruptf(l.From, 0,
+			return SourceLog{}, "", errs.Corruptf(l.From, 0,
 				"entry %d of term %d follows entry %d of term %d", e.Index, e.Term, last.Index,
 				last.Term)
 		}

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -66,7 +66,7 @@ func applySource(s *scan.Store, regions map[uint64]scan.Region,
 	log := newUnappliedLog(s, &source, raft)
 	// The CommitMerge carries the source's last entries, which its own log may lack. endWith adds
 	// them, and makes the dry run of the source: log.course.
-	if err := log.endWith(&plan.MergeEntries{Entry: change.entry},
+	if err := log.endWith(&replicastate.MergeEntries{Entry: change.entry},
 		change.merge.Commit); err != nil {
 		return nil, false, err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -69,11 +69,11 @@ func TestStepsAlongTheLog(t *testing.T) {
 					Range:       &import_sstpb.Range{Start: ingest.Start, End: ingest.End}}}}}})
 	}
 	log := logView{store: s, region: r.ID, src: src, lastShared: next,
-		steps: map[uint64]plan.RegionStep{}}
+		steps: map[uint64]replicastate.RegionStep{}}
 	step := func(kind raftstate.AdminType, after raftstate.Region) {
 		i := write(after.Epoch, &raft_cmdpb.RaftCmdRequest{
 			AdminRequest: &raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType(kind)}})
-		log.steps[i] = plan.RegionStep{Index: i, Type: kind, Region: after}
+		log.steps[i] = replicastate.RegionStep{Index: i, Type: kind, Region: after}
 	}
 	from, first := next, r.State.Region
 	beyond := append(bytes.Clone(first.EndKey), 0)
@@ -105,7 +105,7 @@ func TestStepsAlongTheLog(t *testing.T) {
 	}
 
 	// A plan of format 1 lacks the change of peers, so that the last ingest cannot be judged.
-	maps.DeleteFunc(log.steps, func(_ uint64, st plan.RegionStep) bool {
+	maps.DeleteFunc(log.steps, func(_ uint64, st replicastate.RegionStep) bool {
 		return st.Type == raftstate.AdminChangePeer
 	})
 	if got, _, err := applyEntries(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
@@ -114,7 +114,7 @@ func TestStepsAlongTheLog(t *testing.T) {
 	}
 
 	// A plan that was made from another log.
-	log.steps[from+1] = plan.RegionStep{Index: from + 1, Type: raftstate.AdminBatchSplit,
+	log.steps[from+1] = replicastate.RegionStep{Index: from + 1, Type: raftstate.AdminBatchSplit,
 		Region: first}
 	if got, _, err := applyEntries(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
 		got.Stopped.Index != from+1 {

@@ -3,12 +3,12 @@ package replay
 import (
 	"bytes"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/tablets"
@@ -43,7 +43,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 		// The tablet lacks the entries after its applied index, up to tablet.To. They are in the
 		// log of the region with the id tablet.Log. Steps are the entries that change the region
 		// itself, such as splits.
-		log := logView{store: s, region: tablet.Log, steps: map[uint64]plan.RegionStep{},
+		log := logView{store: s, region: tablet.Log, steps: map[uint64]replicastate.RegionStep{},
 			tablet: tablet}
 		for _, st := range tablet.Steps {
 			log.steps[st.Index] = st
@@ -51,7 +51,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 		applied, term, err := applyEntries(s, tablet.Region, log,
 			tablet.Region.Apply.AppliedIndex, tablet.To, overlay)
 		// Met and Lacks both add to the damage of the store. The other regions can still be read.
-		if base.Unreadable(err) {
+		if errs.Unreadable(err) {
 			s.Met(err)
 		} else if err != nil {
 			return err

@@ -9,22 +9,21 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // raftLog changes the raft log of a fixture. A function that is nil changes nothing.
@@ -36,7 +35,7 @@ type raftLog struct {
 	stray   bool // the id 0, which is no region, has a raft state
 }
 
-func (l raftLog) write(t *testing.T, fs base.FS, dir string) {
+func (l raftLog) write(t *testing.T, fs fsys.FS, dir string) {
 	t.Helper()
 	log, rep, err := raftlog.OpenEngineMode(fs, dir, "", "")
 	if err != nil {
@@ -85,7 +84,7 @@ func (l raftLog) write(t *testing.T, fs base.FS, dir string) {
 	}
 	var out bytes.Buffer
 	_, _, e := raftlog.WriteLog(&out, 1, 1, b)
-	err = errors.Join(err, e, base.WriteFileSync(fs, dir+"/0000000000000001.raftlog", out.Bytes(),
+	err = errors.Join(err, e, fsys.WriteFileSync(fs, dir+"/0000000000000001.raftlog", out.Bytes(),
 		""))
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +196,7 @@ func TestTabletsEqualWhatClientsRead(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mem := fixtures.Mem(t, "tablets-v2")
-			fs := base.NewMem(mem)
+			fs := fsys.NewMem(mem)
 			if c.log != nil {
 				c.log.write(t, fs, "/data/raft-engine")
 			}
@@ -227,7 +226,7 @@ func TestTabletsEqualWhatClientsRead(t *testing.T) {
 
 func openTablets(t *testing.T, mem *vfs.MemFS) *scan.Store {
 	t.Helper()
-	s, err := scan.Open(base.NewMem(mem), "/data", scan.Options{Tablets: replay.Tablets})
+	s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{Tablets: replay.Tablets})
 	if err != nil {
 		t.Fatal(err)
 	}

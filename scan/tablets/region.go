@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -130,7 +131,7 @@ func (t *opener) findTabletDir(id uint64, st *raftstate.RegionLocalState,
 		}
 	}
 	for _, dir := range dirs {
-		if ok, err := base.Exists(fs, dir); ok || err != nil {
+		if ok, err := fsys.Exists(fs, dir); ok || err != nil {
 			return dir, err
 		}
 	}
@@ -165,7 +166,7 @@ func (t *opener) followRegionChanges(tablet *Tablet, newestStateIndex uint64) er
 			region, state = tracker.Region, tracker.State
 			return t.addStep(tablet, e.Index, command, region)
 		})
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		t.store.Met(err) // records the damage
 	} else if err != nil && !errors.Is(err, errMerge) {
 		return err
@@ -181,7 +182,7 @@ func (t *opener) followRegionChanges(tablet *Tablet, newestStateIndex uint64) er
 // addStep records a command that changes the region, and adds the regions that it splits off.
 func (t *opener) addStep(tablet *Tablet, index uint64, command raftstate.Outcome,
 	regionAfter raftstate.Region) error {
-	step := plan.RegionStep{Index: index, Region: regionAfter}
+	step := replicastate.RegionStep{Index: index, Region: regionAfter}
 	if command.Admin != nil {
 		step.Type = command.Admin.Type
 	}

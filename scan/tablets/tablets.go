@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -40,7 +40,7 @@ type Tablet struct {
 	// unfinished split begins as a copy of its parent, and uses the parent's log.
 	Log uint64
 	// Steps are the entries to replay that change the region, such as splits.
-	Steps []plan.RegionStep
+	Steps []replicastate.RegionStep
 	// Known is the index at which the search for Steps ends: To, or the entry before a CommitMerge.
 	Known uint64
 	// Flushed has the last entry whose writes each column family has already.
@@ -74,7 +74,7 @@ type opener struct {
 func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	log, ok := s.Raft.(*raftlog.Engine)
 	if !ok {
-		return nil, base.Unsupportedf(s.Layout.RaftDir, "tablets need raft-engine")
+		return nil, errs.Unsupportedf(s.Layout.RaftDir, "tablets need raft-engine")
 	}
 	// Without an identity, scan.Open returns an error that says so.
 	ident, _ := log.Value(storeRecordsID, []byte(raftstate.TabletIdentKey))
@@ -108,7 +108,7 @@ func (t *opener) readRecords() error {
 		for _, key := range t.log.Keys(id) {
 			value, _ := t.log.Value(id, key)
 			if err := r.Add(string(key), value); err != nil {
-				return &base.Error{Class: base.ErrCorrupt, Op: "read region records",
+				return &errs.Error{Class: errs.ErrCorrupt, Op: "read region records",
 					Path: t.store.Layout.RaftDir, Region: id, Err: err}
 			}
 		}

@@ -31,8 +31,7 @@ const maxLines = 500
 const maxColumns = 100
 
 // pure rooms see no files, no clock, no log, no network and no process.
-var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan", "internal/startup",
-	"internal/schema/pdschema", "internal/schema/catalog", "internal/process/caps"}
+var pure = []string{"mvcc", "raftstate", "tidb", "core", "internal/plan"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
@@ -44,7 +43,7 @@ var clock = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Ti
 	"NewTicker", "Local"}
 
 // fileFuncs are the functions of package os that touch files. All file access goes through
-// engine/base.
+// engine/fsys.
 var fileFuncs = regexp.MustCompile(
 	`^(Open.*|Create.*|ReadFile|WriteFile|ReadDir|Stat|Lstat|Remove.*|Rename|Mkdir.*|Link|Symlink|Readlink|Chmod|Chown|Lchown|Chtimes|Truncate|DirFS|CopyFS)$`,
 )
@@ -126,7 +125,7 @@ func isPure(name string) bool {
 
 func TestPureRooms(t *testing.T) {
 	for _, s := range sources(t, ".go") {
-		if s.isTest() || !isPure(s.name) {
+		if s.isTest() || !isPure(s.name) || below(s.name, "core/errs") { // it names errors of os
 			continue
 		}
 		f := parse(t, s)
@@ -150,23 +149,24 @@ func TestPureRooms(t *testing.T) {
 
 func TestFilesOnlyThroughTheSeam(t *testing.T) {
 	for _, s := range sources(t, ".go") {
-		if s.isTest() || below(s.name, "tests") || below(s.name, "packaging") ||
-			below(s.name, "engine/base") {
+		if s.isTest() || below(s.name, "tests") || below(s.name, "cmd/dist") ||
+			below(s.name, "engine/fsys") {
 			continue
 		}
 		selectors(parse(t, s), func(pkg, name string) {
 			if pkg == "os" && fileFuncs.MatchString(name) {
-				t.Errorf("%s uses os.%s: files are reached through engine/base", s.name, name)
+				t.Errorf("%s uses os.%s: files are reached through engine/fsys", s.name, name)
 			}
 		})
 	}
 }
 
 // A command must ask a deployment for a capability. To ask for its kind, it would need the package
-// of that kind, which mayImport forbids, or its name.
+// of that kind, or its name.
 func TestOnlyDeploymentsKnowTheirKinds(t *testing.T) {
-	names := []string{`"tiup"`, `"kube"`, `"kubectl"`}
-	mayKnow := []string{"internal/deployment/kinds", "internal/deployment/kube", "tiup", "tests"}
+	names := []string{`"tiup"`, `"kube"`, `"kubectl"`,
+		`"` + module + `internal/ops/tiup"`, `"` + module + `internal/ops/kube"`}
+	mayKnow := []string{"internal/ops/kinds", "internal/ops/kube", "internal/ops/tiup", "tests"}
 	for _, s := range sources(t, ".go") {
 		if s.isTest() ||
 			slices.ContainsFunc(mayKnow, func(dir string) bool { return below(s.name, dir) }) {

@@ -66,24 +66,19 @@ func TestArchitectureIsComplete(t *testing.T) {
 			continue
 		}
 		selectors(parse(t, s), func(pkg, name string) {
-			isListed := strings.Contains(onBoth, "`"+path.Dir(s.name)+"`")
-			if pkg == "ask" && strings.HasPrefix(name, "New") && name != "NewLocal" && !isListed {
+			isListed := strings.Contains(onBoth, "`"+path.Base(path.Dir(s.name))+"`")
+			if pkg == "rpc" && strings.HasPrefix(name, "New") && name != "NewLocal" && !isListed {
 				t.Errorf("architecture.md does not say that code of %s runs on a host", s.name)
 			}
 		})
 	}
 }
 
-// A contributor finds each folder of internal in the table of tests.
-func TestTableOfTestsCoversInternal(t *testing.T) {
-	table := page(t, "CONTRIBUTING.md")
-	for _, g := range readGroups(t) {
-		for _, dir := range g.dirs {
-			isListed := strings.Contains(table, "`"+dir) ||
-				strings.Contains(table, "`"+path.Dir(dir)+"/...`")
-			if below(dir, "internal") && !isListed {
-				t.Errorf("CONTRIBUTING.md does not say which tests cover %s", dir)
-			}
+// A contributor finds each layer in the table of tests.
+func TestTableOfTestsCoversLayers(t *testing.T) {
+	for _, layer := range layers {
+		if !strings.Contains(page(t, "CONTRIBUTING.md"), "`"+layer) {
+			t.Errorf("CONTRIBUTING.md does not say which tests cover %s", layer)
 		}
 	}
 }

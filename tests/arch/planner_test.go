@@ -25,7 +25,7 @@ func ownerOf(f *ast.FuncDecl) string {
 func TestTypesOfPlanAreSmall(t *testing.T) {
 	methods := map[string]int{}
 	for _, s := range sources(t, ".go") {
-		if s.isTest() || !below(s.name, "plan") {
+		if s.isTest() || !below(s.name, "internal/plan") {
 			continue
 		}
 		for _, d := range parse(t, s).Decls {
@@ -41,8 +41,8 @@ func TestTypesOfPlanAreSmall(t *testing.T) {
 	}
 }
 
-// plannerSteps has the types that each step of plan/decide returns, and the functions and types
-// that make up the step.
+// plannerSteps has the types that each step of internal/plan/planner returns, and the functions and
+// types that make up the step.
 var plannerSteps = []struct{ results, code string }{
 	{"input borrowedLog", "input borrowedLog completeLogs unpackUnsettled"},
 	{"replicaSet group outcome regionChange", "replicaSet chooseReplicas"},
@@ -58,7 +58,7 @@ func TestStepsSetOnlyTheirOwnResults(t *testing.T) {
 	set := token.NewFileSet()
 	var files []*ast.File
 	for _, s := range sources(t, ".go") {
-		if !s.isTest() && below(s.name, "plan/decide") {
+		if !s.isTest() && below(s.name, "internal/plan/planner") {
 			f, err := parser.ParseFile(set, s.name, s.text, 0)
 			if err != nil {
 				t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -100,7 +100,7 @@ func TestUnconfirmedValueIsAPossibleLoss(t *testing.T) {
 			want(t, dir, 0, "dump --table mysql.tidb --format csv --at "+later+" s1 s2 s3")
 			const loss = "(row 4294967303): about 1 row"
 			want(t, dir, 1, "check s1 s2 s3", loss)
-			wantNoClaim(t, want(t, dir, 0, recoverAll, loss, plan.LossUnconfirmed.String()))
+			wantNoClaim(t, want(t, dir, 0, recoverAll, loss, replicastate.LossUnconfirmed.String()))
 			wantValue(t, dir, 0, winner)
 		})
 	}

@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -87,9 +88,9 @@ func TestSchemaLags(t *testing.T) {
 }
 
 // counter returns a version of a counter of the database shop.
-func counter(kind string, table int64, value string, ts mvcc.TS) plan.Record {
+func counter(kind string, table int64, value string, ts mvcc.TS) report.Record {
 	w := mvcc.Write{Type: 'P', StartTS: ts - 1, HasShortValue: true, ShortValue: []byte(value)}
-	return plan.Record{CF: scan.CFWrite, Value: w.Append(nil),
+	return report.Record{CF: scan.CFWrite, Value: w.Append(nil),
 		Key: mvcc.DataKey(tidb.AutoID{Counter: kind}.Key(110, table), ts)}
 }
 
@@ -166,7 +167,7 @@ func TestDamageTakesACounterBack(t *testing.T) {
 	for _, command := range []string{"mend", "recover"} {
 		dir := fixtures.Dir(t, "tidb-tables")
 		path, err := many.AddSST(disk, dir+"/data", 6, time.Unix(0, 0),
-			[]plan.Record{counter("TID", 167, "1999999", end)})
+			[]report.Record{counter("TID", 167, "1999999", end)})
 		must(t, err)
 		must(t, many.Put(disk, dir+"/data", version(order(1_000_000), end+1, end+2)))
 		b, err := os.ReadFile(path)
@@ -195,7 +196,7 @@ func TestRewindKeepsImportedIDs(t *testing.T) {
 	dir := fixtures.Dir(t, "tidb-tables")
 	const at = mvcc.TS(471397455505915905)
 	_, err := many.AddSST(disk, dir+"/data", 6, after(at, time.Minute).Time(),
-		[]plan.Record{version(order(1_000_000), at-2, at-1)})
+		[]report.Record{version(order(1_000_000), at-2, at-1)})
 	must(t, err)
 	out := tool(t, dir, 0, "reset", "--to-ts", at.String(), "--safe-point", "1", "--dry-run",
 		"data")

@@ -11,9 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -22,7 +25,7 @@ import (
 
 // addSST writes rows to an SST of their own, which is as old as their commit.
 func addSST(t *testing.T, dir string, level int, ts mvcc.TS, keys [][]byte) (path string) {
-	var records []plan.Record
+	var records []report.Record
 	for _, k := range keys {
 		records = append(records, version(k, ts, ts+1))
 	}
@@ -39,7 +42,7 @@ func collectedIn(t *testing.T, dir string, status int, args ...string) (losses, 
 	must(t, json.Unmarshal([]byte(out), &res))
 	var all []string
 	for _, l := range res.Plan.Losses.Tables {
-		if l.Cause == plan.LossCollected && l.Until == res.Plan.ToTS {
+		if l.Cause == replicastate.LossCollected && l.Until == res.Plan.ToTS {
 			all = append(all, fmt.Sprint(l.Fate, " ", l.Label(), " ", l.Rows))
 		}
 	}
@@ -128,15 +131,15 @@ func (d *dropped) define(ts mvcc.TS, indexed bool) {
 	info := fmt.Appendf(nil, `{"id":%d,"name":{"O":"gone"},"state":5,"index_info":[%s],
 		"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`, goneID, index)
 	must(d.T, many.Put(disk, d.dir,
-		plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(goneKey(), ts), Value: info},
-		plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(goneKey(), ts+1),
+		report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(goneKey(), ts), Value: info},
+		report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(goneKey(), ts+1),
 			Value: mvcc.Write{Type: mvcc.WritePut, StartTS: ts}.Append(nil)}))
 }
 
 // drop deletes the table from the schema, some time after goneAt.
 func (d *dropped) drop(later time.Duration) {
 	ts := after(goneAt, later)
-	must(d.T, many.Put(disk, d.dir, plan.Record{CF: scan.CFWrite,
+	must(d.T, many.Put(disk, d.dir, report.Record{CF: scan.CFWrite,
 		Key:   mvcc.DataKey(goneKey(), ts+1),
 		Value: mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts}.Append(nil)}))
 }
@@ -152,9 +155,9 @@ func (d *dropped) destroy(paths ...string) {
 }
 
 func (d *dropped) tombstones() {
-	var all []plan.Record
+	var all []report.Record
 	for _, k := range slices.Concat(goneEntries(), rows(goneID, 0, 500)) {
-		all = append(all, plan.Record{CF: scan.CFWrite,
+		all = append(all, report.Record{CF: scan.CFWrite,
 			Key: mvcc.DataKey(k, after(end, 2*time.Minute)+1)})
 	}
 	must(d.T, many.Delete(disk, d.dir, all...))
@@ -227,7 +230,7 @@ func TestDroppedAfterT(t *testing.T) {
 			d := newDropped(t, c.filled, c.level)
 			c.after(d)
 			d.goOn()
-			status := plan.Btoi(c.losses != "" || c.trace == "compaction")
+			status := replicastate.Btoi(c.losses != "" || c.trace == "compaction")
 			losses, trace := collectedIn(t, d.dir, status, "recover", "--failed-stores", "7",
 				"--to-ts", goneAt.String(), "--safe-point", later, ".")
 			if losses != c.losses || trace != c.trace {
@@ -253,13 +256,13 @@ func TestDroppedTableOfTiDB(t *testing.T) {
 			d := &dropped{T: t, dir: filepath.Join(fixtures.Dir(t, "tidb-tables"), "data")}
 			s, err := scan.Open(disk, d.dir, scan.Options{})
 			must(t, err)
-			var gone []plan.Record
+			var gone []report.Record
 			must(t, s.EachLoggedVersion(func(v *scan.Version) {
 				user, _ := mvcc.UserKey(v.Key)
 				_, table, _ := tidb.TableKey(user)
-				if plan.TableOf(v.Key[1:]) == id || c.schema && table == id {
+				if keyrange.TableOf(v.Key[1:]) == id || c.schema && table == id {
 					gone = append(gone,
-						plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(user, v.TS)})
+						report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(user, v.TS)})
 				}
 			}))
 			must(t, s.Close())
@@ -286,7 +289,7 @@ func TestMovedReplicaIsNotDropped(t *testing.T) {
 	must(t, err)
 	defer s.Close()
 	c, err := s.Collected(goneAt)
-	if err != nil || len(c.Destroyed) != 1 || plan.TableOf(c.Destroyed[0].Start) != only1 {
+	if err != nil || len(c.Destroyed) != 1 || keyrange.TableOf(c.Destroyed[0].Start) != only1 {
 		t.Errorf("%+v, %v; want only table %d", c, err, only1)
 	}
 }

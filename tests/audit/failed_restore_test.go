@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -33,7 +33,7 @@ func TestLeftoverOfBR(t *testing.T) {
 
 	// Now the restore may have gone on after T.
 	_, err := many.AddSST(disk, dir+"/data", 6, after(at, time.Minute).Time(),
-		[]plan.Record{version(row(112, 0), at-2, at-1)})
+		[]report.Record{version(row(112, 0), at-2, at-1)})
 	must(t, err)
 	contains(t, tryReset(t, dir, refused, at), "T is inside a BR restore")
 }

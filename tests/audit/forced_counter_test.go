@@ -8,8 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
 // order returns the key of a row of shop.orders. Its id is an INT with AUTO_INCREMENT.
@@ -23,22 +24,22 @@ func TestForcedCounter(t *testing.T) {
 	before, since := after(end, -24*time.Hour), after(end, time.Minute)
 	const raise = "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 1000001;"
 	for name, c := range map[string]struct {
-		records   []plan.Record
+		records   []report.Record
 		sql       []string
 		unchecked bool
 	}{
-		"old deletions": {records: []plan.Record{deletion(order(math.MaxInt32), before),
+		"old deletions": {records: []report.Record{deletion(order(math.MaxInt32), before),
 			deletion(order(2_000_000_000), before)}},
-		"an old deletion above a new row": {sql: []string{raise}, records: []plan.Record{
+		"an old deletion above a new row": {sql: []string{raise}, records: []report.Record{
 			deletion(order(2_000_000_000), before), version(order(1_000_000), since-1, since)}},
 		"a new deletion": {sql: []string{raise},
-			records: []plan.Record{deletion(order(1_000_000), since)}},
+			records: []report.Record{deletion(order(1_000_000), since)}},
 		"a row with the highest id": {unchecked: true,
-			records: []plan.Record{version(order(math.MaxInt32), before-1, before)}},
-		"the counter is just below it": {unchecked: true, records: []plan.Record{
+			records: []report.Record{version(order(math.MaxInt32), before-1, before)}},
+		"the counter is just below it": {unchecked: true, records: []report.Record{
 			counter("TID", 167, "2147483646", end), version(order(math.MaxInt32), since-1, since)}},
 		"the highest id above a new row": {unchecked: true, sql: []string{raise},
-			records: []plan.Record{version(order(math.MaxInt32), before-1, before),
+			records: []report.Record{version(order(math.MaxInt32), before-1, before),
 				version(order(1_000_000), since-1, since)}},
 	} {
 		t.Run(name, func(t *testing.T) {

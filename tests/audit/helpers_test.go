@@ -17,20 +17,20 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-var disk = base.NewOS()
+var disk = fsys.NewOS()
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -105,25 +105,25 @@ func rows(table int64, from, to int) (keys [][]byte) {
 func after(ts mvcc.TS, d time.Duration) mvcc.TS { return ts + mvcc.TS(d.Milliseconds()<<18) }
 
 // command is one log entry. A record without a value is a deletion. nil is a CompactLog.
-type command []plan.Record
+type command []report.Record
 
 func prewrite(start mvcc.TS, primary []byte, keys ...[]byte) (c command) {
 	l := mvcc.Lock{Type: 'P', Primary: primary, StartTS: start, TTL: 3000, HasShortValue: true,
 		ShortValue: []byte("v")}
 	for _, k := range keys {
-		c = append(c, plan.Record{CF: scan.CFLock, Key: mvcc.LockKey(k), Value: l.Append(nil)})
+		c = append(c, report.Record{CF: scan.CFLock, Key: mvcc.LockKey(k), Value: l.Append(nil)})
 	}
 	return c
 }
 
-func version(key []byte, start, commit mvcc.TS) plan.Record {
+func version(key []byte, start, commit mvcc.TS) report.Record {
 	w := mvcc.Write{Type: 'P', StartTS: start, HasShortValue: true, ShortValue: []byte("v")}
-	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, commit), Value: w.Append(nil)}
+	return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, commit), Value: w.Append(nil)}
 }
 
 func commit(start, ts mvcc.TS, keys ...[]byte) (c command) {
 	for _, k := range keys {
-		c = append(c, version(k, start, ts), plan.Record{CF: scan.CFLock, Key: mvcc.LockKey(k)})
+		c = append(c, version(k, start, ts), report.Record{CF: scan.CFLock, Key: mvcc.LockKey(k)})
 	}
 	return c
 }
@@ -132,7 +132,7 @@ func commit(start, ts mvcc.TS, keys ...[]byte) (c command) {
 // each other region gets a CompactLog, as TiKV sends one some seconds after the last write.
 func receive(t *testing.T, dir string, settle bool, byTable map[int64][]command) {
 	t.Helper()
-	s, err := scan.Open(disk, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(disk, dir, scan.Options{Mode: fsys.LockExclusive})
 	must(t, err)
 	byRegion := map[uint64][]command{}
 	for table, list := range byTable {
@@ -143,7 +143,7 @@ func receive(t *testing.T, dir string, settle bool, byTable map[int64][]command)
 		byRegion[r.ID] = list
 	}
 	var b raftlog.Batch
-	var records []plan.Record
+	var records []report.Record
 	for _, r := range s.LiveRegions() {
 		list := byRegion[r.ID]
 		if list == nil && settle {
@@ -154,7 +154,7 @@ func receive(t *testing.T, dir string, settle bool, byTable map[int64][]command)
 		st, err := s.RaftStateOf(r.ID)
 		must(t, err)
 		hard, epoch, last := st.HardState, r.State.Region.Epoch, st.LastIndex
-		truncated, data := r.Apply.TruncatedState, map[string]plan.Record{}
+		truncated, data := r.Apply.TruncatedState, map[string]report.Record{}
 		var entries []raftstate.Entry
 		for _, c := range list {
 			cmd := &raft_cmdpb.RaftCmdRequest{Header: &raft_cmdpb.RaftRequestHeader{RegionId: r.ID,
@@ -201,11 +201,11 @@ func receive(t *testing.T, dir string, settle bool, byTable map[int64][]command)
 			records = append(records, p)
 		}
 		records = append(records,
-			plan.Record{CF: scan.CFRaft, Key: raftstate.ApplyStateKey(r.ID), Value: a.Raw})
+			report.Record{CF: scan.CFRaft, Key: raftstate.ApplyStateKey(r.ID), Value: a.Raw})
 	}
 	p, err := raftlog.PlanEdit(s.Raft, &b, time.Now())
 	must(t, err)
-	tx, err := edit.Begin(disk, dir, "written", "test", "plan", p.Dirs(), time.Now())
+	tx, err := journal.Begin(disk, dir, "written", "test", "plan", p.Dirs(), time.Now())
 	must(t, err)
 	must(t, p.Stage(tx))
 	must(t, tx.Stage())
@@ -258,7 +258,7 @@ var lost = []string{"recover", "--failed-stores", "2,3,5", "--to-ts", "consisten
 
 // deleteSSTs takes SSTs out of a store, as RocksDB's DeleteFilesInRange does.
 func deleteSSTs(t *testing.T, dir string, chosen func(path string) bool) {
-	s, err := scan.Open(disk, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(disk, dir, scan.Options{Mode: fsys.LockExclusive})
 	must(t, err)
 	defer s.Close()
 	next, err := s.DB.FreeNumber()

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -23,12 +23,12 @@ func tryReset(t *testing.T, dir string, status int, at mvcc.TS, flags ...string)
 }
 
 // valued returns a version of a key; a deletion without a value.
-func valued(key []byte, commit mvcc.TS, value string) plan.Record {
+func valued(key []byte, commit mvcc.TS, value string) report.Record {
 	w := mvcc.Write{Type: 'P', StartTS: commit - 1, HasShortValue: true, ShortValue: []byte(value)}
 	if value == "" {
 		w = mvcc.Write{Type: 'D', StartTS: commit - 1}
 	}
-	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, commit), Value: w.Append(nil)}
+	return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, commit), Value: w.Append(nil)}
 }
 
 func metaKey(name string, kind uint64) []byte {
@@ -101,7 +101,7 @@ func TestKindsOfJobs(t *testing.T) {
 		return `{"id":99,"name":"t","state":5,"index_info":[{"id":1,"state":` + state + `}]}`
 	}
 	const checkpoint = "__TiDB_BR_Temporary_Snapshot_Restore_Checkpoint"
-	var records []plan.Record
+	var records []report.Record
 	jobs := []struct {
 		key                  []byte
 		open, closed, saying string
@@ -186,7 +186,7 @@ func TestRewindOverRestore(t *testing.T) {
 	const at, truncated = mvcc.TS(471397455505915905), 171
 	old := after(at, -24*time.Hour)
 	entry := binary.BigEndian.AppendUint64(append(row(truncated, 0)[:9], "_i"...), 1<<63+3)
-	restored := []plan.Record{version(append(entry, 1), old, old+1)}
+	restored := []report.Record{version(append(entry, 1), old, old+1)}
 	for _, k := range rows(177, 0, 50) {
 		restored = append(restored, version(k, old, old+1))
 	}
@@ -234,7 +234,7 @@ func TestSnapshotIsNoIngest(t *testing.T) {
 	for n, onS4 := range []time.Duration{-time.Minute, time.Minute} {
 		for store, came := range map[string]time.Duration{"/s1": time.Minute, "/s4": onS4} {
 			_, err := many.AddSST(disk, dir+store, 6, after(end, came).Time(),
-				[]plan.Record{version(row(both, n), end-2, end-1)})
+				[]report.Record{version(row(both, n), end-2, end-1)})
 			must(t, err)
 		}
 		out := tool(t, dir, 0, "recover", "--dry-run", "--failed-stores", "2,3,5", "--to-ts",

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // oldRow returns another record for an old version of v857-power3, which all its stores have.
-func oldRow(t *testing.T) (key []byte, wrong plan.Record) {
+func oldRow(t *testing.T) (key []byte, wrong report.Record) {
 	key, err := hex.DecodeString("7480000000000000595F72800000000000005B")
 	must(t, err)
 	return key, version(key, 471206263813832706, 471206263868620801)
@@ -50,7 +50,7 @@ func TestTwoDamagedOneWrong(t *testing.T) {
 			key, record := oldRow(t)
 			right := valueOf(t, dir, key, stores)
 			if fault == "row" {
-				remove(t, dir+"/store2", []plan.Record{record})
+				remove(t, dir+"/store2", []report.Record{record})
 			} else {
 				put(t, []string{dir + "/store2"}, record)
 			}
@@ -161,7 +161,7 @@ func TestRecoverAfterQuickRecover(t *testing.T) {
 // The second examination must read what it has written, and nothing may start such stores.
 func TestLossyWriter(t *testing.T) {
 	t.Parallel()
-	lossy := buildWith(t, "../../repair/rewrite/fold.go",
+	lossy := buildWith(t, "../../internal/repair/rewrite/fold.go",
 		"			if err := add(it.Key(), it.Value()); err != nil {\n",
 		`if cf.Meta.Name == scan.CFWrite && bytes.Contains(it.Key().User, []byte("\xffV_r")) {
 			continue
@@ -170,7 +170,7 @@ func TestLossyWriter(t *testing.T) {
 	dir := fixtures.Dir(t, "v857-power3", fixtures.WithPD())
 	const stores = " store0 store1 store2"
 	_, record := oldRow(t)
-	remove(t, dir+"/store2", []plan.Record{record}) // so that the repair writes this store
+	remove(t, dir+"/store2", []report.Record{record}) // so that the repair writes this store
 	out, status := runWith(t, lossy, dir, "recover --yes --pd pd"+stores)
 	if status != 3 || !strings.Contains(out, "table 86") {
 		t.Fatalf("status %d, want 3 for rows of table 86", status)

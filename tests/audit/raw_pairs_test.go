@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // pair returns a raw pair of API V1.
-func pair(key, value string) plan.Record {
-	return plan.Record{CF: scan.CFDefault, Key: []byte("z" + key), Value: []byte(value)}
+func pair(key, value string) report.Record {
+	return report.Record{CF: scan.CFDefault, Key: []byte("z" + key), Value: []byte(value)}
 }
 
 // A RawKV cluster of API V1 has one transactional key, as after one start of a TiDB. One replica

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -57,7 +57,7 @@ func TestReleaseBesideADroppedTable(t *testing.T) {
 	const old = 471397435000000000
 	entry := append(row(112, 0)[:9], "_i\x80\x00\x00\x00\x00\x00\x00\x00\x01"...)
 	for name, c := range map[string]struct {
-		record plan.Record
+		record report.Record
 		equal  bool
 	}{
 		"dropped table": {version(row(113, 0), old, old+1), true},
@@ -93,7 +93,7 @@ func TestReleaseOfPairsWithATTL(t *testing.T) {
 			dir, stores := copies(t, "raw-v2")
 			for i, expiry := range c.expiries {
 				if expiry != 0 {
-					put(t, stores[i:i+1], plan.Record{CF: scan.CFDefault,
+					put(t, stores[i:i+1], report.Record{CF: scan.CFDefault,
 						Key:   mvcc.DataKey([]byte("r\x00\x00\x00pair"), written),
 						Value: mvcc.AppendRawV2(nil, []byte("v"), expiry, false)})
 				}

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -19,7 +19,7 @@ func TestCompactionSoonAfterT(t *testing.T) {
 	for delay, status := range map[time.Duration]int{40 * time.Second: 0, 2 * time.Minute: 1} {
 		dir := fixtures.Dir(t, "bank-lost2-catching-up-1")
 		_, err := many.AddSST(disk, dir+"/store0", 5, after(at, delay).Time(),
-			[]plan.Record{version(row(130, 0), at, at+1)})
+			[]report.Record{version(row(130, 0), at, at+1)})
 		must(t, err)
 		repair := strings.Fields("recover -n --failed-stores 1,2 --to-ts consistent store0")
 		tool(t, dir, status, repair...)

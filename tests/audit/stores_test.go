@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -79,25 +79,25 @@ func copies(t *testing.T, fixture string) (dir string, stores []string) {
 	return dir, stores
 }
 
-func versions(keys [][]byte, ts mvcc.TS) (all []plan.Record) {
+func versions(keys [][]byte, ts mvcc.TS) (all []report.Record) {
 	for _, k := range keys {
 		all = append(all, version(k, ts-1, ts))
 	}
 	return all
 }
 
-func deletion(key []byte, ts mvcc.TS) plan.Record {
-	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts),
+func deletion(key []byte, ts mvcc.TS) report.Record {
+	return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts),
 		Value: (&mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts - 1}).Append(nil)}
 }
 
-func put(t *testing.T, stores []string, records ...plan.Record) {
+func put(t *testing.T, stores []string, records ...report.Record) {
 	for _, s := range stores {
 		must(t, many.Put(disk, s, records...))
 	}
 }
 
-func remove(t *testing.T, store string, records []plan.Record) {
+func remove(t *testing.T, store string, records []report.Record) {
 	for i := range records {
 		records[i].Value = nil
 	}

@@ -17,21 +17,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // memoryBound is what one damaged file may make the tool allocate, in total: the undamaged store
@@ -39,8 +39,8 @@ import (
 const memoryBound = 128 << 20
 
 // classes are all that an error may be.
-var classes = []error{base.ErrProblems, base.ErrCorrupt, base.ErrUnsupported, base.ErrPartial,
-	base.ErrIO, base.ErrNotStore, base.ErrPlanMismatch, base.ErrUsage}
+var classes = []error{errs.ErrProblems, errs.ErrCorrupt, errs.ErrUnsupported, errs.ErrPartial,
+	errs.ErrIO, errs.ErrNotStore, errs.ErrPlanMismatch, errs.ErrUsage}
 
 // lab has the undamaged store and what every command says about it.
 type lab struct {
@@ -95,7 +95,7 @@ func (l *lab) load(fs vfs.FS, dir string) {
 			l.load(fs, p)
 			continue
 		}
-		b, err := base.ReadFile(fixtures.Disk(fs), p)
+		b, err := fsys.ReadFile(fixtures.Disk(fs), p)
 		must(l.t, err)
 		l.files[p] = b
 	}
@@ -114,7 +114,7 @@ func (l *lab) store(damage map[string][]byte) *vfs.MemFS {
 		if err := mem.MkdirAll(path.Dir(p), 0o755); err != nil {
 			panic(err)
 		}
-		if err := base.WriteFileSync(fixtures.Disk(mem), p, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fixtures.Disk(mem), p, b, ""); err != nil {
 			panic(err)
 		}
 	}
@@ -175,8 +175,8 @@ func (l *lab) changed(mem *vfs.MemFS, damage map[string][]byte) string {
 
 // read opens the store and looks at everything: each record of each column family, the raft states
 // and log entries, the rows at T.
-func (l *lab) read(fs base.FS) (walk, rows uint64, reported string, open, walkErr, dumpErr error) {
-	s, err := scan.Open(fs, DataDir, scan.Options{Mode: base.LockShared})
+func (l *lab) read(fs fsys.FS) (walk, rows uint64, reported string, open, walkErr, dumpErr error) {
+	s, err := scan.Open(fs, DataDir, scan.Options{Mode: fsys.LockShared})
 	if err != nil {
 		return 0, 0, "", err, nil, nil
 	}
@@ -265,8 +265,8 @@ func (l *lab) judge(o outcome, mayBeShorter bool) (kind, wrong string) {
 	if o.written != "" {
 		return "", fmt.Sprintf("the reset failed (%v) and has written %s", o.reset, o.written)
 	}
-	if o.reset != nil && base.Next(o.reset) == "" && !errors.Is(o.reset, base.ErrCorrupt) &&
-		!errors.Is(o.reset, base.ErrUnsupported) {
+	if o.reset != nil && errs.Next(o.reset) == "" && !errors.Is(o.reset, errs.ErrCorrupt) &&
+		!errors.Is(o.reset, errs.ErrUnsupported) {
 		return "", fmt.Sprintf("no word about what to do next: %v", o.reset)
 	}
 	if o.open != nil {

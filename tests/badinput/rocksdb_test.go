@@ -6,7 +6,7 @@ import (
 	"path"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
@@ -54,7 +54,7 @@ func TestDamageAsRocksDBSeesIt(t *testing.T) {
 		mem := l.store(map[string][]byte{p: b})
 		theirs, theirErr := oracle.ReadFS(t, oracle.V8_10, mem, DataDir+"/db",
 			oracle.Options{ReadWrite: true})
-		ours, problems, ourErr := rowsOf(base.NewMem(mem))
+		ours, problems, ourErr := rowsOf(fsys.NewMem(mem))
 		switch {
 		case theirErr != nil:
 			refused++
@@ -89,7 +89,7 @@ func TestDamageAsRocksDBSeesIt(t *testing.T) {
 	}
 }
 
-func rowsOf(fs base.FS) (rows map[string][]oracle.KV, problems bool, err error) {
+func rowsOf(fs fsys.FS) (rows map[string][]oracle.KV, problems bool, err error) {
 	db, err := rocks.Open(fs, DataDir+"/db", rocks.Options{})
 	if err != nil {
 		return nil, false, err

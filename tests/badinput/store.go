@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -54,14 +54,14 @@ func must(tb testing.TB, err error) {
 func SmallStore(tb testing.TB) *vfs.MemFS {
 	tb.Helper()
 	whole := fixtures.Mem(tb, Fixture)
-	donor, err := rocks.Open(base.NewMem(whole), "/store1/db", rocks.Options{})
+	donor, err := rocks.Open(fsys.NewMem(whole), "/store1/db", rocks.Options{})
 	must(tb, err)
 	defer donor.Close()
 	mem := vfs.NewMem()
 	if _, err := vfs.Clone(whole, mem, DataDir, DataDir); err != nil {
 		tb.Fatal(err)
 	}
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	db, err := rocks.Open(fs, DataDir+"/db", rocks.Options{})
 	must(tb, err)
 	defer db.Close()
@@ -101,9 +101,9 @@ func SmallStore(tb testing.TB) *vfs.MemFS {
 	g.finish()
 
 	raftLog := DataDir + "/raft-engine/0000000000000001.raftlog"
-	b, err := base.ReadFile(fs, raftLog)
+	b, err := fsys.ReadFile(fs, raftLog)
 	must(tb, err)
-	must(tb, base.WriteFileSync(fs, raftLog,
+	must(tb, fsys.WriteFileSync(fs, raftLog,
 		append(bytes.TrimRight(b, "\x00"), make([]byte, 32)...), ""))
 	return mem
 }
@@ -169,7 +169,7 @@ func moved(tb testing.TB, key []byte) []byte {
 
 type grafter struct {
 	tb     testing.TB
-	fs     base.FS
+	fs     fsys.FS
 	db     *rocks.DB
 	seq    uint64
 	number uint64
@@ -206,7 +206,7 @@ func (g *grafter) table(cf string, level int, run *rocks.Run, o sst.WriterOption
 	}
 	o.Collectors = append(o.Collectors, mvcc.NewRangeCollector(mvcc.RangeOptions{
 		SizeDistance: 4 << 20, KeysDistance: 40 << 10}))
-	f, err := g.fs.Create(g.db.TablePath(g.number), base.DiskWriteCategory)
+	f, err := g.fs.Create(g.db.TablePath(g.number), fsys.DiskWriteCategory)
 	must(g.tb, err)
 	w := sst.NewWriter(f, o)
 	it := run.Iter()
@@ -225,7 +225,7 @@ func (g *grafter) table(cf string, level int, run *rocks.Run, o sst.WriterOption
 // finish writes the second log, in several batches so that some end within it, and the MANIFEST.
 func (g *grafter) finish() {
 	g.tb.Helper()
-	f, err := g.fs.Create(path.Join(g.db.Dir, "000018.log"), base.DiskWriteCategory)
+	f, err := g.fs.Create(path.Join(g.db.Dir, "000018.log"), fsys.DiskWriteCategory)
 	must(g.tb, err)
 	w := record.NewWriter(f)
 	// Every Put is a batch of its own: it starts where the last one ends.

@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Claims are the statements of a repair about its result. The zero value claims that nothing is
@@ -34,8 +35,8 @@ func LossesOf(statement *plan.Losses) (out []Loss) {
 			continue
 		case r.Fate == plan.FateIdle:
 			l.Kind = IfNotIdle
-		case r.Cause == plan.LossEntries || r.Cause == plan.LossDeleted ||
-			r.Cause == plan.LossRecreated:
+		case r.Cause == replicastate.LossEntries || r.Cause == replicastate.LossDeleted ||
+			r.Cause == replicastate.LossRecreated:
 			l.Kind = GivenUp
 		}
 		out = append(out, l)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 )
 
 // checks compares reading a store with what it costs at least:

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -185,7 +185,7 @@ func evict(dir string) error {
 // liveReplicas counts the replicas that the stores have.
 func liveReplicas(dirs []string) (n int, err error) {
 	for _, dir := range dirs {
-		s, err := scan.Open(base.NewOS(), dir, scan.Options{Mode: base.LockShared, NoRaft: true})
+		s, err := scan.Open(fsys.NewOS(), dir, scan.Options{Mode: fsys.LockShared, NoRaft: true})
 		if err != nil {
 			return 0, err
 		}
@@ -211,7 +211,7 @@ func damageSST(cf string, level int) func(string) error {
 // nearestSST returns the newest SST of a column family on a level, if there is one. Otherwise, it
 // takes the nearest level.
 func nearestSST(dir, cf string, level int) (string, error) {
-	db, err := rocks.Open(base.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
+	db, err := rocks.Open(fsys.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
 	if err != nil {
 		return "", err
 	}

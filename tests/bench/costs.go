@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -252,7 +252,7 @@ func behind(rows int) []storeAfterOutage {
 // if RocksDB has compacted newer rows into it.
 func damageOldRows(dir string) error {
 	const lowestLevel, amongOldRows = 6, 180_000 // they take 400 KB
-	db, err := rocks.Open(base.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
+	db, err := rocks.Open(fsys.NewOS(), filepath.Join(dir, "db"), rocks.Options{})
 	if err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ import (
 	"github.com/pierrec/lz4/v4"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // floor is the least that a rewind could cost: it reads as many stored bytes of tables as ours has
@@ -33,7 +33,7 @@ import (
 // With checks, it also looks at each write record for a gc_fence, and reads the new files back from
 // the disk. It decodes no key.
 func floor(dir string, t mvcc.TS, read, write int64, checks bool, threads int) error {
-	s, err := scan.Open(base.NewOS(), dir, scan.Options{Mode: base.LockShared})
+	s, err := scan.Open(fsys.NewOS(), dir, scan.Options{Mode: fsys.LockShared})
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func floor(dir string, t mvcc.TS, read, write int64, checks bool, threads int) e
 // other blocks, no order, no error that names a place. With open it ends before that: opening
 // replays the logs, which all sides do.
 func verifyFloor(dir string, open bool, threads int) error {
-	s, err := scan.Open(base.NewOS(), dir, scan.Options{Mode: base.LockShared})
+	s, err := scan.Open(fsys.NewOS(), dir, scan.Options{Mode: fsys.LockShared})
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func verifyFloor(dir string, open bool, threads int) error {
 const piece = 256 << 10
 
 // verify checks and decompresses blocks that lie one behind the other.
-func (c *coder) verify(fs base.FS, path string, blocks []sst.Block) (n int64, err error) {
+func (c *coder) verify(fs fsys.FS, path string, blocks []sst.Block) (n int64, err error) {
 	in, err := fs.Open(path)
 	if err != nil {
 		return 0, err
@@ -306,7 +306,7 @@ func (c *coder) table(path string, blocks []sst.Block, outDir string, readBack b
 	if err := errors.Join(file.Sync(), file.Close()); err != nil || !readBack {
 		return err
 	}
-	_, err = c.verify(base.ReadDirect(base.NewOS()), file.Name(), written)
+	_, err = c.verify(fsys.ReadDirect(fsys.NewOS()), file.Name(), written)
 	return err
 }
 

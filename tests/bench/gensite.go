@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/record"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -110,7 +110,7 @@ func addOldRows(dir string, l layout) error {
 		return err
 	}
 	created := outageTime.Add(-30 * 24 * time.Hour)
-	err := many.AddOldSSTs(base.NewOS(), dir, created, l.regions*partsOfRegion,
+	err := many.AddOldSSTs(fsys.NewOS(), dir, created, l.regions*partsOfRegion,
 		func(part int) (many.OldRows, error) { return makeOldRows(titanDir, l, part) })
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func moveToBlobFile(dir string, number uint64, records []many.Record) error {
 
 // writeTitanManifest makes all blob files of a directory live.
 func writeTitanManifest(dir string) error {
-	s, err := titan.Salvage(base.NewOS(), dir)
+	s, err := titan.Salvage(fsys.NewOS(), dir)
 	if err != nil {
 		return err
 	}

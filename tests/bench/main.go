@@ -49,7 +49,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -96,7 +96,7 @@ func main() {
 	case parsed != nil && (f.ours == "" || f.ts != ""):
 		err = fmt.Errorf("-ts: %w", parsed)
 	case f.grow > 0:
-		err = many.Grow(base.NewOS(), f.ours, mvcc.TS(t), f.grow, lostRegions)
+		err = many.Grow(fsys.NewOS(), f.ours, mvcc.TS(t), f.grow, lostRegions)
 	case f.trace != "":
 		err = traced(f.ours, mvcc.TS(t), f.trace)
 	case f.ours != "":

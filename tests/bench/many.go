@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -26,7 +26,7 @@ func (b *runner) manyFiles(s shape, scale float64) error {
 		if err != nil {
 			return err
 		}
-		if err := many.Link(base.NewOS(), dir, mvcc.TS(oldest), manyTables); err != nil {
+		if err := many.Link(fsys.NewOS(), dir, mvcc.TS(oldest), manyTables); err != nil {
 			return err
 		}
 	}

@@ -12,10 +12,10 @@ import (
 	"runtime/trace"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -69,7 +69,7 @@ func repairHere(dir string, t mvcc.TS, threads int) error {
 	if t == 0 {
 		o.Command, o.Plan = "recover", plan.Options{PlanID: "bench", FailedStores: []uint64{2, 3}}
 	}
-	stores := repair.Local(base.NewOS(), []string{dir}, scan.Options{Memory: defaultMemory})
+	stores := repair.Local(fsys.NewOS(), []string{dir}, scan.Options{Memory: defaultMemory})
 	res, err := repair.Cluster(context.Background(), stores, o)
 	if err == nil {
 		o.Say("%s", res.State)

@@ -9,9 +9,9 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -79,7 +79,7 @@ func quickReads(dirs []string, consistent bool) (int64, error) {
 	for id := len(dirs) + 1; id <= quickPeers; id++ {
 		o.FailedStores = append(o.FailedStores, uint64(id))
 	}
-	fs := &many.SSTReads{FS: base.NewOS()}
+	fs := &many.SSTReads{FS: fsys.NewOS()}
 	_, err := repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Plan: o, Quick: true, Now: time.Now(),
 			Threads: runtime.GOMAXPROCS(0), Memory: 512 << 20})

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
 func (b *runner) shape(s shape, scale float64) error {

@@ -10,14 +10,16 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -37,7 +39,7 @@ type quorumLost struct {
 // linesOf hands the lines of a report to a plan's input.
 type linesOf struct {
 	t   *testing.T
-	in  *plan.Input
+	in  *report.Input
 	buf []byte
 }
 
@@ -59,38 +61,38 @@ func (q quorumLost) plan(t *testing.T) *plan.Plan {
 	mem := fixtures.Mem(t, q.name)
 	commits := fixtures.History(t, q.name)
 	ts := mvcc.TS(commits[len(commits)-len(commits)/16].CommitTS)
-	in := &plan.Input{}
-	collect := func(o report.Options) {
+	in := &report.Input{}
+	collectReports := func(o collect.Options) {
 		o.ToTS, o.SafePoint, o.Now = ts, 1, now
 		for _, d := range q.survivors {
-			s, err := scan.Open(base.NewMem(mem), d, scan.Options{})
+			s, err := scan.Open(fsys.NewMem(mem), d, scan.Options{})
 			must(t, err)
-			must(t, report.Collect(context.Background(), s, &linesOf{t: t, in: in}, o))
+			must(t, collect.Collect(context.Background(), s, &linesOf{t: t, in: in}, o))
 			must(t, s.Close())
 		}
 		must(t, in.Close())
 	}
-	var gone []plan.RegionStore
+	var gone []report.RegionStore
 	var store uint64
 	for _, d := range q.survivors {
-		s, err := scan.Open(base.NewMem(mem), d, scan.Options{})
+		s, err := scan.Open(fsys.NewMem(mem), d, scan.Options{})
 		must(t, err)
 		if d == q.subject {
 			store = s.Ident.StoreID
-			gone = append(gone, plan.RegionStore{Region: q.tombstone, Store: store})
+			gone = append(gone, report.RegionStore{Region: q.tombstone, Store: store})
 		}
-		gone = append(gone, plan.RegionStore{Region: q.recreate, Store: s.Ident.StoreID})
+		gone = append(gone, report.RegionStore{Region: q.recreate, Store: s.Ident.StoreID})
 		must(t, s.Close())
 	}
 	o := plan.Options{PlanID: "plan-crash", Made: "2026-09-21T00:00:00Z", FailedStores: q.failed,
 		ToTS: ts, SafePoint: 1,
 		Tombstones: gone, Forced: []string{"empty-region", "certain-loss", "last-replica",
 			"bad-override"}}
-	collect(report.Options{})
+	collectReports(collect.Options{})
 	p, err := repair.MakePlan(*in, o)
 	must(t, err)
 	if len(p.Questions) > 0 {
-		collect(report.Options{Questions: p.Questions, PlanID: p.PlanID})
+		collectReports(collect.Options{Questions: p.Questions, PlanID: p.PlanID})
 		p, err = repair.MakePlan(*in, o)
 		must(t, err)
 	}
@@ -121,7 +123,7 @@ func (q quorumLost) applying(t *testing.T, p *plan.Plan) option {
 	before := storeOf(t, q.name, q.subject)
 	return func(w *world) {
 		w.before, w.stays = before, true
-		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
+		w.edit = func(fs fsys.FS, at time.Time) (*agent.Rewind, error) {
 			res, err := edits.Apply(context.Background(), fs, dataDir,
 				repair.ClusterOptions{Given: p, Threads: 1, Now: at})
 			if res == nil {
@@ -138,10 +140,10 @@ func (q quorumLost) applying(t *testing.T, p *plan.Plan) option {
 
 // releaseVerb removes the fence, given that the other stores are done.
 func (w *world) releaseVerb(p *plan.Plan, start *vfs.MemFS) verb {
-	return verb{"release", start, func(fs base.FS) error {
-		res, err := backup.Release(fs, dataDir,
-			backup.ReleaseOptions{Plan: p, Results: othersDone(p)})
-		if err == nil && res.State != backup.StateReleased && res.State != commit.StateUnchanged {
+	return verb{"release", start, func(fs fsys.FS) error {
+		res, err := undo.Release(fs, dataDir,
+			undo.ReleaseOptions{Plan: p, Results: othersDone(p)})
+		if err == nil && res.State != undo.StateReleased && res.State != commit.StateUnchanged {
 			return fmt.Errorf("release says %q", res.State)
 		}
 		return err
@@ -213,9 +215,9 @@ func (w *world) refusesToRelease(p *plan.Plan) {
 	} {
 		before, err := tree(c.mem, dataDir)
 		must(t, err)
-		_, err = backup.Release(base.NewMem(c.mem), dataDir,
-			backup.ReleaseOptions{Plan: p, Results: c.results})
-		if !errors.Is(err, base.ErrPlanMismatch) || base.Next(err) == "" {
+		_, err = undo.Release(fsys.NewMem(c.mem), dataDir,
+			undo.ReleaseOptions{Plan: p, Results: c.results})
+		if !errors.Is(err, errs.ErrPlanMismatch) || errs.Next(err) == "" {
 			t.Errorf("%s: %v", what, err)
 		}
 		after, err := tree(c.mem, dataDir)

@@ -13,12 +13,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -46,10 +47,10 @@ type moving struct {
 type moveVerb struct {
 	name  string
 	start *vfs.MemFS
-	run   func(fs base.FS) error
+	run   func(fs fsys.FS) error
 }
 
-func (w *moving) clean(fs base.FS, at time.Time) (string, error) {
+func (w *moving) clean(fs fsys.FS, at time.Time) (string, error) {
 	res, err := clean.Run(fs, []string{dataDir}, clean.Options{Now: at})
 	if err != nil {
 		return "", err
@@ -58,20 +59,20 @@ func (w *moving) clean(fs base.FS, at time.Time) (string, error) {
 }
 
 func (w *moving) cleanVerb(start *vfs.MemFS) moveVerb {
-	return moveVerb{"clean", start, func(fs base.FS) error {
+	return moveVerb{"clean", start, func(fs fsys.FS) error {
 		_, err := w.clean(fs, now)
 		return err
 	}}
 }
 
 func (w *moving) undoVerb(start *vfs.MemFS) moveVerb {
-	return moveVerb{"undo", start, func(fs base.FS) error {
-		_, err := backup.Undo(fs, dataDir, backup.Options{})
+	return moveVerb{"undo", start, func(fs fsys.FS) error {
+		_, err := undo.Undo(fs, dataDir, undo.Options{})
 		return err
 	}}
 }
 
-func memFaults(mem *vfs.MemFS, f *faults) base.FS { return faultFS{base.NewMem(mem), f} }
+func memFaults(mem *vfs.MemFS, f *faults) fsys.FS { return faultFS{fsys.NewMem(mem), f} }
 
 func (w *moving) writes(v moveVerb) int {
 	w.t.Helper()
@@ -102,9 +103,9 @@ func (w *moving) everywhere(v moveVerb) {
 				"mkdir "):
 				w.t.Errorf("%s: success", label)
 			case err == nil:
-			case !errors.Is(err, m.err) || base.Next(err) == "":
-				w.t.Errorf("%s: %v, next %q", label, err, base.Next(err))
-			case w.fenced && errors.Is(err, base.ErrPartial) != fenced:
+			case !errors.Is(err, m.err) || errs.Next(err) == "":
+				w.t.Errorf("%s: %v, next %q", label, err, errs.Next(err))
+			case w.fenced && errors.Is(err, errs.ErrPartial) != fenced:
 				w.t.Errorf("%s: fence up: %v, %v", label, fenced, err)
 			}
 		}
@@ -138,7 +139,7 @@ func (w *moving) everywhere(v moveVerb) {
 }
 
 func (w *moving) isFenced(mem *vfs.MemFS) bool {
-	f, err := engine.ReadFence(base.NewMem(mem), dataDir)
+	f, err := engine.ReadFence(fsys.NewMem(mem), dataDir)
 	must(w.t, err)
 	return f != nil && f.Ours
 }
@@ -216,17 +217,17 @@ func (w *moving) isClean(label string, mem *vfs.MemFS) {
 
 // finishes: the same command ends clean, and a second one writes nothing.
 func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
-	if _, err := w.clean(base.NewMem(mem), later); err != nil {
-		if !undoBegan(mem) || !errors.Is(err, base.ErrPlanMismatch) ||
-			!strings.Contains(base.Next(err), "undo") {
+	if _, err := w.clean(fsys.NewMem(mem), later); err != nil {
+		if !undoBegan(mem) || !errors.Is(err, errs.ErrPlanMismatch) ||
+			!strings.Contains(errs.Next(err), "undo") {
 			w.t.Errorf("%s: %v", label, err)
 			return
 		}
-		if _, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{}); err != nil {
+		if _, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{}); err != nil {
 			w.t.Errorf("%s: undo: %v", label, err)
 			return
 		}
-		if _, err := w.clean(base.NewMem(mem), later); err != nil {
+		if _, err := w.clean(fsys.NewMem(mem), later); err != nil {
 			w.t.Errorf("%s: after the undo: %v", label, err)
 			return
 		}
@@ -235,7 +236,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 	w.isClean(label, mem)
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	if state, err := w.clean(base.NewMem(mem), later.Add(time.Hour)); err != nil ||
+	if state, err := w.clean(fsys.NewMem(mem), later.Add(time.Hour)); err != nil ||
 		state != commit.StateUnchanged {
 		w.t.Errorf("%s: the second rerun says %q, %v", label, state, err)
 	}
@@ -245,11 +246,11 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 	ps, err := plans(mem)
 	must(w.t, err)
 	for _, p := range ps {
-		if !slices.Contains([]edit.State{edit.Done, edit.Undone, ""}, p.J.State) {
+		if !slices.Contains([]journal.State{journal.Done, journal.Undone, ""}, p.J.State) {
 			w.t.Errorf("%s: plan %s is left in state %s", label, p.J.PlanID, p.J.State)
 		}
 	}
-	if len(ps) == 0 || ps[len(ps)-1].J.State != edit.Done {
+	if len(ps) == 0 || ps[len(ps)-1].J.State != journal.Done {
 		return // undone from a state in which nothing was saved
 	}
 	w.takesBack(label+", then undo", mem, also)
@@ -259,7 +260,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	_, err = backup.Undo(base.NewMem(mem), dataDir, backup.Options{})
+	_, err = undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{})
 	is, terr := tree(mem, dataDir)
 	must(w.t, terr)
 	if err != nil {
@@ -279,7 +280,7 @@ func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 		w.t.Errorf("%s: %s", label, d)
 	}
 	w.whole(label, mem, also)
-	if _, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{}); err != nil {
+	if _, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{}); err != nil {
 		w.t.Errorf("%s: a second time: %v", label, err)
 	}
 	if again, err := tree(mem, dataDir); err != nil || differ(again, is) != "" {
@@ -294,7 +295,7 @@ func (w *moving) all() {
 	w.tree, err = tree(w.before, dataDir)
 	must(w.t, err)
 	after := w.before.CrashClone(vfs.CrashCloneCfg{})
-	if state, err := w.clean(base.NewMem(after), now); err != nil || state != commit.StateDone {
+	if state, err := w.clean(fsys.NewMem(after), now); err != nil || state != commit.StateDone {
 		w.t.Fatal(state, err)
 	}
 	w.isClean("uninterrupted", after)
@@ -338,7 +339,7 @@ func cleanStore(t *testing.T) *vfs.MemFS {
 		}
 		full := path.Join(dataDir, p)
 		must(t, mem.MkdirAll(path.Dir(full), 0o755))
-		must(t, base.WriteFileSync(base.NewMem(mem), full, []byte(b), ""))
+		must(t, fsys.WriteFileSync(fsys.NewMem(mem), full, []byte(b), ""))
 		for d := path.Dir(full); d != "/"; d = path.Dir(d) {
 			dirs[d] = true
 		}
@@ -359,10 +360,10 @@ func TestCrashCleanStore(t *testing.T) {
 		return p == engine.LastConfig
 	}}
 	w.restart = func(mem *vfs.MemFS) {
-		fs := base.NewMem(mem)
-		must(t, base.WriteFileSync(fs, dataDir+"/tmp_tikv.toml", []byte(restarted), ""))
+		fs := fsys.NewMem(mem)
+		must(t, fsys.WriteFileSync(fs, dataDir+"/tmp_tikv.toml", []byte(restarted), ""))
 		must(t, fs.Rename(dataDir+"/tmp_tikv.toml", dataDir+"/"+engine.LastConfig))
-		must(t, base.SyncDir(fs, dataDir))
+		must(t, fsys.SyncDir(fs, dataDir))
 	}
 	w.all()
 }
@@ -372,19 +373,19 @@ func TestCrashCleanStore(t *testing.T) {
 func TestCleanKeepsPanicMark(t *testing.T) {
 	mem := cleanStore(t)
 	const text = "found by TiKV"
-	must(t, base.WriteFileSync(base.NewMem(mem), dataDir+"/"+engine.PanicMark, []byte(text), ""))
+	must(t, fsys.WriteFileSync(fsys.NewMem(mem), dataDir+"/"+engine.PanicMark, []byte(text), ""))
 	check := func(after string) {
 		if b, err := content(mem, dataDir+"/"+engine.PanicMark); err != nil || string(b) != text {
 			t.Errorf("after %s: %q, %v", after, b, err)
 		}
 	}
 	for range 2 {
-		_, err := clean.Run(base.NewMem(mem), []string{dataDir}, clean.Options{Now: now})
+		_, err := clean.Run(fsys.NewMem(mem), []string{dataDir}, clean.Options{Now: now})
 		must(t, err)
 		check("clean")
 	}
 	for range 2 {
-		_, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{})
+		_, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{})
 		must(t, err)
 		check("undo")
 	}
@@ -393,17 +394,17 @@ func TestCleanKeepsPanicMark(t *testing.T) {
 // A store that another repair has fenced is not cleaned: that one has to end first.
 func TestCleanOfFencedStore(t *testing.T) {
 	mem := cleanStore(t)
-	fs := base.NewMem(mem)
-	_, err := edit.Begin(fs, dataDir, "reset-1", "reset", struct{}{}, nil, now)
+	fs := fsys.NewMem(mem)
+	_, err := journal.Begin(fs, dataDir, "reset-1", "reset", struct{}{}, nil, now)
 	must(t, err)
 	was, err := tree(mem, dataDir)
 	must(t, err)
 	for _, dry := range []bool{true, false} {
 		_, err := clean.Run(fs, []string{dataDir}, clean.Options{Now: now, DryRun: dry})
-		if !errors.Is(err, base.ErrPlanMismatch) ||
+		if !errors.Is(err, errs.ErrPlanMismatch) ||
 			!strings.Contains(err.Error(), "fenced by reset") ||
-			!strings.Contains(base.Next(err), "status") {
-			t.Errorf("%v, next %q", err, base.Next(err))
+			!strings.Contains(errs.Next(err), "status") {
+			t.Errorf("%v, next %q", err, errs.Next(err))
 		}
 	}
 	if is, err := tree(mem, dataDir); err != nil || differ(is, was) != "" {
@@ -427,7 +428,7 @@ func cleanPD(t *testing.T) *vfs.MemFS {
 	for p, b := range from {
 		if strings.HasPrefix(p, "region-meta/") && !strings.HasSuffix(p, "/") ||
 			p == "member/snap/db" {
-			must(t, base.WriteFileSync(base.NewMem(mem), path.Join(dataDir, p),
+			must(t, fsys.WriteFileSync(fsys.NewMem(mem), path.Join(dataDir, p),
 				[]byte(b[:min(len(b), 4096)]), ""))
 		}
 	}
@@ -448,13 +449,13 @@ func TestCrashCleanPD(t *testing.T) {
 func TestCleanPDStartedInBetween(t *testing.T) {
 	began := func(mem *vfs.MemFS) {
 		must(t, mem.MkdirAll(dataDir+"/region-meta", 0o755))
-		must(t, base.WriteFileSync(base.NewMem(mem), dataDir+"/region-meta/CURRENT",
+		must(t, fsys.WriteFileSync(fsys.NewMem(mem), dataDir+"/region-meta/CURRENT",
 			[]byte("MANIFEST-000000\n"), ""))
 	}
 	before := cleanPD(t)
 	old, err := content(before, dataDir+"/region-meta/CURRENT")
 	must(t, err)
-	clean := func(fs base.FS) (*clean.Result, error) {
+	clean := func(fs fsys.FS) (*clean.Result, error) {
 		return clean.Run(fs, []string{dataDir}, clean.Options{Now: now})
 	}
 	half := before.CrashClone(vfs.CrashCloneCfg{})
@@ -469,11 +470,11 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	}
 	half = settle(t, half)
 	began(half)
-	if _, err := backup.Undo(base.NewMem(half), dataDir, backup.Options{}); !errors.Is(err,
-		base.ErrPlanMismatch) {
+	if _, err := undo.Undo(fsys.NewMem(half), dataDir, undo.Options{}); !errors.Is(err,
+		errs.ErrPlanMismatch) {
 		t.Errorf("undo after PD was started: %v", err)
 	}
-	res, err := clean(base.NewMem(half))
+	res, err := clean(fsys.NewMem(half))
 	if err != nil || res.State != commit.StateDone || len(res.Dirs[0].WrittenAgain) != 1 {
 		t.Fatalf("%+v, %v", res, err)
 	}
@@ -484,8 +485,8 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	began(half)
 	is, err := tree(half, dataDir)
 	must(t, err)
-	if _, err := backup.Undo(base.NewMem(half), dataDir, backup.Options{}); !errors.Is(err,
-		base.ErrPlanMismatch) || base.Next(err) == "" {
+	if _, err := undo.Undo(fsys.NewMem(half), dataDir, undo.Options{}); !errors.Is(err,
+		errs.ErrPlanMismatch) || errs.Next(err) == "" {
 		t.Errorf("undo after PD was started: %v", err)
 	}
 	if after, err := tree(half, dataDir); err != nil || differ(after, is) != "" {

@@ -11,14 +11,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -34,7 +35,7 @@ type disk struct {
 	ts  mvcc.TS
 }
 
-func (d disk) fs(f *faults) base.FS { return faultFS{base.NewOS(), f} }
+func (d disk) fs(f *faults) fsys.FS { return faultFS{fsys.NewOS(), f} }
 
 func (d disk) reset(f *faults) (*agent.Rewind, error) {
 	safe := mvcc.TS(1)
@@ -44,13 +45,13 @@ func (d disk) reset(f *faults) (*agent.Rewind, error) {
 }
 
 func (d disk) undo(f *faults) error {
-	_, err := backup.Undo(d.fs(f), d.dir, backup.Options{})
+	_, err := undo.Undo(d.fs(f), d.dir, undo.Options{})
 	return err
 }
 
 func (d disk) sum() string {
 	d.t.Helper()
-	s, err := digestAt(base.NewOS(), d.dir)
+	s, err := digestAt(fsys.NewOS(), d.dir)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -59,7 +60,7 @@ func (d disk) sum() string {
 
 func (d disk) fenced() bool {
 	d.t.Helper()
-	f, err := engine.ReadFence(base.NewOS(), d.dir)
+	f, err := engine.ReadFence(fsys.NewOS(), d.dir)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -150,25 +151,25 @@ func TestCrashOnDisk(t *testing.T) {
 			// A table that cannot be written ahead of the fence, or moved, is written again.
 			ahead := strings.Contains(f.failed, scan.SpillDirName) ||
 				strings.HasPrefix(f.failed, "rename ") &&
-					strings.HasSuffix(f.failed, ".sst"+edit.StagedSuffix)
+					strings.HasSuffix(f.failed, ".sst"+journal.StagedSuffix)
 			switch {
 			case err == nil:
 				if !copied && !ahead || d.fenced() || d.sum() != after {
 					t.Errorf("%s: success, fenced %v, rewound %v", label, d.fenced(),
 						d.sum() == after)
 				}
-			case !errors.Is(err, syscall.EIO) || errors.Is(err, base.ErrPartial) != d.fenced() ||
-				base.Next(err) == "":
+			case !errors.Is(err, syscall.EIO) || errors.Is(err, errs.ErrPartial) != d.fenced() ||
+				errs.Next(err) == "":
 				t.Errorf("%s: fenced %v, error %v", label, d.fenced(), err)
 			case d.sum() != before && d.sum() != after:
 				t.Errorf("%s: neither before nor after", label)
 			}
 			if then == "undo" {
 				if err := d.undo(&faults{}); err != nil &&
-					!(errors.Is(err, base.ErrPlanMismatch) && !d.fenced() && d.sum() == before) {
+					!(errors.Is(err, errs.ErrPlanMismatch) && !d.fenced() && d.sum() == before) {
 					t.Errorf("%s: %v", label, err)
 				}
-				got, err := tree(base.NewOS(), d.dir)
+				got, err := tree(fsys.NewOS(), d.dir)
 				if err != nil {
 					t.Fatal(err)
 				}

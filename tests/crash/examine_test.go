@@ -9,11 +9,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -40,9 +41,9 @@ func (w *world) look(label string, fs vfs.FS) (state, bool) {
 	s.backup = len(s.all) > len(s.store)
 	// Discard leaves notes on the repair, which no engine reads.
 	maps.DeleteFunc(s.store, func(p, _ string) bool {
-		return strings.HasPrefix(p, edit.BackupRoot+".")
+		return strings.HasPrefix(p, journal.BackupRoot+".")
 	})
-	fence, err := engine.ReadFence(base.NewMem(fs), dataDir)
+	fence, err := engine.ReadFence(fsys.NewMem(fs), dataDir)
 	if err != nil {
 		w.fail(label, "%v", err)
 		return s, false
@@ -91,7 +92,7 @@ func (w *world) examine(label string, live *vfs.MemFS) {
 		if !s.fenced {
 			w.whole(label, s)
 		}
-		all, err := backup.Status(base.NewMem(mem), dataDir)
+		all, err := undo.Status(fsys.NewMem(mem), dataDir)
 		if err != nil {
 			w.fail(label, "status: %v", err)
 		}
@@ -147,7 +148,7 @@ func (w *world) whole(label string, s state) {
 }
 
 // plans loads the states of the plans in a directory.
-func plans(fs *vfs.MemFS) ([]*edit.Tx, error) { return edit.List(base.NewMem(fs), dataDir) }
+func plans(fs *vfs.MemFS) ([]*journal.Tx, error) { return journal.List(fsys.NewMem(fs), dataDir) }
 
 // undoBegan tells whether an undo is under way.
 func undoBegan(fs *vfs.MemFS) bool {
@@ -156,7 +157,7 @@ func undoBegan(fs *vfs.MemFS) bool {
 		return false
 	}
 	for _, p := range ps {
-		if p.J.State == edit.Undoing || p.J.State == edit.Undone {
+		if p.J.State == journal.Undoing || p.J.State == journal.Undone {
 			return true
 		}
 	}
@@ -169,8 +170,8 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 	done, released := isDone(mem), s.sum == w.afterSum && !s.fenced
 	res, err := w.reset(w.fs(mem, &faults{}), later)
 	if err != nil {
-		if !s.fenced && !w.stays || !undoBegan(mem) || !errors.Is(err, base.ErrPlanMismatch) ||
-			s.fenced != strings.Contains(base.Next(err), "undo") {
+		if !s.fenced && !w.stays || !undoBegan(mem) || !errors.Is(err, errs.ErrPlanMismatch) ||
+			s.fenced != strings.Contains(errs.Next(err), "undo") {
 			w.fail(label, "%v", err)
 			return
 		}
@@ -179,15 +180,15 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 		if d := differ(withoutSpill(t), withoutSpill(s.all)); err != nil || d != "" {
 			w.fail(label, "a refused reset has written: %v %s", err, d)
 		}
-		if _, err := backup.Undo(w.fs(mem, &faults{}), dataDir,
-			backup.Options{}); err != nil {
+		if _, err := undo.Undo(w.fs(mem, &faults{}), dataDir,
+			undo.Options{}); err != nil {
 			w.fail(label, "undo: %v", err)
 			return
 		}
 		if w.stays {
 			// A plan that was taken back is not done by accident: its backup goes first.
-			if _, err := backup.Discard(w.fs(mem, &faults{}), dataDir,
-				backup.Options{}); err != nil {
+			if _, err := undo.Discard(w.fs(mem, &faults{}), dataDir,
+				undo.Options{}); err != nil {
 				w.fail(label, "discard: %v", err)
 				return
 			}
@@ -230,7 +231,7 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 // takeBack: undo restores the store file by file, TiKV's own mark included, wherever the repair
 // stands.
 func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
-	_, err := backup.Undo(w.fs(mem, &faults{}), dataDir, backup.Options{})
+	_, err := undo.Undo(w.fs(mem, &faults{}), dataDir, undo.Options{})
 	n, ok := w.look(label, mem)
 	if !ok {
 		return
@@ -241,9 +242,10 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 		ps, lerr := plans(mem)
 		whole := lerr == nil
 		for _, p := range ps {
-			whole = whole && (p.J.State == "" || p.J.State == edit.Discarding || p.LacksUndoFiles())
+			whole = whole && (p.J.State == "" || p.J.State == journal.Discarding ||
+				p.LacksUndoFiles())
 		}
-		if !whole || s.fenced || !errors.Is(err, base.ErrPlanMismatch) {
+		if !whole || s.fenced || !errors.Is(err, errs.ErrPlanMismatch) {
 			w.fail(label, "%v", err)
 		}
 		if d := differ(n.all, s.all); d != "" {
@@ -257,7 +259,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 	if d := differ(withoutHarmless(n.store), w.beforeTree); d != "" {
 		w.fail(label, "%s", d)
 	}
-	if _, err := backup.Undo(w.fs(mem, &faults{}), dataDir, backup.Options{}); err != nil {
+	if _, err := undo.Undo(w.fs(mem, &faults{}), dataDir, undo.Options{}); err != nil {
 		w.fail(label, "a second time: %v", err)
 	}
 	if t, err := tree(mem, dataDir); err != nil || differ(t, n.all) != "" {
@@ -268,7 +270,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 // isDone tells whether the newest plan has ended well.
 func isDone(fs *vfs.MemFS) bool {
 	ps, err := plans(fs)
-	return err == nil && len(ps) > 0 && ps[len(ps)-1].J.State == edit.Done
+	return err == nil && len(ps) > 0 && ps[len(ps)-1].J.State == journal.Done
 }
 
 // needed tells whether there is no backup, or one of a repair that is not finished.
@@ -279,7 +281,7 @@ func needed(fs *vfs.MemFS) bool {
 	}
 	for _, p := range ps {
 		switch p.J.State {
-		case edit.Begun, edit.Staged, edit.Published, edit.Undoing:
+		case journal.Begun, journal.Staged, journal.Published, journal.Undoing:
 			return true
 		}
 	}
@@ -289,14 +291,14 @@ func needed(fs *vfs.MemFS) bool {
 // drop: discard frees the backup of a finished repair and refuses, without a touch, while anybody
 // could need it.
 func (w *world) drop(label string, mem *vfs.MemFS, s state) {
-	_, err := backup.Discard(w.fs(mem, &faults{}), dataDir, backup.Options{})
+	_, err := undo.Discard(w.fs(mem, &faults{}), dataDir, undo.Options{})
 	n, ok := w.look(label, mem)
 	if !ok {
 		return
 	}
 	if err != nil {
-		if !s.fenced && !needed(mem) || !errors.Is(err, base.ErrPlanMismatch) ||
-			base.Next(err) == "" {
+		if !s.fenced && !needed(mem) || !errors.Is(err, errs.ErrPlanMismatch) ||
+			errs.Next(err) == "" {
 			w.fail(label, "%v", err)
 		}
 		if d := differ(n.all, s.all); d != "" {

@@ -13,7 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // errPower is what every file operation gives once the power is off.
@@ -95,10 +96,10 @@ func (f *faults) device(name string) string {
 	return on
 }
 
-// faultFS is a base.FS whose operations can fail. It holds no state of its own: the files are those
+// faultFS is a fsys.FS whose operations can fail. It holds no state of its own: the files are those
 // of the FS below.
 type faultFS struct {
-	base.FS
+	fsys.FS
 	f *faults
 }
 
@@ -150,7 +151,7 @@ func (s faultFS) ReuseForWrite(name, _ string, _ vfs.DiskWriteCategory) (vfs.Fil
 
 func (s faultFS) Truncate(name string, size int64) error {
 	if err := s.f.op(true, "truncate", name); err != nil {
-		return base.IO("truncate", name, err)
+		return errs.IO("truncate", name, err)
 	}
 	return s.FS.Truncate(name, size)
 }
@@ -254,16 +255,16 @@ func (s faultFS) GetDiskUsage(name string) (vfs.DiskUsage, error) {
 	return s.FS.GetDiskUsage(name)
 }
 
-func (s faultFS) LockFile(name string, kind base.LockKind, mode base.LockMode) (io.Closer, error) {
+func (s faultFS) LockFile(name string, kind fsys.LockKind, mode fsys.LockMode) (io.Closer, error) {
 	if err := s.f.op(false, "lock", name); err != nil {
-		return nil, base.IO("lock", name, err)
+		return nil, errs.IO("lock", name, err)
 	}
 	return s.FS.LockFile(name, kind, mode)
 }
 
 func (s faultFS) CopyAttrs(name, like string) error {
 	if err := s.f.op(true, "chmod", name); err != nil {
-		return base.IO("chmod", name, err)
+		return errs.IO("chmod", name, err)
 	}
 	return s.FS.CopyAttrs(name, like)
 }

@@ -12,21 +12,22 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // ctrlC is a file system on which Ctrl-C comes at the k-th time that a run asks whether it has
 // been: before every file operation, and in loops that touch none; 0: never.
-func ctrlC(fs base.FS, k int64) (watched base.FS, asked *atomic.Int64, p *progress.Pulse) {
+func ctrlC(fs fsys.FS, k int64) (watched fsys.FS, asked *atomic.Int64, p *progress.Pulse) {
 	asked = new(atomic.Int64)
 	p = progress.NewPulse(func() time.Time { return now }, func() error {
 		if n := asked.Add(1); k == 0 || n < k {
 			return nil
 		}
-		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: context.Canceled}
+		return &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted", Err: context.Canceled}
 	})
 	return p.Watch(fs), asked, p
 }
@@ -35,7 +36,7 @@ func ctrlC(fs base.FS, k int64) (watched base.FS, asked *atomic.Int64, p *progre
 // what to type next as long as the fence is up; what is left is a state that a rerun finishes and
 // undo takes back.
 func (w *world) interruptions(v verb, stride int) {
-	fs, asked, _ := ctrlC(base.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(fsys.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if err := v.run(fs); err != nil {
 		w.t.Fatalf("%s: %v", v.name, err)
 	}
@@ -45,7 +46,7 @@ func (w *world) interruptions(v verb, stride int) {
 		w.points.Add(1)
 		label := fmt.Sprintf("%s, Ctrl-C at question %d", v.name, k)
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
-		fs, asked, p := ctrlC(base.NewMem(mem), int64(k))
+		fs, asked, p := ctrlC(fsys.NewMem(mem), int64(k))
 		err := v.run(fs)
 		s, ok := w.look(label, mem)
 		if !ok {
@@ -69,14 +70,14 @@ func (w *world) interruptions(v verb, stride int) {
 }
 
 func interruptedError(err error, fenced bool) string {
-	var e *base.Error
+	var e *errs.Error
 	switch {
 	case err == nil:
 		return "" // what was refused came after the end; the command line says 130 all the same
-	case !errors.As(err, &e) || !errors.Is(e.Class, base.ErrInterrupted) ||
+	case !errors.As(err, &e) || !errors.Is(e.Class, errs.ErrInterrupted) ||
 		!errors.Is(err, context.Canceled):
 		return "another error than that it was interrupted"
-	case fenced && base.Next(err) == "":
+	case fenced && errs.Next(err) == "":
 		return "the fence is up, and no word about what to do next"
 	}
 	return ""
@@ -136,13 +137,13 @@ func TestCrashCtrlCApplyTail(t *testing.T) {
 		}
 		for _, p := range sorted(files) {
 			if !strings.HasSuffix(p, "/") {
-				must(t, base.WriteFileSync(base.NewMem(mem), path.Join(to, p), []byte(files[p]),
+				must(t, fsys.WriteFileSync(fsys.NewMem(mem), path.Join(to, p), []byte(files[p]),
 					""))
 			}
 		}
 		syncDirs(t, mem, dirs)
 	}
-	w := newWorld(t, byHand(mem, region.ApplyTail, region.Args{From: sources}))
+	w := newWorld(t, byHand(mem, regionedit.ApplyTail, regionedit.Args{From: sources}))
 	defer w.report(time.Now())
 	if kvOf(w.beforeSum) == kvOf(w.afterSum) {
 		t.Error("nothing is applied")
@@ -169,7 +170,7 @@ func TestCrashCtrlCApply(t *testing.T) {
 func TestCrashCtrlCCluster(t *testing.T) {
 	fixtures.Long(t)
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
-	fs, asked, _ := ctrlC(base.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(fsys.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if _, err := m.run(fs, now, m.dirs); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,7 @@ func TestCrashCtrlCCluster(t *testing.T) {
 	seen := map[[2]int]int{}
 	for k := int64(1); k <= n; k += stride {
 		mem := m.before.CrashClone(vfs.CrashCloneCfg{})
-		fs, _, _ := ctrlC(base.NewMem(mem), k)
+		fs, _, _ := ctrlC(fsys.NewMem(mem), k)
 		_, err := m.run(fs, now, m.dirs)
 		label := fmt.Sprintf("Ctrl-C at question %d", k)
 		begun, released := m.examine(t, label, mem)
@@ -196,12 +197,12 @@ func TestCrashCtrlCCluster(t *testing.T) {
 
 // interruptions lets Ctrl-C come everywhere in clean, or in its undo.
 func (w *moving) interruptions(v moveVerb) {
-	fs, asked, _ := ctrlC(base.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(fsys.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
 	must(w.t, v.run(fs))
 	n := asked.Load()
 	for k := range fixtures.Every(7, 1, n) {
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
-		fs, _, p := ctrlC(base.NewMem(mem), k)
+		fs, _, p := ctrlC(fsys.NewMem(mem), k)
 		err := v.run(fs)
 		label := fmt.Sprintf("%s, Ctrl-C at question %d", v.name, k)
 		w.points++

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // What the crash tests rely on in pebble's file system in memory: content lasts after a sync of the
@@ -20,7 +20,7 @@ import (
 // data); there are no owners, modes and other mounts.
 func TestCrashMemFSKeepsWhatIsSynced(t *testing.T) {
 	write := func(fs vfs.FS, name string, sync bool) {
-		f, err := fs.Create(name, base.DiskWriteCategory)
+		f, err := fs.Create(name, fsys.DiskWriteCategory)
 		must(t, err)
 		_, err = f.Write([]byte(name))
 		must(t, err)
@@ -31,7 +31,7 @@ func TestCrashMemFSKeepsWhatIsSynced(t *testing.T) {
 	}
 	dirs := func(fs vfs.FS, names ...string) {
 		for _, n := range names {
-			must(t, base.SyncDir(base.NewMem(fs), n))
+			must(t, fsys.SyncDir(fsys.NewMem(fs), n))
 		}
 	}
 	for _, c := range []struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -28,14 +28,14 @@ func withWALDir(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 			must(t, mem.Rename(path.Join(dataDir, "db", n), path.Join(walDir, n)))
 		}
 	}
-	fs, config := base.NewMem(mem), path.Join(dataDir, engine.LastConfig)
-	text, err := base.ReadFile(fs, config)
+	fs, config := fsys.NewMem(mem), path.Join(dataDir, engine.LastConfig)
+	text, err := fsys.ReadFile(fs, config)
 	must(t, err)
 	before, after, ok := strings.Cut(string(text), `wal-dir = ""`)
 	if !ok {
 		t.Fatal("last_tikv.toml has no empty wal-dir")
 	}
-	must(t, base.WriteFileSync(fs, config, []byte(before+`wal-dir = "`+walDir+`"`+after), ""))
+	must(t, fsys.WriteFileSync(fs, config, []byte(before+`wal-dir = "`+walDir+`"`+after), ""))
 	return settle(t, mem)
 }
 
@@ -55,7 +55,7 @@ func TestCrashMounts(t *testing.T) {
 	blobs := func(t *testing.T) option {
 		store := withTails(t, storeOf(t, "single-titan", dataDir))
 		id, _ := tailed(t, store)
-		return byHand(store, region.Tombstone, region.Args{Regions: []uint64{id}},
+		return byHand(store, regionedit.Tombstone, regionedit.Args{Regions: []uint64{id}},
 			"last-replica")
 	}
 	for i, c := range []struct {

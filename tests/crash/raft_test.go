@@ -10,14 +10,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -30,7 +30,7 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 	from, err := tree(fixtures.Mem(t, name), dir)
 	must(t, err)
 	mem := vfs.NewCrashableMem()
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	must(t, mem.MkdirAll(dataDir, 0o755))
 	for _, p := range sorted(from) {
 		if strings.HasSuffix(p, "/") {
@@ -39,7 +39,7 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 	}
 	for _, p := range sorted(from) {
 		if !strings.HasSuffix(p, "/") {
-			must(t, base.WriteFileSync(fs, path.Join(dataDir, p), []byte(from[p]), ""))
+			must(t, fsys.WriteFileSync(fs, path.Join(dataDir, p), []byte(from[p]), ""))
 		}
 	}
 	return settle(t, mem)
@@ -49,7 +49,7 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 // regions of a store that has no tails.
 func withTails(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 	t.Helper()
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	s, err := scan.Open(fs, dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
@@ -72,7 +72,7 @@ func withTails(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 	}
 	p, err := raftlog.PlanEdit(s.Raft, &b, now)
 	must(t, err)
-	tx, err := edit.Begin(fs, dataDir, "tails", "test", "plan", p.Dirs(), now)
+	tx, err := journal.Begin(fs, dataDir, "tails", "test", "plan", p.Dirs(), now)
 	must(t, err)
 	must(t, p.Stage(tx))
 	must(t, tx.Stage())
@@ -107,16 +107,16 @@ func withZeros(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 			last = max(last, n)
 		}
 	}
-	cutZeros(t, base.NewMem(mem), path.Join(dir, last))
+	cutZeros(t, fsys.NewMem(mem), path.Join(dir, last))
 	return settle(t, mem)
 }
 
 // byHand makes an edit of single regions the command under test.
-func byHand(before *vfs.MemFS, v region.Command, args region.Args, force ...string) option {
+func byHand(before *vfs.MemFS, v regionedit.Command, args regionedit.Args, force ...string) option {
 	return func(w *world) {
 		w.before = before
-		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
-			o := region.Options{Command: v, Args: args, Now: at, Threads: 1,
+		w.edit = func(fs fsys.FS, at time.Time) (*agent.Rewind, error) {
+			o := regionedit.Options{Command: v, Args: args, Now: at, Threads: 1,
 				Force: map[string]bool{}}
 			for _, f := range force {
 				o.Force[f] = true
@@ -132,7 +132,7 @@ func byHand(before *vfs.MemFS, v region.Command, args region.Args, force ...stri
 
 // cutting makes cut-tail of all regions the command under test.
 func cutting(before *vfs.MemFS) option {
-	return byHand(before, region.CutTail, region.Args{}, "raft-tail", "multi-store")
+	return byHand(before, regionedit.CutTail, regionedit.Args{}, "raft-tail", "multi-store")
 }
 
 // dropping makes a rewind that drops the tails the command under test: it writes tables and both
@@ -141,7 +141,7 @@ func dropping(t *testing.T, name string) option {
 	before := withTails(t, storeOf(t, name, "/data"))
 	return func(w *world) {
 		w.before = before
-		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
+		w.edit = func(fs fsys.FS, at time.Time) (*agent.Rewind, error) {
 			safe := mvcc.TS(1)
 			return resets.Run(context.Background(), fs, dataDir, scan.Options{},
 				resets.Options{SafePoint: &safe, Options: rewrite.Options{
@@ -165,7 +165,7 @@ func (w *world) halfPublished(v verb, last string) *vfs.MemFS {
 // and how many it would start.
 func failsToStart(t *testing.T, fs vfs.FS) (stops, starts int) {
 	t.Helper()
-	s, err := scan.Open(base.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for _, r := range s.Regions {
@@ -262,15 +262,16 @@ func TestCrashByHand(t *testing.T) {
 		id, own := tailed(t, before)
 		regions := []uint64{id}
 		for _, c := range []struct {
-			verb  region.Command
-			args  region.Args
+			verb  regionedit.Command
+			args  regionedit.Args
 			force []string
 			raft  bool // what changes is in the raft store, otherwise in the key-value database
 		}{
-			{region.CutTail, region.Args{Regions: regions, KeepHistory: true},
+			{regionedit.CutTail, regionedit.Args{Regions: regions, KeepHistory: true},
 				[]string{"raft-tail", "multi-store"}, true},
-			{region.Tombstone, region.Args{Regions: regions}, []string{"rows-not-compared"}, false},
-			{region.SetPeers, region.Args{Regions: regions,
+			{regionedit.Tombstone, regionedit.Args{Regions: regions}, []string{"rows-not-compared"},
+				false},
+			{regionedit.SetPeers, regionedit.Args{Regions: regions,
 				Peers: []raftstate.Peer{own, {ID: 9001, StoreID: 9000, Role: raftstate.Learner}}},
 				[]string{"multi-store"}, false},
 		} {
@@ -301,7 +302,7 @@ func TestCrashByHand(t *testing.T) {
 // tailed is the first region of a store with entries that are not applied, and its own peer.
 func tailed(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
 	t.Helper()
-	s, err := scan.Open(base.NewMem(mem), dataDir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(mem), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for _, r := range s.Regions {
@@ -320,8 +321,8 @@ func tailed(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
 func TestCrashIngest(t *testing.T) {
 	fixtures.Long(t)
 	own := raftstate.Peer{ID: 100000027, StoreID: 100000020}
-	w := newWorld(t, byHand(storeOf(t, "ingest-tail", "/store1"), region.SetPeers,
-		region.Args{Regions: []uint64{12}, Peers: []raftstate.Peer{own}}, "multi-store"))
+	w := newWorld(t, byHand(storeOf(t, "ingest-tail", "/store1"), regionedit.SetPeers,
+		regionedit.Args{Regions: []uint64{12}, Peers: []raftstate.Peer{own}}, "multi-store"))
 	defer w.report(time.Now())
 	for _, v := range []verb{w.resetVerb("set-peers", w.before), w.undoVerb("undo", w.after)} {
 		w.failWrites(v, 1)

@@ -11,12 +11,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -85,10 +86,10 @@ func TestRealMounts(t *testing.T) {
 			continue // the new raft log is written before the first step with a name
 		}
 		err := m.reset("reading the new files back")
-		if !errors.Is(err, syscall.ENOSPC) || !errors.Is(err, base.ErrPartial) ||
-			!strings.Contains(base.Next(err), "MiB are needed") ||
-			!strings.Contains(base.Next(err), "tikv-repair inspect --space "+m.dir) {
-			t.Errorf("%s is full: %v\nnext: %s", at, err, base.Next(err))
+		if !errors.Is(err, syscall.ENOSPC) || !errors.Is(err, errs.ErrPartial) ||
+			!strings.Contains(errs.Next(err), "MiB are needed") ||
+			!strings.Contains(errs.Next(err), "tikv-repair inspect --space "+m.dir) {
+			t.Errorf("%s is full: %v\nnext: %s", at, err, errs.Next(err))
 		}
 		m.undo(at+" is full", before)
 	}
@@ -97,21 +98,21 @@ func TestRealMounts(t *testing.T) {
 	// On a full disk, no repair begins.
 	m.fill()
 	err = m.reset("no step")
-	if f, _ := engine.ReadFence(base.NewOS(), dir); f != nil || !errors.Is(err, base.ErrIO) ||
-		!strings.Contains(base.Next(err), "MiB are needed, 0 MiB are free") {
-		t.Errorf("reset on a full disk: %v\nnext: %s", err, base.Next(err))
+	if f, _ := engine.ReadFence(fsys.NewOS(), dir); f != nil || !errors.Is(err, errs.ErrIO) ||
+		!strings.Contains(errs.Next(err), "MiB are needed, 0 MiB are free") {
+		t.Errorf("reset on a full disk: %v\nnext: %s", err, errs.Next(err))
 	}
-	_, err = clean.Run(base.NewOS(), []string{dir}, clean.Options{Now: now,
+	_, err = clean.Run(fsys.NewOS(), []string{dir}, clean.Options{Now: now,
 		Overrides: m.overrides()})
-	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(base.Next(err), "1 MiB are needed") {
-		t.Errorf("clean on a full disk: %v\nnext: %s", err, base.Next(err))
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(errs.Next(err), "1 MiB are needed") {
+		t.Errorf("clean on a full disk: %v\nnext: %s", err, errs.Next(err))
 	}
 	m.free()
 	must(t, os.RemoveAll(dir+"/tikv-repair"))
 
 	m.reset("")
 	m.fill()
-	if _, err := backup.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.backup()); err != nil {
 		t.Error(err)
 	}
 	m.free()
@@ -132,9 +133,9 @@ type realStore struct {
 
 func (m *realStore) overrides() engine.Overrides { return engine.Overrides{WALDir: m.wal} }
 
-func (m *realStore) backup() backup.Options {
+func (m *realStore) backup() undo.Options {
 	// So little memory that the records of the write-ahead logs have to go to a disk.
-	return backup.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp}
+	return undo.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp}
 }
 
 // files has the content of the store, and the names of what is in backups.
@@ -142,7 +143,7 @@ func (m *realStore) files() map[string]string {
 	m.t.Helper()
 	out := map[string]string{}
 	for _, root := range []string{m.dir, m.wal} {
-		files, err := tree(base.NewOS(), root)
+		files, err := tree(fsys.NewOS(), root)
 		must(m.t, err)
 		for p, b := range files {
 			out[filepath.Join(root, p)] = b
@@ -163,19 +164,19 @@ func (m *realStore) reset(fullAt string) error {
 		}
 	}
 	so := scan.Options{Overrides: m.overrides()}
-	res, err := resets.Run(context.Background(), base.NewOS(), m.dir, so, o)
+	res, err := resets.Run(context.Background(), fsys.NewOS(), m.dir, so, o)
 	if fullAt == "" && (err != nil || res.State != commit.StateDone) {
-		m.t.Fatalf("%v, next: %s", err, base.Next(err))
+		m.t.Fatalf("%v, next: %s", err, errs.Next(err))
 	}
 	return err
 }
 
 func (m *realStore) undo(label string, want map[string]string) {
 	m.t.Helper()
-	if _, err := backup.Undo(base.NewOS(), m.dir, m.backup()); err != nil {
-		m.t.Fatalf("%s: undo: %v\nnext: %s", label, err, base.Next(err))
+	if _, err := undo.Undo(fsys.NewOS(), m.dir, m.backup()); err != nil {
+		m.t.Fatalf("%s: undo: %v\nnext: %s", label, err, errs.Next(err))
 	}
-	if _, err := backup.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.backup()); err != nil {
 		m.t.Errorf("%s: discard: %v", label, err)
 	}
 	m.free()

@@ -14,9 +14,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -50,7 +50,7 @@ const (
 func derive(tb testing.TB) *vfs.MemFS {
 	tb.Helper()
 	mem := fixtures.CrashMem(tb, fixture)
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	db, err := rocks.Open(fs, dataDir+"/db", rocks.Options{})
 	if err != nil {
 		tb.Fatal(err)
@@ -104,20 +104,20 @@ func derive(tb testing.TB) *vfs.MemFS {
 	name := manifest.ManifestName(next)
 	must(tb, manifest.Write(fs, path.Join(db.Dir, name),
 		append(slices.Clone(db.State.Records), records...), ""))
-	must(tb, base.WriteFileSync(fs, path.Join(db.Dir, "CURRENT"), []byte(name+"\n"), ""))
-	waiting, err := base.ReadFile(fs, db.TablePath(lower.Number))
+	must(tb, fsys.WriteFileSync(fs, path.Join(db.Dir, "CURRENT"), []byte(name+"\n"), ""))
+	waiting, err := fsys.ReadFile(fs, db.TablePath(lower.Number))
 	must(tb, err)
 	must(tb, mem.MkdirAll(path.Join(dataDir, "import"), 0o755))
-	must(tb, base.WriteFileSync(fs, path.Join(dataDir, "import", "waiting_write.sst"), waiting, ""))
-	must(tb, base.SyncDir(fs, path.Join(dataDir, "import")))
-	must(tb, base.SyncDir(fs, dataDir))
+	must(tb, fsys.WriteFileSync(fs, path.Join(dataDir, "import", "waiting_write.sst"), waiting, ""))
+	must(tb, fsys.SyncDir(fs, path.Join(dataDir, "import")))
+	must(tb, fsys.SyncDir(fs, dataDir))
 	for _, p := range []string{db.TablePath(upper.Number), db.TablePath(lower.Number),
 		db.State.Path} {
 		must(tb, mem.Remove(p))
 	}
 	cutZeros(tb, fs, dataDir+"/raft-engine/0000000000000001.raftlog")
-	must(tb, base.SyncDir(fs, db.Dir))
-	must(tb, base.SyncDir(fs, dataDir+"/raft-engine"))
+	must(tb, fsys.SyncDir(fs, db.Dir))
+	must(tb, fsys.SyncDir(fs, dataDir+"/raft-engine"))
 	return mem
 }
 
@@ -179,7 +179,7 @@ func writeTable(tb testing.TB, db *rocks.DB, number uint64, like rocks.LevelFile
 	o.Collectors = []sst.Collector{mvcc.NewMVCCCollector(mvcc.MVCCOptions{StaleTS: true}),
 		mvcc.NewRangeCollector(mvcc.RangeOptions{SizeDistance: 4 << 20, KeysDistance: 40 << 10}),
 		sst.NewBlobCollector()}
-	f, err := db.FS.Create(db.TablePath(number), base.DiskWriteCategory)
+	f, err := db.FS.Create(db.TablePath(number), fsys.DiskWriteCategory)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -200,13 +200,13 @@ func writeTable(tb testing.TB, db *rocks.DB, number uint64, like rocks.LevelFile
 	return m
 }
 
-func cutZeros(tb testing.TB, fs base.FS, name string) {
+func cutZeros(tb testing.TB, fs fsys.FS, name string) {
 	tb.Helper()
-	b, err := base.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	must(tb, base.WriteFileSync(fs, name, append(bytes.TrimRight(b, "\x00"), make([]byte, 64)...),
+	must(tb, fsys.WriteFileSync(fs, name, append(bytes.TrimRight(b, "\x00"), make([]byte, 64)...),
 		""))
 }
 
@@ -279,7 +279,7 @@ func content(fs vfs.FS, name string) ([]byte, error) {
 // holds.
 func inBackup(p string) bool {
 	for e := range strings.SplitSeq(p, "/") {
-		if e == edit.BackupRoot || strings.HasPrefix(e, edit.BackupRoot+"-") &&
+		if e == journal.BackupRoot || strings.HasPrefix(e, journal.BackupRoot+"-") &&
 			e != scan.SpillDirName {
 			return true
 		}
@@ -341,7 +341,7 @@ func hashTree(t map[string]string) string {
 // raft state and the log of each region.
 func digest(fs vfs.FS) (string, error) { return digestAt(fixtures.Disk(fs), dataDir) }
 
-func digestAt(fs base.FS, dir string) (string, error) {
+func digestAt(fs fsys.FS, dir string) (string, error) {
 	s, err := scan.Open(fs, dir, scan.Options{})
 	if err != nil {
 		return "", err
@@ -416,7 +416,7 @@ func settle(tb testing.TB, fs vfs.FS) *vfs.MemFS {
 	}
 	for _, p := range sorted(t) {
 		if !strings.HasSuffix(p, "/") {
-			must(tb, base.WriteFileSync(base.NewMem(out), path.Join(dataDir, p), []byte(t[p]), ""))
+			must(tb, fsys.WriteFileSync(fsys.NewMem(out), path.Join(dataDir, p), []byte(t[p]), ""))
 		}
 	}
 	syncDirs(tb, out, dirs)
@@ -430,6 +430,6 @@ func syncDirs(tb testing.TB, fs vfs.FS, dirs []string) {
 		return strings.Count(b, "/") - strings.Count(a, "/")
 	})
 	for _, d := range dirs {
-		must(tb, base.SyncDir(base.NewMem(fs), d))
+		must(tb, fsys.SyncDir(fsys.NewMem(fs), d))
 	}
 }

@@ -19,13 +19,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -55,7 +56,7 @@ type world struct {
 	result                *agent.Rewind
 	// edit is the command under test; nil: reset. between is the digest of what it leaves between
 	// its two switches, if it has two.
-	edit    func(fs base.FS, at time.Time) (*agent.Rewind, error)
+	edit    func(fs fsys.FS, at time.Time) (*agent.Rewind, error)
 	between string
 	// stays: the command leaves the fence up, for release; releasing: release is among the commands
 	// under test.
@@ -123,9 +124,9 @@ func newWorld(t *testing.T, opts ...option) *world {
 		w.before = derive(t)
 	}
 	if w.marked {
-		must(t, base.WriteFileSync(base.NewMem(w.before), dataDir+"/"+engine.PanicMark,
+		must(t, fsys.WriteFileSync(fsys.NewMem(w.before), dataDir+"/"+engine.PanicMark,
 			[]byte(w.foreign), ""))
-		must(t, base.SyncDir(base.NewMem(w.before), dataDir))
+		must(t, fsys.SyncDir(fsys.NewMem(w.before), dataDir))
 	}
 	var err error
 	w.beforeTree, w.beforeSum = w.whatIs(w.before)
@@ -155,16 +156,16 @@ func (w *world) whatIs(fs vfs.FS) (map[string]string, string) {
 	return withoutBackups(t), sum
 }
 
-func (w *world) fs(mem *vfs.MemFS, f *faults) base.FS {
+func (w *world) fs(mem *vfs.MemFS, f *faults) fsys.FS {
 	f.noLinks, f.mounts = w.noLinks, w.mounts
-	fs := faultFS{base.NewMem(mem), f}
+	fs := faultFS{fsys.NewMem(mem), f}
 	if w.encrypted {
 		return fixtures.Disk(fs)
 	}
 	return fs
 }
 
-func (w *world) reset(fs base.FS, at time.Time) (*agent.Rewind, error) {
+func (w *world) reset(fs fsys.FS, at time.Time) (*agent.Rewind, error) {
 	if w.edit != nil {
 		return w.edit(fs, at)
 	}
@@ -181,13 +182,13 @@ func (w *world) reset(fs base.FS, at time.Time) (*agent.Rewind, error) {
 type verb struct {
 	name  string
 	start *vfs.MemFS
-	run   func(base.FS) error
+	run   func(fsys.FS) error
 	// done checks what a run that reports success leaves.
 	done func(state) string
 }
 
 func (w *world) resetVerb(name string, start *vfs.MemFS) verb {
-	return verb{name, start, func(fs base.FS) error {
+	return verb{name, start, func(fs fsys.FS) error {
 		res, err := w.reset(fs, now)
 		if err == nil && res.State != commit.StateDone && res.State != commit.StateUnchanged {
 			return fmt.Errorf("reset says %q", res.State)
@@ -202,8 +203,8 @@ func (w *world) resetVerb(name string, start *vfs.MemFS) verb {
 }
 
 func (w *world) undoVerb(name string, start *vfs.MemFS) verb {
-	return verb{name, start, func(fs base.FS) error {
-		_, err := backup.Undo(fs, dataDir, backup.Options{})
+	return verb{name, start, func(fs fsys.FS) error {
+		_, err := undo.Undo(fs, dataDir, undo.Options{})
 		return err
 	}, func(s state) string {
 		if s.sum != w.beforeSum || s.fenced {
@@ -214,8 +215,8 @@ func (w *world) undoVerb(name string, start *vfs.MemFS) verb {
 }
 
 func (w *world) discardVerb(name string, start *vfs.MemFS) verb {
-	return verb{name, start, func(fs base.FS) error {
-		_, err := backup.Discard(fs, dataDir, backup.Options{})
+	return verb{name, start, func(fs fsys.FS) error {
+		_, err := undo.Discard(fs, dataDir, undo.Options{})
 		return err
 	}, func(s state) string {
 		if s.backup {
@@ -348,7 +349,7 @@ func (w *world) failed(v verb, f *faults, label string) {
 // checkError: an error is of a class, keeps its cause, says what to type next, and says "part way"
 // if and only if our fence is up.
 func (w *world) checkError(label string, err error, f *faults, s state) {
-	var e *base.Error
+	var e *errs.Error
 	switch {
 	case !errors.As(err, &e) || e.Class == nil:
 		w.fail(label, "error without a class: %v", err)
@@ -356,21 +357,21 @@ func (w *world) checkError(label string, err error, f *faults, s state) {
 		"/raft-engine/0000000000000001.raftlog"}, f.failed):
 		// Discovery takes a name that it cannot look at for one that is not there, and refuses for
 		// that reason.
-		if !errors.Is(err, base.ErrNotStore) && !errors.Is(err, base.ErrCorrupt) &&
+		if !errors.Is(err, errs.ErrNotStore) && !errors.Is(err, errs.ErrCorrupt) &&
 			!errors.Is(err, f.err) {
 			w.fail(label, "%v", err)
 		}
 	case !errors.Is(err, f.err):
 		w.fail(label, "the error does not name its cause: %v", err)
-	case base.Next(err) == "":
+	case errs.Next(err) == "":
 		w.fail(label, "no word about what to do next: %v", err)
-	case f.err == syscall.ENOSPC && !strings.Contains(base.Next(err), "free some space"):
+	case f.err == syscall.ENOSPC && !strings.Contains(errs.Next(err), "free some space"):
 		w.fail(label, "the disk is full, and nobody says that space has to be freed first: %s",
-			base.Next(err))
+			errs.Next(err))
 	case f.stuck && f.read > 0:
 		// Nobody can tell what is on a disk that cannot be read: the verb says "part way" when it
 		// has begun to write.
-	case errors.Is(e.Class, base.ErrPartial) != s.fenced:
+	case errors.Is(e.Class, errs.ErrPartial) != s.fenced:
 		w.fail(label, "fence up: %v, error of class %q: %v", s.fenced, e.Class, err)
 	}
 }

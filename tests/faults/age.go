@@ -8,9 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/consistent"
 )
 
 // A cluster of some years has states that no young one has. None of them is a fault. This file
@@ -164,9 +166,9 @@ func (o *outage) cutOffIdleRegion(r *rand.Rand) {
 	rows := l.writableRows()
 	r.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
 	idle := slices.IndexFunc(rows, func(row string) bool {
-		table := plan.TableOf([]byte(row))
+		table := keyrange.TableOf([]byte(row))
 		return table != 0 && !slices.ContainsFunc(rows, func(other string) bool {
-			return other != row && plan.TableOf([]byte(other)) == table
+			return other != row && keyrange.TableOf([]byte(other)) == table
 		})
 	})
 	if idle < 0 || len(rows) < 3 {
@@ -226,7 +228,7 @@ func (v *verdict) judgeCertainty() {
 // damaged SST has a range in each region, and only some of these need to lack a row.
 type claim struct {
 	table        string
-	cause        plan.LossCause
+	cause        replicastate.LossCause
 	since, until mvcc.TS
 }
 
@@ -235,8 +237,8 @@ func claimOf(r plan.LossRange) claim { return claim{r.Name, r.Cause, r.Since, r.
 // claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
 // Keys without any replica are lost, whether they had rows or not.
 func (v *verdict) claimsLostRow(r plan.LossRange) bool {
-	isExcused := r.Cause == plan.LossTorn && v.mayLookTorn(r.Since)
-	return r.Fate == plan.FateLost && r.Cause != plan.LossNoReplica && !isExcused
+	isExcused := r.Cause == replicastate.LossTorn && v.mayLookTorn(r.Since)
+	return r.Fate == plan.FateLost && r.Cause != replicastate.LossNoReplica && !isExcused
 }
 
 // mayLookTorn tells whether a transaction just after a time can lack keys in healthy stores. Some
@@ -248,7 +250,7 @@ func (v *verdict) mayLookTorn(t mvcc.TS) bool { return t < v.life.end || v.isUnk
 // names that limit. The GC of a life can be closer.
 func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
 	return (!v.withPD || v.life.oldPD) && t < v.life.safePoint &&
-		t > consistent.Before(v.life.now, consistent.Reach)
+		t > recoverypoint.Before(v.life.now, recoverypoint.Reach)
 }
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for, from

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 )
 
 // refusal is a recover that has ended before it wrote, with a next step.
@@ -61,8 +61,8 @@ func chooseOther(t *testing.T, o *operator, v culprit, r *refusal) {
 func (o *operator) decides(t *testing.T, v culprit, r *refusal) bool {
 	for _, d := range decisions {
 		if regexp.MustCompile(d.cases).MatchString(t.Name()) &&
-			strings.Contains(base.Next(r.error), d.next) {
-			t.Log("takes the next step:", base.Next(r.error))
+			strings.Contains(errs.Next(r.error), d.next) {
+			t.Log("takes the next step:", errs.Next(r.error))
 			d.do(t, o, v, r)
 			return true
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -183,7 +183,7 @@ func (d damage) firstLostSequence(db *rocks.DB) uint64 {
 			continue
 		}
 		var left [][]byte
-		if there, _ := base.Exists(d.after.fs(), log.Path); there {
+		if there, _ := fsys.Exists(d.after.fs(), log.Path); there {
 			left = d.after.records(log.Path)
 		}
 		for i, batch := range d.before.records(log.Path) {

@@ -6,9 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // A flag or a warning can excuse a wrong row, or a refusal. This file limits each such excuse to
@@ -34,7 +37,7 @@ func detailsOf[T any](v *verdict, name string) (out []T) {
 
 // isBetween tells whether a row is in a key range. An empty end is the end of all keys.
 func isBetween(row string, start, end []byte) bool {
-	return string(start) <= row && plan.StartBeforeEnd([]byte(row), end)
+	return string(start) <= row && keyrange.StartBeforeEnd([]byte(row), end)
 }
 
 // isGivenUp tells whether the operator has given up the commits of a row: with --winner for its
@@ -125,13 +128,13 @@ func (v *verdict) furthestGC() mvcc.TS {
 // warnsOfTear tells whether the verdict of a repair on transactions names the table of a row. A
 // possible loss alone does not tell the operator that the rest of a transaction has stayed.
 func (v *verdict) warnsOfTear(row string) bool {
-	table := plan.TableOf([]byte(row))
-	namesRow := func(t plan.Tables) bool {
+	table := keyrange.TableOf([]byte(row))
+	namesRow := func(t report.Tables) bool {
 		return t.Regions > 0 && (table == 0 || slices.Contains(t.IDs, table))
 	}
 	return slices.ContainsFunc(v.readStatements(), func(s statement) bool {
 		c := s.Plan.Consistency
-		return slices.ContainsFunc([]plan.Tables{c.TornIn, c.Behind, c.Unproven, c.Silent,
+		return slices.ContainsFunc([]report.Tables{c.TornIn, c.Behind, c.Unproven, c.Silent,
 			c.Sampled, c.Incomplete, c.GivenUp}, namesRow)
 	})
 }
@@ -147,12 +150,12 @@ func (v *verdict) hasReturned(row string, want, got version) bool {
 // It does if it names the time of lost writes, because the deletion is one of them. A gap in a
 // replica does not suffice: for that, see namesReturn.
 func explainsReturn(r *plan.LossRange) bool {
-	return r.Since != 0 && r.Cause != plan.LossGaps
+	return r.Since != 0 && r.Cause != replicastate.LossGaps
 }
 
 // namesReturn tells whether a repair has said that deleted rows of a table may come back.
 func (v *verdict) namesReturn(row string) bool {
-	table := plan.TableOf([]byte(row))
+	table := keyrange.TableOf([]byte(row))
 	type named struct {
 		TableIDs []int64 `json:"table_ids"`
 	}

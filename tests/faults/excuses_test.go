@@ -6,9 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -52,7 +55,7 @@ func newHearing(t *testing.T) *hearing {
 func (h *hearing) addDisk(applied uint64, has rows) {
 	d := &disk{rows: has, salvageable: has}
 	for _, id := range []uint64{1, 2} {
-		keys := plan.TableSpan(int64(id))
+		keys := keyrange.TableSpan(int64(id))
 		d.replicas = append(d.replicas,
 			replica{raftstate.Region{ID: id, StartKey: keys.Start, EndKey: keys.End}, applied})
 	}
@@ -64,7 +67,7 @@ func (h *hearing) nameLosses(losses ...plan.MissingWrites) {
 	h.said.Losses = new(plan.Losses)
 	for i, m := range losses {
 		h.said.Losses.Ranges = append(h.said.Losses.Ranges,
-			plan.LossRange{Span: plan.TableSpan(int64(i + 1)), Name: fmt.Sprint(i + 1),
+			plan.LossRange{Span: keyrange.TableSpan(int64(i + 1)), Name: fmt.Sprint(i + 1),
 				MissingWrites: m})
 	}
 }
@@ -125,12 +128,12 @@ func (h *hearing) expectFlagged(p problem.Problem, want bool) {
 }
 
 func deletedIn(table int64) *problem.RowsDeleted {
-	keys := plan.TableSpan(table)
+	keys := keyrange.TableSpan(table)
 	return &problem.RowsDeleted{
 		Ranges: []problem.KeyRows{{Start: keys.Start, End: keys.End, Rows: 1}}}
 }
 
-var possibleLoss = plan.MissingWrites{Fate: plan.FatePossible, Cause: plan.LossStores}
+var possibleLoss = plan.MissingWrites{Fate: plan.FatePossible, Cause: replicastate.LossStores}
 
 func TestExcuseOfDroppedTable(t *testing.T) {
 	h := newHearing(t)
@@ -189,7 +192,7 @@ func TestExcuseOfTear(t *testing.T) {
 	h := newHearing(t)
 	h.served[row1] = h.life.history[row1]
 	h.nameLosses(possibleLoss, possibleLoss)
-	h.said.Plan.Consistency.Silent = plan.Tables{Regions: 1, IDs: []int64{1}}
+	h.said.Plan.Consistency.Silent = report.Tables{Regions: 1, IDs: []int64{1}}
 	h.expectOfRow(row2, version{}, lossNotNamed)
 	h.said.Plan.Consistency.Silent.IDs = []int64{2}
 	h.expectOfRow(row2, version{})
@@ -216,7 +219,7 @@ func TestExcuseOfWarningAboutGC(t *testing.T) {
 func TestExcuseOfCertainLoss(t *testing.T) {
 	h := newHearing(t)
 	h.served = rows{row1: {oldPut}, row2: {oldPut}}
-	certain := plan.MissingWrites{Fate: plan.FateLost, Cause: plan.LossEntries}
+	certain := plan.MissingWrites{Fate: plan.FateLost, Cause: replicastate.LossEntries}
 	h.nameLosses(certain, possibleLoss)
 	h.expect(h.judgeCertainty)
 	h.nameLosses(certain, certain)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -167,7 +167,7 @@ type finder = func(victim, *scan.Store) []string
 // named finds the files with content whose paths in the store match a pattern, sorted.
 func named(pattern string) finder {
 	return func(v victim, _ *scan.Store) (out []string) {
-		must(v.t, base.Walk(base.NewMem(v.mem), v.dir, func(name string, info vfs.FileInfo) {
+		must(v.t, fsys.Walk(fsys.NewMem(v.mem), v.dir, func(name string, info vfs.FileInfo) {
 			if ok, _ := path.Match(v.dir+"/"+pattern, name); ok && info.Size() > 0 {
 				out = append(out, name)
 			}
@@ -202,8 +202,8 @@ func ssts(cf string) finder {
 
 // onDisk replaces a file by what edit makes of it. at is an offset before the preallocated zeros.
 func (v victim) onDisk(file string, edit func(b []byte, at int) []byte) bool {
-	disk := base.NewMem(v.mem)
-	b, err := base.ReadFile(disk, file)
+	disk := fsys.NewMem(v.mem)
+	b, err := fsys.ReadFile(disk, file)
 	must(v.t, err)
 	used := b
 	if strings.HasSuffix(file, ".raftlog") {
@@ -214,7 +214,7 @@ func (v victim) onDisk(file string, edit func(b []byte, at int) []byte) bool {
 	}
 	at := v.IntN(len(used))
 	v.t.Logf("offset %d of %d", at, len(used))
-	must(v.t, base.WriteFileSync(disk, file, edit(b, at), ""))
+	must(v.t, fsys.WriteFileSync(disk, file, edit(b, at), ""))
 	return true
 }
 

@@ -9,9 +9,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -137,8 +138,8 @@ type statement struct {
 		Losses      *plan.Losses
 		Problems    []problem.Record
 		Consistency struct {
-			plan.Consistency
-			SetBy plan.Lag `json:"set_by"` // zero without a lag
+			report.Consistency
+			SetBy report.Lag `json:"set_by"` // zero without a lag
 		}
 	}
 	Stores  []struct{ Problems []problem.Record }

@@ -13,11 +13,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Program runs one command line of tikv-repair at a time on a file system, which all hosts share.
-type Program func(fs base.FS, n Network, now time.Time, args []string) (status int, stdout,
+type Program func(fs fsys.FS, n Network, now time.Time, args []string) (status int, stdout,
 	stderr string)
 
 // screen is what one command has printed.
@@ -112,7 +112,7 @@ func (p *person) runOn(mem *vfs.MemFS, cutAt int, args []string) (s screen) {
 	p.runs++
 	now := p.life.now.Time().Add(time.Hour + time.Duration(p.runs)*time.Minute)
 	p.tell("$ tikv-repair %s", strings.Join(args, " "))
-	s.status, s.stdout, s.stderr = p.program(base.NewMem(fs), p.network, now,
+	s.status, s.stdout, s.stderr = p.program(fsys.NewMem(fs), p.network, now,
 		append(slices.Clone(args), "--threads=1", "--progress=none"))
 	s.killed = dead()
 	switch {

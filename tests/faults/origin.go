@@ -10,10 +10,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -86,7 +86,7 @@ func readOrigin(t testing.TB, key originKey) *origin {
 	o := &origin{name: fixture, mem: fixtures.Mem(t, fixture, fixtures.WithPD()),
 		dirs: storesOf(t, fixture), hasPD: len(fixtures.Stores(t, fixture)) > 1}
 	if o.hasPD {
-		pd, err := show.ReadPD(fixtures.Disk(o.mem), []string{pdDir})
+		pd, err := describe.ReadPD(fixtures.Disk(o.mem), []string{pdDir})
 		must(t, err)
 		o.safePoint, o.end = pd.Evidence.SafePoint.TS, pd.Evidence.TSOFloor
 		o.addresses = map[uint64]string{}

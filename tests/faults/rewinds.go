@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // A long rewind must buy something. This file judges the T that the program chooses, and plays the
@@ -31,7 +31,7 @@ func before(ts mvcc.TS, d time.Duration) mvcc.TS {
 // holding says which commits of its region one surviving replica has.
 type holding struct {
 	store  int // index in origin.dirs
-	keys   plan.Span
+	keys   keyrange.Span
 	has    []mvcc.TS // ascending
 	misses mvcc.TS   // the oldest one that it lacks; mvcc.MaxTS: none
 }
@@ -50,7 +50,7 @@ func (v *verdict) holdings() (all []holding) {
 	slices.Sort(rows)
 	for n, d := range v.readDisks() {
 		for _, r := range d.replicas {
-			h := holding{store: v.given[n], keys: plan.Span{Start: r.StartKey, End: r.EndKey},
+			h := holding{store: v.given[n], keys: keyrange.Span{Start: r.StartKey, End: r.EndKey},
 				misses: mvcc.MaxTS}
 			i, _ := slices.BinarySearch(rows, string(r.StartKey))
 			for ; i < len(rows) && (slot{key: rows[i]}).in(r.Region); i++ {
@@ -156,9 +156,9 @@ func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 	first := v.life.now
 	for _, h := range v.holdings() {
 		hasTable := func(id int64) bool {
-			return plan.Touches([]plan.Span{h.keys}, plan.TableSpan(id))
+			return keyrange.Touches([]keyrange.Span{h.keys}, keyrange.TableSpan(id))
 		}
-		hasSchema := plan.TableOf(h.keys.Start) == 0 // the schema has no id
+		hasSchema := keyrange.TableOf(h.keys.Start) == 0 // the schema has no id
 		last := h.lastBefore(mvcc.MaxTS)
 		if lull := v.life.lull; last == 0 && lull != nil &&
 			isBetween(lull.forgotten.row, h.keys.Start, h.keys.End) {

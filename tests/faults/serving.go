@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -57,7 +57,7 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd) {
 	survives := func(p raftstate.Peer) bool {
 		return !slices.Contains(lost, slices.Index(l.ids, p.StoreID))
 	}
-	hasQuorum := func(log *regionLog) bool { return plan.Quorum(&log.Region, survives) }
+	hasQuorum := func(log *regionLog) bool { return replicastate.Quorum(&log.Region, survives) }
 	drawLoss()
 	// Most losses would stop TiDB, too, and then no file shows that time has passed.
 	if quiet.length != 0 && l.startTiDB() {

@@ -4,7 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -17,7 +18,7 @@ func (o *outage) shareFault(r *rand.Rand) {
 	l := o.life
 	log := l.logOf(l.hot[0])
 	members := l.membersOf(log, r)
-	o.blows = o.blows[:min(len(o.blows), plan.Btoi(oneIn(r, 3)))]
+	o.blows = o.blows[:min(len(o.blows), replicastate.Btoi(oneIn(r, 3)))]
 	if oneIn(r, 2) {
 		// The raft logs mostly have the entry of a hot row, and often none of an old one.
 		row := choose(r, choose(r, [][]string{l.hot[:1], log.rows}))
@@ -57,7 +58,7 @@ func lostWithManifest(cf, hurt string) fault {
 // a disk has. Most disks must have that record, and a repair must name the row as unconfirmed. If a
 // copied value is the only fault, the raft logs must not have the version either.
 func (v *verdict) followsMajority(row string, want, got version) bool {
-	isUnconfirmed := func(r *plan.LossRange) bool { return r.Cause == plan.LossUnconfirmed }
+	isUnconfirmed := func(r *plan.LossRange) bool { return r.Cause == replicastate.LossUnconfirmed }
 	if got.commit != want.commit || v.countVotes(row, got) <= len(v.holders(row, want)) ||
 		!slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed) {
 		return false
@@ -81,7 +82,7 @@ func (v *verdict) countLogs(row string, x version) (n int) {
 				}
 			}
 		})
-		n += plan.Btoi(slices.Contains(rowsOf(records)[row], x))
+		n += replicastate.Btoi(slices.Contains(rowsOf(records)[row], x))
 	}
 	return n
 }

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/internal/process/caps"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -252,7 +252,7 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 	t.Setenv("TIUP_HOME", tiupHome)
 	t.Setenv("PATH", "") // the hosts do not have the systemd or the tiup of this machine
 	if seeds.First == seeds.Last {
-		defer caps.Shrink(seeds.ageOf(seeds.First).caps)()
+		defer limits.Shrink(seeds.ageOf(seeds.First).caps)()
 		replay(t, seeds.draw(t, seeds.First), program)
 		return
 	}
@@ -284,7 +284,7 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 // with the same caps run at the same time.
 func (s Seeds) each(fn func(seed uint64)) {
 	for _, value := range shrunkCaps {
-		restore := caps.Shrink(value)
+		restore := limits.Shrink(value)
 		queue := make(chan uint64)
 		var workers sync.WaitGroup
 		for range runtime.GOMAXPROCS(0) {

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -196,7 +196,7 @@ func TestGuessSkipsNoCommit(t *testing.T) {
 	})
 	must(t, err)
 	defer o.Close()
-	_, err = heal.All(o, 1, nil)
+	_, err = salvage.All(o, 1, nil)
 	must(t, err)
 	n := &node{Store: o, records: map[slot]string{}}
 	must(t, n.loadRecords())

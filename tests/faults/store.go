@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -57,7 +57,7 @@ func storesOf(t testing.TB, fixture string) []string {
 	return []string{"/store0", "/store1", "/store2"}
 }
 
-func (s store) fs() base.FS { return fixtures.Disk(s.mem) }
+func (s store) fs() fsys.FS { return fixtures.Disk(s.mem) }
 
 // look calls fn with the opened store.
 func (s store) look(fn func(*scan.Store)) {
@@ -70,15 +70,15 @@ func (s store) look(fn func(*scan.Store)) {
 
 func (s store) read(path string) []byte {
 	s.t.Helper()
-	b, err := base.ReadFile(s.fs(), path)
+	b, err := fsys.ReadFile(s.fs(), path)
 	must(s.t, err)
 	return b
 }
 
 func (s store) write(path string, b []byte) {
 	s.t.Helper()
-	must(s.t, base.WriteFileSync(s.fs(), path, b, ""))
-	must(s.t, base.SyncDir(s.fs(), s.mem.PathDir(path)))
+	must(s.t, fsys.WriteFileSync(s.fs(), path, b, ""))
+	must(s.t, fsys.SyncDir(s.fs(), s.mem.PathDir(path)))
 }
 
 // records returns the records of a MANIFEST or a write-ahead log.
@@ -229,7 +229,7 @@ func (v visible) Key() ikey.Key { return ikey.Key{User: v.User(), Seq: v.Seq(), 
 // writeSST writes the records of an iterator, from its current one on.
 func (s store) writeSST(db *rocks.DB, cf *rocks.CF, number uint64, in ikey.Iter,
 	dels []ikey.RangeDel, now time.Time) sst.Meta {
-	f, err := s.fs().Create(db.TablePath(number), base.DiskWriteCategory)
+	f, err := s.fs().Create(db.TablePath(number), fsys.DiskWriteCategory)
 	must(s.t, err)
 	o := sst.WriterOptions{CFID: cf.Meta.ID, CFName: cf.Meta.Name, FileNumber: number,
 		FileCreationTime: uint64(now.Unix()), BlockSize: 4 << 10,

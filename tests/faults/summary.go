@@ -9,8 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // This file judges the loss summary. check, the preview, the result, the page, status and resume
@@ -147,7 +148,7 @@ func (v *verdict) readSummary() *lossSummary {
 // judgeSummarized demands that the summary names the table of a lost version, and has its time in
 // the period. fate is what the loss statement says about that version.
 func (v *verdict) judgeSummarized(row string, lost version, fate plan.Fate) {
-	s, table := v.readSummary(), plan.TableOf([]byte(row))
+	s, table := v.readSummary(), keyrange.TableOf([]byte(row))
 	isNamed, hasKeyRange, needsPeriod := false, false, fate != plan.FateIdle
 	for _, t := range s.Tables {
 		hasKeyRange = hasKeyRange || t.IDs == nil

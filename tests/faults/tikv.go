@@ -9,7 +9,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -58,7 +58,7 @@ func (l *raftLog) compare(o *raftLog) int {
 }
 
 // load reads a store. It fails where TiKV would stop.
-func load(fs base.FS, dir string) (_ *node, err error) {
+func load(fs fsys.FS, dir string) (_ *node, err error) {
 	s, err := scan.Open(fs, dir, scan.Options{})
 	if err != nil {
 		return nil, err
@@ -204,7 +204,7 @@ type world struct {
 }
 
 // start lets all replicas apply all that they can.
-func start(fs base.FS, dirs []string) (*world, error) {
+func start(fs fsys.FS, dirs []string) (*world, error) {
 	w := &world{leaders: map[uint64]*node{}}
 	for _, dir := range dirs {
 		n, err := load(fs, dir)

@@ -18,14 +18,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -51,7 +51,7 @@ var clusters = []struct{ fixture, only string }{
 type cluster struct {
 	mem    *vfs.MemFS
 	dirs   []string
-	pd     []*plan.PDReport
+	pd     []*report.PDReport
 	pdDirs []string
 	ids    map[string]uint64 // of the stores, by directory
 	truth  *truth
@@ -62,9 +62,9 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 	if len(fixtures.Stores(t, fixture)) == 1 { // no PD knows the new stores
 		replicate(t, c.mem, c.dirs)
 	} else {
-		pd, err := show.ReadPD(fixtures.Disk(c.mem), []string{"/pd"})
+		pd, err := describe.ReadPD(fixtures.Disk(c.mem), []string{"/pd"})
 		must(t, err)
-		c.pd, c.pdDirs = []*plan.PDReport{report.FromPD(pd.Evidence, "test")}, []string{"/pd"}
+		c.pd, c.pdDirs = []*report.PDReport{collect.FromPD(pd.Evidence, "test")}, []string{"/pd"}
 	}
 	w, err := start(fixtures.Disk(c.mem), c.dirs)
 	must(t, err)
@@ -106,9 +106,8 @@ func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, er
 func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
 	res, err := c.recover(mem, o)
 	if err != nil {
-		status := console.ExitStatus(err)
-		err = fmt.Errorf("exit status %d: %w\nnext: %s", status, err, base.Next(err))
-		if status == 3 || base.Next(err) == "" {
+		err = fmt.Errorf("%w\nnext: %s", err, errs.Next(err))
+		if errors.Is(err, errs.ErrPartial) || errs.Next(err) == "" {
 			return fmt.Errorf("recover fails with %w", err)
 		}
 		return &refusal{err, res}
@@ -213,7 +212,7 @@ func (c *cluster) mends(t *testing.T, v victim) bool {
 			func(d string) bool { return d == v.dir })
 	}
 	res, err := mends.Run(t.Context(), fixtures.Disk(v.mem), v.dir, o)
-	if err != nil && console.ExitStatus(err) == 3 {
+	if errors.Is(err, errs.ErrPartial) {
 		t.Fatal(err)
 	}
 	if err != nil || res.Kept || res.State == commit.StateUnchanged {

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/kubesim"
 )
@@ -269,7 +269,7 @@ func suspendedAndUndone(s *site) {
 	s.kubectl("wait", "--timeout=3m", "--for=delete", "pod", "--all")
 	s.kubectl("delete", "pvc", "tikv-"+lostPods[0], "tikv-"+lostPods[1], "tikv-"+lostPods[2])
 	s.before = s.Describe(s.T)
-	files := fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair")
+	files := fixtures.Tree(s.T, fsys.NewOS(), s.store(0), "tikv-repair")
 	checked := s.Want(10, "check"+s.kube, "(no data)")
 	s.isUntouched()
 	s.Want(0, checked.Command("recover")+" --yes --force=most-rows-lost", "create placeholders")
@@ -277,7 +277,7 @@ func suspendedAndUndone(s *site) {
 	s.Want(0, undone.Command("resume")+" --yes", "There is no repair to finish")
 	s.staysDown()
 	s.isAsBefore()
-	fixtures.SameTree(s.T, "store 0", fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair"),
+	fixtures.SameTree(s.T, "store 0", fixtures.Tree(s.T, fsys.NewOS(), s.store(0), "tikv-repair"),
 		files)
 }
 

@@ -7,22 +7,21 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // A replica that lags learns from the one that is ahead what is committed, and applies it: then
@@ -54,7 +53,7 @@ func TestApplyTailEqualsTheReplicaThatIsAhead(t *testing.T) {
 				})
 				what := fmt.Sprintf("%s%s after %s", name, lagging, ahead)
 				b := look(t, mem, lagging)
-				res := do(t, mem, lagging, region.ApplyTail, region.Args{})
+				res := do(t, mem, lagging, regionedit.ApplyTail, regionedit.Args{})
 				s := open(t, mem, lagging)
 				allStart(t, what, s, b.broken)
 				want := contentOf(t, other)
@@ -96,8 +95,8 @@ func TestApplyTailEqualsTheReplicaThatIsAhead(t *testing.T) {
 				sameContent(t, what, got, b.content, changed)
 				s.Close()
 				other.Close()
-				nothingToDo(t, mem, lagging, region.ApplyTail, region.Args{})
-				undo(t, mem, lagging, b.tree)
+				nothingToDo(t, mem, lagging, regionedit.ApplyTail, regionedit.Args{})
+				undoExactly(t, mem, lagging, b.tree)
 			}
 		}
 	}
@@ -188,7 +187,7 @@ func TestApplyTailStory(t *testing.T) {
 			a.write(a.region.Epoch, version(user(7), "behind the split", 70, 71)...)
 		})
 		b := look(t, mem, dataDir)
-		res := do(t, mem, dataDir, region.ApplyTail, region.Args{})
+		res := do(t, mem, dataDir, regionedit.ApplyTail, regionedit.Args{})
 		l := res.Lines[0]
 		if len(res.Lines) != 1 || l.Region != a.region.ID || l.Applied.To != stop-1 ||
 			l.Applied.Limit != stop+1 || l.Applied.Stopped == nil ||
@@ -214,8 +213,8 @@ func TestApplyTailStory(t *testing.T) {
 			t.Errorf("%s: locks left: %q", name, locks)
 		}
 		s.Close()
-		nothingToDo(t, mem, dataDir, region.ApplyTail, region.Args{})
-		undo(t, mem, dataDir, b.tree)
+		nothingToDo(t, mem, dataDir, regionedit.ApplyTail, regionedit.Args{})
+		undoExactly(t, mem, dataDir, b.tree)
 	}
 }
 
@@ -253,7 +252,7 @@ func TestApplyTailStops(t *testing.T) {
 			a.write(a.region.Epoch, version(user(1), "behind", 10, 11)...)
 		})
 		before := tree(t, mem, dataDir)
-		res, err := try(mem, dataDir, region.ApplyTail, region.Args{})
+		res, err := try(mem, dataDir, regionedit.ApplyTail, regionedit.Args{})
 		if err != nil || res.State != commit.StateUnchanged ||
 			!slices.Equal(problems(res), []string{"tail-stops"}) ||
 			!strings.Contains(res.Problems[0].What, what) {
@@ -276,7 +275,7 @@ func TestApplyTailStopsAtCommit(t *testing.T) {
 	if len(a.region.Peers) < 2 {
 		t.Fatalf("%+v", a.region)
 	}
-	res := do(t, mem, dir, region.ApplyTail, region.Args{Regions: []uint64{a.region.ID}})
+	res := do(t, mem, dir, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{a.region.ID}})
 	if len(res.Lines) != 1 || res.Lines[0].Applied.To != a.list[0].Index || len(res.Problems) != 0 {
 		t.Errorf("%+v", res)
 	}
@@ -350,6 +349,6 @@ func TestResetWithTail(t *testing.T) {
 		if res, err = reset(mem); err != nil || res.State != commit.StateUnchanged {
 			t.Errorf("%s, again: %+v, %v", name, res, err)
 		}
-		undo(t, mem, dataDir, before)
+		undoExactly(t, mem, dataDir, before)
 	}
 }

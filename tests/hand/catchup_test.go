@@ -13,13 +13,14 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -39,11 +40,11 @@ func diverge(t *testing.T, lagging, other string, compose func(mine, theirs *aut
 	mem := fixtures.Mem(t, "multi3-lost2")
 	// Both stand at the same entry first.
 	for _, p := range [][2]string{{lagging, other}, {other, lagging}} {
-		_, err := try(mem, p[0], region.ApplyTail, region.Args{From: []string{p[1]}})
+		_, err := try(mem, p[0], regionedit.ApplyTail, regionedit.Args{From: []string{p[1]}})
 		must(t, err)
 	}
 	for _, d := range []string{lagging, other} {
-		_, err := try(mem, d, region.CutTail, region.Args{KeepHistory: true}, "raft-tail",
+		_, err := try(mem, d, regionedit.CutTail, regionedit.Args{KeepHistory: true}, "raft-tail",
 			"multi-store")
 		must(t, err)
 	}
@@ -89,7 +90,7 @@ func diverge(t *testing.T, lagging, other string, compose func(mine, theirs *aut
 // forget drops the backups of a store.
 func forget(t *testing.T, mem vfs.FS, dir string) {
 	t.Helper()
-	list, err := edit.List(memFS(mem), dir)
+	list, err := journal.List(memFS(mem), dir)
 	must(t, err)
 	for _, tx := range list {
 		must(t, tx.Discard())
@@ -108,8 +109,8 @@ func TestOwnEntriesGiveWay(t *testing.T) {
 		theirs.write(theirs.region.Epoch, version(user(4), "committed", 12, 13)...)
 	})
 	b := look(t, c.mem, lags)
-	args := region.Args{From: []string{leads}, Regions: []uint64{c.id}}
-	res := do(t, c.mem, lags, region.ApplyTail, args)
+	args := regionedit.Args{From: []string{leads}, Regions: []uint64{c.id}}
+	res := do(t, c.mem, lags, regionedit.ApplyTail, args)
 	if l := res.Lines[0]; len(res.Problems) != 0 || l.Applied.Appended != 2 ||
 		l.Applied.Replaced != 3 ||
 		l.Applied.Source != leads || res.Raft == nil {
@@ -137,8 +138,8 @@ func TestOwnEntriesGiveWay(t *testing.T) {
 	allStart(t, "after", s, nil)
 	s.Close()
 	b.judged(t, c.mem)
-	nothingToDo(t, c.mem, lags, region.ApplyTail, args)
-	undo(t, c.mem, lags, b.tree)
+	nothingToDo(t, c.mem, lags, regionedit.ApplyTail, args)
+	undoExactly(t, c.mem, lags, b.tree)
 }
 
 // What keeps a replica from catching up is named, and nothing is written then.
@@ -150,7 +151,7 @@ func TestCatchingUpIsKept(t *testing.T) {
 		name, problem string
 		compose       func(mine, theirs *author)
 		prepare       func(c pairCase)
-		args          region.Args
+		args          regionedit.Args
 		force         []string
 		refused       bool
 	}{
@@ -159,7 +160,7 @@ func TestCatchingUpIsKept(t *testing.T) {
 				theirs.write(theirs.region.Epoch, version(user(1), "one", 10, 11)...)
 				theirs.write(theirs.region.Epoch, version(user(2), "two", 10, 11)...)
 			}, prepare: func(c pairCase) {
-				do(t, c.mem, leads, region.ApplyTail, region.Args{Regions: []uint64{c.id}})
+				do(t, c.mem, leads, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{c.id}})
 				// Without history the log is empty, and begins behind the applied index.
 				appendTail(t, c.mem, leads, []byte(user(0)), func(_, last uint64) uint64 {
 					return last
@@ -167,11 +168,11 @@ func TestCatchingUpIsKept(t *testing.T) {
 					a.write(a.region.Epoch,
 						version(user(3), "three", 10, 11)...)
 				})
-				do(t, c.mem, leads, region.ApplyTail, region.Args{Regions: []uint64{c.id}})
+				do(t, c.mem, leads, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{c.id}})
 				appendTail(t, c.mem, leads, []byte(user(0)), nil, func(a *author) {
 					a.entry(eraftpb.EntryType_EntryNormal, nil)
 				})
-				do(t, c.mem, leads, region.CutTail, region.Args{Regions: []uint64{c.id}},
+				do(t, c.mem, leads, regionedit.CutTail, regionedit.Args{Regions: []uint64{c.id}},
 					"raft-tail", "multi-store")
 			}},
 		{name: "the first command splits the region", problem: "tail-stops",
@@ -199,7 +200,7 @@ func TestCatchingUpIsKept(t *testing.T) {
 		{name: "nobody knows of a commit", problem: "not-committed", refused: true,
 			compose: func(mine, _ *author) {
 				mine.write(mine.region.Epoch, version(user(1), "one", 10, 11)...)
-			}, prepare: func(pairCase) {}, args: region.Args{To: 1}},
+			}, prepare: func(pairCase) {}, args: regionedit.Args{To: 1}},
 	} {
 		c := diverge(t, lags, leads, k.compose)
 		if k.prepare != nil {
@@ -211,15 +212,15 @@ func TestCatchingUpIsKept(t *testing.T) {
 			args.To = c.mine.next - 1
 		}
 		before := tree(t, c.mem, lags)
-		res, err := try(c.mem, lags, region.ApplyTail, args)
+		res, err := try(c.mem, lags, regionedit.ApplyTail, args)
 		if res == nil || !slices.Equal(problems(res), []string{k.problem}) ||
-			k.refused != errors.Is(err, base.ErrProblems) ||
+			k.refused != errors.Is(err, errs.ErrProblems) ||
 			!k.refused && (err != nil || res.State != commit.StateUnchanged) {
 			t.Errorf("%s: %+v, %v", k.name, res, err)
 		}
 		fixtures.SameTree(t, k.name, tree(t, c.mem, lags), before)
 		if k.problem == "not-committed" {
-			do(t, c.mem, lags, region.ApplyTail, args, "not-committed")
+			do(t, c.mem, lags, regionedit.ApplyTail, args, "not-committed")
 			s := open(t, c.mem, lags)
 			if got := rowAt(t, s, user(1), 1000); got != "one" {
 				t.Errorf("%s, accepted: %q", k.name, got)
@@ -250,24 +251,24 @@ func TestCatchingUpToAnIndex(t *testing.T) {
 		}
 		allStart(t, "row", s, nil)
 	}
-	args := region.Args{From: []string{leads}, Regions: []uint64{c.id}}
+	args := regionedit.Args{From: []string{leads}, Regions: []uint64{c.id}}
 	upTo := args
 	upTo.To = ingest - 1
-	do(t, c.mem, lags, region.ApplyTail, upTo)
+	do(t, c.mem, lags, regionedit.ApplyTail, upTo)
 	rows("one", "", "")
-	nothingToDo(t, c.mem, lags, region.ApplyTail, upTo)
+	nothingToDo(t, c.mem, lags, regionedit.ApplyTail, upTo)
 	// The file is nowhere.
-	if res, err := try(c.mem, lags, region.ApplyTail, args); err != nil ||
+	if res, err := try(c.mem, lags, regionedit.ApplyTail, args); err != nil ||
 		!slices.Equal(problems(res), []string{"tail-stops"}) || res.State != commit.StateUnchanged {
 		t.Errorf("%+v, %v", res, err)
 	}
-	undo(t, c.mem, lags, before)
+	undoExactly(t, c.mem, lags, before)
 	forget(t, c.mem, lags)
 	must(t, c.mem.MkdirAll(leads+"/import", 0o755))
 	importFile(t, c.mem, leads, writeRecord(user(2), "ingested", 10, 11))
-	do(t, c.mem, lags, region.ApplyTail, args)
+	do(t, c.mem, lags, regionedit.ApplyTail, args)
 	rows("one", "ingested", "three")
-	undo(t, c.mem, lags, before)
+	undoExactly(t, c.mem, lags, before)
 }
 
 // An equalisation is broken off at each of its writes; the same command goes on to the same files,
@@ -278,7 +279,7 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 		theirs.write(theirs.region.Epoch, version(user(1), "committed", 12, 13)...)
 	})
 	before := tree(t, c.mem, lags)
-	args := region.Args{From: []string{leads}, Regions: []uint64{c.id}}
+	args := regionedit.Args{From: []string{leads}, Regions: []uint64{c.id}}
 	clone := func() *vfs.MemFS {
 		to := cloneOf(t, c.mem, lags)
 		if ok, err := vfs.Clone(c.mem, to, leads, leads); err != nil || !ok {
@@ -286,9 +287,9 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 		}
 		return to
 	}
-	run := func(fs base.FS) error {
+	run := func(fs fsys.FS) error {
 		_, err := edits.Regions(t.Context(), fs, lags, scan.Options{},
-			region.Options{Command: region.ApplyTail, Args: args, Now: now, Threads: 1})
+			regionedit.Options{Command: regionedit.ApplyTail, Args: args, Now: now, Threads: 1})
 		return err
 	}
 	var writes atomic.Int64
@@ -309,7 +310,7 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 			s := open(t, mem, lags)
 			fenced := s.Fenced()
 			s.Close()
-			if _, err := backup.Undo(memFS(mem), lags, backup.Options{}); err != nil &&
+			if _, err := undo.Undo(memFS(mem), lags, undo.Options{}); err != nil &&
 				fenced {
 				t.Errorf("EIO from write %d on, then undo: %v", n, err)
 			}
@@ -332,5 +333,5 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 		}
 	}
 	t.Logf("%d writes", writes.Load())
-	undo(t, whole, lags, before)
+	undoExactly(t, whole, lags, before)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -27,7 +27,7 @@ func graft(t testing.TB, mem vfs.FS, dir string, change func(s *scan.Store, b *r
 	change(s, b)
 	p, err := raftlog.PlanEdit(s.Raft, b, now)
 	must(t, err)
-	tx, err := edit.Begin(fs, dir, "graft", "test", "plan", p.Dirs(), now)
+	tx, err := journal.Begin(fs, dir, "graft", "test", "plan", p.Dirs(), now)
 	must(t, err)
 	must(t, p.Stage(tx))
 	must(t, tx.Stage())

@@ -9,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -84,13 +84,13 @@ func TestCutTail(t *testing.T) {
 				t.Run(fmt.Sprintf("%s%s keep=%v", name, dir, keep), func(t *testing.T) {
 					mem := only(t, name, dir)
 					b := look(t, mem, dir)
-					args := region.Args{KeepHistory: keep}
+					args := regionedit.Args{KeepHistory: keep}
 					ids := b.tails()
 					if len(ids) == 0 {
-						nothingToDo(t, mem, dir, region.CutTail, args)
+						nothingToDo(t, mem, dir, regionedit.CutTail, args)
 						return
 					}
-					res := do(t, mem, dir, region.CutTail, args, "raft-tail", "multi-store")
+					res := do(t, mem, dir, regionedit.CutTail, args, "raft-tail", "multi-store")
 					var got []uint64
 					for _, l := range res.Lines {
 						got = append(got, l.Region)
@@ -107,8 +107,8 @@ func TestCutTail(t *testing.T) {
 							over++
 						}
 					}
-					nothingToDo(t, mem, dir, region.CutTail, args)
-					undo(t, mem, dir, b.tree)
+					nothingToDo(t, mem, dir, regionedit.CutTail, args)
+					undoExactly(t, mem, dir, b.tree)
 				})
 			}
 		}
@@ -249,11 +249,11 @@ func TestCutTailOfOneRegion(t *testing.T) {
 		if len(ids) < 1 {
 			t.Fatalf("%s%s has no tails", c.name, c.dir)
 		}
-		args := region.Args{Regions: ids[:1]}
-		do(t, mem, c.dir, region.CutTail, args, "raft-tail", "multi-store")
+		args := regionedit.Args{Regions: ids[:1]}
+		do(t, mem, c.dir, regionedit.CutTail, args, "raft-tail", "multi-store")
 		b.isCut(t, mem, ids[:1], false)
-		nothingToDo(t, mem, c.dir, region.CutTail, args)
-		undo(t, mem, c.dir, b.tree)
+		nothingToDo(t, mem, c.dir, regionedit.CutTail, args)
+		undoExactly(t, mem, c.dir, b.tree)
 	}
 }
 
@@ -266,8 +266,8 @@ func TestCutTailIsRefused(t *testing.T) {
 			mem := only(t, name, dir)
 			b := look(t, mem, dir)
 			for _, id := range b.tails() {
-				res, err := repairDry(t, mem, dir, region.CutTail,
-					region.Args{Regions: []uint64{id}})
+				res, err := repairDry(t, mem, dir, regionedit.CutTail,
+					regionedit.Args{Regions: []uint64{id}})
 				if err == nil || !slices.Contains(problems(res), "multi-store") {
 					t.Errorf("%s%s region %d, %+v: %v, %v", name, dir, id, b.derived[id],
 						problems(res), err)
@@ -287,17 +287,17 @@ func TestCutTailIsRefused(t *testing.T) {
 		t.Error("no tail with data")
 	}
 	mem := only(t, "single-default", dataDir)
-	_, err := try(mem, dataDir, region.CutTail, region.Args{Regions: []uint64{999999}})
+	_, err := try(mem, dataDir, regionedit.CutTail, regionedit.Args{Regions: []uint64{999999}})
 	if err == nil || !strings.Contains(err.Error(), "no such region") {
 		t.Error(err)
 	}
 }
 
-func repairDry(t *testing.T, fs vfs.FS, dir string, verb region.Command,
-	args region.Args) (*agent.Result, error) {
+func repairDry(t *testing.T, fs vfs.FS, dir string, verb regionedit.Command,
+	args regionedit.Args) (*agent.Result, error) {
 	t.Helper()
 	res, err := edits.Regions(t.Context(), memFS(fs), dir, scan.Options{},
-		region.Options{Command: verb, Args: args, Now: now, Threads: 1, DryRun: true})
+		regionedit.Options{Command: verb, Args: args, Now: now, Threads: 1, DryRun: true})
 	if res == nil {
 		t.Fatalf("%s: %v", dir, err)
 	}

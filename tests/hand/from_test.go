@@ -8,12 +8,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
@@ -58,8 +58,8 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 				mem := fixtures.Mem(t, name)
 				mine, theirs := replicas(t, mem, lagging), replicas(t, mem, other)
 				b, untouched := look(t, mem, lagging), tree(t, mem, other)
-				args := region.Args{From: []string{other}}
-				res, err := try(mem, lagging, region.ApplyTail, args)
+				args := regionedit.Args{From: []string{other}}
+				res, err := try(mem, lagging, regionedit.ApplyTail, args)
 				must(t, err)
 				named := map[uint64]string{}
 				for _, p := range res.Problems {
@@ -131,8 +131,8 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 					if lagging == dirs[0] {
 						b.judged(t, mem)
 					}
-					nothingToDo(t, mem, lagging, region.ApplyTail, args)
-					undo(t, mem, lagging, b.tree)
+					nothingToDo(t, mem, lagging, regionedit.ApplyTail, args)
+					undoExactly(t, mem, lagging, b.tree)
 				}
 			}
 		}
@@ -180,7 +180,7 @@ func TestAllReplicasBecomeOne(t *testing.T) {
 					from = append(from, d)
 				}
 			}
-			res, err := try(mem, dir, region.ApplyTail, region.Args{From: from})
+			res, err := try(mem, dir, regionedit.ApplyTail, regionedit.Args{From: from})
 			must(t, err)
 			left[dir] = map[uint64]bool{}
 			for _, p := range res.Problems {
@@ -280,25 +280,25 @@ func TestApplyTailFromValidates(t *testing.T) {
 	}
 	before := tree(t, mem, "/store0")
 	for _, c := range []struct {
-		args region.Args
+		args regionedit.Args
 		want error
 	}{
-		{region.Args{From: []string{"/store0"}}, base.ErrUsage},
-		{region.Args{From: []string{"/store0/"}}, base.ErrUsage},
-		{region.Args{From: []string{"/copy"}}, base.ErrUsage},
-		{region.Args{From: []string{"/other/store1"}}, base.ErrUsage},
-		{region.Args{From: []string{"/store1"}, To: 7}, base.ErrUsage},
-		{region.Args{From: []string{"/store1"}, To: 7, Regions: []uint64{6, 8}}, base.ErrUsage},
+		{regionedit.Args{From: []string{"/store0"}}, errs.ErrUsage},
+		{regionedit.Args{From: []string{"/store0/"}}, errs.ErrUsage},
+		{regionedit.Args{From: []string{"/copy"}}, errs.ErrUsage},
+		{regionedit.Args{From: []string{"/other/store1"}}, errs.ErrUsage},
+		{regionedit.Args{From: []string{"/store1"}, To: 7}, errs.ErrUsage},
+		{regionedit.Args{From: []string{"/store1"}, To: 7, Regions: []uint64{6, 8}}, errs.ErrUsage},
 	} {
-		if _, err := try(mem, "/store0", region.ApplyTail, c.args); !errors.Is(err, c.want) ||
-			base.Next(err) == "" {
+		if _, err := try(mem, "/store0", regionedit.ApplyTail, c.args); !errors.Is(err, c.want) ||
+			errs.Next(err) == "" {
 			t.Errorf("%+v: %v", c.args, err)
 		}
 	}
 	// A region that is named and that the source has given away.
-	_, err := try(mem, "/other/store1", region.ApplyTail,
-		region.Args{From: []string{"/other/store0"}, Regions: []uint64{10}})
-	if !errors.Is(err, base.ErrUsage) {
+	_, err := try(mem, "/other/store1", regionedit.ApplyTail,
+		regionedit.Args{From: []string{"/other/store0"}, Regions: []uint64{10}})
+	if !errors.Is(err, errs.ErrUsage) {
 		t.Error(err)
 	}
 	fixtures.SameTree(t, "refused", tree(t, mem, "/store0"), before)
@@ -308,7 +308,7 @@ func TestApplyTailFromValidates(t *testing.T) {
 func TestRocksDBOpensAfterCatchingUp(t *testing.T) {
 	mem := fixtures.Mem(t, "multi4-dr-learner")
 	const dir = "/store0"
-	do(t, mem, dir, region.ApplyTail, region.Args{From: []string{"/store1", "/store3"}})
+	do(t, mem, dir, regionedit.ApplyTail, regionedit.Args{From: []string{"/store1", "/store3"}})
 	s := open(t, mem, dir)
 	c := contentOf(t, s)
 	s.Close()

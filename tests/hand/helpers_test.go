@@ -15,14 +15,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -44,7 +45,7 @@ func open(t testing.TB, fs vfs.FS, dir string) *scan.Store {
 	t.Helper()
 	s, err := scan.Open(fixtures.Disk(fs), dir, scan.Options{})
 	if err != nil {
-		t.Fatalf("open %s: %v\nnext: %s", dir, err, base.Next(err))
+		t.Fatalf("open %s: %v\nnext: %s", dir, err, errs.Next(err))
 	}
 	t.Cleanup(func() { s.Close() })
 	return s
@@ -59,19 +60,20 @@ func forced(names ...string) map[string]bool {
 }
 
 // try runs an edit.
-func try(fs vfs.FS, dir string, verb region.Command, args region.Args,
+func try(fs vfs.FS, dir string, verb regionedit.Command, args regionedit.Args,
 	force ...string) (*agent.Result, error) {
 	return edits.Regions(context.Background(), fixtures.Disk(fs), dir, scan.Options{},
-		region.Options{Command: verb, Args: args, Force: forced(force...), Now: now, Threads: 2})
+		regionedit.Options{Command: verb, Args: args, Force: forced(force...), Now: now,
+			Threads: 2})
 }
 
 // do runs an edit and wants it done.
-func do(t testing.TB, fs vfs.FS, dir string, verb region.Command, args region.Args,
+func do(t testing.TB, fs vfs.FS, dir string, verb regionedit.Command, args regionedit.Args,
 	force ...string) *agent.Result {
 	t.Helper()
 	res, err := try(fs, dir, verb, args, force...)
 	if err != nil {
-		t.Fatalf("%s %s: %v\nnext: %s", verb, dir, err, base.Next(err))
+		t.Fatalf("%s %s: %v\nnext: %s", verb, dir, err, errs.Next(err))
 	}
 	if res.State != commit.StateDone {
 		t.Fatalf("%s %s: %q", verb, dir, res.State)
@@ -80,7 +82,7 @@ func do(t testing.TB, fs vfs.FS, dir string, verb region.Command, args region.Ar
 }
 
 // nothingToDo wants an edit to find nothing, and to write nothing.
-func nothingToDo(t testing.TB, fs vfs.FS, dir string, verb region.Command, args region.Args,
+func nothingToDo(t testing.TB, fs vfs.FS, dir string, verb regionedit.Command, args regionedit.Args,
 	force ...string) {
 	t.Helper()
 	before := tree(t, fs, dir)
@@ -92,12 +94,12 @@ func nothingToDo(t testing.TB, fs vfs.FS, dir string, verb region.Command, args 
 }
 
 // refused wants an edit to be refused for one problem, and to write nothing.
-func refused(t testing.TB, fs vfs.FS, dir, problem string, verb region.Command,
-	args region.Args, force ...string) {
+func refused(t testing.TB, fs vfs.FS, dir, problem string, verb regionedit.Command,
+	args regionedit.Args, force ...string) {
 	t.Helper()
 	before := tree(t, fs, dir)
 	res, err := try(fs, dir, verb, args, force...)
-	if !errors.Is(err, base.ErrProblems) || base.Next(err) == "" || res == nil ||
+	if !errors.Is(err, errs.ErrProblems) || errs.Next(err) == "" || res == nil ||
 		res.State != commit.StateRefused || !slices.Contains(problems(res), problem) {
 		t.Errorf("%s %s %+v: %+v, %v; want %s", verb, dir, args, res, err, problem)
 	}
@@ -112,14 +114,14 @@ func problems(res *agent.Result) []string {
 	return slices.Compact(out)
 }
 
-// undo takes the newest edit back and wants every file as it was.
-func undo(t testing.TB, fs vfs.FS, dir string, want map[string]string) {
+// undoExactly takes the newest edit back and wants every file as it was.
+func undoExactly(t testing.TB, fs vfs.FS, dir string, want map[string]string) {
 	t.Helper()
-	b, err := backup.Undo(fixtures.Disk(fs), dir, backup.Options{})
+	b, err := undo.Undo(fixtures.Disk(fs), dir, undo.Options{})
 	if err != nil {
-		t.Fatalf("undo %s: %v\nnext: %s", dir, err, base.Next(err))
+		t.Fatalf("undo %s: %v\nnext: %s", dir, err, errs.Next(err))
 	}
-	if b.State != string(edit.Undone) || b.Fenced {
+	if b.State != string(journal.Undone) || b.Fenced {
 		t.Errorf("undo %s: %+v", dir, b)
 	}
 	fixtures.SameTree(t, "undo "+dir, tree(t, fs, dir), want)
@@ -128,7 +130,7 @@ func undo(t testing.TB, fs vfs.FS, dir string, want map[string]string) {
 // tree is every path below a directory with a digest of its content, but our backups.
 func tree(t testing.TB, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
-	return fixtures.Tree(t, fs, dir, edit.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
 }
 
 // content is what a reader finds under each key of each column family.
@@ -259,4 +261,4 @@ func only(t testing.TB, name, dir string) *vfs.MemFS {
 	return mem
 }
 
-func memFS(fs vfs.FS) base.FS { return fixtures.Disk(fs) }
+func memFS(fs vfs.FS) fsys.FS { return fixtures.Disk(fs) }

@@ -7,28 +7,27 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // importUUID names the one file that the tests here let a log ingest.
@@ -58,7 +57,7 @@ func importFile(t testing.TB, mem vfs.FS, dir string, recs ...record) {
 	t.Helper()
 	must(t, mem.MkdirAll(dir+"/import", 0o755))
 	name := raftstate.ImportName{UUID: []byte(importUUID), Region: 1, CF: scan.CFWrite}
-	f, err := fixtures.Disk(mem).Create(dir+"/import/"+name.String(), base.DiskWriteCategory)
+	f, err := fixtures.Disk(mem).Create(dir+"/import/"+name.String(), fsys.DiskWriteCategory)
 	must(t, err)
 	w := sst.NewWriter(f, sst.WriterOptions{CFName: scan.CFWrite, External: true})
 	for _, r := range recs {
@@ -110,9 +109,9 @@ func missingRows(t testing.TB, s *scan.Store, want []string) (n int) {
 func TestWaitingIngest(t *testing.T) {
 	const name, dir, id = "ingest-tail", "/store1", 12
 	want := ingestedRows(t)
-	for verb, args := range map[region.Command]region.Args{
-		region.ApplyTail: {Regions: []uint64{id}},
-		region.SetPeers: {Regions: []uint64{id},
+	for verb, args := range map[regionedit.Command]regionedit.Args{
+		regionedit.ApplyTail: {Regions: []uint64{id}},
+		regionedit.SetPeers: {Regions: []uint64{id},
 			Peers: []raftstate.Peer{{ID: 100000027, StoreID: 100000020}}},
 	} {
 		mem := only(t, name, dir)
@@ -123,7 +122,7 @@ func TestWaitingIngest(t *testing.T) {
 		}
 		s.Close()
 		force := []string{}
-		if verb == region.SetPeers {
+		if verb == regionedit.SetPeers {
 			force = append(force, "multi-store")
 		}
 		res := do(t, mem, dir, verb, args, force...)
@@ -142,10 +141,10 @@ func TestWaitingIngest(t *testing.T) {
 		s.Close()
 		sameAsRocksDB(t, mem, dir)
 		nothingToDo(t, mem, dir, verb, args, force...)
-		undo(t, mem, dir, b.tree)
+		undoExactly(t, mem, dir, b.tree)
 	}
 	mem := only(t, name, dir)
-	refused(t, mem, dir, "raft-tail", region.CutTail, region.Args{Regions: []uint64{id}},
+	refused(t, mem, dir, "raft-tail", regionedit.CutTail, regionedit.Args{Regions: []uint64{id}},
 		"multi-store")
 }
 
@@ -193,8 +192,8 @@ func TestCatchingUpThroughIngests(t *testing.T) {
 			must(t, copyTo(mem, fixtures.Mem(t, name), lags+"/import/"+names[i]))
 		}
 		before := tree(t, mem, lags)
-		args := region.Args{From: []string{leads}, Regions: []uint64{10}, To: 24}
-		res := do(t, mem, lags, region.ApplyTail, args, "not-committed")
+		args := regionedit.Args{From: []string{leads}, Regions: []uint64{10}, To: 24}
+		res := do(t, mem, lags, regionedit.ApplyTail, args, "not-committed")
 		if l := res.Lines[0]; l.Applied.Files != 2 || l.Applied.Records != 600 ||
 			l.Applied.To != 24 {
 			t.Errorf("%+v", l)
@@ -212,7 +211,7 @@ func TestCatchingUpThroughIngests(t *testing.T) {
 			t.Errorf("%d rows, want 100 written and 600 ingested", rows)
 		}
 		s.Close()
-		undo(t, mem, lags, before)
+		undoExactly(t, mem, lags, before)
 	}
 }
 
@@ -236,14 +235,14 @@ func TestInterruptedIngest(t *testing.T) {
 	must(t, err)
 	must(t, f.Close())
 	before := tree(t, mem, dir)
-	do(t, mem, dir, region.ApplyTail, region.Args{Regions: []uint64{12}})
+	do(t, mem, dir, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{12}})
 	s = open(t, mem, dir)
 	if n := missingRows(t, s, ingestedRows(t)); n != 0 {
 		t.Errorf("%d rows are missing", n)
 	}
 	s.Close()
 	sameAsRocksDB(t, mem, dir)
-	undo(t, mem, dir, before)
+	undoExactly(t, mem, dir, before)
 }
 
 // Where nothing is in its way, a file goes to the last level, beside the one that TiKV ingested
@@ -251,7 +250,7 @@ func TestInterruptedIngest(t *testing.T) {
 func TestIngestGoesDeep(t *testing.T) {
 	const dir = "/store0"
 	mem := only(t, "multi3-ingest", dir)
-	do(t, mem, dir, region.ApplyTail, region.Args{Regions: []uint64{10}, To: 24},
+	do(t, mem, dir, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{10}, To: 24},
 		"not-committed")
 	s := open(t, mem, dir)
 	if files := s.DB.State.CF(scan.CFWrite).Levels[6]; len(files) != 2 {
@@ -291,7 +290,7 @@ func TestIngestKeepsItsPlace(t *testing.T) {
 	}
 	importFile(t, mem, dataDir, recs...)
 	before := tree(t, mem, dataDir)
-	res := do(t, mem, dataDir, region.ApplyTail, region.Args{})
+	res := do(t, mem, dataDir, regionedit.ApplyTail, regionedit.Args{})
 	if l := res.Lines[0].Applied; l.Files != 1 || l.NoOps != 1 || l.Stopped != nil {
 		t.Errorf("%+v", l)
 	}
@@ -312,7 +311,7 @@ func TestIngestKeepsItsPlace(t *testing.T) {
 	}
 	s.Close()
 	sameAsRocksDB(t, mem, dataDir)
-	undo(t, mem, dataDir, before)
+	undoExactly(t, mem, dataDir, before)
 }
 
 // A rewind keeps what an unapplied ingest holds at or below T, and removes the rest of it.
@@ -341,5 +340,5 @@ func TestResetWithIngest(t *testing.T) {
 	}
 	s.Close()
 	sameAsRocksDB(t, mem, dataDir)
-	undo(t, mem, dataDir, before)
+	undoExactly(t, mem, dataDir, before)
 }

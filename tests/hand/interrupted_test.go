@@ -11,10 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -39,23 +40,24 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 	regions := []uint64{a.region.ID}
 	learner := raftstate.Peer{ID: 9001, StoreID: 9000, Role: raftstate.Learner}
 	for _, c := range []struct {
-		verb        region.Command
-		args, other region.Args
+		verb        regionedit.Command
+		args, other regionedit.Args
 		force       []string
 	}{
-		{region.ApplyTail, region.Args{}, region.Args{Regions: []uint64{1}}, nil},
-		{region.CutTail, region.Args{Regions: regions, KeepHistory: true},
-			region.Args{Regions: regions}, []string{"multi-store", "raft-tail"}},
-		{region.Tombstone, region.Args{Regions: regions}, region.Args{},
+		{regionedit.ApplyTail, regionedit.Args{}, regionedit.Args{Regions: []uint64{1}}, nil},
+		{regionedit.CutTail, regionedit.Args{Regions: regions, KeepHistory: true},
+			regionedit.Args{Regions: regions}, []string{"multi-store", "raft-tail"}},
+		{regionedit.Tombstone, regionedit.Args{Regions: regions}, regionedit.Args{},
 			[]string{"rows-not-compared"}},
-		{region.SetPeers, region.Args{Regions: regions, Peers: []raftstate.Peer{own, learner}},
-			region.Args{Regions: regions, Peers: []raftstate.Peer{own}},
+		{regionedit.SetPeers, regionedit.Args{Regions: regions, Peers: []raftstate.Peer{own,
+			learner}},
+			regionedit.Args{Regions: regions, Peers: []raftstate.Peer{own}},
 			[]string{"multi-store"}},
 	} {
-		run := func(fs base.FS, args region.Args, at time.Time,
+		run := func(fs fsys.FS, args regionedit.Args, at time.Time,
 			force ...string) (*agent.Result, error) {
 			return edits.Regions(context.Background(), fs, dir, scan.Options{},
-				region.Options{Command: c.verb, Args: args, Force: forced(force...), Now: at,
+				regionedit.Options{Command: c.verb, Args: args, Force: forced(force...), Now: at,
 					Threads: 1})
 		}
 		var writes atomic.Int64
@@ -79,7 +81,7 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 			if fence {
 				fenced++
 				broken := tree(t, mem, dir)
-				if _, err := run(memFS(mem), c.other, now); !errors.Is(err, base.ErrPlanMismatch) {
+				if _, err := run(memFS(mem), c.other, now); !errors.Is(err, errs.ErrPlanMismatch) {
 					t.Errorf("%s, EIO from write %d on, then with other arguments: %v", c.verb, n,
 						err)
 				}
@@ -104,7 +106,7 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 			t.Errorf("%s: the fence was never up", c.verb)
 		}
 		t.Logf("%s: %d writes, %d with the fence up", c.verb, writes.Load(), fenced)
-		undo(t, whole, dir, before)
+		undoExactly(t, whole, dir, before)
 	}
 }
 

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -16,11 +16,11 @@ import (
 func TestEditBesideOldDamage(t *testing.T) {
 	const dir = "/store1"
 	mem := only(t, "multi3-lost2", dir)
-	do(t, mem, dir, region.CutTail, region.Args{}, "raft-tail", "multi-store")
-	_, err := backup.Discard(memFS(mem), dir, backup.Options{})
+	do(t, mem, dir, regionedit.CutTail, regionedit.Args{}, "raft-tail", "multi-store")
+	_, err := undo.Discard(memFS(mem), dir, undo.Options{})
 	must(t, err)
 	s := open(t, mem, dir)
-	args := region.Args{Regions: []uint64{mostData(t, s).ID}}
+	args := regionedit.Args{Regions: []uint64{mostData(t, s).ID}}
 	files := s.DB.CF(scan.CFWrite).Files()
 	i := slices.IndexFunc(files, func(f rocks.LevelFile) bool { return f.Level == 0 })
 	if i < 0 {
@@ -28,9 +28,9 @@ func TestEditBesideOldDamage(t *testing.T) {
 	}
 	table := s.DB.TablePath(files[i].Number)
 	must(t, s.Close())
-	b, err := base.ReadFile(memFS(mem), table)
+	b, err := fsys.ReadFile(memFS(mem), table)
 	must(t, err)
 	b[20] ^= 1
-	must(t, base.WriteFileSync(memFS(mem), table, b, ""))
-	do(t, mem, dir, region.Tombstone, args, "rows-not-compared")
+	must(t, fsys.WriteFileSync(memFS(mem), table, b, ""))
+	do(t, mem, dir, regionedit.Tombstone, args, "rows-not-compared")
 }

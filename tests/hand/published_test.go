@@ -10,27 +10,28 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // journalOf is the journal of the edit whose fence is up; nil without one.
-func journalOf(t *testing.T, fs vfs.FS, dir string) *edit.Tx {
+func journalOf(t *testing.T, fs vfs.FS, dir string) *journal.Tx {
 	t.Helper()
 	f, err := engine.ReadFence(memFS(fs), dir)
 	must(t, err)
 	if f == nil || !f.Ours {
 		return nil
 	}
-	tx, err := edit.Open(memFS(fs), dir, f.PlanID)
+	tx, err := journal.Open(memFS(fs), dir, f.PlanID)
 	must(t, err)
 	return tx
 }
@@ -49,9 +50,9 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 		{"multi4-dr-learner", "/store3", "raft"}} {
 		t.Run(c.name+c.dir, func(t *testing.T) {
 			start := only(t, c.name, c.dir)
-			run := func(fs base.FS) (*agent.Result, error) {
+			run := func(fs fsys.FS) (*agent.Result, error) {
 				return edits.Regions(context.Background(), fs, c.dir, scan.Options{},
-					region.Options{Command: region.CutTail,
+					regionedit.Options{Command: regionedit.CutTail,
 						Force: forced("raft-tail", "multi-store"), Now: now, Threads: 1})
 			}
 			var writes atomic.Int64
@@ -65,7 +66,7 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 				if _, err := run(fs); !errors.Is(err, syscall.EIO) {
 					t.Fatalf("EIO from write %d on: %v", n, err)
 				}
-				if tx := journalOf(t, mem, c.dir); tx != nil && tx.J.State == edit.Published {
+				if tx := journalOf(t, mem, c.dir); tx != nil && tx.J.State == journal.Published {
 					published = mem
 					if tx.J.Proof == "" {
 						t.Error("the journal has no proof")
@@ -77,9 +78,9 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 			}
 			raft := func(name string) string { return c.dir + "/" + c.raft + "/" + name }
 			change := func(mem *vfs.MemFS, path string, fn func([]byte) []byte) {
-				b, err := base.ReadFile(memFS(mem), path)
+				b, err := fsys.ReadFile(memFS(mem), path)
 				must(t, err)
-				must(t, base.WriteFileSync(memFS(mem), path, fn(b), ""))
+				must(t, fsys.WriteFileSync(memFS(mem), path, fn(b), ""))
 			}
 			flip := func(at func(n int) int) func([]byte) []byte {
 				return func(b []byte) []byte { b[at(len(b))] ^= 1; return b }
@@ -90,14 +91,14 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 				const ours = "0000000000000002.raftlog"
 				damages["a byte of our file"] = changed{func(mem *vfs.MemFS) {
 					change(mem, raft(ours), flip(func(n int) int { return n - 2 }))
-				}, base.ErrPlanMismatch, "differs from what was written"}
+				}, errs.ErrPlanMismatch, "differs from what was written"}
 				damages["our file is gone"] = changed{func(mem *vfs.MemFS) {
 					must(t, mem.Remove(raft(ours)))
-				}, base.ErrPlanMismatch, "differs from what was written"}
+				}, errs.ErrPlanMismatch, "differs from what was written"}
 				damages["another file follows"] = changed{func(mem *vfs.MemFS) {
-					must(t, base.WriteFileSync(memFS(mem), raft("0000000000000003.raftlog"),
+					must(t, fsys.WriteFileSync(memFS(mem), raft("0000000000000003.raftlog"),
 						raftlog.AppendHeader(nil, 2), ""))
-				}, base.ErrPlanMismatch, "newer raft log file than those of the repair"}
+				}, errs.ErrPlanMismatch, "newer raft log file than those of the repair"}
 				// No file of ours, no rule of a start: only the content of the store tells.
 				damages["the rewrite queue says something else"] = changed{func(mem *vfs.MemFS) {
 					var b raftlog.Batch
@@ -105,9 +106,9 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 					var f strings.Builder
 					_, _, err := raftlog.WriteLog(&f, 2, 1, &b)
 					must(t, err)
-					must(t, base.WriteFileSync(memFS(mem), raft("0000000000000001.rewrite"),
+					must(t, fsys.WriteFileSync(memFS(mem), raft("0000000000000001.rewrite"),
 						[]byte(f.String()), ""))
-				}, base.ErrPartial, "does not contain the staged data"}
+				}, errs.ErrPartial, "does not contain the staged data"}
 			} else {
 				var table string
 				for _, p := range created {
@@ -120,10 +121,10 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 				}
 				damages["a byte of our table"] = changed{func(mem *vfs.MemFS) {
 					change(mem, raft(table), flip(func(int) int { return 20 }))
-				}, base.ErrCorrupt, table}
+				}, errs.ErrCorrupt, table}
 				damages["our table is gone"] = changed{func(mem *vfs.MemFS) {
 					must(t, mem.Remove(raft(table)))
-				}, base.ErrCorrupt, table}
+				}, errs.ErrCorrupt, table}
 			}
 			for what, d := range damages {
 				mem := cloneOf(t, published, c.dir)
@@ -131,7 +132,7 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 				before := tree(t, mem, c.dir)
 				_, err := run(memFS(mem))
 				if !errors.Is(err, d.class) || !strings.Contains(err.Error(), d.words) {
-					t.Errorf("%s: %v; next: %s", what, err, base.Next(err))
+					t.Errorf("%s: %v; next: %s", what, err, errs.Next(err))
 				}
 				fixtures.SameTree(t, what, tree(t, mem, c.dir), before)
 			}

@@ -10,10 +10,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
@@ -64,13 +65,13 @@ func TestTombstone(t *testing.T) {
 				}
 			}
 			s.Close()
-			args := region.Args{Regions: []uint64{r.ID}}
+			args := regionedit.Args{Regions: []uint64{r.ID}}
 			force := []string{"rows-not-compared"}
 			if c.last {
-				refused(t, mem, c.dir, "last-replica", region.Tombstone, args)
+				refused(t, mem, c.dir, "last-replica", regionedit.Tombstone, args)
 				force = []string{"last-replica"}
 			}
-			res := do(t, mem, c.dir, region.Tombstone, args, force...)
+			res := do(t, mem, c.dir, regionedit.Tombstone, args, force...)
 			if len(res.Lines) != 1 || res.Lines[0].Region != r.ID || res.Raft != nil {
 				t.Errorf("%+v", res)
 			}
@@ -94,15 +95,15 @@ func TestTombstone(t *testing.T) {
 
 			// TiKV deletes the tables of the gap; what the backup has of them is whole.
 			saved := map[string]string{}
-			plans, err := edit.List(memFS(mem), c.dir)
+			plans, err := journal.List(memFS(mem), c.dir)
 			must(t, err)
 			for _, f := range plans[0].J.Saved {
 				saved[mem.PathJoin(c.dir, f.Path)] = mem.PathJoin(c.dir, f.Backup)
 			}
 			for _, p := range tables {
-				old, err := base.ReadFile(memFS(mem), p)
+				old, err := fsys.ReadFile(memFS(mem), p)
 				must(t, err)
-				kept, err := base.ReadFile(memFS(mem), saved[p])
+				kept, err := fsys.ReadFile(memFS(mem), saved[p])
 				if err != nil || !bytes.Equal(old, kept) {
 					t.Errorf("%s is not in the backup: %v", p, err)
 				}
@@ -119,8 +120,8 @@ func TestTombstone(t *testing.T) {
 			if (blobs > 0) != (c.name == "single-titan") {
 				t.Errorf("%d blob files saved", blobs)
 			}
-			nothingToDo(t, mem, c.dir, region.Tombstone, args, force...)
-			undo(t, mem, c.dir, b.tree)
+			nothingToDo(t, mem, c.dir, regionedit.Tombstone, args, force...)
+			undoExactly(t, mem, c.dir, b.tree)
 		})
 	}
 }
@@ -155,7 +156,7 @@ func TestTombstoneOfNamedRegions(t *testing.T) {
 	}
 	s.Close()
 	want := []uint64{live[1], live[4]}
-	do(t, mem, "/store1", region.Tombstone, region.Args{Regions: want}, "rows-not-compared")
+	do(t, mem, "/store1", regionedit.Tombstone, regionedit.Args{Regions: want}, "rows-not-compared")
 	s = open(t, mem, "/store1")
 	var gone []uint64
 	for _, r := range s.Regions {
@@ -206,12 +207,12 @@ func TestSetPeers(t *testing.T) {
 			}
 			own, _ := r.State.Region.PeerOn(s.Ident.StoreID)
 			s.Close()
-			args := region.Args{Regions: []uint64{r.ID},
+			args := regionedit.Args{Regions: []uint64{r.ID},
 				Peers: c.list(own, r.State.Region.Peers)}
 			if c.force != nil {
-				refused(t, mem, c.dir, c.force[0], region.SetPeers, args)
+				refused(t, mem, c.dir, c.force[0], regionedit.SetPeers, args)
 			}
-			res := do(t, mem, c.dir, region.SetPeers, args, c.force...)
+			res := do(t, mem, c.dir, regionedit.SetPeers, args, c.force...)
 			if len(res.Lines) != 1 || res.Raft != nil {
 				t.Errorf("%+v", res)
 			}
@@ -240,8 +241,8 @@ func TestSetPeers(t *testing.T) {
 				}
 			}
 			s.Close()
-			nothingToDo(t, mem, c.dir, region.SetPeers, args, c.force...)
-			undo(t, mem, c.dir, b.tree)
+			nothingToDo(t, mem, c.dir, regionedit.SetPeers, args, c.force...)
+			undoExactly(t, mem, c.dir, b.tree)
 		})
 	}
 }
@@ -280,21 +281,21 @@ func TestSetPeersValidates(t *testing.T) {
 			{ID: 9001, StoreID: 9000, Role: raftstate.DemotingVoter}},
 		"the list does not include this store": {},
 	} {
-		_, err := try(mem, dir, region.SetPeers,
-			region.Args{Regions: []uint64{r.ID}, Peers: list}, "multi-store")
-		if !errors.Is(err, base.ErrUsage) ||
-			!strings.Contains(err.Error(), strings.TrimSpace(want)) || base.Next(err) == "" {
+		_, err := try(mem, dir, regionedit.SetPeers,
+			regionedit.Args{Regions: []uint64{r.ID}, Peers: list}, "multi-store")
+		if !errors.Is(err, errs.ErrUsage) ||
+			!strings.Contains(err.Error(), strings.TrimSpace(want)) || errs.Next(err) == "" {
 			t.Errorf("%v: %v, want %q", list, err, want)
 		}
 	}
-	if _, err := try(mem, dir, region.SetPeers,
-		region.Args{Regions: []uint64{424242}, Peers: []raftstate.Peer{own}}); !errors.Is(err,
-		base.ErrUsage) {
+	if _, err := try(mem, dir, regionedit.SetPeers,
+		regionedit.Args{Regions: []uint64{424242}, Peers: []raftstate.Peer{own}}); !errors.Is(err,
+		errs.ErrUsage) {
 		t.Errorf("%v", err)
 	}
-	for _, verb := range []region.Command{region.SetPeers, region.Tombstone} {
-		if _, err := try(mem, dir, verb, region.Args{Peers: []raftstate.Peer{own}},
-			"multi-store", "last-replica"); !errors.Is(err, base.ErrUsage) {
+	for _, verb := range []regionedit.Command{regionedit.SetPeers, regionedit.Tombstone} {
+		if _, err := try(mem, dir, verb, regionedit.Args{Peers: []raftstate.Peer{own}},
+			"multi-store", "last-replica"); !errors.Is(err, errs.ErrUsage) {
 			t.Errorf("%s of no region: %v", verb, err)
 		}
 	}
@@ -354,7 +355,8 @@ func TestUnknownFieldsStay(t *testing.T) {
 func TestRocksDBOpensAfterEdit(t *testing.T) {
 	const name, dir = "multi4-dr-learner", "/store3"
 	mem := only(t, name, dir)
-	do(t, mem, dir, region.CutTail, region.Args{KeepHistory: true}, "raft-tail", "multi-store")
+	do(t, mem, dir, regionedit.CutTail, regionedit.Args{KeepHistory: true}, "raft-tail",
+		"multi-store")
 	s := open(t, mem, dir)
 	c := contentOf(t, s)
 	for _, v := range oracle.Versions() {

@@ -7,10 +7,12 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rowrestore"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
@@ -71,25 +73,26 @@ func TestRefusedWritesCountNowhere(t *testing.T) {
 			defer s.Close()
 			r, last := regionOf(t, s, a.region.ID), a.next-1
 			key := mvcc.LockKey([]byte(user))
-			spans := []plan.Span{rows.SpanOf(key, key)}
+			spans := []keyrange.Span{rowrestore.SpanOf(key, key)}
 			counts := map[string]bool{"guard": false}
 
-			q := plan.RowQuery{Until: mvcc.MaxTS, Ranges: []plan.RowRange{{Span: spans[0],
+			q := report.RowQuery{Until: mvcc.MaxTS, Ranges: []report.RowRange{{Span: spans[0],
 				RegionID: r.ID, Applied: r.Apply.AppliedIndex, Last: last}}}
-			must(t, guard.Local{Store: s}.Rows(t.Context(), q, func(plan.Row) error {
+			must(t, losscheck.Local{Store: s}.Rows(t.Context(), q, func(report.Row) error {
 				counts["guard"] = true
 				return nil
 			}))
-			sum := func(index uint64) plan.Fingerprint {
-				sums, err := rows.ReplicaSums(s, r, plan.ReplicaQuery{Spans: spans, Last: index})
+			sum := func(index uint64) replicastate.Fingerprint {
+				sums, err := rowrestore.ReplicaSums(s, r, report.ReplicaQuery{Spans: spans,
+					Last: index})
 				must(t, err)
 				return sums[0].Sum
 			}
 			counts["replica sum"] = sum(last) != sum(r.Apply.AppliedIndex)
-			sent, err := rows.Differing(s, r, plan.DiffQuery{Spans: spans})
+			sent, err := rowrestore.Differing(s, r, report.DiffQuery{Spans: spans})
 			must(t, err)
 			counts["join"] = slices.ContainsFunc(sent,
-				func(x plan.Rows) bool { return len(x.Records) > 0 })
+				func(x report.Rows) bool { return len(x.Records) > 0 })
 			ahead, err := replay.ReadAhead(s)
 			must(t, err)
 			if ahead[r.ID].Stopped == nil {

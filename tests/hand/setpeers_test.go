@@ -5,8 +5,8 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
 // set-peers does not go on where it would lose what the log holds.
@@ -21,10 +21,10 @@ func TestSetPeersRefusesToSkip(t *testing.T) {
 				a.write(a.region.Epoch, a.ingest(a.region.Epoch))
 			}
 		})
-		args := region.Args{Regions: []uint64{a.region.ID},
+		args := regionedit.Args{Regions: []uint64{a.region.ID},
 			Peers: []raftstate.Peer{{ID: 77777, StoreID: a.peer.StoreID}}}
-		refused(t, mem, dataDir, "skipped-entry", region.SetPeers, args)
-		do(t, mem, dataDir, region.SetPeers, args, "skipped-entry")
+		refused(t, mem, dataDir, "skipped-entry", regionedit.SetPeers, args)
+		do(t, mem, dataDir, regionedit.SetPeers, args, "skipped-entry")
 		if s := open(t, mem, dataDir); regionOf(t, s,
 			a.region.ID).State.Region.Peers[0].ID != 77777 {
 			t.Errorf("%s: the list is the old one", what)

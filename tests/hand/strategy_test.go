@@ -10,23 +10,23 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // rewinding resets a store of one to T.
@@ -35,7 +35,7 @@ type rewinding struct {
 	dry bool
 }
 
-func (r rewinding) run(t *testing.T, fs base.FS, force ...string) (*agent.Rewind, error) {
+func (r rewinding) run(t *testing.T, fs fsys.FS, force ...string) (*agent.Rewind, error) {
 	t.Helper()
 	safe := mvcc.TS(1)
 	return resets.Run(t.Context(), fs, dataDir, scan.Options{},
@@ -169,8 +169,8 @@ func TestTailsOfARewind(t *testing.T) {
 				}
 				res, err := r.run(t, memFS(mem))
 				if c.problem != "" {
-					if !errors.Is(err, base.ErrProblems) || res.State != commit.StateRefused ||
-						!strings.Contains(err.Error(), c.problem) || base.Next(err) == "" {
+					if !errors.Is(err, errs.ErrProblems) || res.State != commit.StateRefused ||
+						!strings.Contains(err.Error(), c.problem) || errs.Next(err) == "" {
 						t.Fatalf("%+v, %v", res, err)
 					}
 					fixtures.SameTree(t, "refused", tree(t, mem, dataDir), untouched)
@@ -209,7 +209,7 @@ func TestTailsOfARewind(t *testing.T) {
 					res.State != commit.StateUnchanged {
 					t.Errorf("again: %+v, %v", res, err)
 				}
-				undo(t, mem, dataDir, untouched)
+				undoExactly(t, mem, dataDir, untouched)
 			})
 		}
 	}
@@ -276,7 +276,7 @@ func TestInterruptedRewindWithDroppedTail(t *testing.T) {
 			fenced := s.Fenced()
 			s.Close()
 			if fenced {
-				if _, err := backup.Undo(memFS(back), dataDir, backup.Options{}); err != nil {
+				if _, err := undo.Undo(memFS(back), dataDir, undo.Options{}); err != nil {
 					t.Errorf("%s, EIO from write %d on, then undo: %v", name, n, err)
 				}
 				fixtures.SameTree(t, fmt.Sprintf("%s, EIO from write %d on, then undo", name, n),

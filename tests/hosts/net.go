@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 // Rsh is a value of --rsh for which every host is this machine. With --remote-path tikv-repair,
@@ -20,7 +20,7 @@ const Rsh = `sh -c 'shift; exec "$@"' rsh`
 // Net is a network inside the process, for one run. Its far ends may use file systems in memory.
 type Net struct {
 	// Far serves one session until the pipes end.
-	Far func(at remote.Address, pipes io.ReadWriteCloser)
+	Far func(at transport.Address, pipes io.ReadWriteCloser)
 	// Down are the hosts that cannot be reached. Refusing ones answer, and refuse the key.
 	// Booting ones take no login yet.
 	Down, Refusing, Booting []string
@@ -42,14 +42,14 @@ type Net struct {
 
 // Call is one round trip.
 type Call struct {
-	Session *remote.Session
+	Session *transport.Session
 	Name    string
 }
 
-// Options returns the value for console.Env.Remote.
-func (n *Net) Options() remote.Options { return remote.Options{Link: n.link, Trace: n.trace} }
+// Options returns the value for term.Env.Remote.
+func (n *Net) Options() transport.Options { return transport.Options{Link: n.link, Trace: n.trace} }
 
-func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
+func (n *Net) link(at transport.Address) (io.ReadWriteCloser, error) {
 	n.mu.Lock()
 	isCutOff := n.StaysCut && n.cut != nil && n.cut.Session.Host == at.Host
 	n.mu.Unlock()
@@ -67,7 +67,7 @@ func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
 	return near, nil
 }
 
-func (n *Net) trace(s *remote.Session, name string, done bool) {
+func (n *Net) trace(s *transport.Session, name string, done bool) {
 	n.mu.Lock()
 	var count int
 	if done {

@@ -12,11 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
@@ -72,7 +73,7 @@ func compare(t *testing.T, label string, before, after map[string]string) {
 
 // commands are all ways to open a store, but for readers that accept a running one.
 func commands(dir string, ts mvcc.TS) map[string]func() error {
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	reset := func(o resets.Options) error {
 		safe := mvcc.TS(1)
 		o.SafePoint = &safe
@@ -88,12 +89,12 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 		return err
 	}
 	return map[string]func() error{
-		"open to read": func() error { return open(scan.Options{Mode: base.LockShared}) },
+		"open to read": func() error { return open(scan.Options{Mode: fsys.LockShared}) },
 		"open without raft": func() error {
-			return open(scan.Options{Mode: base.LockShared,
+			return open(scan.Options{Mode: fsys.LockShared,
 				NoRaft: true})
 		},
-		"open to write": func() error { return open(scan.Options{Mode: base.LockExclusive}) },
+		"open to write": func() error { return open(scan.Options{Mode: fsys.LockExclusive}) },
 		"reset":         func() error { return reset(resets.Options{}) },
 		"reset, everything goes": func() error {
 			return reset(resets.Options{
@@ -101,7 +102,7 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 		},
 		"reset, dry run": func() error { return reset(resets.Options{DryRun: true}) },
 		"undo": func() error {
-			_, err := backup.Undo(fs, dir, backup.Options{})
+			_, err := undo.Undo(fs, dir, undo.Options{})
 			return err
 		},
 		"clean": func() error {
@@ -115,7 +116,7 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 			return err
 		},
 		"discard": func() error {
-			_, err := backup.Discard(fs, dir, backup.Options{})
+			_, err := undo.Discard(fs, dir, undo.Options{})
 			return err
 		},
 	}
@@ -149,14 +150,14 @@ func TestLiveStoreIsLeftAlone(t *testing.T) {
 				for name, run := range commands(dir, ts) {
 					label := fmt.Sprintf("%v held, %s", locks, name)
 					err := run()
-					if !errors.Is(err, base.ErrInUse) ||
+					if !errors.Is(err, errs.ErrInUse) ||
 						!strings.Contains(err.Error(), fmt.Sprintf("process %d ", pid)) ||
-						base.Next(err) == "" {
+						errs.Next(err) == "" {
 						t.Errorf("%s: %v, next %q, want one that names process %d", label, err,
-							base.Next(err), pid)
+							errs.Next(err), pid)
 					}
 				}
-				s, err := scan.Open(base.NewOS(), dir, running())
+				s, err := scan.Open(fsys.NewOS(), dir, running())
 				if err != nil || s.AsOf.IsZero() || len(s.Damage()) > 0 || len(s.Regions) == 0 {
 					t.Fatalf("%v held, a reader of running stores: %v", locks, err)
 				}
@@ -179,30 +180,30 @@ func TestLiveStoreIsLeftAlone(t *testing.T) {
 // Two readers share a store; a writer is alone.
 func TestTwoOfUs(t *testing.T) {
 	dir := filepath.Join(fixtures.Dir(t, "single-default"), "data")
-	open := func(mode base.LockMode) (*scan.Store, error) {
-		return scan.Open(base.NewOS(), dir, scan.Options{Mode: mode})
+	open := func(mode fsys.LockMode) (*scan.Store, error) {
+		return scan.Open(fsys.NewOS(), dir, scan.Options{Mode: mode})
 	}
-	reader, err := open(base.LockShared)
+	reader, err := open(fsys.LockShared)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := open(base.LockShared)
+	other, err := open(fsys.LockShared)
 	if err != nil {
 		t.Fatalf("a second reader: %v", err)
 	}
-	if _, err := open(base.LockExclusive); !errors.Is(err, base.ErrInUse) {
+	if _, err := open(fsys.LockExclusive); !errors.Is(err, errs.ErrInUse) {
 		t.Errorf("a writer beside readers: %v", err)
 	}
 	if err := errors.Join(reader.Close(), other.Close()); err != nil {
 		t.Fatal(err)
 	}
-	writer, err := open(base.LockExclusive)
+	writer, err := open(fsys.LockExclusive)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	for _, mode := range []base.LockMode{base.LockShared, base.LockExclusive} {
-		if _, err := open(mode); !errors.Is(err, base.ErrInUse) ||
+	for _, mode := range []fsys.LockMode{fsys.LockShared, fsys.LockExclusive} {
+		if _, err := open(mode); !errors.Is(err, errs.ErrInUse) ||
 			!strings.Contains(err.Error(), "holds the lock") {
 			t.Errorf("mode %v beside a writer: %v", mode, err)
 		}

@@ -8,9 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
 )
@@ -20,7 +21,7 @@ import (
 func TestLivePDIsLeftAlone(t *testing.T) {
 	root := fixtures.Dir(t, "multi3-lost2", fixtures.WithPD())
 	dir := filepath.Join(root, "pd")
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	clean := func(dirs ...string) func() error {
 		return func() error {
 			_, err := clean.Run(fs, dirs, clean.Options{Now: time.Unix(1_790_000_000, 0)})
@@ -31,11 +32,11 @@ func TestLivePDIsLeftAlone(t *testing.T) {
 		"clean":               clean(dir),
 		"clean, a store, too": clean(filepath.Join(root, "store0"), dir),
 		"undo": func() error {
-			_, err := backup.Undo(fs, dir, backup.Options{})
+			_, err := undo.Undo(fs, dir, undo.Options{})
 			return err
 		},
 		"discard": func() error {
-			_, err := backup.Discard(fs, dir, backup.Options{})
+			_, err := undo.Discard(fs, dir, undo.Options{})
 			return err
 		},
 	}
@@ -44,11 +45,11 @@ func TestLivePDIsLeftAlone(t *testing.T) {
 		pid, release := lockholder.Hold(t, dir, l)
 		before := snapshot(t, root)
 		for name, run := range verbs {
-			if err := run(); !errors.Is(err, base.ErrInUse) ||
+			if err := run(); !errors.Is(err, errs.ErrInUse) ||
 				!strings.Contains(err.Error(), fmt.Sprintf("process %d ", pid)) ||
-				base.Next(err) == "" {
+				errs.Next(err) == "" {
 				t.Errorf("%v held, %s: %v, next %q, want one that names process %d", l, name, err,
-					base.Next(err), pid)
+					errs.Next(err), pid)
 			}
 		}
 		compare(t, fmt.Sprint(l), before, snapshot(t, root))

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -15,8 +15,8 @@ import (
 
 // running are the options of a reader that accepts a running store.
 func running() scan.Options {
-	return scan.Options{Mode: base.LockShared, Running: &scan.Running{Disk: base.NewOS(),
-		Over: func(fs base.FS) base.FS { return fs }, Now: time.Now}}
+	return scan.Options{Mode: fsys.LockShared, Running: &scan.Running{Disk: fsys.NewOS(),
+		Over: func(fs fsys.FS) fsys.FS { return fs }, Now: time.Now}}
 }
 
 // rowsAt returns when each row of the writer was written.
@@ -47,7 +47,7 @@ func TestLooksAtARunningStore(t *testing.T) {
 	early, first := w.Newest()
 	for look := range fixtures.Sample(10, 100) {
 		at, want := w.Newest()
-		s, err := scan.Open(base.NewOS(), dir, running())
+		s, err := scan.Open(fsys.NewOS(), dir, running())
 		must(t, err)
 		if s.AsOf.IsZero() {
 			t.Fatal("the store does not run")

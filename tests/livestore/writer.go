@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -31,7 +31,7 @@ import (
 // flushes and compacts all the time, and deletes the files that it no longer needs.
 type Writer struct {
 	tb    testing.TB
-	fs    base.FS
+	fs    fsys.FS
 	db    *rocks.DB
 	value []byte // of all rows
 	lock  io.Closer
@@ -64,8 +64,8 @@ var First, Last = []byte("t\x80\x00\x00\x00\x00\x00\x30\x00_r"),
 // after begin.
 func Start(tb testing.TB, dir string, begin mvcc.TS) *Writer {
 	tb.Helper()
-	fs := base.NewOS()
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+	fs := fsys.NewOS()
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	must(tb, err)
 	db := s.DB
 	if db.Log.Emitted > 0 {
@@ -77,7 +77,7 @@ func Start(tb testing.TB, dir string, begin mvcc.TS) *Writer {
 		stop: make(chan struct{}), ended: make(chan struct{})}
 	w.number, err = db.FreeNumber()
 	must(tb, errors.Join(err, s.Close()))
-	w.lock, err = fs.LockFile(fs.PathJoin(dir, "LOCK"), base.Flock, base.LockExclusive)
+	w.lock, err = fs.LockFile(fs.PathJoin(dir, "LOCK"), fsys.Flock, fsys.LockExclusive)
 	must(tb, err)
 	path := fs.PathJoin(db.Dir, manifest.ManifestName(w.number))
 	w.files[0] = w.create(path)
@@ -130,7 +130,7 @@ func (w *Writer) run() {
 }
 
 func (w *Writer) create(path string) vfs.File {
-	f, err := w.fs.Create(path, base.DiskWriteCategory)
+	f, err := w.fs.Create(path, fsys.DiskWriteCategory)
 	must(w.tb, err)
 	return f
 }

@@ -5,19 +5,19 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // AddSST adds an SST to the store in dir, and returns its path. The records must be sorted, and of
 // one column family. They hide the records of added SSTs on deeper levels.
-func AddSST(fs base.FS, dir string, level int, created time.Time,
-	records []plan.Record) (path string, err error) {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+func AddSST(fs fsys.FS, dir string, level int, created time.Time,
+	records []report.Record) (path string, err error) {
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return "", err
 	}
@@ -46,9 +46,9 @@ type OldRows struct {
 
 // AddOldSSTs adds SSTs with ZSTD to the lowest level, where no other SST may have their keys. It
 // calls rows for each of the parts, on all threads.
-func AddOldSSTs(fs base.FS, dir string, created time.Time, parts int,
+func AddOldSSTs(fs fsys.FS, dir string, created time.Time, parts int,
 	rows func(part int) (OldRows, error)) (err error) {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func AddOldSSTs(fs base.FS, dir string, created time.Time, parts int,
 	g.created, g.ancestor, g.compression = created, uint64(created.Unix()), zstd
 	first := g.next
 	g.next += 2 * uint64(parts)
-	err = base.InOrder(runtime.GOMAXPROCS(0), parts, func(part int, then base.Then) error {
+	err = fsys.InOrder(runtime.GOMAXPROCS(0), parts, func(part int, then fsys.Then) error {
 		add := func(number uint64, cf string, kind ikey.Kind, records []Record) error {
 			if len(records) == 0 {
 				return nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -16,9 +16,9 @@ import (
 // AppendEntry adds a committed entry to the log of a region on the store in dir, and does not apply
 // it. compose gets the region's descriptor, and need not set the index. It may set a later
 // term.
-func AppendEntry(fs base.FS, dir string, region uint64,
+func AppendEntry(fs fsys.FS, dir string, region uint64,
 	compose func(raftstate.Region) eraftpb.Entry) (err error) {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -34,8 +34,8 @@ const (
 
 // Grow gives a store n more regions, each with a table of its own. The tables were written long
 // before t. The first lost regions also have replicas on the stores 1002 and 1003.
-func Grow(fs base.FS, dir string, t mvcc.TS, n, lost int) error {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+func Grow(fs fsys.FS, dir string, t mvcc.TS, n, lost int) error {
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return err
 	}
@@ -141,18 +141,18 @@ func row(handle int) []byte {
 type Record struct{ Key, Value []byte }
 
 // inPlace is a raftlog.Sink that changes the files at once.
-type inPlace struct{ base.FS }
+type inPlace struct{ fsys.FS }
 
 func (fs inPlace) Create(final string) (vfs.File, error) {
-	return fs.FS.Create(final, base.DiskWriteCategory)
+	return fs.FS.Create(final, fsys.DiskWriteCategory)
 }
 
 func (fs inPlace) Replace(path string, content []byte) error {
-	return base.WriteFileSync(fs.FS, path, content, "")
+	return fsys.WriteFileSync(fs.FS, path, content, "")
 }
 
 func (fs inPlace) Cut(path string, size int64) error {
-	b, err := base.ReadFile(fs.FS, path)
+	b, err := fsys.ReadFile(fs.FS, path)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (g *grower) table(cf string, level int, seq uint64, records []Record) error
 // goroutines may call it.
 func (g *grower) writeTable(number uint64, cf string, like ikey.Key,
 	records []Record) (*manifest.FileMeta, error) {
-	f, err := g.db.FS.Create(g.db.TablePath(number), base.DiskWriteCategory)
+	f, err := g.db.FS.Create(g.db.TablePath(number), fsys.DiskWriteCategory)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (g *grower) log(cf string, r Record) error {
 	_, err := w.WriteRecord(b)
 	name := g.db.FS.PathJoin(g.db.WALDir, fmt.Sprintf("%06d.log", g.next))
 	g.next++
-	return errors.Join(err, w.Close(), base.WriteFileSync(g.db.FS, name, file.Bytes(), ""))
+	return errors.Join(err, w.Close(), fsys.WriteFileSync(g.db.FS, name, file.Bytes(), ""))
 }
 
 // publish writes a MANIFEST with the new tables.
@@ -245,6 +245,6 @@ func (g *grower) publish() error {
 		g.db.State.Path); err != nil {
 		return err
 	}
-	return base.WriteFileSync(fs, fs.PathJoin(g.db.Dir, "CURRENT"),
+	return fsys.WriteFileSync(fs, fs.PathJoin(g.db.Dir, "CURRENT"),
 		[]byte(manifest.ManifestName(after.Number)+"\n"), "")
 }

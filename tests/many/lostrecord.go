@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -33,7 +33,7 @@ var LostRecords = []LostRecord{
 }
 
 // Make damages the store in dir.
-func (l LostRecord) Make(fs base.FS, dir string) error {
+func (l LostRecord) Make(fs fsys.FS, dir string) error {
 	err := unflushRaft(fs, dir)
 	if err == nil && l.flushed != nil {
 		err = flush(fs, dir, l.flushed)
@@ -48,17 +48,17 @@ func (l LostRecord) Make(fs base.FS, dir string) error {
 	})
 }
 
-func change(fs base.FS, path string, edit func([]byte) []byte) error {
-	b, err := base.ReadFile(fs, path)
+func change(fs fsys.FS, path string, edit func([]byte) []byte) error {
+	b, err := fsys.ReadFile(fs, path)
 	if err != nil {
 		return err
 	}
-	return base.WriteFileSync(fs, path, edit(b), "")
+	return fsys.WriteFileSync(fs, path, edit(b), "")
 }
 
 // unflushRaft takes the flushes of the raft column family out of the MANIFEST. The store still has
 // all its write-ahead logs.
-func unflushRaft(fs base.FS, dir string) error {
+func unflushRaft(fs fsys.FS, dir string) error {
 	const creations = 300 // bytes with the records that create the column families
 	err := change(fs, fs.PathJoin(dir, "db", "MANIFEST-000005"), func(old []byte) (kept []byte) {
 		for at := 0; at < len(old); {
@@ -74,7 +74,7 @@ func unflushRaft(fs base.FS, dir string) error {
 }
 
 // flush replaces the SSTs with one for each of some column families, which has all its records.
-func flush(fs base.FS, dir string, families []string) error {
+func flush(fs fsys.FS, dir string, families []string) error {
 	all, ids, err := takeSSTs(fs, dir, families)
 	for _, records := range all {
 		if err == nil {
@@ -84,7 +84,7 @@ func flush(fs base.FS, dir string, families []string) error {
 	if err != nil {
 		return err
 	}
-	current, err := base.ReadFile(fs, fs.PathJoin(dir, "db", "CURRENT"))
+	current, err := fsys.ReadFile(fs, fs.PathJoin(dir, "db", "CURRENT"))
 	if err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func flush(fs base.FS, dir string, families []string) error {
 
 // takeSSTs deletes all SSTs of a store. It returns the records that some column families had, and
 // their ids.
-func takeSSTs(fs base.FS, dir string, families []string) (all [][]plan.Record, ids []byte,
+func takeSSTs(fs fsys.FS, dir string, families []string) (all [][]report.Record, ids []byte,
 	err error) {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -114,10 +114,10 @@ func takeSSTs(fs base.FS, dir string, families []string) (all [][]plan.Record, i
 		if err != nil {
 			return nil, nil, err
 		}
-		var records []plan.Record
+		var records []report.Record
 		for ok := v.First(); ok; ok = v.Next() {
 			records = append(records,
-				plan.Record{CF: cf, Key: bytes.Clone(v.User()), Value: bytes.Clone(v.Value())})
+				report.Record{CF: cf, Key: bytes.Clone(v.User()), Value: bytes.Clone(v.Value())})
 		}
 		if err := errors.Join(v.Err(), v.Close()); err != nil {
 			return nil, nil, err
@@ -140,7 +140,7 @@ func takeSSTs(fs base.FS, dir string, families []string) (all [][]plan.Record, i
 	}
 	name := manifest.ManifestName(next)
 	err = errors.Join(manifest.Write(fs, fs.PathJoin(s.DB.Dir, name), records, s.DB.State.Path),
-		base.WriteFileSync(fs, fs.PathJoin(s.DB.Dir, "CURRENT"), []byte(name+"\n"), ""),
+		fsys.WriteFileSync(fs, fs.PathJoin(s.DB.Dir, "CURRENT"), []byte(name+"\n"), ""),
 		fs.Remove(s.DB.State.Path))
 	for _, f := range c.Delete {
 		err = errors.Join(err, fs.Remove(s.DB.TablePath(f.Number)))

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -21,8 +21,8 @@ const linksOfOne = 20_000
 // its own that holds nothing above ts, each with a range of keys of its own in the MANIFEST, behind
 // all data of the store. Their records are nowhere near these keys: a store like this can be
 // opened, but not read in that range. The directories' entries are not made durable.
-func Link(fs base.FS, dir string, ts mvcc.TS, n int) error {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive, NoRaft: true})
+func Link(fs fsys.FS, dir string, ts mvcc.TS, n int) error {
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive, NoRaft: true})
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func Link(fs base.FS, dir string, ts mvcc.TS, n int) error {
 	return errors.Join(err, s.Close())
 }
 
-func link(fs base.FS, s *scan.Store, ts mvcc.TS, n int) error {
+func link(fs fsys.FS, s *scan.Store, ts mvcc.TS, n int) error {
 	db := s.DB
 	bounds, err := s.TimeBounds(scan.CFWrite)
 	if err != nil {
@@ -50,7 +50,7 @@ func link(fs base.FS, s *scan.Store, ts mvcc.TS, n int) error {
 	if err != nil {
 		return err
 	}
-	content, err := base.ReadFile(fs, db.TablePath(oldest.Number))
+	content, err := fsys.ReadFile(fs, db.TablePath(oldest.Number))
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func link(fs base.FS, s *scan.Store, ts mvcc.TS, n int) error {
 		path := db.TablePath(g.next)
 		if i%linksOfOne == 0 {
 			source = path
-			if err := base.WriteFileSync(fs, path, content, ""); err != nil {
+			if err := fsys.WriteFileSync(fs, path, content, ""); err != nil {
 				return err
 			}
 		} else if err := fs.Link(source, path); err != nil {

@@ -9,11 +9,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -28,7 +28,7 @@ const (
 
 // watchedFS writes down what is read of which file, and how many files are open.
 type watchedFS struct {
-	base.FS
+	fsys.FS
 	w *watch
 }
 
@@ -130,7 +130,7 @@ func (w *watch) meet(name string) {
 }
 
 // check holds that of each linked table only the end has been read, and that and the MANIFEST once.
-func (w *watch) check(t *testing.T, fs base.FS) {
+func (w *watch) check(t *testing.T, fs fsys.FS) {
 	t.Helper()
 	seen := uint64(0)
 	for name, reads := range w.reads {
@@ -194,7 +194,7 @@ func TestOnlyEndsAreRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if in := show.Inspect(s); in.KV.CFs[2].Files < tables || in.Newest <= ts ||
+	if in := describe.Inspect(s); in.KV.CFs[2].Files < tables || in.Newest <= ts ||
 		len(in.Unreadable) > 0 {
 		t.Errorf("%+v", in)
 	}

@@ -8,28 +8,28 @@ import (
 
 	logformat "github.com/cockroachdb/pebble/v2/record"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Put writes records to the store in dir as another program would: in a new write-ahead log.
-func Put(fs base.FS, dir string, records ...plan.Record) error {
+func Put(fs fsys.FS, dir string, records ...report.Record) error {
 	return write(fs, dir, 0x05, records)
 }
 
 // Delete adds a tombstone for each record, which must have no value.
-func Delete(fs base.FS, dir string, records ...plan.Record) error {
+func Delete(fs fsys.FS, dir string, records ...report.Record) error {
 	return write(fs, dir, tagDelete, records)
 }
 
 const tagDelete = 0x04
 
 // DeleteRows deletes all rows of the store in dir, and leaves its regions.
-func DeleteRows(fs base.FS, dir string) error {
-	var ranges []plan.Record
+func DeleteRows(fs fsys.FS, dir string) error {
+	var ranges []report.Record
 	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
-		ranges = append(ranges, plan.Record{CF: cf, Key: []byte("z"), Value: []byte("{")})
+		ranges = append(ranges, report.Record{CF: cf, Key: []byte("z"), Value: []byte("{")})
 	}
 	return write(fs, dir, 0x0E, ranges)
 }
@@ -38,8 +38,8 @@ func DeleteRows(fs base.FS, dir string) error {
 //
 //	batch  : sequence u64 LE | count u32 LE | records
 //	record : tag | cf varint | length, key | length, value
-func write(fs base.FS, dir string, tag byte, records []plan.Record) (err error) {
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+func write(fs fsys.FS, dir string, tag byte, records []report.Record) (err error) {
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	if err != nil {
 		return err
 	}
@@ -62,6 +62,6 @@ func write(fs base.FS, dir string, tag byte, records []plan.Record) (err error) 
 	if err = errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	return base.WriteFileSync(fs, fs.PathJoin(s.DB.WALDir, fmt.Sprintf("%06d.log", n)),
+	return fsys.WriteFileSync(fs, fs.PathJoin(s.DB.WALDir, fmt.Sprintf("%06d.log", n)),
 		framed.Bytes(), "")
 }

@@ -6,17 +6,17 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // SSTReads is a file system that counts the bytes read from SSTs, also from new ones that are not
 // published yet.
 type SSTReads struct {
-	base.FS
+	fsys.FS
 	Bytes atomic.Int64
 }
 
-// Open implements base.FS.
+// Open implements fsys.FS.
 func (fs *SSTReads) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, o...)
 	if err != nil || !strings.Contains(fs.PathBase(name), ".sst") {

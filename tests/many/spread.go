@@ -3,8 +3,8 @@ package many
 import (
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -12,7 +12,7 @@ import (
 // Spread turns copies of one store into a cluster: dirs[i] becomes store i+1, and the k-th region
 // has its replicas on the three stores from 2k+1 on. The other stores get its tombstone, and keep
 // its rows until TiKV starts.
-func Spread(fs base.FS, dirs []string) error {
+func Spread(fs fsys.FS, dirs []string) error {
 	s, err := scan.Open(fs, dirs[0], scan.Options{})
 	if err != nil {
 		return err
@@ -24,7 +24,7 @@ func Spread(fs base.FS, dirs []string) error {
 	for i, dir := range dirs {
 		ident := raftstate.StoreIdent{ClusterID: ident.ClusterID, StoreID: uint64(i + 1),
 			APIVersion: ident.APIVersion}
-		records := []plan.Record{{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(),
+		records := []report.Record{{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(),
 			Value: ident.Encode()}}
 		for k, r := range regions {
 			want, state := r.State.Region, raftstate.Normal
@@ -41,7 +41,7 @@ func Spread(fs base.FS, dirs []string) error {
 			if err != nil {
 				return err
 			}
-			records = append(records, plan.Record{CF: scan.CFRaft,
+			records = append(records, report.Record{CF: scan.CFRaft,
 				Key: raftstate.RegionStateKey(r.ID), Value: next.Raw})
 		}
 		if err := Put(fs, dir, records...); err != nil {

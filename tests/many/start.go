@@ -7,13 +7,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Start gives the store in dir a new MANIFEST, as each start of TiKV does.
-func Start(fs base.FS, dir string) error {
+func Start(fs fsys.FS, dir string) error {
 	db := fs.PathJoin(dir, "db") + "/"
-	current, err := base.ReadFile(fs, db+"CURRENT")
+	current, err := fsys.ReadFile(fs, db+"CURRENT")
 	var number int
 	_, parseErr := fmt.Sscanf(string(current), "MANIFEST-%d", &number)
 	if err := errors.Join(err, parseErr); err != nil {
@@ -21,5 +21,5 @@ func Start(fs base.FS, dir string) error {
 	}
 	next := fmt.Sprintf("MANIFEST-%06d", number+1000)
 	return errors.Join(vfs.Copy(fs, db+strings.TrimSpace(string(current)), db+next),
-		base.ReplaceFile(fs, db+"CURRENT", ".tmp", []byte(next+"\n"), ""))
+		fsys.ReplaceFile(fs, db+"CURRENT", ".tmp", []byte(next+"\n"), ""))
 }

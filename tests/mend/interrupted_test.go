@@ -7,11 +7,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -23,7 +24,7 @@ func (w *world) durable(t testing.TB) *vfs.MemFS {
 	_, err := vfs.Clone(w.mem, mem, w.dir, w.dir, vfs.CloneSync)
 	must(t, err)
 	for d := w.dir; ; d = mem.PathDir(d) {
-		must(t, base.SyncDir(fixtures.Disk(mem), d))
+		must(t, fsys.SyncDir(fixtures.Disk(mem), d))
 		if d == "/" {
 			return mem
 		}
@@ -51,9 +52,9 @@ func TestInterrupted(t *testing.T) {
 			if !damages[i].do(t, w) {
 				t.Fatal("the store has no such file")
 			}
-			damaged := fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot)
+			damaged := fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot)
 			raftLost := c.damage == "the raft log is gone"
-			run := func(fs base.FS) error {
+			run := func(fs fsys.FS) error {
 				res, err := mends.Run(t.Context(), fs, w.dir,
 					mends.Options{Others: plan.OthersLost, RaftLost: raftLost, Threads: 1})
 				if err == nil && res.State != commit.StateDone {
@@ -72,21 +73,21 @@ func TestInterrupted(t *testing.T) {
 				}
 				again := &world{c.store, mem.CrashClone(vfs.CrashCloneCfg{})}
 				if err := run(fixtures.Disk(again.mem)); err != nil {
-					t.Errorf("again after write %d: %v\nnext: %s", n, err, base.Next(err))
+					t.Errorf("again after write %d: %v\nnext: %s", n, err, errs.Next(err))
 					continue
 				}
 				same(t, "again", again.records(t), want)
 				back := mem.CrashClone(vfs.CrashCloneCfg{})
 				fs := fixtures.Disk(back)
-				if txs, err := edit.List(fs, w.dir); err != nil || len(txs) == 0 ||
+				if txs, err := journal.List(fs, w.dir); err != nil || len(txs) == 0 ||
 					txs[0].J.State == "" {
 					continue // nothing was begun
 				}
-				if _, err := backup.Undo(fs, w.dir, backup.Options{}); err != nil {
-					t.Errorf("undo after write %d: %v\nnext: %s", n, err, base.Next(err))
+				if _, err := undo.Undo(fs, w.dir, undo.Options{}); err != nil {
+					t.Errorf("undo after write %d: %v\nnext: %s", n, err, errs.Next(err))
 					continue
 				}
-				undone := fixtures.Tree(t, back, w.dir, edit.BackupRoot)
+				undone := fixtures.Tree(t, back, w.dir, journal.BackupRoot)
 				fixtures.SameTree(t, "undo", undone, damaged)
 			}
 			t.Logf("%d writes", writes.Load())

@@ -8,13 +8,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -60,16 +60,17 @@ func TestOldRegionRecords(t *testing.T) {
 		t.Helper()
 		_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, o)
 		must(t, err)
-		must(t, w.mem.RemoveAll(w.path(edit.BackupRoot)))
+		must(t, w.mem.RemoveAll(w.path(journal.BackupRoot)))
 	}
 	before := &world{store{name, dir}, fixtures.Mem(t, name)}
 	log := before.files(t, "db", ".log")[0]
 	before.edit(t, log, func(b []byte) []byte { return b[:2500] }) // the split comes later
 	_, err := edits.Regions(t.Context(), fixtures.Disk(before.mem), dir, scan.Options{},
-		region.Options{Command: region.ApplyTail, Args: region.Args{Regions: []uint64{2}}, Now: now,
+		regionedit.Options{Command: regionedit.ApplyTail,
+			Args: regionedit.Args{Regions: []uint64{2}}, Now: now,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)
-	old, err := base.ReadFile(fixtures.Disk(before.mem), before.table(t, scan.CFRaft))
+	old, err := fsys.ReadFile(fixtures.Disk(before.mem), before.table(t, scan.CFRaft))
 	must(t, err)
 
 	w := &world{store{name, dir}, fixtures.Mem(t, name, fixtures.WithPD())}
@@ -81,7 +82,7 @@ func TestOldRegionRecords(t *testing.T) {
 		remove("db", part)(t, w)
 	}
 	w.edit(t, newest, cut(0.3))
-	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("db/000015.sst"), old, ""))
+	must(t, fsys.WriteFileSync(fixtures.Disk(w.mem), w.path("db/000015.sst"), old, ""))
 	o.PD = "/pd"
 	run(w, o)
 
@@ -136,7 +137,7 @@ func TestOldVersionsWithoutValues(t *testing.T) {
 // Nor are they a loss if other damage makes mend look for missing values.
 func TestCollectedValuesAreNoLoss(t *testing.T) {
 	w := collecting(t)
-	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.options(t)[0], nil, ""))
+	must(t, fsys.WriteFileSync(fixtures.Disk(w.mem), w.options(t)[0], nil, ""))
 	if res := w.mend(t, plan.OthersLost); res.MayLack != "" || len(res.Gaps) > 0 {
 		t.Errorf("%+v", res)
 	}
@@ -171,7 +172,7 @@ func collecting(t *testing.T) *world {
 	must(t, f.Close())
 	const flush = `EVENT_LOG_v1 {"cf_name": "default", "job": 1, "event": "table_file_creation", ` +
 		`"file_number": 900000}` + "\n"
-	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("rocksdb.info"), []byte(flush), ""))
+	must(t, fsys.WriteFileSync(fixtures.Disk(w.mem), w.path("rocksdb.info"), []byte(flush), ""))
 	remove("db", "MANIFEST")(t, w)
 	return w
 }

@@ -11,15 +11,16 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
@@ -89,12 +90,12 @@ func (w *world) options(t testing.TB) []string {
 // edit replaces the content of a file.
 func (w *world) edit(t testing.TB, path string, change func([]byte) []byte) bool {
 	t.Helper()
-	b, err := base.ReadFile(fixtures.Disk(w.mem), path)
+	b, err := fsys.ReadFile(fixtures.Disk(w.mem), path)
 	must(t, err)
 	if len(b) < 100 && !strings.HasSuffix(path, "CURRENT") {
 		return false
 	}
-	must(t, base.WriteFileSync(fixtures.Disk(w.mem), path, change(b), ""))
+	must(t, fsys.WriteFileSync(fixtures.Disk(w.mem), path, change(b), ""))
 	return true
 }
 
@@ -249,13 +250,13 @@ func TestMend(t *testing.T) {
 }
 
 func (w *world) mended(t *testing.T, d damage, before map[string]string) {
-	damaged := fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot)
+	damaged := fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot)
 	fs := fixtures.Disk(w.mem)
 	raftLost := strings.Contains(d.name, "gone")
 	res, err := mends.Run(t.Context(), fs, w.dir,
 		mends.Options{Others: plan.OthersLost, RaftLost: raftLost})
 	if err != nil {
-		t.Fatalf("%v\nnext: %s", err, base.Next(err))
+		t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 	}
 	if res.State == commit.StateUnchanged && d.whole {
 		t.Error("the damage was not found")
@@ -290,11 +291,11 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	if res.State == commit.StateUnchanged {
 		return
 	}
-	_, err = backup.Undo(fs, w.dir, backup.Options{})
+	_, err = undo.Undo(fs, w.dir, undo.Options{})
 	if err != nil {
-		t.Fatalf("undo: %v\nnext: %s", err, base.Next(err))
+		t.Fatalf("undo: %v\nnext: %s", err, errs.Next(err))
 	}
-	fixtures.SameTree(t, "undo", fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot), damaged)
+	fixtures.SameTree(t, "undo", fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot), damaged)
 }
 
 func (w *world) clone(t testing.TB) *world {
@@ -309,7 +310,7 @@ func (w *world) started(t testing.TB) *world {
 	t.Helper()
 	n := w.clone(t)
 	_, err := edits.Regions(t.Context(), fixtures.Disk(n.mem), w.dir, scan.Options{},
-		region.Options{Command: region.ApplyTail, Now: now.Add(time.Hour), Threads: 2,
+		regionedit.Options{Command: regionedit.ApplyTail, Now: now.Add(time.Hour), Threads: 2,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)
 	return n
@@ -355,7 +356,7 @@ func TestTitanElsewhere(t *testing.T) {
 	must(t, w.mem.RemoveAll(w.path("db/titandb")))
 	_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), w.dir,
 		mends.Options{Others: plan.OthersLost})
-	if next := base.Next(err); !strings.Contains(next, "--titan-dir") {
+	if next := errs.Next(err); !strings.Contains(next, "--titan-dir") {
 		t.Fatalf("%v\nnext: %s", err, next)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -202,10 +202,10 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 		SafePoint: &never, Options: rewrite.Options{T: mvcc.TS(to), Threads: 2, Now: now}})
 	must(t, err)
 	if discard {
-		b, err := backup.Discard(fs, w.dir, backup.Options{})
+		b, err := undo.Discard(fs, w.dir, undo.Options{})
 		must(t, err)
 		// As after a second discard, only the marks are left.
-		must(t, w.mem.RemoveAll(w.path(edit.RecordPrefix+b.RepairID)))
+		must(t, w.mem.RemoveAll(w.path(journal.RecordPrefix+b.RepairID)))
 	}
 	return w
 }
@@ -215,14 +215,14 @@ func TestLogsDoNotUndoARewind(t *testing.T) {
 	for _, trace := range []string{"mark", "backup", "data"} {
 		whole := rewound(t, fixtures.Facts(t, "v857-levels").T2, trace == "mark")
 		if trace == "data" { // TiKV has deleted the replaced files, and somebody the backup
-			repairs, err := edit.List(fixtures.Disk(whole.mem), whole.dir)
+			repairs, err := journal.List(fixtures.Disk(whole.mem), whole.dir)
 			must(t, err)
 			for _, f := range repairs[0].J.Saved {
 				if path.Base(f.Path) != "CURRENT" {
 					must(t, whole.mem.Remove(whole.path(f.Path)))
 				}
 			}
-			must(t, whole.mem.RemoveAll(whole.path(edit.BackupRoot)))
+			must(t, whole.mem.RemoveAll(whole.path(journal.BackupRoot)))
 		}
 		want, files := whole.read(t), whole.tables(t)
 		for j := range fixtures.Every(100, 0, (len(files)+2)/3-1) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 

@@ -8,10 +8,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -46,7 +47,7 @@ func TestInterruptedBesideOtherStores(t *testing.T) {
 				what := fmt.Sprintf("%s, write %d, older release %t", o.Others, n, release)
 				got, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, o)
 				if err != nil {
-					t.Fatalf("%s: %v\nnext: %s", what, err, base.Next(err))
+					t.Fatalf("%s: %v\nnext: %s", what, err, errs.Next(err))
 				}
 				if len(got.Lines) != len(want.Lines) || len(got.Gaps) != len(want.Gaps) {
 					t.Errorf("%s: %d regions and %d gaps, want %d and %d", what, len(got.Lines),
@@ -62,7 +63,7 @@ func TestInterruptedBesideOtherStores(t *testing.T) {
 // asOlderRelease gives the record of a mend the form that it had before mend made a plan.
 func (w *world) asOlderRelease(t *testing.T) {
 	fs := fixtures.Disk(w.mem)
-	txs, err := edit.List(fs, w.dir)
+	txs, err := journal.List(fs, w.dir)
 	must(t, err)
 	for _, tx := range txs {
 		var record map[string]json.RawMessage
@@ -80,6 +81,6 @@ func (w *world) asOlderRelease(t *testing.T) {
 		}
 		b, err := json.Marshal(record)
 		must(t, err)
-		must(t, base.WriteFileSync(fs, tx.Backup()+"/plan.json", b, ""))
+		must(t, fsys.WriteFileSync(fs, tx.Backup()+"/plan.json", b, ""))
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -61,13 +61,13 @@ func dropsRange(from, to string, notify bool) requests {
 // scene is what a store does between two flushes, in the region of the keys y0 to y9.
 type scene struct {
 	t *testing.T
-	*region.Edits
+	*regionedit.Edits
 	r    scan.Region
 	raft raftstate.RaftLocalState
 	play func(*scene)
 }
 
-func (s *scene) plan(e *region.Edits) error {
+func (s *scene) plan(e *regionedit.Edits) error {
 	s.Edits = e
 	s.r, _ = e.Store.RegionFinder().Find(mvcc.LockKey([]byte("y0")))
 	raft, err := e.Store.RaftStateOf(s.r.ID)

@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // Options are the flags of mend.
@@ -28,8 +29,8 @@ type Options struct {
 }
 
 // Run does what the command mend does.
-func Run(ctx context.Context, fs base.FS, dir string, o Options) (*agent.Result, error) {
-	before, _ := edit.List(fs, dir) // only for the id: the repair reports the error
+func Run(ctx context.Context, fs fsys.FS, dir string, o Options) (*agent.Result, error) {
+	before, _ := journal.List(fs, dir) // only for the id: the repair reports the error
 	to := repair.ClusterOptions{DryRun: o.DryRun, Threads: o.Threads,
 		Now: time.Unix(1_800_000_000, 0), RaftLost: o.RaftLost, StoreID: o.StoreID,
 		ClusterID: o.ClusterID, Plan: plan.Options{PlanID: fmt.Sprintf("mend-%06d", len(before))}}
@@ -40,11 +41,11 @@ func Run(ctx context.Context, fs base.FS, dir string, o Options) (*agent.Result,
 		to.Plan.Forced = []string{new(problem.RowsNotCompared).Name()}
 	}
 	if o.PD != "" {
-		e, err := show.ReadPD(fs, []string{o.PD})
+		e, err := describe.ReadPD(fs, []string{o.PD})
 		if err != nil {
 			return nil, err
 		}
-		to.PD = []*plan.PDReport{report.FromPD(e.Evidence, "")}
+		to.PD = []*report.PDReport{collect.FromPD(e.Evidence, "")}
 	}
 	stores := repair.Local(fs, append([]string{dir}, o.Stores...), scan.Options{})
 	return repair.Mend(ctx, stores[0], stores[1:], plan.Mend{Others: o.Others}, to)

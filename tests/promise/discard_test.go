@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -25,7 +25,7 @@ func TestStoredRepairsOutliveDiscard(t *testing.T) {
 				s.finish(t, fs, s)
 				before := s.duties(t, fs)
 				for _, store := range s.stores {
-					_, err := backup.Discard(fs, "/"+store, backup.Options{})
+					_, err := undo.Discard(fs, "/"+store, undo.Options{})
 					must(t, err)
 				}
 				if after := s.duties(t, fs); after != before {
@@ -36,15 +36,15 @@ func TestStoredRepairsOutliveDiscard(t *testing.T) {
 	}
 }
 
-func (s scene) duties(t *testing.T, fs base.FS) string {
+func (s scene) duties(t *testing.T, fs fsys.FS) string {
 	dirs := steps.Dirs{FS: fs}
 	for _, store := range s.stores {
-		l := ask.NewLocal("/" + store)
-		backup.Attach(l, fs, backup.Options{})
+		l := rpc.NewLocal("/" + store)
+		undo.Attach(l, fs, undo.Options{})
 		steps.Attach(l, fs, scan.Options{})
 		dirs.Stores = append(dirs.Stores, l)
 	}
-	state := backup.StateOf(backup.StatusAll(t.Context(), dirs.Stores))
+	state := undo.StateOf(undo.StatusAll(t.Context(), dirs.Stores))
 	dirs.Loss = state.LossSummary
 	restart, err := dirs.ForPD(t.Context())
 	must(t, err)

@@ -14,18 +14,20 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -38,7 +40,7 @@ type scene struct {
 	name, fixture string
 	stores        []string // changed by the repair
 	// finish completes the repair with today's code.
-	finish func(t *testing.T, fs base.FS, s scene)
+	finish func(t *testing.T, fs fsys.FS, s scene)
 	done   bool   // the repair was complete, without a fence
 	next   string // matches the next step that status names
 }
@@ -94,9 +96,9 @@ func copyOf(t *testing.T, from *vfs.MemFS) *vfs.MemFS {
 }
 
 // status: the first store has the repair, and its fence unless the repair was done.
-func (s scene) status(t *testing.T, fs base.FS) {
+func (s scene) status(t *testing.T, fs fsys.FS) {
 	t.Helper()
-	list, err := backup.Status(fs, "/"+s.stores[0])
+	list, err := undo.Status(fs, "/"+s.stores[0])
 	must(t, err)
 	if len(list) != 1 {
 		t.Fatalf("status: %d repairs", len(list))
@@ -108,14 +110,14 @@ func (s scene) status(t *testing.T, fs base.FS) {
 }
 
 // undo takes the repair back on each store that it has begun to change, and compares all files.
-func (s scene) undo(t *testing.T, what string, fs base.FS) {
+func (s scene) undo(t *testing.T, what string, fs fsys.FS) {
 	t.Helper()
 	before := fixtures.Mem(t, s.fixture)
 	for _, dir := range s.stores {
 		dir = "/" + dir
-		if list, err := backup.Status(fs, dir); err != nil || len(list) > 0 {
+		if list, err := undo.Status(fs, dir); err != nil || len(list) > 0 {
 			must(t, err)
-			_, err := backup.Undo(fs, dir, backup.Options{})
+			_, err := undo.Undo(fs, dir, undo.Options{})
 			must(t, err)
 		}
 		fixtures.SameTree(t, what, fixtures.Tree(t, fs, dir, "tikv-repair"),
@@ -124,7 +126,7 @@ func (s scene) undo(t *testing.T, what string, fs base.FS) {
 }
 
 // digest returns a hash of the newest rows of a store. Unlike dump, it applies no raft log entries.
-func digest(t *testing.T, fs base.FS, dir string) string {
+func digest(t *testing.T, fs fsys.FS, dir string) string {
 	t.Helper()
 	store, err := scan.Open(fs, dir, scan.Options{})
 	must(t, err)
@@ -139,13 +141,13 @@ func digest(t *testing.T, fs base.FS, dir string) string {
 }
 
 // rows compares each store with the digest that it had when the release itself finished the repair.
-func (s scene) rows(t *testing.T, fs base.FS) {
+func (s scene) rows(t *testing.T, fs fsys.FS) {
 	t.Helper()
 	for _, dir := range s.stores {
 		if f, err := engine.ReadFence(fs, "/"+dir); err != nil || f != nil {
 			t.Errorf("%s is still fenced: %+v, %v", dir, f, err)
 		}
-		want, err := base.ReadFile(fs, "/"+dir+".rows")
+		want, err := fsys.ReadFile(fs, "/"+dir+".rows")
 		must(t, err)
 		if digest(t, fs, "/"+dir) != string(bytes.TrimSpace(want)) {
 			t.Errorf("%s has other rows than the release left", dir)
@@ -157,24 +159,24 @@ func (s scene) rows(t *testing.T, fs base.FS) {
 // back.
 func TestOutdatedPlan(t *testing.T) {
 	fs := fixtures.Disk(load(t, "54c56aa", scenes[2]))
-	list, err := backup.Status(fs, "/store0")
+	list, err := undo.Status(fs, "/store0")
 	must(t, err)
 	p, err := agent.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))
 	must(t, err)
 	p.Outdated = "it ends a merge"
 	_, err = edits.Apply(t.Context(), fs, "/store1", repair.ClusterOptions{Given: p})
-	if !errors.Is(err, base.ErrPlanMismatch) ||
-		!strings.HasPrefix(base.Next(err), "tikv-repair undo DIR") ||
-		!strings.Contains(base.Next(err), "tikv-repair recover") {
-		t.Errorf("%v\nnext: %s", err, base.Next(err))
+	if !errors.Is(err, errs.ErrPlanMismatch) ||
+		!strings.HasPrefix(errs.Next(err), "tikv-repair undo DIR") ||
+		!strings.Contains(errs.Next(err), "tikv-repair recover") {
+		t.Errorf("%v\nnext: %s", err, errs.Next(err))
 	}
-	if list, err := backup.Status(fs, "/store1"); err != nil || len(list) > 0 {
+	if list, err := undo.Status(fs, "/store1"); err != nil || len(list) > 0 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }
 
 // releaseAll verifies the stores of a plan and lets TiKV start on them.
-func releaseAll(t *testing.T, fs base.FS, s scene) {
+func releaseAll(t *testing.T, fs fsys.FS, s scene) {
 	p, err := agent.ReadPlan(fs, "/plan.json")
 	must(t, err)
 	var results []*agent.Result
@@ -187,22 +189,22 @@ func releaseAll(t *testing.T, fs base.FS, s scene) {
 			t.Errorf("verify: %v", proof.Violations)
 		}
 		must(t, store.Close())
-		r, err := backup.ReadResults(fs, "/"+dir, p)
+		r, err := undo.ReadResults(fs, "/"+dir, p)
 		must(t, err)
 		results = append(results, r...)
 	}
 	for _, dir := range s.stores {
-		_, err := backup.Release(fs, "/"+dir, backup.ReleaseOptions{Plan: p, Results: results})
+		_, err := undo.Release(fs, "/"+dir, undo.ReleaseOptions{Plan: p, Results: results})
 		must(t, err)
 	}
 	samePlan(t, fs, p)
 }
 
 // samePlan: from the reports of the release, today's planner decides the same.
-func samePlan(t *testing.T, fs base.FS, old *plan.Plan) {
+func samePlan(t *testing.T, fs fsys.FS, old *plan.Plan) {
 	t.Helper()
-	var in plan.Input
-	must(t, report.ReadFiles(fs, []string{"/store0.report", "/store1.report", "/pd.report"}, &in))
+	var in report.Input
+	must(t, collect.ReadFiles(fs, []string{"/store0.report", "/store1.report", "/pd.report"}, &in))
 	p, err := repair.MakePlan(in, plan.Options{PlanID: "plan-1", FailedStores: failed})
 	must(t, err)
 	if !p.Final || len(p.Blocking()) > 0 || len(p.Regions) != len(old.Regions) {
@@ -217,7 +219,7 @@ func samePlan(t *testing.T, fs base.FS, old *plan.Plan) {
 	}
 }
 
-func recoverAgain(t *testing.T, fs base.FS, s scene) {
+func recoverAgain(t *testing.T, fs fsys.FS, s scene) {
 	var dirs []string
 	for _, dir := range s.stores {
 		dirs = append(dirs, "/"+dir)
@@ -232,16 +234,16 @@ func recoverAgain(t *testing.T, fs base.FS, s scene) {
 	}
 }
 
-func resetAgain(t *testing.T, fs base.FS, s scene) {
+func resetAgain(t *testing.T, fs fsys.FS, s scene) {
 	_, err := resets.Run(t.Context(), fs, "/"+s.stores[0], scan.Options{}, resets.Options{
 		SafePoint: new(mvcc.TS(1)), Options: rewrite.Options{T: resetTo, Threads: 1,
 			Now: time.Unix(1, 0)}})
 	must(t, err)
 }
 
-func applyTailAgain(t *testing.T, fs base.FS, s scene) {
+func applyTailAgain(t *testing.T, fs fsys.FS, s scene) {
 	res, err := edits.Regions(t.Context(), fs, "/"+s.stores[0], scan.Options{},
-		region.Options{Command: region.ApplyTail, Args: region.Args{}, Threads: 1,
+		regionedit.Options{Command: regionedit.ApplyTail, Args: regionedit.Args{}, Threads: 1,
 			Now: time.Unix(1, 0)})
 	must(t, err)
 	if res.State != commit.StateDone {

@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -43,7 +43,7 @@ func dictionary(t testing.TB) []byte {
 			fs := fixtures.Mem(t, s.fixture)
 			for _, dir := range s.stores {
 				for _, name := range files(t, fs, "/"+dir) {
-					b, err := base.ReadFile(base.NewMem(fs), name)
+					b, err := fsys.ReadFile(fsys.NewMem(fs), name)
 					must(t, err)
 					dict.content = append(dict.content, bytes.TrimRight(b, "\x00")...)
 				}
@@ -89,10 +89,10 @@ func load(t testing.TB, release string, s scene) *vfs.MemFS {
 			must(t, fs.Link(strings.TrimPrefix(h.Linkname, s.name), name))
 			return
 		}
-		if ok, err := base.Exists(base.NewMem(fs), name); err != nil || ok {
+		if ok, err := fsys.Exists(fsys.NewMem(fs), name); err != nil || ok {
 			must(t, errors.Join(err, fs.Remove(name))) // a hard link may keep the old content
 		}
-		must(t, base.WriteFileSync(base.NewMem(fs), name, b, ""))
+		must(t, fsys.WriteFileSync(fsys.NewMem(fs), name, b, ""))
 	})
 	return fs
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -193,7 +193,7 @@ func (o *old) begin(s scene) bool {
 		o.run(recoverAll)
 	}
 	for _, dir := range s.stores {
-		rows := digest(o.T, base.NewOS(), filepath.Join(o.root, dir))
+		rows := digest(o.T, fsys.NewOS(), filepath.Join(o.root, dir))
 		must(o, os.WriteFile(filepath.Join(began, dir+".rows"), []byte(rows+"\n"), 0o644))
 	}
 	o.root = began

@@ -4,11 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -31,12 +32,12 @@ func TestPlanWithoutAnswers(t *testing.T) {
 			t.Parallel()
 			fs, dirs := fixtures.Disk(fixtures.Mem(t, c.fixture)), fixtures.Stores(t, c.fixture)
 			if c.damaged != "" {
-				b, err := base.ReadFile(fs, c.damaged)
+				b, err := fsys.ReadFile(fs, c.damaged)
 				must(t, err)
 				b[100] ^= 1
-				must(t, base.WriteFileSync(fs, c.damaged, b, ""))
+				must(t, fsys.WriteFileSync(fs, c.damaged, b, ""))
 			}
-			in := new(plan.Input)
+			in := new(report.Input)
 			p := planAgain(t, fs, dirs, in, c.lost, nil)
 			if !p.Final || p.AfterRepair == nil || !slices.Contains(p.OpenChecks(), c.unchecked) {
 				t.Fatalf("%d questions; unchecked: %q", len(p.Questions), p.OpenChecks())
@@ -60,7 +61,7 @@ func TestPlanWithoutAnswers(t *testing.T) {
 }
 
 // planAgain adds the answers to the last plan to in, or the reports if there is none, and plans.
-func planAgain(t *testing.T, fs base.FS, dirs []string, in *plan.Input, lost []uint64,
+func planAgain(t *testing.T, fs fsys.FS, dirs []string, in *report.Input, lost []uint64,
 	last *plan.Plan) *plan.Plan {
 	t.Helper()
 	o := agent.CollectOptions{Threads: 1, Say: t.Logf, Plan: last}
@@ -68,7 +69,7 @@ func planAgain(t *testing.T, fs base.FS, dirs []string, in *plan.Input, lost []u
 		o.PlanID, o.Questions = last.PlanID, last.AllQuestions()
 	}
 	for _, dir := range dirs {
-		s, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add}, scan.Options{}, o,
+		s, err := agent.Collect(t.Context(), &report.LineWriter{Add: in.Add}, scan.Options{}, o,
 			func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) })
 		must(t, err)
 		must(t, s.Close())

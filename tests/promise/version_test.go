@@ -14,11 +14,11 @@ import (
 func TestVersion(t *testing.T) {
 	root, err := fixtures.ModuleRoot()
 	must(t, err)
-	script, err := os.ReadFile(filepath.Join(root, "packaging", "version"))
+	script, err := os.ReadFile(filepath.Join(root, "cmd/dist/version"))
 	must(t, err)
 	dir := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(dir, "packaging"), 0o755))
-	must(t, os.WriteFile(filepath.Join(dir, "packaging", "version"), script, 0o755))
+	must(t, os.MkdirAll(filepath.Join(dir, "cmd/dist"), 0o755))
+	must(t, os.WriteFile(filepath.Join(dir, "cmd/dist/version"), script, 0o755))
 	const later = `-0\.\d{14}-[0-9a-f]{12}\+unreleased`
 	for _, c := range []struct{ step, want string }{
 		{"echo '## [0.2.0] - 2027-01-01' > CHANGELOG.md", "unknown"},
@@ -32,7 +32,7 @@ func TestVersion(t *testing.T) {
 		{"echo '## [0.2.0-rc.1] - 2027-01-01' > CHANGELOG.md; git commit -qam 4", `v0\.2\.0-rc\.1`},
 		{"git tag v0.2.0-rc.1; git commit -q --allow-empty -m 5", `v0\.2\.0-rc\.1\.0` + later[2:]},
 	} {
-		cmd := exec.Command("bash", "-euc", c.step+"\npackaging/version")
+		cmd := exec.Command("bash", "-euc", c.step+"\ncmd/dist/version")
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(dir),
 			"GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b",

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/clean"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -20,7 +20,7 @@ func TestRecoverAgainAfterClean(t *testing.T) {
 	fs := fixtures.Disk(s.copyOf(t))
 	_, err := together(t, fs, s, s.options(0))
 	must(t, err)
-	must(t, base.WriteFileSync(fs, "/store2/"+engine.LastConfig, []byte("[server]\n"), ""))
+	must(t, fsys.WriteFileSync(fs, "/store2/"+engine.LastConfig, []byte("[server]\n"), ""))
 	res, err := clean.Run(fs, s.survive, clean.Options{Now: now.Add(time.Hour)})
 	if err != nil || res.State != commit.StateDone {
 		t.Fatal(res, err)
@@ -41,11 +41,11 @@ func TestApplyAgainAfterAPanic(t *testing.T) {
 	_, err := f.apply(p, "/store2")
 	must(t, err)
 	mark := "/store2/" + engine.PanicMark
-	must(t, base.WriteFileSync(fixtures.Disk(f.fs), mark, nil, ""))
+	must(t, fsys.WriteFileSync(fixtures.Disk(f.fs), mark, nil, ""))
 	if res, err := f.apply(p, "/store2"); err != nil || !res.DoneBefore {
 		t.Errorf("apply again: %+v, %v", res, err)
 	}
-	if ok, err := base.Exists(fixtures.Disk(f.fs), mark); err != nil || !ok {
+	if ok, err := fsys.Exists(fixtures.Disk(f.fs), mark); err != nil || !ok {
 		t.Errorf("the panic_mark_file: %v, %v", ok, err)
 	}
 }

@@ -13,13 +13,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -58,19 +59,19 @@ func open(t testing.TB, fs vfs.FS, dir string) *scan.Store {
 	return s
 }
 
-func reportOf(t testing.TB, s *scan.Store, o report.Options) []byte {
+func reportOf(t testing.TB, s *scan.Store, o collect.Options) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	o.Now, o.Tool = now, "test"
-	if err := report.Collect(context.Background(), s, &b, o); err != nil {
+	if err := collect.Collect(context.Background(), s, &b, o); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
 }
 
-func read(t testing.TB, reports ...[]byte) *plan.Input {
+func read(t testing.TB, reports ...[]byte) *report.Input {
 	t.Helper()
-	in := new(plan.Input)
+	in := new(report.Input)
 	for _, r := range reports {
 		for line := range bytes.Lines(r) {
 			if err := in.Add(line); err != nil {
@@ -86,7 +87,7 @@ func read(t testing.TB, reports ...[]byte) *plan.Input {
 
 // count is what a log holds, entry by entry.
 type count struct {
-	Entries                                     map[plan.GroupKind]uint64
+	Entries                                     map[report.GroupKind]uint64
 	Records, Versions, Ranges, Ingests, Blocked uint64
 	MinCommit, MaxCommit                        mvcc.TS
 }
@@ -102,7 +103,7 @@ func TestReportSaysWhatTheStoreHolds(t *testing.T) {
 		for _, dir := range storeDirs(t, mem) {
 			t.Run(name+dir, func(t *testing.T) {
 				s := open(t, mem, dir)
-				in := read(t, reportOf(t, s, report.Options{ToTS: mvcc.MaxTS}))
+				in := read(t, reportOf(t, s, collect.Options{ToTS: mvcc.MaxTS}))
 				if len(in.Stores) != 1 || in.Stores[0].StoreID != s.Ident.StoreID ||
 					in.Stores[0].ClusterID != s.Ident.ClusterID || len(in.Peers)+
 					len(in.Tombs) != len(s.Regions) {
@@ -147,7 +148,7 @@ func TestReportWithoutRaftState(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-power3-tocommit")
 	shorten(t, mem, last(logFiles(mem, "/store2/raft-engine", ".raftlog")), 500, true)
 	found := 0
-	for _, p := range read(t, reportOf(t, lean(t, mem, "/store2"), report.Options{})).Peers {
+	for _, p := range read(t, reportOf(t, lean(t, mem, "/store2"), collect.Options{})).Peers {
 		if !p.NoRaft || !p.Live() {
 			continue
 		}
@@ -163,12 +164,12 @@ func TestReportWithoutRaftState(t *testing.T) {
 	}
 }
 
-func checkPeer(t *testing.T, s *scan.Store, r scan.Region, p *plan.PeerReport) {
+func checkPeer(t *testing.T, s *scan.Store, r scan.Region, p *report.PeerReport) {
 	t.Helper()
 	if p.RegionID != r.ID || p.State != r.State.State {
 		t.Fatalf("region %d %s is reported as %d %s", r.ID, r.State.State, p.RegionID, p.State)
 	}
-	if p.Fingerprint == (plan.Fingerprint{}) {
+	if p.Fingerprint == (replicastate.Fingerprint{}) {
 		t.Errorf("region %d has no fingerprint", r.ID)
 	}
 	if !r.Live() {
@@ -177,7 +178,7 @@ func checkPeer(t *testing.T, s *scan.Store, r scan.Region, p *plan.PeerReport) {
 		}
 		return
 	}
-	infos, err := show.Regions(s, show.RegionQuery{IDs: []uint64{r.ID}})
+	infos, err := describe.Regions(s, describe.RegionQuery{IDs: []uint64{r.ID}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,13 +187,13 @@ func checkPeer(t *testing.T, s *scan.Store, r scan.Region, p *plan.PeerReport) {
 		p.Truncated != d.Truncated || p.AppliedTerm == 0 || p.LastTerm == 0 {
 		t.Errorf("region %d: %+v, the store says %+v", r.ID, p.RaftNumbers, d)
 	}
-	if p.Usable != (infos[0].Verdict.Starts == show.StartsYes &&
+	if p.Usable != (infos[0].Verdict.Starts == describe.StartsYes &&
 		(r.State.State == raftstate.Normal || r.State.State == raftstate.Merging)) {
 		t.Errorf("region %d: usable %v (%s), state %s, TiKV starts it: %s", r.ID, p.Usable,
 			p.Reason, r.State.State, infos[0].Verdict.Starts)
 	}
 	next := p.Truncated.Index + 1
-	got := count{Entries: map[plan.GroupKind]uint64{}}
+	got := count{Entries: map[report.GroupKind]uint64{}}
 	for _, g := range p.Log {
 		if g.First != next || g.Last < g.First {
 			t.Fatalf("region %d: group %d to %d where %d comes next", r.ID, g.First, g.Last, next)
@@ -227,7 +228,7 @@ func checkPeer(t *testing.T, s *scan.Store, r scan.Region, p *plan.PeerReport) {
 // countLog reads the log without the grouping.
 func countLog(t *testing.T, s *scan.Store, region, truncated, last uint64) count {
 	t.Helper()
-	c := count{Entries: map[plan.GroupKind]uint64{}}
+	c := count{Entries: map[report.GroupKind]uint64{}}
 	err := s.Raft.Entries(region, truncated+1, last+1, func(e raftstate.Entry) error {
 		cmd, err := raftstate.Decode(e)
 		if err != nil {
@@ -235,15 +236,15 @@ func countLog(t *testing.T, s *scan.Store, region, truncated, last uint64) count
 		}
 		switch {
 		case len(e.Data) == 0 && e.Type == raftstate.EntryNormal:
-			c.Entries[plan.GroupEmpty]++
+			c.Entries[report.GroupEmpty]++
 		case e.Type != raftstate.EntryNormal:
-			c.Entries[plan.GroupConfChange]++
+			c.Entries[report.GroupConfChange]++
 		case cmd.Admin != nil:
-			c.Entries[plan.GroupAdmin]++
+			c.Entries[report.GroupAdmin]++
 		case len(cmd.Requests) == 0:
-			c.Entries[plan.GroupEmpty]++
+			c.Entries[report.GroupEmpty]++
 		default:
-			c.Entries[plan.GroupWrite]++
+			c.Entries[report.GroupWrite]++
 		}
 		for _, q := range cmd.Requests {
 			switch q.Op {
@@ -281,9 +282,9 @@ func TestReportFile(t *testing.T) {
 	mem := fixtures.Mem(t, "multi3-lost2")
 	fs := fixtures.Disk(mem)
 	s := open(t, mem, "/store0")
-	lines := reportOf(t, s, report.Options{})
+	lines := reportOf(t, s, collect.Options{})
 	write := func(w io.Writer) error { _, err := w.Write(lines); return err }
-	if err := report.WriteFile(fs, "/report", write); err != nil {
+	if err := collect.WriteFile(fs, "/report", write); err != nil {
 		t.Fatal(err)
 	}
 	st, err := mem.Stat("/report")
@@ -293,25 +294,25 @@ func TestReportFile(t *testing.T) {
 	want := read(t, lines)
 	for _, path := range []string{"/report", "/plain"} {
 		if path == "/plain" {
-			if err := base.WriteFileSync(fs, path, lines, ""); err != nil {
+			if err := fsys.WriteFileSync(fs, path, lines, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
-		got := new(plan.Input)
-		if err := report.ReadFiles(fs, []string{path}, got); err != nil ||
+		got := new(report.Input)
+		if err := collect.ReadFiles(fs, []string{path}, got); err != nil ||
 			len(got.UnpackAll().Peers) != len(want.Peers) {
 			t.Errorf("%s: %v, %d peers", path, err, len(got.Peers))
 		}
 	}
 	cut := lines[:bytes.LastIndexByte(lines[:len(lines)-1], '\n')+1]
-	if err := base.WriteFileSync(fs, "/cut", cut, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, "/cut", cut, ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := report.ReadFile(fs, "/cut", new(plan.Input)); err == nil ||
+	if err := collect.ReadFile(fs, "/cut", new(report.Input)); err == nil ||
 		!strings.Contains(err.Error(), "its end is missing") {
 		t.Errorf("a report without its end: %v", err)
 	}
-	if err := report.WriteFile(fs, "/report", func(io.Writer) error {
+	if err := collect.WriteFile(fs, "/report", func(io.Writer) error {
 		return io.ErrClosedPipe
 	}); err == nil {
 		t.Error("a writer that fails gives a report")

@@ -7,19 +7,19 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // lean opens a store as collect does.
@@ -35,14 +35,14 @@ func lean(t testing.TB, mem *vfs.MemFS, dir string) *scan.Store {
 func change(t testing.TB, mem *vfs.MemFS, path string, edit func([]byte) []byte) {
 	t.Helper()
 	fs := fixtures.Disk(mem)
-	b, err := base.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path)
 	must(t, err)
 	must(t, mem.Remove(path))
-	must(t, base.WriteFileSync(fs, path, edit(slices.Clone(b)), ""))
+	must(t, fsys.WriteFileSync(fs, path, edit(slices.Clone(b)), ""))
 }
 
 // unread lists the entries of a region that do not read, each asked for on its own.
-func unread(t testing.TB, s *scan.Store, p *plan.PeerReport) (out []uint64) {
+func unread(t testing.TB, s *scan.Store, p *report.PeerReport) (out []uint64) {
 	t.Helper()
 	for i := p.Truncated.Index + 1; i <= p.Last; i++ {
 		found := false
@@ -50,7 +50,7 @@ func unread(t testing.TB, s *scan.Store, p *plan.PeerReport) (out []uint64) {
 			found = true
 			return nil
 		})
-		if err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Fatal(err)
 		}
 		if err != nil || !found {
@@ -71,8 +71,8 @@ func TestFlippedBitsInTheRaftLogCostNoData(t *testing.T) {
 		end--
 	}
 	mem := fixtures.Mem(t, "multi3-lost2")
-	sound := map[uint64]*plan.PeerReport{}
-	for _, p := range read(t, reportOf(t, lean(t, mem, "/store2"), report.Options{})).Peers {
+	sound := map[uint64]*report.PeerReport{}
+	for _, p := range read(t, reportOf(t, lean(t, mem, "/store2"), collect.Options{})).Peers {
 		sound[p.RegionID] = p
 	}
 	damaged, needed := 0, 0
@@ -83,7 +83,7 @@ func TestFlippedBitsInTheRaftLogCostNoData(t *testing.T) {
 			return b
 		})
 		s := lean(t, mem, "/store2")
-		for _, p := range read(t, reportOf(t, s, report.Options{})).Peers {
+		for _, p := range read(t, reportOf(t, s, collect.Options{})).Peers {
 			was := sound[p.RegionID]
 			if p.Usable != was.Usable {
 				t.Errorf("offset %d: region %d is not usable: %s", at, p.RegionID, p.Reason)
@@ -104,7 +104,7 @@ func TestFlippedBitsInTheRaftLogCostNoData(t *testing.T) {
 						g.First, next)
 				}
 				for next = g.First; next <= g.Last; next++ {
-					if g.Kind == plan.GroupMissing {
+					if g.Kind == report.GroupMissing {
 						missing = append(missing, next)
 					}
 				}
@@ -151,7 +151,7 @@ func TestLastCopyWithADamagedLog(t *testing.T) {
 		flip := func(b []byte) []byte { b[at] ^= 1; return b }
 		change(t, mem, log, flip)
 		st := lean(t, mem, "/store2")
-		for _, p := range read(t, reportOf(t, st, report.Options{})).Peers {
+		for _, p := range read(t, reportOf(t, st, collect.Options{})).Peers {
 			if p.Usable && p.Applied <= p.Last && slices.Contains(unread(t, st, p), p.Applied) {
 				region = p.RegionID
 			}
@@ -163,7 +163,7 @@ func TestLastCopyWithADamagedLog(t *testing.T) {
 	}
 	res, err := together(t, fixtures.Disk(mem), s, s.options(0))
 	if err != nil {
-		t.Fatalf("region %d: %v\nnext: %s", region, err, base.Next(err))
+		t.Fatalf("region %d: %v\nnext: %s", region, err, errs.Next(err))
 	}
 	got := rows() // an entry behind the damaged one may have added some
 	for row := range strings.Lines(want) {
@@ -177,7 +177,7 @@ func TestLastCopyWithADamagedLog(t *testing.T) {
 // A raft state or an apply state that does not decode, or is not there, concerns one region.
 func TestDamagedRecordsOfOneRegion(t *testing.T) {
 	mem := fixtures.Mem(t, "multi3-lost2")
-	id := read(t, reportOf(t, lean(t, mem, "/store2"), report.Options{})).Peers[3].RegionID
+	id := read(t, reportOf(t, lean(t, mem, "/store2"), collect.Options{})).Peers[3].RegionID
 	for _, c := range []struct {
 		name         string
 		raft, apply  string // "": it stays, "-": it is not there, else its new bytes
@@ -204,7 +204,7 @@ func TestDamagedRecordsOfOneRegion(t *testing.T) {
 				must(t, o.Add(scan.CFRaft, kind, raftstate.ApplyStateKey(id), []byte(c.apply)))
 				o.Close()
 			}
-			for _, p := range read(t, reportOf(t, s, report.Options{})).Peers {
+			for _, p := range read(t, reportOf(t, s, collect.Options{})).Peers {
 				if p.RegionID != id {
 					if p.Usable == (p.Reason != "") || len(p.StartRules) > 0 {
 						t.Errorf("region %d suffers as well: %s %v", p.RegionID, p.Reason,
@@ -254,7 +254,7 @@ func TestLostTable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem := fixtures.Mem(t, "single-levels")
 			s := lean(t, mem, "/data")
-			whole := read(t, reportOf(t, s, report.Options{}))
+			whole := read(t, reportOf(t, s, collect.Options{}))
 			at, err := s.LeanFinder()
 			must(t, err)
 			var path string
@@ -271,7 +271,7 @@ func TestLostTable(t *testing.T) {
 			} else {
 				change(t, mem, path, edit)
 			}
-			in := read(t, reportOf(t, lean(t, mem, "/data"), report.Options{}))
+			in := read(t, reportOf(t, lean(t, mem, "/data"), collect.Options{}))
 			lost := 0
 			for i, p := range in.Peers {
 				if !whole.Peers[i].Usable {
@@ -304,7 +304,7 @@ func TestDamagedLogOfARaftRocksDB(t *testing.T) {
 		}
 		return b
 	})
-	in := read(t, reportOf(t, lean(t, mem, "/store3"), report.Options{}))
+	in := read(t, reportOf(t, lean(t, mem, "/store3"), collect.Options{}))
 	for _, p := range in.Stores[0].Problems {
 		if p.Name == "wal-damage" && p.Where == log {
 			return

@@ -12,16 +12,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/audit"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/audit"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -35,14 +37,14 @@ type fleet struct {
 }
 
 // collect writes the report of each store, or its answers to a plan.
-func (f *fleet) collect(suffix string, o report.Options) (files []string) {
+func (f *fleet) collect(suffix string, o collect.Options) (files []string) {
 	f.t.Helper()
 	o.Now, o.Tool, o.ToTS, o.SafePoint = now, "test", f.o.ToTS, f.o.SafePoint
 	for _, d := range f.s.survive {
 		s := open(f.t, f.fs, d)
 		file := d + suffix
-		must(f.t, report.WriteFile(fixtures.Disk(f.fs), file, func(w io.Writer) error {
-			return report.Collect(f.t.Context(), s, w, o)
+		must(f.t, collect.WriteFile(fixtures.Disk(f.fs), file, func(w io.Writer) error {
+			return collect.Collect(f.t.Context(), s, w, o)
 		}))
 		must(f.t, s.Close())
 		files = append(files, file)
@@ -53,9 +55,9 @@ func (f *fleet) collect(suffix string, o report.Options) (files []string) {
 func (f *fleet) plan(files []string) *plan.Plan {
 	f.t.Helper()
 	fs := fixtures.Disk(f.fs)
-	var in plan.Input
+	var in report.Input
 	for _, file := range files {
-		must(f.t, report.ReadFile(fs, file, &in))
+		must(f.t, collect.ReadFile(fs, file, &in))
 	}
 	must(f.t, in.Close())
 	p, err := repair.MakePlan(in, f.o)
@@ -72,7 +74,7 @@ func (f *fleet) plan(files []string) *plan.Plan {
 // decide is at most one round of questions and answers. It returns how many questions there were.
 func (f *fleet) decide() (*plan.Plan, int) {
 	f.t.Helper()
-	files := f.collect(".report", report.Options{})
+	files := f.collect(".report", collect.Options{})
 	p := f.plan(files)
 	asked := len(p.Questions)
 	if asked == 0 {
@@ -81,11 +83,11 @@ func (f *fleet) decide() (*plan.Plan, int) {
 	if p.Final {
 		f.t.Error("a plan with questions is final")
 	}
-	if _, err := f.apply(p, f.s.survive[0]); !errors.Is(err, base.ErrPlanMismatch) ||
-		!strings.Contains(base.Next(err), "--answer") {
-		f.t.Errorf("apply of a plan with questions: %v; next %q", err, base.Next(err))
+	if _, err := f.apply(p, f.s.survive[0]); !errors.Is(err, errs.ErrPlanMismatch) ||
+		!strings.Contains(errs.Next(err), "--answer") {
+		f.t.Errorf("apply of a plan with questions: %v; next %q", err, errs.Next(err))
 	}
-	answers := f.collect(".answers", report.Options{Questions: p.Questions,
+	answers := f.collect(".answers", collect.Options{Questions: p.Questions,
 		PlanID: p.PlanID})
 	p = f.plan(append(files, answers...))
 	if len(p.Questions) > 0 || !p.Final {
@@ -103,15 +105,15 @@ func (f *fleet) apply(p *plan.Plan, dir string) (*agent.Result, error) {
 			Threads: 2, Now: now, Version: "test"})
 }
 
-func (f *fleet) release(p *plan.Plan, dir string, results ...string) (*backup.Released, error) {
+func (f *fleet) release(p *plan.Plan, dir string, results ...string) (*undo.Released, error) {
 	f.t.Helper()
-	o := backup.ReleaseOptions{Plan: p}
+	o := undo.ReleaseOptions{Plan: p}
 	for _, r := range results {
-		res, err := backup.ReadResults(fixtures.Disk(f.fs), r, p)
+		res, err := undo.ReadResults(fixtures.Disk(f.fs), r, p)
 		must(f.t, err)
 		o.Results = append(o.Results, res...)
 	}
-	return backup.Release(fixtures.Disk(f.fs), dir, o)
+	return undo.Release(fixtures.Disk(f.fs), dir, o)
 }
 
 // undoneDoesNotCount: a store whose part was taken back has its result still, and keeps the others
@@ -126,9 +128,9 @@ func (f *fleet) undoneDoesNotCount(p *plan.Plan, busy []string) {
 			t.Fatal(ok, err)
 		}
 	}
-	_, err := backup.Undo(fixtures.Disk(other.fs), busy[1], backup.Options{})
+	_, err := undo.Undo(fixtures.Disk(other.fs), busy[1], undo.Options{})
 	must(t, err)
-	if _, err := other.release(p, busy[0], f.s.survive...); !errors.Is(err, base.ErrPlanMismatch) ||
+	if _, err := other.release(p, busy[0], f.s.survive...); !errors.Is(err, errs.ErrPlanMismatch) ||
 		!open(t, other.fs, busy[0]).Fenced() {
 		t.Errorf("release of %s after the undo of %s: %v", busy[0], busy[1], err)
 	}
@@ -147,7 +149,7 @@ func (f *fleet) repairAll(p *plan.Plan) {
 	for i, d := range f.s.survive {
 		res, err := f.apply(p, d)
 		if err != nil {
-			t.Fatalf("apply %s: %v\nnext: %s", d, err, base.Next(err))
+			t.Fatalf("apply %s: %v\nnext: %s", d, err, errs.Next(err))
 		}
 		if !slices.Contains(busy, d) {
 			if res.State != commit.StateUnchanged {
@@ -169,7 +171,7 @@ func (f *fleet) repairAll(p *plan.Plan) {
 		}
 		same(t, "a second apply", tree(t, f.fs, d, true), before)
 		if several && i < len(f.s.survive)-1 && d != busy[len(busy)-1] {
-			if _, err := f.release(p, d, f.s.survive...); !errors.Is(err, base.ErrPlanMismatch) {
+			if _, err := f.release(p, d, f.s.survive...); !errors.Is(err, errs.ErrPlanMismatch) {
 				t.Errorf("release of %s while others are not done: %v", d, err)
 			}
 		}
@@ -190,11 +192,11 @@ func (f *fleet) releaseAll(p *plan.Plan, busy []string) {
 	t := f.t
 	t.Helper()
 	for _, d := range busy {
-		if _, err := f.release(p, d); !errors.Is(err, base.ErrPlanMismatch) ||
+		if _, err := f.release(p, d); !errors.Is(err, errs.ErrPlanMismatch) ||
 			!strings.Contains(err.Error(), "no result") {
 			t.Errorf("release of %s without the others' results: %v", d, err)
 		}
-		for again, want := range []string{backup.StateReleased, commit.StateUnchanged} {
+		for again, want := range []string{undo.StateReleased, commit.StateUnchanged} {
 			if res, err := f.release(p, d, f.s.survive...); err != nil || res.State != want {
 				t.Errorf("release of %s, time %d: %+v, %v", d, again, res, err)
 			}
@@ -223,7 +225,7 @@ func (f *fleet) prove(p *plan.Plan) {
 		proofs = append(proofs, proof)
 
 		// A journal that the disk does not deliver is no discarded backup.
-		s.FS = base.NewMem(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		s.FS = fsys.NewMem(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if strings.HasSuffix(op.Path, "journal.json") {
 				return syscall.ESTALE
 			}

@@ -10,17 +10,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -29,17 +32,17 @@ import (
 func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 	f.t.Helper()
 	ctx, fs := f.t.Context(), fixtures.Disk(f.fs)
-	var in plan.Input
+	var in report.Input
 	for o := (agent.CollectOptions{Threads: 2, Say: f.t.Logf}); ; rounds++ {
 		o.Now, o.ToTS, o.SafePoint = now, f.o.ToTS, f.o.SafePoint
 		for _, dir := range f.s.survive {
-			must(f.t, report.WriteFile(fs, "/lines", func(w io.Writer) error {
+			must(f.t, collect.WriteFile(fs, "/lines", func(w io.Writer) error {
 				s, err := agent.Collect(ctx, w, scan.Options{}, o,
 					func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) })
 				must(f.t, err)
 				return s.Close()
 			}))
-			must(f.t, report.ReadFile(fs, "/lines", &in))
+			must(f.t, collect.ReadFile(fs, "/lines", &in))
 		}
 		must(f.t, in.Close())
 		sum, err := repair.PlanReports(ctx, &in, f.o)
@@ -58,7 +61,7 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 func layHeir(t *testing.T, mem *vfs.MemFS) {
 	r := regionOn(t, mem, "/store1", 61)
 	r.ID, r.Epoch.ConfVer, r.Epoch.Version = 2001, r.Epoch.ConfVer+6, r.Epoch.Version+5
-	forge(t, mem, "/store0", func(e *region.Edits) { layEmpty(t, e, r) })
+	forge(t, mem, "/store0", func(e *regionedit.Edits) { layEmpty(t, e, r) })
 }
 
 // A fleet gets the verdict of recover, before any store is changed.
@@ -92,7 +95,7 @@ func TestFleetComparesRows(t *testing.T) {
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("recover and plan differ:\n%s", diff)
 			}
-			if !p.RowsCompared || rounds > 4 || len(got) != plan.Btoi(c.lost > 0) ||
+			if !p.RowsCompared || rounds > 4 || len(got) != replicastate.Btoi(c.lost > 0) ||
 				c.lost > 0 && got[0].Rows.Total() != c.lost {
 				t.Fatalf("compared: %v, after %d rounds; %+v", p.RowsCompared, rounds, got)
 			}
@@ -110,8 +113,8 @@ func TestFleetComparesRows(t *testing.T) {
 // The reports give the guard a packed region if it asks for one of its keys.
 func TestGuardGetsPackedRegions(t *testing.T) {
 	t.Parallel()
-	fs, in := fixtures.Disk(fixtures.Mem(t, "multi3-lost2")), new(plan.Input)
-	s, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add}, scan.Options{},
+	fs, in := fixtures.Disk(fixtures.Mem(t, "multi3-lost2")), new(report.Input)
+	s, err := agent.Collect(t.Context(), &report.LineWriter{Add: in.Add}, scan.Options{},
 		agent.CollectOptions{Threads: 1, Say: t.Logf},
 		func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, "/store0", so) })
 	must(t, err)
@@ -121,11 +124,11 @@ func TestGuardGetsPackedRegions(t *testing.T) {
 	}
 	for r := range in.Packed.Regions() {
 		has := func(keys ...raftstate.Key) bool {
-			return slices.ContainsFunc(guard.Affected(in, new(plan.Plan), keys).Peers,
-				func(p *plan.PeerReport) bool { return p.RegionID == r.ID })
+			return slices.ContainsFunc(losscheck.Affected(in, new(plan.Plan), keys).Peers,
+				func(p *report.PeerReport) bool { return p.RegionID == r.ID })
 		}
 		keys := r.Live[0].Region
-		_, hasSchema := plan.DefinitionKeys()[0].Cut(keys.StartKey, keys.EndKey)
+		_, hasSchema := report.DefinitionKeys()[0].Cut(keys.StartKey, keys.EndKey)
 		if has() != hasSchema || !has(keys.StartKey) {
 			t.Errorf("region %d: %v without a key, or missing with its first one", r.ID, has())
 		}
@@ -170,21 +173,21 @@ func TestReturnedStore(t *testing.T) {
 
 // twin is a store under another id. It counts the questions about rows, and the rows that it sends.
 type twin struct {
-	ask.Client
+	rpc.Client
 	id          uint64
 	behind      bool
 	calls, rows int
 	wanted      []raftstate.Key // of the last Describe
 }
 
-func (s *twin) Ask(ctx context.Context, c ask.Call) error {
-	if _, aboutRows := c.Arg.(plan.RowQuery); aboutRows {
+func (s *twin) Ask(ctx context.Context, c rpc.Call) error {
+	if _, aboutRows := c.Arg.(report.RowQuery); aboutRows {
 		s.calls++
 	}
-	c.Out = io.MultiWriter(&plan.LineWriter{Add: func([]byte) error { s.rows++; return nil }},
+	c.Out = io.MultiWriter(&report.LineWriter{Add: func([]byte) error { s.rows++; return nil }},
 		c.Out)
 	err := s.Client.Ask(ctx, c)
-	if d, ok := c.Answer.(*guard.Description); ok {
+	if d, ok := c.Answer.(*losscheck.Description); ok {
 		d.StoreID, d.Partial, s.wanted = s.id, true, c.Arg.([]raftstate.Key)
 		for i := range d.Replicas {
 			if r := &d.Replicas[i]; s.behind {
@@ -208,7 +211,7 @@ type twins struct {
 	onlyOld   []int64 // more tables of /old
 	partial   bool    // damage may hide other tables
 	// split is the share of each store in a schema of several regions, and losses that of the plan.
-	split  *plan.SplitSchema
+	split  *report.SplitSchema
 	losses *plan.Losses
 	// firstKey, if set, cuts the start off the first region of both stores.
 	firstKey raftstate.Key
@@ -224,35 +227,35 @@ func newTwins(t *testing.T) *twins {
 
 // lost returns how many rows the guard misses, and what it has asked of /new.
 func (w *twins) lost() (rows int64, kept *twin) {
-	answering := func(store *scan.Store, tables []int64) guard.Local {
-		s := guard.Schema{Partial: w.partial, Split: w.split}
+	answering := func(store *scan.Store, tables []int64) losscheck.Local {
+		s := losscheck.Schema{Partial: w.partial, Split: w.split}
 		for _, id := range tables {
-			s.Tables = append(s.Tables, plan.TableName{ID: id})
+			s.Tables = append(s.Tables, report.TableName{ID: id})
 		}
 		for i, r := range store.Regions {
 			if len(r.State.Region.StartKey) == 0 {
 				store.Regions[i].State.Region.StartKey = w.firstKey
 			}
 		}
-		return guard.Local{Store: store,
-			Schema: func(context.Context) (guard.Schema, error) { return s, nil }}
+		return losscheck.Local{Store: store,
+			Schema: func(context.Context) (losscheck.Schema, error) { return s, nil }}
 	}
 	const old = 900
 	gone, stays := open(w.t, w.mem, "/old"), open(w.t, w.mem, "/new")
 	defer gone.Close()
 	defer stays.Close()
 	stores := []*twin{
-		{Client: ask.NewLocal("/old", answering(gone, slices.Concat(w.schema, w.onlyOld))),
+		{Client: rpc.NewLocal("/old", answering(gone, slices.Concat(w.schema, w.onlyOld))),
 			id: old},
-		{Client: ask.NewLocal("/new", answering(stays, w.schema)),
+		{Client: rpc.NewLocal("/new", answering(stays, w.schema)),
 			id: stays.Ident.StoreID, behind: w.behind}}
 	var drop []plan.Action
 	for _, r := range gone.LiveRegions() {
 		drop = append(drop, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID})
 	}
-	found, err := guard.Check(w.t.Context(), guard.Repair{SafePoint: w.safePoint,
+	found, err := losscheck.Check(w.t.Context(), losscheck.Repair{SafePoint: w.safePoint,
 		Plan:   &plan.Plan{ToTS: w.toTS, Losses: w.losses},
-		Stores: []guard.Member{{Store: stores[0], Actions: drop}, {Store: stores[1]}}})
+		Stores: []losscheck.Member{{Store: stores[0], Actions: drop}, {Store: stores[1]}}})
 	must(w.t, err)
 	for _, p := range found[old] {
 		rows += p.(*problem.RowsDeleted).Rows.Total()
@@ -261,7 +264,7 @@ func (w *twins) lost() (rows int64, kept *twin) {
 }
 
 func (w *twins) put(dir, cf string, key, value []byte) {
-	forge(w.t, w.mem, dir, func(e *region.Edits) {
+	forge(w.t, w.mem, dir, func(e *regionedit.Edits) {
 		forgeRecord(w.t, e, cf, ikey.KindPut, key, value)
 	})
 }
@@ -372,27 +375,27 @@ func TestGuardDoubtsASplitSchema(t *testing.T) {
 	w := newTwins(t)
 	w.behind, w.safePoint, w.schema = true, 100, []int64{6, 8}
 	w.commit("/old", rowOf(1), 10, 11)
-	all, border := plan.DefinitionKeys(), raftstate.Key("mDB:5")
+	all, border := report.DefinitionKeys(), raftstate.Key("mDB:5")
 	secondRegion, _ := all[0].Cut(border, nil)
 	complete := plan.MissingWrites{Fate: plan.FateComplete}
 	for _, c := range []struct {
 		what   string
-		read   []plan.Span
+		read   []keyrange.Span
 		second plan.MissingWrites // what the second region may lack
 		lost   int64
 	}{
 		{"all was read", all, complete, 0},
-		{"the first region is elsewhere", []plan.Span{secondRegion, all[1]}, complete, 1},
+		{"the first region is elsewhere", []keyrange.Span{secondRegion, all[1]}, complete, 1},
 		{"the databases are elsewhere", all[:1], complete, 1},
 		{"a region ends after the row", all, plan.MissingWrites{Fate: plan.FatePossible, Since: 20},
 			0},
 		{"a region ends before the row", all, plan.MissingWrites{Fate: plan.FatePossible, Since: 5},
 			1},
 	} {
-		w.split = &plan.SplitSchema{Read: c.read}
+		w.split = &report.SplitSchema{Read: c.read}
 		w.losses = &plan.Losses{Ranges: []plan.LossRange{
-			{Span: plan.Span{End: border}, MissingWrites: complete},
-			{Span: plan.Span{Start: border}, MissingWrites: c.second}}}
+			{Span: keyrange.Span{End: border}, MissingWrites: complete},
+			{Span: keyrange.Span{Start: border}, MissingWrites: c.second}}}
 		w.want(c.what, c.lost)
 	}
 }

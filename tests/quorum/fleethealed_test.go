@@ -8,20 +8,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // collected adds the report of each store, or its answers to a plan, as on a fleet.
-func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.TS,
+func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *report.Input, to mvcc.TS,
 	p *plan.Plan) {
 	t.Helper()
 	for _, dir := range s.survive {
@@ -31,7 +32,7 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.
 			o.Questions, o.PlanID, o.Plan = p.AllQuestions(), p.PlanID, p
 			o.Healed = func(id uint64) bool { return p.Store(id) != nil && p.Store(id).Heal }
 		}
-		st, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add},
+		st, err := agent.Collect(t.Context(), &report.LineWriter{Add: in.Add},
 			scan.Options{NoRegions: p == nil}, o, func(so scan.Options) (*scan.Store, error) {
 				return scan.Open(fixtures.Disk(mem), dir, so)
 			})
@@ -44,7 +45,7 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.
 // fleetPlan plans from the reports of all stores, and accepts each problem.
 func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS, to mvcc.TS) (*plan.Plan, []string) {
 	t.Helper()
-	var in plan.Input
+	var in report.Input
 	s.collected(t, mem, &in, to, nil)
 	o := s.options(to)
 	for o.Forced = nil; ; {
@@ -75,15 +76,15 @@ func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
 		r, err := edits.Apply(t.Context(), fixtures.Disk(mem), dir,
 			repair.ClusterOptions{Given: p, Threads: 2, Now: now, Version: "test"})
 		if err != nil {
-			t.Fatalf("%v\nnext: %s", err, base.Next(err))
+			t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 		}
 		if r.State != commit.StateUnchanged {
 			results = append(results, r)
 		}
 	}
 	for _, dir := range s.survive {
-		_, err := backup.Release(fixtures.Disk(mem), dir,
-			backup.ReleaseOptions{Plan: p, Results: results})
+		_, err := undo.Release(fixtures.Disk(mem), dir,
+			undo.ReleaseOptions{Plan: p, Results: results})
 		must(t, err)
 	}
 }

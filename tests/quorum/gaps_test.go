@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -108,7 +108,7 @@ func TestAllReplicasDeletedByMend(t *testing.T) {
 	o := s.options(0)
 	o.Forced = nil
 	_, err := dryRun(t, a.mem, s, o)
-	if next := base.Next(err); !strings.Contains(next,
+	if next := errs.Next(err); !strings.Contains(next,
 		"undo /store0 and tikv-repair undo /store1") {
 		t.Errorf("%v; next: %s", err, next)
 	}

@@ -9,16 +9,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -26,9 +28,9 @@ import (
 )
 
 // forge leaves no backup, so that the store does not look repaired.
-func forge(t testing.TB, mem *vfs.MemFS, dir string, do func(*region.Edits)) {
+func forge(t testing.TB, mem *vfs.MemFS, dir string, do func(*regionedit.Edits)) {
 	t.Helper()
-	must(t, edits.Forge(t.Context(), fixtures.Disk(mem), dir, now, func(e *region.Edits) error {
+	must(t, edits.Forge(t.Context(), fixtures.Disk(mem), dir, now, func(e *regionedit.Edits) error {
 		do(e)
 		e.Actions, e.Problems = nil, nil
 		return nil
@@ -37,7 +39,7 @@ func forge(t testing.TB, mem *vfs.MemFS, dir string, do func(*region.Edits)) {
 }
 
 // layEmpty writes the records of a region with one peer and no rows.
-func layEmpty(t testing.TB, e *region.Edits, r raftstate.Region) {
+func layEmpty(t testing.TB, e *regionedit.Edits, r raftstate.Region) {
 	r.Peers = []raftstate.Peer{{ID: r.ID + 1, StoreID: e.Store.Ident.StoreID}}
 	st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
 	must(t, err)
@@ -50,25 +52,25 @@ func layEmpty(t testing.TB, e *region.Edits, r raftstate.Region) {
 }
 
 // loseRecords deletes all records of a replica, and leaves its rows.
-func loseRecords(t testing.TB, e *region.Edits, id uint64) {
+func loseRecords(t testing.TB, e *regionedit.Edits, id uint64) {
 	e.Change.Records.Add(ikey.Key{User: raftstate.RegionStateKey(id), Kind: ikey.KindDelete}, nil)
 	must(t, commit.Forget(e.Store, id, e.Change.Records, &e.Batch))
 }
 
-func forgeRecord(t testing.TB, e *region.Edits, cf string, kind ikey.Kind, key, value []byte) {
+func forgeRecord(t testing.TB, e *regionedit.Edits, cf string, kind ikey.Kind, key, value []byte) {
 	ov := e.Store.DB.NewOverlay()
 	defer ov.Close()
 	must(t, ov.Add(cf, kind, key, value))
 }
 
 // eraseAll deletes the records of a column family in a range.
-func eraseAll(t testing.TB, e *region.Edits, cf string, lower, upper []byte) {
+func eraseAll(t testing.TB, e *regionedit.Edits, cf string, lower, upper []byte) {
 	for _, k := range keysIn(t, e, cf, lower, upper) {
 		forgeRecord(t, e, cf, ikey.KindDelete, k, nil)
 	}
 }
 
-func keysIn(t testing.TB, e *region.Edits, cf string, lower, upper []byte) (keys [][]byte) {
+func keysIn(t testing.TB, e *regionedit.Edits, cf string, lower, upper []byte) (keys [][]byte) {
 	v, err := e.Store.DB.CF(cf).NewStream(lower, upper, nil)
 	must(t, err)
 	for ok := v.First(); ok; ok = v.Next() {
@@ -116,7 +118,7 @@ func wantRows(t testing.TB, got, want map[string]string) {
 	t.Helper()
 	right := 0
 	for k, v := range want {
-		right += plan.Btoi(got[k] == v)
+		right += replicastate.Btoi(got[k] == v)
 	}
 	if right != len(want) || len(got) != len(want) {
 		t.Errorf("%d rows, %d of them right; want %d", len(got), right, len(want))
@@ -205,7 +207,7 @@ func TestEmptyRegionOverOldReplicas(t *testing.T) {
 			r := old
 			r.ID, r.Epoch.Version = 2001, r.Epoch.Version+1
 			c.empty(&r)
-			forge(t, mem, "/store0", func(e *region.Edits) { layEmpty(t, e, r) })
+			forge(t, mem, "/store0", func(e *regionedit.Edits) { layEmpty(t, e, r) })
 			res, err := together(t, fixtures.Disk(mem), s, s.plain())
 			must(t, err)
 			wantRows(t, rowsOn(t, mem, s.survive, old), want)
@@ -240,7 +242,7 @@ func TestEmptyRegionHasTakenWrites(t *testing.T) {
 		t.Fatal("the neighbour has no rows")
 	}
 	key := append(userKey(t, old.StartKey), 1)
-	forge(t, base, "/store0", func(e *region.Edits) {
+	forge(t, base, "/store0", func(e *regionedit.Edits) {
 		layEmpty(t, e, wide)
 		ts, err := e.Store.NewestCommit()
 		must(t, err)
@@ -280,7 +282,7 @@ func TestEmptyRegionLooksLikeAnHeir(t *testing.T) {
 	old := regionOn(t, mem, "/store1", 61)
 	want, r := rowsOn(t, mem, s.survive, old), old
 	r.ID, r.Epoch.ConfVer, r.Epoch.Version = 2001, r.Epoch.ConfVer+6, r.Epoch.Version+5
-	forge(t, mem, "/store0", func(e *region.Edits) { layEmpty(t, e, r) })
+	forge(t, mem, "/store0", func(e *regionedit.Edits) { layEmpty(t, e, r) })
 	o := s.plain()
 	res, err := together(t, fixtures.Disk(mem), s, o)
 	wantRefusal(t, err, "rows-deleted")
@@ -304,7 +306,7 @@ func TestRowsWithoutRegionRecordsAreAdopted(t *testing.T) {
 			mem := fixtures.Mem(t, name)
 			s := subset{survive: []string{"/data"}}
 			want := rowsOn(t, mem, s.survive, raftstate.Region{})
-			forge(t, mem, "/data", func(e *region.Edits) {
+			forge(t, mem, "/data", func(e *regionedit.Edits) {
 				for _, r := range e.Store.Regions {
 					loseRecords(t, e, r.ID)
 				}
@@ -342,10 +344,10 @@ func TestLeftoversOfRemovedReplicasAreAdopted(t *testing.T) {
 		EndKey: second.State.Region.EndKey}
 	want := rowsOn(t, a.mem, s.survive[1:], second.State.Region)
 	for i, dir := range s.survive {
-		forge(t, a.mem, dir, func(e *region.Edits) {
+		forge(t, a.mem, dir, func(e *regionedit.Edits) {
 			for _, r := range live {
 				q := r.State.Region
-				if plan.Covers(hole.StartKey, hole.EndKey, q.StartKey, q.EndKey) {
+				if keyrange.Covers(hole.StartKey, hole.EndKey, q.StartKey, q.EndKey) {
 					loseRecords(t, e, r.ID)
 					lower, upper := r.Bounds()
 					for _, cf := range []string{scan.CFDefault, scan.CFWrite, scan.CFLock} {
@@ -375,9 +377,9 @@ func TestFleetKeepsRowsWithoutRecords(t *testing.T) {
 	s, mem := five(t, "/store0", "/store1")
 	old := regionOn(t, mem, "/store1", 61)
 	want := rowsOn(t, mem, s.survive, old)
-	forge(t, mem, "/store1", func(e *region.Edits) { loseRecords(t, e, 61) })
+	forge(t, mem, "/store1", func(e *regionedit.Edits) { loseRecords(t, e, 61) })
 	f := &fleet{t: t, s: s, fs: mem, o: s.options(0)}
-	files := f.collect(".report", report.Options{})
+	files := f.collect(".report", collect.Options{})
 	p := f.plan(files)
 	res, err := f.apply(p, "/store1")
 	wantRefusal(t, err, "rows-deleted")
@@ -386,7 +388,7 @@ func TestFleetKeepsRowsWithoutRecords(t *testing.T) {
 		t.Errorf("%+v", d)
 	}
 	p = f.plan(append(files, f.collect(".answers",
-		report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})...))
+		collect.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})...))
 	for _, dir := range s.survive {
 		_, err := f.apply(p, dir)
 		must(t, err)
@@ -399,8 +401,10 @@ func TestTombstoneCountsRows(t *testing.T) {
 	t.Parallel()
 	_, mem := five(t)
 	drop := func(dir string, id uint64) (*agent.Result, error) {
-		return edits.Regions(t.Context(), fixtures.Disk(mem), dir, scan.Options{}, region.Options{
-			Command: region.Tombstone, Args: region.Args{Regions: []uint64{id}}, DryRun: true})
+		return edits.Regions(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
+			regionedit.Options{
+				Command: regionedit.Tombstone, Args: regionedit.Args{Regions: []uint64{id}},
+				DryRun: true})
 	}
 	res, err := drop("/store1", 61)
 	wantRefusal(t, err, "rows-not-compared")
@@ -410,7 +414,7 @@ func TestTombstoneCountsRows(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	r := regionOn(t, mem, "/store1", 61)
-	forge(t, mem, "/store1", func(e *region.Edits) {
+	forge(t, mem, "/store1", func(e *regionedit.Edits) {
 		loseRecords(t, e, 61)
 		r.ID = 2001
 		layEmpty(t, e, r)
@@ -437,7 +441,7 @@ func TestMendComparesRows(t *testing.T) {
 		t.Fatal(res, err)
 	}
 	for _, dir := range []string{"/store0", "/store2"} {
-		forge(t, mem, dir, func(e *region.Edits) {
+		forge(t, mem, dir, func(e *regionedit.Edits) {
 			keys := keysIn(t, e, scan.CFWrite, []byte("zt"), []byte("zu"))
 			row := func(key []byte) []byte { return key[:len(key)-8] }
 			for i, older := range keys[1:] {

@@ -9,13 +9,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -247,9 +248,9 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 		for _, d := range s.survive {
 			_, err := vfs.Clone(s.mem, mem, d, d, vfs.CloneSync)
 			must(t, err)
-			must(t, base.SyncDir(fixtures.Disk(mem), d))
+			must(t, fsys.SyncDir(fixtures.Disk(mem), d))
 		}
-		must(t, base.SyncDir(fixtures.Disk(mem), "/"))
+		must(t, fsys.SyncDir(fixtures.Disk(mem), "/"))
 		return mem
 	}
 	var writes atomic.Int64
@@ -276,7 +277,7 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 		again := mem.CrashClone(vfs.CrashCloneCfg{})
 		res, err := together(t, fixtures.Disk(again), s, o)
 		if err != nil {
-			t.Errorf("again after write %d: %v\nnext: %s", n, err, base.Next(err))
+			t.Errorf("again after write %d: %v\nnext: %s", n, err, errs.Next(err))
 			continue
 		}
 		if !maps.Equal(rows(again, res.Plan), want) {
@@ -284,13 +285,13 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 		}
 		back := mem.CrashClone(vfs.CrashCloneCfg{})
 		for _, dir := range s.survive {
-			txs, err := edit.List(fixtures.Disk(back), dir)
+			txs, err := journal.List(fixtures.Disk(back), dir)
 			must(t, err)
-			if slices.ContainsFunc(txs, func(tx *edit.Tx) bool { return tx.J.State != "" }) {
-				if _, err := backup.Undo(fixtures.Disk(back), dir,
-					backup.Options{}); err != nil {
+			if slices.ContainsFunc(txs, func(tx *journal.Tx) bool { return tx.J.State != "" }) {
+				if _, err := undo.Undo(fixtures.Disk(back), dir,
+					undo.Options{}); err != nil {
 					t.Errorf("undo of %s after write %d: %v\nnext: %s", dir, n, err,
-						base.Next(err))
+						errs.Next(err))
 				}
 			}
 		}
@@ -309,7 +310,7 @@ func TestLostRaftDirectory(t *testing.T) {
 	to := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o}
 	var so scan.Options
 	_, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, so), to)
-	if next := base.Next(err); !strings.Contains(next, "the same command with --raft-lost") {
+	if next := errs.Next(err); !strings.Contains(next, "the same command with --raft-lost") {
 		t.Errorf("%v; next: %s", err, next)
 	}
 	so.Overrides.RaftLost = true

@@ -9,25 +9,25 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	readers "github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
+	readers "github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // holey is a store whose reports make a proof of the planner wrong.
 type holey struct {
-	ask.Client
+	rpc.Client
 	right *regexp.Regexp
 	wrong string
 	blind bool // the next examination sees no replica
 }
 
-func (h *holey) Ask(ctx context.Context, c ask.Call) error {
+func (h *holey) Ask(ctx context.Context, c rpc.Call) error {
 	var b bytes.Buffer
 	out := c.Out
 	c.Out = &b
@@ -63,7 +63,7 @@ func TestExaminationFindsHolesInProofs(t *testing.T) {
 	} {
 		for _, blind := range []bool{false, true} {
 			mem := s.copyOf(t)
-			var stores []ask.Client
+			var stores []rpc.Client
 			for _, store := range repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
 				stores = append(stores,
 					&holey{store, regexp.MustCompile(hole.right), hole.wrong, blind})
@@ -73,7 +73,7 @@ func TestExaminationFindsHolesInProofs(t *testing.T) {
 			fence, bad := engine.ReadFence(fixtures.Disk(mem), "/store0")
 			must(t, bad)
 			switch {
-			case blind && (!errors.Is(err, base.ErrPartial) || fence == nil ||
+			case blind && (!errors.Is(err, errs.ErrPartial) || fence == nil ||
 				!strings.Contains(err.Error(), "the replicas of region")):
 				t.Errorf("%s, not examined first: fence %v, %v", hole.name, fence, err)
 			case !blind && (err != nil || fence != nil || len(res.Plan.Stores[0].Actions) != 1):

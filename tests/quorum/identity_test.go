@@ -6,11 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -24,7 +25,7 @@ func TestIdentityLostWithTheLog(t *testing.T) {
 	mem := s.copyOf(t)
 	res, err := together(t, fixtures.Disk(mem), s, s.options(0))
 	if err != nil {
-		t.Fatalf("%v\nnext: %s", err, base.Next(err))
+		t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 	}
 	if !slices.ContainsFunc(
 		res.Plan.Stores,
@@ -48,13 +49,13 @@ func TestTwoIdentitiesLost(t *testing.T) {
 		gone("/store2/db/000004.log")))
 	mem := s.copyOf(t)
 	_, err := together(t, fixtures.Disk(mem), s, s.options(0))
-	if next := base.Next(err); !strings.Contains(next, "tikv-repair mend /store") {
+	if next := errs.Next(err); !strings.Contains(next, "tikv-repair mend /store") {
 		t.Fatalf("%v\nnext: %s", err, next)
 	}
 	o := mends.Options{Others: plan.OthersWhole}
 	if _, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store2", o); err == nil ||
-		!strings.Contains(base.Next(err), "--store-id") {
-		t.Fatalf("%v\nnext: %s", err, base.Next(err))
+		!strings.Contains(errs.Next(err), "--store-id") {
+		t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 	}
 	o.StoreID, o.ClusterID = 5, 7720243361347873084
 	res, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store2", o)
@@ -70,7 +71,7 @@ func TestIdentityLostWithATable(t *testing.T) {
 	mem := s.copyOf(t)
 	_, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store0", mends.Options{})
 	if err == nil || !strings.Contains(err.Error(), "lost-identity") {
-		t.Errorf("%v\nnext: %s", err, base.Next(err))
+		t.Errorf("%v\nnext: %s", err, errs.Next(err))
 	}
 }
 
@@ -80,12 +81,12 @@ func TestMendWithPDLeavesNoHole(t *testing.T) {
 	t.Parallel()
 	mem := fixtures.Mem(t, "multi3-lost2", fixtures.WithPD())
 	var before []scan.Region
-	forge(t, mem, "/store0", func(e *region.Edits) {
+	forge(t, mem, "/store0", func(e *regionedit.Edits) {
 		before = e.Store.LiveRegions()
 		e.Change.Records.Add(ikey.Key{User: raftstate.RegionStateKey(before[2].ID),
 			Kind: ikey.KindDelete}, nil)
 	})
-	must(t, many.Put(fixtures.Disk(mem), "/store0", plan.Record{CF: scan.CFRaft,
+	must(t, many.Put(fixtures.Disk(mem), "/store0", report.Record{CF: scan.CFRaft,
 		Key: raftstate.RegionStateKey(before[3].ID), Value: []byte{0xFF}}))
 	_, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store0",
 		mends.Options{PD: "/pd", Others: plan.OthersLost})

@@ -11,13 +11,14 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -26,16 +27,16 @@ import (
 // joinTS is later than all timestamps of the fixture. Those of the cases count from here.
 const joinTS = mvcc.TS(471206266000000000)
 
-func writeRecord(key string, kind byte, start, commit mvcc.TS, value string) plan.Record {
+func writeRecord(key string, kind byte, start, commit mvcc.TS, value string) report.Record {
 	w := mvcc.Write{Type: kind, StartTS: joinTS + start, HasShortValue: value != "",
 		ShortValue: []byte(value)}
-	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte(key), joinTS+commit),
+	return report.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte(key), joinTS+commit),
 		Value: w.Append(nil)}
 }
 
 // lockRecord returns a lock. With secondaries it is one of an async commit; "" stands for none.
 func lockRecord(key string, kind byte, start mvcc.TS, primary, value string,
-	secondaries ...string) plan.Record {
+	secondaries ...string) report.Record {
 	l := mvcc.Lock{Type: kind, Primary: []byte(primary), StartTS: joinTS + start, TTL: 3000,
 		ForUpdateTS: joinTS + start, HasShortValue: value != "", ShortValue: []byte(value)}
 	for _, k := range secondaries {
@@ -44,7 +45,7 @@ func lockRecord(key string, kind byte, start mvcc.TS, primary, value string,
 			l.Secondaries = append(l.Secondaries, []byte(k))
 		}
 	}
-	return plan.Record{CF: scan.CFLock, Key: mvcc.LockKey([]byte(key)), Value: l.Append(nil)}
+	return report.Record{CF: scan.CFLock, Key: mvcc.LockKey([]byte(key)), Value: l.Append(nil)}
 }
 
 // addedSST is an SST that a case adds. on has one letter for each store: the SST is readable (r),
@@ -52,10 +53,10 @@ func lockRecord(key string, kind byte, start mvcc.TS, primary, value string,
 type addedSST struct {
 	on      string
 	level   int
-	records []plan.Record
+	records []report.Record
 }
 
-func sstOn(on string, level int, records ...plan.Record) addedSST {
+func sstOn(on string, level int, records ...report.Record) addedSST {
 	return addedSST{on, level, records}
 }
 
@@ -64,7 +65,7 @@ type addedEntry struct {
 	stores string
 	term   uint64 // above the term of the store
 	stale  bool   // the header has an older version than the region
-	puts   []plan.Record
+	puts   []report.Record
 }
 
 func (a addedEntry) appendTo(t *testing.T, mem *vfs.MemFS, dir string) {
@@ -98,7 +99,7 @@ func (a addedEntry) appendTo(t *testing.T, mem *vfs.MemFS, dir string) {
 	must(t, b.PutState(r.ID, next))
 	p, err := raftlog.PlanEdit(s.Raft, &b, now)
 	must(t, err)
-	tx, err := edit.Begin(fixtures.Disk(mem), dir, "written", "test", "plan", p.Dirs(), now)
+	tx, err := journal.Begin(fixtures.Disk(mem), dir, "written", "test", "plan", p.Dirs(), now)
 	must(t, err)
 	must(t, p.Stage(tx))
 	must(t, tx.Stage())
@@ -136,18 +137,18 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 	t.Parallel()
 	w, l := writeRecord, lockRecord
 	type ssts = []addedSST
-	never := &plan.PDReport{GCNeverRan: true}
+	never := &report.PDReport{GCNeverRan: true}
 	// TiDB has published a safe point, and may not have resolved the locks below it yet.
-	published := &plan.PDReport{SafePoint: joinTS + 100}
+	published := &report.PDReport{SafePoint: joinTS + 100}
 	primary := ssts{ // The primary key y1 was only locked, as by SELECT FOR UPDATE.
 		sstOn("rrr", 6, w("a1", 'P', 30, 31, "new"), w("a2", 'P', 1, 2, "old")),
 		sstOn("drr", 6, w("y1", 'L', 30, 31, "")),
 		sstOn("rrr", 6, l("a2", 'P', 30, "y1", "new"))}
 	gap := ssts{sstOn("drr", 6, w("y0", 'P', 1, 2, "old"), w("y2", 'P', 1, 2, "old"))}
-	onePhase := []plan.Record{w("y1", 'P', 30, 31, "failed")}
+	onePhase := []report.Record{w("y1", 'P', 30, 31, "failed")}
 	for _, c := range []struct {
 		name, want string
-		pd         *plan.PDReport
+		pd         *report.PDReport
 		ssts       ssts
 		entries    []addedEntry
 		// uncovers: only damaged replicas have a row. Whether it was deleted, no file shows.
@@ -188,7 +189,7 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 				sstOn("rrr", 6, l("y1", 'P', 1, "a1", "deleted")),
 				sstOn("drr", 5, l("y1", 'S', 130, "y1", ""), l("y3", 'S', 130, "y1", ""))},
 			entries: []addedEntry{{stores: "0",
-				puts: []plan.Record{l("y2", 'P', 140, "a2", "new")}}}},
+				puts: []report.Record{l("y2", 'P', 140, "a2", "new")}}}},
 		{name: "old-primary-lock-of-deleted-row", want: "a1=old", pd: published, ssts: ssts{
 			sstOn("rrr", 6, w("a1", 'P', 1, 2, "old")),
 			sstOn("rrr", 6, l("y1", 'P', 1, "y1", "deleted", "a1")),
@@ -249,7 +250,8 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			region := s.RegionFinder().ID(mvcc.LockKey([]byte("y1")))
 			if c.pd != nil {
 				pd := *c.pd
-				pd.Kind, pd.Format, pd.ClusterID = plan.LinePD, plan.ReportFormat, s.Ident.ClusterID
+				pd.Kind, pd.Format, pd.ClusterID = report.LinePD, report.ReportFormat,
+					s.Ident.ClusterID
 				o.PD = append(o.PD, &pd)
 			}
 			must(t, s.Close())
@@ -286,7 +288,7 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-power3")
 	for _, dir := range storeDirs(t, mem) {
-		records := []plan.Record{writeRecord("y1", 'P', 10, 11, "new")}
+		records := []report.Record{writeRecord("y1", 'P', 10, 11, "new")}
 		if dir == "/store0" {
 			records = append(records, writeRecord("y1", 'P', 1, 2, ""))
 		}

@@ -11,12 +11,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rowrestore"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -27,7 +30,7 @@ import (
 func recordsAt(t testing.TB, s *scan.Store, r scan.Region, index uint64) map[string]string {
 	out := map[string]string{}
 	lower, upper := r.Bounds()
-	for _, cf := range rows.Families {
+	for _, cf := range rowrestore.Families {
 		v, err := s.DB.CF(cf).NewStream(lower, upper, nil)
 		must(t, err)
 		for ok := v.First(); ok; ok = v.Next() {
@@ -71,15 +74,15 @@ type cost struct {
 // repairAndCompare repairs the stores of mem. Each replica that stays must have the records that it
 // has in sound, at the same log entry, unless the plan names a loss in its region.
 func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
-	pd *plan.PDReport) (c cost, _ *plan.Plan) {
+	pd *report.PDReport) (c cost, _ *plan.Plan) {
 	t.Helper()
 	dirs := slices.Sorted(slices.Values(storeDirs(t, sound)))
 	o := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 		Plan: plan.Options{PlanID: planID, Forced: []string{"unreadable-keys", "wal-damage"}}}
 	if pd != nil {
 		s := lean(t, sound, dirs[0])
-		o.PD = []*plan.PDReport{new(*pd)}
-		o.PD[0].Kind, o.PD[0].Format = plan.LinePD, plan.ReportFormat
+		o.PD = []*report.PDReport{new(*pd)}
+		o.PD[0].Kind, o.PD[0].Format = report.LinePD, report.ReportFormat
 		o.PD[0].ClusterID = s.Ident.ClusterID
 		must(t, s.Close())
 	}
@@ -90,11 +93,11 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 	c.force = slices.ContainsFunc(p.Problems,
 		func(p problem.Record) bool { return p.Severity == problem.Error })
 	for _, r := range p.Regions {
-		c.oneVoter += plan.Btoi(r.WinnerStore != 0)
+		c.oneVoter += replicastate.Btoi(r.WinnerStore != 0)
 		lacks[r.ID] = r.Cause.Kind == plan.CauseCommit || slices.ContainsFunc(p.Loss().Ranges,
 			func(l plan.LossRange) bool {
 				return (l.Fate == plan.FateLost || l.Fate == plan.FatePossible) &&
-					plan.Overlaps(l.Start, l.End, r.Range.Start, r.Range.End)
+					keyrange.Overlaps(l.Start, l.End, r.Range.Start, r.Range.End)
 			})
 	}
 	for _, dir := range dirs {
@@ -102,7 +105,7 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 		(&repaired{plan: p}).starts(t, after)
 		for _, was := range before.LiveRegions() {
 			now, ok := after.Region(was.ID)
-			c.deleted += plan.Btoi(ok && !now.Live())
+			c.deleted += replicastate.Btoi(ok && !now.Live())
 			if !ok || !now.Live() || lacks[was.ID] ||
 				was.Apply == nil ||
 				!bytes.Equal(now.State.Region.EndKey, was.State.Region.EndKey) ||
@@ -157,7 +160,7 @@ func TestIntactReplicasStay(t *testing.T) {
 			if !fixtures.Takes(n*positions+i, 7) {
 				continue
 			}
-			pd := []*plan.PDReport{nil, {GCNeverRan: true}}[i%2]
+			pd := []*report.PDReport{nil, {GCNeverRan: true}}[i%2]
 			what := fmt.Sprintf("%s on %s at %.3f", path.Base(c.file), c.stores, at)
 			t.Run(what, func(t *testing.T) {
 				mem := fixtures.Mem(t, name)
@@ -196,7 +199,7 @@ func TestReplicasStayWithoutTheirLogs(t *testing.T) {
 	row := writeRecord("y1", 'P', 1, 2, "new")
 	for _, fs := range []*vfs.MemFS{sound, mem} {
 		for _, dir := range []string{"/store0", "/store2"} {
-			addedEntry{puts: []plan.Record{row}}.appendTo(t, fs, dir)
+			addedEntry{puts: []report.Record{row}}.appendTo(t, fs, dir)
 			must(t, many.Put(fixtures.Disk(fs), dir, row))
 		}
 	}
@@ -205,7 +208,7 @@ func TestReplicasStayWithoutTheirLogs(t *testing.T) {
 	got, p := repairAndCompare(t, sound, mem, nil)
 	emptied := 0
 	for _, r := range p.Regions {
-		emptied += plan.Btoi(r.Cause.Kind == plan.CauseBadLog)
+		emptied += replicastate.Btoi(r.Cause.Kind == plan.CauseBadLog)
 	}
 	if emptied < 10 || got.force {
 		t.Errorf("%d replicas stay without their logs; %+v", emptied, got)
@@ -239,16 +242,16 @@ func TestSumsDecide(t *testing.T) {
 	t.Parallel()
 	w, l := writeRecord, lockRecord
 	type ssts = []addedSST
-	value := func(start mvcc.TS, v string) plan.Record {
-		return plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("y1"), joinTS+start),
+	value := func(start mvcc.TS, v string) report.Record {
+		return report.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("y1"), joinTS+start),
 			Value: []byte(v)}
 	}
-	collected := &plan.PDReport{SafePoint: joinTS + 100}
+	collected := &report.PDReport{SafePoint: joinTS + 100}
 	old, newer := w("y1", 'P', 1, 2, "old"), w("y1", 'P', 10, 11, "new")
 	other := w("y2", 'P', 1, 2, "x")
 	cases := []struct {
 		name string
-		pd   *plan.PDReport
+		pd   *report.PDReport
 		ssts ssts
 		want cost
 	}{
@@ -306,7 +309,7 @@ func TestLostStatesWithoutSafePoint(t *testing.T) {
 	sound, mem := fixtures.Mem(t, "v857-power3"), fixtures.Mem(t, "v857-power3")
 	flipData(t, mem, "/store1/db/000033.sst", .3)
 	want, _ := repairAndCompare(t, sound, mem, nil)
-	var olds, news []plan.Record
+	var olds, news []report.Record
 	for _, r := range open(t, fixtures.Mem(t, "v857-power3"), "/store1").LiveRegions() {
 		if start := r.State.Region.StartKey; len(start) > 0 {
 			key := string(userKey(t, start)) + "!"
@@ -314,7 +317,7 @@ func TestLostStatesWithoutSafePoint(t *testing.T) {
 			news = append(news, writeRecord(key, 'P', 10, 11, "new"))
 		}
 	}
-	byKey := func(a, b plan.Record) int { return bytes.Compare(a.Key, b.Key) }
+	byKey := func(a, b report.Record) int { return bytes.Compare(a.Key, b.Key) }
 	slices.SortFunc(olds, byKey)
 	slices.SortFunc(news, byKey)
 	mem = fixtures.Mem(t, "v857-power3")
@@ -348,7 +351,7 @@ func TestIntactReplicasOfRawKV(t *testing.T) {
 			must(t, many.Spread(fixtures.Disk(mem), dirs))
 			return mem
 		}
-		r := plan.Record{CF: scan.CFDefault, Key: keys[name], Value: make([]byte, 9)}
+		r := report.Record{CF: scan.CFDefault, Key: keys[name], Value: make([]byte, 9)}
 		for deleted, ssts := range [][]addedSST{
 			{sstOn("rrr", 6, r), sstOn("d--", 5, r)}, {sstOn("drr", 6, r)}} {
 			sound, mem := cluster(), cluster()

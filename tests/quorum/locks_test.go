@@ -10,13 +10,13 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -54,7 +54,7 @@ func written(t *testing.T, mem *vfs.MemFS, dir string, user []byte, reqs ...*raf
 	must(t, b.PutState(r.ID, next))
 	p, err := raftlog.PlanEdit(s.Raft, &b, now)
 	must(t, err)
-	tx, err := edit.Begin(fs, dir, "written", "test", "plan", p.Dirs(), now)
+	tx, err := journal.Begin(fs, dir, "written", "test", "plan", p.Dirs(), now)
 	must(t, err)
 	must(t, p.Stage(tx))
 	must(t, tx.Stage())
@@ -146,7 +146,7 @@ func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
 				}
 			}
 			for _, d := range s.survive {
-				_, err := backup.Undo(fixtures.Disk(mem), d, backup.Options{})
+				_, err := undo.Undo(fixtures.Disk(mem), d, undo.Options{})
 				must(t, err)
 			}
 			same(t, "after undo", s.trees(t, mem, false), before)
@@ -181,7 +181,7 @@ func TestLocksOutsideRegionsAreReported(t *testing.T) {
 	fs := fixtures.Disk(mem)
 	reported := func() (regions []uint64, keys []string) {
 		s := lean(t, mem, dir)
-		o := report.Options{ToTS: mvcc.TS(a.facts.END)}
+		o := collect.Options{ToTS: mvcc.TS(a.facts.END)}
 		for _, l := range read(t, reportOf(t, s, o)).Locks {
 			regions, keys = append(regions, l.RegionID), append(keys, string(l.Key))
 		}
@@ -192,11 +192,11 @@ func TestLocksOutsideRegionsAreReported(t *testing.T) {
 	if len(regions) == 0 || slices.Contains(regions, 0) {
 		t.Fatalf("locks in the regions %v", regions)
 	}
-	_, err := edits.Regions(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now,
-		Threads: 1, Command: region.Tombstone, Args: region.Args{Regions: regions},
+	_, err := edits.Regions(t.Context(), fs, dir, scan.Options{}, regionedit.Options{Now: now,
+		Threads: 1, Command: regionedit.Tombstone, Args: regionedit.Args{Regions: regions},
 		Force: map[string]bool{"rows-not-compared": true}})
 	must(t, err)
-	_, err = backup.Discard(fs, dir, backup.Options{})
+	_, err = undo.Discard(fs, dir, undo.Options{})
 	must(t, err)
 	if regions, after := reported(); !slices.Equal(after, before) ||
 		slices.Max(regions) != 0 {

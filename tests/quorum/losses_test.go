@@ -11,12 +11,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -132,14 +132,14 @@ func accept(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.Clu
 		}
 		names := blocking(res, o.Forced)
 		if len(names) == 0 {
-			return res, o.Forced, fmt.Errorf("dry run: %w; next: %s", err, base.Next(err))
+			return res, o.Forced, fmt.Errorf("dry run: %w; next: %s", err, errs.Next(err))
 		}
 		o.Forced = append(o.Forced, names...)
 	}
 	slices.Sort(o.Forced)
 	res, err := together(t, fixtures.Disk(mem), s, o)
 	if err != nil {
-		err = fmt.Errorf("the dry run did not say: %w; next: %s", err, base.Next(err))
+		err = fmt.Errorf("the dry run did not say: %w; next: %s", err, errs.Next(err))
 	}
 	return res, o.Forced, err
 }
@@ -227,7 +227,7 @@ func anew(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) *plan.Plan {
 	t.Helper()
 	var reports [][]byte
 	for _, d := range s.survive {
-		reports = append(reports, reportOf(t, lean(t, mem, d), report.Options{}))
+		reports = append(reports, reportOf(t, lean(t, mem, d), collect.Options{}))
 	}
 	p, err := repair.MakePlan(*read(t, reports...), o)
 	must(t, err)

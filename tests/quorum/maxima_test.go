@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/decide"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -17,9 +17,9 @@ func TestPlanAndStepsAgreeOnMaxima(t *testing.T) {
 		mem := fixtures.Mem(t, name)
 		for _, dir := range storeDirs(t, mem) {
 			s := open(t, mem, dir)
-			in := read(t, reportOf(t, s, report.Options{}))
+			in := read(t, reportOf(t, s, collect.Options{}))
 			// Without a PD, the plan has no other source of timestamps.
-			p, _ := decide.Make(*in, plan.Options{PlanID: "plan-test"})
+			p, _ := planner.Make(*in, plan.Options{PlanID: "plan-test"})
 			r, err := stepsDirs(fixtures.Disk(mem), dir).ForPD(t.Context())
 			if err != nil {
 				t.Fatal(err)

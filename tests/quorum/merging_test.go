@@ -4,10 +4,10 @@ import (
 	"math"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/decide"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -18,7 +18,7 @@ func TestMergeWithoutLog(t *testing.T) {
 	mem := fixtures.Mem(t, "multi3-merging-late")
 	var reports [][]byte
 	for _, d := range storeDirs(t, mem) {
-		reports = append(reports, reportOf(t, lean(t, mem, d), report.Options{}))
+		reports = append(reports, reportOf(t, lean(t, mem, d), collect.Options{}))
 	}
 	for _, emptied := range []bool{false, true} {
 		in := read(t, reports...)
@@ -31,7 +31,7 @@ func TestMergeWithoutLog(t *testing.T) {
 				p.PeerRecords = &r
 			}
 		}
-		p, problems := decide.Make(*in, plan.Options{PlanID: planID})
+		p, problems := planner.Make(*in, plan.Options{PlanID: planID})
 		changed := 0
 		for _, s := range p.Stores {
 			for _, a := range s.Actions {

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -98,7 +98,7 @@ func logged(t testing.TB, s *scan.Store) map[version]write {
 				}
 				return h.see(t, e, cmd)
 			})
-			if !base.Unreadable(err) {
+			if !errs.Unreadable(err) {
 				must(t, err)
 			}
 		}

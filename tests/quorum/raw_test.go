@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -29,10 +29,10 @@ func TestRecoverRawKV(t *testing.T) {
 			must(t, s.Close())
 			for _, r := range regions {
 				own, _ := r.State.Region.PeerOn(store)
-				args := region.Args{Regions: []uint64{r.ID},
+				args := regionedit.Args{Regions: []uint64{r.ID},
 					Peers: []raftstate.Peer{own, {ID: 9001, StoreID: 7}, {ID: 9002, StoreID: 8}}}
 				_, err := edits.Regions(t.Context(), fs, dir, scan.Options{},
-					region.Options{Command: region.SetPeers,
+					regionedit.Options{Command: regionedit.SetPeers,
 						Args: args, Force: map[string]bool{"multi-store": true}, Now: now.Add(-1),
 						Threads: 1})
 				must(t, err)
@@ -42,7 +42,7 @@ func TestRecoverRawKV(t *testing.T) {
 					Now: now, Threads: 1, Plan: plan.Options{PlanID: planID,
 						FailedStores: []uint64{7, 8}}})
 			if err != nil {
-				t.Fatalf("%v\nnext: %s", err, base.Next(err))
+				t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 			}
 			if n := res.Plan.Summary.Rewritten; n != len(regions) || n == 0 {
 				t.Errorf("%d of %d regions were repaired", n, len(regions))

@@ -13,11 +13,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -203,12 +203,12 @@ func (c *crowd) enter() (leave func()) {
 
 // crowded is a store that joins a crowd in each long step.
 type crowded struct {
-	ask.Client
+	rpc.Client
 	steps  map[string]*crowd
 	memory *int64
 }
 
-func (s crowded) Ask(ctx context.Context, c ask.Call) error {
+func (s crowded) Ask(ctx context.Context, c rpc.Call) error {
 	switch c.Name {
 	case agent.Open.Name():
 		*s.memory = c.Arg.(agent.Job).Memory

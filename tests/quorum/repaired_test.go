@@ -12,13 +12,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -426,7 +426,7 @@ func tree(t testing.TB, fs vfs.FS, dir string, backups bool) map[string]string {
 	if backups {
 		return fixtures.Tree(t, fs, dir, "")
 	}
-	return fixtures.Tree(t, fs, dir, edit.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
 }
 
 func (s subset) trees(t testing.TB, fs vfs.FS, backups bool) map[string]string {
@@ -452,11 +452,11 @@ func (s subset) undo(t testing.TB, fs vfs.FS, p *plan.Plan) {
 		if part := p.Store(s.ids[d]); part == nil || part.Idle() {
 			continue
 		}
-		b, err := backup.Undo(fixtures.Disk(fs), d, backup.Options{})
+		b, err := undo.Undo(fixtures.Disk(fs), d, undo.Options{})
 		if err != nil {
-			t.Fatalf("undo %s: %v\nnext: %s", d, err, base.Next(err))
+			t.Fatalf("undo %s: %v\nnext: %s", d, err, errs.Next(err))
 		}
-		if b.State != string(edit.Undone) || b.Fenced {
+		if b.State != string(journal.Undone) || b.Fenced {
 			t.Errorf("undo %s: %+v", d, b)
 		}
 	}

@@ -7,15 +7,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
-	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -45,7 +47,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 	o.PlanID = "second"
 	_, err = repair.Cluster(t.Context(), repair.Local(fs, s.survive, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now.Add(time.Hour), Threads: 1, Plan: o,
-			PD: []*plan.PDReport{report.FromPD(e, "test")}})
+			PD: []*report.PDReport{collect.FromPD(e, "test")}})
 	must(t, err)
 
 	for _, dirs := range [][]string{{"/store0", "/store2"}, {"/store2", "/store0"}} {
@@ -58,14 +60,14 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 
 	// If the plan is damaged, the stores are still repaired. They must not start as usual.
 	for _, dir := range s.survive {
-		file := fs.PathJoin(edit.BackupDir(fs, dir, "second"), "plan.json")
-		b, err := base.ReadFile(fs, file)
+		file := fs.PathJoin(journal.BackupDir(fs, dir, "second"), "plan.json")
+		b, err := fsys.ReadFile(fs, file)
 		must(t, err)
 		b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))
-		must(t, base.WriteFileSync(fs, file, b, ""))
+		must(t, fsys.WriteFileSync(fs, file, b, ""))
 	}
 	if _, _, err := stepsDirs(fs, s.survive...).Read(t.Context()); !errors.Is(err,
-		base.ErrPlanMismatch) {
+		errs.ErrPlanMismatch) {
 		t.Errorf("with a damaged plan: %v", err)
 	}
 }
@@ -83,10 +85,10 @@ func TestPlanWithTiFlashCanBeRead(t *testing.T) {
 }
 
 // stepsDirs returns directories of this machine.
-func stepsDirs(fs base.FS, dirs ...string) steps.Dirs {
+func stepsDirs(fs fsys.FS, dirs ...string) steps.Dirs {
 	d := steps.Dirs{FS: fs}
 	for _, dir := range dirs {
-		l := ask.NewLocal(dir)
+		l := rpc.NewLocal(dir)
 		steps.Attach(l, fs, scan.Options{})
 		d.Stores = append(d.Stores, l)
 	}

@@ -7,11 +7,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -46,12 +47,12 @@ func (r *repaired) passesCheck(t testing.TB) {
 func removeFailStores(t testing.TB, mem *vfs.MemFS, dir string) {
 	t.Helper()
 	s := open(t, mem, dir)
-	var records []plan.Record
+	var records []report.Record
 	for _, r := range s.LiveRegions() {
 		own, _ := r.State.Region.PeerOn(s.Ident.StoreID)
 		alone, err := r.State.WithPeers([]raftstate.Peer{own}, r.State.Region.Epoch)
 		must(t, err)
-		records = append(records, plan.Record{CF: scan.CFRaft,
+		records = append(records, report.Record{CF: scan.CFRaft,
 			Key: raftstate.RegionStateKey(r.ID), Value: alone.Raw})
 	}
 	must(t, s.Close())

@@ -9,17 +9,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // stuck is a disk on which one file cannot be replaced.
 type stuck struct {
-	base.FS
+	fsys.FS
 	file string
 }
 
@@ -41,7 +42,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	const dir, file = "/store0", "/store0/tikv-repair/plan-test/plan.json"
 	check := func(when, state, next, wrong string, fenced bool) {
 		t.Helper()
-		bs, err := backup.Status(fixtures.Disk(f.fs), dir)
+		bs, err := undo.Status(fixtures.Disk(f.fs), dir)
 		must(t, err)
 		if len(bs) != 1 {
 			t.Fatalf("%s: %d repairs", when, len(bs))
@@ -72,7 +73,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	broken := stuck{fixtures.Disk(f.fs), "/db/CURRENT"}
 	_, err := edits.Apply(t.Context(), broken, dir,
 		repair.ClusterOptions{Given: p, Threads: 2, Now: now})
-	if !errors.Is(err, base.ErrPartial) || !errors.Is(err, syscall.EIO) {
+	if !errors.Is(err, errs.ErrPartial) || !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
 	}
 	check("stopped", "staged", "tikv-repair apply --plan "+file+" /store0", "rename", true)
@@ -84,7 +85,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	_, err = f.release(p, dir, s.survive...)
 	must(t, err)
 	check("released", "done", "tikv-repair resume ", "", false)
-	_, err = backup.Undo(fixtures.Disk(f.fs), dir, backup.Options{})
+	_, err = undo.Undo(fixtures.Disk(f.fs), dir, undo.Options{})
 	must(t, err)
 	check("undone", "undone", "tikv-repair discard --plan-id plan-test /store0", "", false)
 }
@@ -112,7 +113,7 @@ func TestAnotherPathIsTheSameStore(t *testing.T) {
 	if ok, err := vfs.Clone(moved, back, elsewhere, third); err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	_, err := backup.Undo(fixtures.Disk(back), third, backup.Options{})
+	_, err := undo.Undo(fixtures.Disk(back), third, undo.Options{})
 	must(t, err)
 	after := map[string]string{}
 	for path, what := range tree(t, back, third, false) {

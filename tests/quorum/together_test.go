@@ -6,17 +6,18 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-func together(t testing.TB, fs base.FS, s subset, o plan.Options) (*repair.ClusterResult, error) {
+func together(t testing.TB, fs fsys.FS, s subset, o plan.Options) (*repair.ClusterResult, error) {
 	t.Helper()
 	// the histories begin in an empty cluster
 	o.Forced = append(o.Forced, "nothing-left", "most-rows-lost")
@@ -30,7 +31,7 @@ func (s subset) whole(t *testing.T, ts mvcc.TS, n *counts) {
 	mem := s.copyOf(t)
 	res, err := together(t, fixtures.Disk(mem), s, s.options(ts))
 	if err != nil {
-		t.Fatalf("%v\nnext: %s", err, base.Next(err))
+		t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 	}
 	r := s.look(t, mem, res.Plan)
 	defer r.close(t)
@@ -177,7 +178,7 @@ func TestLaggardWins(t *testing.T) {
 	mem := s.copyOf(t)
 	res, err := together(t, fixtures.Disk(mem), s, o)
 	if err != nil {
-		t.Fatalf("%v\nnext: %s\n%+v", err, base.Next(err), res.Plan.Problems)
+		t.Fatalf("%v\nnext: %s\n%+v", err, errs.Next(err), res.Plan.Problems)
 	}
 	r, n := s.look(t, mem, res.Plan), &counts{}
 	defer r.close(t)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 )
 

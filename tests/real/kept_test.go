@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -86,7 +86,7 @@ func TestRegionRecordIsLost(t *testing.T) {
 			c := newCluster(t, threeStores)
 			c.disks.Hold = map[bank.Version]bool{} // there is no bank for noteDisks
 			fixtures.DirAt(t, fixture, c.dir, fixtures.WithPD())
-			check(t, lost.Make(base.NewOS(), c.path("store0")))
+			check(t, lost.Make(fsys.NewOS(), c.path("store0")))
 			c.run(0, append(c.advised(), "--yes")...)
 			c.run(0, append([]string{"clean", "--yes"}, c.dirs()...)...) // the stores have moved
 			c.resume()

@@ -12,8 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 )
 
@@ -269,7 +270,7 @@ func (c *cluster) believe(r result) {
 	if r.Plan != nil {
 		// A lag that the repair only suspects, and does not go before, excuses no torn transaction.
 		verdict := *r.Plan.Consistency
-		verdict.Silent = plan.Tables{}
+		verdict.Silent = report.Tables{}
 		cl.MayBeTorn, cl.T = !verdict.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
 		r.Losses = cmp.Or(r.Losses, r.Plan.Losses)
 	} else if r.Losses != nil && !r.Losses.Complete() {

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // A log backup and a full backup have copied a wrong UPDATE, which a rewind then deletes. The

@@ -9,19 +9,20 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
@@ -41,31 +42,32 @@ func reset(t testing.TB, fs vfs.FS, name string) {
 		Options: rewrite.Options{T: mvcc.TS(fixtures.Facts(t, name).T2)}}
 	o.Now = now
 	o.Force = map[string]bool{(&problem.MostRowsLost{}).Name(): true}
-	res, err := resets.Run(context.Background(), base.NewMem(fs), dataDir, scan.Options{}, o)
+	res, err := resets.Run(context.Background(), fsys.NewMem(fs), dataDir, scan.Options{}, o)
 	if err != nil || res.State != commit.StateDone {
-		t.Fatalf("reset %s: %+v, %v\nnext: %s", name, res, err, base.Next(err))
+		t.Fatalf("reset %s: %+v, %v\nnext: %s", name, res, err, errs.Next(err))
 	}
 }
 
 // editRegions makes a learner of one region and a tombstone of another.
 func editRegions(t testing.TB, fs vfs.FS) {
 	t.Helper()
-	s, err := scan.Open(base.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
 	must(t, err)
 	first, second := s.Regions[0], s.Regions[1]
 	must(t, s.Close())
 	peers := append([]raftstate.Peer{{ID: 9001, StoreID: 9, Role: raftstate.Learner}},
 		first.State.Region.Peers...)
-	for _, o := range []region.Options{
-		{Command: region.SetPeers, Args: region.Args{Regions: []uint64{first.ID}, Peers: peers}},
-		{Command: region.Tombstone, Args: region.Args{Regions: []uint64{second.ID}}},
+	for _, o := range []regionedit.Options{
+		{Command: regionedit.SetPeers, Args: regionedit.Args{Regions: []uint64{first.ID},
+			Peers: peers}},
+		{Command: regionedit.Tombstone, Args: regionedit.Args{Regions: []uint64{second.ID}}},
 	} {
 		o.Now, o.Threads = now, 2
 		o.Force = map[string]bool{(&problem.LastReplica{}).Name(): true, "multi-store": true,
 			"rows-not-compared": true}
-		res, err := edits.Regions(context.Background(), base.NewMem(fs), dataDir, scan.Options{}, o)
+		res, err := edits.Regions(context.Background(), fsys.NewMem(fs), dataDir, scan.Options{}, o)
 		if err != nil || res.State != commit.StateDone {
-			t.Fatalf("%s: %+v, %v\nnext: %s", o.Command, res, err, base.Next(err))
+			t.Fatalf("%s: %+v, %v\nnext: %s", o.Command, res, err, errs.Next(err))
 		}
 	}
 }
@@ -74,7 +76,7 @@ func editRegions(t testing.TB, fs vfs.FS) {
 // that writes.
 func read(t *testing.T, fs vfs.FS, what string, versions ...oracle.Version) {
 	t.Helper()
-	s, err := scan.Open(base.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for dir, db := range map[string]*rocks.DB{s.Layout.KVDir: s.DB, s.Layout.RaftDir: s.RaftDB} {
@@ -114,16 +116,16 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			i := slices.Index(lines, made[name].rocks)
 			fs := fixtures.Mem(t, name)
-			before := fixtures.Tree(t, fs, dataDir, edit.BackupRoot)
+			before := fixtures.Tree(t, fs, dataDir, journal.BackupRoot)
 			reset(t, fs, name)
 			read(t, fs, "after reset", lines[i:i+2]...)
 			editRegions(t, fs)
 			read(t, fs, "after the edits", lines[i:i+2]...)
 			for range 3 {
-				_, err := backup.Undo(base.NewMem(fs), dataDir, backup.Options{})
+				_, err := undo.Undo(fsys.NewMem(fs), dataDir, undo.Options{})
 				must(t, err)
 			}
-			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, edit.BackupRoot), before)
+			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, journal.BackupRoot), before)
 		})
 	}
 }
@@ -132,7 +134,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 func TestRepairsKeepTheRelease(t *testing.T) {
 	for name, number := range map[string]string{"rocksdb-6.4": "5.4.0",
 		"rocksdb-6.4-raftengine": "6.1.0", "rocksdb-6.29": "6.5.0"} {
-		fs := base.NewMem(fixtures.Mem(t, name))
+		fs := fsys.NewMem(fixtures.Mem(t, name))
 		target, err := check.NewTarget(fs, number, "", check.TargetPD{})
 		must(t, err)
 		for _, step := range []func(){func() {}, func() { reset(t, fs, name) },

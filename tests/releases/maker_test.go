@@ -15,7 +15,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -213,7 +213,7 @@ func TestMadeStores(t *testing.T) {
 	oracle.Available(t, oracle.V6_4, oracle.V6_29)
 	raftjudge.Available(t)
 	p := newPart(t)
-	s, err := scan.Open(base.NewMem(fixtures.Mem(t, source)), "/data", scan.Options{})
+	s, err := scan.Open(fsys.NewMem(fixtures.Mem(t, source)), "/data", scan.Options{})
 	must(t, err)
 	defer s.Close()
 	kv, raft := rows(t, p, s.DB), rows(t, p, s.RaftDB)
@@ -233,9 +233,9 @@ func TestMadeStores(t *testing.T) {
 			pack(t, p, name, dir)
 			continue
 		}
-		got, err := scan.Open(base.NewOS(), data, scan.Options{})
+		got, err := scan.Open(fsys.NewOS(), data, scan.Options{})
 		must(t, err)
-		mem, err := scan.Open(base.NewMem(fixtures.Mem(t, name)), "/data", scan.Options{})
+		mem, err := scan.Open(fsys.NewMem(fixtures.Mem(t, name)), "/data", scan.Options{})
 		must(t, err)
 		same(t, name, rowsOf(t, got.DB), rowsOf(t, mem.DB))
 		same(t, name+", raft log", logsOf(t, got), logsOf(t, mem))

@@ -7,14 +7,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -31,9 +31,9 @@ type Options struct {
 }
 
 // Run does what the command reset does to one store.
-func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
+func Run(ctx context.Context, fs fsys.FS, dir string, so scan.Options,
 	o Options) (*agent.Rewind, error) {
-	before, err := edit.List(fs, dir)
+	before, err := journal.List(fs, dir)
 	if err != nil { // the command does not look for this id
 		return nil, commit.Stopped(fs, dir, "reset", false, err)
 	}

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -26,7 +26,7 @@ func TestLaterTWantsUndo(t *testing.T) {
 	// the last one is above every commit
 	for _, later := range []mvcc.TS{ts[0] + 1, ts[2], mvcc.FromTime(now, false)} {
 		res, err := tryReset(fs, dataDir, to(later))
-		if !errors.Is(err, base.ErrProblems) || res.State != commit.StateRefused ||
+		if !errors.Is(err, errs.ErrProblems) || res.State != commit.StateRefused ||
 			!slices.Equal(problemNames(res.Problems), []string{"rewound-before"}) {
 			t.Errorf("reset to %s: %+v, %v", later, res, err)
 		}
@@ -35,7 +35,7 @@ func TestLaterTWantsUndo(t *testing.T) {
 		"rewound-before")); res.State != commit.StateUnchanged {
 		t.Errorf("accepted: %+v", res)
 	}
-	if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
+	if _, err := undo.Undo(fs, dataDir, undo.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	reset(t, fs, dataDir, to(ts[2]))
@@ -63,7 +63,7 @@ func TestLaterTWantsUndoOnEachStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	res, err := together(ts[2])
-	if !errors.Is(err, base.ErrProblems) || res.State != commit.StateRefused {
+	if !errors.Is(err, errs.ErrProblems) || res.State != commit.StateRefused {
 		t.Fatalf("%+v, %v", res, err)
 	}
 	if got := problemNames(res.Loss.Listed); !slices.Equal(got,
@@ -71,7 +71,7 @@ func TestLaterTWantsUndoOnEachStore(t *testing.T) {
 		t.Error(got)
 	}
 	for _, dir := range dirs {
-		if _, err := backup.Undo(fs, dir, backup.Options{}); err != nil {
+		if _, err := undo.Undo(fs, dir, undo.Options{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -45,7 +45,7 @@ func TestResetWithoutQuestion(t *testing.T) {
 					return nil
 				}))), dataDir, o)
 			res.Seconds, res.SecondsVerifying = 0, 0
-			return res, fixtures.Tree(t, mem, dataDir, edit.BackupRoot)
+			return res, fixtures.Tree(t, mem, dataDir, journal.BackupRoot)
 		}
 		want, wantTree := run(true)
 		got, tree := run(false)

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -42,7 +42,7 @@ func TestRewindOfABrokenRegion(t *testing.T) {
 
 // breakRegion takes the term of the hard state of the first region back below what the apply state
 // knows: start rule 5.
-func breakRegion(t *testing.T, fs base.FS) uint64 {
+func breakRegion(t *testing.T, fs fsys.FS) uint64 {
 	t.Helper()
 	s := open(t, fs, "/data")
 	defer s.Close()
@@ -71,7 +71,7 @@ func breakRegion(t *testing.T, fs base.FS) uint64 {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tx, err := edit.Begin(fs, "/data", "break", "test", struct{}{}, e.Dirs(),
+		tx, err := journal.Begin(fs, "/data", "break", "test", struct{}{}, e.Dirs(),
 			time.Unix(1600000000, 0))
 		if err != nil {
 			t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
@@ -33,13 +33,13 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 	const name = "v857-encrypted-sm4"
 	mem, ts := fixtures.Mem(t, name), named(t, name)[0]
 	reset(t, fixtures.Disk(mem), dataDir, to(ts))
-	raw := base.NewMem(mem)
+	raw := fsys.NewMem(mem)
 
-	text, err := base.ReadFile(raw, "/master.key")
+	text, err := fsys.ReadFile(raw, "/master.key")
 	must(err)
 	master, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	must(err)
-	b, err := base.ReadFile(raw, dataDir+"/key.dict")
+	b, err := fsys.ReadFile(raw, dataDir+"/key.dict")
 	must(err)
 	var sealed encryptionpb.EncryptedContent
 	must(sealed.Unmarshal(b[16:]))
@@ -56,13 +56,13 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 	dict, err := crypt.Load(raw, dataDir)
 	must(err)
 	decrypted := map[crypt.Method]int{}
-	must(base.Walk(raw, dataDir+"/db", func(file string, _ vfs.FileInfo) {
+	must(fsys.Walk(raw, dataDir+"/db", func(file string, _ vfs.FileInfo) {
 		// The dictionary names the directory of the time when TiKV ran.
 		e, ok := dict.Get("/tmp/fx857/w/" + name + "/tikv0" + strings.TrimPrefix(file, dataDir))
 		if !ok {
 			return
 		}
-		in, err := base.ReadFile(raw, file)
+		in, err := fsys.ReadFile(raw, file)
 		must(err)
 		c := exec.Command("openssl", "enc", "-d",
 			"-"+strings.Replace(e.Method.String(), "aes", "aes-", 1), "-nopad",
@@ -72,7 +72,7 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v: %s", file, err, err.(*exec.ExitError).Stderr)
 		}
-		must(base.WriteFileSync(raw, file, out, ""))
+		must(fsys.WriteFileSync(raw, file, out, ""))
 		decrypted[e.Method]++
 	}))
 	t.Logf("decrypted: %v", decrypted)

@@ -17,22 +17,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // singles are the stores of one directory with transactional data that this tool rewinds.
@@ -47,11 +47,11 @@ const dataDir = "/data"
 // safe is a GC safe point below everything.
 func safe() *mvcc.TS { sp := mvcc.TS(1); return &sp }
 
-func open(t testing.TB, fs base.FS, dir string) *scan.Store {
+func open(t testing.TB, fs fsys.FS, dir string) *scan.Store {
 	t.Helper()
 	s, err := scan.Open(fs, dir, scan.Options{})
 	if err != nil {
-		t.Fatalf("open %s: %v\nnext: %s", dir, err, base.Next(err))
+		t.Fatalf("open %s: %v\nnext: %s", dir, err, errs.Next(err))
 	}
 	return s
 }
@@ -64,16 +64,16 @@ func closing(t testing.TB, c io.Closer) {
 }
 
 // reset rewinds and wants no error.
-func reset(t testing.TB, fs base.FS, dir string, o resets.Options) *agent.Rewind {
+func reset(t testing.TB, fs fsys.FS, dir string, o resets.Options) *agent.Rewind {
 	t.Helper()
 	res, err := tryReset(fs, dir, o)
 	if err != nil {
-		t.Fatalf("reset to %s: %v\nnext: %s", o.T, err, base.Next(err))
+		t.Fatalf("reset to %s: %v\nnext: %s", o.T, err, errs.Next(err))
 	}
 	return res
 }
 
-func tryReset(fs base.FS, dir string, o resets.Options) (*agent.Rewind, error) {
+func tryReset(fs fsys.FS, dir string, o resets.Options) (*agent.Rewind, error) {
 	o.Now, o.Memory = now, cmp.Or(o.Memory, 64<<20) // a command always has a limit
 	return resets.Run(context.Background(), fs, dir, scan.Options{}, o)
 }
@@ -200,11 +200,11 @@ func differ(got, want content) string {
 // tree is every path below a directory with a digest of its content, but our backups.
 func tree(t testing.TB, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
-	return fixtures.Tree(t, fs, dir, edit.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
 }
 
 // readOnly lets nothing be written, and tells what tried to.
-func readOnly(fs vfs.FS, tried *[]string) base.FS {
+func readOnly(fs vfs.FS, tried *[]string) fsys.FS {
 	return fixtures.Disk(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
 			return nil

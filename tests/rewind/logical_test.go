@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -48,9 +48,9 @@ func TestLossCountsRowsOnce(t *testing.T) {
 }
 
 // throughJSON is a store whose previews travel as they do from a host.
-type throughJSON struct{ ask.Client }
+type throughJSON struct{ rpc.Client }
 
-func (s throughJSON) Ask(ctx context.Context, c ask.Call) error {
+func (s throughJSON) Ask(ctx context.Context, c rpc.Call) error {
 	err := s.Client.Ask(ctx, c)
 	if p, ok := c.Answer.(**agent.Prepared); ok && err == nil {
 		b, _ := json.Marshal(*p)

@@ -13,14 +13,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -73,7 +75,7 @@ func TestRowLossIsRefused(t *testing.T) {
 		o := to(c.t)
 		o.Force = nil
 		_, err := tryReset(fixtures.Disk(mem), dataDir, o)
-		if !errors.Is(err, base.ErrProblems) || !strings.Contains(err.Error(), c.want) {
+		if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("T %s: %v\nwant: %s", c.t, err, c.want)
 		}
 	}
@@ -104,7 +106,7 @@ func TestUnreadableRowsAreNamed(t *testing.T) {
 	} {
 		want := fmt.Sprintf("unreadable-rows: the values of %d rows at T cannot be read", c.rows)
 		_, err := tryReset(fixtures.Disk(c.mem), dataDir, to(at))
-		if !errors.Is(err, base.ErrProblems) || !strings.Contains(err.Error(), want) {
+		if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v\nwant: %s", what, err, want)
 		}
 		quick := to(at)
@@ -134,12 +136,12 @@ func TestResumeFindsUnreadableRows(t *testing.T) {
 		}
 	}
 	res, err := resets.Run(ctx, fs, dataDir, scan.Options{}, o)
-	if !errors.Is(err, base.ErrInterrupted) || res.State != commit.StateUnfinished {
+	if !errors.Is(err, errs.ErrInterrupted) || res.State != commit.StateUnfinished {
 		t.Fatalf("%+v, %v", res, err)
 	}
 	want := fmt.Sprintf("unreadable-rows: the values of %d rows", damageValues(t, mem, at))
 	res, err = tryReset(fs, dataDir, to(at))
-	if !errors.Is(err, base.ErrProblems) || !strings.Contains(err.Error(), want) ||
+	if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) ||
 		res.State != commit.StateRefused {
 		t.Errorf("%+v, %v\nwant: %s", res, err, want)
 	}
@@ -158,7 +160,7 @@ func TestDeclinedRewindIsRefused(t *testing.T) {
 		repair.ClusterOptions{Command: "reset", Now: now,
 			Plan:    plan.Options{PlanID: "p", ToTS: at, SafePoint: 1, Forced: rowLosses},
 			Confirm: func(*repair.Overview) (bool, error) { return false, nil }})
-	if !errors.Is(err, base.ErrDeclined) || res.State != commit.StateRefused ||
+	if !errors.Is(err, errs.ErrDeclined) || res.State != commit.StateRefused ||
 		res.Stores[0].State != commit.StateRefused {
 		t.Errorf("%+v, %v", res, err)
 	}
@@ -185,7 +187,7 @@ func TestDumpGoesOnBehindDamage(t *testing.T) {
 	}
 	lost := int64(damageValues(t, mem, at))
 	got, err := dump()
-	if !errors.Is(err, base.ErrCorrupt) || got.Bad != lost || got.Rows != whole.Rows-lost {
+	if !errors.Is(err, errs.ErrCorrupt) || got.Bad != lost || got.Rows != whole.Rows-lost {
 		t.Errorf("%d rows, %d bad (%v), want %d and %d", got.Rows, got.Bad, err, whole.Rows-lost,
 			lost)
 	}
@@ -197,20 +199,20 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 	mem := fixtures.Mem(t, name)
 	fs := fixtures.Disk(mem)
 	first := mvcc.TS(historyOf(t, name).commits[0].CommitTS)
-	err := report.WriteFile(fs, "/report", func(w io.Writer) error {
+	err := collect.WriteFile(fs, "/report", func(w io.Writer) error {
 		s, err := scan.Open(fs, dataDir, scan.Options{})
 		if err != nil {
 			return err
 		}
 		defer closing(t, s)
-		return report.Collect(t.Context(), s, w,
-			report.Options{ToTS: first - 1, SafePoint: 1, Now: now})
+		return collect.Collect(t.Context(), s, w,
+			collect.Options{ToTS: first - 1, SafePoint: 1, Now: now})
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var in plan.Input
-	if err := report.ReadFiles(fs, []string{"/report"}, &in); err != nil {
+	var in report.Input
+	if err := collect.ReadFiles(fs, []string{"/report"}, &in); err != nil {
 		t.Fatal(err)
 	}
 	p, err := repair.MakePlan(in, plan.Options{PlanID: "loss", Made: "2026-09-21T00:00:00Z",
@@ -226,7 +228,7 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 	}
 	o := repair.ClusterOptions{Given: p, Now: now}
 	if _, err := edits.Apply(t.Context(), fs, dataDir, o); !errors.Is(err,
-		base.ErrProblems) ||
+		errs.ErrProblems) ||
 		!strings.Contains(err.Error(), "nothing-left: ") {
 		t.Errorf("%v", err)
 	}
@@ -278,12 +280,12 @@ func damageValues(t *testing.T, mem *vfs.MemFS, at mvcc.TS) (rows int) {
 	if err := done(); err != nil {
 		t.Fatal(err)
 	}
-	raw, err := base.ReadFile(fs, r.Path())
+	raw, err := fsys.ReadFile(fs, r.Path())
 	if err != nil {
 		t.Fatal(err)
 	}
 	raw[block.Offset+10] ^= 0xFF
-	if err := base.WriteFileSync(fs, r.Path(), raw, ""); err != nil {
+	if err := fsys.WriteFileSync(fs, r.Path(), raw, ""); err != nil {
 		t.Fatal(err)
 	}
 	if rows == 0 {

@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -83,7 +83,7 @@ func TestMetamorphic(t *testing.T) {
 							(!interrupted || res.State != commit.StateUnchanged) {
 							t.Fatalf("%s: %+v", what, res)
 						}
-						if ok, err := base.Exists(fs,
+						if ok, err := fsys.Exists(fs,
 							fs.PathJoin(dataDir, scan.SpillDirName)); ok || err != nil {
 							t.Errorf("%s: the spill directory is left: %v", what, err)
 						}
@@ -122,7 +122,7 @@ func TestMetamorphic(t *testing.T) {
 }
 
 // interrupt runs a reset that fails at some file operation.
-func interrupt(t *testing.T, fs base.FS, o resets.Options, at int) {
+func interrupt(t *testing.T, fs fsys.FS, o resets.Options, at int) {
 	t.Helper()
 	stop := errors.New("stop")
 	var n atomic.Int64

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -83,7 +83,7 @@ func judge(t *testing.T, mem *vfs.MemFS, ts mvcc.TS, versions ...oracle.Version)
 				continue
 			}
 			// It has purged what nothing refers to, and gone on; our reader follows.
-			db, err := rocks.Open(base.NewOS(), r.Dir, rocks.Options{})
+			db, err := rocks.Open(fsys.NewOS(), r.Dir, rocks.Options{})
 			if err != nil {
 				t.Error(err)
 				continue

@@ -8,19 +8,19 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // rawRows is what a RawKV client of the default keyspace reads.
@@ -94,7 +94,7 @@ func TestRawV2(t *testing.T) {
 		if err != nil || again.State != commit.StateUnchanged || len(tried) > 0 {
 			t.Errorf("second reset: %v %+v, wrote %v", err, again, tried)
 		}
-		if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
+		if _, err := undo.Undo(fs, dataDir, undo.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, "after undo", tree(t, mem, dataDir), was)
@@ -106,7 +106,7 @@ func refused(t testing.TB, mem vfs.FS, dir string, o resets.Options, problem str
 	t.Helper()
 	var tried []string
 	res, err := tryReset(readOnly(mem, &tried), dir, o)
-	if !errors.Is(err, base.ErrProblems) || base.Next(err) == "" {
+	if !errors.Is(err, errs.ErrProblems) || errs.Next(err) == "" {
 		t.Errorf("want refused for %s, got %+v, %v", problem, res, err)
 		return
 	}
@@ -168,7 +168,7 @@ func TestForeignPanicMark(t *testing.T) {
 	fs := fixtures.Disk(mem)
 	mark := fs.PathJoin(dataDir, engine.PanicMark)
 	for _, text := range []string{"", "written by TiKV\n", "tikv-repair plan: ../../etc\n"} {
-		if err := base.WriteFileSync(fs, mark, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, mark, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 		was := tree(t, mem, dataDir)
@@ -176,21 +176,21 @@ func TestForeignPanicMark(t *testing.T) {
 		o := forced(to(ts), "panic-mark")
 		o.Now = now
 		res := reset(t, fs, dataDir, o)
-		if ok, err := base.Exists(fs, mark); ok || err != nil {
+		if ok, err := fsys.Exists(fs, mark); ok || err != nil {
 			t.Errorf("mark %q: after the reset there is still a mark: %v", text, err)
 		}
-		if kept, err := base.ReadFile(fs, fs.PathJoin(res.Backup, engine.PanicMark)); err != nil ||
+		if kept, err := fsys.ReadFile(fs, fs.PathJoin(res.Backup, engine.PanicMark)); err != nil ||
 			string(kept) != text {
 			t.Errorf("mark %q: in the backup: %q, %v", text, kept, err)
 		}
 		s := open(t, fs, dataDir)
 		same(t, "rows", dump(t, s, mvcc.MaxTS), fixtures.ExpectAt(t, "single-levels", uint64(ts)))
 		closing(t, s)
-		if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
+		if _, err := undo.Undo(fs, dataDir, undo.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, "after undo, mark "+strconv.Quote(text), tree(t, mem, dataDir), was)
-		if _, err := backup.Discard(fs, dataDir, backup.Options{}); err != nil {
+		if _, err := undo.Discard(fs, dataDir, undo.Options{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -215,8 +215,8 @@ func TestUndoOneByOne(t *testing.T) {
 			t.Fatalf("%s: both plans are %s", name, res1.RepairID)
 		}
 		third := tree(t, mem, dataDir)
-		if _, err := backup.Undo(fs, dataDir,
-			backup.Options{RepairID: res1.RepairID}); !errors.Is(err, base.ErrPlanMismatch) {
+		if _, err := undo.Undo(fs, dataDir,
+			undo.Options{RepairID: res1.RepairID}); !errors.Is(err, errs.ErrPlanMismatch) {
 			t.Errorf("%s: undo of the older plan: %v", name, err)
 		}
 		fixtures.SameTree(t, name+": after the refused undo", tree(t, mem, dataDir), third)
@@ -224,8 +224,8 @@ func TestUndoOneByOne(t *testing.T) {
 			plan string
 			want map[string]string
 		}{{res2.RepairID, second}, {res1.RepairID, first}} {
-			if _, err := backup.Undo(fs, dataDir,
-				backup.Options{RepairID: step.plan}); err != nil {
+			if _, err := undo.Undo(fs, dataDir,
+				undo.Options{RepairID: step.plan}); err != nil {
 				t.Fatalf("%s: undo of %s: %v", name, step.plan, err)
 			}
 			fixtures.SameTree(t, name+": after undo", tree(t, mem, dataDir), step.want)

@@ -10,11 +10,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -129,7 +129,7 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 		t.Errorf("second reset: %v %+v, wrote %v", err, again, tried)
 	}
 
-	if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
+	if _, err := undo.Undo(fs, dataDir, undo.Options{}); err != nil {
 		t.Fatalf("undo: %v", err)
 	}
 	fixtures.SameTree(t, "files after undo", tree(t, mem, dataDir), b.tree)

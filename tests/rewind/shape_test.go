@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -102,7 +102,7 @@ func (sh shape) apply(t testing.TB, mem *vfs.MemFS) {
 type shaper struct {
 	shape
 	t    testing.TB
-	fs   base.FS
+	fs   fsys.FS
 	s    *scan.Store
 	c    rocks.Change
 	next uint64 // free file number
@@ -121,7 +121,7 @@ func (b *shaper) publish() {
 		db.State.Path); err != nil {
 		t.Fatal(err)
 	}
-	if err := base.WriteFileSync(b.fs, b.fs.PathJoin(db.Dir, "CURRENT"),
+	if err := fsys.WriteFileSync(b.fs, b.fs.PathJoin(db.Dir, "CURRENT"),
 		[]byte(manifest.ManifestName(after.Number)+"\n"), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -372,7 +372,7 @@ func (b *shaper) file(cf *rocks.CF, level int, recs []op, dels []ikey.RangeDel, 
 		o.Collectors = append(o.Collectors, sst.NewBlobCollector())
 	}
 	f, err := b.fs.Create(b.fs.PathJoin(b.s.DB.Dir, manifest.TableName(number)),
-		base.DiskWriteCategory)
+		fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}

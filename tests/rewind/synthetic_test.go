@@ -8,13 +8,14 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -118,7 +119,7 @@ func TestSharedLocks(t *testing.T) {
 }
 
 // knownFrom wants a store that the release before does not know, and this one does.
-func knownFrom(t *testing.T, fs base.FS, number string) {
+func knownFrom(t *testing.T, fs fsys.FS, number string) {
 	t.Helper()
 	for _, r := range []string{"8.5.5", number} {
 		target, err := check.NewTarget(fs, r, "", check.TargetPD{})
@@ -235,7 +236,7 @@ func TestFoldBesideIngestedFile(t *testing.T) {
 		closing(t, s)
 		res, err := tryReset(fs, dataDir, to(ts))
 		if common {
-			if !errors.Is(err, base.ErrPartial) {
+			if !errors.Is(err, errs.ErrPartial) {
 				t.Errorf("a version that contradicts itself: %+v, %v", res, err)
 			}
 			continue

@@ -8,12 +8,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -131,7 +131,7 @@ func TestVerifyFindsWhatIsWrong(t *testing.T) {
 // everything back.
 func TestOnDisk(t *testing.T) {
 	for _, name := range []string{"single-levels", "single-raftdb", "single-titan"} {
-		fs := base.NewOS()
+		fs := fsys.NewOS()
 		dir := fs.PathJoin(fixtures.Dir(t, name), "data")
 		was := tree(t, fs, dir)
 		at := named(t, name)[1]
@@ -170,7 +170,7 @@ func TestOnDisk(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 		fixtures.SameTree(t, name+": after the second reset", stamp(), after)
-		if _, err := backup.Undo(fs, dir, backup.Options{}); err != nil {
+		if _, err := undo.Undo(fs, dir, undo.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, name+": after undo", tree(t, fs, dir), was)

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -21,7 +21,7 @@ import (
 // the names that TiKV gives to received snapshots and uploads.
 func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "single-levels"))
-	table, err := base.ReadFile(fs, "/data/db/000162.sst")
+	table, err := fsys.ReadFile(fs, "/data/db/000162.sst")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 		}
 	}
 	for name, b := range files {
-		if err := base.WriteFileSync(fs, name, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, name, b, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,15 +62,15 @@ func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 	}
 	for name := range files {
 		gone := strings.Contains(name, "rev_2_") || strings.Contains(name, "/import/")
-		if ok, err := base.Exists(fs, name); err != nil || ok == gone {
+		if ok, err := fsys.Exists(fs, name); err != nil || ok == gone {
 			t.Errorf("%s: there %v, %v", name, ok, err)
 		}
 	}
-	if _, err := backup.Undo(fs, "/data", backup.Options{}); err != nil {
+	if _, err := undo.Undo(fs, "/data", undo.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range files {
-		if got, err := base.ReadFile(fs, name); err != nil || string(got) != string(want) {
+		if got, err := fsys.ReadFile(fs, name); err != nil || string(got) != string(want) {
 			t.Errorf("%s after undo: %d bytes, %v", name, len(got), err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -35,7 +35,7 @@ func (w *world) damage(t *testing.T, where string, words []string) {
 		return
 	}
 	if words[0] == "row" {
-		shop.ChangeRow(t, base.NewOS(), file)
+		shop.ChangeRow(t, fsys.NewOS(), file)
 		return
 	}
 	b, err := os.ReadFile(file)

@@ -13,13 +13,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -239,9 +239,9 @@ func Mem(t testing.TB) *vfs.MemFS {
 }
 
 // Write changes records of a stopped store, as no log entry does.
-func Write(t testing.TB, fs base.FS, dir string, change func(*scan.Store, *rocks.Overlay)) {
+func Write(t testing.TB, fs fsys.FS, dir string, change func(*scan.Store, *rocks.Overlay)) {
 	t.Helper()
-	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockExclusive})
 	must(t, err)
 	defer s.Close()
 	ov := s.DB.NewOverlay()
@@ -251,7 +251,7 @@ func Write(t testing.TB, fs base.FS, dir string, change func(*scan.Store, *rocks
 }
 
 // ChangeRow changes the last byte of the first row in a store.
-func ChangeRow(t testing.TB, fs base.FS, dir string) {
+func ChangeRow(t testing.TB, fs fsys.FS, dir string) {
 	t.Helper()
 	Write(t, fs, dir, func(s *scan.Store, ov *rocks.Overlay) {
 		in, err := s.DB.CF(scan.CFWrite).NewStream([]byte("zt"), []byte("zu"), nil)
@@ -273,7 +273,7 @@ func ChangeRow(t testing.TB, fs base.FS, dir string) {
 // Add adds the database to the store in /data.
 func Add(t testing.TB, mem *vfs.MemFS) {
 	t.Helper()
-	Write(t, base.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
+	Write(t, fsys.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
 		addTo(&writer{t, ov})
 	})
 }

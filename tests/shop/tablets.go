@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -19,7 +19,7 @@ import (
 func Tablets(t testing.TB) *vfs.MemFS {
 	t.Helper()
 	mem := Mem(t)
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	s, err := scan.Open(fs, "/data", scan.Options{})
 	must(t, err)
 	b := &raftlog.Batch{}
@@ -57,6 +57,6 @@ func Tablets(t testing.TB) *vfs.MemFS {
 	var log bytes.Buffer
 	_, _, err = raftlog.WriteLog(&log, 1, 1, b)
 	must(t, err)
-	must(t, base.WriteFileSync(fs, "/data/raft-engine/0000000000000001.raftlog", log.Bytes(), ""))
+	must(t, fsys.WriteFileSync(fs, "/data/raft-engine/0000000000000001.raftlog", log.Bytes(), ""))
 	return mem
 }

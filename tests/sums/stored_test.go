@@ -10,10 +10,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rowrestore"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -70,7 +72,7 @@ func (p pinned) add(h hash.Hash, result any, err error) {
 }
 
 func (p pinned) store(s *scan.Store) {
-	ctx, local := p.t.Context(), guard.Local{Store: s}
+	ctx, local := p.t.Context(), losscheck.Local{Store: s}
 	d, err := local.Describe(ctx)
 	if err != nil {
 		p.t.Fatal(err)
@@ -78,9 +80,10 @@ func (p pinned) store(s *scan.Store) {
 	middle := middleTS(p.t, local, d.Raw)
 	for _, x := range d.Replicas {
 		r, _ := s.Region(x.Region.ID)
-		p.replica(s, r, plan.Span{Start: x.Region.StartKey, End: x.Region.EndKey}, x.Last, middle)
+		p.replica(s, r, keyrange.Span{Start: x.Region.StartKey, End: x.Region.EndKey}, x.Last,
+			middle)
 	}
-	held, err := guard.Held(ctx, s, plan.Span{})
+	held, err := losscheck.Held(ctx, s, keyrange.Span{})
 	p.add(p.held, held, err)
 	for _, at := range []mvcc.TS{middle, mvcc.MaxTS} {
 		hashes, err := s.RegionHashes(ctx, at, func(id uint64) bool { return id%7 != 0 }, nil)
@@ -88,29 +91,32 @@ func (p pinned) store(s *scan.Store) {
 	}
 }
 
-func (p pinned) replica(s *scan.Store, r scan.Region, span plan.Span, last uint64, middle mvcc.TS) {
-	spans := []plan.Span{span}
-	for _, q := range []plan.ReplicaQuery{{}, {SafePoint: middle}, {Since: middle, NoValues: true},
+func (p pinned) replica(s *scan.Store, r scan.Region, span keyrange.Span, last uint64,
+	middle mvcc.TS) {
+	spans := []keyrange.Span{span}
+	for _, q := range []report.ReplicaQuery{{}, {SafePoint: middle},
+		{Since: middle, NoValues: true},
 		{OnlyLocks: true}} {
 		q.Spans, q.Last = spans, last
-		sums, err := rows.ReplicaSums(s, r, q)
+		sums, err := rowrestore.ReplicaSums(s, r, q)
 		p.add(p.replicaSums, sums, err)
 	}
-	sums, err := rows.RecordSums(s, r, plan.ReplicaQuery{Spans: spans, Last: last})
+	sums, err := rowrestore.RecordSums(s, r, report.ReplicaQuery{Spans: spans, Last: last})
 	p.add(p.replicaSums, sums, err)
-	sums, err = rows.Sums(s, plan.SumsQuery{Spans: spans, Resolved: middle})
+	sums, err = rowrestore.Sums(s, report.SumsQuery{Spans: spans, Resolved: middle})
 	p.add(p.rowSums, sums, err)
-	sums[0].Sum = plan.Fingerprint{1}
-	sent, err := rows.Differing(s, r, plan.DiffQuery{Spans: spans, Sums: sums, Resolved: middle})
+	sums[0].Sum = replicastate.Fingerprint{1}
+	sent, err := rowrestore.Differing(s, r, report.DiffQuery{Spans: spans, Sums: sums,
+		Resolved: middle})
 	p.add(p.rowSums, sent, err)
 }
 
 // middleTS returns a time with versions before and after it.
-func middleTS(t *testing.T, l guard.Local, raw plan.RawForm) mvcc.TS {
+func middleTS(t *testing.T, l losscheck.Local, raw report.RawForm) mvcc.TS {
 	var all []mvcc.TS
-	q := plan.RowQuery{Raw: raw, Until: mvcc.MaxTS,
-		Ranges: []plan.RowRange{{History: true, Raw: raw == plan.RawVersioned}}}
-	if err := l.Rows(t.Context(), q, func(x plan.Row) error {
+	q := report.RowQuery{Raw: raw, Until: mvcc.MaxTS,
+		Ranges: []report.RowRange{{History: true, Raw: raw == report.RawVersioned}}}
+	if err := l.Rows(t.Context(), q, func(x report.Row) error {
 		for _, v := range x.Versions {
 			all = append(all, v.Commit)
 		}

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -42,7 +42,7 @@ func Write(ctx context.Context, v *scan.View, w io.Writer, o Options) (res Resul
 		value, bad := rows.Value()
 		if bad != nil {
 			res.Bad, err = res.Bad+1, cmp.Or(err, bad)
-			if !errors.Is(bad, base.ErrCorrupt) {
+			if !errors.Is(bad, errs.ErrCorrupt) {
 				break
 			}
 			if o.Bad != nil {

@@ -11,22 +11,21 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 func open(t *testing.T, name, dir string) *scan.Store {
 	t.Helper()
 	s, err := scan.Open(fixtures.Disk(fixtures.Mem(t, name)), dir, scan.Options{})
 	if err != nil {
-		t.Fatalf("%s %s: %v\nnext: %s", name, dir, err, base.Next(err))
+		t.Fatalf("%s %s: %v\nnext: %s", name, dir, err, errs.Next(err))
 	}
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
@@ -231,11 +230,11 @@ func TestDumpGoesOnBehindMissingValues(t *testing.T) {
 	res, err := viewdump.Write(context.Background(), v, &b,
 		viewdump.Options{Bad: func(err error) {
 			bad++
-			if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), "key ") {
+			if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(err.Error(), "key ") {
 				t.Errorf("%v", err)
 			}
 		}})
-	if !errors.Is(err, base.ErrCorrupt) || base.Next(err) == "" || bad == 0 ||
+	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) == "" || bad == 0 ||
 		int64(bad) != res.Bad {
 		t.Errorf("%v, %d bad, %+v", err, bad, res)
 	}
@@ -265,7 +264,7 @@ func TestDumpInterrupted(t *testing.T) {
 	cancel()
 	var b bytes.Buffer
 	if res, err := viewdump.Write(ctx, v, &b, viewdump.Options{}); !errors.Is(err,
-		base.ErrInterrupted) {
+		errs.ErrInterrupted) {
 		t.Errorf("%+v, %v", res, err)
 	}
 }

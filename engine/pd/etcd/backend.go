@@ -10,7 +10,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd/bolt"
 )
 
@@ -47,7 +48,7 @@ func decodeRevision(b []byte) (r revision, ok bool) {
 
 // ReadBackend reads one database file alone: a member's snap/db, or a file that "etcdctl snapshot
 // save" wrote. It takes no lock. Errors: ErrCorrupt, ErrUnsupported, ErrIO.
-func ReadBackend(fs base.FS, path string, opt Options) (*State, error) {
+func ReadBackend(fs fsys.FS, path string, opt Options) (*State, error) {
 	f, err := bolt.Open(fs, path)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func ReadBackend(fs base.FS, path string, opt Options) (*State, error) {
 	}
 	// A database that was made and never committed to has nothing in it.
 	if !r.hasIndex && len(r.live) > 0 {
-		return nil, base.Corruptf(path, 0, "bucket meta has no consistent_index: which entries "+
+		return nil, errs.Corruptf(path, 0, "bucket meta has no consistent_index: which entries "+
 			"are in the file is not known")
 	}
 	for _, k := range slices.Sorted(maps.Keys(r.live)) {
@@ -91,7 +92,7 @@ func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) er
 	case "members":
 		var m Member
 		if err := json.Unmarshal(value, &m); err != nil {
-			return base.Corruptf(r.Backend, at, "bucket members: %q: %v", key, err)
+			return errs.Corruptf(r.Backend, at, "bucket members: %q: %v", key, err)
 		}
 		r.Members = append(r.Members, m)
 	case "members_removed":
@@ -101,7 +102,7 @@ func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) er
 	case "alarm":
 		a, err := decodeAlarm(key)
 		if err != nil {
-			return base.Corruptf(r.Backend, at, "bucket alarm: %v", err)
+			return errs.Corruptf(r.Backend, at, "bucket alarm: %v", err)
 		}
 		r.alarms = append(r.alarms, a)
 	case "cluster":
@@ -117,19 +118,19 @@ func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) er
 func (r *backendReader) addKeyRecord(key, value []byte, at int64) error {
 	rev, ok := decodeRevision(key)
 	if !ok {
-		return base.Corruptf(r.Backend, at, "bucket key: %X is no revision", key[:min(len(key),
+		return errs.Corruptf(r.Backend, at, "bucket key: %X is no revision", key[:min(len(key),
 			64)])
 	}
 	kv, err := decodeKeyValue(value)
 	if err != nil {
-		return base.Corruptf(r.Backend, at, "revision %d.%d: %v", rev.main, rev.sub, err)
+		return errs.Corruptf(r.Backend, at, "revision %d.%d: %v", rev.main, rev.sub, err)
 	}
 	plausible := kv.Mod == rev.main && 0 < kv.Create && kv.Create <= kv.Mod && kv.Version > 0
 	switch {
 	case len(kv.Key) == 0:
-		return base.Corruptf(r.Backend, at, "revision %d.%d has no key", rev.main, rev.sub)
+		return errs.Corruptf(r.Backend, at, "revision %d.%d has no key", rev.main, rev.sub)
 	case !rev.tombstone && !plausible:
-		return base.Corruptf(r.Backend, at,
+		return errs.Corruptf(r.Backend, at,
 			"revision %d.%d of key %q says create %d, mod %d, version %d", rev.main, rev.sub,
 			kv.Key, kv.Create, kv.Mod, kv.Version)
 	}
@@ -151,14 +152,14 @@ func (r *backendReader) addMetaRecord(key string, value []byte, at int64) error 
 	switch key {
 	case "consistent_index":
 		if len(value) != 8 {
-			return base.Corruptf(r.Backend, at, "bucket meta: %s has %d bytes", key, len(value))
+			return errs.Corruptf(r.Backend, at, "bucket meta: %s has %d bytes", key, len(value))
 		}
 		r.Index, r.hasIndex = binary.BigEndian.Uint64(value), true
 	case "finishedCompactRev", "scheduledCompactRev":
 		// A deletion that compaction has removed may have been the last revision.
 		rev, ok := decodeRevision(value)
 		if !ok {
-			return base.Corruptf(r.Backend, at, "bucket meta: %s is %X", key,
+			return errs.Corruptf(r.Backend, at, "bucket meta: %s is %X", key,
 				value[:min(len(value), 64)])
 		}
 		r.Revision = max(r.Revision, rev.main)

@@ -1,6 +1,6 @@
 package etcd
 
-import "github.com/tikv-repair/tikv-repair/engine/base"
+import "github.com/tikv-repair/tikv-repair/engine/fsys"
 
 // logEnd is how the log of a member ends.
 type logEnd struct {
@@ -10,7 +10,7 @@ type logEnd struct {
 }
 
 // readLogEnd reads the write-ahead log, and returns its last hard state, entry index and record.
-func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
+func readLogEnd(fs fsys.FS, memberDir string) (end logEnd, _ error) {
 	log, err := listSegments(fs, memberDir)
 	if err != nil {
 		return end, err
@@ -39,12 +39,12 @@ func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
 // and leave their writes in the database. A member that joins later would replay the log without
 // these entries, and have other revisions for ever. etcd 3.5.22 and later raise the index
 // themselves.
-func CommitApplied(fs base.FS, memberDir string) error {
+func CommitApplied(fs fsys.FS, memberDir string) error {
 	end, err := readLogEnd(fs, memberDir)
 	if err != nil || end.commit >= end.index {
 		return err
 	}
-	held, err := Lock(fs, memberDir, base.LockShared) // it fails while the member runs
+	held, err := Lock(fs, memberDir, fsys.LockShared) // it fails while the member runs
 	if err != nil {
 		return err
 	}
@@ -58,13 +58,13 @@ func CommitApplied(fs base.FS, memberDir string) error {
 
 // writeCommit appends a hard state with this commit index to the log, by replacing the segment file
 // that has the last record.
-func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
-	segment, err := base.ReadFile(fs, e.last.path)
+func (e logEnd) writeCommit(fs fsys.FS, commit uint64) error {
+	segment, err := fsys.ReadFile(fs, e.last.path)
 	if err != nil {
 		return err
 	}
 	// What follows the last record is zeros, or a torn record that etcd would cut off.
 	w := logWriter{segment: segment[:e.last.end], sum: e.last.sum}
 	w.add(recordState, encodeNumbers(e.term, e.vote, commit))
-	return base.ReplaceFile(fs, e.last.path, ".tmp", w.segment, e.last.path)
+	return fsys.ReplaceFile(fs, e.last.path, ".tmp", w.segment, e.last.path)
 }

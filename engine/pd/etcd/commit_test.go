@@ -3,7 +3,7 @@ package etcd
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -16,7 +16,7 @@ func TestCommitApplied(t *testing.T) {
 		}
 	}
 	for lag := range uint64(3) {
-		fs := base.NewMem(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()))
+		fs := fsys.NewMem(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()))
 		db, err := Open(fs, dir, Options{})
 		must(err)
 		before, err := readLogEnd(fs, dir)

@@ -10,7 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	bbolt "go.etcd.io/bbolt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Any segment gives records or an error of a known class.
@@ -18,12 +19,12 @@ func FuzzLog(f *testing.F) {
 	f.Add(small(f)[firstSegment][:2048])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		mem := vfs.NewMem()
-		fs := base.NewMem(mem)
-		if err := base.WriteFileSync(fs, "/0.wal", data, ""); err != nil {
+		fs := fsys.NewMem(mem)
+		if err := fsys.WriteFileSync(fs, "/0.wal", data, ""); err != nil {
 			t.Fatal(err)
 		}
 		err := readLog(fs, []segment{{path: "/0.wal"}}, func(record) error { return nil })
-		if err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Fatal(err)
 		}
 	})
@@ -32,7 +33,7 @@ func FuzzLog(f *testing.F) {
 // oneFile is a file system with one file and no state: with MemFS the fuzzer finds its own inputs
 // hard to repeat.
 type oneFile struct {
-	base.FS
+	fsys.FS
 	content []byte
 }
 
@@ -88,7 +89,7 @@ func FuzzBackend(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := ReadBackend(oneFile{content: data}, "/db", Options{})
 		if err != nil {
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Errorf("%v", err)
 			}
 			return

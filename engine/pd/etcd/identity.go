@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // identify finds out which member this is. Nothing but the log says so, in the first record of each
 // segment. A damaged or missing log is no error: then the ids stay 0, unless there is only one
 // member.
-func (s *State) identify(fs base.FS) error {
+func (s *State) identify(fs fsys.FS) error {
 	all, err := listSegments(fs, s.Dir)
 	if err != nil {
 		return err
@@ -24,7 +25,7 @@ func (s *State) identify(fs base.FS) error {
 			}
 			return io.EOF // stops readLog after the first record
 		})
-		if errors.Is(err, base.ErrIO) {
+		if errors.Is(err, errs.ErrIO) {
 			return err
 		}
 		if s.MemberID != 0 {
@@ -39,8 +40,8 @@ func (s *State) identify(fs base.FS) error {
 
 // walFiles returns the names of the log's segments (*.wal) and of the preallocated next ones
 // (*.tmp). It returns none if dir does not exist.
-func walFiles(fs base.FS, dir string) ([]string, error) {
-	if there, err := base.Exists(fs, dir); err != nil || !there {
+func walFiles(fs fsys.FS, dir string) ([]string, error) {
+	if there, err := fsys.Exists(fs, dir); err != nil || !there {
 		return nil, err
 	}
 	names, err := list(fs, dir)

@@ -3,8 +3,9 @@ package etcd
 import (
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Lock takes every lock that a running etcd would hold, all or none: flock(2) on snap/db (bbolt),
@@ -15,15 +16,15 @@ import (
 //
 // If etcd starts meanwhile, it waits for the lock on db. So the directory does not change while it
 // is read.
-func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) {
-	l := new(base.Held)
+func Lock(fs fsys.FS, memberDir string, mode fsys.LockMode) (*fsys.Held, error) {
+	l := new(fsys.Held)
 	// take adds one lock to l. If that fails, it releases all locks of l.
-	take := func(path string, kind base.LockKind) error {
+	take := func(path string, kind fsys.LockKind) error {
 		c, err := fs.LockFile(path, kind, mode)
 		if err != nil {
-			var e *base.Error
-			if errors.As(err, &e) && e.Class == base.ErrInUse {
-				e.Advice = advice.Words("stop pd-server (and any etcd tool) on this directory, " +
+			var e *errs.Error
+			if errors.As(err, &e) && e.Class == errs.ErrInUse {
+				e.Advice = hint.Words("stop pd-server (and any etcd tool) on this directory, " +
 					"then run the command again")
 			}
 			return errors.Join(err, l.Close())
@@ -32,12 +33,12 @@ func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) 
 		return nil
 	}
 	db := fs.PathJoin(memberDir, snapDir, dbName)
-	there, err := base.Exists(fs, db)
+	there, err := fsys.Exists(fs, db)
 	if err != nil {
 		return nil, err
 	}
 	if there {
-		if err := take(db, base.Flock); err != nil {
+		if err := take(db, fsys.Flock); err != nil {
 			return nil, err
 		}
 	}
@@ -50,12 +51,12 @@ func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) 
 		path := fs.PathJoin(wal, n)
 		st, err := fs.Stat(path)
 		if err != nil {
-			return nil, errors.Join(base.IO("stat", path, err), l.Close())
+			return nil, errors.Join(errs.IO("stat", path, err), l.Close())
 		}
 		if st.IsDir() {
 			continue
 		}
-		if err := take(path, base.Fcntl); err != nil {
+		if err := take(path, fsys.Fcntl); err != nil {
 			return nil, err
 		}
 	}

@@ -10,7 +10,8 @@ import (
 
 	bbolt "go.etcd.io/bbolt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // disk puts the files on this machine's disk and returns the member directory.
@@ -29,14 +30,14 @@ func (f files) disk(t *testing.T) string {
 // directory is touched by reading.
 func TestInUse(t *testing.T) {
 	dir := small(t).disk(t)
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	refused := func(what string) {
 		t.Helper()
 		_, err := Open(fs, dir, Options{})
-		if !errors.Is(err, base.ErrInUse) ||
+		if !errors.Is(err, errs.ErrInUse) ||
 			!strings.Contains(err.Error(), fmt.Sprintf("process %d", os.Getpid())) ||
-			!strings.Contains(base.Next(err), "stop pd-server") {
-			t.Errorf("%s: %v; next: %s", what, err, base.Next(err))
+			!strings.Contains(errs.Next(err), "stop pd-server") {
+			t.Errorf("%s: %v; next: %s", what, err, errs.Next(err))
 		}
 	}
 	db, err := bbolt.Open(filepath.Join(dir, "snap", "db"), 0o600, nil)
@@ -44,13 +45,13 @@ func TestInUse(t *testing.T) {
 	refused("bbolt has db open")
 	must(t, db.Close())
 	for _, name := range []string{"0000000000000002-0000000000000108.wal", "0.tmp"} {
-		c, err := fs.LockFile(filepath.Join(dir, "wal", name), base.Fcntl, base.LockExclusive)
+		c, err := fs.LockFile(filepath.Join(dir, "wal", name), fsys.Fcntl, fsys.LockExclusive)
 		must(t, err)
 		refused(name + " is locked")
 		must(t, c.Close())
 	}
 	// All locks were given back, and ours do not stand in our own way.
-	locks, err := Lock(fs, dir, base.LockExclusive)
+	locks, err := Lock(fs, dir, fsys.LockExclusive)
 	must(t, err)
 	refused("we ourselves hold the directory")
 	_, err = Open(fs, dir, Options{Locked: true})
@@ -71,7 +72,7 @@ func TestReadingTouchesNothing(t *testing.T) {
 		return b.String()
 	}
 	before := stamps()
-	_, err := Open(base.NewOS(), dir, Options{})
+	_, err := Open(fsys.NewOS(), dir, Options{})
 	must(t, err)
 	if after := stamps(); after != before {
 		t.Errorf("before\n%s\nafter\n%s", before, after)
@@ -92,9 +93,9 @@ func TestNotAMemberDirectory(t *testing.T) {
 		{filepath.Join(dir, "snap"), "data-dir"},
 		{filepath.Join(dir, "none"), "data-dir"},
 	} {
-		_, err := Open(base.NewOS(), c.dir, Options{})
-		if !errors.Is(err, base.ErrNotStore) || !strings.Contains(base.Next(err), c.next) {
-			t.Errorf("%s: %v; next: %s", c.dir, err, base.Next(err))
+		_, err := Open(fsys.NewOS(), c.dir, Options{})
+		if !errors.Is(err, errs.ErrNotStore) || !strings.Contains(errs.Next(err), c.next) {
+			t.Errorf("%s: %v; next: %s", c.dir, err, errs.Next(err))
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Attributes are what a member tells the others when it starts.
@@ -35,7 +35,7 @@ const maxAttributesLen = 1300
 
 // Published returns the last attributes of each member that the log or a snapshot of memberDir has.
 // What cannot be read is left out.
-func Published(fs base.FS, memberDir string) map[uint64]Attributes {
+func Published(fs fsys.FS, memberDir string) map[uint64]Attributes {
 	out := map[uint64]Attributes{}
 	for _, part := range []string{snapDir, walDir} { // the log is newer
 		dir := fs.PathJoin(memberDir, part)
@@ -54,7 +54,7 @@ func Published(fs base.FS, memberDir string) map[uint64]Attributes {
 
 // searchAttributes searches the bytes of one file for the attributes of members, and puts them into
 // out. It reads overlapping pieces, so that it also finds a match across their border.
-func searchAttributes(fs base.FS, path string, out map[uint64]Attributes) {
+func searchAttributes(fs fsys.FS, path string, out map[uint64]Attributes) {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return

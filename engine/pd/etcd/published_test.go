@@ -7,19 +7,19 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // The last attributes count, the log before the snapshots, also where a block of reading ends. A
 // member whose attributes are lost does not get those of the next.
 func TestPublished(t *testing.T) {
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	write := func(name, text string) {
 		t.Helper()
 		if err := fs.MkdirAll(fs.PathDir(name), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := base.WriteFileSync(fs, name, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, name, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd/bolt"
 )
 
@@ -30,7 +30,7 @@ const restoredTerm = 1
 // Restore writes the member directory dir for the only member of a new etcd cluster. The member
 // gets the keys of from that have no lease, with the changes as one more revision. It gets neither
 // older revisions nor alarms.
-func Restore(fs base.FS, dir string, from *State, self Member, changes []Change) error {
+func Restore(fs fsys.FS, dir string, from *State, self Member, changes []Change) error {
 	snapshot := fmt.Sprintf("%016x-%016x.snap", restoredTerm, from.Index)
 	for _, file := range []struct {
 		dir, name string
@@ -41,15 +41,15 @@ func Restore(fs base.FS, dir string, from *State, self Member, changes []Change)
 		{walDir, fmt.Sprintf("%016x-%016x.wal", 0, 0), encodeLog(from.Index, self.ID)},
 	} {
 		parent := fs.PathJoin(dir, file.dir)
-		if err := base.MakeDir(fs, parent); err != nil {
+		if err := fsys.MakeDir(fs, parent); err != nil {
 			return err
 		}
-		err := base.WriteFileSync(fs, fs.PathJoin(parent, file.name), file.content, from.Backend)
-		if err := cmp.Or(err, base.SyncDir(fs, parent)); err != nil {
+		err := fsys.WriteFileSync(fs, fs.PathJoin(parent, file.name), file.content, from.Backend)
+		if err := cmp.Or(err, fsys.SyncDir(fs, parent)); err != nil {
 			return err
 		}
 	}
-	return base.SyncDir(fs, dir)
+	return fsys.SyncDir(fs, dir)
 }
 
 // applyChanges returns the keys of the restored member.

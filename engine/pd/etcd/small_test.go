@@ -12,7 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 func must(tb testing.TB, err error) {
@@ -51,13 +52,13 @@ const (
 )
 
 // mem puts the files into memory.
-func (f files) mem(tb testing.TB) base.FS {
+func (f files) mem(tb testing.TB) fsys.FS {
 	tb.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	must(tb, fs.MkdirAll(memberDir+"/snap", 0o755))
 	for name, content := range f {
 		must(tb, fs.MkdirAll(fs.PathDir(memberDir+"/"+name), 0o755))
-		must(tb, base.WriteFileSync(fs, memberDir+"/"+name, content, ""))
+		must(tb, fsys.WriteFileSync(fs, memberDir+"/"+name, content, ""))
 	}
 	return fs
 }
@@ -150,8 +151,8 @@ func TestMissingParts(t *testing.T) {
 		{"a leader has sent a database, and ours is gone",
 			f.with(sent, f[database]).with(database, nil), smallCluster, 0, nil},
 		{"what a leader has sent is damaged", f.with(sent, []byte("x")), smallCluster, 1, nil},
-		{"the database is damaged", f.with(database, []byte("x")), 0, 0, base.ErrCorrupt},
-		{"nothing", files{}, 0, 0, base.ErrNotStore},
+		{"the database is damaged", f.with(database, []byte("x")), 0, 0, errs.ErrCorrupt},
+		{"nothing", files{}, 0, 0, errs.ErrNotStore},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s, err := Open(c.files.mem(t), memberDir, Options{})
@@ -178,7 +179,7 @@ func TestCut(t *testing.T) {
 		if err == nil && render(s) != want(t) {
 			t.Errorf("cut at %d: damage %v, and other content", n, s.Damage)
 		}
-		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if err != nil && !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Errorf("cut at %d: %v", n, err)
 		}
 	}

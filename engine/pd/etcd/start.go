@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Start is the outcome of etcd's start on a member directory. All its errors have class ErrCorrupt.
@@ -35,7 +36,7 @@ const ownEntries = 2
 // and writes nothing. The caller holds the locks. known is the result of Open, or nil. badKey is
 // damage that the caller has found in its keys, or nil. An error means that a file could not be
 // read.
-func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start, error) {
+func Simulate(fs fsys.FS, memberDir string, known *State, badKey error) (*Start, error) {
 	log, err := listSegments(fs, memberDir)
 	if err != nil {
 		return nil, err
@@ -43,7 +44,7 @@ func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start,
 	all := simulation{fs: fs, dir: memberDir, snap: fs.PathJoin(memberDir, snapDir), log: log,
 		known: known, badKey: badKey}
 	start, fails := all.run()
-	if !errors.Is(fails, base.ErrCorrupt) {
+	if !errors.Is(fails, errs.ErrCorrupt) {
 		return start, fails
 	}
 	// The start fails. Try it without the oldest segments, which etcd reads but may not need. Then
@@ -62,7 +63,7 @@ func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start,
 		if start, err := s.run(); err == nil {
 			start.Fails, start.Passed = fails, nil
 			return start, nil
-		} else if !errors.Is(err, base.ErrCorrupt) {
+		} else if !errors.Is(err, errs.ErrCorrupt) {
 			return nil, err
 		}
 	}
@@ -72,7 +73,7 @@ func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start,
 // simulation is one simulated start of etcd, possibly without some files. run fills Start.
 type simulation struct {
 	Start
-	fs        base.FS
+	fs        fsys.FS
 	dir, snap string
 	// log has the segments that this start sees. Simulate leaves out the oldest ones in later
 	// tries.
@@ -92,7 +93,7 @@ type position struct{ index, term uint64 }
 // an error of class ErrCorrupt if the start fails.
 func (s simulation) run() (*Start, error) {
 	if len(s.log) == 0 {
-		return nil, base.Corruptf(s.fs.PathJoin(s.dir, walDir), 0, "etcd's log is missing")
+		return nil, errs.Corruptf(s.fs.PathJoin(s.dir, walDir), 0, "etcd's log is missing")
 	}
 	from, db := position{}, cmp.Or(s.known, new(State))
 	if !s.logOnly {
@@ -113,7 +114,7 @@ func (s simulation) run() (*Start, error) {
 	}
 	for _, a := range slices.SortedFunc(maps.Keys(alarms), alarm.compare) {
 		if a.kind != alarmNoSpace {
-			return nil, base.Corruptf(s.dir, 0, "etcd has raised the alarm CORRUPT for member %x",
+			return nil, errs.Corruptf(s.dir, 0, "etcd has raised the alarm CORRUPT for member %x",
 				a.member)
 		}
 		s.Alarms = append(s.Alarms, a.member)
@@ -143,7 +144,7 @@ func (s *simulation) listedSnapshots() ([]position, error) {
 // newestSnapshot returns the position of the newest listed snapshot that has a sound file; zero if
 // there is none.
 func (s *simulation) newestSnapshot(listed []position) (position, error) {
-	if there, err := base.Exists(s.fs, s.snap); err != nil || !there {
+	if there, err := fsys.Exists(s.fs, s.snap); err != nil || !there {
 		return position{}, err
 	}
 	names, err := list(s.fs, s.snap)
@@ -155,12 +156,12 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 			continue
 		}
 		path := s.fs.PathJoin(s.snap, name)
-		b, err := base.ReadFile(s.fs, path)
+		b, err := fsys.ReadFile(s.fs, path)
 		if err != nil {
 			return position{}, err
 		}
 		if p, tree, ok := decodeSnapshot(b); !ok {
-			s.Passed = append(s.Passed, base.Corruptf(path, 0, "the checksum does not match"))
+			s.Passed = append(s.Passed, errs.Corruptf(path, 0, "the checksum does not match"))
 		} else if slices.Contains(listed, p) {
 			s.urls.readSnapshot(tree)
 			return p, nil
@@ -206,11 +207,11 @@ func (s *simulation) chooseDatabase(from position) (*State, error) {
 	case err != nil:
 		return nil, err
 	case db == nil && from.index == 0:
-		s.Passed = append(s.Passed, base.Corruptf(path, 0, "the database is missing or empty, "+
+		s.Passed = append(s.Passed, errs.Corruptf(path, 0, "the database is missing or empty, "+
 			"and etcd builds it again from its log"))
 		return new(State), nil
 	case db == nil:
-		return nil, base.Corruptf(path, 0, "the database is missing or empty")
+		return nil, errs.Corruptf(path, 0, "the database is missing or empty")
 	case db.Index < from.index: // etcd takes the database that the leader has sent
 		sent, err := s.readDatabase(s.fs.PathJoin(s.snap,
 			fmt.Sprintf("%016x%s", from.index, sentSuffix)))
@@ -218,7 +219,7 @@ func (s *simulation) chooseDatabase(from position) (*State, error) {
 			return nil, err
 		}
 		if sent == nil {
-			return nil, base.Corruptf(path, 0, "the database ends at entry %d, before the "+
+			return nil, errs.Corruptf(path, 0, "the database ends at entry %d, before the "+
 				"snapshot of entry %d", db.Index, from.index)
 		}
 		db = sent
@@ -232,12 +233,12 @@ func (s *simulation) readDatabase(path string) (*State, error) {
 	if s.known != nil && s.known.Backend == path {
 		return s.known, s.badKey
 	}
-	if there, err := base.Exists(s.fs, path); err != nil || !there {
+	if there, err := fsys.Exists(s.fs, path); err != nil || !there {
 		return nil, err
 	}
 	st, err := s.fs.Stat(path)
 	if err != nil {
-		return nil, base.IO("stat", path, err)
+		return nil, errs.IO("stat", path, err)
 	}
 	if st.Size() == 0 {
 		return nil, nil
@@ -255,12 +256,12 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	}
 	dir := s.fs.PathJoin(s.dir, walDir)
 	if log[0].first > from.index {
-		return nil, base.Corruptf(dir, 0, "the log begins at entry %d, and no snapshot in %s "+
+		return nil, errs.Corruptf(dir, 0, "the log begins at entry %d, and no snapshot in %s "+
 			"reaches it", log[0].first, s.snap)
 	}
 	for i := 1; i < len(log); i++ {
 		if before := log[i-1].seq; before != 0 && log[i].seq != before+1 {
-			return nil, base.Corruptf(dir, 0, "segment %x is missing", before+1)
+			return nil, errs.Corruptf(dir, 0, "segment %x is missing", before+1)
 		}
 	}
 	// Start with the alarms of the database, and apply the entries that it has not applied yet.
@@ -272,7 +273,7 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	err := readLog(s.fs, log, func(r record) error {
 		n, data, err := decodeFields(r.data, fieldEntryData)
 		if err != nil || r.kind < recordMetadata || r.kind > recordSnapshot {
-			return base.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)
+			return errs.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)
 		}
 		switch r.kind {
 		case recordState:
@@ -283,7 +284,7 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 				return nil // the snapshot covers this entry
 			}
 			if index > last+1 {
-				return base.Corruptf(r.path, r.at, "entry %d follows entry %d", index, last)
+				return errs.Corruptf(r.path, r.at, "entry %d follows entry %d", index, last)
 			}
 			last = index
 			s.urls.readEntry(index, n[fieldEntryType], data)
@@ -297,13 +298,13 @@ func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	case err != nil:
 		return nil, err
 	case commit > last:
-		return nil, base.Corruptf(dir, 0, "the log ends at entry %d, but entry %d is committed",
+		return nil, errs.Corruptf(dir, 0, "the log ends at entry %d, but entry %d is committed",
 			last, commit)
 	case last+ownEntries < db.Index:
-		return nil, base.Corruptf(dir, 0, "the log ends at entry %d, but the database has applied "+
+		return nil, errs.Corruptf(dir, 0, "the log ends at entry %d, but the database has applied "+
 			"entry %d", last, db.Index)
 	case last == 0:
-		return nil, base.Corruptf(dir, 0, "the log has no entry")
+		return nil, errs.Corruptf(dir, 0, "the log has no entry")
 	}
 	s.Members = s.urls.apply(db.Members, max(commit, db.Index))
 	return alarms, nil

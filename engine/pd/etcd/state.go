@@ -14,8 +14,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // KV is one key at one revision.
@@ -62,7 +63,7 @@ type State struct {
 	Removed []uint64 // the ids of former members
 
 	// Damage lists the read errors after which the other data was still usable. Each is of
-	// class base.ErrCorrupt.
+	// class errs.ErrCorrupt.
 	Damage []error
 
 	// alarms are the raised alarms in the database. ReadBackend sets them, for Simulate.
@@ -98,12 +99,12 @@ const (
 // Open reads the member directory (<PD's data-dir>/member) of a stopped PD. It writes nothing.
 // While it reads it holds shared locks, see Lock. Errors: ErrNotStore, ErrInUse with the process
 // that holds the directory, ErrCorrupt when the database is unreadable, ErrUnsupported, ErrIO.
-func Open(fs base.FS, memberDir string, opt Options) (*State, error) {
+func Open(fs fsys.FS, memberDir string, opt Options) (*State, error) {
 	if err := checkDir(fs, memberDir); err != nil {
 		return nil, err
 	}
 	if !opt.Locked {
-		locks, err := Lock(fs, memberDir, base.LockShared)
+		locks, err := Lock(fs, memberDir, fsys.LockShared)
 		if err != nil {
 			return nil, err
 		}
@@ -120,7 +121,7 @@ func Open(fs base.FS, memberDir string, opt Options) (*State, error) {
 // readNewest reads the member's own database, and those that a leader has sent but etcd has not
 // installed yet. It returns the one with the highest index, and adds the errors of corrupt ones to
 // its Damage.
-func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
+func readNewest(fs fsys.FS, memberDir string, opt Options) (*State, error) {
 	dir := fs.PathJoin(memberDir, snapDir)
 	names, err := list(fs, dir)
 	if err != nil {
@@ -134,7 +135,7 @@ func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
 		}
 		s, err := ReadBackend(fs, fs.PathJoin(dir, n), opt)
 		switch {
-		case errors.Is(err, base.ErrCorrupt):
+		case errors.Is(err, errs.ErrCorrupt):
 			damage = append(damage, err)
 		case err != nil:
 			return nil, err
@@ -149,33 +150,33 @@ func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
 	if len(damage) > 0 {
 		return nil, damage[0]
 	}
-	return nil, &base.Error{Class: base.ErrNotStore, Op: "open PD's etcd", Path: memberDir,
+	return nil, &errs.Error{Class: errs.ErrNotStore, Op: "open PD's etcd", Path: memberDir,
 		Reason: "there is no database (snap/db)",
-		Advice: advice.Words("name PD's data directory as it was when PD was stopped")}
+		Advice: hint.Words("name PD's data directory as it was when PD was stopped")}
 }
 
 // checkDir returns an error of class ErrNotStore if dir has no snap/, and so is no member
 // directory.
-func checkDir(fs base.FS, dir string) error {
-	there, err := base.Exists(fs, fs.PathJoin(dir, snapDir))
+func checkDir(fs fsys.FS, dir string) error {
+	there, err := fsys.Exists(fs, fs.PathJoin(dir, snapDir))
 	if there || err != nil {
 		return err
 	}
-	e := &base.Error{Class: base.ErrNotStore, Op: "open PD's etcd", Path: dir,
+	e := &errs.Error{Class: errs.ErrNotStore, Op: "open PD's etcd", Path: dir,
 		Reason: "there is no " + snapDir + "/ in it",
-		Advice: advice.Words("name PD's data directory (data-dir) as it was when PD was stopped")}
-	if in, err := base.Exists(fs, fs.PathJoin(dir, "member", snapDir)); err == nil && in {
+		Advice: hint.Words("name PD's data directory (data-dir) as it was when PD was stopped")}
+	if in, err := fsys.Exists(fs, fs.PathJoin(dir, "member", snapDir)); err == nil && in {
 		e.Reason = "the etcd member directory is member/ below it"
-		e.Advice = advice.Words("name " + fs.PathJoin(dir, "member") + " instead")
+		e.Advice = hint.Words("name " + fs.PathJoin(dir, "member") + " instead")
 	}
 	return e
 }
 
 // list returns the sorted names in dir.
-func list(fs base.FS, dir string) ([]string, error) {
+func list(fs fsys.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	for i, n := range names {
 		names[i] = strings.TrimSuffix(n, "/")

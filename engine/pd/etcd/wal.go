@@ -12,7 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // The write-ahead log is a series of segments of records (etcd v3.5.15 server/wal/wal.go,
@@ -53,7 +54,7 @@ type segment struct {
 }
 
 // listSegments lists the log in order. It is empty if there is no such directory.
-func listSegments(fs base.FS, memberDir string) ([]segment, error) {
+func listSegments(fs fsys.FS, memberDir string) ([]segment, error) {
 	dir := fs.PathJoin(memberDir, walDir)
 	names, err := walFiles(fs, dir)
 	if err != nil {
@@ -84,7 +85,7 @@ var errTorn = errors.New("the record is incomplete")
 
 // readLog calls fn for each record of the segments. It drops a torn record in the last segment and
 // all that follows, as etcd does. Errors: ErrCorrupt, ErrIO, and those of fn.
-func readLog(fs base.FS, all []segment, fn func(record) error) error {
+func readLog(fs fsys.FS, all []segment, fn func(record) error) error {
 	r := logReader{fn: fn}
 	for i, s := range all {
 		r.last = i == len(all)-1
@@ -111,20 +112,20 @@ type logReader struct {
 
 // readSegment verifies the records of one segment, and calls r.fn for each except recordCRC. The
 // error wraps errTorn if a record was not written to its end.
-func (r *logReader) readSegment(fs base.FS, path string) error {
+func (r *logReader) readSegment(fs fsys.FS, path string) error {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
-		return base.IO("open", path, err)
+		return errs.IO("open", path, err)
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return base.IO("stat", path, err)
+		return errs.IO("stat", path, err)
 	}
 	in := bufio.NewReaderSize(f, 64<<10)
 	for at := int64(0); at < st.Size(); at += 8 + int64(len(r.buf)) {
 		torn := func() error {
-			return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: path, Offset: at,
+			return &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: path, Offset: at,
 				Err: errTorn}
 		}
 		var head [8]byte
@@ -132,7 +133,7 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 			return torn()
 		}
 		if _, err := io.ReadFull(in, head[:]); err != nil {
-			return base.IO("read", path, err)
+			return errs.IO("read", path, err)
 		}
 		length := binary.LittleEndian.Uint64(head[:])
 		if length == 0 {
@@ -148,7 +149,7 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 		}
 		r.buf = slices.Grow(r.buf[:0], int(size+padding))[:size+padding]
 		if _, err := io.ReadFull(in, r.buf); err != nil {
-			return base.IO("read", path, err)
+			return errs.IO("read", path, err)
 		}
 		// The checksum runs through all records. A recordCRC carries it over from the segment
 		// before.
@@ -157,7 +158,7 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 		kind, crc := n[fieldRecordType], uint32(n[fieldRecordCRC])
 		if decoded && kind == recordCRC {
 			if r.sum != 0 && r.sum != crc {
-				return base.Corruptf(path, at, "the segment does not continue the one before it")
+				return errs.Corruptf(path, at, "the segment does not continue the one before it")
 			}
 			r.sum = crc
 			continue
@@ -167,7 +168,7 @@ func (r *logReader) readSegment(fs base.FS, path string) error {
 			if r.last && hasEmptySector(r.buf, at+8) {
 				return torn()
 			}
-			return base.Corruptf(path, at, "the checksum of a record does not match")
+			return errs.Corruptf(path, at, "the checksum of a record does not match")
 		}
 		if err := r.fn(record{kind, data, path, at, at + 8 + size + padding, r.sum}); err != nil {
 			return err

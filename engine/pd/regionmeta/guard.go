@@ -7,7 +7,7 @@ import (
 
 	"github.com/syndtr/goleveldb/leveldb/journal"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // This file checks files before goleveldb reads them. goleveldb trusts the lengths in the footer of
@@ -35,14 +35,14 @@ const (
 // checkFooter verifies that the footer of an SST points to blocks inside the file.
 func checkFooter(path string, f io.ReaderAt, size int64) error {
 	if size < footerLen {
-		return base.Corruptf(path, 0, "%d bytes are too few for a table", size)
+		return errs.Corruptf(path, 0, "%d bytes are too few for a table", size)
 	}
 	var b [footerLen]byte
 	if _, err := f.ReadAt(b[:], size-footerLen); err != nil {
-		return base.IO("read", path, err)
+		return errs.IO("read", path, err)
 	}
 	if string(b[footerLen-len(magic):]) != magic {
-		return base.Corruptf(path, size-int64(len(magic)),
+		return errs.Corruptf(path, size-int64(len(magic)),
 			"the magic number of a LevelDB table is not there")
 	}
 	at := b[:footerLen-len(magic)]
@@ -51,7 +51,7 @@ func checkFooter(path string, f io.ReaderAt, size int64) error {
 		for i := range v {
 			x, n := binary.Uvarint(at)
 			if n <= 0 {
-				return base.Corruptf(path, size-footerLen,
+				return errs.Corruptf(path, size-footerLen,
 					"the handle of the %s block does not decode", what)
 			}
 			v[i], at = x, at[n:]
@@ -60,7 +60,7 @@ func checkFooter(path string, f io.ReaderAt, size int64) error {
 		room := uint64(size - footerLen)
 		// The length is tested alone, too, because the sum can overflow.
 		if offset > room || length > room || length+blockTrailer > room-offset {
-			return base.Corruptf(path, size-footerLen,
+			return errs.Corruptf(path, size-footerLen,
 				"the %s block of %d bytes at %d is not in the file of %d",
 				what, length, offset, size)
 		}
@@ -98,7 +98,7 @@ func checkManifest(path string, f io.ReaderAt, size int64) error {
 			return nil
 		}
 		if err != nil {
-			return base.Corruptf(path, 0, "record %d: %v", n, err)
+			return errs.Corruptf(path, 0, "record %d: %v", n, err)
 		}
 		// A record is assembled of blocks that are in the file: it cannot be longer than that.
 		b, err := io.ReadAll(next)
@@ -106,10 +106,10 @@ func checkManifest(path string, f io.ReaderAt, size int64) error {
 			continue // torn: goleveldb skips it, or refuses it when it is strict
 		}
 		if err != nil {
-			return base.IO("read", path, err)
+			return errs.IO("read", path, err)
 		}
 		if err := checkSession(b); err != nil {
-			return base.Corruptf(path, 0, "record %d: %v", n, err)
+			return errs.Corruptf(path, 0, "record %d: %v", n, err)
 		}
 	}
 }

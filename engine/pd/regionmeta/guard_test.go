@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // A footer that asks for more than the file has is refused before anything is allocated.
@@ -30,7 +30,7 @@ func TestFooter(t *testing.T) {
 		"short":    {[]byte(magic), false},
 	} {
 		err := checkFooter("x.ldb", bytes.NewReader(c.b), int64(len(c.b)))
-		if (err == nil) != c.ok || err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if (err == nil) != c.ok || err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

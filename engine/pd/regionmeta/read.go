@@ -19,8 +19,9 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/opt"
 	"github.com/syndtr/goleveldb/leveldb/storage"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -65,9 +66,9 @@ type Meta struct {
 // is no region-meta in pdDir. The caller holds the lock on region-meta/LOCK. A torn or damaged log
 // is read as far as it goes, and Damage says so. Errors have class ErrCorrupt when nothing can be
 // read, or a record does not decode, and ErrUnsupported when the keys of regions are encrypted.
-func Read(fs base.FS, pdDir string) (*Meta, error) {
+func Read(fs fsys.FS, pdDir string) (*Meta, error) {
 	dir := fs.PathJoin(pdDir, Dir)
-	if ok, err := base.Exists(fs, dir); err != nil || !ok {
+	if ok, err := fsys.Exists(fs, dir); err != nil || !ok {
 		return nil, err
 	}
 	m := &Meta{Dir: dir, Records: []Record{}}
@@ -85,7 +86,7 @@ func Read(fs base.FS, pdDir string) (*Meta, error) {
 
 // isDamage tells whether err is about corrupt bytes, and not, for example, about a failed read.
 func isDamage(err error) bool {
-	return isCorrupted(err) || errors.Is(err, base.ErrCorrupt)
+	return isCorrupted(err) || errors.Is(err, errs.ErrCorrupt)
 }
 
 // isCorrupted is IsCorrupted of goleveldb for wrapped errors, too.
@@ -96,7 +97,7 @@ func isCorrupted(err error) bool {
 }
 
 func damageText(err error) string {
-	var e *base.Error
+	var e *errs.Error
 	if errors.As(err, &e) {
 		return e.Error()
 	}
@@ -105,28 +106,28 @@ func damageText(err error) string {
 
 // classifyError gives an error of goleveldb its class.
 func classifyError(dir string, err error) error {
-	var e *base.Error
+	var e *errs.Error
 	switch {
 	case errors.As(err, &e):
 		return err
 	case isCorrupted(err), errors.Is(err, os.ErrNotExist):
-		return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: dir, Err: err,
-			Advice: advice.Words("region-meta is a cache: PD does without it and fills it " +
+		return &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: dir, Err: err,
+			Advice: hint.Words("region-meta is a cache: PD does without it and fills it " +
 				"again from heartbeats")}
 	}
-	return base.IO("read", dir, err)
+	return errs.IO("read", dir, err)
 }
 
 // scan reads all keys of the LevelDB into m, and replaces the records of an earlier scan. strict
 // says which kinds of damage goleveldb must not skip.
-func (m *Meta) scan(fs base.FS, strict opt.Strict) (err error) {
+func (m *Meta) scan(fs fsys.FS, strict opt.Strict) (err error) {
 	st := &readOnlyStorage{fs: fs, dir: m.Dir}
 	m.Records, m.Unknown, m.HistoryIndex = []Record{}, nil, 0
 	defer func() {
 		// A library that meets bytes which it does not expect must not take the tool down: the rest
 		// of PD's directory is still good.
 		if r := recover(); r != nil {
-			err = base.Corruptf(m.Dir, 0, "LevelDB does not decode: %v", r)
+			err = errs.Corruptf(m.Dir, 0, "LevelDB does not decode: %v", r)
 		}
 	}()
 	db, err := leveldb.Open(st, &opt.Options{ReadOnly: true, ErrorIfMissing: true, Strict: strict,
@@ -207,22 +208,22 @@ func (m *Meta) add(key string, value []byte) error {
 	// Only PD's copy of a descriptor has field 6, the key and iv with which its range is encrypted.
 	var enc metapb.Region
 	if err := enc.Unmarshal(value); err != nil {
-		return base.Corruptf(m.Dir, 0, "the descriptor of region %d (key %q): %v", id, key, err)
+		return errs.Corruptf(m.Dir, 0, "the descriptor of region %d (key %q): %v", id, key, err)
 	}
 	if enc.EncryptionMeta != nil {
-		return &base.Error{Class: base.ErrUnsupported, Op: "read", Path: m.Dir, Region: id,
+		return &errs.Error{Class: errs.ErrUnsupported, Op: "read", Path: m.Dir, Region: id,
 			Reason: fmt.Sprintf(
 				"PD's region-meta is encrypted (data key %d), which is not supported",
 				enc.EncryptionMeta.KeyId),
-			Advice: advice.Words("the ranges of regions are taken from the TiKV stores alone; " +
+			Advice: hint.Words("the ranges of regions are taken from the TiKV stores alone; " +
 				"everything else in PD's directory is read")}
 	}
 	r, err := raftstate.ParseRegion(value)
 	if err != nil {
-		return base.Corruptf(m.Dir, 0, "the descriptor of region %d (key %q): %v", id, key, err)
+		return errs.Corruptf(m.Dir, 0, "the descriptor of region %d (key %q): %v", id, key, err)
 	}
 	if r.ID != id {
-		return base.Corruptf(m.Dir, 0, "key %q holds the descriptor of region %d", key, r.ID)
+		return errs.Corruptf(m.Dir, 0, "key %q holds the descriptor of region %d", key, r.ID)
 	}
 	m.Records = append(m.Records, Record{Family: f, ClusterID: cluster, Region: r})
 	return nil

@@ -20,7 +20,8 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/opt"
 	"github.com/syndtr/goleveldb/leveldb/util"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -94,7 +95,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range withPD {
 		t.Run(name, func(t *testing.T) {
-			fs := base.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
+			fs := fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
 			before, err := fs.List("/pd/region-meta")
 			if err != nil {
 				t.Fatal(err)
@@ -194,7 +195,7 @@ func TestAgainstGoleveldb(t *testing.T) {
 					fmt.Sprintf("k%06d", id+1)))
 			}
 		})
-	m, err := regionmeta.Read(base.NewOS(), dir)
+	m, err := regionmeta.Read(fsys.NewOS(), dir)
 	if err != nil || len(m.Damage) > 0 {
 		t.Fatalf("%+v, %v", m, err)
 	}
@@ -241,7 +242,7 @@ func TestFamilies(t *testing.T) {
 			}
 		}
 	})
-	m, err := regionmeta.Read(base.NewOS(), dir)
+	m, err := regionmeta.Read(fsys.NewOS(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -329,28 +330,28 @@ func TestEncrypted(t *testing.T) {
 		r.EncryptionMeta = &encryptionpb.EncryptionMeta{KeyId: 12, Iv: make([]byte, 16)}
 		put(t, db, key(2), r)
 	})
-	_, err := regionmeta.Read(base.NewOS(), dir)
-	if !errors.Is(err, base.ErrUnsupported) ||
-		!strings.Contains(err.Error(), "encrypted (data key 12)") || base.Next(err) == "" {
+	_, err := regionmeta.Read(fsys.NewOS(), dir)
+	if !errors.Is(err, errs.ErrUnsupported) ||
+		!strings.Contains(err.Error(), "encrypted (data key 12)") || errs.Next(err) == "" {
 		t.Error(err)
 	}
 }
 
 func TestNoRegionMeta(t *testing.T) {
-	if m, err := regionmeta.Read(base.NewOS(), t.TempDir()); m != nil || err != nil {
+	if m, err := regionmeta.Read(fsys.NewOS(), t.TempDir()); m != nil || err != nil {
 		t.Errorf("%v, %v", m, err)
 	}
 }
 
 // copied gives a file system in memory with the files of region-meta below /pd.
-func copied(t *testing.T, files map[string][]byte) base.FS {
+func copied(t *testing.T, files map[string][]byte) fsys.FS {
 	t.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	if err := fs.MkdirAll("/pd/region-meta", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for n, b := range files {
-		if err := base.WriteFileSync(fs, "/pd/region-meta/"+n, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/pd/region-meta/"+n, b, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -376,11 +377,11 @@ func files(t *testing.T, dir string) map[string][]byte {
 
 // damaged is what may come of a damaged database: a typed error, or records together with a
 // sentence about the loss, or everything.
-func damaged(t *testing.T, what string, whole *regionmeta.Meta, fs base.FS) (said bool) {
+func damaged(t *testing.T, what string, whole *regionmeta.Meta, fs fsys.FS) (said bool) {
 	t.Helper()
 	m, err := regionmeta.Read(fs, "/pd")
 	if err != nil {
-		if !errors.Is(err, base.ErrCorrupt) {
+		if !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%s: %v is no typed error", what, err)
 		}
 		return true
@@ -475,8 +476,8 @@ func TestTornLog(t *testing.T) {
 	}
 	without := maps.Clone(fs)
 	delete(without, "CURRENT")
-	if _, err := regionmeta.Read(copied(t, without), "/pd"); !errors.Is(err, base.ErrCorrupt) ||
-		base.Next(err) == "" {
+	if _, err := regionmeta.Read(copied(t, without), "/pd"); !errors.Is(err, errs.ErrCorrupt) ||
+		errs.Next(err) == "" {
 		t.Errorf("without CURRENT: %v", err)
 	}
 }

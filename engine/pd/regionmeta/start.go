@@ -11,33 +11,34 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/opt"
 	"github.com/syndtr/goleveldb/leveldb/storage"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Simulate opens a LevelDB of PD with PD's options, and writes nothing. err is nil if the database
 // is sound, or if PD makes a new one. Damage has class ErrCorrupt, and starts tells whether PD
 // starts in spite of it. Simulate does not report a damaged write-ahead log: PD skips the bad
 // records, as after each crash.
-func Simulate(fs base.FS, dir string) (starts bool, err error) {
+func Simulate(fs fsys.FS, dir string) (starts bool, err error) {
 	st := &readOnlyStorage{fs: fs, dir: dir}
 	if info, err := fs.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	} else if err == nil && !info.IsDir() {
-		return false, base.Corruptf(dir, 0, "this is a file, not a directory")
+		return false, errs.Corruptf(dir, 0, "this is a file, not a directory")
 	}
 	files, err := st.List(storage.TypeAll)
 	if err != nil {
-		return false, base.IO("list", dir, err)
+		return false, errs.IO("list", dir, err)
 	}
 	if _, err := st.GetMeta(); errors.Is(err, os.ErrNotExist) {
 		if len(files) == 0 {
 			return true, nil
 		}
-		return false, base.Corruptf(dir, 0, "CURRENT or its MANIFEST is missing")
+		return false, errs.Corruptf(dir, 0, "CURRENT or its MANIFEST is missing")
 	}
 	defer func() {
 		if r := recover(); r != nil {
-			starts, err = false, base.Corruptf(dir, 0, "LevelDB does not decode: %v", r)
+			starts, err = false, errs.Corruptf(dir, 0, "LevelDB does not decode: %v", r)
 		}
 	}()
 	db, err := leveldb.Open(st, &opt.Options{ReadOnly: true, DisableBlockCache: true})
@@ -53,7 +54,7 @@ func Simulate(fs base.FS, dir string) (starts bool, err error) {
 	for it.Next() {
 		if _, _, id, ok := ParseKey(string(it.Key())); ok {
 			if err := new(metapb.Region).Unmarshal(it.Value()); err != nil {
-				return false, base.Corruptf(dir, 0, "the descriptor of region %d: %v", id, err)
+				return false, errs.Corruptf(dir, 0, "the descriptor of region %d: %v", id, err)
 			}
 		}
 	}
@@ -77,10 +78,10 @@ func (s *readOnlyStorage) checkSSTsExist(db *leveldb.DB) error {
 			continue // the heading of a level
 		}
 		fd := storage.FileDesc{Type: storage.TypeTable, Num: n}
-		if there, err := base.Exists(s.fs, s.path(fd)); err != nil {
+		if there, err := fsys.Exists(s.fs, s.path(fd)); err != nil {
 			return err
 		} else if !there {
-			return base.Corruptf(s.fs.PathJoin(s.dir, fd.String()), 0, "the file is missing")
+			return errs.Corruptf(s.fs.PathJoin(s.dir, fd.String()), 0, "the file is missing")
 		}
 	}
 	return nil

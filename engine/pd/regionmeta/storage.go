@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/syndtr/goleveldb/leveldb/storage"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // maxCurrent bounds CURRENT: the name of a MANIFEST and a line feed.
@@ -23,11 +24,11 @@ const maxCurrent = 64
 // read-only; were it to make one, nothing would be written.
 var errReadOnly = errors.New("region-meta is read only")
 
-// readOnlyStorage is goleveldb's storage over base.FS. It creates nothing, not even the LOCK and
+// readOnlyStorage is goleveldb's storage over fsys.FS. It creates nothing, not even the LOCK and
 // LOG that goleveldb's own storage makes: the directory may be the last copy, or on a read-only
 // mount.
 type readOnlyStorage struct {
-	fs  base.FS
+	fs  fsys.FS
 	dir string
 
 	mu sync.Mutex
@@ -101,17 +102,17 @@ func (s *readOnlyStorage) readCurrent(name string) (storage.FileDesc, error) {
 		return storage.FileDesc{}, err
 	}
 	if st.Size() > maxCurrent {
-		return storage.FileDesc{}, base.Corruptf(path, 0,
+		return storage.FileDesc{}, errs.Corruptf(path, 0,
 			"%d bytes cannot be the name of a MANIFEST", st.Size())
 	}
-	b, err := base.ReadFile(s.fs, path)
+	b, err := fsys.ReadFile(s.fs, path)
 	if err != nil {
 		return storage.FileDesc{}, err
 	}
 	text, ended := bytes.CutSuffix(b, []byte("\n"))
 	fd, ok := parseName(string(text))
 	if !ended || !ok || fd.Type != storage.TypeManifest {
-		return storage.FileDesc{}, base.Corruptf(path, 0,
+		return storage.FileDesc{}, errs.Corruptf(path, 0,
 			"%q is not the name of a MANIFEST and a line feed", b)
 	}
 	if _, err := s.fs.Stat(s.fs.PathJoin(s.dir, string(text))); err != nil {
@@ -196,7 +197,7 @@ func (s *readOnlyStorage) Open(fd storage.FileDesc) (storage.Reader, error) {
 func (s *readOnlyStorage) checkEnd(path string, f io.ReaderAt, size int64) error {
 	at, err := findTornHeader(f, size)
 	if err != nil {
-		return base.IO("read", path, err)
+		return errs.IO("read", path, err)
 	}
 	if at >= 0 {
 		s.mu.Lock()

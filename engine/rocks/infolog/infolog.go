@@ -32,7 +32,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
@@ -79,13 +80,13 @@ type job struct {
 
 // Read reads the info logs at some paths, and the older ones beside them: RocksDB names them
 // LOG.old.N, and TiKV puts the time into the name. It returns nil if there is none.
-func Read(fs base.FS, paths ...string) (*Log, error) {
+func Read(fs fsys.FS, paths ...string) (*Log, error) {
 	var all [][]event
 	for _, path := range paths {
 		dir, name := filepath.Split(path)
 		names, err := fs.List(dir)
 		if err != nil {
-			return nil, base.IO("list", dir, err)
+			return nil, errs.IO("list", dir, err)
 		}
 		for _, n := range names {
 			if !strings.HasPrefix(n, strings.TrimSuffix(name, ".info")) {
@@ -145,10 +146,10 @@ const (
 	flushing = "flushing"
 )
 
-func readFile(fs base.FS, path string) (out []event, err error) {
+func readFile(fs fsys.FS, path string) (out []event, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return nil, base.IO("open", path, err)
+		return nil, errs.IO("open", path, err)
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err == nil {
@@ -164,7 +165,7 @@ func readFile(fs base.FS, path string) (out []event, err error) {
 		case errors.Is(err, io.EOF):
 			return out, nil
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
-			return nil, base.IO("read", path, err)
+			return nil, errs.IO("read", path, err)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 )
 
@@ -35,9 +35,9 @@ const (
 func read(t testing.TB, files map[string]string) *infolog.Log {
 	t.Helper()
 	mem := vfs.NewMem()
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	for name, text := range files {
-		if err := base.WriteFileSync(fs, name, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, name, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 	}

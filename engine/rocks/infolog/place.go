@@ -1,6 +1,9 @@
 package infolog
 
-import "github.com/tikv-repair/tikv-repair/engine/base"
+import (
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+)
 
 // Place is where TiKV writes the info log of a database.
 type Place struct {
@@ -11,13 +14,13 @@ type Place struct {
 
 // Of reads the info log of the database in dir, whose tables have these sizes, by number. It
 // returns nil if there is none. A log outside of the store counts only if it knows these tables.
-func Of(fs base.FS, dir string, p Place, sizes map[uint64]uint64) (*Log, error) {
+func Of(fs fsys.FS, dir string, p Place, sizes map[uint64]uint64) (*Log, error) {
 	paths := []string{fs.PathJoin(dir, "LOG")} // RocksDB's default, for programs other than TiKV
 	if p.Path != "" {
 		paths = append(paths, p.Path)
 	}
 	l, err := Read(fs, paths...)
-	if base.Unreadable(err) {
+	if errs.Unreadable(err) {
 		return nil, nil
 	}
 	if err != nil {

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
@@ -17,7 +17,7 @@ const uniqueIDSize = 16
 // decodeEdit decodes one MANIFEST record. An empty record is an edit without changes. The result
 // aliases b, so that the keys of a store with 100,000 files are in memory only once.
 //
-// An error is a *base.Error without Path. Its class is ErrCorrupt, with Offset in b, or
+// An error is a *errs.Error without Path. Its class is ErrCorrupt, with Offset in b, or
 // ErrUnsupported for features that TiKV never uses.
 func decodeEdit(b []byte) (*Edit, error) {
 	d := &decoder{b: b, size: len(b)}
@@ -57,7 +57,7 @@ func (d *decoder) allocFile() *FileMeta {
 
 func (d *decoder) fail(format string, args ...any) {
 	if d.err == nil {
-		d.err = base.Corruptf("", int64(d.size-len(d.b)), format, args...)
+		d.err = errs.Corruptf("", int64(d.size-len(d.b)), format, args...)
 		d.b = nil
 	}
 }
@@ -65,14 +65,14 @@ func (d *decoder) fail(format string, args ...any) {
 // failUnknown is fail for a tag that a newer RocksDB may have. The record's checksum is right.
 func (d *decoder) failUnknown(format string, args ...any) {
 	if d.err == nil {
-		d.err = base.UnknownTypef("", int64(d.size-len(d.b)), format, args...)
+		d.err = errs.UnknownTypef("", int64(d.size-len(d.b)), format, args...)
 		d.b = nil
 	}
 }
 
 func (d *decoder) refuse(format string, args ...any) {
 	if d.err == nil {
-		d.err = base.Unsupportedf("", format, args...)
+		d.err = errs.Unsupportedf("", format, args...)
 		d.b = nil
 	}
 }

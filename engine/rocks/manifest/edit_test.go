@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
@@ -129,8 +129,8 @@ func TestDecodeEdit(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			e, err := DecodeEdit(unhex(t, tc.hex))
 			want := tc.corrupt + tc.refused + tc.unknown
-			if (tc.corrupt+tc.unknown != "") != errors.Is(err, base.ErrCorrupt) ||
-				(tc.refused+tc.unknown != "") != errors.Is(err, base.ErrUnsupported) ||
+			if (tc.corrupt+tc.unknown != "") != errors.Is(err, errs.ErrCorrupt) ||
+				(tc.refused+tc.unknown != "") != errors.Is(err, errs.ErrUnsupported) ||
 				err != nil && !strings.Contains(err.Error(), want) {
 				t.Fatalf("error %v, want %q", err, want)
 			}
@@ -166,7 +166,7 @@ func FuzzDecodeEdit(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEdit(b)
 		if err != nil {
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Fatalf("class of %v", err)
 			}
 			return

@@ -7,12 +7,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // rocksDirs finds the RocksDB directories of an archive.
-func rocksDirs(t *testing.T, fs base.FS, dir string) (dirs []string) {
+func rocksDirs(t *testing.T, fs fsys.FS, dir string) (dirs []string) {
 	t.Helper()
 	names, err := fs.List(dir)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -164,7 +164,7 @@ func TestGolden(t *testing.T) {
 			var fixture, dir string
 			d.ScanArgs(t, "fixture", &fixture)
 			d.ScanArgs(t, "dir", &dir)
-			fs := base.NewMem(fixtures.Mem(t, fixture))
+			fs := fsys.NewMem(fixtures.Mem(t, fixture))
 			s, err := Load(fs, dir)
 			if err != nil {
 				return err.Error() + "\n"
@@ -172,7 +172,7 @@ func TestGolden(t *testing.T) {
 			if d.Cmd == "state" {
 				return describe(s) + "\n"
 			}
-			file, err := base.ReadFile(fs, s.Path)
+			file, err := fsys.ReadFile(fs, s.Path)
 			if err != nil {
 				t.Fatal(err)
 			}

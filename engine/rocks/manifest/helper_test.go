@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -67,20 +67,20 @@ func encode(edits ...*Edit) (records [][]byte) {
 }
 
 // store makes a directory /db whose MANIFEST-000005 has these records.
-func store(t testing.TB, records ...[]byte) base.FS {
+func store(t testing.TB, records ...[]byte) fsys.FS {
 	t.Helper()
 	return storeBytes(t, frame(t, records...))
 }
 
-func storeBytes(t testing.TB, content []byte) base.FS {
+func storeBytes(t testing.TB, content []byte) fsys.FS {
 	t.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	if err := fs.MkdirAll("/db", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for name, b := range map[string][]byte{"CURRENT": []byte("MANIFEST-000005\n"),
 		"MANIFEST-000005": content} {
-		if err := base.WriteFileSync(fs, "/db/"+name, b, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/db/"+name, b, ""); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,7 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
@@ -36,7 +37,7 @@ type Filed struct {
 }
 
 // ReadHistory reads all MANIFESTs of a directory as far as possible. Damaged records are skipped.
-func ReadHistory(fs base.FS, dir string) (*History, error) {
+func ReadHistory(fs fsys.FS, dir string) (*History, error) {
 	numbers, err := listManifests(fs, dir)
 	if err != nil {
 		return nil, err
@@ -54,10 +55,10 @@ func ReadHistory(fs base.FS, dir string) (*History, error) {
 
 // read adds the decodable edits of one MANIFEST. A MANIFEST begins with a snapshot, whose edits
 // have no NextFileNumber. The first edit after it shows whether ldb has removed an SST.
-func (h *History) read(fs base.FS, path string) error {
+func (h *History) read(fs fsys.FS, path string) error {
 	f, err := fs.Open(path)
 	if err != nil {
-		return base.IO("open", path, err)
+		return errs.IO("open", path, err)
 	}
 	defer f.Close()
 	rd := wal.NewReader(f, path, 0)
@@ -106,10 +107,10 @@ func (h *History) add(e *Edit) {
 }
 
 // listManifests returns the numbers of all MANIFESTs of a directory, the oldest first.
-func listManifests(fs base.FS, dir string) ([]uint64, error) {
+func listManifests(fs fsys.FS, dir string) ([]uint64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	var out []uint64
 	for _, name := range names {
@@ -124,7 +125,7 @@ func listManifests(fs base.FS, dir string) ([]uint64, error) {
 // LoadNewest rebuilds the state from the newest intact MANIFEST whose tables all exist, whatever
 // CURRENT says. If it has to pass over a newer MANIFEST, the older one counts only if no table was
 // made after its last record. The state is nil if no MANIFEST counts.
-func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
+func LoadNewest(fs fsys.FS, dir string, families []string) (*State, error) {
 	numbers, err := listManifests(fs, dir)
 	if err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
 		if err == nil {
 			return s, nil
 		}
-		if !base.Unreadable(err) {
+		if !errs.Unreadable(err) {
 			return nil, err
 		}
 	}
@@ -143,7 +144,7 @@ func LoadNewest(fs base.FS, dir string, families []string) (*State, error) {
 }
 
 // loadAndCheck loads MANIFEST n, and returns an error if it breaks a rule of LoadNewest.
-func loadAndCheck(fs base.FS, dir string, n uint64, families []string, isNewest bool) (*State,
+func loadAndCheck(fs fsys.FS, dir string, n uint64, families []string, isNewest bool) (*State,
 	error) {
 	s, err := LoadFile(fs, fs.PathJoin(dir, ManifestName(n)), n)
 	if err != nil {
@@ -161,19 +162,19 @@ func loadAndCheck(fs base.FS, dir string, n uint64, families []string, isNewest 
 }
 
 // checkNotOutdated returns an error if a table is newer than the last record.
-func (s *State) checkNotOutdated(fs base.FS, dir string) error {
+func (s *State) checkNotOutdated(fs fsys.FS, dir string) error {
 	last, err := s.Unnamed(fs, dir)
 	if err != nil {
 		return err
 	}
 	if last >= s.NextFile {
-		return base.Corruptf(s.Path, 0, "it is older than table %d", last)
+		return errs.Corruptf(s.Path, 0, "it is older than table %d", last)
 	}
 	return nil
 }
 
 // checkTablesExist returns an error if a table does not exist.
-func (s *State) checkTablesExist(fs base.FS, dir string) error {
+func (s *State) checkTablesExist(fs fsys.FS, dir string) error {
 	there, err := listTables(fs, dir)
 	if err != nil {
 		return err
@@ -181,7 +182,7 @@ func (s *State) checkTablesExist(fs base.FS, dir string) error {
 	for _, cf := range s.CFs {
 		for _, n := range slices.Sorted(maps.Keys(cf.files)) {
 			if !there[n] {
-				return base.Corruptf(s.Path, 0, "it names SST %d, which is missing", n)
+				return errs.Corruptf(s.Path, 0, "it names SST %d, which is missing", n)
 			}
 		}
 	}
@@ -194,20 +195,20 @@ func (s *State) checkTablesExist(fs base.FS, dir string) error {
 //   - Its last record is torn, and an SST on disk is not live: that record may have added the SST.
 //
 // An SST that is not live proves nothing by itself: an unfinished flush or compaction leaves one.
-func (s *State) Complete(fs base.FS, dir string, families []string) error {
+func (s *State) Complete(fs fsys.FS, dir string, families []string) error {
 	for _, name := range families {
 		if s.CF(name) == nil {
-			return base.Corruptf(s.Path, 0, "it has no column family %q: its end is lost", name)
+			return errs.Corruptf(s.Path, 0, "it has no column family %q: its end is lost", name)
 		}
 	}
 	var damage error // counts only if a table on disk is not live
 	switch err := s.checkTablesExist(fs, dir); {
-	case base.Unreadable(err):
+	case errs.Unreadable(err):
 		damage = err
 	case err != nil:
 		return err
 	case s.TornTail:
-		damage = base.Corruptf(s.Path, 0,
+		damage = errs.Corruptf(s.Path, 0,
 			"it ends in the middle of a record, and tables are not named")
 	default:
 		return nil
@@ -223,7 +224,7 @@ func (s *State) Complete(fs base.FS, dir string, families []string) error {
 }
 
 // Unnamed returns the highest number of a table that exists and is not live; 0 if there is none.
-func (s *State) Unnamed(fs base.FS, dir string) (last uint64, err error) {
+func (s *State) Unnamed(fs fsys.FS, dir string) (last uint64, err error) {
 	all, err := s.Unlisted(fs, dir)
 	if err != nil {
 		return 0, err
@@ -235,7 +236,7 @@ func (s *State) Unnamed(fs base.FS, dir string) (last uint64, err error) {
 }
 
 // Unlisted returns the numbers of the tables that exist and are not live.
-func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
+func (s *State) Unlisted(fs fsys.FS, dir string) (out []uint64, err error) {
 	there, err := listTables(fs, dir)
 	if err != nil {
 		return nil, err
@@ -249,10 +250,10 @@ func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
 }
 
 // listTables returns the numbers of all tables in a directory.
-func listTables(fs base.FS, dir string) (map[uint64]bool, error) {
+func listTables(fs fsys.FS, dir string) (map[uint64]bool, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	there := map[uint64]bool{}
 	for _, name := range names {

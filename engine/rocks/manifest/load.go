@@ -6,7 +6,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
@@ -21,7 +22,7 @@ import (
 // families of one name.
 // Source: tikv/rocksdb 8.10.tikv db/version_set.cc (Recover, GetCurrentManifestPath),
 // db/version_edit_handler.cc.
-func Load(fs base.FS, dir string) (*State, error) {
+func Load(fs fsys.FS, dir string) (*State, error) {
 	path, number, err := Current(fs, dir)
 	if err != nil {
 		return nil, err
@@ -30,41 +31,41 @@ func Load(fs base.FS, dir string) (*State, error) {
 }
 
 // Current reads CURRENT and returns path and number of the MANIFEST that it names.
-func Current(fs base.FS, dir string) (path string, number uint64, err error) {
+func Current(fs fsys.FS, dir string) (path string, number uint64, err error) {
 	current := fs.PathJoin(dir, "CURRENT")
-	b, err := base.ReadFile(fs, current)
+	b, err := fsys.ReadFile(fs, current)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
-			return "", 0, base.Corruptf(current, 0, "CURRENT is missing")
+			return "", 0, errs.Corruptf(current, 0, "CURRENT is missing")
 		}
 		return "", 0, err
 	}
 	name, ok := strings.CutSuffix(string(b), "\n")
 	if !ok {
-		return "", 0, base.Corruptf(current, int64(len(b)), "CURRENT does not end with a newline")
+		return "", 0, errs.Corruptf(current, int64(len(b)), "CURRENT does not end with a newline")
 	}
 	kind, number, ok := ParseFileName(name)
 	if !ok || kind != FileManifest {
-		return "", 0, base.Corruptf(current, 0, "CURRENT holds %.40q, not the name of a "+
+		return "", 0, errs.Corruptf(current, 0, "CURRENT holds %.40q, not the name of a "+
 			"MANIFEST", name)
 	}
 	return fs.PathJoin(dir, name), number, nil
 }
 
 // LoadFile rebuilds the state from one MANIFEST. CURRENT need not name it.
-func LoadFile(fs base.FS, path string, number uint64) (*State, error) {
+func LoadFile(fs fsys.FS, path string, number uint64) (*State, error) {
 	f, err := fs.Open(path)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
-			return nil, base.Corruptf(path, 0,
+			return nil, errs.Corruptf(path, 0,
 				"CURRENT names this MANIFEST, but the file is missing")
 		}
-		return nil, base.IO("open", path, err)
+		return nil, errs.IO("open", path, err)
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return nil, base.IO("stat", path, err)
+		return nil, errs.IO("stat", path, err)
 	}
 	defer progress.Begin(fs, "reading the MANIFEST").Reads(st.Size()).End()
 	return read(f, path, number)
@@ -88,7 +89,7 @@ func read(r io.Reader, path string, number uint64) (*State, error) {
 			s.TornTail = true
 			continue
 		case damaged:
-			return nil, base.Corruptf(path, d.Offset, "MANIFEST: %s", d.Reason)
+			return nil, errs.Corruptf(path, d.Offset, "MANIFEST: %s", d.Reason)
 		case err != nil:
 			return nil, err
 		}
@@ -116,7 +117,7 @@ func (s *State) finish(end int64) error {
 
 // withPosition adds path and offset to the error of an edit.
 func withPosition(err error, path string, off int64) error {
-	var e *base.Error
+	var e *errs.Error
 	if !errors.As(err, &e) {
 		return err
 	}

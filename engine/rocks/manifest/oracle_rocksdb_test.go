@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
@@ -149,12 +149,12 @@ func listFiles(s *State) (files []string) {
 // publish writes records as the next MANIFEST and points CURRENT at it.
 func publish(t *testing.T, dir string, s *State, records [][]byte) {
 	t.Helper()
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	n := s.NextFile + 50
 	if err := Write(fs, filepath.Join(dir, ManifestName(n)), records, s.Path); err != nil {
 		t.Fatal(err)
 	}
-	if err := base.WriteFileSync(fs, filepath.Join(dir, "CURRENT"), []byte(ManifestName(n)+"\n"),
+	if err := fsys.WriteFileSync(fs, filepath.Join(dir, "CURRENT"), []byte(ManifestName(n)+"\n"),
 		s.Path); err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func publish(t *testing.T, dir string, s *State, records [][]byte) {
 
 func TestOracle(t *testing.T) {
 	dir, files := liveStore(t)
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	s, err := Load(fs, dir)
 	if err != nil {
 		t.Fatal(err)

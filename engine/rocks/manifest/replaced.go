@@ -1,7 +1,8 @@
 package manifest
 
 import (
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Replaced records which files of a database a repair has replaced. A later run needs that if it
@@ -20,13 +21,13 @@ type Replaced struct {
 
 // JoinReplaced merges the lists of several repairs of the database in dir. It ignores a repair if
 // dir has no file numbered Next or higher: then somebody has restored an older copy.
-func JoinReplaced(fs base.FS, dir string, repairs []Replaced) (all Replaced, err error) {
+func JoinReplaced(fs fsys.FS, dir string, repairs []Replaced) (all Replaced, err error) {
 	if len(repairs) == 0 {
 		return all, nil
 	}
 	names, err := fs.List(dir)
 	if err != nil {
-		return all, base.IO("list", dir, err)
+		return all, errs.IO("list", dir, err)
 	}
 	for _, r := range repairs {
 		hasNewFiles, startedSince := false, false

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
@@ -201,7 +201,7 @@ func (s *State) Apply(edits ...*Edit) error {
 }
 
 func (s *State) corrupt(format string, args ...any) error {
-	return base.Corruptf(s.Path, 0, "version edit: "+format, args...)
+	return errs.Corruptf(s.Path, 0, "version edit: "+format, args...)
 }
 
 // apply applies one edit, as VersionEditHandler::ApplyVersionEdit does. It leaves the levels
@@ -322,7 +322,7 @@ func (s *State) applyCounters(cf *CF, e *Edit) error {
 		}
 		if e.Comparator != nil {
 			if *e.Comparator != Comparator {
-				return base.Unsupportedf(s.Path, "comparator %q of column family %s; TiKV uses %s",
+				return errs.Unsupportedf(s.Path, "comparator %q of column family %s; TiKV uses %s",
 					*e.Comparator, cf.Name, Comparator)
 			}
 			cf.Comparator = *e.Comparator
@@ -356,11 +356,11 @@ func (s *State) applyCounters(cf *CF, e *Edit) error {
 func (s *State) checkCountersSet() error {
 	switch {
 	case !s.sawNext:
-		return base.Corruptf(s.Path, 0, "MANIFEST without a next file number")
+		return errs.Corruptf(s.Path, 0, "MANIFEST without a next file number")
 	case !s.sawLog:
-		return base.Corruptf(s.Path, 0, "MANIFEST without a log number")
+		return errs.Corruptf(s.Path, 0, "MANIFEST without a log number")
 	case !s.sawLast:
-		return base.Corruptf(s.Path, 0, "MANIFEST without a last sequence")
+		return errs.Corruptf(s.Path, 0, "MANIFEST without a last sequence")
 	}
 	return nil
 }

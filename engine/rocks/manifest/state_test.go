@@ -6,7 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
@@ -117,8 +118,8 @@ func TestLoad(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			s, err := Load(store(t, encode(tc.edits...)...), "/db")
-			if (tc.corrupt != "") != errors.Is(err, base.ErrCorrupt) ||
-				(tc.refused != "") != errors.Is(err, base.ErrUnsupported) ||
+			if (tc.corrupt != "") != errors.Is(err, errs.ErrCorrupt) ||
+				(tc.refused != "") != errors.Is(err, errs.ErrUnsupported) ||
 				err != nil && (!strings.Contains(err.Error(), tc.corrupt+tc.refused) ||
 					!strings.Contains(err.Error(), "/db/MANIFEST-000005")) {
 				t.Fatalf("error %v, want %q with the path", err, tc.corrupt+tc.refused)
@@ -149,10 +150,10 @@ func TestLoadCurrent(t *testing.T) {
 		{"../MANIFEST-000005\n", "not the name of a MANIFEST"},
 	} {
 		fs := store(t, counters(10, 1).Encode())
-		if err := base.WriteFileSync(fs, "/db/CURRENT", []byte(tc.current), ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/db/CURRENT", []byte(tc.current), ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Load(fs, "/db"); !errors.Is(err, base.ErrCorrupt) ||
+		if _, err := Load(fs, "/db"); !errors.Is(err, errs.ErrCorrupt) ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("CURRENT %q: %v, want %q", tc.current, err, tc.want)
 		}
@@ -161,7 +162,7 @@ func TestLoadCurrent(t *testing.T) {
 	if err := fs.Remove("/db/CURRENT"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load(fs, "/db"); !errors.Is(err, base.ErrCorrupt) ||
+	if _, err := Load(fs, "/db"); !errors.Is(err, errs.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "missing") {
 		t.Errorf("without CURRENT: %v", err)
 	}

@@ -6,7 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // BuildRecords returns the MANIFEST records of edits, one edit per column family, in a form that
@@ -107,11 +108,11 @@ func checkCounters(old, s *State) error {
 }
 
 // Write writes a MANIFEST of records to path and syncs it. It copies the attributes of the file
-// like, unless like is empty. The directory entry is not durable yet: call base.SyncDir.
-func Write(fs base.FS, path string, records [][]byte, like string) error {
-	f, err := fs.Create(path, base.DiskWriteCategory)
+// like, unless like is empty. The directory entry is not durable yet: call fsys.SyncDir.
+func Write(fs fsys.FS, path string, records [][]byte, like string) error {
+	f, err := fs.Create(path, fsys.DiskWriteCategory)
 	if err != nil {
-		return base.IO("create", path, err)
+		return errs.IO("create", path, err)
 	}
 	if err := WriteTo(f, path, records); err != nil {
 		return err
@@ -130,21 +131,21 @@ func Write(fs base.FS, path string, records [][]byte, like string) error {
 func WriteTo(f vfs.File, path string, records [][]byte) (err error) {
 	defer func() {
 		if e := f.Close(); err == nil {
-			err = base.IO("close", path, e)
+			err = errs.IO("close", path, e)
 		}
 	}()
 	w := record.NewWriter(f)
 	for _, r := range records {
 		rec, err := w.Next()
 		if err != nil {
-			return base.IO("write", path, err)
+			return errs.IO("write", path, err)
 		}
 		if _, err := rec.Write(r); err != nil {
-			return base.IO("write", path, err)
+			return errs.IO("write", path, err)
 		}
 	}
 	if err := w.Close(); err != nil {
-		return base.IO("write", path, err)
+		return errs.IO("write", path, err)
 	}
-	return base.IO("sync", path, f.Sync())
+	return errs.IO("sync", path, f.Sync())
 }

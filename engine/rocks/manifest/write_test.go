@@ -11,7 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
@@ -151,13 +152,13 @@ func TestBuildRecordsRefuses(t *testing.T) {
 
 // The framing is legacy: only types 1 to 4, across block borders and for empty records too.
 func TestWriteFraming(t *testing.T) {
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	records := [][]byte{nil, bytes.Repeat([]byte{1}, 32768-2*7-7), nil,
 		bytes.Repeat([]byte{2}, 100000), {3}}
 	if err := Write(fs, "/m", records, ""); err != nil {
 		t.Fatal(err)
 	}
-	b, err := base.ReadFile(fs, "/m")
+	b, err := fsys.ReadFile(fs, "/m")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,12 +186,12 @@ func TestWriteFraming(t *testing.T) {
 func TestWriteErrors(t *testing.T) {
 	for n := int32(0); ; n++ {
 		mem := vfs.NewMem()
-		like := base.NewMem(mem)
-		if err := base.WriteFileSync(like, "/like", nil, ""); err != nil {
+		like := fsys.NewMem(mem)
+		if err := fsys.WriteFileSync(like, "/like", nil, ""); err != nil {
 			t.Fatal(err)
 		}
 		inj := errorfs.OnIndex(n)
-		fs := base.NewMem(errorfs.Wrap(mem, errorfs.ErrInjected.If(inj)))
+		fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.ErrInjected.If(inj)))
 		err := Write(fs, "/m", [][]byte{bytes.Repeat([]byte{1}, 70000)}, "/like")
 		if inj.Index.Load() >= 0 {
 			if n < 5 {
@@ -198,7 +199,7 @@ func TestWriteErrors(t *testing.T) {
 			}
 			return
 		}
-		if !errors.Is(err, base.ErrIO) || !strings.Contains(err.Error(), "injected") {
+		if !errors.Is(err, errs.ErrIO) || !strings.Contains(err.Error(), "injected") {
 			t.Errorf("operation %d: %v", n, err)
 		}
 	}
@@ -220,7 +221,7 @@ func TestEveryByte(t *testing.T) {
 		got, err := Load(storeBytes(t, b), "/db")
 		switch {
 		case err != nil:
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Errorf("%s %d: class of %v", what, at, err)
 			}
 		case !got.TornTail && what == "flip",
@@ -244,10 +245,10 @@ func TestEveryByte(t *testing.T) {
 			b := []byte(current)
 			b[i] ^= 1 << bit
 			fs := store(t, s.Records...)
-			if err := base.WriteFileSync(fs, "/db/CURRENT", b, ""); err != nil {
+			if err := fsys.WriteFileSync(fs, "/db/CURRENT", b, ""); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := Load(fs, "/db"); !errors.Is(err, base.ErrCorrupt) {
+			if _, err := Load(fs, "/db"); !errors.Is(err, errs.ErrCorrupt) {
 				t.Errorf("CURRENT %q: %v", b, err)
 			}
 		}
@@ -272,7 +273,7 @@ func FuzzManifest(f *testing.F) {
 		}
 		s, err := read(bytes.NewReader(file), "m", 1)
 		if err != nil {
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Fatalf("class of %v", err)
 			}
 			return

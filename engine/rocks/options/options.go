@@ -11,7 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Options is one OPTIONS file.
@@ -43,7 +44,7 @@ func FileNumber(name string) (uint64, bool) {
 }
 
 // Newest returns the name of the OPTIONS file with the highest number in dir, "" if there is none.
-func Newest(fs base.FS, dir string) (string, error) {
+func Newest(fs fsys.FS, dir string) (string, error) {
 	names, err := listNewestFirst(fs, dir)
 	if err != nil {
 		return "", err
@@ -55,10 +56,10 @@ func Newest(fs base.FS, dir string) (string, error) {
 }
 
 // listNewestFirst returns the names of the OPTIONS files, the newest first.
-func listNewestFirst(fs base.FS, dir string) ([]string, error) {
+func listNewestFirst(fs fsys.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return nil, base.IO("list", dir, err)
+		return nil, errs.IO("list", dir, err)
 	}
 	names = slices.DeleteFunc(names, func(n string) bool { _, ok := FileNumber(n); return !ok })
 	slices.SortFunc(names, func(a, b string) int {
@@ -78,19 +79,19 @@ type Damage struct {
 
 // Load reads the newest OPTIONS file in dir. If that is missing or damaged, Load returns the
 // damage, and the newest file that is intact; nil if there is none.
-func Load(fs base.FS, dir string) (*Options, *Damage, error) {
+func Load(fs fsys.FS, dir string) (*Options, *Damage, error) {
 	names, err := listNewestFirst(fs, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	var damage *Damage
 	if len(names) == 0 {
-		damage = &Damage{dir, base.Corruptf(dir, 0, "there is no OPTIONS file, and TiKV does not "+
+		damage = &Damage{dir, errs.Corruptf(dir, 0, "there is no OPTIONS file, and TiKV does not "+
 			"start without one")}
 	}
 	for _, n := range names {
 		path := fs.PathJoin(dir, n)
-		b, err := base.ReadFile(fs, path)
+		b, err := fsys.ReadFile(fs, path)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -127,22 +128,22 @@ func Parse(name string, b []byte) (*Options, error) {
 		switch {
 		case text == "":
 		case strings.Contains(text, "\x00"):
-			return nil, base.Corruptf(name, off, "zeros are where text was")
+			return nil, errs.Corruptf(name, off, "zeros are where text was")
 		case text[0] == '[':
 			var err error
 			if section, cf, err = sectionOf(text); err != nil {
-				return nil, base.Corruptf(name, off, "%v", err)
+				return nil, errs.Corruptf(name, off, "%v", err)
 			}
 			complete = section == "TableOptions"
 			if complete && !families[cf] {
-				return nil, base.Corruptf(name, off, "there are no other options of %q", clip(cf))
+				return nil, errs.Corruptf(name, off, "there are no other options of %q", clip(cf))
 			}
 			families[cf] = families[cf] || section == "CFOptions"
 		case !ok || section == "":
-			return nil, base.Corruptf(name, off, "%q is not an option of a section", clip(text))
+			return nil, errs.Corruptf(name, off, "%q is not an option of a section", clip(text))
 		default:
 			if err := checkOption(key, value); err != nil {
-				return nil, base.Corruptf(name, off, "%v", err)
+				return nil, errs.Corruptf(name, off, "%v", err)
 			}
 			o.set(section, cf, key, value)
 			if section == "CFOptions" && key == "compaction_filter_factory" {
@@ -152,7 +153,7 @@ func Parse(name string, b []byte) (*Options, error) {
 		off += int64(len(line))
 	}
 	if o.RocksDBVersion == "" || !complete {
-		return nil, base.Corruptf(name, off, "no [Version] section, or the end is missing: not a "+
+		return nil, errs.Corruptf(name, off, "no [Version] section, or the end is missing: not a "+
 			"complete OPTIONS file")
 	}
 	o.API = apiOf(filters)

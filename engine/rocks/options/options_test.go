@@ -6,7 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/options"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
@@ -65,7 +66,7 @@ func TestAllRealOptions(t *testing.T) {
 					if _, ok := options.FileNumber(name); !ok {
 						continue
 					}
-					b, err := base.ReadFile(fs, fs.PathJoin(dir, name))
+					b, err := fsys.ReadFile(fs, fs.PathJoin(dir, name))
 					if err == nil {
 						_, err = options.Parse(name, b)
 					}
@@ -115,7 +116,7 @@ func TestDamaged(t *testing.T) {
 		"zeros":                   head + strings.Repeat("\x00", 100),
 		"encrypted":               "\x9c\x01\xfe\n\x80",
 	} {
-		if _, err := options.Parse("OPTIONS-1", []byte(text)); !errors.Is(err, base.ErrCorrupt) {
+		if _, err := options.Parse("OPTIONS-1", []byte(text)); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -135,7 +136,7 @@ func TestFileNumber(t *testing.T) {
 
 func FuzzOptions(f *testing.F) {
 	fs := fixtures.Disk(fixtures.Mem(f, "single-raftdb"))
-	b, err := base.ReadFile(fs, "/data/raft/OPTIONS-000007")
+	b, err := fsys.ReadFile(fs, "/data/raft/OPTIONS-000007")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -143,7 +144,7 @@ func FuzzOptions(f *testing.F) {
 	f.Add([]byte(head + "[CFOptions \"a\"]\ncompression_per_level=kZSTD:kZSTD\n[TableOptions/B " +
 		"\"a\"]\nblock_size=\\#5\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, err := options.Parse("OPTIONS-1", b); err != nil && !errors.Is(err, base.ErrCorrupt) {
+		if _, err := options.Parse("OPTIONS-1", b); err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("error without a class: %v", err)
 		}
 	})
@@ -174,7 +175,7 @@ func TestRocksDBLoadsNewFile(t *testing.T) {
 // RocksDB refuses a file if a byte of a name or of a value has changed.
 func TestChangedByte(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "single-titan"))
-	b, err := base.ReadFile(fs, "/data/db/OPTIONS-000015")
+	b, err := fsys.ReadFile(fs, "/data/db/OPTIONS-000015")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +195,7 @@ func TestChangedByte(t *testing.T) {
 		if bad == string(b) {
 			t.Fatalf("the file lacks %q", change[0])
 		}
-		if _, err := options.Parse("OPTIONS-1", []byte(bad)); !errors.Is(err, base.ErrCorrupt) {
+		if _, err := options.Parse("OPTIONS-1", []byte(bad)); !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("%q: %v", change[1], err)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"container/heap"
 	"errors"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
@@ -53,7 +53,7 @@ func (c *cursors) Pop() any {
 }
 
 // add opens a table, if it has any record.
-func (c *cursors) add(fs base.FS, t *table) error {
+func (c *cursors) add(fs fsys.FS, t *table) error {
 	r, err := t.open(fs)
 	if err != nil {
 		return err

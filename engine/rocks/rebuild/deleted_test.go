@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -18,7 +18,7 @@ import (
 // A compaction drops deletions. Its old tables are still there when the MANIFEST is lost, and one
 // of them has only records that are deleted by now. They do not come back.
 func TestDeletedRecordsStayOut(t *testing.T) {
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	for _, name := range []string{"single-levels", "single-lz4-ranges"} {
 		for _, cf := range []string{scan.CFRaft, scan.CFLock} {
 			dir := fixtures.Dir(t, name) + "/data"

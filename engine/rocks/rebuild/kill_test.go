@@ -16,7 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -148,7 +148,7 @@ func kill(t testing.TB, dir string, i int) (what string) {
 func hold(t testing.TB, db string) map[string]string {
 	t.Helper()
 	for range 100 {
-		s, err := manifest.Load(base.NewOS(), db)
+		s, err := manifest.Load(fsys.NewOS(), db)
 		if err != nil {
 			continue // the MANIFEST is just being written
 		}
@@ -193,7 +193,7 @@ var seed = maphash.MakeSeed()
 // rowsOf reads a database with one column family. It returns the hashes of the values.
 func rowsOf(t testing.TB, dir string, use rocks.ManifestUse) (map[string]uint64, *rocks.DB) {
 	t.Helper()
-	db, err := rocks.Open(base.NewOS(), dir, rocks.Options{Manifest: use,
+	db, err := rocks.Open(fsys.NewOS(), dir, rocks.Options{Manifest: use,
 		Rebuild: rebuild.Options{Families: []string{"default"},
 			Family: func(_, _ []byte) string { return "default" }}})
 	must(t, err)

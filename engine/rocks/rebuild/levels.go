@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
@@ -104,7 +104,7 @@ func (r *relations) sortNewestFirst(tables []*table) ([]*table, error) {
 	for len(rest) > 0 {
 		i := slices.IndexFunc(rest, func(t *table) bool { return above[t] == 0 })
 		if i < 0 {
-			return nil, base.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
+			return nil, errs.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
 				"each have newer records than the other: they cannot be live at the same time")
 		}
 		for older := range r.mustBeAbove[rest[i]] {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -268,8 +268,8 @@ func (s *left) open(t testing.TB, log []string) (map[string]string, []rebuild.Do
 	for _, f := range s.files {
 		f.write(t, mem, 0)
 	}
-	must(t, base.WriteFileSync(base.NewMem(mem), "db/LOG", []byte(strings.Join(log, "\n")), ""))
-	st, rep, err := rebuild.State(base.NewMem(mem), "db",
+	must(t, fsys.WriteFileSync(fsys.NewMem(mem), "db/LOG", []byte(strings.Join(log, "\n")), ""))
+	st, rep, err := rebuild.State(fsys.NewMem(mem), "db",
 		rebuild.Options{Families: []string{"default"}, Logged: s.seq + 1})
 	must(t, err)
 	var live []file

@@ -18,7 +18,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
@@ -124,7 +125,7 @@ type table struct {
 }
 
 // State returns the version that the tables of a directory make.
-func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) {
+func State(fs fsys.FS, dir string, o Options) (*manifest.State, *Report, error) {
 	h, err := manifest.ReadHistory(fs, dir)
 	if err != nil {
 		return nil, nil, err
@@ -170,7 +171,7 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 
 // builder holds the state of one call of State.
 type builder struct {
-	fs      base.FS
+	fs      fsys.FS
 	dir     string
 	options Options
 	// history has the readable rest of the MANIFESTs, completed from Options and the info log.
@@ -189,10 +190,10 @@ type builder struct {
 func (b *builder) readTables() error {
 	names, err := b.fs.List(b.dir)
 	if err != nil {
-		return base.IO("list", b.dir, err)
+		return errs.IO("list", b.dir, err)
 	}
 	var mu sync.Mutex
-	g, _ := base.NewGroup(context.Background())
+	g, _ := fsys.NewGroup(context.Background())
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	// List the tables, except those that a readable record of a MANIFEST has deleted (Gone).
 	var size int64
@@ -206,7 +207,7 @@ func (b *builder) readTables() error {
 		t := &table{path: b.fs.PathJoin(b.dir, name), FileMeta: &manifest.FileMeta{Number: n}}
 		st, err := b.fs.Stat(t.path)
 		if err != nil {
-			return base.IO("stat", t.path, err)
+			return errs.IO("stat", t.path, err)
 		}
 		t.Size = uint64(st.Size())
 		size += st.Size()
@@ -218,7 +219,7 @@ func (b *builder) readTables() error {
 	for _, t := range todo {
 		g.Go(func() error {
 			err := b.readTable(t)
-			if err != nil && !base.Unreadable(err) {
+			if err != nil && !errs.Unreadable(err) {
 				return err
 			}
 			mu.Lock()
@@ -285,7 +286,7 @@ func (b *builder) firstNeededWAL(id uint32) uint64 {
 }
 
 // open opens a table. Iterators continue after damaged blocks.
-func (t *table) open(fs base.FS) (*sst.Reader, error) {
+func (t *table) open(fs fsys.FS) (*sst.Reader, error) {
 	seq := ikey.MaxSeq
 	if t.ingested {
 		seq = t.LargestSeq
@@ -385,7 +386,7 @@ func (b *builder) scanBounds(t *table, r *sst.Reader) error {
 	_, knownCF := b.history.CFs[t.cf]
 	lacksCF := !knownCF && !assignLater
 	if lacksCF || t.Smallest.User == nil {
-		return base.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
+		return errs.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
 	}
 	return nil
 }

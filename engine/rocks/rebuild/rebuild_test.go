@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -27,7 +27,7 @@ func must(t testing.TB, err error) {
 }
 
 // content is what a reader finds in all column families.
-func content(t testing.TB, fs base.FS, dir string, use rocks.ManifestUse) map[string]string {
+func content(t testing.TB, fs fsys.FS, dir string, use rocks.ManifestUse) map[string]string {
 	t.Helper()
 	s, err := scan.Open(fs, dir, scan.Options{NoRaft: true, Manifest: use})
 	must(t, err)
@@ -90,11 +90,11 @@ func TestWithoutManifest(t *testing.T) {
 	for _, name := range fixtures.Some(3, stores) {
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := fixtures.Mem(t, name)
-			want := content(t, base.NewMem(mem), dir, rocks.ManifestNeeded)
-			got := content(t, base.NewMem(mem), dir, rocks.ManifestIgnored)
+			want := content(t, fsys.NewMem(mem), dir, rocks.ManifestNeeded)
+			got := content(t, fsys.NewMem(mem), dir, rocks.ManifestIgnored)
 			same(t, name+dir+", ignored", got, want)
 			withoutManifest(t, mem, dir+"/db")
-			got = content(t, base.NewMem(mem), dir, rocks.ManifestMended)
+			got = content(t, fsys.NewMem(mem), dir, rocks.ManifestMended)
 			same(t, name+dir+", deleted", got, want)
 		}
 	}
@@ -104,7 +104,7 @@ func TestWithoutManifest(t *testing.T) {
 // there, or all of them. The deleted rows do not come back, unless a message says so: in this
 // column family, a missing record does not show a deletion.
 func TestReplacedTablesStayOut(t *testing.T) {
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	for _, name := range []string{"v857-levels", "single-levels"} {
 		dir := fixtures.Dir(t, name) + "/data"
 		db := dir + "/db"
@@ -170,7 +170,7 @@ func TestReplacedTablesStayOut(t *testing.T) {
 // The process is killed while it compacts: some new tables are complete, the last one is not. The
 // old tables count.
 func TestUnfinishedCompaction(t *testing.T) {
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	dir := fixtures.Dir(t, "single-levels") + "/data"
 	db := dir + "/db"
 	oracle.LDBDelete(t, db, scan.CFWrite, []byte("zz")) // RocksDB writes its logs into tables

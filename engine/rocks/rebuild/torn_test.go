@@ -10,14 +10,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/kvtables"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -48,7 +47,7 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 		}
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := fixtures.Mem(t, name)
-			fs := base.NewMem(mem)
+			fs := fsys.NewMem(mem)
 			want := content(t, fs, dir, rocks.ManifestNeeded)
 			names, err := mem.List(dir + "/db")
 			must(t, err)
@@ -57,12 +56,12 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 					continue
 				}
 				path := dir + "/db/" + n
-				whole, err := base.ReadFile(fs, path)
+				whole, err := fsys.ReadFile(fs, path)
 				must(t, err)
 				at := ends(whole)
 				for half := range fixtures.Every(7, 1, min(len(at), 40)/2) {
 					k := 2 * half
-					must(t, base.WriteFileSync(fs, path, whole[:at[len(at)-k]], ""))
+					must(t, fsys.WriteFileSync(fs, path, whole[:at[len(at)-k]], ""))
 					got := content(t, fs, dir, rocks.ManifestMended)
 					same(t, fmt.Sprintf("%s%s without %d records", name, dir, k-1), got, want)
 				}
@@ -75,7 +74,7 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 // old one does not count: it lacks the tables that were made since.
 func TestOutdatedManifest(t *testing.T) {
 	mem := fixtures.Mem(t, "single-levels")
-	fs, db := base.NewMem(mem), "/data/db"
+	fs, db := fsys.NewMem(mem), "/data/db"
 	s, err := manifest.Load(fs, db)
 	must(t, err)
 	number, seq := s.NextFile+5, s.LastSeq+100
@@ -94,11 +93,11 @@ func TestOutdatedManifest(t *testing.T) {
 	name := manifest.ManifestName(number + 1)
 	must(t, manifest.Write(fs, db+"/"+name, append(slices.Clone(s.Records), added.Encode(),
 		damaged.Encode()), s.Path))
-	b, err := base.ReadFile(fs, db+"/"+name)
+	b, err := fsys.ReadFile(fs, db+"/"+name)
 	must(t, err)
 	b[len(b)-1] ^= 1
-	must(t, base.WriteFileSync(fs, db+"/"+name, b, ""))
-	must(t, base.WriteFileSync(fs, db+"/CURRENT", []byte(name+"\n"), ""))
+	must(t, fsys.WriteFileSync(fs, db+"/"+name, b, ""))
+	must(t, fsys.WriteFileSync(fs, db+"/CURRENT", []byte(name+"\n"), ""))
 	if got := content(t, fs, "/data", rocks.ManifestMended); got["default 7A6E6577"] == "" {
 		t.Error("the row of the new table is gone")
 	}
@@ -112,15 +111,15 @@ func TestOutdatedTable(t *testing.T) {
 	for _, end := range []string{"",
 		`EVENT_LOG_v1 {"job": 5, "event": "table_file_deletion", "file_number": 900}`} {
 		mem := fixtures.Mem(t, "single-levels")
-		fs, db := base.NewMem(mem), "/data/db"
+		fs, db := fsys.NewMem(mem), "/data/db"
 		s, err := manifest.Load(fs, db)
 		must(t, err)
 		added := &manifest.Edit{NewFiles: []manifest.NewFile{{File: &manifest.FileMeta{Number: 900,
 			Smallest: ikey.Key{User: []byte("a"), Seq: 1, Kind: ikey.KindPut},
 			Largest:  ikey.Key{User: []byte("zz"), Seq: 2, Kind: ikey.KindPut}}}}}
 		must(t, manifest.Write(fs, s.Path, append(slices.Clone(s.Records), added.Encode()), s.Path))
-		must(t, base.WriteFileSync(fs, "/data/info", []byte(log+end), ""))
-		o := kvtables.RebuildOptions([]string{"default", "lock", "write", "raft"})
+		must(t, fsys.WriteFileSync(fs, "/data/info", []byte(log+end), ""))
+		o := scan.RebuildOptions([]string{"default", "lock", "write", "raft"})
 		o.InfoLog.Path = "/data/info"
 		_, r, err := rebuild.State(fs, db, o)
 		must(t, err)

@@ -7,7 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -40,7 +41,7 @@ func sameBatches(tb testing.TB, r *Reader) {
 		tb.Fatalf("batches end with %v, the iterator goes on: %v, with %v", in.Err(), ok, it.Err())
 	}
 	if err := in.Err(); err != nil {
-		for _, class := range []error{base.ErrCorrupt, base.ErrUnsupported, base.ErrIO} {
+		for _, class := range []error{errs.ErrCorrupt, errs.ErrUnsupported, errs.ErrIO} {
 			if errors.Is(err, class) != errors.Is(it.Err(), class) {
 				tb.Fatalf("batches end with %v, the iterator with %v", err, it.Err())
 			}
@@ -151,8 +152,8 @@ func TestCopyBlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.Collectors = nil
-		fs := base.NewMem(vfs.NewMem())
-		f, err := fs.Create(testFile, base.DiskWriteCategory)
+		fs := fsys.NewMem(vfs.NewMem())
+		f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +194,7 @@ func TestCopyBlock(t *testing.T) {
 		if copied == 0 && o.BlockSize != 1 {
 			t.Errorf("%s: %d of %d blocks copied", profileName(o), copied, n)
 		}
-		got, err := base.ReadFile(fs, testFile)
+		got, err := fsys.ReadFile(fs, testFile)
 		if err != nil {
 			t.Fatal(err)
 		}

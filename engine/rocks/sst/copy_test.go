@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // unevenRecords has keys that are prefixes of others, and lengths of one, two and three bytes.
@@ -41,8 +41,8 @@ func rewritten(t *testing.T, old []byte, ro ReaderOptions, o WriterOptions,
 		t.Fatal(err)
 	}
 	defer r.Close()
-	fs := base.NewMem(vfs.NewMem())
-	f, err := fs.Create(testFile, base.DiskWriteCategory)
+	fs := fsys.NewMem(vfs.NewMem())
+	f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func rewritten(t *testing.T, old []byte, ro ReaderOptions, o WriterOptions,
 	if _, err := w.Finish(); err != nil || in.Err() != nil || f.Close() != nil {
 		t.Fatal(err, in.Err())
 	}
-	b, err := base.ReadFile(fs, testFile)
+	b, err := fsys.ReadFile(fs, testFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Which blocks may stand in a table of another compression. NoCompression is a promise that RocksDB
@@ -42,8 +42,8 @@ func TestCopyBlockByCompression(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fs := base.NewMem(vfs.NewMem())
-			f, err := fs.Create(testFile, base.DiskWriteCategory)
+			fs := fsys.NewMem(vfs.NewMem())
+			f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +104,7 @@ func TestCopyBlockByChecksum(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f, err := base.NewMem(vfs.NewMem()).Create(testFile, base.DiskWriteCategory)
+			f, err := fsys.NewMem(vfs.NewMem()).Create(testFile, fsys.DiskWriteCategory)
 			if err != nil {
 				t.Fatal(err)
 			}

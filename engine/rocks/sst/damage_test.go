@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -43,9 +44,9 @@ func readAll(tb testing.TB, b []byte) (points, dels []record, err error) {
 
 func mustBeTyped(tb testing.TB, err error) {
 	tb.Helper()
-	var e *base.Error
-	if !errors.As(err, &e) || !errors.Is(err, base.ErrCorrupt) &&
-		!errors.Is(err, base.ErrUnsupported) {
+	var e *errs.Error
+	if !errors.As(err, &e) || !errors.Is(err, errs.ErrCorrupt) &&
+		!errors.Is(err, errs.ErrUnsupported) {
 		tb.Fatalf("error without a class: %v", err)
 	}
 	if e.Path != testFile {
@@ -154,83 +155,83 @@ func TestRefuses(t *testing.T) {
 		want  string
 	}{
 		{"records out of order", build(entries(put("b", 1, ""), put("a", 1, "")), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrCorrupt, "not above its predecessor"},
+			ReaderOptions{}, errs.ErrCorrupt, "not above its predecessor"},
 		{"the same record twice", build(entries(put("a", 1, ""), put("a", 1, "")), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrCorrupt, "not above its predecessor"},
+			ReaderOptions{}, errs.ErrCorrupt, "not above its predecessor"},
 		{"versions in ascending order", build(entries(put("a", 1, ""), put("a", 2, "")), 0, z, nil,
-			nil), ReaderOptions{}, base.ErrCorrupt, "not above its predecessor"},
+			nil), ReaderOptions{}, errs.ErrCorrupt, "not above its predecessor"},
 		{"record above its separator", build(entries(put("a", 1, ""), put("zz", 1, "")), 0, z, nil,
-			nil), ReaderOptions{}, base.ErrCorrupt, "above the block's separator"},
+			nil), ReaderOptions{}, errs.ErrCorrupt, "above the block's separator"},
 		{"merge operand", build(entries(kind(ikey.KindMerge, put("a", 1, ""))), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrUnsupported, "record type merge"},
+			ReaderOptions{}, errs.ErrUnsupported, "record type merge"},
 		{"deletion with timestamp", build(entries(kind(0x14, put("a", 1, ""))), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrUnsupported, "deletion with timestamp"},
+			ReaderOptions{}, errs.ErrUnsupported, "deletion with timestamp"},
 		{"wide columns", build(entries(kind(0x16, put("a", 1, ""))), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrUnsupported, "wide-column entity"},
+			ReaderOptions{}, errs.ErrUnsupported, "wide-column entity"},
 		{"native blob index", build(entries(kind(0x19, put("a", 1, ""))), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrUnsupported, "BlobDB index"},
+			ReaderOptions{}, errs.ErrUnsupported, "BlobDB index"},
 		{"type of a newer RocksDB", build(entries(kind(0x1A, put("a", 1, ""))), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrUnsupported, "record type 0x1a"},
+			ReaderOptions{}, errs.ErrUnsupported, "record type 0x1a"},
 		{"range tombstone as a point", build(entries(rangeDel("a", "b", 1)), 0, z, nil, nil),
-			ReaderOptions{}, base.ErrCorrupt, "range tombstone among the point records"},
+			ReaderOptions{}, errs.ErrCorrupt, "range tombstone among the point records"},
 		{"Xpress", build(good, CompressionXpress, z, nil, nil), ReaderOptions{},
-			base.ErrUnsupported, "Xpress"},
+			errs.ErrUnsupported, "Xpress"},
 		{"unknown compression", build(good, 0x33, z, nil, nil), ReaderOptions{},
-			base.ErrUnsupported, "compression type 0x33"},
+			errs.ErrUnsupported, "compression type 0x33"},
 		{"LZ4 that promises too much", build([]byte("\xff\xff\xff\x7f\x10a"), CompressionLZ4, z,
-			nil, nil), ReaderOptions{}, base.ErrCorrupt, "claims to decompress"},
+			nil, nil), ReaderOptions{}, errs.ErrCorrupt, "claims to decompress"},
 		{"ZSTD that promises too much", build([]byte("\xff\xff\xff\xff\x0fabc"), CompressionZSTD, z,
-			nil, nil), ReaderOptions{}, base.ErrCorrupt, "claims to decompress"},
+			nil, nil), ReaderOptions{}, errs.ErrCorrupt, "claims to decompress"},
 		{"Snappy that promises too much", build([]byte("\xff\xff\xff\x7f\x00a"), CompressionSnappy,
-			z, nil, nil), ReaderOptions{}, base.ErrCorrupt, "claims to decompress"},
+			z, nil, nil), ReaderOptions{}, errs.ErrCorrupt, "claims to decompress"},
 		{"Zlib that promises too much", build([]byte("\xff\xff\xff\x7f\x00a"), CompressionZlib, z,
-			nil, nil), ReaderOptions{}, base.ErrCorrupt, "claims to decompress"},
+			nil, nil), ReaderOptions{}, errs.ErrCorrupt, "claims to decompress"},
 		{"another comparator", build(good, 0, z,
 			map[string]string{propComparator: "leveldb.BytewiseComparator.u64ts"}, nil),
-			ReaderOptions{}, base.ErrUnsupported, "comparator leveldb.BytewiseComparator.u64ts"},
+			ReaderOptions{}, errs.ErrUnsupported, "comparator leveldb.BytewiseComparator.u64ts"},
 		{"dictionary", build(good, 0, z, nil, map[string]string{metaCompressionDict: "INDEX"}),
-			ReaderOptions{}, base.ErrUnsupported, "dictionary"},
+			ReaderOptions{}, errs.ErrUnsupported, "dictionary"},
 		{"unknown index type", build(good, 0, z, map[string]string{propIndexType: fixed32Prop(9)},
-			nil), ReaderOptions{}, base.ErrUnsupported, "index type 9"},
+			nil), ReaderOptions{}, errs.ErrUnsupported, "index type 9"},
 		{"property that is no integer", build(good, 0, z, map[string]string{propEntries: "\xff"},
-			nil), ReaderOptions{}, base.ErrCorrupt, "rocksdb.num.entries is not an integer"},
+			nil), ReaderOptions{}, errs.ErrCorrupt, "rocksdb.num.entries is not an integer"},
 		{"range tombstone block of points", build(good, 0, z, nil,
-			map[string]string{metaRangeDel: "INDEX"}), ReaderOptions{}, base.ErrCorrupt,
+			map[string]string{metaRangeDel: "INDEX"}), ReaderOptions{}, errs.ErrCorrupt,
 			"no range tombstone"},
 		{"global sequence number outside an ingested file",
 			build(good, 0, z, map[string]string{
 				propGlobalSeqno: "\x00\x00\x00\x00\x00\x00\x00\x00"}, nil), ReaderOptions{},
-			base.ErrCorrupt, "not made for ingestion"},
+			errs.ErrCorrupt, "not made for ingestion"},
 		{"global sequence number in version 1",
 			build(good, 0, z, map[string]string{propExternalVersion: fixed32Prop(1),
 				propGlobalSeqno: "\x00\x00\x00\x00\x00\x00\x00\x00"}, nil), ReaderOptions{},
-			base.ErrCorrupt, "external_sst_file.version is 1"},
+			errs.ErrCorrupt, "external_sst_file.version is 1"},
 		{"global sequence number other than the MANIFEST's",
 			build(good, 0, z, map[string]string{propExternalVersion: fixed32Prop(2),
 				propGlobalSeqno: "\x05\x00\x00\x00\x00\x00\x00\x00"}, nil),
-			ReaderOptions{LargestSeq: 6}, base.ErrCorrupt, "is 5, the MANIFEST says 6"},
+			ReaderOptions{LargestSeq: 6}, errs.ErrCorrupt, "is 5, the MANIFEST says 6"},
 		{"sequence numbers beside a global one",
 			build(good, 0, z, map[string]string{propExternalVersion: fixed32Prop(2)}, nil),
-			ReaderOptions{LargestSeq: 6}, base.ErrCorrupt, "of its own"},
+			ReaderOptions{LargestSeq: 6}, errs.ErrCorrupt, "of its own"},
 		{"size other than the MANIFEST's", build(good, 0, z, nil, nil), ReaderOptions{Size: 7},
-			base.ErrCorrupt, "the MANIFEST says 7"},
+			errs.ErrCorrupt, "the MANIFEST says 7"},
 		{"plain table", append(make([]byte, 60), "\x64\x95\xbf\x63\x96\x22\x42\x82"...),
-			ReaderOptions{}, base.ErrUnsupported, "plain table"},
+			ReaderOptions{}, errs.ErrUnsupported, "plain table"},
 		{"cuckoo table", append(make([]byte, 60), "\x73\x78\xf1\xc5\xd0\x89\x67\x92"...),
-			ReaderOptions{}, base.ErrUnsupported, "cuckoo table"},
-		{"not a table", make([]byte, 100), ReaderOptions{}, base.ErrCorrupt,
+			ReaderOptions{}, errs.ErrUnsupported, "cuckoo table"},
+		{"not a table", make([]byte, 100), ReaderOptions{}, errs.ErrCorrupt,
 			"does not end like a table"},
-		{"empty file", nil, ReaderOptions{}, base.ErrCorrupt, "too short"},
+		{"empty file", nil, ReaderOptions{}, errs.ErrCorrupt, "too short"},
 		{"format version 7", func() []byte {
 			b := build(good, 0, z, nil, nil)
 			b[len(b)-12] = 7
 			return b
-		}(), ReaderOptions{}, base.ErrUnsupported, "format version 7"},
+		}(), ReaderOptions{}, errs.ErrUnsupported, "format version 7"},
 		{"checksum type 5", func() []byte {
 			b := build(good, 0, z, nil, nil)
 			b[len(b)-53] = 5
 			return b
-		}(), ReaderOptions{}, base.ErrUnsupported, "checksum type 5"},
+		}(), ReaderOptions{}, errs.ErrUnsupported, "checksum type 5"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.o.CF = "write"
@@ -294,7 +295,7 @@ func TestPatchedGlobalSeqno(t *testing.T) {
 	}
 	out[at-20] ^= 1
 	if _, err := openBytes(t, out, ReaderOptions{LargestSeq: ikey.MaxSeq}); !errors.Is(err,
-		base.ErrCorrupt) {
+		errs.ErrCorrupt) {
 		t.Errorf("damage beside the patched bytes: %v", err)
 	}
 }
@@ -308,10 +309,10 @@ func TestEveryIOError(t *testing.T) {
 	for i := int32(0); ; i++ {
 		inj := errorfs.OnIndex(i)
 		mem := vfs.NewMem()
-		if err := base.WriteFileSync(base.NewMem(mem), testFile, table, ""); err != nil {
+		if err := fsys.WriteFileSync(fsys.NewMem(mem), testFile, table, ""); err != nil {
 			t.Fatal(err)
 		}
-		r, err := Open(base.NewMem(errorfs.Wrap(mem, inj)), testFile, ReaderOptions{})
+		r, err := Open(fsys.NewMem(errorfs.Wrap(mem, inj)), testFile, ReaderOptions{})
 		if err == nil {
 			if _, err = drain(r.NewIter()); err == nil {
 				err = r.VerifyChecksums()
@@ -327,13 +328,13 @@ func TestEveryIOError(t *testing.T) {
 			}
 			break
 		}
-		if !errors.Is(err, base.ErrIO) {
+		if !errors.Is(err, errs.ErrIO) {
 			t.Fatalf("operation %d: %v", i, err)
 		}
 	}
 	for i := int32(0); ; i++ {
 		inj := errorfs.OnIndex(i)
-		f, err := vfs.NewMem().Create(testFile, base.DiskWriteCategory)
+		f, err := vfs.NewMem().Create(testFile, fsys.DiskWriteCategory)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -352,7 +353,7 @@ func TestEveryIOError(t *testing.T) {
 			}
 			break
 		}
-		if !errors.Is(err, base.ErrIO) {
+		if !errors.Is(err, errs.ErrIO) {
 			t.Fatalf("write %d: %v", i, err)
 		}
 		if _, again := w.Finish(); again == nil {

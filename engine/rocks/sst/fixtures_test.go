@@ -7,17 +7,17 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // eachFixture runs f on every table below the archive's root.
-func eachFixture(t *testing.T, f func(t *testing.T, fs base.FS, name string)) {
+func eachFixture(t *testing.T, f func(t *testing.T, fs fsys.FS, name string)) {
 	for _, archive := range []string{"single-levels", "single-lz4-ranges", "single-titan",
 		"tablets-v2"} {
 		t.Run(archive, func(t *testing.T) {
-			fs := base.NewMem(fixtures.Mem(t, archive))
+			fs := fsys.NewMem(fixtures.Mem(t, archive))
 			found := 0
 			var walk func(dir string)
 			walk = func(dir string) {
@@ -74,7 +74,7 @@ func counted(p *Properties) tally {
 	return tally{p.NumEntries, p.NumDeletions, p.NumRangeDels, p.RawKeySize, p.RawValueSize}
 }
 
-func openFixture(t *testing.T, fs base.FS, name string) *Reader {
+func openFixture(t *testing.T, fs fsys.FS, name string) *Reader {
 	t.Helper()
 	r, err := Open(fs, name, ReaderOptions{LargestSeq: ikey.MaxSeq})
 	if err != nil {
@@ -93,7 +93,7 @@ func isTitan(p *Properties) bool { return strings.Contains(p.Collectors, BlobCol
 // TestReadsTiKVFiles reads every table of four stores completely: all counts, sizes and checksums
 // must come out as TiKV's RocksDB recorded them.
 func TestReadsTiKVFiles(t *testing.T) {
-	eachFixture(t, func(t *testing.T, fs base.FS, name string) {
+	eachFixture(t, func(t *testing.T, fs fsys.FS, name string) {
 		r := openFixture(t, fs, name)
 		points, dels, err := content(r)
 		if err != nil {
@@ -134,7 +134,7 @@ func (named) Finish(props map[string]string) {}
 // TestRewritesTiKVFiles writes every table again. The content stays, and so do all properties that
 // do not name the writer or depend on the size of blocks, the compressor and the filter.
 func TestRewritesTiKVFiles(t *testing.T) {
-	eachFixture(t, func(t *testing.T, fs base.FS, name string) {
+	eachFixture(t, func(t *testing.T, fs fsys.FS, name string) {
 		r := openFixture(t, fs, name)
 		points, dels, err := content(r)
 		if err != nil {

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Magic numbers, the last 8 bytes of a table, little endian.
@@ -85,7 +86,7 @@ var footerV6Marker = [4]byte{0x3e, 0x00, 0x7a, 0x00}
 func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	at := func(back int) int64 { return int64(size) - int64(back) }
 	if len(tail) < footerLegacySize {
-		return footer{}, base.Corruptf(path, 0, "%d bytes are too short for a table", size)
+		return footer{}, errs.Corruptf(path, 0, "%d bytes are too short for a table", size)
 	}
 	magic := binary.LittleEndian.Uint64(tail[len(tail)-8:])
 	switch magic {
@@ -94,15 +95,15 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 		return f, f.decodeHandles(path, tail[len(tail)-footerLegacySize:])
 	case magicBlockBased:
 	case magicPlain, magicLegacyPlain:
-		return footer{}, base.Unsupportedf(path, "this is a plain table, not a block-based one")
+		return footer{}, errs.Unsupportedf(path, "this is a plain table, not a block-based one")
 	case magicCuckoo:
-		return footer{}, base.Unsupportedf(path, "this is a cuckoo table, not a block-based one")
+		return footer{}, errs.Unsupportedf(path, "this is a cuckoo table, not a block-based one")
 	default:
-		return footer{}, base.Corruptf(path, at(8),
+		return footer{}, errs.Corruptf(path, at(8),
 			"the file does not end like a table (magic number 0x%016x)", magic)
 	}
 	if len(tail) < footerSize {
-		return footer{}, base.Corruptf(path, 0, "%d bytes are too short for a table", size)
+		return footer{}, errs.Corruptf(path, 0, "%d bytes are too short for a table", size)
 	}
 	b := tail[len(tail)-footerSize:]
 	f := footer{
@@ -112,15 +113,15 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	}
 	// A value far above the known ones is damage. One slightly above may be from a newer RocksDB.
 	if f.version == 0 || f.version > 2*maxVersion || f.checksum > 2*ChecksumXXH3 {
-		return footer{}, base.Corruptf(path, at(footerSize-1), "the footer has version %d and "+
+		return footer{}, errs.Corruptf(path, at(footerSize-1), "the footer has version %d and "+
 			"checksum type %d", f.version, f.checksum)
 	}
 	if f.version > maxVersion {
-		return footer{}, base.Unsupportedf(path, "table format version %d (1 to %d are known "+
+		return footer{}, errs.Unsupportedf(path, "table format version %d (1 to %d are known "+
 			"under this magic number)", f.version, maxVersion)
 	}
 	if f.checksum > ChecksumXXH3 {
-		return footer{}, base.Unsupportedf(path, "%v of the blocks is not known", f.checksum)
+		return footer{}, errs.Unsupportedf(path, "%v of the blocks is not known", f.checksum)
 	}
 	if f.version < 6 {
 		return f, f.decodeHandles(path, b[1:])
@@ -128,28 +129,28 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 	// A footer of version 6 has no handles, but its own checksum and the size of the metaindex
 	// block, which lies directly before it.
 	if [4]byte(b[1:5]) != footerV6Marker {
-		return footer{}, base.Corruptf(path, at(footerSize-1),
+		return footer{}, errs.Corruptf(path, at(footerSize-1),
 			"marker of footer version 6 is missing")
 	}
 	stored := binary.LittleEndian.Uint32(b[5:])
 	f.base = binary.LittleEndian.Uint32(b[9:])
 	if f.base == 0 {
-		return footer{}, base.Corruptf(path, at(footerSize-9),
+		return footer{}, errs.Corruptf(path, at(footerSize-9),
 			"base context checksum of a version 6 footer is zero")
 	}
 	metaSize := uint64(binary.LittleEndian.Uint32(b[13:]))
 	plain := [footerSize]byte(b)
 	clear(plain[5:9])
 	if got := checksum(f.checksum, plain[:]) + contextModifier(f.base, f.off); got != stored {
-		return footer{}, base.Corruptf(path, at(footerSize-5),
+		return footer{}, errs.Corruptf(path, at(footerSize-5),
 			"footer checksum is %08x, computed %08x", stored, got)
 	}
 	if binary.LittleEndian.Uint64(b[33:]) != 0 {
-		return footer{}, base.Unsupportedf(path,
+		return footer{}, errs.Unsupportedf(path,
 			"reserved bytes of the version 6 footer are in use")
 	}
 	if metaSize+trailerSize > f.off {
-		return footer{}, base.Corruptf(path, at(footerSize-13),
+		return footer{}, errs.Corruptf(path, at(footerSize-13),
 			"metaindex size %d is larger than the file", metaSize)
 	}
 	f.meta = handle{f.off - trailerSize - metaSize, metaSize}
@@ -158,14 +159,14 @@ func decodeFooter(path string, tail []byte, size uint64) (footer, error) {
 
 // confirmFooter returns the error of decodeFooter, or calls it damage if only this SST has an
 // unknown version or checksum type. One flipped bit can cause these, but no other magic number.
-func confirmFooter(fs base.FS, path string, tail []byte, err error) error {
-	if !errors.Is(err, base.ErrUnsupported) ||
+func confirmFooter(fs fsys.FS, path string, tail []byte, err error) error {
+	if !errors.Is(err, errs.ErrUnsupported) ||
 		binary.LittleEndian.Uint64(tail[len(tail)-8:]) != magicBlockBased {
 		return err
 	}
-	return base.ConfirmFormat(fs, path, err, func(other string) error {
+	return fsys.ConfirmFormat(fs, path, err, func(other string) error {
 		const sizeUnknown = 0
-		end, size, err := base.ReadEnd(fs, other, sizeUnknown, make([]byte, footerSize+1))
+		end, size, err := fsys.ReadEnd(fs, other, sizeUnknown, make([]byte, footerSize+1))
 		if err == nil {
 			_, err = decodeFooter(other, end, uint64(size))
 		}
@@ -181,11 +182,11 @@ func (f *footer) decodeHandles(path string, b []byte) error {
 		f.index, _, ok = decodeHandle(b)
 	}
 	if !ok {
-		return base.Corruptf(path, int64(f.off), "footer does not hold two block handles")
+		return errs.Corruptf(path, int64(f.off), "footer does not hold two block handles")
 	}
 	for _, h := range []handle{f.meta, f.index} {
 		if err := f.check(h); err != "" {
-			return base.Corruptf(path, int64(f.off), "footer: %s", err)
+			return errs.Corruptf(path, int64(f.off), "footer: %s", err)
 		}
 	}
 	return nil

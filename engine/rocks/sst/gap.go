@@ -3,7 +3,7 @@ package sst
 import (
 	"bytes"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // Gap is a data block that cannot be read. Its records have user keys from After to Last, both
@@ -18,7 +18,7 @@ type Gap struct {
 // returns false, and reports nothing, if there is no Skip or if err does not mean that the block is
 // unreadable.
 func (r *Reader) trySkipBlock(i int, err error) bool {
-	if r.o.Skip == nil || !base.Unreadable(err) {
+	if r.o.Skip == nil || !errs.Unreadable(err) {
 		return false
 	}
 	g := Gap{Last: bytes.Clone(r.form.user(r.index[i].sep)), Err: err}

@@ -6,7 +6,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // headRead is the size of the first read at the end of a table. It usually contains footer,
@@ -22,7 +23,7 @@ var headPool = sync.Pool{New: func() any {
 // read for a table and allocates no memory. That matters: a store may have 100,000 tables, and most
 // are never opened. It is for one goroutine.
 type HeadReader struct {
-	fs      base.FS
+	fs      fsys.FS
 	names   []string
 	lengths uint64 // bit i%64 is set if a name has i bytes
 
@@ -42,7 +43,7 @@ type Head struct {
 }
 
 // NewHeadReader returns a reader for the properties of these names.
-func NewHeadReader(fs base.FS, names []string) *HeadReader {
+func NewHeadReader(fs fsys.FS, names []string) *HeadReader {
 	h := &HeadReader{fs: fs, names: names, buf: make([]byte, headRead+1),
 		head: Head{Values: make([][]byte, len(names))}}
 	for _, n := range names {
@@ -53,7 +54,7 @@ func NewHeadReader(fs base.FS, names []string) *HeadReader {
 
 // Read reads one table. The result is valid until the next call.
 func (h *HeadReader) Read(path string, o ReaderOptions) (*Head, error) {
-	end, size, err := base.ReadEnd(h.fs, path, o.Size, h.buf)
+	end, size, err := fsys.ReadEnd(h.fs, path, o.Size, h.buf)
 	sizeMatches := o.Size == 0 || o.Size == size
 	if err == nil && sizeMatches {
 		if ok := h.tryDecodeEnd(path, end, size); ok {
@@ -158,7 +159,7 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 	readErr := h.readProps(r)
 	closeErr := r.Close()
 	if err := cmp.Or(readErr, closeErr); err != nil {
-		var e *base.Error
+		var e *errs.Error
 		if errors.As(err, &e) && e.CF == "" {
 			e.CF = o.CF
 		}
@@ -186,10 +187,10 @@ func (h *HeadReader) readProps(r *Reader) error {
 }
 
 // readEnd reads and decodes footer and metaindex. buf is memory for the end of the file.
-func (r *Reader) readEnd(fs base.FS, buf []byte) error {
+func (r *Reader) readEnd(fs fsys.FS, buf []byte) error {
 	st, err := r.f.Stat()
 	if err != nil {
-		return base.IO("stat", r.path, err)
+		return errs.IO("stat", r.path, err)
 	}
 	r.size = st.Size()
 	if r.o.Size != 0 && r.o.Size != r.size {

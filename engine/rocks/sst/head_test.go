@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -24,7 +24,7 @@ func headOf(h *HeadReader, name string, size int64) (string, error) {
 // The head of every table says what opening it says, in one read; of a file whose size is not
 // known, and one with long properties as well.
 func TestHeadSaysWhatOpenSays(t *testing.T) {
-	eachFixture(t, func(t *testing.T, fs base.FS, name string) {
+	eachFixture(t, func(t *testing.T, fs fsys.FS, name string) {
 		r := openFixture(t, fs, name)
 		values := make([][]byte, len(headNames))
 		for i, n := range headNames {
@@ -34,7 +34,7 @@ func TestHeadSaysWhatOpenSays(t *testing.T) {
 		}
 		want := fmt.Sprintf("%X %v", values, r.Props().NumRangeDels > 0)
 		h := NewHeadReader(fs, headNames)
-		end, size, err := base.ReadEnd(fs, name, r.Size(), h.buf)
+		end, size, err := fsys.ReadEnd(fs, name, r.Size(), h.buf)
 		if err != nil || !h.tryDecodeEnd(name, end, size) {
 			t.Errorf("not in one read: %v", err)
 		}
@@ -64,7 +64,7 @@ func FuzzHead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h := NewHeadReader(memFile(t, b), headNames)
 		h.buf = h.buf[:min(len(h.buf), max(2, len(b)))] // not always the whole file
-		end, size, err := base.ReadEnd(h.fs, testFile, int64(len(b)), h.buf)
+		end, size, err := fsys.ReadEnd(h.fs, testFile, int64(len(b)), h.buf)
 		if err != nil || !h.tryDecodeEnd(testFile, end, size) {
 			return
 		}

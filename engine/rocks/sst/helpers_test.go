@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -57,10 +57,10 @@ func sameRecords(a, b []record) error {
 const testFile = "t.sst"
 
 // memFile puts a table into a file system of its own.
-func memFile(tb testing.TB, b []byte) base.FS {
+func memFile(tb testing.TB, b []byte) fsys.FS {
 	tb.Helper()
-	fs := base.NewMem(vfs.NewMem())
-	if err := base.WriteFileSync(fs, testFile, b, ""); err != nil {
+	fs := fsys.NewMem(vfs.NewMem())
+	if err := fsys.WriteFileSync(fs, testFile, b, ""); err != nil {
 		tb.Fatal(err)
 	}
 	return fs
@@ -74,8 +74,8 @@ func openBytes(tb testing.TB, b []byte, o ReaderOptions) (*Reader, error) {
 // write makes a table of points and tombstones.
 func write(tb testing.TB, o WriterOptions, points, dels []record) ([]byte, Meta) {
 	tb.Helper()
-	fs := base.NewMem(vfs.NewMem())
-	f, err := fs.Create(testFile, base.DiskWriteCategory)
+	fs := fsys.NewMem(vfs.NewMem())
+	f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func write(tb testing.TB, o WriterOptions, points, dels []record) ([]byte, Meta)
 	if err := f.Close(); err != nil {
 		tb.Fatal(err)
 	}
-	b, err := base.ReadFile(fs, testFile)
+	b, err := fsys.ReadFile(fs, testFile)
 	if err != nil {
 		tb.Fatal(err)
 	}

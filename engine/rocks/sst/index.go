@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // Index types of the property rocksdb.block.based.table.index.type.
@@ -224,13 +224,13 @@ func (r *Reader) indexBlock(h handle, form indexForm) ([]indexEntry, error) {
 }
 
 func (r *Reader) corruptError(off uint64, format string, args ...any) error {
-	e := base.Corruptf(r.path, int64(off), format, args...)
+	e := errs.Corruptf(r.path, int64(off), format, args...)
 	e.CF = r.o.CF
 	return e
 }
 
 func (r *Reader) unsupportedError(format string, args ...any) error {
-	e := base.Unsupportedf(r.path, format, args...)
+	e := errs.Unsupportedf(r.path, format, args...)
 	e.CF = r.o.CF
 	return e
 }

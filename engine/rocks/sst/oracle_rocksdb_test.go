@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -105,7 +105,7 @@ func theirDB(t *testing.T, text string, dels bool) (file string, points, ranges 
 
 func checkTheirs(t *testing.T, file string, points, ranges []record) *Reader {
 	t.Helper()
-	r, err := Open(base.NewOS(), file, ReaderOptions{LargestSeq: ikey.MaxSeq})
+	r, err := Open(fsys.NewOS(), file, ReaderOptions{LargestSeq: ikey.MaxSeq})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +203,7 @@ func TestReadsRocksDB(t *testing.T) {
 func TestDictionaryIsRefusedByName(t *testing.T) {
 	file, _, _ := theirDB(t,
 		"compression=kZSTD;bottommost_compression=kZSTD;compression_opts={max_dict_bytes=4096;enabled=true};block_based_table_factory={block_size=512;format_version=2}", false)
-	_, err := Open(base.NewOS(), file, ReaderOptions{})
+	_, err := Open(fsys.NewOS(), file, ReaderOptions{})
 	if err == nil || !strings.Contains(err.Error(), "dictionary") {
 		t.Fatalf("got %v", err)
 	}
@@ -232,7 +232,7 @@ func TestReadsIngestedFiles(t *testing.T) {
 	if err := w.Finish(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := Open(base.NewOS(), file, ReaderOptions{LargestSeq: 4711})
+	r, err := Open(fsys.NewOS(), file, ReaderOptions{LargestSeq: 4711})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // Names of the properties that this package interprets or writes.
@@ -117,7 +117,7 @@ func decodeProperties(path string, off int64, payload []byte) (*Properties, erro
 		return ""
 	})
 	if bad != "" {
-		return nil, base.Corruptf(path, off, "properties block: %s", bad)
+		return nil, errs.Corruptf(path, off, "properties block: %s", bad)
 	}
 	var cfid, userKey, delta uint64
 	ints := map[string]*uint64{
@@ -149,19 +149,19 @@ func decodeProperties(path string, off int64, payload []byte) (*Properties, erro
 		}
 		u, n := binary.Uvarint([]byte(v))
 		if n <= 0 || n != len(v) {
-			return nil, base.Corruptf(path, off, "property %s is not an integer: %X", name, v)
+			return nil, errs.Corruptf(path, off, "property %s is not an integer: %X", name, v)
 		}
 		*dst = u
 	}
 	if cfid > 1<<32-1 {
-		return nil, base.Corruptf(path, off, "property %s is %d", propCFID, cfid)
+		return nil, errs.Corruptf(path, off, "property %s is %d", propCFID, cfid)
 	}
 	p.CFID, p.IndexUserKey, p.IndexDelta = uint32(cfid), userKey != 0, delta != 0
 	for name, dst := range map[string]*uint32{propIndexType: &p.IndexType,
 		propExternalVersion: &p.ExternalVersion} {
 		if v, ok := p.All[name]; ok {
 			if len(v) != 4 {
-				return nil, base.Corruptf(path, off, "property %s has %d bytes, not 4", name,
+				return nil, errs.Corruptf(path, off, "property %s has %d bytes, not 4", name,
 					len(v))
 			}
 			*dst = binary.LittleEndian.Uint32([]byte(v))
@@ -169,7 +169,7 @@ func decodeProperties(path string, off int64, payload []byte) (*Properties, erro
 	}
 	if v, ok := p.All[propGlobalSeqno]; ok {
 		if len(v) != 8 {
-			return nil, base.Corruptf(path, off, "property %s has %d bytes, not 8", propGlobalSeqno,
+			return nil, errs.Corruptf(path, off, "property %s has %d bytes, not 8", propGlobalSeqno,
 				len(v))
 		}
 		p.GlobalSeqno = binary.LittleEndian.Uint64([]byte(v))

@@ -8,7 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -91,9 +92,9 @@ func Gone(path, cf string) error { return openError(path, cf, os.ErrNotExist) }
 // opened.
 func openError(path, cf string, err error) error {
 	if !errors.Is(err, os.ErrNotExist) {
-		return base.IO("open", path, err)
+		return errs.IO("open", path, err)
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: path, CF: cf,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: path, CF: cf,
 		Reason: "the MANIFEST names this SST", Err: os.ErrNotExist}
 }
 
@@ -101,7 +102,7 @@ func openError(path, cf string, err error) error {
 // ErrCorrupt for damaged bytes, ErrUnsupported for refused features, and ErrIO for errors of the
 // file system. With o.Skip, Open salvages the data blocks of a damaged or refused table. A damaged
 // table without readable blocks opens as an empty one, and is reported as a gap.
-func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
+func Open(fs fsys.FS, path string, o ReaderOptions) (*Reader, error) {
 	r, err := open(fs, path, o)
 	if err == nil && o.IsForeign != nil && o.IsForeign(r.props) {
 		r.Close()
@@ -112,7 +113,7 @@ func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 		}
 		return newLostReader(path, o, err), nil
 	}
-	maySalvage := base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)
+	maySalvage := errs.Unreadable(err) || errors.Is(err, errs.ErrUnsupported)
 	if o.Skip == nil || !maySalvage {
 		return r, err
 	}
@@ -120,16 +121,16 @@ func Open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	if salvageErr == nil {
 		return r, nil
 	}
-	if errors.Is(salvageErr, base.ErrIO) { // no damage: another attempt may read the blocks
+	if errors.Is(salvageErr, errs.ErrIO) { // no damage: another attempt may read the blocks
 		return nil, salvageErr
 	}
-	if !base.Unreadable(err) {
+	if !errs.Unreadable(err) {
 		return nil, err
 	}
 	return newLostReader(path, o, err), nil
 }
 
-func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
+func open(fs fsys.FS, path string, o ReaderOptions) (*Reader, error) {
 	f, err := fs.Open(path)
 	if err != nil {
 		return nil, openError(path, o.CF, err)
@@ -137,7 +138,7 @@ func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 	r := &Reader{path: path, f: f, o: o}
 	if err := r.open(fs); err != nil {
 		f.Close()
-		var e *base.Error
+		var e *errs.Error
 		if errors.As(err, &e) && e.CF == "" {
 			e.CF = o.CF
 		}
@@ -147,7 +148,7 @@ func open(fs base.FS, path string, o ReaderOptions) (*Reader, error) {
 }
 
 // readEndAndProperties reads footer, metaindex and properties through a pooled buffer.
-func (r *Reader) readEndAndProperties(fs base.FS) error {
+func (r *Reader) readEndAndProperties(fs fsys.FS) error {
 	buf := headPool.Get().(*[]byte)
 	defer func() {
 		r.tail = nil
@@ -159,7 +160,7 @@ func (r *Reader) readEndAndProperties(fs base.FS) error {
 	return r.readProperties()
 }
 
-func (r *Reader) open(fs base.FS) error {
+func (r *Reader) open(fs fsys.FS) error {
 	if err := r.readEndAndProperties(fs); err != nil {
 		return err
 	}
@@ -185,7 +186,7 @@ func (r *Reader) readAt(b []byte, off uint64) error {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return r.corruptError(off, "file ends within a block: %d of %d bytes", n, len(b))
 	}
-	return base.IO("read", r.path, err)
+	return errs.IO("read", r.path, err)
 }
 
 // rawBlock reads the stored payload with type byte and checksum. It uses the memory of buf if that
@@ -363,7 +364,7 @@ func (r *Reader) RangeDels() ([]ikey.RangeDel, error) {
 		return nil, nil
 	}
 	out, err := r.rangeDels(h)
-	if r.o.Skip != nil && base.Unreadable(err) {
+	if r.o.Skip != nil && errs.Unreadable(err) {
 		r.o.Skip(Gap{Err: err})
 		return nil, nil
 	}
@@ -443,5 +444,5 @@ func (r *Reader) Close() error {
 	if r.f == nil { // the empty reader of newLostReader
 		return nil
 	}
-	return base.IO("close", r.path, r.f.Close())
+	return errs.IO("close", r.path, r.f.Close())
 }

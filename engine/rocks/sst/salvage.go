@@ -5,7 +5,8 @@ import (
 	"cmp"
 	"encoding/binary"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -19,7 +20,7 @@ import (
 //
 // The method works for CRC32C, which TiKV uses, and for the format versions 2 to 5. If no data
 // block is found, salvage returns why.
-func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, error) {
+func salvage(fs fsys.FS, path string, o ReaderOptions, why error) (*Reader, error) {
 	f, err := fs.Open(path)
 	if err != nil {
 		return nil, openError(path, o.CF, err)
@@ -29,7 +30,7 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) (*Reader, erro
 	st, err := f.Stat()
 	if err != nil {
 		f.Close()
-		return nil, base.IO("stat", path, err)
+		return nil, errs.IO("stat", path, err)
 	}
 	r.size = st.Size()
 	r.foot = footer{version: 2, checksum: ChecksumCRC32C, off: uint64(r.size)}
@@ -56,7 +57,7 @@ func (r *Reader) findBlocks() error {
 	inData, buf := true, make([]byte, min(64<<10, r.size))
 	for off := uint64(0); ; {
 		h, ok, err := r.findBlockAt(off, buf)
-		if err := base.IgnoreUnreadable(err); err != nil {
+		if err := errs.IgnoreUnreadable(err); err != nil {
 			return err
 		}
 		if !ok {
@@ -64,7 +65,7 @@ func (r *Reader) findBlocks() error {
 		}
 		payload, err := r.metaBlock(h) // reads a block of any kind
 		if err != nil {
-			if base.Unreadable(err) {
+			if errs.Unreadable(err) {
 				break
 			}
 			return err

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -94,12 +94,12 @@ func TestSalvageTakesNoIOErrorForDamage(t *testing.T) {
 	table, _ := write(t, WriterOptions{BlockSize: 256, CFID: 2}, manyRecords(60),
 		[]record{rangeDel("z000001", "z000009", 9)})
 	mem := vfs.NewMem()
-	if err := base.WriteFileSync(base.NewMem(mem), testFile, table[:len(table)-1], ""); err != nil {
+	if err := fsys.WriteFileSync(fsys.NewMem(mem), testFile, table[:len(table)-1], ""); err != nil {
 		t.Fatal(err)
 	}
 	for failing := 1; ; failing++ {
 		ops := 0
-		fs := base.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(errorfs.Op) error {
+		fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(errorfs.Op) error {
 			ops++
 			if ops == failing {
 				return syscall.ESTALE

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -143,12 +143,12 @@ func (r *Reader) checkRecord(i int, user []byte, trailer uint64) error {
 		why = "range tombstone among the point records"
 	default:
 		if name, legal := foreignKinds[kind]; legal {
-			e := base.Unsupportedf(r.path, "record type %s", name)
+			e := errs.Unsupportedf(r.path, "record type %s", name)
 			e.CF, e.Key = r.o.CF, bytes.Clone(user)
 			return e
 		}
 		if kind.MayBeNewer() {
-			e := base.UnknownTypef(r.path, int64(r.index[i].h.off), "record type %#02x",
+			e := errs.UnknownTypef(r.path, int64(r.index[i].h.off), "record type %#02x",
 				uint8(kind))
 			e.CF, e.Key = r.o.CF, bytes.Clone(user)
 			return e

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -280,7 +280,7 @@ func (w *Writer) writeBlock(payload []byte, compress bool) (handle, error) {
 // flushOut writes the buffer to the file. Write may change the bytes of the buffer.
 func (w *Writer) flushOut() error {
 	if _, err := w.f.Write(w.out); err != nil {
-		return w.fail(base.IO("write table", "", err))
+		return w.fail(errs.IO("write table", "", err))
 	}
 	w.out = w.out[:0]
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -173,7 +173,7 @@ func TestWriterRefuses(t *testing.T) {
 		}, "already finished"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f, err := vfs.NewMem().Create(testFile, base.DiskWriteCategory)
+			f, err := vfs.NewMem().Create(testFile, fsys.DiskWriteCategory)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -196,7 +196,7 @@ func (thief) Add([]byte, byte, []byte)       {}
 func (thief) Finish(props map[string]string) { props[propComparator] = "mine" }
 
 func TestCollectorMayNotTakeRocksDBNames(t *testing.T) {
-	f, err := vfs.NewMem().Create(testFile, base.DiskWriteCategory)
+	f, err := vfs.NewMem().Create(testFile, fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}

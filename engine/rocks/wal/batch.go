@@ -3,7 +3,7 @@ package wal
 import (
 	"encoding/binary"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -99,18 +99,18 @@ type batch struct {
 }
 
 // parseBatch decodes a batch and checks all its records.
-func parseBatch(payload []byte) (batch, *base.Error) { return walkBatch(payload, func(Record) {}) }
+func parseBatch(payload []byte) (batch, *errs.Error) { return walkBatch(payload, func(Record) {}) }
 
 // walkBatch is parseBatch, and calls each for the records before the first fault.
-func walkBatch(payload []byte, each func(Record)) (batch, *base.Error) {
+func walkBatch(payload []byte, each func(Record)) (batch, *errs.Error) {
 	if len(payload) < batchHeader {
-		return batch{}, base.Corruptf("", 0, "write batch of %d bytes, below its header of %d",
+		return batch{}, errs.Corruptf("", 0, "write batch of %d bytes, below its header of %d",
 			len(payload), batchHeader)
 	}
 	b := batch{seq: binary.LittleEndian.Uint64(payload),
 		count: binary.LittleEndian.Uint32(payload[8:]), body: payload[batchHeader:]}
 	if b.seq > ikey.MaxSeq || uint64(b.count) > ikey.MaxSeq-b.seq {
-		return b, base.Corruptf("", 0, "sequence %d with %d records is above the largest sequence",
+		return b, errs.Corruptf("", 0, "sequence %d with %d records is above the largest sequence",
 			b.seq, b.count)
 	}
 	it := b.records()
@@ -122,7 +122,7 @@ func walkBatch(payload []byte, each func(Record)) (batch, *base.Error) {
 		it.err.Offset = int64(len(payload) - len(it.rest))
 		return b, it.err
 	case it.n != uint64(b.count):
-		return b, base.Corruptf("", 8, "write batch has wrong count: header %d, records %d",
+		return b, errs.Corruptf("", 8, "write batch has wrong count: header %d, records %d",
 			b.count, it.n)
 	}
 	return b, nil
@@ -136,7 +136,7 @@ type batchIter struct {
 	n    uint64      // data records so far
 	rest []byte      // not decoded yet
 	rec  Record      // the current record, after next has returned true
-	err  *base.Error // why next has returned false; nil at the end
+	err  *errs.Error // why next has returned false; nil at the end
 }
 
 // next moves to the next data record; false at the end or on an error.
@@ -146,13 +146,13 @@ func (it *batchIter) next() bool {
 		shape := &shapes[tag]
 		switch {
 		case !known[tag] && ikey.Kind(tag).MayBeNewer():
-			it.err = base.Unsupportedf("", "write batch record 0x%02X (of a newer RocksDB)", tag)
+			it.err = errs.Unsupportedf("", "write batch record 0x%02X (of a newer RocksDB)", tag)
 			return false
 		case !known[tag]:
-			it.err = base.Corruptf("", 0, "unknown write batch tag 0x%02X", tag)
+			it.err = errs.Corruptf("", 0, "unknown write batch tag 0x%02X", tag)
 			return false
 		case shape.refused != "":
-			it.err = base.Unsupportedf("", "write batch record 0x%02X (%s)", tag, shape.refused)
+			it.err = errs.Unsupportedf("", "write batch record 0x%02X (%s)", tag, shape.refused)
 			return false
 		}
 		rest, ok := it.rest[1:], true
@@ -160,7 +160,7 @@ func (it *batchIter) next() bool {
 		if shape.cf {
 			var cf uint64
 			if cf, rest, ok = uvarint(rest); !ok || cf > 1<<32-1 {
-				it.err = base.Corruptf("", 0, "write batch record 0x%02X: bad column family id",
+				it.err = errs.Corruptf("", 0, "write batch record 0x%02X: bad column family id",
 					tag)
 				return false
 			}
@@ -173,7 +173,7 @@ func (it *batchIter) next() bool {
 			it.rec.Value, rest, ok = lengthPrefixed(rest)
 		}
 		if !ok {
-			it.err = base.Corruptf("", 0,
+			it.err = errs.Corruptf("", 0,
 				"write batch record 0x%02X: string reaches beyond the end", tag)
 			return false
 		}

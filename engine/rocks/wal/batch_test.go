@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -88,8 +88,8 @@ func TestDecodeBatch(t *testing.T) {
 			if got != tc.want {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
-			if (tc.corrupt != "") != errors.Is(err, base.ErrCorrupt) ||
-				(tc.refused != "") != errors.Is(err, base.ErrUnsupported) {
+			if (tc.corrupt != "") != errors.Is(err, errs.ErrCorrupt) ||
+				(tc.refused != "") != errors.Is(err, errs.ErrUnsupported) {
 				t.Fatalf("class of %v", err)
 			}
 			if err != nil && !strings.Contains(err.Error(), tc.corrupt+tc.refused) {
@@ -123,7 +123,7 @@ func FuzzDecodeBatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		seq, count, records, err := DecodeBatch(payload)
 		if err != nil {
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Fatalf("class of %v", err)
 			}
 			return

@@ -3,7 +3,7 @@ package wal
 import (
 	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // DamageKind names the kind of damage in a log file.
@@ -73,7 +73,7 @@ func (k DamageKind) String() string {
 // Torn tells whether a process that is killed while it writes leaves damage of this kind.
 func (k DamageKind) Torn() bool { return k == TornHeader || k == TornBody || k == TornFragment }
 
-// Damage is one unreadable place of a log file. It is an error of class base.ErrCorrupt.
+// Damage is one unreadable place of a log file. It is an error of class errs.ErrCorrupt.
 type Damage struct {
 	Kind   DamageKind
 	Path   string
@@ -101,7 +101,7 @@ type Damage struct {
 func (d *Damage) Torn() bool { return d.Kind.Torn() && !d.RecordsBehind }
 
 // Error returns path, offset and reason.
-func (d *Damage) Error() string { return base.Corruptf(d.Path, d.Offset, "%s", d.Reason).Error() }
+func (d *Damage) Error() string { return errs.Corruptf(d.Path, d.Offset, "%s", d.Reason).Error() }
 
 // Unwrap returns the class.
-func (d *Damage) Unwrap() error { return base.ErrCorrupt }
+func (d *Damage) Unwrap() error { return errs.ErrCorrupt }

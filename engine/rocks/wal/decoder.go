@@ -7,7 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -30,7 +31,7 @@ const (
 // fill decodes the entries in pieces of about pieceBytes. It runs in a goroutine if start has made
 // one, and otherwise inside next.
 type decoder struct {
-	fs  base.FS
+	fs  fsys.FS
 	log *LogReport
 	// minLog has the first WAL that each column family needs.
 	minLog map[uint32]uint64
@@ -70,7 +71,7 @@ func (p *piece) memory() int {
 type entry struct {
 	off  int64
 	err  error       // of Reader.Next
-	bad  *base.Error // why the payload is no write batch
+	bad  *errs.Error // why the payload is no write batch
 	size int         // of the payload
 	// seq and count are the header of the batch. kept and bytes count its needed records.
 	seq         uint64
@@ -110,7 +111,7 @@ func (d *decoder) start() {
 			case p = <-d.free:
 			default:
 			}
-			panicked := base.Catch(func() error {
+			panicked := fsys.Catch(func() error {
 				more = d.fill(p)
 				return nil
 			})
@@ -150,7 +151,7 @@ func (d *decoder) next() *entry {
 	}
 	d.at++
 	e := &d.current.entries[d.at-1]
-	if p, ok := e.err.(*base.Panic); ok {
+	if p, ok := e.err.(*fsys.Panic); ok {
 		panic(p)
 	}
 	return e
@@ -190,7 +191,7 @@ func (d *decoder) fill(p *piece) (more bool) {
 	if d.f == nil {
 		f, err := d.fs.Open(d.log.Path, vfs.SequentialReadsOption)
 		if err != nil {
-			p.entries = append(p.entries, entry{err: base.IO("open", d.log.Path, err)})
+			p.entries = append(p.entries, entry{err: errs.IO("open", d.log.Path, err)})
 			return false
 		}
 		d.f = f

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
@@ -12,7 +12,7 @@ import (
 )
 
 // rocksDirs finds the RocksDB directories of an archive.
-func rocksDirs(t *testing.T, fs base.FS, dir string) (dirs []string) {
+func rocksDirs(t *testing.T, fs fsys.FS, dir string) (dirs []string) {
 	t.Helper()
 	names, err := fs.List(dir)
 	if err != nil {

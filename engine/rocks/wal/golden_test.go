@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -23,7 +23,7 @@ func TestGolden(t *testing.T) {
 			d.ScanArgs(t, "fixture", &fixture)
 			d.ScanArgs(t, "path", &path)
 			var err error
-			if file, err = base.ReadFile(base.NewMem(fixtures.Mem(t, fixture)), path); err != nil {
+			if file, err = fsys.ReadFile(fsys.NewMem(fixtures.Mem(t, fixture)), path); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 func unhex(t testing.TB, s string) []byte {
@@ -80,14 +80,14 @@ func cfPut(seq uint64, cf byte, key string) []byte {
 	return lp(lp(b, key), "v")
 }
 
-func memFS(t testing.TB, files map[string][]byte) base.FS {
+func memFS(t testing.TB, files map[string][]byte) fsys.FS {
 	t.Helper()
-	fs := base.NewMem(vfs.NewMem())
+	fs := fsys.NewMem(vfs.NewMem())
 	if err := fs.MkdirAll("/db", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for name, content := range files {
-		if err := base.WriteFileSync(fs, "/db/"+name, content, ""); err != nil {
+		if err := fsys.WriteFileSync(fs, "/db/"+name, content, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,7 +114,7 @@ func readAll(r *Reader) (records [][]byte, damage []*Damage, err error) {
 
 // DecodeBatch takes a write batch apart. The whole batch is checked before it returns, so that the
 // records never end early; they alias payload. A range deletion may end before it begins: see
-// Record.Inverted. An error is a *base.Error of class ErrCorrupt (Offset counts within payload) or,
+// Record.Inverted. An error is a *errs.Error of class ErrCorrupt (Offset counts within payload) or,
 // for a record that TiKV never writes, ErrUnsupported; Path is empty.
 func DecodeBatch(payload []byte) (seq uint64, count uint32, records iter.Seq[Record], err error) {
 	b, e := parseBatch(payload)

@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
@@ -199,7 +199,7 @@ func liveStore(t *testing.T, rnd *rand.Rand, dir string) {
 // ours replays dir on top of the content of its SSTs.
 func ours(t *testing.T, dir string, ssts content) (content, *wal.Report) {
 	t.Helper()
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	s, err := manifest.Load(fs, dir)
 	if err != nil {
 		t.Fatal(err)

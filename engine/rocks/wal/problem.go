@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // ProblemKind names a fault in the WALs of a directory that makes it unsafe to change the database.
@@ -57,8 +57,8 @@ func (k ProblemKind) String() string {
 	return fmt.Sprintf("problem-%d", uint8(k))
 }
 
-// Problem is one reason to refuse to write. As an error it is of class base.ErrCorrupt, or
-// base.ErrUnsupported for Unsupported.
+// Problem is one reason to refuse to write. As an error it is of class errs.ErrCorrupt, or
+// errs.ErrUnsupported for Unsupported.
 type Problem struct {
 	Kind   ProblemKind
 	Log    uint64 // WAL number
@@ -80,13 +80,13 @@ func (p *Problem) Error() string {
 // Unwrap returns the class.
 func (p *Problem) Unwrap() error {
 	if p.Kind == Unsupported {
-		return base.ErrUnsupported
+		return errs.ErrUnsupported
 	}
-	return base.ErrCorrupt
+	return errs.ErrCorrupt
 }
 
 func reasonOf(err error) string {
-	var e *base.Error
+	var e *errs.Error
 	if errors.As(err, &e) {
 		return e.Reason
 	}

@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 // A log file (WAL or MANIFEST) is a sequence of 32 KiB blocks. A physical record never crosses a
@@ -411,9 +411,9 @@ func (r *Reader) checkSupported(typ byte, length int, off int64) error {
 		return nil
 	}
 	if name == "" {
-		return base.UnknownTypef(r.path, off, "log record type %d", typ)
+		return errs.UnknownTypef(r.path, off, "log record type %d", typ)
 	}
-	return base.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
+	return errs.Unsupportedf(r.path, "log record type %d (%s) at offset %d", typ, name, off)
 }
 
 // readBlock reads the next block into r.buf, and drops the padding that is left of the current one.
@@ -434,7 +434,7 @@ func (r *Reader) readBlock() (phys, bool) {
 	case errors.Is(err, io.EOF):
 		r.eof = true
 	case err != nil:
-		return phys{kind: physError, off: r.end, err: base.IO("read", r.path, err)}, false
+		return phys{kind: physError, off: r.end, err: errs.IO("read", r.path, err)}, false
 	}
 	r.buf = block
 	r.end += int64(len(block))

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 func cat(parts ...[]byte) []byte { return bytes.Join(parts, nil) }
@@ -127,7 +127,7 @@ func TestReaderStateMachine(t *testing.T) {
 					s += " behind"
 				}
 				kinds = append(kinds, s)
-				if !errors.Is(d, base.ErrCorrupt) {
+				if !errors.Is(d, errs.ErrCorrupt) {
 					t.Errorf("%v has no class", d)
 				}
 				if d.Offset+d.Bytes > int64(len(tc.file)) || d.Bytes <= 0 {
@@ -137,7 +137,7 @@ func TestReaderStateMachine(t *testing.T) {
 			if s := strings.Join(kinds, " "); s != tc.damage {
 				t.Errorf("damage %q, want %q", s, tc.damage)
 			}
-			if (tc.refused != "") != errors.Is(err, base.ErrUnsupported) ||
+			if (tc.refused != "") != errors.Is(err, errs.ErrUnsupported) ||
 				err != nil && !strings.Contains(err.Error(), tc.refused) {
 				t.Errorf("error %v, want refusal %q", err, tc.refused)
 			}
@@ -190,7 +190,7 @@ func TestReaderFailedRead(t *testing.T) {
 	file := frame(t, bytes.Repeat([]byte{1}, 2*BlockSize))
 	r := NewReader(&brokenReader{file[:BlockSize], errors.New("disk gone")}, "/db/000007.log", 7)
 	for range 2 {
-		if _, _, err := r.Next(); !errors.Is(err, base.ErrIO) ||
+		if _, _, err := r.Next(); !errors.Is(err, errs.ErrIO) ||
 			!strings.Contains(err.Error(), "disk gone") {
 			t.Fatalf("got %v, want an i/o error that stays", err)
 		}

@@ -9,7 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
@@ -142,7 +143,7 @@ func (r *Report) TornPath() string {
 // the order of sequences, unless LogReport.Repeat is set. The slices of a record are valid
 // during the call only.
 //
-// Damage is no error but part of the Report. Errors are failed file operations (base.ErrIO), two
+// Damage is no error but part of the Report. Errors are failed file operations (errs.ErrIO), two
 // files for one WAL, and errors of emit.
 //
 // The rules (tikv/rocksdb 6.29.tikv and 8.10.tikv db/db_impl/db_impl_open.cc, RecoverLogFiles):
@@ -156,7 +157,7 @@ func (r *Report) TornPath() string {
 //   - A flag that is still raised at the end together with a family whose LogNumber is above the
 //     damaged WAL, and which has SSTs, means that this family went on without the others: "SST file
 //     is ahead of WALs".
-func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, error) {
+func Replay(fs fsys.FS, in ReplayInput, emit func(rec Record) error) (*Report, error) {
 	p := &replayer{fs: fs, input: in, emit: emit, report: &Report{}, nextSeq: noSequence}
 	if err := p.listLogs(); err != nil {
 		return nil, err
@@ -205,7 +206,7 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 
 // replayer holds the state of one Replay.
 type replayer struct {
-	fs     base.FS
+	fs     fsys.FS
 	input  ReplayInput
 	emit   func(Record) error
 	report *Report
@@ -230,7 +231,7 @@ type replayer struct {
 func (p *replayer) listLogs() error {
 	names, err := p.fs.List(p.input.Dir)
 	if err != nil {
-		return base.IO("list", p.input.Dir, err)
+		return errs.IO("list", p.input.Dir, err)
 	}
 	seen := map[uint64]string{}
 	for _, name := range names {
@@ -240,12 +241,12 @@ func (p *replayer) listLogs() error {
 		}
 		path := p.fs.PathJoin(p.input.Dir, name)
 		if other, twice := seen[n]; twice {
-			return base.Corruptf(path, 0, "second file for log number %d besides %s", n, other)
+			return errs.Corruptf(path, 0, "second file for log number %d besides %s", n, other)
 		}
 		seen[n] = name
 		st, err := p.fs.Stat(path)
 		if err != nil {
-			return base.IO("stat", path, err)
+			return errs.IO("stat", path, err)
 		}
 		p.report.Logs = append(p.report.Logs, &LogReport{Number: n, Path: path, Size: st.Size()})
 		p.report.MaxLog = max(p.report.MaxLog, n)
@@ -323,7 +324,7 @@ func (p *replayer) replayLog(in *decoder) error {
 			continue
 		case damaged:
 			l.Damage = append(l.Damage, d)
-		case errors.Is(err, base.ErrUnsupported):
+		case errors.Is(err, errs.ErrUnsupported):
 			p.refuse(l, off, err)
 			return nil
 		case err != nil:
@@ -395,7 +396,7 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 		return true, nil
 	}
 	if e := b.bad; e != nil {
-		if errors.Is(e, base.ErrUnsupported) {
+		if errors.Is(e, errs.ErrUnsupported) {
 			p.refuse(l, off, e)
 			return true, nil
 		}
@@ -470,7 +471,7 @@ func (p *replayer) drain(in *decoder) (clean bool, err error) {
 			return clean, nil
 		case errors.As(err, &d):
 			continue
-		case errors.Is(err, base.ErrUnsupported):
+		case errors.Is(err, errs.ErrUnsupported):
 			return false, nil
 		case err != nil:
 			return false, err

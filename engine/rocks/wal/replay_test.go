@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 )
 
 func cut(b []byte, n int) []byte { return b[:len(b)-n] }
@@ -267,8 +267,8 @@ func TestReplay(t *testing.T) {
 			if (rep.Err() != nil) != (tc.problems != "") {
 				t.Errorf("Err() = %v", rep.Err())
 			}
-			if rep.Err() != nil && !errors.Is(rep.Err(), base.ErrCorrupt) && !errors.Is(rep.Err(),
-				base.ErrUnsupported) {
+			if rep.Err() != nil && !errors.Is(rep.Err(), errs.ErrCorrupt) && !errors.Is(rep.Err(),
+				errs.ErrUnsupported) {
 				t.Errorf("%v has no class", rep.Err())
 			}
 			if tc.check != nil {
@@ -309,11 +309,11 @@ func TestReplayErrors(t *testing.T) {
 		func(Record) error { return full }); !errors.Is(err, full) {
 		t.Errorf("emit's error became %v", err)
 	}
-	if _, err := Replay(fs, ReplayInput{Dir: "/none"}, nil); !errors.Is(err, base.ErrIO) {
+	if _, err := Replay(fs, ReplayInput{Dir: "/none"}, nil); !errors.Is(err, errs.ErrIO) {
 		t.Errorf("missing directory: %v", err)
 	}
 	twice := memFS(t, map[string][]byte{"000004.log": nil, "4.log": nil})
-	if _, err := Replay(twice, ReplayInput{Dir: "/db"}, nil); !errors.Is(err, base.ErrCorrupt) {
+	if _, err := Replay(twice, ReplayInput{Dir: "/db"}, nil); !errors.Is(err, errs.ErrCorrupt) {
 		t.Errorf("two files for one number: %v", err)
 	}
 }

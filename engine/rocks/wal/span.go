@@ -4,7 +4,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // A file that is found elsewhere, as in lost+found, may be a missing write-ahead log (WAL) of a
@@ -15,10 +16,10 @@ type Span struct{ First, Last uint64 }
 
 // ReadSpan reads an entire file as a WAL, and returns its range of sequence numbers. ok is false if
 // the file is no WAL, has no records, or has other damage than a torn end.
-func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
+func ReadSpan(fs fsys.FS, path string) (s Span, ok bool, err error) {
 	f, err := fs.Open(path)
 	if err != nil {
-		return s, false, base.IO("open", path, err)
+		return s, false, errs.IO("open", path, err)
 	}
 	defer f.Close()
 	const unknownLogNumber = 0
@@ -31,7 +32,7 @@ func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
 		switch {
 		case err == io.EOF, damaged && d.Torn():
 			return s, hasRecords, nil
-		case damaged, errors.Is(err, base.ErrUnsupported):
+		case damaged, errors.Is(err, errs.ErrUnsupported):
 			return s, false, nil
 		case err != nil:
 			return s, false, err

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // problems replays the WALs of a directory, and returns those that have a problem.
-func problems(t *testing.T, fs base.FS, dir string, change func(*wal.Witness)) (logs []uint64) {
+func problems(t *testing.T, fs fsys.FS, dir string, change func(*wal.Witness)) (logs []uint64) {
 	t.Helper()
 	st, err := manifest.Load(fs, dir)
 	if err != nil {
@@ -59,12 +59,12 @@ func TestUntrackedWALs(t *testing.T) {
 		// RocksDB 6.4 may have deleted the oldest WAL itself.
 		{"v65-levels", []uint64{5}, nil, func(w *wal.Witness) { w.Exact = false }, nil},
 	} {
-		fs := base.NewMem(fixtures.Mem(t, c.fixture))
+		fs := fsys.NewMem(fixtures.Mem(t, c.fixture))
 		for _, n := range slices.Concat(c.gone, c.empty) {
 			path := "/data/db/" + wal.FileName(n)
 			err := fs.Remove(path)
 			if err == nil && slices.Contains(c.empty, n) {
-				err = base.WriteFileSync(fs, path, nil, "")
+				err = fsys.WriteFileSync(fs, path, nil, "")
 			}
 			if err != nil {
 				t.Fatal(err)

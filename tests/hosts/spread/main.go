@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -39,7 +40,7 @@ func spread(regions string, dirs []string) error {
 	if err := fixtures.Unpack("single-default", tmp); err != nil {
 		return err
 	}
-	fs, first := base.NewOS(), filepath.Join(tmp, "data")
+	fs, first := fsys.NewOS(), filepath.Join(tmp, "data")
 	if err := many.Grow(fs, first, toTS, n, 0); err != nil {
 		return err
 	}
@@ -48,7 +49,7 @@ func spread(regions string, dirs []string) error {
 	}
 	for _, dir := range dirs {
 		if err := exec.Command("cp", "-a", "--sparse=always", first, dir).Run(); err != nil {
-			return base.IO("copy", dir, err)
+			return errs.IO("copy", dir, err)
 		}
 	}
 	return many.Spread(fs, dirs)

@@ -10,7 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -28,7 +29,7 @@ func must(tb testing.TB, err error) {
 
 func open(t *testing.T, dir string) *etcd.State {
 	t.Helper()
-	s, err := etcd.Open(base.NewOS(), filepath.Join(dir, "member"), etcd.Options{})
+	s, err := etcd.Open(fsys.NewOS(), filepath.Join(dir, "member"), etcd.Options{})
 	must(t, err)
 	if len(s.Damage) != 0 {
 		t.Errorf("%s: damage %v", dir, s.Damage)
@@ -153,17 +154,17 @@ func TestSentDatabase(t *testing.T) {
 func TestLiveServer(t *testing.T) {
 	Available(t)
 	m := Make(t, "compaction", 1, t.TempDir())[0]
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	stop := Hold(t, m)
 	_, err := etcd.Open(fs, filepath.Join(m.Dir, "member"), etcd.Options{})
-	if !errors.Is(err, base.ErrInUse) || !strings.Contains(err.Error(), "etcd-judge") ||
-		!strings.Contains(base.Next(err), "pd-server") {
-		t.Errorf("%v; next: %s", err, base.Next(err))
+	if !errors.Is(err, errs.ErrInUse) || !strings.Contains(err.Error(), "etcd-judge") ||
+		!strings.Contains(errs.Next(err), "pd-server") {
+		t.Errorf("%v; next: %s", err, errs.Next(err))
 	}
 	for _, name := range []string{"0000000000000000-0000000000000000.wal", "0.tmp"} {
-		c, err := fs.LockFile(filepath.Join(m.Dir, "member", "wal", name), base.Fcntl,
-			base.LockShared)
-		if !errors.Is(err, base.ErrInUse) || !strings.Contains(err.Error(), "etcd-judge") {
+		c, err := fs.LockFile(filepath.Join(m.Dir, "member", "wal", name), fsys.Fcntl,
+			fsys.LockShared)
+		if !errors.Is(err, errs.ErrInUse) || !strings.Contains(err.Error(), "etcd-judge") {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err == nil {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -32,19 +32,19 @@ func must(tb testing.TB, err error) {
 type applied struct {
 	t    *testing.T
 	data string
-	tx   *edit.Tx
+	tx   *journal.Tx
 	p    raftlog.Edit
 }
 
 func begin(t *testing.T, data, plan string, b *raftlog.Batch) *applied {
 	t.Helper()
-	fs := base.NewOS()
+	fs := fsys.NewOS()
 	p, err := raftlog.PlanEdit(open(t, filepath.Join(data, "raft-engine")), b, editTime)
 	must(t, err)
-	tx, err := edit.Begin(fs, data, plan, "test", "plan", p.Dirs(), editTime)
+	tx, err := journal.Begin(fs, data, plan, "test", "plan", p.Dirs(), editTime)
 	must(t, err)
 	must(t, p.Stage(tx))
-	s, err := p.Staged(edit.StagedSuffix)
+	s, err := p.Staged(journal.StagedSuffix)
 	must(t, err)
 	must(t, s.Close())
 	must(t, tx.Stage())
@@ -261,7 +261,7 @@ func everyMode(t *testing.T, dir, what, want string) {
 	t.Helper()
 	for _, m := range []raftlog.Mode{raftlog.TolerateAny, raftlog.Absolute} {
 		judge, err := TryDump(t, dir, "recovery-mode="+string(m))
-		e, _, ourErr := raftlog.OpenEngineMode(base.NewOS(), dir, "", m)
+		e, _, ourErr := raftlog.OpenEngineMode(fsys.NewOS(), dir, "", m)
 		if (err == nil) != (ourErr == nil) || err != nil && m == raftlog.TolerateAny {
 			t.Fatalf("%s, %s: ours %v, raft-engine %v", what, m, ourErr, err)
 		}
@@ -336,7 +336,7 @@ func TestEngineBetweenCutAndRename(t *testing.T) {
 	var batch raftlog.Batch
 	batch.Clean(2)
 	a := begin(t, data, "p1", &batch)
-	must(t, base.NewOS().Truncate(file, int64(len(b))))
+	must(t, fsys.NewOS().Truncate(file, int64(len(b))))
 	if got := same(t, dir, "between"); got != before {
 		t.Errorf("between: %s", got)
 	}
@@ -372,7 +372,7 @@ func TestDropUnappliedOnFixtures(t *testing.T) {
 		for i, store := range fixtures.Stores(t, archive) {
 			mem := fixtures.Mem(t, archive)
 			dir := path.Join(store, "raft-engine")
-			if there, err := base.Exists(fixtures.Disk(mem), dir); err != nil || !there {
+			if there, err := fsys.Exists(fixtures.Disk(mem), dir); err != nil || !there {
 				continue
 			}
 			for _, keep := range []bool{false, true} {

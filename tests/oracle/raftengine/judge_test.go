@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -18,7 +18,7 @@ import (
 // open reads a directory on disk with our reader.
 func open(t *testing.T, dir string) *raftlog.Engine {
 	t.Helper()
-	e, _, err := raftlog.OpenEngineMode(base.NewOS(), dir, "", raftlog.TolerateTail)
+	e, _, err := raftlog.OpenEngineMode(fsys.NewOS(), dir, "", raftlog.TolerateTail)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestFixturesReadTheSame(t *testing.T) {
 		mem := fixtures.Disk(fixtures.Mem(t, archive))
 		for _, store := range fixtures.Stores(t, archive) {
 			dir := path.Join(store, "raft-engine")
-			if there, err := base.Exists(mem, dir); err != nil || !there ||
+			if there, err := fsys.Exists(mem, dir); err != nil || !there ||
 				fixtures.IsEncrypted(archive) {
 				continue
 			}

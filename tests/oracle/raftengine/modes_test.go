@@ -13,7 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -40,16 +41,16 @@ func oursAfter(t *testing.T, files map[string][]byte, try Trial) Outcome {
 	t.Helper()
 	mem := vfs.NewMem()
 	must(t, mem.MkdirAll("/re", 0o755))
-	fs := base.NewMem(mem)
+	fs := fsys.NewMem(mem)
 	for name, b := range files {
 		if name == try.Damage.File {
 			b = try.Damage.Apply(b)
 		}
-		must(t, base.WriteFileSync(fs, "/re/"+name, b, ""))
+		must(t, fsys.WriteFileSync(fs, "/re/"+name, b, ""))
 	}
 	e, _, err := raftlog.OpenEngineMode(fs, "/re", "", try.Mode)
 	if err != nil {
-		if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrUnsupported) {
+		if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Fatalf("%s: error of another class: %v", try, err)
 		}
 		return Outcome{Verdict: Refused, Why: err.Error()}
@@ -192,7 +193,7 @@ func TestSpillDirAgrees(t *testing.T) {
 		for _, i := range c.spill {
 			must(t, os.WriteFile(filepath.Join(spill, logs[i]), files[logs[i]], 0o600))
 		}
-		e, rep, err := raftlog.OpenEngineMode(base.NewOS(), dir, spill, raftlog.TolerateTail)
+		e, rep, err := raftlog.OpenEngineMode(fsys.NewOS(), dir, spill, raftlog.TolerateTail)
 		must(t, err)
 		ours, err := Ours(e)
 		must(t, err)

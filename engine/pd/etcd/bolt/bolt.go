@@ -1,4 +1,4 @@
-// Package bolt reads the bbolt file of etcd's backend through base.FS, page by page. It also
+// Package bolt reads the bbolt file of etcd's backend through fsys.FS, page by page. It also
 // builds new files.
 //
 // go.etcd.io/bbolt itself is not used: it maps the file, so it needs a real one, and on damaged
@@ -16,7 +16,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // Page header, the same in bbolt v1.3 to v1.5 (internal/common/page.go); all integers have the byte
@@ -89,10 +90,10 @@ type File struct {
 
 // Open reads the meta pages. It takes no lock and changes nothing. Errors: ErrCorrupt when neither
 // meta page is sound, ErrIO.
-func Open(fs base.FS, path string) (*File, error) {
+func Open(fs fsys.FS, path string) (*File, error) {
 	f, err := fs.Open(path, vfs.RandomReadsOption)
 	if err != nil {
-		return nil, base.IO("open", path, err)
+		return nil, errs.IO("open", path, err)
 	}
 	b := &File{f: f, path: path}
 	if err := b.chooseMeta(); err != nil {
@@ -102,13 +103,13 @@ func Open(fs base.FS, path string) (*File, error) {
 }
 
 // Close closes the file.
-func (b *File) Close() error { return base.IO("close", b.path, b.f.Close()) }
+func (b *File) Close() error { return errs.IO("close", b.path, b.f.Close()) }
 
 // chooseMeta reads both meta pages, and takes the newest sound one. It adds damage to Notes.
 func (b *File) chooseMeta() error {
 	st, err := b.f.Stat()
 	if err != nil {
-		return base.IO("stat", b.path, err)
+		return errs.IO("stat", b.path, err)
 	}
 	b.size = st.Size()
 	first, err0 := b.readMeta(0)
@@ -121,9 +122,9 @@ func (b *File) chooseMeta() error {
 	}
 	switch {
 	// A page that the disk does not deliver may be intact, and the newer one.
-	case errors.Is(err0, base.ErrIO):
+	case errors.Is(err0, errs.ErrIO):
 		return err0
-	case errors.Is(err1, base.ErrIO):
+	case errors.Is(err1, errs.ErrIO):
 		return err1
 	case err0 != nil && err1 != nil:
 		return err0
@@ -139,7 +140,7 @@ func (b *File) chooseMeta() error {
 		b.meta = first
 	}
 	if b.pages > uint64(b.size/b.pageSize) {
-		b.Notes = append(b.Notes, base.Corruptf(b.path, b.size,
+		b.Notes = append(b.Notes, errs.Corruptf(b.path, b.size,
 			"the file ends here; bbolt used %d pages of %d bytes", b.pages, b.pageSize))
 	}
 	return nil
@@ -149,20 +150,20 @@ func (b *File) chooseMeta() error {
 func (b *File) lookForSecond() (m meta, err error) {
 	for size := int64(minPage); size <= maxPage; size *= 2 {
 		m, err = b.readMeta(size)
-		if errors.Is(err, base.ErrIO) {
+		if errors.Is(err, errs.ErrIO) {
 			return meta{}, err
 		}
 		if err == nil && m.pageSize == size {
 			return m, nil
 		}
 	}
-	return meta{}, base.Corruptf(b.path, 0, "no second meta page")
+	return meta{}, errs.Corruptf(b.path, 0, "no second meta page")
 }
 
 func (b *File) readMeta(at int64) (meta, error) {
 	buf := make([]byte, headerSize+metaSize)
 	if at+int64(len(buf)) > b.size {
-		return meta{}, base.Corruptf(b.path, b.size,
+		return meta{}, errs.Corruptf(b.path, b.size,
 			"the file ends before the end of its meta page")
 	}
 	if err := b.read(buf, at); err != nil {
@@ -176,18 +177,18 @@ func (b *File) readMeta(at int64) (meta, error) {
 		txid: le.Uint64(p[48:])}
 	switch {
 	case le.Uint32(p) != magic:
-		return meta{}, base.Corruptf(b.path, at+headerSize, "meta page: magic is %08X, not %08X",
+		return meta{}, errs.Corruptf(b.path, at+headerSize, "meta page: magic is %08X, not %08X",
 			le.Uint32(p), uint32(magic))
 	case le.Uint64(p[sumAt:]) != h.Sum64():
-		return meta{}, base.Corruptf(b.path, at+headerSize+sumAt,
+		return meta{}, errs.Corruptf(b.path, at+headerSize+sumAt,
 			"meta page: checksum does not match")
 	case le.Uint32(p[4:]) != version:
-		return meta{}, base.Unsupportedf(b.path, "bbolt file version %d, only %d is known",
+		return meta{}, errs.Unsupportedf(b.path, "bbolt file version %d, only %d is known",
 			le.Uint32(p[4:]), version)
 	case m.pageSize < minPage || m.pageSize > maxPage || m.pageSize&(m.pageSize-1) != 0:
-		return meta{}, base.Corruptf(b.path, at+headerSize+8, "meta page: page size %d", m.pageSize)
+		return meta{}, errs.Corruptf(b.path, at+headerSize+8, "meta page: page size %d", m.pageSize)
 	case le.Uint16(buf[8:]) != flagMeta:
-		return meta{}, base.Corruptf(b.path, at+8, "meta page: flags %04X", le.Uint16(buf[8:]))
+		return meta{}, errs.Corruptf(b.path, at+8, "meta page: flags %04X", le.Uint16(buf[8:]))
 	}
 	return m, nil
 }
@@ -199,9 +200,9 @@ func (b *File) read(buf []byte, at int64) error {
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return base.Corruptf(b.path, at+int64(n), "the file ends here")
+		return errs.Corruptf(b.path, at+int64(n), "the file ends here")
 	}
-	return base.IO("read", b.path, err)
+	return errs.IO("read", b.path, err)
 }
 
 // page is one page with its overflow, or the inline page of a bucket.
@@ -217,12 +218,12 @@ type page struct {
 func (b *File) readPage(id uint64) (page, error) {
 	// Pages 0 and 1 are the meta pages.
 	if inFile := uint64(b.size / b.pageSize); id < 2 || id >= b.pages || id >= inFile {
-		return page{}, base.Corruptf(b.path, b.size, "page %d is referenced; %d pages are used "+
+		return page{}, errs.Corruptf(b.path, b.size, "page %d is referenced; %d pages are used "+
 			"and the file has %d", id, b.pages, inFile)
 	}
 	at := int64(id) * b.pageSize
 	if _, twice := b.seen[id]; twice {
-		return page{}, base.Corruptf(b.path, at, "page %d is referenced twice", id)
+		return page{}, errs.Corruptf(b.path, at, "page %d is referenced twice", id)
 	}
 	var head [headerSize]byte
 	if err := b.read(head[:], at); err != nil {
@@ -230,16 +231,16 @@ func (b *File) readPage(id uint64) (page, error) {
 	}
 	le := binary.LittleEndian
 	if got := le.Uint64(head[:]); got != id {
-		return page{}, base.Corruptf(b.path, at, "page %d says it is page %d", id, got)
+		return page{}, errs.Corruptf(b.path, at, "page %d says it is page %d", id, got)
 	}
 	over := uint64(le.Uint32(head[12:]))
 	if id+over >= b.pages || at+int64(over+1)*b.pageSize > b.size {
-		return page{}, base.Corruptf(b.path, at+12, "page %d: overflow of %d pages leaves the file",
+		return page{}, errs.Corruptf(b.path, at+12, "page %d: overflow of %d pages leaves the file",
 			id, over)
 	}
 	for i := uint64(0); i <= over; i++ {
 		if _, twice := b.seen[id+i]; twice {
-			return page{}, base.Corruptf(b.path, at, "page %d is referenced twice", id+i)
+			return page{}, errs.Corruptf(b.path, at, "page %d is referenced twice", id+i)
 		}
 		b.seen[id+i] = struct{}{}
 	}
@@ -253,20 +254,20 @@ func (b *File) readPage(id uint64) (page, error) {
 func (b *File) parse(buf []byte, at int64) (page, error) {
 	p := page{buf: buf, at: at}
 	if len(buf) < headerSize {
-		return p, base.Corruptf(b.path, at, "inline page of %d bytes", len(buf))
+		return p, errs.Corruptf(b.path, at, "inline page of %d bytes", len(buf))
 	}
 	flags := binary.LittleEndian.Uint16(buf[8:])
 	p.count, p.leaf = int(binary.LittleEndian.Uint16(buf[10:])), flags == flagLeaf
 	if flags != flagLeaf && flags != flagBranch {
-		return p, base.Corruptf(b.path, at+8, "flags %04X where a branch or leaf page belongs",
+		return p, errs.Corruptf(b.path, at+8, "flags %04X where a branch or leaf page belongs",
 			flags)
 	}
 	if headerSize+p.count*elemSize > len(buf) {
-		return p, base.Corruptf(b.path, at+10, "%d elements in a page of %d bytes", p.count,
+		return p, errs.Corruptf(b.path, at+10, "%d elements in a page of %d bytes", p.count,
 			len(buf))
 	}
 	if !p.leaf && p.count == 0 {
-		return p, base.Corruptf(b.path, at+10, "branch page without elements")
+		return p, errs.Corruptf(b.path, at+10, "branch page without elements")
 	}
 	return p, nil
 }
@@ -277,7 +278,7 @@ func (b *File) span(p page, elem int, pos, n uint64) ([]byte, error) {
 	leavesPage := from+n > uint64(len(p.buf))
 	overlapsElements := n > 0 && from < uint64(headerSize+p.count*elemSize)
 	if leavesPage || overlapsElements {
-		return nil, base.Corruptf(b.path, p.at+int64(elem),
+		return nil, errs.Corruptf(b.path, p.at+int64(elem),
 			"element points to %d bytes at %d of a page of %d", n, from, len(p.buf))
 	}
 	return p.buf[from:][:n:n], nil
@@ -295,7 +296,7 @@ func (b *File) Each(fn Visit) error {
 	defer func() { b.seen = nil }()
 	root := walker{b: b, visit: func(key, value []byte, bucket bool, at int64) error {
 		if !bucket {
-			return base.Corruptf(b.path, at, "%q at top level is no bucket", clip(key))
+			return errs.Corruptf(b.path, at, "%q at top level is no bucket", clip(key))
 		}
 		return b.walkBucket(string(key), value, at, fn)
 	}}
@@ -305,12 +306,12 @@ func (b *File) Each(fn Visit) error {
 // walkBucket calls fn for the records of one bucket. head is the bucket's value in the root tree.
 func (b *File) walkBucket(name string, head []byte, at int64, fn Visit) error {
 	if len(head) < bucketSize {
-		return base.Corruptf(b.path, at, "bucket %q has a header of %d bytes", clip([]byte(name)),
+		return errs.Corruptf(b.path, at, "bucket %q has a header of %d bytes", clip([]byte(name)),
 			len(head))
 	}
 	w := walker{b: b, visit: func(key, value []byte, bucket bool, at int64) error {
 		if bucket {
-			return base.Unsupportedf(b.path, "bucket %q holds a bucket %q; etcd makes none",
+			return errs.Unsupportedf(b.path, "bucket %q holds a bucket %q; etcd makes none",
 				clip([]byte(name)), clip(key))
 		}
 		return fn(name, key, value, at)
@@ -323,7 +324,7 @@ func (b *File) walkBucket(name string, head []byte, at int64, fn Visit) error {
 		return err
 	}
 	if !p.leaf {
-		return base.Corruptf(b.path, at, "inline page of bucket %q is no leaf", clip([]byte(name)))
+		return errs.Corruptf(b.path, at, "inline page of bucket %q is no leaf", clip([]byte(name)))
 	}
 	return w.walkPage(p, nil, nil, 0)
 }
@@ -342,7 +343,7 @@ func (w *walker) walkTree(root uint64) error { return w.walk(root, nil, nil, 0) 
 // walk visits what is below page id; its keys are in [lo, hi), nil being no bound.
 func (w *walker) walk(id uint64, lo, hi []byte, depth int) error {
 	if depth > maxDepth {
-		return base.Corruptf(w.b.path, int64(id)*w.b.pageSize, "page %d is %d levels deep", id,
+		return errs.Corruptf(w.b.path, int64(id)*w.b.pageSize, "page %d is %d levels deep", id,
 			depth)
 	}
 	p, err := w.b.readPage(id)
@@ -372,7 +373,7 @@ func (w *walker) walkPage(p page, lo, hi []byte, depth int) error {
 		}
 		ascends := i == 0 || bytes.Compare(kids[i-1].key, key) < 0
 		if !ascends || !isWithin(key, lo, hi) {
-			return base.Corruptf(w.b.path, p.at+int64(off), "branch keys out of order")
+			return errs.Corruptf(w.b.path, p.at+int64(off), "branch keys out of order")
 		}
 		kids[i] = child{key, le.Uint64(e[8:])}
 	}
@@ -401,12 +402,12 @@ func (w *walker) walkLeaf(p page, lo, hi []byte) error {
 		}
 		flags := le.Uint32(e)
 		if flags > leafBucket {
-			return base.Corruptf(w.b.path, p.at+int64(off), "leaf element flags %08X", flags)
+			return errs.Corruptf(w.b.path, p.at+int64(off), "leaf element flags %08X", flags)
 		}
 		key, value := both[:ksize:ksize], both[ksize:]
 		ascends := !w.hasLast || bytes.Compare(w.last, key) < 0
 		if !ascends || !isWithin(key, lo, hi) {
-			return base.Corruptf(w.b.path, p.at+int64(off), "keys out of order")
+			return errs.Corruptf(w.b.path, p.at+int64(off), "keys out of order")
 		}
 		w.last, w.hasLast = key, true
 		if err := w.visit(key, value, flags == leafBucket, p.at); err != nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	bbolt "go.etcd.io/bbolt"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -27,7 +28,7 @@ func must(tb testing.TB, err error) {
 }
 
 // ours reads everything with this package.
-func ours(fs base.FS, path string) (string, *File, error) {
+func ours(fs fsys.FS, path string) (string, *File, error) {
 	f, err := Open(fs, path)
 	if err != nil {
 		return "", nil, err
@@ -89,7 +90,7 @@ func TestAgainstLibrary(t *testing.T) {
 		must(t, err)
 		for range 25 {
 			must(t, db.Update(func(tx *bbolt.Tx) error { return change(rng, tx) }))
-			got, f, err := ours(base.NewOS(), path)
+			got, f, err := ours(fsys.NewOS(), path)
 			must(t, err)
 			if len(f.Notes) != 0 {
 				t.Fatalf("page size %d: %v", pageSize, f.Notes)
@@ -117,13 +118,13 @@ func TestOneMetaPageLeft(t *testing.T) {
 	must(t, db.Close())
 	content, err := os.ReadFile(path)
 	must(t, err)
-	_, f, err := ours(base.NewOS(), path)
+	_, f, err := ours(fsys.NewOS(), path)
 	must(t, err)
 	for page := range 2 {
 		bad := bytes.Clone(content)
 		bad[page*4096+headerSize+50] ^= 1
-		fs := base.NewMem(vfs.NewMem())
-		must(t, base.WriteFileSync(fs, "/db", bad, ""))
+		fs := fsys.NewMem(vfs.NewMem())
+		must(t, fsys.WriteFileSync(fs, "/db", bad, ""))
 		got, g, err := ours(fs, "/db")
 		must(t, err)
 		want := states[len(states)-1]
@@ -145,12 +146,12 @@ func TestOneMetaPageLeft(t *testing.T) {
 			b[20] ^= 1
 			b[4096+20] ^= 1
 			return b
-		}, base.ErrCorrupt},
-		{"no byte", func(b []byte) []byte { return nil }, base.ErrCorrupt},
-		{"one page", func(b []byte) []byte { return b[:4096] }, base.ErrCorrupt},
+		}, errs.ErrCorrupt},
+		{"no byte", func(b []byte) []byte { return nil }, errs.ErrCorrupt},
+		{"one page", func(b []byte) []byte { return b[:4096] }, errs.ErrCorrupt},
 	} {
-		fs := base.NewMem(vfs.NewMem())
-		must(t, base.WriteFileSync(fs, "/db", c.change(bytes.Clone(content)), ""))
+		fs := fsys.NewMem(vfs.NewMem())
+		must(t, fsys.WriteFileSync(fs, "/db", c.change(bytes.Clone(content)), ""))
 		if _, _, err := ours(fs, "/db"); !errors.Is(err, c.class) {
 			t.Errorf("%s: %v", c.what, err)
 		}
@@ -169,9 +170,9 @@ func TestIOErrorIsNoDamagedMetaPage(t *testing.T) {
 	firstDamaged[headerSize] ^= 1
 	for _, content := range [][]byte{content, firstDamaged} {
 		mem := vfs.NewMem()
-		must(t, base.WriteFileSync(base.NewMem(mem), "/db", content, ""))
+		must(t, fsys.WriteFileSync(fsys.NewMem(mem), "/db", content, ""))
 		for _, offset := range []int64{0, 4096} {
-			fs := base.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpFileReadAt && op.Offset == offset {
 					return syscall.ESTALE
 				}
@@ -197,7 +198,7 @@ func TestNestedBucket(t *testing.T) {
 		return err
 	}))
 	must(t, db.Close())
-	if _, _, err := ours(base.NewOS(), path); !errors.Is(err, base.ErrUnsupported) ||
+	if _, _, err := ours(fsys.NewOS(), path); !errors.Is(err, errs.ErrUnsupported) ||
 		!strings.Contains(err.Error(), "inner") {
 		t.Errorf("%v", err)
 	}
@@ -227,10 +228,10 @@ func TestCircle(t *testing.T) {
 		bad := bytes.Clone(content)
 		bad[at+headerSize+8] = byte(at / 1024) // the first child is the page itself
 		bad[at+headerSize+9] = byte(at / 1024 >> 8)
-		fs := base.NewMem(vfs.NewMem())
-		must(t, base.WriteFileSync(fs, "/db", bad, ""))
+		fs := fsys.NewMem(vfs.NewMem())
+		must(t, fsys.WriteFileSync(fs, "/db", bad, ""))
 		_, _, err := ours(fs, "/db")
-		if err != nil && errors.Is(err, base.ErrCorrupt) && strings.Contains(err.Error(),
+		if err != nil && errors.Is(err, errs.ErrCorrupt) && strings.Contains(err.Error(),
 			"referenced twice") {
 			circles++
 		}

@@ -1,0 +1,226 @@
+package readcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+)
+
+// This file has the command check, which changes no store. It gathers the facts, lets package
+// verdict decide, and prints the result.
+
+func (a *App) checkCmd() *cobra.Command {
+	var quick, checksums bool
+	var safePoint, release, pd string
+	cmd := term.Command("check", func(cmd *cobra.Command, args []string) error {
+		if quick && checksums {
+			return term.Usagef("--quick does not read the data, and --checksums reads nothing " +
+				"else: pass only one of them")
+		}
+		o := checkArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
+		switch {
+		case release != "" && checksums:
+			return term.Usagef("--checksums does not look at formats: omit --for")
+		case release == "" && pd != "" && !slices.Contains(args, pd):
+			// Without --for, --pd is only one more directory to check.
+			args = append([]string{pd}, args...)
+		case release != "":
+			if err := a.prepareReleaseCheck(&o, args, pd); err != nil {
+				return err
+			}
+		}
+		return a.check(cmd.Context(), args, o, safePoint)
+	})
+	cmd.Flags().BoolVar(&quick, "quick", false, term.QuickHelp)
+	cmd.Flags().BoolVar(&checksums, "checksums", false, "only verify the checksums of all files")
+	cmd.Flags().StringVar(&safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
+	cmd.Flags().StringVar(&release, "for", "", "tell whether this `release` of TiKV would start")
+	cmd.Flags().Var((*term.OnePlace)(&pd), "pd", "data `directory` of the stopped PD")
+	a.StoreFlags(cmd.Flags())
+	a.LookInFlag(cmd.Flags())
+	return cmd
+}
+
+// checkRun has the facts of one run of check, and how they are gathered.
+type checkRun struct {
+	recommend.Facts
+	options        checkArgs
+	stores         []rpc.Client     // of StoreDirs
+	compareOptions compare.Options  // for replicas; they depend on PD
+	coverage       compare.Coverage // counts the compared regions
+	failures       failures
+	silent         bool // the run prints no errors, because only its verdict is wanted
+}
+
+// check checks the directories of stores and of PD. It prints their problems, and one next
+// step.
+func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint string) (err error) {
+	if safePoint != "" {
+		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
+			return err
+		}
+	}
+	dirs = a.WithoutLinks(dirs)
+	c := a.prepareCheck(dirs, o)
+	defer closeLocal(c.stores)
+	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
+	if err := a.OneStore(c.StoreDirs); err != nil {
+		return err
+	}
+	// For check, an unreadable sector has the exit status of a problem that it has found.
+	a.badSectorClass = errs.ErrProblems
+	a.estimateReading(ctx, c)
+	if err := a.adviseEarly(ctx, *c); err != nil {
+		return err
+	}
+	v, err := a.judge(ctx, c)
+	if err != nil {
+		return err
+	}
+	if c.failures.firstErr != nil && len(dirs) == 1 && !a.JSON {
+		return c.failures.firstErr
+	}
+	for _, command := range v.Rereads {
+		a.closeReread(command, a.names(c.StoreDirs))
+	}
+	if len(v.Objection.Names) > 0 {
+		a.Nodes.Cluster.ForbidStart(ops.NoServerYet)
+	}
+	v.Next.Text = a.Fit(v.Next.Text) // suggest no flag that the command lacks
+	a.SpellSteps(v.Next.Steps)
+	out := c.describe(v)
+	out.addToPage(a.Page)
+	if len(out.Choices) > 1 && !out.OnlineRecovery {
+		a.Page.Offer(a.Spell(v.Next.Text))
+	}
+	if err := a.OutputDoc(out, c.doc(v)); err != nil {
+		return err
+	}
+	return a.exitErrorOfCheck(c, v)
+}
+
+// prepareCheck returns a run whose stores the caller must close.
+func (a *App) prepareCheck(dirs []string, o checkArgs) *checkRun {
+	r := recommend.Request{GivenDirs: a.names(dirs), Nodes: a.Nodes, Quick: o.Quick,
+		Checksums: o.Checksums, Release: o.Release, HasLookIn: len(a.lookIn) > 0,
+		FlagsSharedWith: a.TypedFor}
+	r.StoreDirs, r.PDDirs = a.splitPD(dirs)
+	o.Joined, o.Installed = r.IsCluster(), r.Nodes.Installed()
+	// Live is set if servers may still run during a check.
+	if live := r.Nodes.Live; live != nil && o.Release == "" {
+		o.MayRun, o.Running = true, live.Running
+	}
+	places := a.TryReach(r.StoreDirs)
+	for _, p := range places {
+		if p.Session == nil {
+			o.LocalStores++
+		}
+	}
+	notes := a.ClosingNotes()
+	return &checkRun{Facts: recommend.Facts{Request: r, DescribeRelaxed: notes.DescribeRelaxed},
+		options: o, stores: a.AtAll(places),
+		failures: failures{Failed: []failedDir{}}} // not null in JSON
+}
+
+// exitErrorOfCheck returns the error that decides the exit status; nil if the check has passed.
+// Told keeps the verdict from being printed twice.
+func (a *App) exitErrorOfCheck(c *checkRun, v *recommend.Verdict) error {
+	switch err := c.failures.firstErr; {
+	case err != nil && len(c.GivenDirs) == 1:
+		return err
+	case err != nil:
+		return a.Told(&errs.Error{Class: term.ClassOf(err), Op: "check", Reason: v.Summary})
+	case v.Fails:
+		return a.Told(&errs.Error{Class: cmp.Or(c.Nodes.Gone.Class, errs.ErrProblems), Op: "check",
+			Reason: v.Summary, Advice: v.Next.Text})
+	}
+	return nil
+}
+
+// judge gathers the facts of a run, and returns the verdict. It fails only if it is interrupted.
+func (a *App) judge(ctx context.Context, c *checkRun) (*recommend.Verdict, error) {
+	if err := a.checkPDs(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := a.checkStores(ctx, c); err != nil {
+		return nil, err
+	}
+	if !c.Checksums && !c.HasRunningStore() {
+		c.Location, _ = a.FindLocation(ctx, c.GivenDirs) // reported with the other link errors
+	}
+	c.LastRepair = undo.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs)), c.Location)
+	if err := a.checkReplicas(ctx, c); err != nil {
+		return nil, err
+	}
+	dryRuns := rehearser{a, ctx, c}
+	v, err := recommend.Decide(c.Facts, dryRuns)
+	if hasNewFacts := a.noteLateFailures(c); hasNewFacts && err == nil {
+		v, err = recommend.Decide(c.Facts, dryRuns) // it rehearses nothing now
+	}
+	return v, cmp.Or(errs.Interrupted(ctx), err)
+}
+
+// noteLateFailures adds the links that have failed at any call to the facts, and a disk of this
+// machine that has. Many steps go on after an error, and the advice would then rest on a part of
+// the cluster. It returns whether the facts have changed.
+func (a *App) noteLateFailures(c *checkRun) (changed bool) {
+	for _, s := range a.TryReach(c.GivenDirs) {
+		if s.Session != nil && s.Session.LinkError() != nil && !slices.Contains(c.Failed, s.Name) {
+			a.noteFailure(c, s.Name, s.Session.LinkError())
+			changed = true
+		}
+	}
+	if !c.HasBadSectors && fsys.DiskFails(a.FS) != nil {
+		c.HasBadSectors, changed = true, true
+	}
+	return changed
+}
+
+// noteFailure notes a directory that could not be checked.
+func (a *App) noteFailure(c *checkRun, dir string, err error) {
+	c.Failed = append(c.Failed, dir)
+	if check.FoundNoData(err) {
+		c.EmptyDirs = append(c.EmptyDirs, dir)
+	}
+	a.recordFailure(&c.failures, dir, err, len(c.GivenDirs) > 1 && !c.silent)
+}
+
+// checkStores checks each store alone. It fails only if it is interrupted.
+func (a *App) checkStores(ctx context.Context, c *checkRun) error {
+	c.compareOptions = a.newCompareOptions(c.PD, c.options.SafePoint)
+	// Let each store compute the sums of its replicas while it reads them, for the comparison.
+	if len(c.StoreDirs) > 1 && !c.Quick {
+		c.options.Sums = new(c.compareOptions.Rule())
+	}
+	a.Track(a.TryReach(c.StoreDirs))
+	for _, o := range askCheck.Try(ctx, c.stores, c.options) {
+		if o.Err == nil {
+			c.HasBadSectors = c.HasBadSectors || o.Answer.Holes
+			// This refuses a store of TiFlash. In any other result it notes the ids of TiFlash, so
+			// that they do not count as missing stores.
+			o.Err = o.Answer.result.KnowTiFlash(c.PD)
+		}
+		switch {
+		case errors.Is(o.Err, errs.ErrInterrupted):
+			return o.Err
+		case o.Err != nil:
+			a.noteFailure(c, o.Dir(), o.Err)
+		default:
+			c.Stores = append(c.Stores, o.Answer.result)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package readcmd
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+)
+
+// rehearser implements recommend.Rehearser for one run of check. It turns each command line into
+// the options of a dry run that prints nothing.
+type rehearser struct {
+	*App
+	ctx context.Context
+	run *checkRun
+}
+
+func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.Rehearsal) {
+	o := r.newOptions(agent.CommandRecover, &out, args.Forced())
+	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
+	o.Rehearsal.HasReadOldData = !r.run.Quick && !r.run.HasRunningStore()
+	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
+	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
+	o.PD = r.reportPD(args)
+	out.Err = r.tryOn(args.Dirs, func(stores []rpc.Client) error {
+		res, err := repair.Cluster(r.ctx, stores, o)
+		if res != nil && res.DoneBefore { // the driver then makes no plan
+			out.Plan = &plan.Plan{Final: true}
+		}
+		return err
+	})
+	return out
+}
+
+func (r rehearser) Survey(args recommend.RecoverArgs) *plan.Plan {
+	o := r.newOptions(agent.CommandRecover, new(choice.Rehearsal), nil).Plan
+	o.FailedStores, o.Running, o.MayOutline = args.FailedStores, r.run.HasRunningStore(), true
+	reports, closeStores := r.OpenReports(r.ctx, args.Dirs)
+	defer closeStores()
+	p, err := repair.Survey(reports, r.reportPD(args), o)
+	if err != nil {
+		r.Log.Info("cannot tell whether a rewind is needed: " + err.Error())
+	}
+	return p
+}
+
+func (r rehearser) reportPD(args recommend.RecoverArgs) []*report.PDReport {
+	if args.PD == nil {
+		return nil
+	}
+	return []*report.PDReport{collect.FromPD(args.PD, r.Version)}
+}
+
+func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
+	o := r.newOptions(agent.CommandMend, &out, nil)
+	o.RaftLost, o.Others = raftLost, r.Nodes.Cluster.OtherStores()
+	if r.run.Stores[0].StoreID == 0 {
+		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
+	}
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []rpc.Client) error {
+		res, err := repair.Mend(r.ctx, stores[0], nil, how, o)
+		if res != nil {
+			out.StoreLoss = summarize.Store(res, nil, nil)
+		}
+		return err
+	})
+	return out
+}
+
+func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
+	o := regionedit.Options{Command: regionedit.Tombstone, Args: regionedit.Args{Regions: regions},
+		DryRun: true, Now: r.Now(), Version: r.Version, Others: r.Nodes.Cluster.OtherStores(),
+		Preview: func(res *agent.Result) {
+			out.StoreLoss = summarize.Store(res, nil, nil)
+			setRefusals(&out, res.Problems, nil)
+		}}
+	out.Err = r.tryOn(r.run.StoreDirs, func(stores []rpc.Client) error {
+		_, err := regionedit.Edit(r.ctx, stores[0], o)
+		return err
+	})
+	return out
+}
+
+func (r rehearser) FindStoppedOthers() []string {
+	return r.Nodes.Cluster.FindStoppedOthers(r.ctx).IDs()
+}
+
+// tryOn makes a dry run on some stores.
+func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
+	stores := r.AtAll(r.TryReach(dirs))
+	defer closeLocal(stores)
+	return retryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
+}
+
+// newOptions returns the options of a rehearsal that writes its preview into out. forced are the
+// problems that the command accepts.
+func (r rehearser) newOptions(command string, out *choice.Rehearsal,
+	forced []string) repair.ClusterOptions {
+	planner := plan.Options{PlanID: command + "-rehearsal", Tool: r.Version,
+		SafePoint: r.run.options.SafePoint, Forced: forced}
+	// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
+	// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.
+	if live := r.Nodes.Live; live != nil && live.PDRuns {
+		planner.Forced = append(forced, new(problem.UnknownSafePoint).Name())
+		if live.PD != nil {
+			planner.TiFlashStores = pdstate.TiFlashIDs(live.PD.Stores)
+		}
+	}
+	return repair.ClusterOptions{Command: command, DryRun: true, Plan: planner,
+		Rehearsal: &repair.Rehearsal{Patience: r.patience()},
+		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
+		Version: r.Version, DeletedRows: deletedrows.Options{FS: r.FS, Dirs: r.OutputDirs},
+		Foresee: func(f repair.Forecast) { out.Forecast = f },
+		Show: func(s *repair.Overview) {
+			out.Plan = s.Plan
+			setRefusals(out, render.Problems(s), planner.Forced)
+		}}
+}
+
+// setRefusals notes those of a preview's problems with which the command would refuse.
+func setRefusals(out *choice.Rehearsal, all []problem.Record, forced []string) {
+	run := render.CommandInfo{Accepted: map[string]bool{}}
+	for _, name := range forced {
+		run.Accepted[name] = true
+	}
+	out.Refusals = run.Blocking(all)
+	out.Announced = render.FirstOfEachName(out.Refusals)
+	out.MissingStores = render.MissingStores(out.Refusals)
+}
+
+// patience is how long one step of check may read data before a command is suggested. A rehearsal
+// ends with repair.ErrTooLong before a step that would take longer.
+func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }

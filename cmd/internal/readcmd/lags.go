@@ -1,0 +1,98 @@
+package readcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The commands that read rows name the ranges that check suspects of lagging. They get
+// these ranges as check does: from a plan that keeps all commits.
+
+// lagSurvey is the planner's answer.
+type lagSurvey struct {
+	lags, unproven *plan.Losses
+	err            error // why the planner cannot tell
+	// stores keep the logs that the survey has read, until close.
+	stores []rpc.Client
+}
+
+// close must be called after the rows have been read.
+func (s lagSurvey) close() { closeLocal(s.stores) }
+
+// askBeginSurvey opens the store of a reporter, and tells whether TiKV runs on it. The reader of
+// rows will share what the opening has read. The argument is the number of stores on the control
+// host, which share its memory.
+var askBeginSurvey = rpc.New("read/begin-survey",
+	func(r *reporter, _ context.Context, localStores int) (isRunning bool, _ error) {
+		o, cache := r.tolerantOptions(), r.cacheOf(r.Dir)
+		if r.Name == r.Dir { // a far end has only its share of the memory anyway
+			o.Memory /= int64(max(1, localStores))
+		}
+		cache.shared.Enable()
+		r.local.Defer(func() error { return errors.Join(r.close(), cache.shared.Close()) })
+		cache.logs.Enable(o.Memory)
+		o.Shared, r.logs = &cache.shared, &cache.logs
+		err := r.open(o)
+		return err == nil && !r.s.AsOf.IsZero(), err
+	})
+
+// surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
+// is in memory twice.
+func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
+	places, err := a.reachSorted(dirs)
+	if err != nil {
+		return lagSurvey{err: err}
+	}
+	stores, localStores := a.AtAll(places), 0
+	for _, p := range places {
+		localStores += replicastate.Btoi(p.Session == nil)
+	}
+	defer askCloseReporter.Try(ctx, stores, rpc.Empty{})
+	running, err := askBeginSurvey.All(ctx, stores, localStores, nil)
+	if err != nil {
+		return lagSurvey{err: err, stores: stores}
+	}
+	p, err := repair.Survey(reportsOf(ctx, stores), nil,
+		plan.Options{Running: slices.Contains(running, true), MayOutline: true})
+	if err != nil {
+		return lagSurvey{err: err, stores: stores}
+	}
+	return lagSurvey{lags: choice.SuspectedLags(p), unproven: choice.UnprovenRanges(p),
+		stores: stores}
+}
+
+// openWithLags is cluster.Open with the result of a survey. A failed survey is no error, because
+// the rows must be readable even if the stores allow no plan.
+func (a *App) openWithLags(ctx context.Context, stores []rpc.Client, o cluster.Options,
+	survey lagSurvey) (*cluster.Cluster, error) {
+	o.Lags, o.Unproven = survey.lags, cmp.Or(survey.unproven, new(plan.Losses))
+	c, err := cluster.Open(ctx, stores, o)
+	if err == nil && survey.err != nil && c.Raw.Versioned() && lacksMajority(c) {
+		a.Warn("cannot tell whether single regions lag: %s", errs.Reason(survey.err))
+	}
+	return c, err
+}
+
+// lacksMajority tells whether most voters of some region are on other stores than those of c.
+func lacksMajority(c *cluster.Cluster) bool {
+	given := map[uint64]bool{}
+	for _, m := range c.Members {
+		given[m.StoreID] = true
+	}
+	isMissing := func(p raftstate.Peer) bool { return !given[p.StoreID] }
+	return slices.ContainsFunc(c.Members, func(m *cluster.Member) bool {
+		return slices.ContainsFunc(m.Replicas,
+			func(r cluster.Replica) bool { return replicastate.Quorum(&r.Region, isMissing) })
+	})
+}

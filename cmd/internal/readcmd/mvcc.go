@@ -1,0 +1,317 @@
+package readcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/txn"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// mvccCmd returns the command mvcc. It prints the locks, write records and values of one key.
+func (a *App) mvccCmd() *cobra.Command {
+	var k oneKey
+	cmd := term.Command("mvcc", func(cmd *cobra.Command, args []string) error {
+		if err := k.check(); err != nil {
+			return err
+		}
+		how := openMode{LogOptional: true}
+		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
+			return a.printMVCC(cmd.Context(), c, &k)
+		})
+	})
+	k.addFlags(cmd.Flags())
+	a.addReadFlags(cmd.Flags())
+	return cmd
+}
+
+// printMVCC prints the records of a key in its best replica, and in those that differ from it.
+func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
+	keys, keyErr := k.candidateKeys(c.Raw)
+	user, isStored, err := explain.ChooseStored(ctx, c, keys)
+	if err != nil || !isStored && keyErr != nil {
+		return cmp.Or(err, keyErr)
+	}
+	r, err := explain.ExplainKey(ctx, c, user)
+	if err != nil {
+		return err
+	}
+	if best := r.Replicas[0]; len(c.Members) > 1 {
+		a.Say("the records are those of store %d, %s", best.StoreID, best.Dir)
+	}
+	if err := a.OutputDoc(r, keyDoc(r, isStored)); err != nil {
+		return err
+	}
+	if !isStored && c.Raw == scan.RawV2 && r.KeyDecoded.KeyspaceID == nil {
+		a.Warn("the cluster has API V2, and this key has no keyspace. %s", inKeyspace(0, user))
+	}
+	// Warn if the replica may lack records of this key, for example because it is damaged or lags.
+	// That does not fail the command: it shows the stored records, and does not promise that they
+	// are complete.
+	newest := export.Cluster{Snapshot: c.Unresolved()}
+	onlyThisKey := c.Span(user, append(user, 0))
+	if in := newest.IncompleteKeys(onlyThisKey); in.Has(cluster.Absent) {
+		a.Warn("no live region of these directories holds the key: clients do not see these records")
+	} else {
+		for _, line := range in.Lines() {
+			a.Warn("%s", line)
+		}
+	}
+	if hasUnreadableRecord(r.KeyReport) {
+		return &errs.Error{Class: errs.ErrCorrupt, Op: "mvcc", Path: r.Replicas[0].Dir,
+			Reason: "the key has a record that cannot be read",
+			Advice: hint.Say("another replica of region %d may have it", r.Region)}
+	}
+	return checkReplicasAgree(r.Replicas)
+}
+
+func checkReplicasAgree(replicas []explain.Replica) error {
+	var different []uint64
+	var dirs []string
+	for _, r := range replicas {
+		dirs = append(dirs, r.Dir)
+		if r.Agreement == explain.Different {
+			different = append(different, r.StoreID)
+		}
+	}
+	if different == nil {
+		return nil
+	}
+	slices.Sort(different)
+	return &errs.Error{Class: errs.ErrProblems, Op: "mvcc",
+		Reason: fmt.Sprintf("the replicas are inconsistent: store %d differs from %s",
+			replicas[0].StoreID, humanize.Stores(different)),
+		Advice: hint.Say("`check %D`", dirs)}
+}
+
+// hasUnreadableRecord tells whether any record of the key does not decode or lacks its value.
+func hasUnreadableRecord(r *describe.KeyReport) bool {
+	bad := false
+	for _, l := range r.Locks {
+		bad = bad || l.Error != "" || l.ValueMissing
+	}
+	for _, w := range r.Writes {
+		bad = bad || w.Error != "" || w.ValueMissing
+	}
+	for _, vs := range [][]describe.ValueView{r.Values, r.Raw} {
+		for _, v := range vs {
+			bad = bad || v.Error != ""
+		}
+	}
+	return bad
+}
+
+// keyDoc formats a key. isStored says that any replica has records of it.
+func keyDoc(r *explain.Key, isStored bool) *term.Doc {
+	d := &term.Doc{Data: true}
+	d.Field("key", "%s", r.Key)
+	d.Field("is", "%s", r.KeyDecoded)
+	if name := r.KeyDecoded.SQLName(); name != "" {
+		d.Field("table", "%s", name)
+	}
+	d.Field("db key", "%s", r.DBKey)
+	d.Field("region", "%s", regionText(r.Region))
+	if !isStored {
+		d.Title("nothing is stored under this key")
+		return d
+	}
+	for _, other := range r.Replicas[1:] {
+		d.Field("replica", "store %d, %s: %s", other.StoreID, other.Dir,
+			describeAgreement(other, r.Replicas[0]))
+	}
+	for _, t := range r.Transactions {
+		d.Field("lock", "transaction %s %s: %s", t.StartTS, outcomeTexts[t.Outcome], t.Reason)
+	}
+	for _, t := range r.Transactions {
+		if t.SessionQuery != "" {
+			d.Section("To find the session of transaction %s, run this in TiDB:", t.StartTS).
+				Verbatim(t.SessionQuery)
+		}
+	}
+	addRecords(d, r.KeyReport, r.Replicas[0].StoreID)
+	if len(r.Rows) > 0 {
+		d.Title("values, by the newest definition of the table")
+	}
+	t := d.Table("commit_ts", "content")
+	for _, row := range r.Rows {
+		if row.CommitTS == 0 {
+			t.Add("(lock)", row.Text)
+		} else {
+			t.Add(row.CommitTS, row.Text)
+		}
+	}
+	for _, other := range r.Replicas {
+		if other.Agreement == explain.Different || other.Agreement == explain.OtherIndex {
+			d.Title("The replica on store %d, %s", other.StoreID, other.Dir)
+			addRecords(d, other.Records, other.StoreID)
+		}
+	}
+	return d
+}
+
+var outcomeTexts = map[txn.Outcome]string{
+	txn.OutcomeUnknown:    "has an unknown outcome",
+	txn.OutcomeCommitted:  "is committed",
+	txn.OutcomeRolledBack: "is rolled back",
+	txn.OutcomePending:    "is still open",
+}
+
+func describeAgreement(r, best explain.Replica) string {
+	switch r.Agreement {
+	case explain.OlderVersions:
+		return "only older versions differ, as GC can leave them"
+	case explain.OtherIndex:
+		return fmt.Sprintf("differs, and is at log index %d instead of %d", r.Index, best.Index)
+	case explain.Different:
+		return fmt.Sprintf("DIFFERS from store %d at the same log index", best.StoreID)
+	}
+	return "equal"
+}
+
+// addRecords adds one table for each column family, and one for RawKV data.
+func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
+	if r.Empty() {
+		d.Title("store %d has no record of this key", store)
+	}
+	table := func(title string, rows int, header ...string) *term.Table {
+		if rows > 0 {
+			d.Title("%s", title)
+		}
+		return d.Table(header...)
+	}
+	t := table("lock column family", len(r.Locks), "type", "start_ts", "started", "primary", "more")
+	for _, l := range r.Locks {
+		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, detailsOfLock(l))
+	}
+	t = table("write column family, newest first", len(r.Writes),
+		"commit_ts", "committed", "type", "start_ts", "value", "more")
+	for _, w := range r.Writes {
+		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, valueOfWrite(w), detailsOfWrite(w))
+	}
+	t = table("default column family, newest first", len(r.Values),
+		"start_ts", "started", "bytes", "value", "of", "more")
+	for _, v := range r.Values {
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, shortenHex(v.Value), v.Owner, detailsOfValue(v))
+	}
+	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
+	for _, v := range r.Raw {
+		ts := "-"
+		if v.StartTS != nil {
+			ts = v.StartTS.String()
+		}
+		t.Add(ts, v.StartTime, v.Bytes, shortenHex(v.Value), detailsOfValue(v))
+	}
+}
+
+func regionText(id uint64) string {
+	if id == 0 {
+		return "none here"
+	}
+	return fmt.Sprint(id)
+}
+
+// valueShown is how many digits of a value fit into a table.
+const valueShown = 128
+
+// shortenHex shortens a value in hex for a table.
+func shortenHex(hex string) string {
+	if len(hex) <= valueShown {
+		return hex
+	}
+	return hex[:valueShown] + "…"
+}
+
+func valueOfWrite(w describe.WriteView) string {
+	switch {
+	case w.ShortValue != nil:
+		return shortenHex(*w.ShortValue)
+	case w.ValueMissing:
+		return "MISSING"
+	case w.Type == "put":
+		return "(default)"
+	}
+	return ""
+}
+
+// words collects the parts of a line.
+type words []string
+
+func (w *words) add(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
+
+func (w *words) addIf(ok bool, format string, args ...any) {
+	if ok {
+		w.add(format, args...)
+	}
+}
+
+// addKey adds a decoded key, which may be nil, and the name of its table.
+func (w *words) addKey(k *mvcc.KeyInfo) {
+	if k != nil {
+		w.add("(%s)", k)
+		w.addIf(k.Table != "", "%s", k.SQLName())
+	}
+}
+
+// detailsOfWrite lists the optional fields of a write record, for the column "more".
+func detailsOfWrite(w describe.WriteView) string {
+	var m words
+	m.addIf(w.Error != "", "DOES NOT DECODE: %s: %s", w.Error, w.Raw)
+	m.addIf(w.Protected, "protected")
+	m.addIf(w.OverlappedRollback, "overlapped rollback")
+	if w.GCFence != nil {
+		m.add("gc_fence %s %s", *w.GCFence, w.GCFenceTime)
+	}
+	if w.LastChangeTS != nil {
+		m.add("last change %s", lastChange(*w.LastChangeTS))
+	}
+	m.addIf(w.TxnSource != 0, "txn source %d", w.TxnSource)
+	m.addIf(w.Unknown != "", "unknown fields %s", w.Unknown)
+	return strings.Join(m, ", ")
+}
+
+func lastChange(ts mvcc.TS) string {
+	if ts == 0 {
+		return "none"
+	}
+	return ts.String()
+}
+
+func detailsOfLock(l describe.LockView) string {
+	var m words
+	m.addIf(l.Error != "", "DOES NOT DECODE: %s: %s", l.Error, l.Raw)
+	m.addIf(l.Shared, "shared")
+	m.addIf(l.IsPrimary, "primary")
+	m.addIf(l.ForUpdateTS != 0, "for_update_ts %s", l.ForUpdateTS)
+	m.addIf(l.MinCommitTS != 0, "min_commit_ts %s", l.MinCommitTS)
+	m.addIf(l.AsyncCommit, "async commit")
+	m.addIf(len(l.Secondaries) > 0, "%d secondaries", len(l.Secondaries))
+	m.addIf(l.ValueMissing, "value MISSING")
+	if l.ShortValue != nil {
+		m.add("value %s", shortenHex(*l.ShortValue))
+	}
+	m.addIf(l.Unknown != "", "unknown fields %s", l.Unknown)
+	return strings.Join(m, ", ")
+}
+
+func detailsOfValue(v describe.ValueView) string {
+	var m words
+	m.addIf(v.Error != "", "CANNOT BE READ: %s", v.Error)
+	m.addIf(v.InTitan, "in Titan")
+	m.addIf(v.Deleted, "deleted")
+	m.addIf(v.ExpireUnix != 0, "expires at %d", v.ExpireUnix)
+	return strings.Join(m, ", ")
+}

@@ -1,0 +1,92 @@
+package readcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// ReadPD reads the directories given with --pd; nil without any.
+func (a *App) ReadPD(dirs []string) (*describe.PDEvidence, error) {
+	if len(dirs) == 0 {
+		return nil, nil
+	}
+	p, err := a.readPD(dirs)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range p.Members {
+		for _, w := range m.Warnings {
+			a.Warn("%s: %s", m.Dir, w)
+		}
+		for _, p := range restart.FaultProblems(m.Faults) {
+			a.Warn("%s: %s: %s", m.Dir, p.Name(), problem.What(p))
+		}
+	}
+	for _, w := range p.Comparison.Warnings {
+		a.Warn("%s", w)
+	}
+	e := p.Evidence
+	if !e.SafePointKnown {
+		a.Warn("the GC safe point is not certain: %s", e.SafePointWhy)
+	}
+	a.Log.Info("PD read", "dirs", strings.Join(e.Dirs, ","), "cluster_id", fmt.Sprint(e.ClusterID),
+		"safe_point", e.SafePoint.TS.String())
+	return e, nil
+}
+
+// MinResolvedTS is the name of a timestamp that only PD knows.
+const MinResolvedTS = "min-resolved-ts"
+
+// ParseTWithPD reads a timestamp flag. The value min-resolved-ts needs the evidence of PD.
+func (a *App) ParseTWithPD(flag, text string, e *describe.PDEvidence) (mvcc.TS, error) {
+	if text != MinResolvedTS {
+		return ParseT(flag, text)
+	}
+	if e == nil {
+		return 0, &errs.Error{Class: errs.ErrUsage, Op: "usage",
+			Reason: fmt.Sprintf("--%s %s is known to PD only, and no PD directory was specified",
+				flag, text),
+			Advice: hint.Say("pass the data directory of the stopped PD with `--pd`, " +
+				"or a timestamp")}
+	}
+	if e.ConsistentTS == nil {
+		return 0, &errs.Error{Class: errs.ErrUsage, Op: "usage", Path: e.Dirs[0],
+			Reason: "no T is known to be consistent: " + e.ConsistentWhy,
+			Advice: hint.Say("pass a timestamp with --%s; some data of that time may be missing",
+				flag)}
+	}
+	a.Say("min-resolved-ts is %s = %s: %s", e.ConsistentTS.TS, e.ConsistentTS.Time, e.ConsistentWhy)
+	return e.ConsistentTS.TS, nil
+}
+
+// PDReports reads the directories given with --pd, which are members of one stopped PD cluster. It
+// returns one report for the planner, and the evidence behind the report. Without directories both
+// are nil.
+func (a *App) PDReports(dirs []string) ([]*report.PDReport, *describe.PDEvidence, error) {
+	e, err := a.ReadPD(dirs)
+	if e == nil || err != nil {
+		return nil, nil, err
+	}
+	return []*report.PDReport{collect.FromPD(e, a.Version)}, e, nil
+}
+
+// storesAndPD separates the data directories of stores from those of PD, for a flag that needs a
+// store.
+func (a *App) storesAndPD(dirs []string, flag string) (stores, pdDirs []string, err error) {
+	stores, pdDirs = a.splitPD(dirs)
+	if len(stores) == 0 {
+		return nil, nil, term.Usagef(
+			"missing argument: %s needs the data directory of a stopped TiKV store", flag)
+	}
+	return stores, pdDirs, a.OneStore(stores)
+}

@@ -1,0 +1,113 @@
+package readcmd
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// dump, diff, history and tables open the stores in the same way, and end with the verdict of
+// package export on their output.
+
+// rowRequest says which rows a command will read.
+type rowRequest struct {
+	// at is the time of the rows, or the end of the period that begins after since. since is 0 if
+	// the command reads no period.
+	since, at mvcc.TS
+	// isNewest tells that no commit is after at, so that GC has deleted no row of that time.
+	isNewest bool
+	// findSpans limits the comparison of the replicas; nil: all keys.
+	findSpans spanFinder
+	// reverts tells that the output will change a running cluster. It must then not rely on rows
+	// whose region records are lost, and needs the raft logs.
+	reverts bool
+	// known is what the command line has already told.
+	known export.Known
+}
+
+// withRows opens the stores among dirs, compares their replicas, and calls do. Directories of PD
+// add its GC safe point.
+func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
+	do func(export.Stores) error) error {
+	dirs, pdDirs := a.splitReadDirs(dirs)
+	mode := openMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
+	lags := a.surveyLags(ctx, dirs)
+	defer lags.close()
+	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
+		known := r.known
+		if len(stores) > 1 {
+			if err := a.findSuspects(ctx, stores, r, &mode.Options, &known); err != nil {
+				return err
+			}
+		}
+		c, err := a.openWithLags(ctx, stores, mode.Options, lags)
+		if err != nil {
+			return err
+		}
+		if r.since != 0 || r.at != mvcc.MaxTS {
+			ofPD, err := a.askPDForSafePoint(ctx, c, pdDirs)
+			if err != nil {
+				return err
+			}
+			known.SafePoint = known.SafePoint.And(ofPD)
+		}
+		return do(export.Stores{Cluster: c, Known: known})
+	})
+}
+
+// splitReadDirs separates the directories of PD from those of the stores. Without any store, it
+// leaves them together, so that opening them explains the mistake.
+func (a *App) splitReadDirs(dirs []string) (stores, pdDirs []string) {
+	if stores, pdDirs = a.splitPD(slices.Sorted(slices.Values(dirs))); len(stores) == 0 {
+		return dirs, nil
+	}
+	return stores, pdDirs
+}
+
+// askPDForSafePoint reads the directories of PD, or else asks the PD of the deployment. The rows
+// stay readable if PD is not.
+func (a *App) askPDForSafePoint(ctx context.Context, c *cluster.Cluster,
+	pdDirs []string) (none export.SafePoint, _ error) {
+	if len(pdDirs) == 0 {
+		if t := a.Nodes.Cluster; t != nil {
+			return export.SafePointOfPD(t.ReadPDSummary(ctx), c), nil
+		}
+		return none, nil
+	}
+	pd, err := a.readPD(pdDirs)
+	switch {
+	case errs.Unreadable(err):
+		a.Warn("the GC safe point of PD is not used: %v", err)
+		return none, nil
+	case err != nil:
+		return none, err
+	case pd.Evidence.ClusterID != c.ID && c.ID != 0:
+		return none, term.Usagef(
+			"the stores belong to cluster %d, the PD directory to cluster %d",
+			c.ID, pd.Evidence.ClusterID)
+	}
+	return export.SafePointOfPD(pd.Evidence.ClusterState, c), nil
+}
+
+// conclude ends a command that has printed the rows of some tables, or plain keys if tables is nil.
+func (a *App) conclude(ctx context.Context, c *export.Cluster, tables []*export.Table) error {
+	verdict, err := c.Judge(ctx, tables)
+	if err != nil {
+		return err
+	}
+	return a.reportVerdict(verdict)
+}
+
+// reportVerdict warns of each doubt, and returns an error if there is any.
+func (a *App) reportVerdict(verdict export.Completeness) error {
+	for _, line := range verdict.Lines() {
+		a.Warn("%s", line)
+	}
+	return verdict.Err()
+}

@@ -1,0 +1,207 @@
+package readcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+type regionOptions struct {
+	ids           term.IDs
+	peerOn        term.IDs
+	key           string
+	encoded       string
+	db            string
+	all           bool
+	skipTombstone bool
+}
+
+func (a *App) regionCmd() *cobra.Command {
+	var o regionOptions
+	cmd := term.Command("region", func(cmd *cobra.Command, args []string) error {
+		return a.printRegions(cmd.Context(), args, &o)
+	})
+	f := cmd.Flags()
+	f.Var(&o.ids, "region", "`id` of the region; repeat for more")
+	f.StringVar(&o.key, "key", "", "show the region that holds this user `key`")
+	f.StringVar(&o.encoded, "encoded-key", "", "the same, with the encoded `key` of a boundary")
+	f.StringVar(&o.db, "db-key", "", "the same, with a database `key`, in hex or escaped")
+	f.Var(&o.peerOn, "peer-on", "only regions with a peer on this `store`")
+	f.BoolVar(&o.all, "all", false, "list all regions, not only the first ones")
+	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "omit tombstones")
+	a.addReadFlags(f)
+	return cmd
+}
+
+// storeRegions is the JSON form of one store.
+type storeRegions struct {
+	Dir       string               `json:"dir"`
+	ClusterID uint64               `json:"cluster_id"`
+	StoreID   uint64               `json:"store_id"`
+	Regions   describe.RegionInfos `json:"region_infos"`
+}
+
+func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions) error {
+	if err := a.OneStore(dirs); err != nil {
+		return err
+	}
+	keys := 0
+	for _, k := range []string{o.key, o.encoded, o.db} {
+		if k != "" {
+			keys++
+		}
+	}
+	switch {
+	case o.all && (len(o.ids) > 0 || keys > 0):
+		return term.Usagef("--all goes with neither --region nor a key")
+	case keys > 1:
+		return term.Usagef("pass one of --key, --encoded-key and --db-key")
+	}
+	q := describe.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone, PeerOn: o.peerOn}
+	var err error
+	if q.Key, err = a.parseUserKey("key", o.key); err != nil {
+		return err
+	}
+	if q.DBKey, err = parseKey("db-key", o.db); err != nil {
+		return err
+	}
+	if o.encoded != "" {
+		if q.DBKey, err = a.parseEncodedKey("encoded-key", o.encoded); err != nil {
+			return err
+		}
+	}
+	if len(q.DBKey) > 0 && q.DBKey[0] != mvcc.DataPrefix {
+		return term.Usagef("--db-key: a key of the database begins with 7A ('z'); without it, " +
+			"it is an --encoded-key; --key takes all forms of a table's key")
+	}
+	stores, err := a.Reach(dirs)
+	if err != nil {
+		return err
+	}
+	all, err := collectRegions(ctx, a.AtAll(stores),
+		regionQuery{q, a.Verbose && len(q.IDs)+keys == 1})
+	if err != nil {
+		return err
+	}
+	var out []storeRegions
+	var raftErr error
+	found, blockingStart := 0, 0
+	for i, r := range all {
+		one := storeRegions{stores[i].Name, r.ClusterID, r.StoreID, r.Regions}
+		raftErr = cmp.Or(raftErr, stores[i].Unpack(r.RaftErr))
+		found += len(one.Regions)
+		for _, r := range one.Regions {
+			if r.Verdict.Starts == describe.StartsNo {
+				blockingStart++
+			}
+		}
+		out = append(out, one)
+	}
+	chosen := len(q.IDs) > 0 || keys > 0
+	missing := (chosen || len(q.PeerOn) > 0) && found == 0
+	switch {
+	case !a.JSON && missing: // the error below says it all
+	case !a.JSON:
+		err = a.OutputDoc(nil, regionsDoc(out, o.all || chosen, a.Verbose))
+	case len(out) == 1:
+		err = a.PrintJSON(out[0])
+	default:
+		err = a.PrintJSON(struct {
+			Stores []storeRegions `json:"stores"`
+		}{out})
+	}
+	switch {
+	case err != nil:
+		return err
+	case raftErr != nil:
+		return raftErr
+	case missing:
+		return &errs.Error{Class: errs.ErrUsage, Op: "region",
+			Reason: "none of these stores has such a region" + describeKeyOf(q),
+			Advice: hint.Say("`region %D`", dirs)}
+	case blockingStart > 0:
+		return a.Told(&errs.Error{Class: errs.ErrProblems, Op: "region",
+			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", blockingStart,
+				found),
+			Advice: checkCommandFor(out)})
+	}
+	return nil
+}
+
+type regionsRead struct {
+	ClusterID, StoreID uint64
+	Regions            []*describe.RegionInfo
+	RaftErr            *errs.Portable
+}
+
+type regionQuery struct {
+	describe.RegionQuery
+	CountVersions bool
+}
+
+var askRegions = rpc.New("region", readRegions)
+
+func describeKeyOf(q describe.RegionQuery) string {
+	switch {
+	case q.Key != nil:
+		return "; the key is read as " + describe.DescribeInput(q.Key)
+	case q.DBKey != nil:
+		return fmt.Sprintf("; the database key is read as %X", q.DBKey)
+	}
+	return ""
+}
+
+// collectRegions reads the regions of all stores, and names their tables.
+func collectRegions(ctx context.Context, stores []rpc.Client, q regionQuery) ([]regionsRead,
+	error) {
+	defer closeLocal(stores)
+	all, err := askRegions.All(ctx, stores, q, nil)
+	if err != nil {
+		return nil, err
+	}
+	var regions []*describe.RegionInfo
+	for _, r := range all {
+		regions = append(regions, r.Regions...)
+	}
+	return all, explain.NameRegions(ctx, stores, regions)
+}
+
+// readRegions reads the regions of one store. If the raft store is damaged, it sets RaftErr and
+// reads only the key-value database.
+func readRegions(a Job, ctx context.Context, q regionQuery) (r regionsRead, err error) {
+	s, err := a.OpenStore(a.Dir, a.tolerantOptions())
+	if errors.Is(err, errs.ErrCorrupt) {
+		first := err
+		if s, err = a.OpenStore(a.Dir, a.optionsWithoutRaft()); err != nil {
+			return r, first
+		}
+		r.RaftErr = errs.Pack(first)
+	}
+	if err != nil {
+		return r, err
+	}
+	defer a.TellDamage(s)
+	a.local.Defer(s.Close) // it stays open for the names
+	store := explain.Attach(a.local, s)
+	r.ClusterID, r.StoreID = s.Ident.ClusterID, s.Ident.StoreID
+	if r.Regions, err = describe.Regions(s, q.RegionQuery); err != nil {
+		return r, err
+	}
+	if q.CountVersions && len(r.Regions) == 1 {
+		if err := store.CountVersions(ctx, r.Regions[0]); err != nil {
+			return r, err
+		}
+	}
+	return r, store.EstimateSizes(r.Regions)
+}

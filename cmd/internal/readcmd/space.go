@@ -1,0 +1,140 @@
+package readcmd
+
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// askSpace lists the deletable files of a store, on its host. A safe point of 0 means unknown.
+var askSpace = rpc.New("space", Job.findSpace).Checked(rpc.NotNil)
+
+func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*diskusage.Report, error) {
+	return clean.FindSpace(j.FS, j.Dir,
+		diskusage.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
+}
+
+// printSpace shows how to get disk space back, and deletes nothing. For each store it lists the
+// files that can be deleted now, the backups of repairs, and estimates of what TiKV frees later.
+//
+// dirs may include directories of PD. They give the GC safe point, and show whether GC has stalled.
+// Their disks are listed after those of the stores.
+func (a *App) printSpace(dirs []string) error {
+	stores, pdDirs := a.splitPD(dirs)
+	if err := a.OneStore(stores); err != nil {
+		return err
+	}
+	var safePoint mvcc.TS
+	pdReport, err := a.ReadPD(pdDirs)
+	if err != nil {
+		return err
+	}
+	if pdReport != nil && pdReport.SafePointKnown {
+		safePoint = pdReport.SafePoint.TS
+	}
+	reports, err := askSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
+	if err != nil {
+		return err
+	}
+	var stalled []problem.Record
+	if pdReport != nil {
+		if p := check.StalledGC(pdReport); p != nil {
+			stalled = problem.Describe([]problem.Problem{p})
+		}
+	}
+	var d term.Doc
+	var total int64
+	showStalledGC := false
+	for _, r := range reports {
+		total += r.Bytes
+		d.Append(SpaceDoc(r))
+		if r.Bytes > 0 {
+			d.Next("To delete these files: `clean --space %D`", r.Dir)
+		}
+		for _, backup := range r.Backups {
+			neededBy := "nothing"
+			if backup.State == "done" {
+				neededBy = "undo"
+			}
+			d.Line("%s: undo files that %s needs. To delete them: %s",
+				term.Bytes(uint64(backup.Bytes)),
+				neededBy, backup.Advice)
+		}
+		// Deleted are the bytes of deletions, and Old those of superseded versions below the safe
+		// point. Kept are those of the other superseded versions.
+		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
+			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
+				term.Bytes(uint64(c.Deleted+c.Old)))
+			d.Line("To start them: tikv-ctl --host HOST:PORT compact --bottommost force " +
+				"-c write, and then -c default.")
+		}
+		if r.Compaction != nil && len(pdDirs) == 0 {
+			d.Line("To estimate the space of old versions, pass the directory of PD, too.")
+		}
+		// A stalled GC is worth a word only if a store has versions that GC could delete.
+		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
+			showStalledGC, r.GC = true, &stalled[0]
+			d.Line("Estimate: if the GC safe point advances, GC frees about %s more.",
+				term.Bytes(uint64(c.Kept)))
+		}
+	}
+	for _, r := range a.findSpaceOfPD(pdDirs) {
+		reports = append(reports, r)
+		d.Append(SpaceDoc(r))
+	}
+	if showStalledGC {
+		d.Problems(stalled, nil)
+	}
+	d.Result(term.Unmarked, "Result: %s can be deleted without harm.",
+		term.Bytes(uint64(total)))
+	return a.OutputDoc(diskusage.Reports(reports), &d)
+}
+
+// findSpaceOfPD returns the disks of some members. The entire cluster of a deployment has no
+// arguments for them, because PD may run.
+func (a *App) findSpaceOfPD(dirs []string) (reports []*diskusage.Report) {
+	if t := a.Nodes.Cluster; t != nil && t.IsEntire() {
+		dirs = a.Nodes.PDs
+	}
+	for _, o := range askDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+		if o.Err != nil {
+			a.Warn("the free space of %s is unknown: %v", o.Dir(), o.Err)
+			continue
+		}
+		r := &diskusage.Report{Dir: o.Dir(), Disks: []*diskusage.Disk{},
+			Groups:  []*diskusage.Group{},
+			Backups: []diskusage.Backup{}}
+		for _, disk := range o.Answer {
+			r.Disks = append(r.Disks, &diskusage.Disk{Dir: disk.Dir, Free: disk.Free})
+		}
+		reports = append(reports, r)
+	}
+	return reports
+}
+
+// SpaceDoc lists the files that can be deleted.
+func SpaceDoc(r *diskusage.Report) *term.Doc {
+	d := new(term.Doc)
+	for _, disk := range r.Disks {
+		d.Line("file system of %s: %s free; %s can be deleted without harm", disk.Dir,
+			term.Bytes(disk.Free), term.Bytes(uint64(disk.Bytes)))
+	}
+	t := d.Indent().Table()
+	for _, g := range r.Groups {
+		t.Add(term.Bytes(uint64(g.Bytes)), g.What(), g.Where())
+	}
+	if len(r.Kept) > 0 {
+		d.Line("Some files are kept, because of these problems:")
+		d.Problems(r.Kept, nil)
+	}
+	if r.Skipped != "" {
+		d.Line("Only files without data are listed: %s", r.Skipped)
+	}
+	return d
+}

@@ -1,0 +1,62 @@
+package render
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+)
+
+// FeedsTitle names the lines of Feeds.
+const FeedsTitle = "Log backups and changefeeds"
+
+// Feeds returns a line for each log backup and changefeed that PD knows. If the plan may lose
+// commits, and PD cannot name all feeds, the first line says so.
+func Feeds(p *plan.Plan) (lines []string) {
+	if doubt := doubtAboutFeeds(p); doubt != "" {
+		lines = append(lines, doubt)
+	}
+	if p.PD != nil {
+		for _, f := range p.PD.Feeds {
+			lines = append(lines, describeFeed(f))
+		}
+	}
+	return lines
+}
+
+// doubtAboutFeeds says why the cluster may have more feeds than the plan; "" if it has not, or if
+// that does not matter. Only a final plan has AfterRepair, and PD's records.
+func doubtAboutFeeds(p *plan.Plan) string {
+	switch {
+	case p.AfterRepair == nil || p.AfterRepair.NoTiDB || !p.MayLose():
+		return ""
+	case p.PD == nil:
+		return "unknown without PD's directory"
+	case !p.PD.KnowsFeeds() || p.HasOldPD():
+		return "PD is missing records, so some may be unknown"
+	}
+	return ""
+}
+
+func describeFeed(f pdstate.Feed) string {
+	line := f.String()
+	if f.State != "" {
+		line += " (" + f.State + ")"
+	}
+	if f.Checkpoint == 0 {
+		return line + ": PD has no checkpoint"
+	}
+	return fmt.Sprintf("%s: checkpoint %s (%s)", line, f.Checkpoint.RFC3339(), f.Checkpoint)
+}
+
+func (s *screen) addFeeds(p *plan.Plan) {
+	lines := Feeds(p)
+	if p.PD != nil && len(p.PD.Feeds) > 0 {
+		const alwaysShown = 4
+		addList(s.Section(FeedsTitle), lines, max(s.listLimit, alwaysShown),
+			func(d *term.Doc, line string) { d.Item(term.Note, "%s", line) }, addRestCount)
+	} else if len(lines) > 0 {
+		s.Line("%s: %s.", FeedsTitle, lines[0])
+	}
+}

@@ -1,0 +1,35 @@
+package render
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+func TestFeedsWarnOnlyWithAReason(t *testing.T) {
+	stores := []pdstate.Store{{ID: 1}}
+	feeds := []pdstate.Feed{{Program: pdstate.BR, Name: "a\n"}}
+	const lacks = "PD is missing records, so some may be unknown"
+	for _, c := range []struct {
+		pd   *pdstate.ClusterState
+		toTS mvcc.TS
+		want string
+	}{
+		{nil, 0, ""},
+		{nil, 5, "unknown without PD's directory"},
+		{&pdstate.ClusterState{}, 5, lacks},
+		{&pdstate.ClusterState{Stores: stores, Damaged: "a page"}, 5, lacks},
+		{&pdstate.ClusterState{Stores: stores}, 5, ""},
+		{&pdstate.ClusterState{Stores: stores, Feeds: feeds}, 0,
+			`log backup "a\n": PD has no checkpoint`},
+	} {
+		p := &plan.Plan{PD: c.pd, ToTS: c.toTS, AfterRepair: new(restart.AfterRepair)}
+		if got := strings.Join(Feeds(p), "\n"); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}

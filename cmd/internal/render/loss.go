@@ -1,0 +1,80 @@
+package render
+
+import (
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
+)
+
+// This file has the section "Data loss" of a preview. It begins with the short form that all
+// screens share. The details follow: the lost keys of each table, and the versions that a rewind
+// deletes (rewound.go).
+
+// summarizeCluster returns the loss summary for the preview of a cluster.
+func (r CommandInfo) summarizeCluster(sum *repair.Overview) *loss.Summary {
+	loss := summarize.Plan(sum.Plan)
+	for _, store := range sum.Stores {
+		loss = loss.Accept(summarize.ListAccepted(store, r.listForced())...)
+	}
+	return loss
+}
+
+// summarizeStore returns the loss summary for the result of one store. p may be nil.
+func (r CommandInfo) summarizeStore(res *agent.Result, p *plan.Plan) *loss.Summary {
+	return summarize.Store(res, p, r.listForced())
+}
+
+func (r CommandInfo) listForced() (names []string) {
+	for name, isAccepted := range r.Accepted {
+		if isAccepted {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// addLoss adds the section for a plan, and returns it. rewound counts the versions that the rewind
+// deletes, and may be nil.
+func (s *screen) addLoss(p *plan.Plan, loss *loss.Summary, rewound *repair.Loss) *term.Doc {
+	section := AddLoss(&s.Doc, LossHeading, loss)
+	// Say how many tables are safe, but not while checks are open, or if GC may have deleted rows
+	// of any table.
+	mayClaim := len(loss.Tables) > 0 && len(loss.Unchecked) == 0 && !loss.MayBeCollected
+	if l := p.Loss(); mayClaim && l != nil && l.CompleteTables > 0 {
+		claim := humanize.Count(l.CompleteTables, "table is", "tables are") + " proven complete"
+		if p.ToTS != 0 {
+			claim += " up to T"
+		}
+		s.ifRoomy(section).Field("none", "%s", claim)
+	}
+	s.addLostKeys(section, p.Loss())
+	if p.ToTS != 0 && loss.Deleted == nil {
+		section.Line("No version is newer than T.")
+	} else if rewound != nil {
+		s.addRewoundVersions(section, rewound)
+	}
+	s.addJobsTakenBack(section, p)
+	return section
+}
+
+// addLostKeys adds the keys, the rows and the time of the loss in each table. l may be nil. Without
+// --verbose, it lists only the first certain losses, unless the short form has the only one.
+func (s *screen) addLostKeys(section *term.Doc, l *plan.Losses) {
+	add := func(d *term.Doc, lines []LabeledLine, most int) {
+		if len(lines) > 0 {
+			d.Line("By table:")
+			AddLines(d.Indent(), lines[:min(len(lines), most)])
+		}
+		if len(lines) > most {
+			addRestCount(d, lines[most:])
+		}
+	}
+	if l != nil && len(l.Of(plan.FateLost)) > 1 && s.listLimit > 1 {
+		add(section.Brief(), CertainDetails(l), s.listLimit)
+	}
+	add(section.Verbose(), LossDetails(l), verboseLimit)
+}

@@ -1,0 +1,213 @@
+package render
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// This file describes the versions newer than T, which a rewind deletes on purpose.
+
+// Rewound says in one line what the rewind of a plan deletes; "" if nothing. l may be nil. It
+// counts only if the plan has no price.
+func Rewound(p *plan.Plan, l *repair.Loss) string {
+	deleted := summarize.Plan(p).Deleted
+	if p.Price == nil && l != nil {
+		deleted = summarize.Rewind(p.ToTS, l.Price(), l.Newest)
+	}
+	if deleted == nil {
+		return ""
+	}
+	return DescribeRewind(deleted)
+}
+
+// addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
+// nil. howToSave is the step that saves them after all.
+func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, howToSave string) {
+	rows := "The deleted rows"
+	if p.Price != nil && p.Price.RawEntries > 0 {
+		rows += ", but no raw entries,"
+	}
+	switch {
+	case r == nil:
+	case r.Saved:
+		d.Line("%s are saved in %s", rows, r.File)
+	case r.File != "":
+		d.Line("%s will be saved in %s", rows, r.File)
+		if e := r.Estimate; e.Takes > time.Minute {
+			d.Line("Saving them takes %s, for a file of about %s. To skip that, pass "+
+				"--deleted-rows none.", humanize.RoughDuration(e.Takes), size(e.Bytes))
+		}
+	case r.NeedsFlag():
+		d.Line("The deleted rows are NOT saved: %s. To save them, %s.", r.Why(), howToSave)
+	default:
+		d.Line("The deleted rows are not saved: %s.", r.Why())
+	}
+}
+
+// RewoundTables returns the tables that lose versions: those of users first, and then by their
+// rows. A table has one entry for all its partitions.
+func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
+	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
+	hasTiDB := slices.ContainsFunc(c.Tables,
+		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
+	nameOf := func(t *rewrite.TableLoss) string {
+		if hasTiDB && t.Name == mvcc.KeyMeta {
+			return plan.SchemaName
+		}
+		return cmp.Or(t.PartitionOf, t.Name)
+	}
+	for _, parts := range groupBy(c.Tables, nameOf) {
+		sum := &rewrite.TableLoss{Name: nameOf(parts[0]), ID: parts[0].ID}
+		for _, part := range parts {
+			sum.Add(part)
+		}
+		tables = append(tables, sum)
+	}
+	slices.SortStableFunc(tables, func(a, b *rewrite.TableLoss) int {
+		return cmp.Or(cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name)),
+			cmp.Compare(b.TableRows(), a.TableRows()))
+	})
+	return tables
+}
+
+// sumUpFrom returns the tables before i, and one entry with a name for the others. A single other
+// table stays: its sum would take the same line.
+func sumUpFrom(tables []*rewrite.TableLoss, i int, name string) []*rewrite.TableLoss {
+	if i < 0 || len(tables) <= i+1 {
+		return tables
+	}
+	sum := &rewrite.TableLoss{Name: name}
+	for _, t := range tables[i:] {
+		sum.Add(t)
+	}
+	return append(tables[:i:i], sum)
+}
+
+// countRows words a number of keys of c, without its index entries if all of these are known.
+func countRows(c *repair.Counts, keys, indexEntries int64) string {
+	switch {
+	case !c.Estimated:
+		return humanize.Count(keys-indexEntries, "row", "rows")
+	case c.IndexNow > 0:
+		return "about " + humanize.Count(keys, "row or index entry", "rows and index entries")
+	}
+	return "about " + humanize.Count(keys, "row", "rows")
+}
+
+// addJobsTakenBack names the DDL and the imports that a rewind takes back. Statements that have
+// deleted data come first: their tables return.
+func (s *screen) addJobsTakenBack(d *term.Doc, p *plan.Plan) {
+	var deleting, others []string
+	for _, statement := range listReverted(p) {
+		if strings.HasPrefix(statement, "DROP") || strings.HasPrefix(statement, "TRUNCATE") {
+			deleting = append(deleting, statement)
+		} else {
+			others = append(others, statement)
+		}
+	}
+	if all := append(deleting, others...); len(all) > 0 {
+		d.Brief().Line("The rewind reverts this DDL: %s", joinFirst(all, s.listLimit+3))
+		d.Verbose().Line("The rewind reverts this DDL: %s", joinFirst(all, verboseLimit))
+	}
+}
+
+// listReverted returns the jobs that a plan reverts, and the schema changes that no job explains.
+func listReverted(p *plan.Plan) (statements []string) {
+	// Each job explains one change of its kind. A TRUNCATE gives its table a new id.
+	explained := map[report.SchemaChange]int{}
+	for _, j := range p.JobsTakenBack {
+		action := cmp.Or(j.Action, "DDL")
+		if j.Kind == tidb.JobImport {
+			action = "IMPORT INTO"
+		}
+		statements = append(statements, strings.TrimSpace(action+" "+j.Table))
+		effects := []string{action, report.OtherAlteration}
+		if action == "TRUNCATE TABLE" {
+			effects = []string{"DROP TABLE", "CREATE TABLE"}
+		}
+		for _, effect := range effects {
+			explained[report.SchemaChange{Action: effect, Table: j.Table}]++
+		}
+	}
+	for _, c := range p.SchemaChanges {
+		kind := report.SchemaChange{Action: c.Action, Table: c.Table}
+		if explained[kind]--; explained[kind] < 0 {
+			statements = append(statements,
+				strings.TrimSuffix(c.Action+" "+c.Table+"."+c.Name, "."))
+		}
+	}
+	return statements
+}
+
+// logicalCounts returns the loss as a client sees it, not once for each replica; nil without l.
+func logicalCounts(l *repair.Loss) *repair.Counts {
+	if l == nil {
+		return nil
+	}
+	return &l.Logical
+}
+
+// tablesPriced is how many tables a preview lists without --verbose.
+const tablesPriced = 10
+
+// addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
+// without index entries, and so are those of the receipt.
+func (s *screen) addRewoundVersions(d *term.Doc, loss *repair.Loss) {
+	c, about := &loss.Logical, ""
+	if loss.Inexact {
+		about = "about "
+	}
+	table := func(d *term.Doc, all []*rewrite.TableLoss, maxTables int) {
+		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
+		for _, l := range sumUpFrom(all, maxTables, humanize.Number(len(all)-maxTables)+" more") {
+			t.Add(l.Name, about+humanize.Number(l.TableRows()),
+				about+humanize.Number(l.RowVersions()))
+		}
+	}
+	all := RewoundTables(c)
+	summed, name := plan.OwnerHousekeeping, plan.HousekeepingName
+	if !s.isRoomy() {
+		summed, name = plan.OwnerSystem, "TiDB's own tables"
+	}
+	firstSummed := slices.IndexFunc(all,
+		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) >= summed })
+	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
+		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
+	}
+	table(d.Verbose(), all, verboseLimit)
+	if bars := c.Times.Buckets(32); len(bars) > 1 {
+		s.ifRoomy(d).Verbatim(chart(bars))
+	}
+	today := about + humanize.Number(c.RowsNow-c.IndexNow)
+	if c.Estimated {
+		today = "about " + humanize.Number(c.RowsNow)
+	}
+	d.Line("Updates are reverted. The cluster will have %s, and has %s now.",
+		countRows(c, c.RowsAtT, c.IndexAtT), today)
+}
+
+// chart draws the versions over time in one line.
+func chart(bars []rewrite.Bucket) string {
+	blocks := []rune("▁▂▃▄▅▆▇█")
+	tallest := slices.Max(mapSlice(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
+	line := mapSlice(bars, func(b rewrite.Bucket) rune {
+		if b.Versions == 0 {
+			return '·'
+		}
+		return blocks[(b.Versions*int64(len(blocks))-1)/tallest]
+	})
+	return "T " + string(line) + " newest commit"
+}

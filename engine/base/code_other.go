@@ -1,7 +1,0 @@
-//go:build !linux
-
-package base
-
-// ReleaseCode does nothing on this system. On Linux, it saves memory by unmapping the pages of the
-// executable that the process has touched so far.
-func ReleaseCode() {}

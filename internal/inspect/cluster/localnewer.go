@@ -1,0 +1,334 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file is the store's half of Newer.Each. The stream has the records of stream.go, by key and
+// the newest first. Four uvarints follow each record but the last one, which has kindEnd:
+//
+//	record | RecordSize | ValueSize | Existed | unapplied
+
+// newerQuery selects the committed versions of a store after a time, and their fields.
+type newerQuery struct {
+	After mvcc.TS
+	// Spans have the keys of the wanted rows, without timestamps. They are sorted and disjoint.
+	Spans []Span
+	// OnlyPending, Previous and SizeLimit are those of NewerOptions.
+	OnlyPending, Previous bool
+	SizeLimit             int64
+	// Indexes adds the index entries. They get neither a value nor a previous version.
+	Indexes bool
+	// Values sets Value. Sizes sets ValueSize and Existed.
+	Values, Sizes bool
+}
+
+// writeNewer answers askNewer.
+func (l *Local) writeNewer(ctx context.Context, q newerQuery, w io.Writer) error {
+	out := newEncoder(w)
+	err := l.eachNewer(ctx, q, func(_ int, v *NewerVersion) error {
+		if err := out.writeRow(&v.Row); err != nil {
+			return err
+		}
+		facts := out.AvailableBuffer()
+		for _, n := range [...]int{int(v.RecordSize), int(v.ValueSize),
+			replicastate.Btoi(v.Existed),
+			replicastate.Btoi(v.unapplied)} {
+			facts = binary.AppendUvarint(facts, uint64(n))
+		}
+		_, err := out.Write(facts)
+		return err
+	})
+	if err != nil {
+		return err // a complete stream would claim that the last row has no previous version
+	}
+	return cmp.Or(out.endSpan(), out.Flush())
+}
+
+// eachNewer calls fn for the versions of a query: by key, the newest first. span is their place in
+// q.Spans. It merges the write records with the locks of committed transactions.
+func (l *Local) eachNewer(ctx context.Context, q newerQuery,
+	fn func(span int, v *NewerVersion) error) (err error) {
+	phase := progress.Begin(l.store.FS, "reading versions newer than T")
+	defer phase.End()
+	view, err := l.view(mvcc.MaxTS)
+	if err != nil {
+		return err
+	}
+	all := spanOf(nil, nil)
+	r := &newerReader{newerQuery: q, visit: fn, local: l,
+		values:  versionValues{store: l.store, keys: all},
+		rowsAtT: l.store.NewRowProbe(q.After)}
+	if r.records, err = l.openRecentWrites(q); err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, r.records.Close(), r.values.close(), r.rowsAtT.Close()) }()
+	addLock := func(user []byte, write mvcc.Write, commit mvcc.TS) error {
+		key := mvcc.DataKey(user, commit)
+		if err := r.readRecordsUpTo(ctx, key); err != nil {
+			return err
+		}
+		row, _, _ := mvcc.SplitKey(key)
+		if commit <= q.After || !r.advanceTo(row) {
+			return nil
+		}
+		return r.add(row, commit, write.Append(nil), inLock)
+	}
+	if err := view.EachCommit(all.Lower, all.Upper, addLock); err != nil {
+		return err
+	}
+	if err := r.readRecordsUpTo(ctx, all.Upper); err != nil {
+		return err
+	}
+	return r.addPrevious()
+}
+
+// openRecentWrites opens the write column family without the SSTs that cannot have a wanted
+// version.
+func (l *Local) openRecentWrites(q newerQuery) (*rocks.Pass, error) {
+	bounds, err := l.store.TimeBounds(scan.CFWrite)
+	if bounds == nil { // an error that comes with bounds is about lost SSTs
+		return nil, err
+	}
+	writes, skipped := l.store.DB.CF(scan.CFWrite), map[uint64]bool{}
+	for _, f := range writes.Files() {
+		if b := bounds.Of(f.Number); q.OnlyPending || b.Trust && b.Max <= q.After {
+			skipped[f.Number] = true
+		}
+	}
+	keys := spanOf(nil, nil)
+	if q.OnlyPending && l.store.DB.LastSeq == l.appliedSeq {
+		keys.Lower = keys.Upper // no log entry has written anything
+	}
+	return writes.NewPassWithout(skipped, keys.Lower, keys.Upper, nil)
+}
+
+// newerReader is one call of eachNewer.
+type newerReader struct {
+	newerQuery
+	local   *Local
+	visit   func(span int, v *NewerVersion) error
+	records *rocks.Pass // at the first write record that is not handled yet
+	span    int         // the first one of Spans that the reader has not passed
+	values  versionValues
+	rowsAtT *scan.RowProbe
+	prefix  mvcc.PrefixCache
+
+	// row is that of the last version that was visited, and lastCommit is its commit_ts.
+	row        newerRow
+	lastCommit mvcc.TS
+	// These have the values that were read only for their sizes.
+	longValues, restoredValues sizeSample
+	// These are reused for each version.
+	key, record []byte
+	version     NewerVersion
+}
+
+// newerRow is a row with versions after T.
+type newerRow struct {
+	key, user []byte // its database key without a timestamp, and its user key
+	span      int
+	isIndex   bool
+	existed   bool // only newerQuery.Sizes sets it
+}
+
+// timestampSize is that of the timestamp at the end of a database key.
+const timestampSize = 8
+
+// versionPlace says where a store has a version.
+type versionPlace int
+
+const (
+	inDatabase versionPlace = iota // as an applied write record
+	inRaftLog                      // as a write record in an unapplied entry
+	inLock                         // of a committed transaction, also in an unapplied entry
+)
+
+// advanceTo passes the spans before a row, and tells whether the next span has that row. The rows
+// must ascend.
+func (r *newerReader) advanceTo(row []byte) (isWanted bool) {
+	for r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].Upper) >= 0 {
+		r.span++
+	}
+	return r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].Lower) >= 0
+}
+
+// readRecordsUpTo handles the write records up to a database key, including that key.
+func (r *newerReader) readRecordsUpTo(ctx context.Context, last []byte) error {
+	p := r.records
+	for n := 0; r.span < len(r.Spans) && p.Valid() && bytes.Compare(p.User(), last) <= 0; n++ {
+		if n%recordsPerCheck == 0 {
+			if err := errs.Interrupted(ctx); err != nil {
+				return err
+			}
+		}
+		var row []byte
+		var ts mvcc.TS
+		// Most records are older, and their timestamp is quicker to test than the form of the key.
+		if key := p.User(); len(key) > timestampSize && mvcc.KeyTS(key) > r.After {
+			row, ts, _ = mvcc.SplitKey(key)
+		}
+		if row == nil {
+			p.Next()
+			continue
+		}
+		if !r.advanceTo(row) {
+			p.Next()
+			if r.span < len(r.Spans) {
+				p.SeekGE(r.Spans[r.span].Lower)
+			}
+			continue
+		}
+		// A pass also yields the records that RocksDB hides. The first one of a key counts.
+		visible := p.Kind() == ikey.KindPut && !p.Covered()
+		r.key, r.record = append(r.key[:0], p.User()...), append(r.record[:0], p.Value()...)
+		place := inRaftLog
+		for ; p.Valid() && bytes.Equal(p.User(), r.key); p.Next() {
+			if p.Seq() <= r.local.appliedSeq {
+				place = inDatabase
+			}
+		}
+		if visible && (place == inRaftLog || !r.OnlyPending) {
+			if err := r.add(r.key[:len(row)], ts, r.record, place); err != nil {
+				return err
+			}
+		}
+	}
+	return p.Err()
+}
+
+// add visits a write record after T in the current span, if it is a wanted Put or Delete. It skips
+// a record that does not decode, and a lock whose write record it has just visited.
+func (r *newerReader) add(row []byte, commit mvcc.TS, record []byte, place versionPlace) error {
+	write, err := mvcc.ParseWrite(record)
+	changesRow := write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete
+	if err != nil || !changesRow {
+		return nil
+	}
+	if !bytes.Equal(row, r.row.key) {
+		if err := r.beginRow(row, place); err != nil {
+			return err
+		}
+	} else if commit == r.lastCommit {
+		return nil
+	}
+	r.lastCommit = commit
+	if r.row.isIndex && !r.Indexes {
+		return nil
+	}
+	v := &r.version
+	*v = NewerVersion{RecordSize: int64(len(row) + timestampSize + len(record)),
+		Existed: r.row.existed, unapplied: place == inRaftLog}
+	v.Key, v.CommitTS, v.StartTS = r.row.user, commit, write.StartTS
+	v.Deleted = write.Type == mvcc.WriteDelete
+	switch {
+	case r.row.isIndex:
+	case r.Values:
+		err = r.values.fill(&v.Row, write)
+	case r.Sizes && !v.Deleted:
+		v.ValueSize, err = r.measureValue(write)
+	case v.Existed:
+		v.ValueSize, err = r.measureRestored()
+	}
+	if err != nil {
+		return err
+	}
+	return r.visit(r.span, v)
+}
+
+// beginRow ends the versions of the last row, and makes another one the current row. place is that
+// of its newest version.
+func (r *newerReader) beginRow(key []byte, place versionPlace) (err error) {
+	if err := r.addPrevious(); err != nil {
+		return err
+	}
+	r.row.key, r.row.span = append(r.row.key[:0], key...), r.span
+	r.row.user, _ = mvcc.AppendUserKey(r.row.user[:0], key) // SplitKey has checked it
+	r.prefix.Advance(r.row.user)
+	r.row.isIndex = r.prefix.Info.Kind == mvcc.KeyIndex
+	if !r.Sizes {
+		return nil
+	}
+	isKnown := false
+	if place == inDatabase && r.local.ExistedAt != nil {
+		r.row.existed, isKnown = r.local.ExistedAt(r.After, key)
+	}
+	if !isKnown {
+		r.row.existed, err = r.rowsAtT.Exists(key)
+	}
+	return err
+}
+
+// addPrevious visits the version that the rewind restores in the current row: see
+// NewerOptions.Previous.
+func (r *newerReader) addPrevious() error {
+	if !r.Previous || r.row.key == nil || r.row.isIndex {
+		return nil
+	}
+	commit, record, err := r.rowsAtT.Find(r.row.key)
+	if commit == 0 && err == nil || errs.IgnoreUnreadable(err) != nil {
+		return err
+	}
+	v := &r.version
+	*v = NewerVersion{Row: Row{Key: r.row.user, CommitTS: commit, Deleted: record == nil}}
+	if err != nil {
+		v.Row = Row{Key: r.row.user, Err: err}
+	} else if record != nil {
+		var write mvcc.Write
+		if write, v.Err = mvcc.ParseWrite(record); v.Err == nil {
+			if err := r.values.fill(&v.Row, write); err != nil {
+				return err
+			}
+		}
+	}
+	return r.visit(r.row.span, v)
+}
+
+// sizeSample has the sizes of some values. Their mean stands for further ones, as
+// NewerOptions.SizeLimit says.
+type sizeSample struct{ values, bytes int64 }
+
+func (s *sizeSample) add(size int64) { s.values, s.bytes = s.values+1, s.bytes+size }
+
+func (s *sizeSample) mean() int64 { return s.bytes / max(s.values, 1) }
+
+// measureValue returns the size of the value of a Put in the current row.
+func (r *newerReader) measureValue(write mvcc.Write) (int64, error) {
+	if !write.NeedsDefault() {
+		return int64(len(write.ShortValue)), nil
+	}
+	if r.longValues.bytes >= r.SizeLimit {
+		return r.longValues.mean(), nil
+	}
+	row := Row{Key: r.row.user}
+	err := r.values.fill(&row, write)
+	r.longValues.add(int64(len(row.Value)))
+	return int64(len(row.Value)), err
+}
+
+// measureRestored returns the size of the value that the current row has at T.
+func (r *newerReader) measureRestored() (int64, error) {
+	if r.restoredValues.bytes >= r.SizeLimit {
+		return r.restoredValues.mean(), nil
+	}
+	_, record, err := r.rowsAtT.Find(r.row.key)
+	if record == nil || err != nil {
+		return r.restoredValues.mean(), errs.IgnoreUnreadable(err)
+	}
+	write, _ := mvcc.ParseWrite(record) // Find has checked it
+	size, err := r.measureValue(write)
+	r.restoredValues.add(size)
+	return size, err
+}

@@ -1,0 +1,89 @@
+package describe
+
+import (
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+)
+
+// PD has the data of one stopped PD cluster, from the directories of one or several members.
+type PD struct {
+	Kind       string            `json:"kind"` // pd
+	Members    []*pd.MemberState `json:"members"`
+	Comparison pd.Comparison     `json:"comparison"`
+	Evidence   *PDEvidence       `json:"-"`
+	Recovery   PDRecovery        `json:"recovery"`
+}
+
+// PDRecovery explains what the replication state means for the surviving stores.
+type PDRecovery struct {
+	Verdict string   `json:"verdict"` // PDWhole, PDConsistentAt, PDUnknown, PDNoDR
+	Words   []string `json:"words"`
+	Next    string   `json:"next,omitempty"`
+}
+
+// The verdicts of a PDRecovery.
+const (
+	PDNoDR         = "no-dr"         // DR Auto-Sync is not on
+	PDWhole        = "complete"      // a surviving site has all data
+	PDConsistentAt = "consistent-at" // the data is consistent at min-resolved-ts only
+	PDUnknown      = "unknown"       // the PD directories do not show it
+)
+
+// PDEvidence is what a repair takes from PD.
+type PDEvidence = pd.Evidence
+
+// IsPD reports whether dir looks like a PD data directory, or like a part of one.
+func IsPD(fs fsys.FS, dir string) bool { return pd.Is(fs, dir) || pd.Inside(fs, dir) }
+
+// PDAddresses returns the client URLs of all members that a PD directory knows, also while PD runs.
+func PDAddresses(fs fsys.FS, dir string) []string { return pd.Addresses(fs, dir) }
+
+// ReadPD reads the directories of members of one stopped PD cluster. The error classes are those of
+// pd.Read, and ErrUsage if the directories belong to different clusters.
+func ReadPD(fs fsys.FS, dirs []string) (*PD, error) {
+	ks, err := pd.ReadAll(fs, dirs)
+	if err != nil {
+		return nil, err
+	}
+	return JoinPD(ks)
+}
+
+// PDMember is the data of one directory.
+type PDMember = pd.MemberState
+
+// ReadPDMember reads one directory. GroupPD combines the results.
+func ReadPDMember(fs fsys.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
+
+// GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
+// in different groups, even if PD's cluster id is the same: one of them was restored from a copy.
+func GroupPD(ks []*PDMember) ([]*PD, error) {
+	type cluster struct{ pd, etcd uint64 }
+	var ids []cluster
+	groups := map[cluster][]*pd.MemberState{}
+	for _, k := range ks {
+		id := cluster{k.ClusterID.Value, k.Etcd.ClusterID}
+		if groups[id] == nil {
+			ids = append(ids, id)
+		}
+		groups[id] = append(groups[id], k)
+	}
+	out := []*PD{}
+	for _, id := range ids {
+		p, err := JoinPD(groups[id])
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+// JoinPD combines the members of one cluster.
+func JoinPD(ks []*pd.MemberState) (*PD, error) {
+	c, e, err := pd.Join(ks)
+	if err != nil {
+		return nil, err
+	}
+	return &PD{Kind: "pd", Members: ks, Comparison: c, Evidence: e, Recovery: explainRecovery(e)},
+		nil
+}

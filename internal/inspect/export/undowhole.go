@@ -1,0 +1,102 @@
+package export
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// This file keeps an Undo from reverting a part of a transaction.
+
+// judge returns the verdict on the script. writers has the transactions that it reverts.
+func (u *Undo) judge(ctx context.Context, writers map[mvcc.TS]bool) (Completeness, error) {
+	if err := u.noteOtherKeys(ctx); err != nil {
+		return Completeness{}, err
+	}
+	if err := u.noteSplit(ctx, writers); err != nil {
+		return Completeness{}, err
+	}
+	return u.To.Judge(ctx, u.Tables)
+}
+
+// maySplitTransactions is false for the doubts about rows that were read, and then left out.
+// noteSplit finds out whether those share a transaction with the reverted rows.
+func (d Doubt) maySplitTransactions() bool {
+	return !slices.Contains([]Reason{omittedTable, omittedKeys}, d.Reason)
+}
+
+// noteOtherKeys notes a doubt if keys of other applications have changed, which no SQL can revert.
+// TiDB's transactions have no such keys, so the verdict then ignores their ranges.
+func (u *Undo) noteOtherKeys(ctx context.Context) error {
+	if u.To.otherKeys == nil {
+		return nil
+	}
+	c, err := PrintKeys(ctx, u.From, u.To, io.Discard)
+	if n := c.Added + c.Changed + c.Deleted; n > 0 {
+		u.To.note(Doubt{Reason: omittedKeys, Rows: n,
+			What: humanize.Plural(n, "key has", "keys have") +
+				" changed outside of TiDB's tables, " +
+				"and the statements do not revert that",
+			Next: hint.Words("to see the keys, omit --format sql")})
+	}
+	u.To.otherKeys = nil
+	return err
+}
+
+// noteSplit notes a doubt for each table that the script leaves out, although the writers have
+// written its rows. That is allowed only for tables that the operator has not selected.
+func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
+	c, reverted := u.To, rowIDs(slices.Values(u.Tables))
+	spans := []cluster.Span{c.tableKeys()}
+	if u.Selected {
+		spans = cluster.Union(c.omitted)
+	}
+	names := map[int64]string{}
+	for _, t := range slices.Concat(u.From.All(), c.All()) {
+		for _, id := range t.Info.RowIDs() {
+			names[id] = t.Name()
+		}
+	}
+	var split []Doubt
+	places := map[string]int{} // in split
+	err := c.eachWrite(ctx, u.From.T, spans, func(r *cluster.Row) {
+		id, _ := tidb.SplitRow(r.Key)
+		if id == 0 || reverted[id] || !writers[r.StartTS] {
+			return
+		}
+		if names[id] == "" {
+			names[id] = fmt.Sprint("table ", id)
+		}
+		if _, ok := places[names[id]]; !ok {
+			places[names[id]], split = len(split), append(split, Doubt{Table: names[id]})
+		}
+		split[places[names[id]]].Rows++
+	})
+	for _, d := range split {
+		d.Reason = splitTransactions
+		d.What = fmt.Sprintf("%s: the same transactions have made %s to this table, which no "+
+			"statement can revert", d.Table, humanize.Plural(d.Rows, "change", "changes"))
+		d.Next = hint.Say("revert single transactions with `--transaction T`; or, to revert " +
+			"only the other tables, name them with `--table`")
+		c.note(d)
+	}
+	return err
+}
+
+// writeRefusal writes a script that changes nothing, and fails.
+func (u *Undo) writeRefusal() {
+	const why = "it could revert only a part of a transaction"
+	u.Warn("the script has no statements, because " + why)
+	for _, line := range u.About {
+		u.out.WriteString(tidb.Comment(line))
+	}
+	fmt.Fprintf(u.out, "PREPARE tikv_repair FROM %s;\n",
+		quoteText("nothing was changed: this script is empty, because "+why))
+}

@@ -1,0 +1,295 @@
+package closing
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+)
+
+// Note is a file in the user's cache with the closing steps of one deployment. It outlives discard
+// and the scale-in. It says only what to look for: PD and the topology tell whether a step is open.
+type Note struct {
+	ClusterID uint64 `json:"cluster_id"`
+	Subject
+	// These lead to PD without a deployment.
+	URL    string `json:"pd_url"`
+	CACert string `json:"cacert,omitempty"`
+	Cert   string `json:"cert,omitempty"`
+	Key    string `json:"key,omitempty"`
+	// Counts has the number of nodes of each role before the loss.
+	Counts map[deploy.Role]int `json:"counts,omitempty"`
+	Steps  []restart.Step      `json:"steps"`
+	// File is the path of a note that was read.
+	File string `json:"-"`
+}
+
+// Subject is what a command knows of its cluster while TiKV runs.
+type Subject struct {
+	Deployment string   `json:"deployment,omitempty"`
+	RepairID   string   `json:"repair_id,omitempty"`
+	Dirs       []string `json:"dirs,omitempty"`
+}
+
+func (s Subject) isOtherDeployment(other Subject) bool {
+	return s.Deployment != "" && other.Deployment != "" && s.Deployment != other.Deployment
+}
+
+// is compares no ids: a restored copy has those of its original, for the cluster and its repairs.
+func (s Subject) is(other Subject) bool {
+	if s.Deployment != "" && other.Deployment != "" {
+		return s.Deployment == other.Deployment
+	}
+	return slices.ContainsFunc(s.Dirs, func(d string) bool {
+		return slices.Contains(other.Dirs,
+			d)
+	})
+}
+
+// Notes is the directory with the notes. Dir is "" if there is none. Deployment is that of the
+// present command, as in Subject.
+type Notes struct {
+	FS              fsys.FS
+	Dir, Deployment string
+}
+
+// notePattern also matches closing-CLUSTER.json, the name up to release 0.9.
+const notePattern = "closing-*.json"
+
+// newPath returns the file for the first note of a deployment.
+func (ns Notes) newPath(n Note) string {
+	owner := sha256.Sum256(fmt.Append(nil, n.Deployment, n.URL, n.Dirs))
+	return path.Join(ns.Dir, fmt.Sprintf("closing-%d-%x.json", n.ClusterID, owner[:6]))
+}
+
+// list returns the notes that can be read.
+func (ns Notes) list() (all []Note) {
+	if ns.Dir == "" {
+		return nil
+	}
+	const maxSize = 64 << 20
+	names, _ := ns.FS.List(ns.Dir)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if isNote, _ := path.Match(notePattern, name); !isNote {
+			continue
+		}
+		n := Note{File: path.Join(ns.Dir, name)}
+		if b, err := fsys.ReadText(ns.FS, n.File, maxSize); err == nil &&
+			json.Unmarshal(b, &n) == nil {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// Find returns the notes with steps that may be about a subject. Only PD can confirm their cluster.
+// If no note has its deployment or its directories, these may have other names now. The id of the
+// repair then decides.
+func (ns Notes) Find(s Subject) []Note {
+	var own, ofRepair []Note
+	for _, n := range ns.list() {
+		if n.is(s) {
+			own = append(own, n)
+		} else if s.RepairID != "" && s.RepairID == n.RepairID && !n.isOtherDeployment(s) {
+			ofRepair = append(ofRepair, n)
+		}
+	}
+	if own == nil && len(ofRepair) == 1 {
+		own = ofRepair
+	}
+	return slices.DeleteFunc(own, func(n Note) bool { return len(n.Steps) == 0 })
+}
+
+// Save notes those steps of n whose end a look can show, and keeps those of an earlier repair.
+// nodes are all nodes of the deployment.
+func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
+	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps),
+		func(s restart.Step) bool {
+			return len(s.Nodes)+len(s.Relaxed)+len(s.Feeds) == 0 && s.Reread == nil &&
+				s.SafePoint == ""
+		})
+	hasFeeds := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Feeds) > 0 })
+	n.Counts = countRoles(nodes)
+	n.File = ns.newPath(n)
+	for _, old := range ns.list() {
+		hasSamePD := old.URL == n.URL && !old.isOtherDeployment(n.Subject)
+		if old.ClusterID != n.ClusterID || !old.is(n.Subject) && !hasSamePD {
+			continue
+		}
+		n.File = old.File
+		for _, s := range old.Steps {
+			// A later repair has read the old rows, or has steps of its own for them.
+			isOutdated := s.Reread != nil && old.RepairID != n.RepairID ||
+				len(s.Feeds) > 0 && hasFeeds
+			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
+				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands)
+			}) {
+				n.Steps = append(n.Steps, s)
+			}
+		}
+		for role, count := range old.Counts {
+			n.Counts[role] = max(n.Counts[role], count)
+		}
+		break
+	}
+	if ns.Dir == "" {
+		return nil
+	}
+	for _, s := range n.Steps {
+		if s.Reread != nil { // so that a check of any of these stores finds the note
+			n.Dirs = slices.Concat(n.Dirs, s.Reread.Dirs)
+		}
+	}
+	n.Dirs = slices.Compact(slices.Sorted(slices.Values(n.Dirs)))
+	for _, file := range []*string{&n.CACert, &n.Cert, &n.Key} {
+		*file, _ = fsys.Abs(*file) // "" stays ""
+	}
+	return ns.write(n)
+}
+
+// write replaces a note. One without steps stays, so that Find takes no note of a copy for it.
+func (ns Notes) write(n Note) error {
+	if len(n.Steps) == 0 {
+		n.Counts = nil
+	}
+	b, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	if err := ns.FS.MkdirAll(ns.Dir, 0o700); err != nil {
+		return err
+	}
+	return fsys.ReplacePrivate(ns.FS, n.File, ".tmp", b)
+}
+
+func countRoles(nodes deploy.Nodes) map[deploy.Role]int {
+	counts := map[deploy.Role]int{}
+	for _, n := range nodes {
+		if !n.Offline {
+			counts[n.Role]++
+		}
+	}
+	return counts
+}
+
+// Deployment is the cluster of --tiup or --kube, as it is now.
+type Deployment interface {
+	// AskPD returns the state of the running PD.
+	AskPD(ctx context.Context) (*pdstate.ClusterState, error)
+	// FindUnreplaced returns the step that forgets those of some lost nodes that the deployment
+	// still has in their old form. The step is zero if there are none.
+	FindUnreplaced(ids []string, pd *pdstate.ClusterState) restart.Step
+}
+
+// FindOpen returns the steps of a note that are still open. d and nodes are nil without a
+// deployment. It empties a note that is done, so that no later change looks like an open step.
+func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy.Nodes) (
+	open []restart.Step, _ error) {
+	pd, err := ns.askPD(ctx, n, d)
+	if err != nil || pd.ClusterID != n.ClusterID {
+		return nil, err
+	}
+	for _, s := range Order(n.Steps, nil) {
+		switch {
+		case s.Kind == restart.KindRestore:
+			s = s.OpenIn(pd)
+		case len(s.Feeds) > 0 || s.SafePoint != "":
+			if left, isOpen := s.WithPausedFeeds(pd); isOpen {
+				open = append(open, left)
+			}
+			continue
+		case s.Reread != nil:
+			s = rereadOf(*s.Reread, nodes)
+		case d == nil:
+			continue
+		case s.Kind == restart.KindForget:
+			s = d.FindUnreplaced(s.Nodes, pd)
+			nodes = nodes.Without(nodes.Named(s.Nodes...))
+		default:
+			missing := n.listMissing(nodes)
+			if missing == "" {
+				continue
+			}
+			s.Warnings = []string{"the cluster has " + missing +
+				". If you have added nodes, take them out of the file"}
+		}
+		if len(s.Commands) > 0 {
+			open = append(open, s)
+		}
+	}
+	if sawAll := d != nil || n.Deployment == ""; sawAll && len(open) == 0 {
+		n.Steps = nil
+		_ = ns.write(n) // the next look tries again
+	}
+	return open, nil
+}
+
+// listMissing names the roles that have fewer nodes than before; "" if there are none.
+func (n Note) listMissing(nodes deploy.Nodes) string {
+	var missing []string
+	now := countRoles(nodes)
+	for role, before := range n.Counts {
+		if now[role] < before {
+			missing = append(missing, fmt.Sprintf("%d of %d %s", now[role], before, role))
+		}
+	}
+	slices.Sort(missing)
+	return strings.Join(missing, ", ")
+}
+
+func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.ClusterState, error) {
+	if d != nil {
+		return d.AskPD(ctx)
+	}
+	client, err := pdclient.New(ns.FS,
+		pdclient.Options{URL: n.URL, CACert: n.CACert, Cert: n.Cert, Key: n.Key})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	return client.State(ctx)
+}
+
+// DescribeRelaxed says which replicas a PD has not got back since a loss; "" if it has all. Without
+// a note, it finds only the worst case: one replica, although the cluster has had more stores.
+func (ns Notes) DescribeRelaxed(pd *pdstate.ClusterState) string {
+	var effects []string
+	for _, n := range ns.list() {
+		if n.ClusterID != pd.ClusterID || n.isOtherDeployment(Subject{Deployment: ns.Deployment}) ||
+			effects != nil {
+			continue
+		}
+		for _, s := range n.Steps {
+			for _, r := range s.OpenIn(pd).Relaxed {
+				effects = append(effects, r.Effect)
+			}
+		}
+	}
+	if len(effects) > 1 {
+		return fmt.Sprintf("%s; status lists %d more", effects[0], len(effects)-1)
+	} else if len(effects) == 1 {
+		return effects[0]
+	}
+	replicas := 0
+	for _, r := range pd.Rules {
+		if r.StartKey+r.EndKey == "" {
+			replicas += r.Count
+		}
+	}
+	hadStores := len(pd.Stores)-len(pdstate.TiFlashIDs(pd.Stores)) > 1
+	if hadStores && (replicas == 1 || len(pd.Rules) == 0 && pd.MaxReplicas == 1) {
+		return "a region by default has only 1 replica"
+	}
+	return ""
+}

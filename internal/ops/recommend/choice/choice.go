@@ -1,0 +1,325 @@
+// Package choice decides which recover to recommend: one that keeps all commits, or a rewind.
+// table.go has the rule. Each choice is a value with its price, its refusals, and what stays wrong
+// after it, which the text, the page and --json all print.
+//
+// The package reads no store. The caller rehearses each command for it.
+package choice
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Kind is the purpose of a choice.
+type Kind string
+
+// The kinds.
+const (
+	// KeepAll rewinds nothing.
+	KeepAll Kind = "keep-all-commits"
+	// Consistent rewinds to the newest time at which no replica shows a lag.
+	Consistent Kind = "consistent"
+	// Short rewinds at most a minute, although Consistent would go further.
+	Short Kind = "short-rewind"
+	// Earlier also goes before the lags that are only suspected.
+	Earlier Kind = "before-suspected-lag"
+)
+
+// RecoverFlags has the flags in which the commands of the choices differ.
+type RecoverFlags struct {
+	Kind Kind    `json:"kind"`
+	T    mvcc.TS `json:"-"` // of Short and Earlier
+	// Accepts are the problems that the command accepts with --force.
+	Accepts []problem.Record `json:"accepts,omitempty"`
+}
+
+// Forced returns the names of Accepts.
+func (t RecoverFlags) Forced() (names []string) {
+	for _, p := range t.Accepts {
+		names = append(names, p.Name)
+	}
+	return names
+}
+
+// ToTS returns the value of --to-ts; "" without a rewind.
+func (t RecoverFlags) ToTS() string {
+	switch t.Kind {
+	case Consistent:
+		return "consistent"
+	case Short, Earlier:
+		return t.T.String()
+	}
+	return ""
+}
+
+// Flags returns the words that a trial adds to the command line.
+func (t RecoverFlags) Flags() (flags []string) {
+	if to := t.ToTS(); to != "" {
+		flags = []string{"--to-ts", to}
+	}
+	for _, name := range t.Forced() {
+		flags = append(flags, "--force="+name)
+	}
+	return flags
+}
+
+// Choice is one way to go on.
+type Choice struct {
+	RecoverFlags
+	Rehearsal
+	// Price is nil if the command rewinds nothing, or if its T is not known yet.
+	Price *Price
+	// Reason is set for the choice that Recommend has made.
+	Reason Reason
+
+	// basis is the verdict on transactions that has led to this choice; nil if there is none.
+	basis *report.Consistency
+}
+
+// Price is what a rewind deletes: the commits after T, up to Newest.
+type Price struct {
+	T             mvcc.TS `json:"to_ts"`
+	Newest        mvcc.TS `json:"newest_commit_ts"`
+	*report.Price         // nil: they were not counted
+}
+
+// setPrice takes the price that the command's own preview will state. If the rehearsal has not got
+// that far, it takes the planner's estimate.
+func (c *Choice) setPrice(estimate Price) {
+	c.Price = &estimate
+	if p := c.Plan; p != nil && p.Price != nil {
+		c.Price = &Price{p.ToTS, p.Price.Newest, p.Price}
+	}
+}
+
+// StaysWrong returns the verdict on transactions after the command; nil if it is not known.
+func (c Choice) StaysWrong() *report.Consistency {
+	if c.Plan != nil {
+		return c.Plan.Verdict()
+	}
+	if c.Kind == KeepAll {
+		return c.basis
+	}
+	return nil
+}
+
+// precedesAllSigns tells whether the recovery point of a rewind is before each known sign of lag.
+func (c Choice) precedesAllSigns() bool {
+	if v := c.StaysWrong(); v != nil {
+		return v.Torn+v.Behind.Regions+v.Silent.Regions == 0
+	}
+	return c.basis.Silent.Regions == 0
+}
+
+// Facts are what check knows before it chooses.
+type Facts struct {
+	// Plain is the rehearsal of recover without a rewind. With OnlyPlanned it has stopped at its
+	// plan, and so lacks the refusals of the later steps.
+	Plain       Rehearsal
+	OnlyPlanned bool
+	// Repaired: an earlier repair is done. TiKV has run since, or resume is still to come.
+	Repaired bool
+}
+
+// Decide returns the choices. The last one is the advice. rehearse makes an entire dry run.
+func Decide(f Facts, rehearse func(RecoverFlags) Rehearsal) []Choice {
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: f.Plain}
+	if keep.Plan == nil {
+		return []Choice{keep}
+	}
+	if f.Repaired && !keep.ChangesStores() {
+		// Do not repair again just for torn transactions. If TiKV has run since, a rewind would
+		// delete all new commits. If resume is still to come, the operator has just chosen a time.
+		return []Choice{keep}
+	}
+	if f.OnlyPlanned && keep.ChangesStores() {
+		keep.Rehearsal = rehearse(keep.RecoverFlags)
+		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
+	}
+	if keep.ChangesStores() {
+		keep = acceptHarmless(keep, rehearse)
+		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
+	}
+	return weigh(keep, f.Plain.Plan, rehearse)
+}
+
+// DecideUnrehearsed is Decide if stores run, or if a rehearsal would take too long. survey is the
+// result of repair.Survey. If it is nil, nothing justifies a rewind; the preview may still
+// recommend one.
+//
+// Running stores do not show the first state of the table: whether they are snapshots of different
+// moments. If they may be, and no region is in doubt otherwise, the command gets --to-ts
+// consistent. That flag then rewinds only in the first state, however late the operator pastes it.
+func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan, mayBeUnsynced bool) []Choice {
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: unknown}
+	if survey == nil {
+		return []Choice{keep}
+	}
+	if v := survey.Verdict(); mayBeUnsynced && v != nil && v.Outage == nil {
+		return []Choice{{RecoverFlags: RecoverFlags{Kind: Consistent}, Rehearsal: unknown,
+			basis: v}}
+	}
+	return weigh(keep, survey, func(RecoverFlags) Rehearsal { return unknown })
+}
+
+// weigh returns keep and the rewinds, the recommended choice last. plain is the plan without a
+// rewind.
+func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) Rehearsal) []Choice {
+	if keep.basis = plain.Verdict(); keep.basis == nil {
+		return []Choice{keep}
+	}
+	best := Recommend(keep.basis.Outage)
+	if best.Kind == KeepAll && keep.isNoRepair() {
+		return []Choice{keep}
+	}
+	choices := append([]Choice{keep}, listRewinds(plain, best, rehearse)...)
+	i := slices.IndexFunc(choices, func(c Choice) bool { return c.Kind == best.Kind })
+	if i == 0 || i > 0 && prefersRewind(keep, choices[i]) {
+		choices[i].Reason = best.Reason
+	} else {
+		i = 0
+	}
+	return slices.Concat(choices[:i], choices[i+1:], choices[i:i+1])
+}
+
+// listRewinds rehearses the rewinds that can repair something.
+func listRewinds(plain *plan.Plan, best Recommendation,
+	rehearse func(RecoverFlags) Rehearsal) (rewinds []Choice) {
+	v := plain.Verdict()
+	add := func(c Choice, t mvcc.TS, estimate *report.Price) {
+		c.basis = v
+		c.setPrice(Price{t, v.Newest, estimate})
+		rewinds = append(rewinds, c)
+	}
+	if recoverypoint.Cures(plain) && (best.Kind == Consistent || !v.Outage.IsTooLate(v.TS)) {
+		rewind := rehearseRewind(RecoverFlags{Kind: Consistent}, rehearse)
+		v = cmp.Or(rewind.StaysWrong(), v)
+		add(rewind, v.TS, v.Price)
+		if best.Kind == Short {
+			add(rehearseRewind(best.RecoverFlags, rehearse), best.T, nil)
+		}
+	}
+	if t := v.SilentSince; t != 0 {
+		add(rehearseRewind(RecoverFlags{Kind: Earlier, T: t}, rehearse), t, v.SilentPrice)
+	}
+	return rewinds
+}
+
+// rehearseRewind rehearses a rewind.
+func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) Rehearsal) Choice {
+	return acceptHarmless(Choice{RecoverFlags: t, Rehearsal: rehearse(t)}, rehearse)
+}
+
+// acceptHarmless lets the command accept two refusals that cost no data:
+//   - T is inside jobs that TiDB can cancel or finish. The outage has cut them anyway.
+//   - PD's snapshot was taken shortly before those of the stores.
+//
+// One refusal can hide the other, so each new flag needs another rehearsal.
+func acceptHarmless(c Choice, rehearse func(RecoverFlags) Rehearsal) Choice {
+	for {
+		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
+			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD()
+			return isHarmless && !slices.Contains(c.Forced(), p.Name)
+		})
+		if i < 0 {
+			return c
+		}
+		c.Accepts = append(slices.Clip(c.Accepts), c.Refusals[i])
+		c.Rehearsal = rehearse(c.RecoverFlags)
+	}
+}
+
+func isOldPD(p problem.Record) bool { return p.Name == new(problem.PDBehindStore).Name() }
+
+// hasRecentPD tells whether PD and the recovery point are both within the ten minutes that TiDB
+// keeps at least. The safe point that PD has missed is then below the recovery point.
+func (c Choice) hasRecentPD() bool {
+	return c.Plan != nil && !slices.ContainsFunc(c.Refusals, func(p problem.Record) bool {
+		if !isOldPD(p) {
+			return false
+		}
+		var old problem.PDBehindStore
+		_ = json.Unmarshal(p.Details, &old) // the planner has just encoded them
+		oldest := min(old.TSOFloor, cmp.Or(c.Plan.ToTS, old.TSOFloor))
+		return oldest < recoverypoint.Before(old.Newest, recoverypoint.Reach)
+	})
+}
+
+// jobOf returns the details of a job-at-t; zero for any other problem.
+func jobOf(p problem.Record) (job problem.JobAtT) {
+	if p.Name == job.Name() {
+		_ = json.Unmarshal(p.Details, &job) // the planner has just encoded them
+	}
+	return job
+}
+
+func isResumingJob(p problem.Record) bool { return jobOf(p).Resumes }
+
+// prefersRewind tells whether a rewind stays recommended after its rehearsal. It does if a tear is
+// proven, and some flag lets it run. Otherwise it must not risk more than it prevents.
+func prefersRewind(keep, rewind Choice) bool {
+	if keep.isNoRepair() {
+		return true // there is no other repair
+	}
+	added := slices.DeleteFunc(slices.Clone(rewind.Refusals), func(p problem.Record) bool {
+		return slices.ContainsFunc(keep.Refusals,
+			func(o problem.Record) bool { return o.Name == p.Name })
+	})
+	if rewind.Fails() || slices.ContainsFunc(added, isFatal) {
+		return false
+	}
+	risksRows := func(p problem.Record) bool {
+		switch p.Name {
+		case new(problem.MostRowsLost).Name(): // it only guards against a mistyped T
+			return false
+		case new(problem.UnknownSafePoint).Name(): // it asks for a fact that was lost with PD
+			return rewind.mayPassGC()
+		}
+		return true
+	}
+	return keep.StaysWrong().Torn > 0 || !slices.ContainsFunc(added, risksRows)
+}
+
+// mayPassGC tells whether anything shows that the T of a rewind is below the unknown safe point: T
+// is older than the ten minutes that TiDB keeps at least, or the plan names rows that GC has taken.
+func (c Choice) mayPassGC() bool {
+	isCollected := func(r plan.LossRange) bool { return r.Cause == replicastate.LossCollected }
+	return c.Price.T < recoverypoint.Before(c.Price.Newest, recoverypoint.Reach) ||
+		c.Plan != nil && c.Plan.Losses != nil &&
+			slices.ContainsFunc(c.Plan.Losses.Ranges, isCollected)
+}
+
+// Signs are the findings of check that speak for a repair.
+type Signs struct {
+	NoQuorum bool
+	// Errors: stores have errors. Curable: recover cures at least one of these.
+	Errors, Curable bool
+	// Unfinished: the last repair has left work to recover.
+	Unfinished bool
+	// Planned: the rehearsal without a rewind has got as far as a plan.
+	Planned bool
+}
+
+// IsNeeded tells whether the cluster needs the recover that r has rehearsed.
+func (r Rehearsal) IsNeeded(s Signs) bool {
+	switch {
+	case r.IsOutcomeUnknown():
+		// If a cluster shows no damage and its first plan calls for no repair, check stops at that
+		// plan, with a known outcome. So a first plan with an unknown outcome is itself a sign.
+		return s.NoQuorum || s.Planned || s.Curable
+	case r.Fails():
+		return false
+	case r.ChangesStores(), s.Unfinished:
+		return true
+	}
+	// If the operator must settle a problem first, the changes are unknown, and the signs decide.
+	return r.isRefusedBeforeFullPlan() && (s.NoQuorum || s.Errors)
+}

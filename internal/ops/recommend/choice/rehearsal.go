@@ -1,0 +1,67 @@
+package choice
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+)
+
+// Before check suggests a repair, it rehearses the command: it makes a dry run that prints nothing.
+//
+// A rehearsal ends in one of four ways. It works. It is refused, because of problems that the
+// operator has to settle. It fails with another error. Or its outcome is unknown, because it would
+// take too long.
+
+// Rehearsal is how a command would end.
+type Rehearsal struct {
+	Plan *plan.Plan // nil if it ends before it has one
+	// StoreLoss is the loss summary of mend or tombstone; nil if they know of no loss.
+	StoreLoss *loss.Summary
+	// Refusals are the problems that the operator would have to settle.
+	Refusals []problem.Record
+	// Announced has one of the Refusals for each name, as the command's preview groups them.
+	// MissingStores are the stores that they call missing.
+	Announced     []problem.Record
+	MissingStores []uint64
+	// Forecast says how long the command would read, with and without --quick.
+	Forecast repair.Forecast
+	// Err is nil if the command would work.
+	Err error
+}
+
+// UnknownOutcome stands in for a rehearsal that cannot be made, because stores run. check treats it
+// like one that would take too long.
+func UnknownOutcome() Rehearsal { return Rehearsal{Err: repair.ErrTooLong} }
+
+// IsOutcomeUnknown tells whether the rehearsal was given up, or never made.
+func (r Rehearsal) IsOutcomeUnknown() bool { return errors.Is(r.Err, repair.ErrTooLong) }
+
+// ChangesStores tells whether the plan of the command has something to do.
+func (r Rehearsal) ChangesStores() bool { return r.Plan != nil && r.Plan.Busy() > 0 }
+
+// isRefusedBeforeFullPlan tells whether the command is refused before it has a complete plan. Then
+// it may have work to do, although ChangesStores is false. A plan is incomplete if it has open
+// questions (it is not Final), or a problem that --force cannot accept.
+func (r Rehearsal) isRefusedBeforeFullPlan() bool {
+	return len(r.Refusals) > 0 &&
+		(r.Plan == nil || !r.Plan.Final || slices.ContainsFunc(r.Refusals, isFatal))
+}
+
+// Fails tells whether the command would end with an error other than a refusal. Files that cannot
+// be read are a failure, even if there are refusals too. An unknown outcome is no failure.
+func (r Rehearsal) Fails() bool {
+	isRefusal := len(r.Refusals) > 0 && !errs.Unreadable(r.Err)
+	return r.Err != nil && !isRefusal && !r.IsOutcomeUnknown()
+}
+
+// LacksRaftDir tells whether the command would end at a store without a raft directory.
+func (r Rehearsal) LacksRaftDir() bool {
+	return r.Fails() && errs.Advice(r.Err).HasFlag("raft-lost")
+}
+
+func isFatal(p problem.Record) bool { return !p.Forceable }

@@ -1,0 +1,87 @@
+package recommend
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+)
+
+// This file builds the command lines and the texts that check suggests.
+
+// command returns a command line with those flags of check that the command has, too.
+func (c *decision) command(name string, flags []hint.Arg, dirs []string) hint.Message {
+	args := slices.Concat(literal(name), flags, c.FlagsSharedWith(name))
+	for _, dir := range dirs {
+		args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
+	}
+	return hint.Message{{Command: args}}
+}
+
+// fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
+// directory that has the problem. It is "" for a problem between several directories.
+func (c *decision) fillInDirs(next hint.Message, dir string) hint.Message {
+	if dir != "" {
+		next = next.In(dir)
+	}
+	if c.recovery != nil { // otherwise check may have seen only a part of the cluster
+		next = next.InCluster(c.usableDirs(), c.PDDirs)
+	}
+	return next
+}
+
+// joinAdvice joins texts, so that each gets a line. It skips those that are nil.
+func joinAdvice(texts ...hint.Message) (all hint.Message) {
+	for _, t := range texts {
+		if len(all) > 0 && len(t) > 0 {
+			all = append(all, hint.Part{Words: hint.Or})
+		}
+		all = append(all, t...)
+	}
+	return all
+}
+
+// literal returns fixed words of a command line as its arguments.
+func literal(words ...string) (args []hint.Arg) {
+	for _, word := range words {
+		args = append(args, hint.Arg{Text: word})
+	}
+	return args
+}
+
+// listFlagArgs returns a flag with a list of values; nil if there are none.
+func listFlagArgs(flag string, values []string) []hint.Arg {
+	if len(values) == 0 {
+		return nil
+	}
+	return []hint.Arg{{Text: flag}, {Text: strings.Join(values, ","), Kind: hint.Value}}
+}
+
+// FormatIDs returns the ids sorted, each once.
+func FormatIDs(ids []uint64) (out []string) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		out = append(out, fmt.Sprint(id))
+	}
+	return out
+}
+
+// Share returns "2 of 3 stores" or "all 3 stores". If total is 1, it returns single, such
+// as "this store".
+func Share(n, total int, single, many string) string {
+	switch {
+	case total == 1:
+		return single
+	case n == total:
+		return fmt.Sprintf("all %d %s", n, many)
+	}
+	return fmt.Sprintf("%d of %d %s", n, total, many)
+}
+
+// SomeDirs names the first directories of a list.
+func SomeDirs(dirs []string) string {
+	if len(dirs) > 2 {
+		return fmt.Sprintf("%s and %d more", dirs[0], len(dirs)-1)
+	}
+	return strings.Join(dirs, ", ")
+}

@@ -1,0 +1,89 @@
+package recommend
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+)
+
+// Other commands than check also advise a start. They first get the verdict of a quick check. The
+// methods of this file accept nil, which stands for a check that has not come to a verdict.
+
+// AllowsStart tells whether the servers can start as they are.
+func (v *Verdict) AllowsStart() bool { return v != nil && v.Next.Kind == Start && !v.Fails }
+
+// NeedsPreparation tells whether sound stores would not serve, because of PD or of a setting.
+// It is also true for a copy that must first be isolated.
+func (v *Verdict) NeedsPreparation() bool {
+	return v != nil && (v.Next.Kind == Prepare || v.needsIsolation)
+}
+
+// AllowsStartAsItIs tells whether the operator may try a start, although stores may be missing.
+func (v *Verdict) AllowsStartAsItIs() bool {
+	return v == nil || !v.NeedsPreparation() && len(v.Objection.Names) == 0
+}
+
+// StartNoServer begins the advice against a start.
+const StartNoServer = "do not start any server yet"
+
+// Obstacles returns the problems that speak against a start.
+func (v *Verdict) Obstacles() (found []problem.Problem) {
+	if v == nil {
+		return nil
+	}
+	for _, d := range v.Dirs {
+		found = append(found, d.Problems...)
+	}
+	return slices.DeleteFunc(append(found, v.Between.Problems...),
+		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
+}
+
+// AdviseAfterUndo sets the next step of an undone repair, and tells whether it forbids a start. The
+// stores have their old problems back, and resume may have changed PD meanwhile.
+func (v *Verdict) AdviseAfterUndo(s *undo.State) (isForbidden bool) {
+	check := hint.Say("`check %D`", s.Start.Dirs)
+	isOtherObstacle := func(p problem.Problem) bool { return !isAboutMissing(p) }
+	switch {
+	case v == nil: // the state asks for a check already
+	case v.AllowsStart():
+		start := warnOfDoubt(v.doubt, s.Start.IfSound)
+		s.Steps, s.Next = start, start
+	// undo has not looked at the stores that the repair had declared lost. They may be back.
+	case v.omitsNodes && !v.NeedsPreparation() &&
+		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle):
+		s.Advise("if the lost stores are back, start the cluster", nil,
+			hint.Say("if they are still lost: %s", check), s.Start.Discard)
+	case v.Next.Kind != Other:
+		s.Advise(v.warnAgainstStart(), check, s.Start.Discard)
+		return true
+	}
+	return false
+}
+
+// AdviseCheck sends the operator to check, and names what speaks against a start.
+func (v *Verdict) AdviseCheck(dirs []string) hint.Message {
+	if v == nil || v.Next.Kind == Other {
+		return hint.Say("before you start a server: `check %D`", dirs)
+	}
+	return hint.Say("%s: `check %D`", v.warnAgainstStart(), dirs)
+}
+
+// warnAgainstStart returns the caption of a check that must precede a start.
+func (v *Verdict) warnAgainstStart() string {
+	var names []string
+	if v.needsIsolation {
+		names = []string{"the cluster has moved"}
+	}
+	for _, p := range v.Obstacles() {
+		if !slices.Contains(names, p.Name()) {
+			names = append(names, p.Name())
+		}
+	}
+	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
+	return StartNoServer + ", because a quick check reports: " + why +
+		". Find out what the cluster needs"
+}

@@ -1,0 +1,166 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+)
+
+// This file chooses the next step if check has found errors, but does not advise recover. Either
+// the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
+// A refused recover that would change nothing ends here, too.
+//
+// Each error has its own advice. Step.covers selects the errors whose advice the chosen step
+// replaces.
+
+// nextWithoutRecover returns the next step for at least one error.
+func (c *decision) nextWithoutRecover(errors []problem.Problem) NextAction {
+	// A running store needs mend.
+	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
+		return NextAction{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
+	}
+	// The damage is too much even for recover.
+	if r := c.recovery; r != nil && r.Fails() && errs.Unreadable(r.Err) {
+		return NextAction{Text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
+	}
+	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
+	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
+	// refusal or the kind of the errors points to recover.
+	hasUselessPlan := c.hasRecoverPlan()
+	if hasUselessPlan && (len(c.recovery.Refusals) > 0 || looksLikeJobForRecover) {
+		return c.nextIfRecoverChangesNothing()
+	}
+	if c.hasOnlyPDOfOtherCluster(errors) {
+		return NextAction{Text: hint.Say("the stores belong to one cluster, and PD to another: pass "+
+			"the directories of one cluster; ONLY if the PD of these stores is lost, create a "+
+			"new one with these steps: %s", c.pdStepsWithoutPD()), covers: isError}
+	}
+	if c.isSingleStore() {
+		return c.nextOfSingleStore(errors)
+	}
+	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
+		return NextAction{Text: hint.Say("check all stores, for the command that repairs them: %s",
+			c.checkOfAll()), covers: isCuredByRecover}
+	}
+	return c.nextFromAdviceOf(errors)
+}
+
+// hasOnlyPDOfOtherCluster tells whether the stores agree, and all errors are about PD's cluster id.
+func (c *decision) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
+	id := c.clusterOfAllStores()
+	fits := func(member *check.PDResult) bool { return member.ClusterID == id }
+	isOther := func(p problem.Problem) bool { return !hasType[*problem.ClusterMix](p) }
+	return id != 0 && !slices.ContainsFunc(c.PD, fits) && !slices.ContainsFunc(errors, isOther)
+}
+
+// pdStepsWithoutPD returns the command that prints the steps for a lost PD.
+func (c *decision) pdStepsWithoutPD() hint.Message {
+	flags := literal("--pd-steps")
+	if c.hasDeployment() {
+		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
+	}
+	return c.command("inspect", flags, c.StoreDirs)
+}
+
+func runsWithDamagedFiles(s *check.CheckResult) bool {
+	return s.Running && mendKindOf(s) == needsFileMend
+}
+
+// adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
+func (c *decision) adviseStopForMend(dir string) hint.Message {
+	return joinAdvice(c.adviseLookIn(), hint.Say("handle one store at a time: stop its TiKV, "+
+		"and check it for the command that repairs it: %s",
+		c.command("check", nil, []string{dir})))
+}
+
+// explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
+func (c *decision) explainFailedRecover() hint.Message {
+	if c.lacksClusterID() {
+		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
+	}
+	return hint.Words("recover cannot repair this: " + errs.Reason(c.recovery.Err))
+}
+
+// nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
+func (c *decision) nextOfSingleStore(errors []problem.Problem) NextAction {
+	if wider := c.nextIfOthersAreDown(errors); wider.Text != nil {
+		return wider
+	}
+	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Text != nil {
+		return rehearsed
+	}
+	next := c.nextFromAdviceOf(errors)
+	asksAboutOtherRelease := c.Release != "" // would that release of TiKV start?
+	if c.Stores[0].HasOtherReplicas() && !asksAboutOtherRelease {
+		next.Text = joinAdvice(c.adviseIfClusterIsDown(), next.Text)
+	}
+	return next
+}
+
+// nextFromAdviceOf returns the advice that all errors share. If their advice differs, it refers the
+// operator to each error.
+func (c *decision) nextFromAdviceOf(errors []problem.Problem) NextAction {
+	first := problem.Advice(errors[0])
+	// problem.Next is problem.Advice as a string.
+	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
+	if slices.ContainsFunc(errors, hasOtherAdvice) {
+		return NextAction{Text: hint.Words("follow the next step of each error")}
+	}
+	return NextAction{Text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
+}
+
+// dirWithAll returns the directory that has all the errors; "" if there is none.
+func (c *decision) dirWithAll(errors []problem.Problem) string {
+	for _, d := range slices.Backward(c.checkedDirs()) {
+		if errorCount, _ := d.Count(); errorCount >= uint64(len(errors)) {
+			return d.Path
+		}
+	}
+	return ""
+}
+
+// nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
+// would change nothing. Two kinds of errors allow a start all the same, and the advice explains
+// why. If any other error needs its own step, the advice points to these steps.
+func (c *decision) nextIfRecoverChangesNothing() NextAction {
+	why, remaining := c.explainErrorsThatAllowStart()
+	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
+		// The start replaces the advice of the errors that would normally call for recover.
+		start := c.nextStart(isCuredByRecover)
+		start.Text = joinAdvice(why, start.Text)
+		return start
+	}
+	next := hint.Words("recover would change nothing: follow the next step of each error")
+	if c.awaitsResume() {
+		next = joinAdvice(next, c.adviseResume())
+	}
+	return NextAction{Text: next}
+}
+
+// explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It
+// also returns the errors that it has not explained.
+func (c *decision) explainErrorsThatAllowStart() (hint.Message, []problem.Problem) {
+	var why hint.Message
+	errors := c.errorsOfStores()
+	// explain takes the errors of one kind off the list. If there were any, it adds words to why.
+	explain := func(isOfKind func(problem.Problem) bool, words string) {
+		if slices.ContainsFunc(errors, isOfKind) {
+			errors = slices.DeleteFunc(errors, isOfKind)
+			why = joinAdvice(why, hint.Words(words))
+		}
+	}
+	explain(hasType[*problem.TimestampOrder],
+		"recover would leave the records with wrong timestamps, "+
+			"and TiKV starts with them. Check these rows when the cluster runs")
+	// If stores are missing, the given PD may have been cut off from the cluster, and may not know
+	// the last GC safe point. Differences between replicas may then be the work of GC.
+	if len(c.missing) > 0 {
+		explain(isDifference, "without the missing stores, GC can explain these differences, so "+
+			"recover would change nothing")
+	}
+	return why, errors
+}

@@ -1,0 +1,65 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+)
+
+// This file has the advice for directories that are not where they last ran.
+
+// needsIsolation tells whether resume must run before any server starts.
+func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
+
+// adviseIsolation returns the next step of moved stores that need no repair.
+func (c *decision) adviseIsolation() hint.Message {
+	sound := c.describeSoundStores()
+	if c.hasDeployment() {
+		return hint.Say("%s; do not start any server yourself. This isolates the cluster, and "+
+			"starts it: %s", sound, c.addIsolateFlag(c.resumeCommand()))
+	}
+	return hint.Say("%s; %s", sound, c.adviseIsolationByHand())
+}
+
+func (c *decision) adviseIsolationByHand() hint.Message {
+	stores := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
+		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
+	})
+	if len(c.PDDirs) == 0 {
+		return hint.Say("do not start any server yet: check again with the PD directories; "+
+			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), stores))
+	}
+	var clean hint.Message
+	if stale := c.Location.Names(relocation.Dir.HasStaleConfig); stale != nil {
+		clean = hint.Say("unless a container mounts the stores at their old paths, set "+
+			"last_tikv.toml aside: %s", c.command("clean", nil, stale))
+	}
+	member := "its newest member"
+	if e := check.JoinMembers(c.PD); e != nil {
+		member = e.Newest.Dir
+	}
+	resume := c.command("resume", literal("--pd-url", relocation.URLVariable),
+		slices.Concat(c.PDDirs, stores))
+	return joinAdvice(clean, hint.Say("%s: the NEW address of %s; do not start any server yet. "+
+		"This isolates the cluster, and tells you when to start each: %s", relocation.SetURL, member,
+		c.addIsolateFlag(resume)))
+}
+
+// adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
+// it has last run there. Without a deployment, TiKV may or may not see the present paths.
+func (c *decision) adviseMovedStores() hint.Message {
+	if !c.hasDeployment() && c.Location.Names(relocation.Dir.HasStaleConfig) != nil {
+		return hint.Words("unless a container mounts the stores at their old paths, " +
+			"first follow " + relocation.Runbook)
+	}
+	moved := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
+		return !slices.ContainsFunc(c.setup.ofStores[dir], isOfMovedStore)
+	})
+	if len(moved) == 0 {
+		return nil
+	}
+	return hint.Say("TiKV has last run at other paths, so first set last_tikv.toml aside: %s",
+		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), moved))
+}

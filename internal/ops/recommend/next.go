@@ -1,0 +1,158 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+)
+
+// This file chooses the one piece of advice with which check ends. It decides by the problems, and
+// by the rehearsals: silent dry runs of the repairs that might help. c.recovery is the rehearsal of
+// recover; nil if there was none.
+//
+// In hint.Say, backquotes enclose a command, and %D stands for directories.
+
+// next returns what to do about all directories.
+func (c *decision) next() NextAction { return c.unshareFirst(c.chooseNext()) }
+
+// chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
+// unknown format, unseen parts of the cluster, no data, PD, running stores, recover, a start
+// without a repair, and finally the advice of the errors themselves.
+func (c *decision) chooseNext() NextAction {
+	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
+	switch {
+	case c.LastRepair.Mixed(): // that also explains why the stores differ
+		return NextAction{Kind: FinishRepair, Text: c.LastRepair.Steps, covers: coversAll}
+	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
+		return NextAction{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
+	case c.hasUncheckedData():
+		// A directory could not be checked. Suggest nothing: a repair of the other stores would
+		// take that store for lost.
+		return NextAction{}
+	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
+		return NextAction{Kind: FinishRepair, Text: hint.Say("`status %D`", c.StoreDirs),
+			covers: hasType[*problem.Fenced]}
+	}
+	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
+	// servers look missing, but may be sound. So suggest no repair that would give them up.
+	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
+		return NextAction{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+	}
+	if next := c.nextWithoutData(); next.Text != nil {
+		return next
+	}
+	if next := c.nextForPending(); next.Text != nil {
+		return next
+	}
+	if next := c.nextForAdmission(); next.Text != nil {
+		return next
+	}
+	if next := c.nextForPD(); next.Text != nil {
+		return next
+	}
+	if next := c.nextWhileRunning(); next.Text != nil {
+		return next
+	}
+	if c.needsRecover() {
+		c.weighUnrehearsed()
+		if c.advisesOnlineRecovery() {
+			return c.nextOnlineRecovery()
+		}
+		return NextAction{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(),
+			c.adviseRecover()),
+			covers: isCuredByRecover, Choices: c.describeChoices()}
+	}
+	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
+		if start := c.nextStart(isAboutMissing); start.Text != nil {
+			return start
+		}
+	}
+	if len(errors) == 0 {
+		return NextAction{}
+	}
+	return c.nextWithoutRecover(errors)
+}
+
+// nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
+// before the stores, because their repair reads PD.
+func (c *decision) nextForPD() NextAction {
+	// Different histories need no step before a repair. chooseStart has theirs.
+	errors := slices.DeleteFunc(c.errors(), hasType[*problem.PDHistories])
+	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
+	// no advice, because resume raises the ids.
+	if c.needsRecover() || c.awaitsResume() || c.needsIsolation() {
+		errors = slices.DeleteFunc(errors, hasType[*problem.PDIDs])
+	}
+	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.GivenDirs),
+		func(dir string) bool { return slices.Contains(c.setup.otherPDs, dir) }))
+	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
+		next = joinAdvice(hint.Words(c.describeSoundStores()+", but PD does"), next)
+	}
+	step := NextAction{Kind: Prepare, Text: next}
+	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
+		step.covers = hasType[*problem.PDStart]
+	}
+	return step
+}
+
+// needsRecover tells whether check ends with recover.
+func (c *decision) needsRecover() bool {
+	r, errors := c.recovery, c.errorsOfStores()
+	return r != nil && r.IsNeeded(choice.Signs{NoQuorum: c.noQuorum, Errors: len(errors) > 0,
+		Curable: slices.ContainsFunc(errors, isCuredByRecover), Planned: r.planWithoutRewind != nil,
+		Unfinished: c.LastRepair.Next.Suggests("recover")})
+}
+
+// hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.
+func (c *decision) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
+
+// needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
+//
+// That is nearly always so. The exception is an error that comes from an unusable directory, such
+// as a new, empty store: the cluster can start without that directory. check assumes this if all of
+// these hold:
+//   - There is an unusable directory, and no usable store has an error of its own.
+//   - p does not say that the directories belong to different clusters (ClusterMix).
+//   - The rehearsal of recover has made a plan for the usable stores.
+func (c *decision) needsOwnStep(p problem.Problem) bool {
+	comesFromUnusable := len(c.unusable) > 0 && !c.hasDamagedStore() &&
+		!hasType[*problem.ClusterMix](p) && c.hasRecoverPlan()
+	return !comesFromUnusable
+}
+
+// PDNext returns the advice for the errors of PD among problems; nil if there are none. dirs are
+// all directories of PD and of the stores.
+//
+// If each error has one command that cures it, the advice joins these commands with &&. Otherwise
+// it suggests inspect --pd-steps, which prints a longer procedure.
+func PDNext(problems []problem.Problem, dirs []string) hint.Message {
+	var next hint.Message
+	seen := map[string]bool{}
+	for _, p := range problems {
+		start, _ := p.(*problem.PDStart)
+		switch {
+		case needsPDSteps(p):
+			return hint.Say("print the steps for PD. Pass all PD members and all surviving "+
+				"stores: `inspect --pd-steps %D`", dirs)
+		case start != nil && !seen[start.Command.String()]:
+			seen[start.Command.String()] = true
+			if next != nil {
+				next = hint.Say("%s && ", next)
+			}
+			next = hint.Say("%s%s", next, problem.Advice(p))
+		}
+	}
+	return next
+}
+
+// needsPDSteps tells whether no single command cures an error of PD: a member cannot start, PD
+// knows no cluster, has two histories, or would give out ids that the stores use.
+func needsPDSteps(p problem.Problem) bool {
+	if start, ok := p.(*problem.PDStart); ok {
+		return len(start.Command) == 0
+	}
+	return hasType[*problem.PDNew](p) || hasType[*problem.PDIDs](p) ||
+		hasType[*problem.PDHistories](p)
+}

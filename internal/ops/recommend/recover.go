@@ -1,0 +1,244 @@
+package recommend
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+)
+
+// This file writes the advice to run recover. c.recovery has the flags that check has found in its
+// rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
+// advice first says how to bring them back, and warns of all further losses.
+//
+// Two flags of the command name absent servers:
+//   - --failed-stores has the missing stores, for which check has no usable directory.
+//   - --without has the nodes of a deployment that recover must not open. They are silent or empty
+//     (Gone.Without), or check has found their directories unusable.
+
+// chooseCaption stands above a list of repairs.
+const chooseCaption = "choose a repair. Each one asks for confirmation, and you can undo it " +
+	"until TiKV starts."
+
+// safeguards stands above a repair that is the only choice.
+const safeguards = "The command asks for confirmation, and you can undo it until TiKV starts"
+
+// adviseRecover returns the warnings about recover, followed by its command line. If there are
+// several choices, it lists them. The advised command is always the last one.
+func (c *decision) adviseRecover() hint.Message {
+	r := c.recovery
+	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
+	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
+	warnings := joinAdvice(c.adviseQuick(), c.announceLivingStores())
+	refusals := adviseRefusals(r.Rehearsal)
+	var decision hint.Message
+	switch {
+	case len(r.others) > 0:
+		decision = joinAdvice(hint.Words(chooseCaption),
+			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
+	case r.possibleIdentities != nil:
+	default:
+		decision = hint.Say("%s. %s: %s", r.purpose(), safeguards, c.commandOf(r.Choice))
+	}
+	if len(r.others) == 0 {
+		warnings = joinAdvice(r.Explain(), warnings, refusals)
+	}
+	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
+	// The condition directly follows the names of the missing servers.
+	const condition = "ONLY if they are permanently lost, "
+	switch {
+	case r.possibleIdentities != nil:
+		return joinAdvice(next, warnings, decision, c.adviseForEachCandidate())
+	case bringBack == nil:
+		return joinAdvice(next, warnings, decision)
+	case warnings == nil:
+		return joinAdvice(next, hint.Say(condition+"%s", decision))
+	}
+	return joinAdvice(next, hint.Words(condition+"continue:"), warnings, decision)
+}
+
+// adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
+func (c *decision) adviseBeyondRecover() (next hint.Message) {
+	if c.admission.Older != nil {
+		next = hint.Words("if newer TiKV disks exist, check those instead")
+	}
+	if c.hasSetupErrorWithOwnStep() {
+		next = joinAdvice(next, hint.Words("before TiKV starts, follow the next step of each "+
+			"error that has one: recover does not fix these"))
+	}
+	return next
+}
+
+func (r *recoverRehearsal) purpose() string {
+	if r.rewinds() {
+		return "repair the cluster, and rewind to the last consistent time"
+	}
+	return "repair the cluster"
+}
+
+// adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
+// which of the candidates it is. So each candidate gets a command that gives up the others.
+func (c *decision) adviseForEachCandidate() hint.Message {
+	r := c.recovery
+	next := hint.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
+		r.dirWithoutID, r.purpose())
+	for _, candidate := range r.possibleIdentities {
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags, false)
+		next = joinAdvice(next, hint.Say("if it is %s: %s", candidate, command))
+	}
+	return next
+}
+
+// recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
+func (c *decision) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
+	quick bool) hint.Message {
+	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
+		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
+	if c.recovery.raftLost {
+		flags = append(flags, literal("--raft-lost")...)
+	}
+	if r := c.recovery; r.storeID != 0 {
+		flags = append(flags, literal("--store-id", fmt.Sprint(r.storeID),
+			"--cluster-id", fmt.Sprint(r.clusterID))...)
+	}
+	flags = append(flags, literal(t.Flags()...)...)
+	if quick {
+		flags = append(flags, literal("--quick")...)
+	}
+	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
+		for _, dir := range c.PDDirs {
+			flags = append(flags, hint.Arg{Text: "--pd"}, hint.Arg{Text: dir, Kind: hint.Dir})
+		}
+	}
+	// With a deployment, pass all stores: --without already takes the unusable ones out.
+	if c.hasDeployment() {
+		return c.command("recover", flags, c.StoreDirs)
+	}
+	return c.command("recover", flags, c.usableDirs())
+}
+
+// failedStoreNames names each missing store by its host, or else by its node, or else by its id.
+func (c *decision) failedStoreNames(missing []MissingStore) []string {
+	var nodes, ids []string
+	for _, m := range missing {
+		if name := cmp.Or(m.Host, m.Node); name == "" {
+			ids = append(ids, fmt.Sprint(m.ID))
+		} else if !slices.Contains(nodes, name) {
+			nodes = append(nodes, name)
+		}
+	}
+	// Only PD links a node to its store id. Without PD, the list may have the node tikv-2, and the
+	// id 5 from the regions. Passing both could name one store twice, or declare a TiFlash
+	// store failed. So pass only the nodes if recover can work out their ids.
+	if c.canInferIDs(missing) {
+		return nodes
+	}
+	return append(nodes, ids...)
+}
+
+// canInferIDs tells whether some missing nodes have no id, and recover can find theirs by
+// elimination. It needs the ids of all survivors, and a node for each other id that the regions
+// list. An id has no node if its store was scaled in by force, or if a survivor has a wrong id.
+func (c *decision) canInferIDs(missing []MissingStore) bool {
+	var nodesWithoutID, idsWithoutNode int
+	for _, m := range missing {
+		if m.ID == 0 {
+			nodesWithoutID++
+		} else if !m.isGoneNode() {
+			idsWithoutNode++
+		}
+	}
+	return nodesWithoutID > 0 && c.knowsAllSurvivorIDs() &&
+		idsWithoutNode <= nodesWithoutID+c.Nodes.TiFlashNodes
+}
+
+// knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
+// directory is unusable, if the operator has excluded a store from check, or if a store has lost
+// its id.
+func (c *decision) knowsAllSurvivorIDs() bool {
+	return len(c.unusable) == 0 && !c.Nodes.Excluded &&
+		!slices.ContainsFunc(c.usable, func(s *check.CheckResult) bool { return s.StoreID == 0 })
+}
+
+// nodesToLeaveOut returns the values of --without for a suggested command: the names in gone, and
+// the nodes whose directories check has found unusable.
+func (c *decision) nodesToLeaveOut(gone []string) []string {
+	names := slices.Clone(gone)
+	for _, d := range c.unusable {
+		if id := c.Nodes.IDs[d.dir]; id != "" {
+			names = append(names, id)
+		}
+	}
+	return names
+}
+
+// describeChoices returns the choices for --json.
+func (c *decision) describeChoices() []choice.JSON {
+	return choice.Describe(c.recovery.choices(), c.commandOf)
+}
+
+// commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
+func (c *decision) commandOf(way choice.Choice) hint.Message {
+	if c.recovery.possibleIdentities != nil {
+		return nil
+	}
+	quick := c.advisesQuick() && isSafeWithQuick(way)
+	return c.recoverCommand(c.missing, way.RecoverFlags, quick)
+}
+
+// adviseRefusals says why a command will refuse, and what the operator can do then.
+func adviseRefusals(r choice.Rehearsal) (next hint.Message) {
+	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
+		return hint.Words("the command reads all data itself. If it finds a further loss, it " +
+			"refuses, and prints the flag that accepts it")
+	}
+	for _, p := range r.Announced {
+		next = joinAdvice(next, hint.Words("the command will refuse: "+p.Name+": "+p.Brief()))
+		// The refusal prints its commands itself. Here they would look like the one to paste.
+		if choices := p.NextStep().WithoutCommands(); choices != nil {
+			next = joinAdvice(next, hint.Say("then: %s", choices.WithFlagsAsWords()))
+		}
+	}
+	return next
+}
+
+// announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
+// at each store that it gives up, and may find a part of the data that check cannot use.
+func (c *decision) announceLivingStores() (next hint.Message) {
+	for _, d := range c.unusable {
+		if c.hasDeployment() && d.why == cannotBeRead {
+			next = joinAdvice(next, hint.Words("if "+d.dir+" still opens, the command will "+
+				"refuse: "+new(problem.LivingStore).Name()+". Keep a copy of that store"))
+		}
+	}
+	return next
+}
+
+// adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
+// returns nil if the operator has given that flag already.
+func (c *decision) adviseLookIn() hint.Message {
+	if c.HasLookIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
+		return nil
+	}
+	return hint.Words("if a backup has a copy of a damaged file, add --look-in FOLDER to the " +
+		"repair command")
+}
+
+// adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
+func (c *decision) adviseRaft() hint.Message {
+	if !c.recovery.raftLost {
+		return nil
+	}
+	var dirs []string
+	for _, s := range c.usable {
+		if slices.ContainsFunc(s.Problems, isRaftMissing) {
+			dirs = append(dirs, s.Dir)
+		}
+	}
+	return hint.Say("missing: the raft logs of %s; if they still exist, mount them, and check "+
+		"again", SomeDirs(dirs))
+}

@@ -1,0 +1,44 @@
+package recommend
+
+import (
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+)
+
+// Intact data are not enough: each server needs a node, and the applications need a TiDB.
+
+// nextForPending returns the commands that give the pods with data their nodes. Its text is nil if
+// all have one, or if a repair must come first.
+func (c *decision) nextForPending() (next NextAction) {
+	if c.Nodes.Live == nil || c.noQuorum || c.hasLostPDQuorum() || c.hasDamagedStore() ||
+		c.rehearsedMend != nil || c.needsIsolation() {
+		return next
+	}
+	for _, p := range c.Nodes.Live.Pending {
+		next.Text = hint.Words("pods with data cannot start:")
+		next.Steps = append(next.Steps,
+			restart.Step{What: p.Pod + ": " + p.Cure, Commands: []string{p.Command}})
+	}
+	next.Steps = append(next.Steps, c.stepThatChecksAgain())
+	next.Kind, next.covers = Prepare, hasType[*problem.PendingPod]
+	return next
+}
+
+// addServiceProblems reports the Pending pods, and a missing TiDB.
+func (c *decision) addServiceProblems() {
+	if c.Nodes.Live == nil {
+		return
+	}
+	for _, p := range c.Nodes.Live.Pending {
+		c.crossCheck.Add(p)
+	}
+	if c.lacksSQL() {
+		c.crossCheck.Add(new(problem.NoSQL))
+	}
+}
+
+// lacksSQL tells whether TiKV serves without a TiDB.
+func (c *decision) lacksSQL() bool {
+	return c.Nodes.Live != nil && c.Nodes.Live.StartSQL != nil && c.HasRunningStore() && !c.noQuorum
+}

@@ -1,0 +1,259 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+)
+
+// This file finds the next step of check for a single store. check rehearses a repair, in a dry run
+// that prints nothing, before it suggests that repair.
+
+// mendKind is the kind of mend that the errors of one store need.
+type mendKind int
+
+const (
+	needsNoMend     mendKind = iota
+	needsRecordMend          // mend --key all
+	needsFileMend
+)
+
+// mendKindOf returns the kind of mend that the errors of a store need. needsRecordMend means that
+// the files are intact, but single records are broken. needsFileMend covers all other work of mend,
+// such as damaged files or a missing raft directory. If both apply, needsFileMend wins.
+func mendKindOf(r *check.CheckResult) mendKind {
+	n := needsNoMend
+	for _, p := range r.Problems {
+		// needsKeyFlag means that mend solves p only with --key.
+		switch mendSolves, needsKeyFlag := problem.ByMend(p); {
+		// A warning needs no repair, and mend refuses a store of partitioned-raft-kv.
+		case !isError(p) || r.Tablets:
+		case needsKeyFlag && mendSolves:
+			n = max(n, needsRecordMend)
+		case mendSolves || isRaftMissing(p):
+			n = needsFileMend
+		}
+	}
+	return n
+}
+
+// isRaftMissing tells whether a problem is a missing raft directory, which --raft-lost accepts.
+func isRaftMissing(p problem.Problem) bool {
+	part, ok := problem.Facts(p).(*problem.UnreadablePart)
+	return ok && hint.Message(part.Hint).HasFlag("raft-lost")
+}
+
+// diagnoseStore chooses a repair for the only store of a check, and rehearses it. The first choice
+// is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
+// store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
+// is interrupted.
+func (c *decision) diagnoseStore() (err error) {
+	s := c.Stores[0]
+	switch {
+	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
+	// disk, to finish a repair, or to stop TiKV.
+	case c.HasBadSectors || c.LastRepair.Mixed() || s.Running || len(c.errors()) == 0:
+	case c.findUnsupported() != nil || c.hasUncheckedData():
+	case mendKindOf(s) != needsNoMend:
+		c.rehearsedMend, err = c.findMendCommand()
+		if err != nil || c.adoptUnsupported(c.rehearsedMend.Err) {
+			return err
+		}
+		c.dropGarbage(c.rehearsedMend.Plan)
+		if len(c.errors()) == 0 {
+			c.rehearsedMend = nil
+		}
+	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
+		err = c.diagnose() // rehearses recover
+	case len(findStuckRegions(c.errors())) > 0:
+		regions := findStuckRegions(c.errors())
+		c.rehearsedTombstone = &tombstoneRehearsal{regions, c.rehearser.Tombstone(regions)}
+		if errs.IsInterrupted(c.rehearsedTombstone.Err) {
+			return c.rehearsedTombstone.Err
+		}
+	}
+	return err
+}
+
+// nextIfOthersAreDown sends the operator to the check of the entire deployment, if the repair of
+// the only store needs other stores that do not run. They may have the same errors, and the same
+// advice on each node would delete every replica. Otherwise the result has no text.
+func (c *decision) nextIfOthersAreDown(errors []problem.Problem) NextAction {
+	deletesReplica := func(p problem.Problem) bool {
+		return problem.Advice(p).Suggests("tombstone")
+	}
+	m := c.rehearsedMend
+	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, deletesReplica) ||
+		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
+	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
+		return NextAction{}
+	}
+	down := c.rehearser.FindStoppedOthers()
+	if len(down) == 0 {
+		return NextAction{}
+	}
+	return NextAction{Text: hint.Say("TiKV does not run on %s either, so do not repair this store "+
+		"alone. Check all stores, for the command that repairs them: %s", SomeDirs(down),
+		c.checkOfAll()),
+		covers: func(p problem.Problem) bool { return isCuredByRecover(p) || deletesReplica(p) }}
+}
+
+// nextFromStoreRehearsal suggests the mend or the tombstone that diagnoseStore has rehearsed,
+// unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
+// must settle, and becomes a part of the advice. The text of the result is nil if there is no
+// suggestion.
+func (c *decision) nextFromStoreRehearsal() NextAction {
+	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
+	switch {
+	case mending != nil && !mending.Fails():
+		return NextAction{Kind: RepairStore, Text: c.adviseMend(mending), covers: isCuredByMend}
+	case deletion != nil && !deletion.Fails():
+		tombstone := c.command("tombstone", listFlagArgs("--regions", FormatIDs(deletion.regions)),
+			c.StoreDirs)
+		return NextAction{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
+			adviseRefusals(deletion.Rehearsal),
+			hint.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
+	}
+	return NextAction{}
+}
+
+// adviseMend returns the rehearsed mend command, after the conditions under which it is safe. check
+// has seen only one store, so the operator must verify them. --other-replicas=whole may delete
+// damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
+// really lost.
+func (c *decision) adviseMend(m *mendRehearsal) hint.Message {
+	var flags []hint.Arg
+	var conditions hint.Message
+	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
+	if m.Others == plan.OthersWhole || recoverMayHelp {
+		conditions = c.adviseIfClusterIsDown()
+	}
+	instruction := "repair the store, then check again"
+	if m.Records {
+		flags = append(flags, literal("--key", "all")...)
+	}
+	if m.Others == plan.OthersWhole {
+		flags = append(flags, literal("--other-replicas=whole")...)
+		instruction = "if the other stores run without errors, " + instruction
+	}
+	if m.raftLost {
+		flags = append(flags, literal("--raft-lost")...)
+		conditions = joinAdvice(hint.Words(
+			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
+				"check again. Continue ONLY if it is permanently lost"), conditions)
+	}
+	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.Rehearsal),
+		hint.Say("%s. %s: %s", instruction, safeguards, c.command("mend", flags, c.StoreDirs)))
+}
+
+// adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
+// not run.
+func (c *decision) adviseIfClusterIsDown() hint.Message {
+	// With --tiup or --kube, the other stores are known.
+	if c.hasDeployment() {
+		return hint.Say("if the entire cluster is down, check all its stores: %s", c.checkOfAll())
+	}
+	down := hint.Words("if the entire cluster is down, add the directories of PD and of all " +
+		"other stores, and check again")
+	if c.lacksClusterID() {
+		return joinAdvice(down, adviseIDs)
+	}
+	// The last store of a cluster may lag. The flag costs nothing if it does not.
+	flags := literal("--to-ts", "consistent")
+	if slices.ContainsFunc(c.errors(), isRaftMissing) {
+		flags = append(flags, literal("--raft-lost")...)
+	}
+	return hint.Say("%s; ONLY if all other stores are permanently lost, "+
+		"rebuild the cluster from this store. recover asks for their ids: %s", down,
+		c.command("recover", flags, c.StoreDirs))
+}
+
+// adviseIDs is the advice if no directory knows the id of the cluster.
+var adviseIDs = hint.Say("none of these directories has the store id and the cluster id; if no " +
+	"other directory survives, find the ids in TiKV's log, and pass --store-id and " +
+	"--cluster-id to recover")
+
+// checkOfAll returns the check of all nodes of a deployment.
+func (c *decision) checkOfAll() hint.Message {
+	return c.command("check", nil, slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
+}
+
+// adviseSoundStore says what can stop a store in which check has found no error.
+func (c *decision) adviseSoundStore() hint.Message {
+	s := c.Stores[0]
+	next := hint.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
+		"status 137), its configuration, and its limit of open files")
+	switch {
+	case s.Counts.Regions == 0:
+		return joinAdvice(hint.Words("this store has no region. If TiKV dies with \"duplicated "+
+			"store address\", add the directories of PD and of all other stores, and check again"),
+			next)
+	case s.HasOtherReplicas():
+		return joinAdvice(c.adviseIfClusterIsDown(), next,
+			hint.Words("a single store cannot show whether its raft log was truncated. If TiKV "+
+				"panics with \"to_commit\", see docs/errors.md"))
+	}
+	return next
+}
+
+// findStuckRegions returns the regions that keep TiKV from starting, and that have other replicas.
+func findStuckRegions(errors []problem.Problem) (regions []uint64) {
+	for _, p := range errors {
+		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
+			regions = append(regions, start.Region)
+		} else if file, ok := problem.Facts(p).(*problem.IngestFile); ok && len(file.Others) > 0 {
+			regions = append(regions, file.Region)
+		} else if isBadLog(p) {
+			regions = append(regions, problem.Facts(p).(*problem.RaftEntries).Region)
+		}
+	}
+	slices.Sort(regions)
+	return slices.Compact(regions)
+}
+
+// mendRehearsal is a command line of mend, and its rehearsal.
+type mendRehearsal struct {
+	plan.Mend
+	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
+	raftLost bool
+	choice.Rehearsal
+}
+
+// findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
+// to know the state of the other replicas, it assumes that they are intact. It fails only if it is
+// interrupted.
+func (c *decision) findMendCommand() (*mendRehearsal, error) {
+	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
+	kind := mendKindOf(c.Stores[0])
+	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
+	asksForOthers := func(p problem.Record) bool {
+		return p.Name == new(problem.OtherReplicas).Name()
+	}
+	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
+	// rehearsal takes too long, assume that a store with other replicas needs the second one.
+	for {
+		m.Rehearsal = c.rehearser.Mend(m.Mend, m.raftLost)
+		unknown := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
+		switch {
+		case errs.IsInterrupted(m.Err):
+			return nil, m.Err
+		case m.LacksRaftDir() && !m.raftLost:
+			m.raftLost = true
+		case m.Others == "" && (unknown || slices.ContainsFunc(m.Refusals, asksForOthers)):
+			m.Others = plan.OthersWhole
+		default:
+			return m, nil
+		}
+	}
+}
+
+// tombstoneRehearsal is a command line of tombstone, and its rehearsal.
+type tombstoneRehearsal struct {
+	regions []uint64
+	choice.Rehearsal
+}

@@ -1,0 +1,61 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+)
+
+// This file has the advice for a cluster that may or may not be a copy.
+
+// Ways are the next steps of a cluster whose location is unknown. Both are nil if one step is right
+// in any place, such as recover.
+type Ways struct{ IfCopy, IfInPlace hint.Message }
+
+// isUnlocated tells whether check has to say that the cluster may be a copy.
+func (c *decision) isUnlocated() bool {
+	return c.joined && len(c.Stores) > 0 && c.Location.Doubt.Exists()
+}
+
+// findWays returns the two ways forward. inPlace is the step for a cluster that has not moved.
+func (c *decision) findWays(inPlace NextAction) Ways {
+	if c.needsRecover() {
+		return Ways{}
+	}
+	asCopy := *c
+	asCopy.Location = c.Location.DeclareCopy()
+	ifCopy := asCopy.next()
+	if ifCopy.Kind != Resume || ifCopy.Text.String() == inPlace.Text.String() {
+		return Ways{}
+	}
+	return Ways{IfCopy: ifCopy.Text, IfInPlace: inPlace.Text}
+}
+
+// stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
+func (c *decision) stateDoubt(next hint.Message, ways Ways) hint.Message {
+	if ways.IfCopy == nil {
+		return warnOfDoubt(c.Location.Doubt, next)
+	}
+	return joinAdvice(hint.Say("%s", c.Location.Doubt.String()),
+		hint.Words("IF IT IS A COPY, or has moved, block the network to the original. Then:"),
+		ways.IfCopy, hint.Words("IF IT IS THE ORIGINAL, in its own place:"), ways.IfInPlace)
+}
+
+// warnOfDoubt is stateDoubt for a step that has no other form for a copy.
+func warnOfDoubt(doubt relocation.Doubt, next hint.Message) hint.Message {
+	if !doubt.Exists() {
+		return next
+	}
+	return joinAdvice(hint.Say("%s. If it is one, start no server before you have read %s",
+		doubt.String(), relocation.Runbook), next)
+}
+
+// addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.
+func (c *decision) addIsolateFlag(resume hint.Message) hint.Message {
+	if c.Location.Basis != relocation.ByOperator {
+		return resume
+	}
+	args := resume[0].Command
+	return hint.Message{{Command: slices.Concat(args[:1], literal("--"+relocation.Flag), args[1:])}}
+}

@@ -1,0 +1,242 @@
+// Package recommend decides what the operator of some stopped directories should do next. Facts go
+// in; a Verdict with one Step comes out. The package reads no file, and prints nothing.
+//
+//	facts.go      the input
+//	cluster.go    which stores a repair can use, and which are missing
+//	nodata.go     the verdict if no store has data, or none was checked
+//	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
+//	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
+//	service.go    Pending pods, and a missing TiDB
+//	moved.go      the step for a cluster that has moved, or is a copy
+//	unlocated.go  both ways, if check cannot tell that
+//	next.go       the order of the rules for the next step
+//	online.go     PD's online recovery, if that is the smaller step
+//	objection.go  what keeps resume from starting the servers
+//	loss.go       the loss summary above that step
+//	summary.go    the last line
+//
+// A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
+package recommend
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan/admission"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+)
+
+// Verdict is the result of Decide.
+type Verdict struct {
+	// Stores are those of the Facts, with their final problems: a rehearsal can correct these.
+	Stores []*check.CheckResult
+	Dirs   []Dir
+	// Between has the problems that no directory shows alone. Compared is false if the directories
+	// were not compared with each other.
+	Between    check.Together
+	Compared   bool
+	NotChecked []string
+
+	Grade   Grade
+	Summary string // the result in one sentence
+	// Fails: the command must not end with the exit status 0.
+	Fails bool
+	Next  NextAction
+	Loss  Loss
+	// Objection says what speaks against a start.
+	Objection Objection
+	// Ways are parts of Next.Text.
+	Ways Ways
+	// Rereads are the steps after a repair with --quick that this check has done.
+	Rereads []restart.RereadCommand
+
+	// FillInDirs replaces placeholders such as DIR in the advice of a problem. dir has the
+	// problem, and is "" for one between several directories.
+	FillInDirs func(next hint.Message, dir string) hint.Message
+
+	needsIsolation bool
+	// doubt says why the cluster may be a copy. It is empty if check has nothing to say of that.
+	doubt relocation.Doubt
+	// omitsNodes: the run has left stores of a deployment out.
+	omitsNodes bool
+}
+
+// Grade says how bad a Verdict is.
+type Grade int
+
+// The grades.
+const (
+	Sound Grade = iota
+	Doubtful
+	Broken
+)
+
+// Kind says what a Step asks of the operator.
+type Kind string
+
+// The kinds of steps.
+const (
+	// Other is any advice that settles nothing yet, such as a wider check, or no advice at all.
+	Other Kind = ""
+	// Start: the servers can start as usual. Serving: they run, and need nothing.
+	Start   Kind = "start"
+	Serving Kind = "serving"
+	// Prepare: PD, the deployment or the configuration needs a change first.
+	Prepare Kind = "prepare"
+	// Resume and Recover are the commands of these names. RepairStore is mend or tombstone.
+	Resume      Kind = "resume"
+	Recover     Kind = "recover"
+	RepairStore Kind = "repair-store"
+	// RecoverOnline is PD's online recovery. The Choices of its Step are the fallback.
+	RecoverOnline Kind = "recover-online"
+	// FinishRepair: an earlier repair must be finished, or undone.
+	FinishRepair Kind = "finish-repair"
+)
+
+// NextAction is the advice with which a Verdict ends.
+type NextAction struct {
+	Kind Kind
+	// Text is nil if there is no advice.
+	Text hint.Message
+	// Steps follow the text. They have commands of other programs.
+	Steps []restart.Step
+	// Choices are the ways to run recover. The advised one is the last.
+	Choices []choice.JSON
+
+	covers func(problem.Problem) bool
+}
+
+// Covers tells whether the step deals with a problem, which then needs no advice of its own.
+func (s NextAction) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
+
+// decision is the working state of Decide, in the order in which its steps fill it.
+type decision struct {
+	Facts
+	rehearser Rehearser
+	// joined is IsCluster, from before any directory of PD was set aside.
+	joined bool
+
+	// From the comparison of the directories:
+	compared   bool
+	crossCheck check.Together // the problems between them
+	setup      setupFindings
+	admission  admission.Result
+	noData     *problem.NoData // nil if a store has data, or may have
+
+	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
+	diagnosis          // the missing stores, and the rehearsed recover
+	rehearsedMend      *mendRehearsal
+	rehearsedTombstone *tombstoneRehearsal
+}
+
+// Decide returns the verdict on some facts, and does not change them. It fails only if a rehearsal
+// is interrupted.
+func Decide(f Facts, r Rehearser) (*Verdict, error) {
+	c := &decision{Facts: f, rehearser: r, joined: f.IsCluster()}
+	c.Stores = nil
+	for _, s := range f.Stores {
+		own := *s
+		own.Problems, own.More = slices.Clone(s.Problems), maps.Clone(s.More)
+		c.takeSetupProblems(&own)
+		c.Stores = append(c.Stores, &own)
+	}
+	if err := c.examine(); err != nil {
+		return nil, err
+	}
+	c.compareWithDeployment()
+	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs,
+		needsIsolation: c.needsIsolation()}
+	if t := c.Nodes.Cluster; t != nil {
+		v.omitsNodes = len(t.LeftOut.Of(deploy.TiKV)) > 0
+	}
+	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
+		v.Next = c.next()
+	}
+	v.Loss, v.Objection = c.findLoss(v.Next), c.findObjection(v.Next)
+	switch {
+	case v.Next.Text == nil:
+	case c.isUnlocated():
+		v.Ways, v.doubt = c.findWays(v.Next), c.Location.Doubt
+		v.Next.Text = c.stateDoubt(v.Next.Text, v.Ways)
+	default:
+		v.Next.Text = c.Location.Warn(v.Next.Text)
+	}
+	c.addSetupProblems()
+	c.addServiceProblems()
+	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()
+	v.Grade, v.Summary = c.sumUp(v.Next)
+	// A silent or empty node fails the check, even if all others are sound. A lost quorum does so
+	// only with a deployment: without one, the operator may have given only some directories.
+	v.Fails = v.Grade == Broken || c.Nodes.Gone.Class != nil ||
+		c.noQuorum && c.hasDeployment() && !c.Nodes.Excluded
+	if v.Grade != Broken {
+		v.Rereads = c.listRereads()
+	}
+	return v, nil
+}
+
+// examine compares the directories, and rehearses the repair that they may need.
+func (c *decision) examine() error {
+	switch {
+	case len(c.Stores) == 0:
+		c.joinPD()
+		if c.hasSplitPD() {
+			c.compareDirs()
+			c.crossCheck.Add(restart.IDProblems(c.pdSummary, 0)...)
+		}
+		c.findNoData()
+		return nil
+	case len(c.GivenDirs) == 1 && !c.joined:
+		return c.diagnoseStore()
+	case c.Checksums:
+		return c.diagnose()
+	}
+	c.compareDirs()
+	c.findNoData()
+	if c.noData != nil {
+		return nil
+	}
+	if err := c.diagnose(); err != nil {
+		return err
+	}
+	if c.pdSummary != nil {
+		if effects := c.DescribeRelaxed(c.pdSummary); effects != "" {
+			c.crossCheck.Add(&problem.RelaxedReplicas{Effects: effects})
+		}
+	}
+	c.checkAdmission()
+	c.findStoresOlderThanGC()
+	// The planner gives up the stores that PD has removed. That is no reason for a repair while
+	// they can return.
+	if c.unfit != nil && len(c.admission.Returning) == 0 {
+		c.crossCheck.Add(c.unfit)
+	}
+	return nil
+}
+
+// compareDirs finds the problems between the stores, and between them and PD.
+func (c *decision) compareDirs() {
+	c.compared = true
+	t := &c.crossCheck
+	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	if c.joined {
+		*t = *check.CheckTogether(c.Stores, len(c.StoreDirs)-len(c.Stores))
+		t.Add(c.Replicas.Problems...)
+		t.NotChecked = append(t.NotChecked, c.Replicas.NotChecked...)
+	}
+	if c.HasRunningStore() { // the stores were read at different moments
+		t.Problems = slices.DeleteFunc(t.Problems,
+			func(p problem.Problem) bool { return !isAboutMissing(p) })
+	}
+	if c.Nodes.Live.hasRunningPD() {
+		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
+	} else {
+		t.WithPD(c.setOtherPDsAside(slices.Clone(c.PD)), c.Stores)
+	}
+}

@@ -1,0 +1,176 @@
+package resume
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+)
+
+const stateFormat = 1
+
+// savedState is the content of the file of --state, with which an interrupted run continues.
+// run.prepare makes it, and run.doSteps saves it after each step. Done steps are not repeated.
+type savedState struct {
+	Format int    `json:"format"`
+	PlanID string `json:"plan_id"`
+	// ClusterID is 0 in files of 0.2.0. run.findStateCluster then finds it by the plan.
+	ClusterID uint64 `json:"cluster_id,omitempty"`
+	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
+	Flags []hint.Flag `json:"flags,omitempty"`
+	Dirs  []string    `json:"dirs,omitempty"`
+	// OldStores are the addresses from which the cluster has moved; none if it has not.
+	OldStores []string `json:"old_stores,omitempty"`
+	// IsolatedMember is etcd's id of the member that the first run has isolated; 0: none.
+	IsolatedMember uint64 `json:"isolated_member,omitempty"`
+	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
+	Limits         []pdstate.Limit    `json:"limits"`
+	AddPeer        map[uint64]float64 `json:"add_peer"`
+	DefaultAddPeer float64            `json:"default_add_peer,omitempty"`
+	MaxReplicas    int                `json:"max_replicas,omitempty"`
+	// ReplacedLimits are those that PD had, if Limits are its defaults: see findOriginalLimits.
+	ReplacedLimits []pdstate.Limit `json:"replaced_limits,omitempty"`
+
+	// TiFlash are the ids of the TiFlash stores that PD knew at the first run.
+	TiFlash []uint64 `json:"tiflash_stores,omitempty"`
+	// Regions is the expected number of regions, for the display of progress.
+	Regions int `json:"regions"`
+
+	// Loss is the summary from which the steps were made. It is nil in files of older releases.
+	Loss *loss.Summary `json:"loss_summary,omitempty"`
+
+	// PausesFeeds is false in files of older releases. Their steps of KindStopFeeds are for people.
+	PausesFeeds bool `json:"pauses_feeds,omitempty"`
+
+	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
+	// steps that people must revert later.
+	Earlier []restart.Step `json:"earlier_steps,omitempty"`
+
+	// Runs has the command (Step.Run) of each step that has one, by Step.What. It is kept apart, so
+	// that each run can add its own flags. Older files have only Discard, the command that deletes
+	// the backups.
+	Runs    map[string]hint.Message `json:"runs,omitempty"`
+	Discard hint.Message            `json:"discard,omitempty"`
+
+	// Steps are all steps in their order. Done counts the completed ones. Finished is the time
+	// at which the last one was done; "" until then.
+	Steps    []restart.Step `json:"steps"`
+	Done     int            `json:"steps_done"`
+	Finished string         `json:"finished,omitempty"` // RFC 3339
+}
+
+// noteRuns keeps the suggested commands of some steps in m.Runs.
+func (m *savedState) noteRuns(steps []restart.Step) {
+	if m.Runs == nil {
+		m.Runs = map[string]hint.Message{}
+	}
+	for _, s := range steps {
+		if s.Run != nil {
+			m.Runs[s.What] = s.Run
+		}
+	}
+}
+
+// oldSettings returns the settings that the last step restores.
+func (m *savedState) oldSettings() *pdstate.ClusterState {
+	return &pdstate.ClusterState{Limits: m.Limits, AddPeer: m.AddPeer,
+		DefaultAddPeer: m.DefaultAddPeer}
+}
+
+// keptStores returns the stores on which TiKV starts.
+func (m *savedState) keptStores() []uint64 {
+	if i := indexOfStart(m.Steps); i >= 0 {
+		return m.Steps[i].Stores
+	}
+	return nil
+}
+
+// lostStores returns the stores that become tombstones.
+func lostStores(steps []restart.Step) []uint64 {
+	for _, s := range steps {
+		if s.Kind == restart.KindTombstone {
+			return s.Stores
+		}
+	}
+	return nil
+}
+
+// stepsForPeople returns the steps that people do after resume.
+func (m *savedState) stepsForPeople() []restart.Step {
+	left := []restart.Step{}
+	for _, s := range m.Steps {
+		s.Run = m.Runs[s.What]
+		if s.Run == nil && s.Discards {
+			s.Run = m.Discard
+		}
+		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
+			s.Kind == restart.KindJob || s.Kind == restart.KindRestore && !s.Automatic() ||
+			!m.PausesFeeds && len(s.Feeds) > 0 {
+			left = append(left, s)
+		}
+	}
+	if !m.PausesFeeds {
+		protectCopies(left)
+	}
+	for _, s := range slices.Concat(m.Steps, m.Earlier) {
+		left = append(left, s.Reversal()...)
+	}
+	return left
+}
+
+// stepsToRevertLater returns the done steps, of this run and of earlier ones, that people must
+// revert later, or that have old values of PD. If a run for another plan replaces this state, it
+// keeps them as Earlier.
+func (m *savedState) stepsToRevertLater() []restart.Step {
+	return slices.DeleteFunc(slices.Concat(m.Steps[:m.Done], m.Earlier),
+		func(s restart.Step) bool { return s.Later == "" && s.Undo == nil })
+}
+
+// readState reads a state file. It returns nil if there is none.
+func readState(fs fsys.FS, file string) (*savedState, error) {
+	if there, err := fsys.Exists(fs, file); err != nil || !there {
+		return nil, err
+	}
+	b, err := fsys.ReadJSONText(fs, file, agent.MaxPlanFile)
+	if err != nil {
+		return nil, err
+	}
+	return parseState(file, b)
+}
+
+func parseState(file string, b []byte) (*savedState, error) {
+	m := new(savedState)
+	if err := json.Unmarshal(b, m); err != nil || m.Format != stateFormat ||
+		m.Done < 0 || m.Done > len(m.Steps) || indexOfStart(m.Steps) < 0 {
+		return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "read", Path: file, Err: err,
+			Reason: "this is not a file of this version of resume",
+			Advice: hint.Say("pass another file with `--state`")}
+	}
+	return m, nil
+}
+
+// save makes the progress durable.
+func (r *run) save() error {
+	b, err := json.Marshal(r.saved)
+	if err == nil && len(b) < 1<<20 { // else it has many placement rules, and nobody reads it
+		b, err = json.MarshalIndent(r.saved, "", "  ")
+	}
+	if err != nil {
+		return err
+	}
+	b = append(b, '\n')
+	if err := fsys.ReplaceFile(r.fs, r.State, ".tmp", b, ""); err != nil {
+		return err
+	}
+	r.saveCopy(b)
+	if r.Launcher != nil && r.Launcher.Keep != nil {
+		return r.Launcher.Keep(b)
+	}
+	return nil
+}

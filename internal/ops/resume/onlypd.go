@@ -1,0 +1,35 @@
+package resume
+
+import (
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+)
+
+// PD may need a revival although the stores needed no repair. Then no plan exists, but the steps of
+// resume are derived from one. So resume makes an empty plan, and keeps it in run.onlyPD.
+
+// newEmptyPlan returns a plan that changes no store.
+func (r *run) newEmptyPlan(input restart.Input) *plan.Plan {
+	id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
+	return &plan.Plan{PlanID: id, ClusterID: input.Stores[0].ClusterID, PD: input.PD}
+}
+
+// withOnlyPD returns the input and the plan for a repair of only PD. Its steps are those after a
+// repair that has lost no store.
+func (r *run) withOnlyPD(input restart.Input) (restart.Input, *undo.Outline) {
+	input.Edited, input.Repair = false, new(restart.AfterRepair)
+	if r.Launcher != nil {
+		input.Repair.Replicas = r.Launcher.Stores
+	}
+	return input, &undo.Outline{Plan: r.onlyPD}
+}
+
+// keepRegionMeta hides region-meta, PD's database of regions, from package restart. That package
+// would otherwise add a step that sets the database aside. pd is nil if PD is lost.
+func keepRegionMeta(pd *pdstate.ClusterState) {
+	if pd != nil {
+		pd.HasMeta = false
+	}
+}

@@ -1,0 +1,136 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+)
+
+// plan1 is a plan file of format 1, which DecodePlan still reads and converts to a Plan. It
+// declares only the fields that Plan lacks, or has in another form: the embedded Plan takes the
+// rest. The other types whose names end in 1 do the same for the parts of a plan.
+type plan1 struct {
+	Plan
+	// The actions of the plan contain the effect of these two options.
+	Keep     unused `json:"keep"`
+	HoleFill unused `json:"hole_fill"`
+	// The report for people. Its numbers are in Summary, too.
+	Stages    unused `json:"stages"`
+	NextSteps unused `json:"next_steps"`
+
+	Stores  []storePlan1  `json:"stores"`
+	Regions []regionPlan1 `json:"regions"`
+	Summary struct {
+		Totals
+		MetaRegions []uint64 `json:"affected_meta_regions"` // with TiDB's schema
+	} `json:"summary"`
+	// Carried are log entries that one store takes from another.
+	Carried []unused `json:"carried"`
+}
+
+type storePlan1 struct {
+	StorePlan
+	Actions []action1 `json:"actions"`
+}
+
+type action1 struct {
+	Action
+	Apply *applyLog1 `json:"apply_log"`
+	// KeepMergeState keeps merge_state in a tombstone.
+	KeepMergeState bool `json:"keep_merge_state"`
+}
+
+type applyLog1 struct {
+	replicastate.ApplyLog
+	// Version is the region version at From. The fingerprint of the action covers it.
+	Version     unused `json:"version"`
+	CarriedFrom uint64 `json:"carried_from"`
+	// Steps have the region's version after each step, but not its descriptor.
+	Steps []unused `json:"admin"`
+}
+
+type regionPlan1 struct {
+	RegionPlan
+	WinnerPeer unused `json:"winner_peer"`
+}
+
+// unused decodes any JSON value, and drops it. DecodePlan refuses unknown fields, so a field
+// without an effect on the repair needs a declaration, too.
+type unused struct{}
+
+func (unused) UnmarshalJSON([]byte) error { return nil }
+
+// neutralise1 raised both parts of the region epoch. The new descriptor says so, and nothing else
+// distinguishes it from KeepWrites.
+const neutralise1 UnappliedStrategy = "neutralise"
+
+// toPlan converts the plan to the current format. If that format cannot express one of its changes,
+// Plan.Outdated says why.
+func (old *plan1) toPlan() *Plan {
+	p := &old.Plan
+	p.Format, p.Summary = PlanFormat, old.Summary.Totals
+	p.Summary.Data, p.Summary.DataGone = old.affectedData()
+	for _, s := range old.Stores {
+		for _, a := range s.Actions {
+			if why := a.outdatedReason(); why != "" && p.Outdated == "" {
+				p.Outdated = fmt.Sprintf("region %d on store %d: %s", a.RegionID, s.StoreID, why)
+			}
+			s.StorePlan.Actions = append(s.StorePlan.Actions, a.toAction())
+		}
+		p.Stores = append(p.Stores, s.StorePlan)
+	}
+	for _, r := range old.Regions {
+		p.Regions = append(p.Regions, r.RegionPlan)
+	}
+	// Format 1 also asked for log entries. Plans no longer need those answers.
+	p.Questions = slices.DeleteFunc(p.Questions,
+		func(q report.Question) bool { return !report.AskKey.Is(q) })
+	if p.Final {
+		p.AfterRepair = AfterRepair(p, report.Input{})
+	}
+	return p
+}
+
+// affectedData names the data that may lack writes, and the data that are lost completely.
+func (old *plan1) affectedData() (data, gone string) {
+	var names []string
+	if len(old.Summary.MetaRegions) > 0 {
+		names = append(names, "the schema")
+	}
+	for _, id := range old.Summary.AffectedTables {
+		names = append(names, fmt.Sprintf("table %d", id))
+	}
+	if empty := old.Summary.EmptyRegions; len(empty) > 0 {
+		gone = "the key ranges of the new " + humanize.Regions(empty)
+	}
+	return strings.Join(names, ", "), gone
+}
+
+func (a *action1) toAction() Action {
+	if a.Apply != nil {
+		a.Action.Apply = &a.Apply.ApplyLog
+	}
+	if a.Strategy == neutralise1 {
+		a.Strategy = KeepWrites
+	}
+	return a.Action
+}
+
+// outdatedReason returns why Action cannot express the change; "" if it can.
+func (a *action1) outdatedReason() string {
+	switch {
+	case a.KeepMergeState, a.Apply != nil && a.Kind == ActionTombstone:
+		return "it ends a merge in a way that this version does not support"
+	case a.Apply == nil:
+		return ""
+	case a.Apply.CarriedFrom != 0:
+		return "it takes log entries from another store"
+	case len(a.Apply.Steps) > 0:
+		return "it applies log entries that split or merge the region"
+	}
+	return ""
+}

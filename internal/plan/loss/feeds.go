@@ -1,0 +1,96 @@
+package loss
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Feed is a changefeed or a log backup. Its sink or its files can be the only copy of lost commits.
+type Feed struct {
+	// Program and Name are those of a pdstate.Feed.
+	Program        string  `json:"program"`
+	Name           string  `json:"name"`
+	Checkpoint     mvcc.TS `json:"checkpoint_ts"`
+	CheckpointTime string  `json:"checkpoint_time"`
+}
+
+// Begin returns the time after which commits are deleted or missing; 0 if it is unknown.
+func (s *Summary) Begin() (ts mvcc.TS) {
+	if s != nil && s.Deleted != nil {
+		ts = s.Deleted.T
+	}
+	if s != nil && s.Missing != nil && s.Missing.Since != 0 {
+		ts = min(cmp.Or(ts, s.Missing.Since), s.Missing.Since)
+	}
+	return ts
+}
+
+// Overlaps tells whether one of the commits in (start, end] may be lost.
+func (s *Summary) Overlaps(start, end mvcc.TS) bool {
+	if s == nil || end <= start {
+		return false
+	}
+	if r := s.Deleted; r != nil && end > r.T {
+		return true
+	}
+	if p := s.Missing; p != nil && end > p.Since &&
+		(p.Until == 0 || p.OnLostStores || start < p.Until) {
+		return true
+	}
+	// No period limits the loss of old rows. Feeds do not copy TiDB's own tables.
+	return slices.ContainsFunc(s.Tables, func(t Table) bool {
+		return t.AnyAge && t.Certainty != Unlikely && !t.Owner.IsTiDB()
+	})
+}
+
+// WithFeeds returns s with more feeds.
+func (s *Summary) WithFeeds(feeds []Feed) *Summary {
+	if len(feeds) == 0 {
+		return s
+	}
+	out := *s
+	out.Feeds = joinFeeds(slices.Concat(s.Feeds, feeds))
+	return &out
+}
+
+// joinFeeds sorts feeds, and keeps the newest entry of each.
+func joinFeeds(feeds []Feed) []Feed {
+	slices.SortFunc(feeds, func(a, b Feed) int {
+		return cmp.Or(cmp.Compare(b.Checkpoint, a.Checkpoint), cmp.Compare(a.Program, b.Program),
+			cmp.Compare(a.Name, b.Name))
+	})
+	seen := map[[2]string]bool{}
+	return slices.DeleteFunc(feeds, func(f Feed) bool {
+		id := [2]string{f.Program, f.Name}
+		isRepeated := seen[id]
+		seen[id] = true
+		return isRepeated
+	})
+}
+
+// LosesCommits tells whether the cluster is missing commits, or there is a sign of that.
+func (s *Summary) LosesCommits() bool {
+	return s != nil && (s.Deleted != nil || s.losesMoreThanRewind())
+}
+
+func (s *Summary) losesMoreThanRewind() bool {
+	return s.Missing != nil || s.PartialTxns > 0 || s.MayBePartial || s.MayBeCollected ||
+		len(s.Of(Unlikely)) < len(s.Tables)
+}
+
+// IsPlainRewind tells whether the only loss is the rows that one rewind has deleted. Its
+// deleted-rows file then has all differences between a sink and the cluster.
+func (s *Summary) IsPlainRewind() bool {
+	if s == nil || s.Deleted == nil || !s.Deleted.OnlyRows || s.losesMoreThanRewind() ||
+		len(s.Tables)+len(s.Unchecked) > 0 {
+		return false
+	}
+	// Any other accepted problem may hide a difference that the file does not have.
+	harmless := []string{new(problem.MostRowsLost).Name(), new(problem.NothingLeft).Name(),
+		new(problem.RunningServers).Name()}
+	return !slices.ContainsFunc(s.Accepted,
+		func(name string) bool { return !slices.Contains(harmless, name) })
+}

@@ -1,0 +1,138 @@
+package planner
+
+import (
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+)
+
+// This file has the state of the planner's stage that turns decisions into actions, such as
+// "rewrite region 7 on store 1, and delete its replica on store 2". The stage has two results.
+// changes is copied into the plan. effects is for the review, the later stage that tells the
+// operator which data are lost.
+//
+// The types here use two units:
+//   - A group is the surviving replicas of one region.
+//   - A piece is a range of keys, with the newest surviving replica that has them, if any.
+//
+// For example, region 7 [a, z) has split into 8 [a, m) and 7 [m, z). Store 1 has missed the split,
+// and only region 8 survives elsewhere. The piece [a, m) then uses region 8. The piece [m, z) has
+// only the outdated replica on store 1.
+
+// changes is what the plan does to the stores. planChanges or planMend sets all fields.
+type changes struct {
+	// actions has the work of each store, and regions explains it for each region.
+	actions map[uint64][]plan.Action
+	regions []plan.RegionPlan
+	// healthy counts the regions that need no repair, including those whose reports are only
+	// kept in compact form (packed).
+	healthy int
+	// oldReplicas has, for each store, the regions that have gone on without its replica.
+	oldReplicas map[uint64][]uint64
+	// keptDamaged are the damaged replicas that mend keeps, although their regions have other
+	// peers.
+	keptDamaged []replicastate.KeptReplica
+	// lastID is the last id that newID has given to a region or a peer; 0: none.
+	lastID uint64
+}
+
+// withoutRegions returns what an outline needs of c: not the actions, nor their explanations.
+func (c *changes) withoutRegions() *changes {
+	return &changes{oldReplicas: c.oldReplicas, lastID: c.lastID}
+}
+
+// effects says which data the changes delete, keep with gaps, or copy between replicas. planChanges
+// or planMend sets all fields.
+type effects struct {
+	// destroyed has the replicas that get a tombstone.
+	destroyed map[*report.PeerReport]bool
+	// storeLacksRecords has the stores with a kept replica that may have lost records for good.
+	storeLacksRecords map[uint64]bool
+	// lostEntries has the committed log entries that the kept replica of a region lacks.
+	lostEntries map[*group][]plan.LostEntries
+	// joins has the regions whose kept replica fills its gaps with rows of other replicas.
+	joins map[*group]bool
+	// fromLagging are the keys at which a rewind takes rows from a replica that cannot catch up
+	// with the log. They are a possible loss if GC has run.
+	fromLagging []keyrange.Span
+	// outdatedRows are the rows that joins take, and that only outdated replicas have.
+	outdatedRows []outdatedRow
+
+	// The key of the next three maps is the start key of a piece.
+	//
+	// adopted is for pieces without a usable replica, for which the plan creates a region. It has
+	// the leftover rows (orphans) that a store holds at these keys. The new region takes them over.
+	adopted map[string][]orphans
+	// gainsRows has the pieces that get rows in either way: by a join, or by adoption.
+	gainsRows map[string]bool
+	// stale holds two facts. A piece has an entry if only an outdated replica of it is left. The
+	// value tells whether the region had also removed that replica from its peers.
+	stale map[string]bool
+}
+
+// isStale tells whether only an outdated replica of a piece is left.
+func (e *effects) isStale(x *piece) bool {
+	_, stale := e.stale[string(x.start)]
+	return stale
+}
+
+// usesRemovedReplica tells whether a piece is stale, and its region has even removed that replica
+// from its peers.
+func (e *effects) usesRemovedReplica(x *piece) bool { return e.stale[string(x.start)] }
+
+// changePlanner is one call of planChanges or planMend.
+type changePlanner struct {
+	// Its arguments.
+	*input
+	// The surviving replicas of each region, and the best one.
+	replicas *replicaSet
+	keys     *keyMap // the key space, divided into pieces
+	// Which regions to change, and which replicas to delete.
+	health *diagnosis
+	// The locks to commit, by the start key of their piece.
+	locksToCommit map[string][]report.LockCommit
+	notes         *notes // collects problems and questions
+
+	// Its results.
+	changes *changes
+	effects *effects
+
+	// sourceMerges has the source replicas of the merges that the actions so far apply. The action
+	// that deletes such a replica must first apply its log up to the merge.
+	sourceMerges map[report.RegionStore]sourceMerge
+	// ranges finds the replicas of each store by key. The first call of peersAt builds it.
+	ranges map[uint64]*ranges
+}
+
+func newChangePlanner(replicas *replicaSet, keys *keyMap, health *diagnosis,
+	commits map[string][]report.LockCommit, n *notes) *changePlanner {
+	return &changePlanner{
+		input: replicas.input, replicas: replicas, keys: keys, health: health,
+		locksToCommit: commits,
+		notes:         n,
+		changes: &changes{
+			actions:     map[uint64][]plan.Action{},
+			healthy:     replicas.reports.Packed.Len(),
+			oldReplicas: map[uint64][]uint64{},
+		},
+		effects: &effects{
+			destroyed:         map[*report.PeerReport]bool{},
+			storeLacksRecords: map[uint64]bool{},
+			lostEntries:       map[*group][]plan.LostEntries{},
+			joins:             map[*group]bool{},
+			adopted:           map[string][]orphans{},
+			gainsRows:         map[string]bool{},
+			stale:             map[string]bool{},
+		},
+		sourceMerges: map[report.RegionStore]sourceMerge{},
+	}
+}
+
+// addAction gives a store one more action, and notes in gainsRows if the action brings in rows.
+func (cp *changePlanner) addAction(store uint64, a plan.Action) {
+	cp.changes.actions[store] = append(cp.changes.actions[store], a)
+	if a.Join != nil || a.Adopt {
+		cp.effects.gainsRows[string(a.New.Region.StartKey)] = true
+	}
+}

@@ -1,0 +1,110 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Raft never elects a leader that lacks a committed entry. That promise fails if disks have lost
+// synced writes, or if the stores are copies from different times. Such a stale leader would
+// overwrite the last good replica. This file predicts whether one can be elected without a repair.
+//
+// A group has the surviving replicas of one region. Its acked entry is the last one that a client
+// may have been told about. A member is an entry in a peer list, and may have no replica.
+
+// whyStaleLeader returns a reason if a majority can elect a leader that lacks the acked entry.
+func (dg *diagnosis) whyStaleLeader(g *group) string {
+	if dg.hasEmptyMajority(g) {
+		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
+			clusterinfo.Newest(g.peers).StoreID, g.ackedIndex)
+	}
+	for _, candidate := range g.peers {
+		if why := dg.whyStaleCandidateWins(g, candidate); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// hasEmptyMajority tells whether the replicas that TiKV would create empty are a majority.
+func (dg *diagnosis) hasEmptyMajority(g *group) bool {
+	descriptor := dg.Latest(g.peers)
+	return replicastate.Quorum(descriptor, func(member raftstate.Peer) bool {
+		return g.peerOn(member.StoreID) == nil && dg.startsEmpty(g, member, descriptor.Epoch)
+	})
+}
+
+// whyStaleCandidateWins returns a reason if the candidate lacks the acked entry, and can still win.
+func (dg *diagnosis) whyStaleCandidateWins(g *group, candidate *report.PeerReport) string {
+	// A candidate counts votes by its own peer list, as it is after its committed entries.
+	descriptor := dg.replicas.committedDescriptor(candidate)
+	own, _ := descriptor.PeerOn(candidate.StoreID)
+	if own.Role == raftstate.Learner || !dg.isStaleVoter(g, own, candidate.Region.Epoch) {
+		return ""
+	}
+	grantsVote := func(member raftstate.Peer) bool { return dg.mayVoteFor(g, member, candidate) }
+	if !replicastate.Quorum(descriptor, grantsVote) {
+		return ""
+	}
+	electors := storesWhere(descriptor.Peers, grantsVote)
+	slices.Sort(electors)
+	return fmt.Sprintf("%s can elect a leader without log entry %d, which another store has",
+		humanize.Stores(electors), g.ackedIndex)
+}
+
+// isStaleVoter tells whether a member may vote, and lacks the acked entry.
+func (dg *diagnosis) isStaleVoter(g *group, member raftstate.Peer, epoch raftstate.Epoch) bool {
+	p := g.peerOn(member.StoreID)
+	if p == nil {
+		return dg.startsEmpty(g, member, epoch)
+	}
+	return dg.replicaMayVote(g, member) && lacksAckedEntry(g, p)
+}
+
+func lacksAckedEntry(g *group, p *report.PeerReport) bool {
+	term, known := p.TermAt(g.ackedIndex)
+	hasOtherEntry := known && g.ackedTerm != 0 && term != g.ackedTerm
+	return p.Last < g.ackedIndex || hasOtherEntry
+}
+
+func (dg *diagnosis) mayVoteFor(g *group, member raftstate.Peer,
+	candidate *report.PeerReport) bool {
+	voter := g.peerOn(member.StoreID)
+	if voter == nil {
+		// An empty replica votes for every candidate.
+		return dg.startsEmpty(g, member, candidate.Region.Epoch)
+	}
+	// A voter does not listen to a candidate with an older epoch that is not in its peer list.
+	return dg.replicaMayVote(g, member) && voter.ListensTo(candidate) &&
+		compareLogs(voter, candidate) <= 0
+}
+
+// startsEmpty tells whether TiKV can create the missing replica of a member without the acked
+// entry. An unapplied split does that, or a message from a replica with the sender's epoch.
+func (dg *diagnosis) startsEmpty(g *group, member raftstate.Peer, sender raftstate.Epoch) bool {
+	return dg.replicas.canBeCreated(g.id, member, sender) && g.ackedIndex > raftstate.InitLogIndex
+}
+
+// replicaMayVote tells whether the existing replica of a member may vote at all.
+func (dg *diagnosis) replicaMayVote(g *group, member raftstate.Peer) bool {
+	if dg.countsForQuorum(g, member) {
+		return true
+	}
+	// The plan does not count on a replica without a raft state and an apply state. But that
+	// replica starts like a new one, and votes for any candidate.
+	p := g.peerOn(member.StoreID)
+	return p.NoRaft && p.NoApply && !dg.mustDelete(p)
+}
+
+// compareLogs orders two logs as raft does in an election. Entries that a replica has applied, and
+// that its log lacks, do not count there.
+func compareLogs(a, b *report.PeerReport) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+}

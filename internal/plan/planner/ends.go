@@ -1,0 +1,267 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// This file proves that a kept replica has all committed entries. Each committed entry was on a
+// majority. If one of three stores is lost, each majority includes a survivor, so the surviving
+// logs have all entries. If two are lost, they may have committed entries that no survivor has
+// seen. Without a proof, the planner must estimate where a replica ends: see endsigns.go.
+//
+// For a region g, g.best is the replica to keep, and g.outcome is its state after its unapplied
+// entries. A piece is a range of keys, with the replica that serves it after the repair.
+
+// logEnds is the evidence for how far the kept replicas reach in time. A replica may lack the last
+// entries that lost stores have committed without it. findEnds sets all fields.
+type logEnds struct {
+	*input
+	replicas *replicaSet
+	keys     *keyMap
+
+	// skewed: the stores are copies of different moments, or their disks have lost synced writes.
+	// Then even a majority can lack committed entries.
+	skewed bool
+	// logDamaged has the stores whose raft logs may lack entries that they have acknowledged.
+	logDamaged map[uint64]bool
+	// earlierRepairLeftDoubts: an earlier repair could not prove that transactions are whole.
+	earlierRepairLeftDoubts bool
+	// site is the report of PD if all stores of one site of DR Auto-Sync are left; otherwise nil.
+	site *report.PDReport
+
+	// stores has the last write of each store, and laggingReplicas has the replicas that lack
+	// writes of their region. recoverypoint.Find takes both as signs of a lag.
+	stores          map[uint64]recoverypoint.Store
+	laggingReplicas []recoverypoint.Replica
+	// sporadicTables is the result of findSporadicTables.
+	sporadicTables map[tableOnStore]bool
+	// earlyTears are keys that a committed transaction has written, but whose replica had stopped
+	// before the transaction began.
+	earlyTears []tear
+}
+
+// findEnds sums up the evidence about the ends of the raft logs. It uses only the reports, and asks
+// the stores no questions.
+func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
+	le := newLogEnds(replicas, keys)
+	le.stores = le.storeEnds()
+	le.sporadicTables = le.findSporadicTables()
+	if !le.opt.Running { // running stores differ, because they were read at different moments
+		le.laggingReplicas = le.replicasBehind()
+		for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
+			le.skewed = le.hasMinorityCommit(&replicas.groups[i])
+		}
+	}
+	le.findEarlyTears()
+	return le
+}
+
+// newLogEnds sets the fields that are about entire stores. The argument keys may be nil.
+func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
+	le := &logEnds{input: replicas.input, replicas: replicas, keys: keys,
+		logDamaged: map[uint64]bool{}, site: replicas.WholeSite()}
+	for _, s := range le.reports.Stores {
+		// Earlier is the verdict of the previous repair, if any. It holds if that repair has
+		// checked transactions, and found no tear, lag or missing row. Doubts about GC do not count
+		// here.
+		if !s.Earlier.HoldsWithoutGC() {
+			le.earlierRepairLeftDoubts = true
+		}
+		le.logDamaged[s.StoreID] = s.HasLogDamage()
+	}
+	for _, p := range le.reports.Peers {
+		if hasLostLogEnd(p) {
+			le.logDamaged[p.StoreID] = true
+		}
+	}
+	return le
+}
+
+// hasLostLogEnd tells whether damage has left the commit index of p beyond its log. Such an index
+// alone is no damage: TiKV may apply entries before it has logged them. It is damage if TiKV cannot
+// run the replica.
+func hasLostLogEnd(p *report.PeerReport) bool {
+	if !p.Live() || p.State == raftstate.Applying || p.Commit <= p.Last {
+		return false
+	}
+	whyTiKVFails := p.Stops()
+	return whyTiKVFails != ""
+}
+
+// completeUntil returns the time up to which a piece provably has all committed entries. It is
+// mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven. It tries two proofs:
+//  1. With DR Auto-Sync, each commit has reached the surviving site.
+//  2. Each majority includes a survivor.
+func (le *logEnds) completeUntil(x *piece) mvcc.TS {
+	if le.isServing(x) {
+		return mvcc.MaxTS
+	}
+	if !x.hasReplica() || le.lacksCommitted(x) {
+		return 0
+	}
+	// Each proof must hold for the peer lists before and after the unapplied entries.
+	g, beforeLog := x.group, x.replica.Region
+	afterLog, _ := g.outcome.region(x.replica, g.outcome.index)
+	if !le.skewed && le.siteProvesComplete(g, afterLog) && le.siteProvesComplete(g, beforeLog) {
+		return mvcc.MaxTS
+	}
+	if le.earlierRepairLeftDoubts && isMajorityByItself(x.replica.StoreID, afterLog) {
+		// This majority proves nothing: that repair may have removed voters with more entries.
+		return 0
+	}
+	return le.provenByMajoritiesUntil(g, beforeLog, afterLog)
+}
+
+// hasQuorum tells whether a majority of a region's voters is on surviving stores.
+func (le *logEnds) hasQuorum(r *raftstate.Region) bool {
+	return replicastate.Quorum(r, func(q raftstate.Peer) bool {
+		return le.Store(q.StoreID) != nil && !le.Abandoned(q.StoreID)
+	})
+}
+
+// isServing tells whether TiKV runs, and the region of a piece has a quorum without damaged logs.
+// A write that seems to be missing there has arrived after its store was read.
+func (le *logEnds) isServing(x *piece) bool {
+	hasDamagedLog := func(q raftstate.Peer) bool { return le.logDamaged[q.StoreID] }
+	return le.opt.Running && x.hasReplica() && le.hasQuorum(x.replica.Region) &&
+		!slices.ContainsFunc(x.replica.Region.Peers, hasDamagedLog)
+}
+
+// provenByMajoritiesUntil is the second proof of completeUntil, and has the same results.
+func (le *logEnds) provenByMajoritiesUntil(g *group, beforeLog,
+	afterLog *raftstate.Region) mvcc.TS {
+	provenUntil := func(ts mvcc.TS) bool {
+		return le.majoritiesProveComplete(g, afterLog, ts) &&
+			(afterLog == beforeLog || le.majoritiesProveComplete(g, beforeLog, ts))
+	}
+	if !provenUntil(0) {
+		return 0 // too few survivors, no matter when they have stopped
+	}
+	if !le.skewed {
+		return mvcc.MaxTS
+	}
+	// The stores are of different moments, so each vouches only for the time in which it ran.
+	until := mvcc.TS(0)
+	for _, p := range g.peers {
+		if stoppedAt := le.lastRunning(p.StoreID); stoppedAt > until && provenUntil(stoppedAt) {
+			until = stoppedAt
+		}
+	}
+	return until
+}
+
+func isMajorityByItself(store uint64, region *raftstate.Region) bool {
+	return replicastate.Quorum(region, func(q raftstate.Peer) bool { return q.StoreID == store })
+}
+
+// lacksCommitted tells whether a piece is known to lack committed log entries. Three signs show
+// that:
+//   - Its replica is not the best one of its region.
+//   - Another replica has won a part of its range, so it has missed a split or a merge.
+//   - A survivor knows of a committed entry after the last one that the plan keeps.
+func (le *logEnds) lacksCommitted(x *piece) bool {
+	if x.replica != x.group.best || !x.isEntireClaim() {
+		return true
+	}
+	survivors := le.Current(x.group.peers) // without those on abandoned stores, if others exist
+	return slices.ContainsFunc(survivors, func(p *report.PeerReport) bool {
+		return max(p.Applied, p.Commit) > x.group.outcome.index
+	})
+}
+
+// majoritiesProveComplete tells whether each majority includes a peer that still ran at ts, and
+// whose entries the plan keeps. That is so if the other peers are no majority.
+func (le *logEnds) majoritiesProveComplete(g *group, region *raftstate.Region, ts mvcc.TS) bool {
+	provesNothing := func(q raftstate.Peer) bool {
+		return !le.keepsAckedEntriesOf(g, q) || le.lastRunning(q.StoreID) < ts
+	}
+	return !replicastate.Quorum(region, provesNothing)
+}
+
+// keepsAckedEntriesOf tells whether the kept replica provably has each committed entry that the
+// peer q has ever acknowledged. If each majority includes such a peer, no committed entry is lost.
+// There is no proof if the store of q is lost or abandoned, or has damaged raft logs.
+func (le *logEnds) keepsAckedEntriesOf(g *group, q raftstate.Peer) bool {
+	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
+	switch {
+	case s == nil || le.Abandoned(q.StoreID) || le.logDamaged[q.StoreID]:
+		return false
+	case p == nil:
+		// A peer that TiKV has yet to create has acknowledged nothing. But damage, a mend or a
+		// tombstone can mean that the peer has existed.
+		return !s.Damaged && !s.MendDeleted &&
+			le.replicas.canBeCreated(g.id, q, g.best.Region.Epoch)
+	}
+	own, _ := p.Region.PeerOn(p.StoreID)
+	end, term := p.LogEnd()
+	// The replica must be that peer, and must not have lost its raft state. Its log must end within
+	// the kept log (g.outcome), or in an older term: then its further entries were never committed.
+	lostRaftState := p.NoRaft && end > raftstate.InitLogIndex
+	coveredByKeptLog := end <= g.outcome.index || term < g.outcome.term
+	return own.ID == q.ID && !lostRaftState && coveredByKeptLog
+}
+
+// siteProvesComplete tells whether DR Auto-Sync proves that the plan keeps all committed entries of
+// a region. In the state sync, a commit needs a voter of each site that has voters. Any voter of
+// the site may have been that one, and learners never count.
+func (le *logEnds) siteProvesComplete(g *group, r *raftstate.Region) bool {
+	pd := le.site
+	// DRReserve is set if PD may have lost a later state.
+	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
+		return false
+	}
+	sites, keepsAllOf := pd.Left.Sites, map[string]bool{}
+	for _, q := range r.Peers {
+		i := slices.IndexFunc(pd.Stores, func(s pdstate.Store) bool { return s.ID == q.StoreID })
+		if i >= 0 && q.Role != raftstate.Learner {
+			site := pd.Stores[i].Labels[sites.LabelKey]
+			before, seen := keepsAllOf[site]
+			keepsAllOf[site] = (before || !seen) && le.keepsAckedEntriesOf(g, q)
+		}
+	}
+	return keepsAllOf[sites.Primary] || keepsAllOf[sites.DR]
+}
+
+// hasMinorityCommit tells whether an entry of a region is committed, although no majority can have
+// it. Raft never does that. So the stores are copies of different moments, or have lost synced
+// writes. A peer whose log is missing or unreliable counts as if it had the entry.
+func (le *logEnds) hasMinorityCommit(g *group) bool {
+	committed := uint64(raftstate.InitLogIndex)
+	for _, p := range g.peers {
+		if p.Region.Epoch.ConfVer != g.peers[0].Region.Epoch.ConfVer {
+			return false // another majority may have committed it
+		}
+		committed = max(committed, p.Applied, p.Commit)
+	}
+	mayHaveEntry := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		if p == nil || !le.keepsAckedEntriesOf(g, q) {
+			return true
+		}
+		if borrowed := le.borrowed[p]; borrowed != nil { // only the repair gives it the others
+			return borrowed.reportedEnd >= committed
+		}
+		end, _ := p.LogEnd()
+		return end >= committed
+	}
+	return g.best != nil && len(g.outcome.changes) == 0 &&
+		!replicastate.Quorum(g.best.Region, mayHaveEntry)
+}
+
+// mayLag tells whether any kept replica may lack committed entries or rows.
+func (le *logEnds) mayLag() bool {
+	for i := range le.keys.pieces {
+		if x := &le.keys.pieces[i]; !x.packed &&
+			(le.completeUntil(x) != mvcc.MaxTS || !le.replicas.isAsReported(x)) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,156 @@
+package planner
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+)
+
+// This file is the last stage of the planner. All decisions are made: changes has the actions of
+// each store, and notes has the problems and the open questions. The functions here copy them into
+// a plan.Plan. They sort what comes from maps, so that the same reports give the same plan.
+
+// assemble builds the plan. It also changes its arguments: it sorts c.regions, and updates
+// n.problems to be the problems of the plan.
+func assemble(in *input, c *changes, n *notes) *plan.Plan {
+	// Report each store that has replicas of regions which have gone on without it.
+	for _, store := range slices.Sorted(maps.Keys(c.oldReplicas)) {
+		n.addProblem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})
+	}
+	slices.SortStableFunc(c.regions, func(a, b plan.RegionPlan) int {
+		return cmp.Or(bytes.Compare(a.Range.Start, b.Range.Start), cmp.Compare(a.ID, b.ID))
+	})
+	p := &plan.Plan{Format: plan.PlanFormat, PlanID: in.opt.PlanID, Tool: in.opt.Tool,
+		Made: in.opt.Made, LostNodes: in.opt.LostNodes, LivingNodes: in.opt.LivingNodes,
+		ClusterID: in.Store(in.StoreIDs()[0]).ClusterID,
+		ToTS:      in.opt.ToTS, Consistent: in.opt.Consistent, Alone: in.Alone(),
+		FailedStores: slices.Compact(slices.Sorted(slices.Values(in.opt.FailedStores))),
+		ByHand:       in.opt.ByHand(), Stores: storePlans(in, c), Regions: c.regions}
+	if p.FailedStores == nil {
+		p.FailedStores = []uint64{} // [] in JSON, not null
+	}
+	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
+		if n.optional[id] {
+			p.Optional = append(p.Optional, *n.questions[id])
+		} else {
+			p.Questions = append(p.Questions, *n.questions[id])
+		}
+	}
+	// Optional questions do not hold the plan up.
+	p.Final = len(p.Questions) == 0
+	// After the repair, PD must allocate ids and timestamps above all that are in use.
+	p.Floors = replicastate.Floors{AllocID: max(c.lastID, in.MaxID()), TSO: in.MaxTS(),
+		TSOTime: in.MaxTS().RFC3339()}
+	n.problems = slices.DeleteFunc(n.problems, func(x problem.Problem) bool {
+		// Actions solve a problem if they delete the replica with the wrong record.
+		solved := plan.Solve(c.actions[problem.StoreOf(x)], x)
+		return solved || in.opt.Mend != nil && !concernsMend(in.opt.Mend, x)
+	})
+	problem.Sort(n.problems)
+	p.Problems = problem.Describe(n.problems)
+	p.Forced = slices.Compact(slices.Sorted(slices.Values(in.opt.Forced)))
+	return p
+}
+
+// describeRewind adds the GC safe point to a plan with a T. If a region has several replicas, it
+// also names the tables in which these must be equal afterwards. schemaAtT may be nil.
+func describeRewind(p *plan.Plan, in *input, schemaAtT *report.Schema) {
+	p.ToTime = in.opt.ToTS.RFC3339()
+	sp, source, sure := in.SafePoint()
+	if sure {
+		p.SafePoint, p.GCNeverRan, p.SafePointSource = sp, sp == 0, source
+	}
+	if slices.ContainsFunc(p.Regions,
+		func(r plan.RegionPlan) bool { return max(len(r.KeptStores), len(r.Survivors)) > 1 }) {
+		p.SameRows = &plan.SameRows{Tables: schemaAtT.LiveTables()}
+	}
+}
+
+// summarise counts the regions by what happens to them, and names the tables with a loss.
+func summarise(in *input, c *changes, e *effects) (s plan.Totals) {
+	s.Healthy, s.EmptyRegions, s.AffectedTables = c.healthy, []uint64{}, []int64{}
+	// in.Data returns an empty collector of key ranges, which can name the tables in them.
+	// recreated gets the regions that are created empty, and withLoss the others that may have lost
+	// writes.
+	withLoss, recreated := in.Data(), in.Data()
+	for _, r := range c.regions {
+		switch r.Decision {
+		case plan.DecisionRewind:
+			s.Rewound++
+		case plan.DecisionCreate:
+			s.Created++
+			s.EmptyRegions = append(s.EmptyRegions, r.ID)
+		case plan.DecisionRewrite, plan.DecisionWait, plan.DecisionSplitOff, plan.DecisionStale:
+			if existed := len(r.Old.Peers) > 0; existed {
+				s.Rewritten++
+			} else {
+				s.Created++
+			}
+		}
+		s.LossCertain += replicastate.Btoi(r.Loss.Certainty == plan.LossCertain)
+		s.LossMaybe += replicastate.Btoi(r.Loss.Certainty == plan.LossPossible)
+		s.CopyBytes += r.CopyBytes
+		switch {
+		case r.Decision == plan.DecisionCreate:
+			recreated.Add(r.Range.Start, r.Range.End)
+		case r.Loss.Certainty != plan.LossNone:
+			withLoss.Add(r.Range.Start, r.Range.End)
+		}
+	}
+	s.Data, s.DataGone = withLoss.String(), recreated.String()
+	s.AffectedTables = append(append(s.AffectedTables, withLoss.Tables()...), recreated.Tables()...)
+	slices.Sort(s.AffectedTables)
+	s.AffectedTables = slices.Compact(s.AffectedTables)
+	if in.rewinds() { // the rows of all regions go back, also where no record changes
+		s.Healthy, s.Rewound = 0, s.Rewound+s.Healthy
+	}
+	s.Tombstoned = len(e.destroyed)
+	return s
+}
+
+// storePlans returns the plans of all stores, also of those without actions.
+func storePlans(in *input, c *changes) (out []plan.StorePlan) {
+	for _, id := range in.StoreIDs() {
+		s := in.Store(id)
+		part := plan.StorePlan{StoreID: id, Fingerprint: s.Fingerprint, Rewind: in.rewinds(),
+			Salvage: s.Salvaged, Heal: s.Damaged, HalfDestroyed: s.OnlyValuesMissing && !s.Damaged,
+			Actions: c.actions[id]}
+		if part.Actions == nil {
+			part.Actions = []plan.Action{} // [] in JSON, not null
+		}
+		// The report describes the healed store, and so do the actions.
+		part.Heal = part.Heal || part.HalfDestroyed && (!part.Idle() || in.opt.Mend != nil)
+		out = append(out, part)
+	}
+	return out
+}
+
+// finishMend turns p into the plan of a mend, which writes only one store. It drops the parts of
+// the other stores, and describes the losses.
+func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []lossranges.Finding) {
+	m := in.opt.Mend
+	p.Stores, p.Alone = []plan.StorePlan{*p.Store(m.Store)}, true
+	p.Mend = &plan.Mended{Mend: *m, Kept: c.keptDamaged,
+		Forgets: len(in.Store(m.Store).LostRecords) > 0}
+	p.Losses = in.Catalog().Of(losses)
+	data := in.Data()
+	for _, f := range losses {
+		data.Add(f.Start, f.End)
+	}
+	p.Summary.Data = data.String()
+	// A mend that was given no other store (Alone) deletes a replica without having seen the other
+	// replicas of the region. Unseen lists the stores of those.
+	for replica := range e.destroyed {
+		if m.Alone && !m.Compares {
+			p.Mend.Unseen = append(p.Mend.Unseen, replica.Region.OtherStores(m.Store)...)
+		}
+	}
+	p.Mend.Unseen = slices.Compact(slices.Sorted(slices.Values(p.Mend.Unseen)))
+}

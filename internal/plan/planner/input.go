@@ -1,0 +1,190 @@
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// input has the reports, the options and the facts of the cluster, from which each step of the
+// planner works. prepareInput makes it, and completeLogs returns a copy with longer logs. The other
+// steps only read it.
+type input struct {
+	*clusterinfo.Info
+	opt plan.Options
+	// reports are those of the stores, as corrected by prepareInput: a replica that is proven wrong
+	// has gaps here, and one that is proven intact has none.
+	reports report.Input
+	// sharedDamage has the regions whose replicas all have gaps and the same rows, with the records
+	// that they may all lack.
+	sharedDamage map[uint64][]replicastate.Damage
+	// gapTables has the tables in which a store has reported gaps, also if a raft log has filled
+	// them, or a proof has closed them. reportsGaps also counts the gaps that GC seems to explain.
+	gapTables   gapTables
+	reportsGaps bool
+	// comparedInPart has the replicas of which the examination could not compare all rows.
+	comparedInPart map[report.RegionStore]bool
+	// newestPackedCommit is the newest commit_ts in the unapplied entries of the packed regions.
+	newestPackedCommit mvcc.TS
+	// settledBounds are the settled regions with recent writes, in key order.
+	settledBounds []boundedRegion
+
+	// completeLogs sets these. storeLostEntries has the stores whose raft logs have lost entries.
+	// borrowed has the entries that a replica takes from other stores.
+	storeLostEntries map[uint64]bool
+	borrowed         map[*report.PeerReport]*borrowedLog
+	// current has the replicas with gaps that are better than the intact ones of their region,
+	// because those lag further than any log reaches.
+	current map[*report.PeerReport]bool
+}
+
+// prepareInput corrects the reports before the planner decides anything. A store reports only the
+// damage that it can see itself. A comparison with other stores may show that a replica is wrong
+// all the same. prepareInput gives such a replica gaps, so that later steps treat it as damaged.
+//
+// The notes have the problems, losses and questions that arise here. The input is nil if the
+// reports do not belong together. dropped has the keys of dropped tables, as far as they are known.
+func prepareInput(reports report.Input, opt plan.Options, dropped []keyrange.Span) (*input,
+	*notes) {
+	reportsGaps := slices.ContainsFunc(reports.Peers,
+		func(p *report.PeerReport) bool { return len(p.GapKeys) > 0 })
+	reports = withCollectedValues(withoutUnreachable(reports, opt, dropped))
+	withGaps := findGapTables(reports)
+	// Give gaps to the replicas that the examination has found wrong. Their regions must be
+	// unpacked first.
+	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
+	facts, clusterProblems := clusterinfo.New(reports, opt)
+	if facts == nil {
+		return nil, &notes{problems: clusterProblems}
+	}
+	// Mark the replicas with impossible raft records, such as an applied index far beyond all logs.
+	reports, disputes := withWrongRecordsMarked(facts, reports, opt)
+	// Remove the gaps of replicas that are proven intact.
+	reports, proofs := withoutFalseGaps(facts, reports, opt)
+	// Give gaps to all replicas of a region if their checksums at T differ.
+	reports, sumQuestions := withThinned(facts, reports, opt)
+	// Give gaps to a lagging replica whose log would bring back a stale lock that the repair
+	// deletes.
+	reports = withRelockingMarked(reports)
+	// Unpack the regions that the plan cannot simply count as healthy.
+	reports, packedCommit, settledBounds := unpackUnsettled(facts, withLateKeys(reports), opt)
+
+	inPart := map[report.RegionStore]bool{}
+	for _, at := range opt.Examination.InPart {
+		inPart[at] = true
+	}
+	n := newNotes()
+	n.problems = slices.Concat(clusterProblems, differences.problems, disputes.problems)
+	n.losses = slices.Concat(differences.undecidedKeys, disputes.undecidedKeys)
+	// Ask the stores for the checksums and proofs that are still missing. These questions are
+	// optional: the plan can be final without their answers.
+	for _, q := range slices.AppendSeq(sumQuestions, maps.Values(proofs.questions)) {
+		n.questions[q.ID], n.optional[q.ID] = q, true
+	}
+	return &input{Info: facts, opt: opt, reports: reports, sharedDamage: proofs.sharedDamage,
+		reportsGaps: reportsGaps, gapTables: withGaps, comparedInPart: inPart,
+		newestPackedCommit: packedCommit, settledBounds: settledBounds}, n
+}
+
+// unpack returns a copy of the input in which some regions are no longer packed.
+func (in *input) unpack(regions ...uint64) *input {
+	out := *in
+	out.reports = in.reports.Unpack(regions)
+	return &out
+}
+
+// rewinds tells whether the plan rewinds the stores to a T.
+func (in *input) rewinds() bool { return in.opt.ToTS != 0 }
+
+// lastTS returns the newest timestamp that the result keeps.
+func (in *input) lastTS() mvcc.TS { return cmp.Or(in.opt.ToTS, mvcc.MaxTS) }
+
+// heals tells whether the plan takes damage out of the files of a store.
+func (in *input) heals() bool {
+	return slices.ContainsFunc(in.reports.Stores, func(s *report.StoreReport) bool {
+		return s.Damaged
+	})
+}
+
+// tombstonesOf returns the tombstones of a region.
+func (in *input) tombstonesOf(id uint64) []report.Tombstone {
+	i, _ := slices.BinarySearchFunc(in.reports.Tombs, id, func(t report.Tombstone, id uint64) int {
+		return cmp.Compare(t.RegionID, id)
+	})
+	j := i
+	for j < len(in.reports.Tombs) && in.reports.Tombs[j].RegionID == id {
+		j++
+	}
+	return in.reports.Tombs[i:j]
+}
+
+// isGivenUp tells whether a replica is known to be old: an earlier repair counted its store as
+// failed, or PD no longer has its region.
+func (in *input) isGivenUp(p *report.PeerReport) bool {
+	return in.Abandoned(p.StoreID) || in.DeletedInPD(p.RegionID)
+}
+
+// isAnswered tells whether every store that a question goes to has answered it.
+func (in *input) isAnswered(q *report.Question) bool {
+	for _, s := range q.Stores {
+		if in.Answer(q.ID, s) == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// lastRunning returns the newest timestamp on a store. The store was running until then.
+func (in *input) lastRunning(store uint64) mvcc.TS { return in.Store(store).MaxTS }
+
+// mayBeCollected tells whether GC may have deleted the records of a transaction.
+func (in *input) mayBeCollected(commit mvcc.TS) bool { return commit <= in.collectedUntil() }
+
+// collectedUntil returns the GC safe point. If that is unknown or out of date, it assumes TiDB's
+// shortest GC life time: ten minutes (recoverypoint.Reach) before the newest timestamp of the
+// cluster.
+func (in *input) collectedUntil() mvcc.TS {
+	sp, _, known := in.SafePoint()
+	if !known || in.HasOldPD() {
+		sp = max(sp, recoverypoint.Before(in.MaxTS(), recoverypoint.Reach))
+	}
+	return sp
+}
+
+// hasSystemTables tells whether a TiDB has bootstrapped the cluster.
+func (in *input) hasSystemTables() bool {
+	for _, t := range in.reports.Tables {
+		if t.DB == "mysql" {
+			return true
+		}
+	}
+	return false
+}
+
+// isNamedByHand tells whether --tombstone or --recreate names a replica.
+func (in *input) isNamedByHand(p *report.PeerReport) bool {
+	return slices.Contains(in.opt.Recreate, p.RegionID) ||
+		slices.Contains(in.opt.Tombstones, report.RegionStore{Region: p.RegionID, Store: p.StoreID})
+}
+
+// rangeOf describes a region's range.
+func (in *input) rangeOf(r raftstate.Region) plan.Range {
+	return plan.Range{Start: r.StartKey, End: r.EndKey,
+		StartText: humanize.Key(r.StartKey, in.Layout.Keyspaces),
+		EndText:   humanize.Key(r.EndKey, in.Layout.Keyspaces)}
+}
+
+// isOutline tells whether the plan will only be an outline, given the questions so far.
+func (in *input) isOutline(n *notes) bool {
+	return in.opt.MayOutline && (in.opt.FindsT || len(n.questions) > 0)
+}

@@ -1,0 +1,41 @@
+package planner
+
+import (
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+func TestDropLeftovers(t *testing.T) {
+	const at = 20
+	restore := func(period report.Period) report.Job {
+		return report.Job{Job: tidb.Job{Kind: tidb.JobRestore}, Period: period}
+	}
+	for name, c := range map[string]struct {
+		job                   report.Job
+		ingested, kept, warns bool
+	}{
+		"never ended":     {job: restore(report.Period{Begin: 10}), warns: true},
+		"ingests after T": {job: restore(report.Period{Begin: 10}), ingested: true, kept: true},
+		"ended after T":   {job: restore(report.Period{Begin: 10, End: 30}), kept: true},
+		"began after T":   {job: restore(report.Period{Begin: 30})},
+		"no restore":      {job: report.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
+	} {
+		n, late := newNotes(), lateKeys{}
+		rv := &review{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
+		unanswered := report.AskIngests.Pose("ingests", []uint64{1}, "",
+			report.IngestsQuery{At: at})
+		n.pose(unanswered, false)
+		if c.ingested {
+			late.ingested = []keyrange.Span{keyrange.TableSpan(7)}
+		}
+		kept := len(rv.dropLeftovers([]report.Job{c.job}, at, late)) > 0
+		warns, needsAnswer := len(n.problems) > 0, !n.optional[unanswered.ID]
+		if kept != c.kept || warns != c.warns || needsAnswer != c.warns {
+			t.Errorf("%s: kept %t, warns %t, needs the answer %t", name, kept, warns, needsAnswer)
+		}
+	}
+}

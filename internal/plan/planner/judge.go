@@ -1,0 +1,307 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// This step of the planner separates the regions that TiKV can recover by itself from those that
+// the plan must change. The source and the target of an unfinished merge are judged together, as a
+// "team". Each other region is a team of its own.
+
+// diagnosis says which regions the plan changes, and which replicas it must delete. judgeRegions or
+// judgeForMend sets all fields.
+type diagnosis struct {
+	*input
+	replicas *replicaSet
+	keys     *keyMap
+
+	// regions has the health of each group, in the order of the groups.
+	regions []regionHealth
+	// pendingReplicas has, for a region, the stores on which TiKV will create it by a split.
+	pendingReplicas map[uint64]map[uint64]bool
+	// feedsNewRegion has the replicas whose data a new region takes, because no other has these
+	// keys.
+	feedsNewRegion map[*report.PeerReport]bool
+	// inDamagedMerge has the replicas that mend deletes, because their merge has a damaged replica.
+	inDamagedMerge map[*report.PeerReport]bool
+}
+
+// regionHealth is the diagnosis of one region.
+type regionHealth struct {
+	// judgeRegion sets these. whyUnhealthy says why TiKV would not serve the region, or would lose
+	// writes of it; "": it needs no repair. cause is the kind of that reason.
+	whyUnhealthy string
+	cause        plan.CauseKind
+	obsolete     bool // newer regions have taken over all its keys
+	awaitsSplit  bool // unapplied splits in other logs create replicas of it
+
+	// commitsLocks: the plan commits locks in its data. That is known before the region is judged.
+	commitsLocks bool
+	// needsRepair: the plan changes the region, for a reason of its own or of its team. Once set,
+	// it stays.
+	needsRepair bool
+}
+
+func newDiagnosis(replicas *replicaSet, keys *keyMap) *diagnosis {
+	return &diagnosis{input: replicas.input, replicas: replicas, keys: keys,
+		regions:        make([]regionHealth, len(replicas.groups)),
+		feedsNewRegion: map[*report.PeerReport]bool{}}
+}
+
+func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.position] }
+
+// judgeRegions decides which regions the plan changes. committing are those in which it commits
+// locks.
+//
+// A region needs no change if three things are true. A majority of its replicas survived. Every
+// majority that can elect a leader has all entries that any survivor has applied. No newer region
+// has any of its keys.
+func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*group) *diagnosis {
+	dg := newDiagnosis(replicas, keys)
+	for _, g := range committing {
+		dg.of(g).commitsLocks = true
+	}
+	dg.judge()
+	return dg
+}
+
+// teamHealth sums up the regions of one team. Outside of a merge, that is a single region.
+type teamHealth struct {
+	merging bool // the team has several regions; set before the first round of judge
+	// markTeamsToRepair sets these. hasCurrentRegion: some region of the team is not obsolete.
+	// needsRepair: the plan must change some region of the team.
+	hasCurrentRegion, needsRepair bool
+}
+
+// judge fills the diagnosis. It repeats its work until no more regions change, because the repair
+// of one region can make another one unhealthy.
+//
+// For example, store 1 has split region 8 off region 5, and store 2 has yet to apply that split.
+// Store 3 is lost. Region 8 gets its quorum when store 2 applies the split. But if the plan changes
+// region 5, TiKV never applies that entry, and region 8 must be judged again.
+func (dg *diagnosis) judge() {
+	dg.findPendingReplicas()
+	dg.findFeedersOfNewRegions()
+	teams := dg.newTeams()
+	dg.judgeRound(func(*regionHealth) bool { return true })
+	for {
+		if marked := dg.markTeamsToRepair(teams); marked == 0 {
+			return
+		}
+		dg.judgeRound((*regionHealth).reliesOnSplit)
+	}
+}
+
+// reliesOnSplit tells whether the repair of another region can still make this one unhealthy.
+func (h *regionHealth) reliesOnSplit() bool { return h.awaitsSplit && !h.needsRepair }
+
+// findFeedersOfNewRegions fills dg.feedsNewRegion. A region continues only with its best replica.
+// If the keyMap takes keys from another replica, the plan must create a region for them, unless
+// TiKV does so.
+func (dg *diagnosis) findFeedersOfNewRegions() {
+	for _, piece := range dg.keys.pieces {
+		if piece.hasReplica() && piece.replica != piece.group.best {
+			dg.feedsNewRegion[piece.replica] = !dg.willSplitOffByItself(piece)
+		}
+	}
+}
+
+// willSplitOffByItself tells whether a piece is the child of an unapplied split, and TiKV will
+// create a majority of that child. The split does not count if an earlier repair should have
+// deleted the replica that has it.
+func (dg *diagnosis) willSplitOffByItself(child piece) bool {
+	return child.isSplitChild && !isLeftByInterruptedRepair(child.group, child.replica) &&
+		replicastate.Quorum(child.region, dg.willExist(child.region))
+}
+
+// newTeams returns the teams by their numbers. That number is the index of one of their regions.
+func (dg *diagnosis) newTeams() []teamHealth {
+	teams := make([]teamHealth, len(dg.regions))
+	for i := range teams {
+		if team := dg.replicas.mergeTeams.of(i); team != i {
+			teams[team].merging = true
+		}
+	}
+	return teams
+}
+
+// judgeRound judges the selected regions.
+func (dg *diagnosis) judgeRound(selected func(*regionHealth) bool) {
+	// The splits in a log no longer count once the plan deletes its replica or changes its region.
+	dg.findPendingReplicas()
+	dg.replicas.eachGroup(func(g *group) {
+		if len(g.peers) > 0 && selected(dg.of(g)) && dg.canJudge(g) {
+			dg.judgeRegion(g)
+		}
+	})
+}
+
+// canJudge is false if the plan rewinds one store alone, and lacks the other replicas of g.
+func (dg *diagnosis) canJudge(g *group) bool { return !dg.Shared(g.peers) }
+
+// judgeRegion finds out whether one region is obsolete or unhealthy.
+func (dg *diagnosis) judgeRegion(g *group) {
+	h := dg.of(g)
+	h.awaitsSplit = len(dg.pendingReplicas[g.id]) > 0
+	h.obsolete = dg.keys.shareOf(g).piecesWon == 0 && dg.isTakenOver(g)
+	if !h.obsolete {
+		h.cause, h.whyUnhealthy = dg.findWhyUnhealthy(g)
+		return
+	}
+	// An obsolete region can still be unhealthy: the source of a merge elects leaders until the
+	// merge is done.
+	h.cause = plan.CauseSuperseded
+	h.whyUnhealthy = cmp.Or(dg.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
+		dg.replicas.whyObsoleteCanElect(g))
+}
+
+// markTeamsToRepair marks the regions that the plan changes, and returns how many of them are
+// new. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
+// changes all regions of a team, or none.
+func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (marked int) {
+	for i, h := range dg.regions {
+		g, team := &dg.replicas.groups[i], &teams[dg.replicas.mergeTeams.of(i)]
+		if len(g.peers) == 0 {
+			continue
+		}
+		team.hasCurrentRegion = team.hasCurrentRegion || !h.obsolete
+		if dg.canJudge(g) && dg.hasReasonForRepair(g, team) {
+			team.needsRepair = true
+		}
+	}
+	// A team also changes if all its regions are obsolete: newer regions have their keys.
+	for i := range dg.regions {
+		h, team := &dg.regions[i], teams[dg.replicas.mergeTeams.of(i)]
+		if !h.needsRepair && (team.needsRepair || !team.hasCurrentRegion) {
+			h.needsRepair = true
+			marked++
+		}
+	}
+	return marked
+}
+
+// hasReasonForRepair tells whether the region g makes the plan change its team.
+func (dg *diagnosis) hasReasonForRepair(g *group, team *teamHealth) bool {
+	h := dg.of(g)
+	operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
+	if operatorChoseReplica || h.whyUnhealthy != "" || h.commitsLocks {
+		return true
+	}
+	if dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)) {
+		return true // left alone, the region could bring back versions that the rewind deletes
+	}
+	// A merge may need a deleted peer.
+	isDeleted := func(p *report.PeerReport) bool {
+		return dg.mustDelete(p) &&
+			!dg.inDamagedMerge[p]
+	}
+	return team.merging && slices.ContainsFunc(g.peers, isDeleted)
+}
+
+// findPendingReplicas finds the replicas that TiKV will create when it applies splits from the
+// logs.
+func (dg *diagnosis) findPendingReplicas() {
+	dg.pendingReplicas = map[uint64]map[uint64]bool{}
+	for _, p := range dg.replicas.splittingOrMerging {
+		if dg.of(dg.replicas.group(p.RegionID)).needsRepair || dg.mustDelete(p) {
+			continue
+		}
+		for _, e := range p.EntriesAbove(p.Applied) {
+			if e.Admin == nil {
+				continue
+			}
+			for _, s := range e.Admin.Splits {
+				dg.addPendingReplica(s.NewRegionID, p.StoreID)
+			}
+		}
+	}
+}
+
+func (dg *diagnosis) addPendingReplica(region, store uint64) {
+	onStore := func(t report.Tombstone) bool { return t.StoreID == store }
+	if slices.ContainsFunc(dg.tombstonesOf(region), onStore) {
+		return // a split creates no replica where a tombstone exists
+	}
+	if dg.pendingReplicas[region] == nil {
+		dg.pendingReplicas[region] = map[uint64]bool{}
+	}
+	dg.pendingReplicas[region][store] = true
+}
+
+// willExist returns a function that tells whether TiKV will create a replica of r by itself: from a
+// split, or for a message of the leader.
+func (dg *diagnosis) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
+	return func(q raftstate.Peer) bool {
+		return dg.pendingReplicas[r.ID][q.StoreID] || dg.replicas.canBeCreated(r.ID, q, r.Epoch)
+	}
+}
+
+// mustDelete tells whether the plan has to delete a peer in any case, even if its region needs no
+// change.
+func (dg *diagnosis) mustDelete(p *report.PeerReport) bool { return dg.whyDelete(p) != "" }
+
+// whyDelete returns why the replica p cannot stay as it is; "" if it can. The first two reasons are
+// that the operator or the audit has refused p, and that TiKV would fail on it (Stops). The last
+// one is that p has gaps, which raft would never fill: p.Gaps is a sentence, or "".
+func (dg *diagnosis) whyDelete(p *report.PeerReport) string {
+	why := cmp.Or(dg.replicas.refused[report.RegionStore{Region: p.RegionID, Store: p.StoreID}],
+		p.Stops())
+	switch {
+	case why != "":
+		return why
+	case p.Snapshot != nil && !p.Snapshot.Complete:
+		return "it cannot finish its snapshot: " + p.Snapshot.Reason
+	case dg.feedsNewRegion[p]:
+		return "its data are used for keys that no other replica has"
+	case p.Overlaps != 0:
+		return fmt.Sprintf("it overlaps region %d, which is newer", p.Overlaps)
+	case dg.mayHaveForgotten(p):
+		return "its raft state may be older than its last vote"
+	case dg.inDamagedMerge[p]:
+		return cmp.Or(p.Gaps, mergePartnerDeleted)
+	case dg.sharedDamage[p.RegionID] != nil:
+		// All replicas have gaps, and the same rows. A new replica would be no better.
+		return ""
+	}
+	return p.Gaps
+}
+
+// isTakenOver tells whether newer regions have all keys of a region, and no log can undo that.
+func (dg *diagnosis) isTakenOver(g *group) bool {
+	r := dg.Latest(g.peers)
+	for _, winner := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
+		if !winner.hasReplica() {
+			return false
+		}
+		if winner.isSplitChild {
+			continue
+		}
+		// Take the winner's range at the last log entry that no leader may lack.
+		committed, _ := winner.group.outcome.region(winner.replica, winner.group.ackedIndex)
+		if !keyrange.Covers(committed.StartKey, committed.EndKey, winner.start, winner.end) {
+			return false // a merge that is not known to be committed
+		}
+	}
+	return true
+}
+
+// isLeftByInterruptedRepair tells whether an interrupted earlier repair should have deleted the
+// replica p. That repair has raised conf_ver by EpochMargin on another store, and has dropped p
+// from the peers. A finished repair deletes such a replica if it has an unapplied split or merge:
+// see dropUnlisted.
+func isLeftByInterruptedRepair(g *group, p *report.PeerReport) bool {
+	latest := clusterinfo.Newest(g.peers).Region
+	own, _ := p.Region.PeerOn(p.StoreID)
+	q, listed := latest.PeerOn(p.StoreID)
+	dropped := !listed || q.ID != own.ID
+	return dropped && p.SplitsOrMerges() && report.Outlived(p.Region, latest)
+}

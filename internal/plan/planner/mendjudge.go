@@ -1,0 +1,161 @@
+package planner
+
+import (
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// mend repairs one store. It can delete a damaged replica there, and let raft copy it back, but
+// only if the region works on the other stores. This file judges which replicas are damaged, which
+// must be deleted, and which regions mend can rely on.
+//
+// A region needs a repair if a plan for all stores would have to change it. mend cannot change
+// other stores, so it does not rely on such a region.
+//
+// How much mend may do depends on its knowledge of the other stores:
+//   - No other store was given (Alone). mend follows the operator. If the others are called intact,
+//     it deletes damaged replicas. If they are called lost, it keeps damaged replicas.
+//   - The others were given, and may be running. mend judges each region by their reports.
+//   - The others were given, and are stopped. Their reports are then up to date, and mend can leave
+//     hard cases to a plan for all stores.
+
+// judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
+func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
+	dg := newDiagnosis(replicas, keys)
+	if othersCanFinishMerges(dg.opt.Mend) {
+		dg.markDamagedMerges()
+	}
+	dg.judge()
+	dg.markRegionsAwaitingLogs(n)
+	dg.markRegionsWithLostLogs()
+	// The other stores may be given as report files, which cannot answer.
+	for id := range n.questions {
+		n.optional[id] = true
+	}
+	return dg
+}
+
+// othersCanFinishMerges tells whether mend may leave a merge to other stores. They must be given,
+// or the operator must call them intact.
+func othersCanFinishMerges(m *plan.Mend) bool {
+	othersAreGiven := !m.Alone
+	return othersAreGiven || isVouched(m)
+}
+
+// isVouched tells whether mend sees no other store, and the operator says that these are intact.
+func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWhole }
+
+// areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
+// Only then does mend "see" the state in which they will start.
+func (dg *diagnosis) areOtherVotersStopped(p *report.PeerReport) bool {
+	return dg.opt.Mend.Sees(p.Region)
+}
+
+// mergePartnerDeleted is whyDelete's reason for an otherwise intact replica in dg.inDamagedMerge.
+const mergePartnerDeleted = "it cannot finish a merge without a replica that is deleted"
+
+// markDamagedMerges fills dg.inDamagedMerge with the replicas that mend must delete together. For
+// example, region 5 is merging into region 6, and the mended store's replica of 5 is damaged.
+// Without that replica, the store cannot apply the CommitMerge in region 6. So mend deletes both
+// replicas, and the other stores finish the merge.
+//
+// The regions of one unfinished merge form a team. Any other region is a team by itself.
+func (dg *diagnosis) markDamagedMerges() {
+	store, teams := dg.opt.Mend.Store, dg.replicas.mergeTeams
+	damagedTeams := map[int]bool{}
+	for i := range dg.replicas.groups {
+		p := dg.replicas.groups[i].peerOn(store)
+		// If the other voters are stopped, a plan for all stores can handle the merge instead.
+		if p != nil && dg.hasUnmendedDamage(p) && !dg.areOtherVotersStopped(p) {
+			damagedTeams[teams.of(i)] = true
+		}
+	}
+	dg.inDamagedMerge = map[*report.PeerReport]bool{}
+	for i := range dg.replicas.groups {
+		if p := dg.replicas.groups[i].peerOn(store); p != nil && damagedTeams[teams.of(i)] {
+			dg.inDamagedMerge[p] = true
+		}
+	}
+}
+
+// markRegionsAwaitingLogs keeps mend from relying on a region if a store has not sent the log
+// entries that the planner has asked for. Nobody knows where the log of that region ends.
+func (dg *diagnosis) markRegionsAwaitingLogs(n *notes) {
+	for _, q := range n.questions {
+		if report.AskLog.Is(*q) {
+			log, _ := report.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
+			dg.markUnreliable(dg.replicas.group(log.RegionID))
+		}
+	}
+}
+
+// markRegionsWithLostLogs does the same if a majority is on stores that have lost log entries.
+func (dg *diagnosis) markRegionsWithLostLogs() {
+	lostEntries := func(q raftstate.Peer) bool { return dg.storeLostEntries[q.StoreID] }
+	for i := range dg.replicas.groups {
+		g := &dg.replicas.groups[i]
+		if len(g.peers) > 0 && replicastate.Quorum(dg.Latest(g.peers), lostEntries) {
+			dg.markUnreliable(g)
+		}
+	}
+}
+
+// markUnreliable keeps mend from relying on a region, by counting it as one that needs a repair.
+func (dg *diagnosis) markUnreliable(g *group) { dg.of(g).needsRepair = true }
+
+// isServedWithoutRepair tells whether healthy regions serve all keys of the replica p.
+func (dg *diagnosis) isServedWithoutRepair(p *report.PeerReport) bool {
+	for _, piece := range dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+		// A piece is a key range with its newest replica.
+		if !piece.hasReplica() || dg.of(piece.group).needsRepair {
+			return false
+		}
+		// Only an outdated replica has these keys. A repair would have to make a new region of
+		// them.
+		if dg.feedsNewRegion[piece.replica] {
+			return false
+		}
+	}
+	return true
+}
+
+// hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled.
+func (dg *diagnosis) hasUnmendedDamage(p *report.PeerReport) bool {
+	why := dg.whyDelete(p)
+	hasOwnDamage := why != "" && why != mergePartnerDeleted
+	// p.Gaps describes the gaps. whyDelete returns that text only if p has no other damage.
+	hasOnlyGaps := why == p.Gaps
+	keptByEarlierMend := hasOnlyGaps && p.Mended
+	return hasOwnDamage && !keptByEarlierMend
+}
+
+// mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
+// unnoticed. LogCut says that each raft log of the store may lack its end. Only a comparison with
+// the other voters would show that, and they must be stopped for it.
+func (dg *diagnosis) mayHaveForgotten(p *report.PeerReport) bool {
+	m := dg.opt.Mend
+	if m == nil || p.StoreID != m.Store || !dg.Store(m.Store).LogCut {
+		return false
+	}
+	canCompare := hasOtherPeers(p) && dg.areOtherVotersStopped(p)
+	return !canCompare
+}
+
+// mayKeep tells whether mend may keep p, although there is a reason to delete it. The region of p
+// has other peers.
+func (dg *diagnosis) mayKeep(p *report.PeerReport) bool {
+	m := dg.opt.Mend
+	switch {
+	case m.Alone && m.Others == plan.OthersLost:
+		return true // no store could send the replica back
+	case m.Alone:
+		// p may stay if an earlier mend has kept it, or if only its merge partner is damaged.
+		return !dg.hasUnmendedDamage(p)
+	}
+	// To keep a replica with a damaged raft log, mend may have to change that log. But a later
+	// plan for all stores needs the log as evidence. hasIntactLog rules out that TiKV fails on p,
+	// and that the logs of the store may be cut. storeLostEntries adds other signs of a loss.
+	return dg.hasIntactLog(p) && !dg.storeLostEntries[m.Store]
+}

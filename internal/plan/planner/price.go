@@ -1,0 +1,81 @@
+package planner
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/core/txn"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// The planner estimates how many commits a rewind deletes, to compare times. The estimate includes
+// transactions that have only locked keys, and log entries that TiKV would refuse. For the T of a
+// plan, the preview replaces it by the exact price.
+//
+// Only the stores can count, so the planner needs two runs. In the first, rv.ask adds the question
+// to the plan, and returns false. In the second, the answers are there, and rv.ask returns true.
+
+func (rv *review) priceQuestion(at mvcc.TS) *report.Question {
+	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
+		"how many transactions committed after "+at.String(), report.TimeQuery{At: at})
+}
+
+// askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
+// a round of questions. It asks only if all open questions are about transactions, whose answers
+// rarely move the time.
+func (rv *review) askAhead(at mvcc.TS) {
+	for _, q := range rv.notes.questions {
+		if !report.AskKey.Is(*q) && !report.AskCommits.Is(*q) {
+			return
+		}
+	}
+	if newReportFormat := rv.HasActivity(); newReportFormat {
+		rv.ask(rv.priceQuestion(at), answerOptional)
+	}
+	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
+	// decide whether the rewind is safe. Ask for these traces now, too.
+	if rv.opt.Consistent && rv.CutOff(at) {
+		rv.ask(rv.gcTracesQuestion(at), answerOptional)
+	}
+}
+
+// setPrice sets c.Price once the stores have counted it, or withdraws a needless rewind. c.TS is
+// the proposed time of the rewind. The plan itself rewinds only if its options have a T (rewinds).
+//
+// If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
+// nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
+// rewind, so the plan waits for it.
+func (rv *review) setPrice(c *report.Consistency) {
+	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
+	if oldReportFormat := !rv.HasActivity(); oldReportFormat {
+		return
+	}
+	plannerChoosesT := rv.opt.Consistent // --to-ts consistent
+	mustWait := plannerChoosesT && mayNeedNoRewind
+	if answered := rv.ask(rv.priceQuestion(c.TS), mustWait); !answered {
+		return
+	}
+	c.Price = rv.commitsAfter(c.TS)
+	if c.Price.Commits == 0 && mayNeedNoRewind {
+		c.TS, c.Price = 0, nil // only rollbacks are later
+	}
+}
+
+// commitsAfter estimates the commits after a time, from the answers to its priceQuestion.
+func (rv *review) commitsAfter(at mvcc.TS) *report.Price {
+	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
+	// keeps only one of 2^Level transactions.
+	var all txn.Sample
+	for _, a := range rv.Answers(rv.priceQuestion(at).ID) {
+		if newer := report.AskNewer.Value(a).Sample; newer != nil {
+			all.Join(newer)
+		}
+	}
+	// Add the committed transactions that still have locks: they may have no commit record yet.
+	for start, commit := range rv.txns.commitTSByStart {
+		if commit > at {
+			all.Add(start)
+		}
+	}
+	return &report.Price{Commits: all.Count(), Estimated: all.Count() > 0}
+}

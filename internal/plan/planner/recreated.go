@@ -1,0 +1,235 @@
+package planner
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+)
+
+// If two regions overlap, the one with the higher epoch version wins the keys: normally it has
+// inherited the rows by a split or a merge. But tikv-ctl's recreate-region and PD's online recovery
+// create regions that begin empty. This file corrects the choice for them.
+//
+// For example, all stores of region 7 were down, and the operator created the empty region 90 in
+// its range. Now a store of region 7 is back. If region 90 has taken no writes, region 7 gets the
+// keys back. Otherwise region 90 keeps them. --winner overrides both.
+//
+// A claim is the range that one replica could serve, and a piece is a range with the claim that has
+// won it. Throughout, top is a winning claim (region 90), and old has lost keys to it (region 7).
+
+// giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
+// has taken no writes there. If it has, the operator chooses.
+func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
+	// A replica that gets keys back may have begun empty itself, so this can take several rounds.
+	// Each region is challenged in at most one of them.
+	setAside := map[*group]bool{}
+	for {
+		challenged := km.challengedClaims(claims, setAside)
+		if len(challenged) == 0 {
+			return
+		}
+		for top := range challenged {
+			setAside[top.group] = true
+		}
+		// See who would win without the regions that were challenged so far.
+		runnersUp := divide(claims, func(c *claim) bool { return !setAside[c.group] })
+		contests := km.reassignPieces(challenged, runnersUp, n)
+		km.reportContests(contests, n)
+	}
+}
+
+// challengedClaims returns the winning claims from which an older claim may take keys back. It
+// ignores the regions in setAside.
+func (km *keyMap) challengedClaims(claims []claim, setAside map[*group]bool) map[*claim]bool {
+	challenged := map[*claim]bool{}
+	for i := range claims {
+		old := &claims[i]
+		if old.wonEntireRange || setAside[old.group] {
+			continue
+		}
+		for _, won := range km.piecesOf(old.region.StartKey, old.region.EndKey) {
+			if won.hasReplica() && !setAside[won.group] && km.mayTakeKeysBack(old, won.claim) {
+				challenged[won.claim] = true
+			}
+		}
+	}
+	return challenged
+}
+
+// mayTakeKeysBack tells whether the claim old may take keys back from top, which has won them. It
+// may if top began empty. It also may if --winner names the replica of old, and its region has won
+// no keys at all. That second rule does not hold between the regions of a merge, or for the child
+// of an unapplied split.
+func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
+	if km.beganEmpty(top, old) {
+		return true
+	}
+	namedAsWinner := km.replicas.winners[old.group.id] != 0 && old.isBest
+	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
+		return false
+	}
+	wonByOld := func(x piece) bool { return x.hasReplica() && x.group == old.group }
+	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
+}
+
+// beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
+func (km *keyMap) beganEmpty(top, old *claim) bool {
+	// top has inherited the rows if it is the child of an unapplied split, is the same region as
+	// old, or is tied to old by an unfinished merge (inOneMergeTeam).
+	if top.isSplitChild || top.group == old.group ||
+		km.replicas.inOneMergeTeam(top.group, old.group) {
+		return false
+	}
+	// Recreated marks a region that a recovery has created. Of two such, the higher id is later.
+	if top.version == report.Recreated {
+		return old.version != report.Recreated || top.group.id > old.group.id
+	}
+	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
+	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
+	newer, older := top.region.Epoch, old.region.Epoch
+	if newer.Version == older.Version+1 && bytes.Equal(top.region.StartKey, old.region.StartKey) &&
+		bytes.Equal(top.region.EndKey, old.region.EndKey) {
+		return true
+	}
+	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1
+	merged := func(t report.Tombstone) bool { return t.Merged }
+	return confVerReset && top.group.id > old.group.id &&
+		!slices.ContainsFunc(km.tombstonesOf(old.group.id), merged)
+}
+
+// reassignPieces chooses between each challenged claim and the runners-up for its keys. It updates
+// km.pieces, and returns the choices.
+func (km *keyMap) reassignPieces(challenged map[*claim]bool, runnersUp []piece,
+	n *notes) (contests []*contest) {
+	var pieces []piece
+	for _, won := range km.pieces {
+		if !challenged[won.claim] {
+			pieces = appendPiece(pieces, won)
+			continue
+		}
+		for _, runnerUp := range piecesIn(runnersUp, won.start, won.end) {
+			overlap, _ := won.span().Cut(runnerUp.start, runnerUp.end)
+			winner, c := km.decideContest(won.claim, runnerUp.claim, overlap, n)
+			if c != nil {
+				contests = c.addTo(contests)
+			}
+			pieces = appendPiece(pieces,
+				piece{start: overlap.Start, end: overlap.End, claim: winner})
+		}
+	}
+	km.pieces = pieces
+	return contests
+}
+
+// contest is the choice between a region that began empty and the older replicas of its keys.
+type contest struct {
+	problem.RecreatedRegion
+	// recreatedRows are the rows of the region that began empty, and olderRows those of the older
+	// replicas.
+	recreatedRows, olderRows []report.Held
+}
+
+// decideContest chooses whether top or old serves keys, and records the rows of the loser as lost.
+// old is nil if no other replica has the keys. c is nil if there is no choice to report.
+func (km *keyMap) decideContest(top, old *claim, keys keyrange.Span,
+	n *notes) (winner *claim, c *contest) {
+	if old == nil || !km.mayTakeKeysBack(old, top) {
+		return top, nil
+	}
+	c = km.prepareContest(top, old, keys, n)
+	switch {
+	case c == nil: // the stores have yet to count their rows
+		return top, nil
+	case c.KeepOld:
+		if c.Written {
+			km.noteContestLost(top, keys, c.recreatedRows, n)
+		}
+		km.shareOf(old.group).getsKeysBack = true
+		km.shareOf(top.group).givesKeysBack = true
+		return old, c
+	case len(c.olderRows) == 0 && !hasUnappliedWrites(old.replica): // old has nothing to lose
+		return top, nil
+	default:
+		km.noteContestLost(old, keys, c.olderRows, n)
+		return top, c
+	}
+}
+
+// prepareContest asks the stores of both claims to count their rows at keys. It returns nil until
+// they have answered.
+func (km *keyMap) prepareContest(top, old *claim, keys keyrange.Span, n *notes) *contest {
+	stores := []uint64{top.replica.StoreID, old.replica.StoreID}
+	slices.Sort(stores)
+	held, ok := km.askHeldRows(n, keys, slices.Compact(stores), answerNeeded,
+		fmt.Sprintf("whether region %d has the rows of the older region %d",
+			top.group.id, old.group.id))
+	if !ok {
+		return nil
+	}
+	c := &contest{recreatedRows: held[top.replica.StoreID], olderRows: held[old.replica.StoreID]}
+	c.Region, c.Store, c.Old = top.group.id, top.replica.StoreID, []uint64{old.group.id}
+	// Winners has the value of --winner, REGION=STORE, that would keep the old replica.
+	c.Winners = []string{fmt.Sprintf("%d=%d", old.group.id, old.group.best.StoreID)}
+	c.Written = len(c.recreatedRows) > 0 || hasUnappliedWrites(top.replica)
+	c.KeepOld = km.oldClaimWins(top, old, c.Written)
+	return c
+}
+
+// oldClaimWins lets --winner decide. Without that flag, old wins if top has taken no writes.
+func (km *keyMap) oldClaimWins(top, old *claim, topTookWrites bool) bool {
+	switch {
+	case km.replicas.winners[old.group.id] != 0:
+		return true
+	case km.replicas.winners[top.group.id] != 0:
+		return false
+	}
+	return !topTookWrites
+}
+
+// noteContestLost adds the rows that the loser has at keys to the loss statement.
+func (km *keyMap) noteContestLost(loser *claim, keys keyrange.Span, rows []report.Held, n *notes) {
+	km.shareOf(loser.group).losesRows = true
+	n.lose(keys, plan.FatePossible, replicastate.LossRecreated)
+	n.loseRows(rows, replicastate.LossRecreated)
+}
+
+// reportContests adds a problem for each contest, with the rows of both sides.
+func (km *keyMap) reportContests(contests []*contest, n *notes) {
+	for _, c := range contests {
+		c.Own = clusterinfo.RowsOf(km.reports, c.recreatedRows)
+		c.OldRows = clusterinfo.RowsOf(km.reports, c.olderRows)
+		n.addProblem(&c.RecreatedRegion)
+	}
+}
+
+func hasUnappliedWrites(p *report.PeerReport) bool {
+	return p.HasSnapshot() || slices.ContainsFunc(p.EntriesAbove(p.Applied),
+		func(e report.LogGroup) bool { return e.Write != nil })
+}
+
+// addTo adds a contest to those before it. Contests of one region with one outcome become one.
+func (c *contest) addTo(contests []*contest) []*contest {
+	for _, earlier := range slices.Backward(contests) {
+		if earlier.Region != c.Region {
+			break
+		}
+		if earlier.Written == c.Written && earlier.KeepOld == c.KeepOld {
+			earlier.recreatedRows = append(earlier.recreatedRows, c.recreatedRows...)
+			earlier.olderRows = append(earlier.olderRows, c.olderRows...)
+			if !slices.Contains(earlier.Old, c.Old[0]) {
+				earlier.Old = append(earlier.Old, c.Old...)
+				earlier.Winners = append(earlier.Winners, c.Winners...)
+			}
+			return contests
+		}
+	}
+	c.recreatedRows, c.olderRows = slices.Clone(c.recreatedRows), slices.Clone(c.olderRows)
+	return append(contests, c)
+}

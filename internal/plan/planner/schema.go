@@ -1,0 +1,106 @@
+package planner
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// This file reads TiDB's schema from the replicas that the plan keeps. They can be on several
+// stores, so each store reads its share, and the planner joins the answers.
+//
+// The planner cannot call a store. It adds a question to the plan, and finds the answer in its
+// input when it runs again.
+
+// askSchema returns TiDB's schema at the timestamp at. It returns nil if the reports show no table
+// of TiDB. It also returns nil if a store has not answered yet, and then adds the question to the
+// plan. If needed is true, the plan is not final without the answer.
+func (rv *review) askSchema(at mvcc.TS, needed bool) *report.Schema {
+	if len(rv.reports.Tables) == 0 {
+		return nil
+	}
+	if s := rv.schemas[at]; s != nil {
+		return s
+	}
+	// These are TiDB's meta keys, not the rows of the tables.
+	spans := append(report.DefinitionKeys(), keyrange.SpanOfUserKeys(tidb.GlobalIDRange()))
+	parts, complete, answered := askKept(rv, report.AskSchema, spans, needed, "TiDB's schema",
+		func(rows report.KeptRows) report.SchemaQuery {
+			return report.SchemaQuery{At: at, KeptRows: rows}
+		})
+	if !answered {
+		return nil
+	}
+	s := report.JoinSchemas(parts)
+	s.Partial = s.Partial || !complete
+	rv.schemas[at] = s
+	return s
+}
+
+// askKept asks each store about its kept replicas in spans, and returns the answers. query makes
+// the argument of the question for one store. complete is false if the answers may miss rows,
+// because some keys have no intact replica to read. If a store has yet to answer, askKept adds the
+// question to the plan, and answered is false.
+func askKept[A, R any](rv *review, kind report.Kind[A, R], spans []keyrange.Span, needed bool,
+	reason string, query func(report.KeptRows) A) (answers []*R, complete, answered bool) {
+	kept, complete := rv.keptRows(spans)
+	answered = true
+	for _, store := range slices.Sorted(maps.Keys(kept)) {
+		// The id is a hash of the encoded argument, so it can be set only after Pose.
+		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
+		q.ID = fmt.Sprintf("%s-%d-%s", kind, store, replicastate.FingerprintOf(q.Argument))
+		if a := rv.Answer(q.ID, store); a != nil {
+			answers = append(answers, kind.Value(a))
+		} else {
+			rv.notes.pose(q, needed)
+			answered = false
+		}
+	}
+	return answers, complete, answered
+}
+
+// keptRows returns, by store id, how to read the rows of spans from the replicas that the plan
+// keeps. Each store gets its share of the spans, the unapplied entries to apply first, and the
+// locks to count as committed.
+//
+// complete is false if some keys have no replica, or one with gaps or with an unapplied snapshot.
+func (rv *review) keptRows(spans []keyrange.Span) (kept map[uint64]*report.KeptRows,
+	complete bool) {
+	kept, complete = map[uint64]*report.KeptRows{}, true
+	regions, logs := map[report.RegionStore]bool{}, rv.replicas.newKeptLogs()
+	for _, s := range keyrange.Union(spans) {
+		for _, piece := range rv.keys.piecesOf(s.Start, s.End) {
+			if !piece.hasReplica() || piece.replica.HasSnapshot() {
+				complete = false
+				continue
+			}
+			complete = complete && !rv.replicas.hasGaps(piece.replica)
+			store := piece.replica.StoreID
+			if kept[store] == nil {
+				kept[store] = &report.KeptRows{}
+			}
+			logs.add(piece.replica)
+			part, _ := s.Cut(piece.start, piece.end)
+			kept[store].Spans = append(kept[store].Spans, part)
+			kept[store].Logs = logs.byStore[store]
+			regions[report.RegionStore{Region: piece.replica.RegionID, Store: store}] = true
+		}
+	}
+	// Tell each store which locks in these replicas belong to committed transactions.
+	for _, lock := range rv.reports.Locks {
+		c := report.FoundCommit{StartTS: lock.StartTS,
+			CommitTS: rv.txns.commitTSByStart[lock.StartTS]}
+		if c.CommitTS != 0 &&
+			regions[report.RegionStore{Region: lock.RegionID, Store: lock.StoreID}] &&
+			!slices.Contains(kept[lock.StoreID].Commits, c) {
+			kept[lock.StoreID].Commits = append(kept[lock.StoreID].Commits, c)
+		}
+	}
+	return kept, complete
+}

@@ -1,0 +1,303 @@
+package planner
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// This file decides which surviving replica serves each key. A replica "claims" the range that it
+// has after its unapplied entries. Where claims overlap, the newest wins. The result is a list of
+// "pieces": key ranges with one winner each.
+//
+// For example, region 1 had [a, z) at version 5, and has split off [a, m) as region 2. All replicas
+// of region 2 are lost. Store 1 has region 1 as [m, z) at version 6. Store 2 never got the split,
+// and still claims [a, z). Then store 1 wins [m, z), and store 2 wins [a, m).
+//
+// A group is the set of surviving replicas of one region. Its best replica is already chosen.
+
+// keyMap says which replica serves each key after the repair. Replicas that lag behind a split or a
+// merge overlap newer regions, so the best replica of a region need not get all its keys.
+// divideKeys sets all fields.
+type keyMap struct {
+	*input
+	replicas *replicaSet
+	// pieces cover the key space, in the order of their keys.
+	pieces []piece
+	// shares has what each group has got, in the order of the groups.
+	shares []share
+}
+
+// share is what the replicas of one region have got of the key space.
+type share struct {
+	// keptPiece is the piece that the region keeps; nil: its best replica has won none of its own
+	// range.
+	keptPiece *piece
+	// piecesWon counts the pieces of all its replicas.
+	piecesWon int32
+	// giveKeysBack sets these if a newer region began empty on keys that an older replica still
+	// has. The newer region may then give the keys back to the older one. losesRows: both have rows
+	// at these keys, and this region loses its rows.
+	givesKeysBack, getsKeysBack, losesRows bool
+}
+
+func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.position] }
+
+// claim is a part of the key space that one replica can serve.
+type claim struct {
+	// appendClaims sets these. The replica, a member of group, has the keys of region, after its
+	// unapplied entries.
+	region  *raftstate.Region
+	group   *group
+	replica *report.PeerReport
+	// isSplitChild: region is not that of group, but one that a split in the replica's log creates.
+	isSplitChild bool
+	// splitAppliedElsewhere: another store has applied that split, so its replica is newer.
+	splitAppliedElsewhere bool
+	// wonEntireRange: no newer replica has any of its keys. divideKeys sets it after the first
+	// division.
+	wonEntireRange bool
+
+	// The other fields decide which claim is the newest: see isNewer. notAbandoned: no earlier
+	// repair has given up the store, and PD has not deleted the region.
+	notAbandoned bool
+	// tookWritesAlone: another tool has parted the replicas into two raft groups, and clients have
+	// written to this one. markWritesAlone sets it.
+	tookWritesAlone bool
+	// version is that of the region's epoch. Each split and each merge raises it.
+	version uint64
+	// isBest: the replica is the best one of its region.
+	isBest bool
+	// term and index are those of the last entry that the replica can apply.
+	term, index uint64
+}
+
+// isNewer tells whether c wins against o where they overlap. In a tie, the lower region id wins,
+// and then the lower store id.
+func (c *claim) isNewer(o *claim) bool {
+	return cmp.Or(cmp.Compare(replicastate.Btoi(c.notAbandoned), replicastate.Btoi(o.notAbandoned)),
+		cmp.Compare(replicastate.Btoi(c.tookWritesAlone), replicastate.Btoi(o.tookWritesAlone)),
+		cmp.Compare(c.version, o.version),
+		cmp.Compare(replicastate.Btoi(c.isBest), replicastate.Btoi(o.isBest)),
+		cmp.Compare(replicastate.Btoi(o.splitAppliedElsewhere),
+			replicastate.Btoi(c.splitAppliedElsewhere)),
+		cmp.Compare(c.term, o.term),
+		cmp.Compare(c.index, o.index), cmp.Compare(o.group.id, c.group.id),
+		cmp.Compare(o.replica.StoreID, c.replica.StoreID)) > 0
+}
+
+// piece is a key range with the claim that has won it. The claim is nil if no usable replica has
+// these keys, or if they belong to packed regions.
+type piece struct {
+	// start and end are encoded keys, as in a region's range. An empty end is no bound.
+	start, end raftstate.Key
+	*claim
+	// packed: the keys belong to packed regions, which need no change. markPacked sets it.
+	packed bool
+}
+
+// hasReplica tells whether a replica has won the piece. Only then may the caller read the fields of
+// the claim. It is false for a hole, and for the keys of packed regions.
+func (x *piece) hasReplica() bool { return x.claim != nil }
+
+// isEntireClaim tells whether the replica won all keys of its claim.
+func (x piece) isEntireClaim() bool {
+	return bytes.Equal(x.start, x.region.StartKey) && bytes.Equal(x.end, x.region.EndKey)
+}
+
+// divideKeys divides the key space into pieces, and finds the newest replica of each.
+func divideKeys(replicas *replicaSet, n *notes) *keyMap {
+	km := &keyMap{input: replicas.input, replicas: replicas,
+		shares: make([]share, len(replicas.groups))}
+	// Give each key to the newest replica that claims it.
+	claims := replicas.collectClaims()
+	replicas.markWritesAlone(claims)
+	slices.SortFunc(claims, func(a, b claim) int {
+		return bytes.Compare(a.region.StartKey, b.region.StartKey)
+	})
+	km.pieces = divide(claims, func(*claim) bool { return true })
+	for _, x := range km.pieces {
+		if x.hasReplica() {
+			x.wonEntireRange = x.isEntireClaim()
+		}
+	}
+	// A newer region that began empty may have to give keys back.
+	km.giveKeysBack(claims, n)
+	km.markPacked()
+	// A region has one range, so it keeps only the first piece that its best replica has won for
+	// it.
+	for i, x := range km.pieces {
+		if !x.hasReplica() {
+			continue
+		}
+		s := km.shareOf(x.group)
+		s.piecesWon++
+		if x.replica == x.group.best && !x.isSplitChild && s.keptPiece == nil {
+			s.keptPiece = &km.pieces[i]
+		}
+	}
+	return km
+}
+
+// divide returns pieces that cover the entire key space, each with its newest claim. It ignores the
+// claims for which counts returns false. claims must be sorted by start key, and the pieces point
+// into that slice.
+func divide(claims []claim, counts func(*claim) bool) []piece {
+	out := make([]piece, 0, len(claims))
+	var open claimHeap // claims that begin at or before at
+	var at raftstate.Key
+	// Sweep over the keys. open[0] is the newest claim. A claim that has ended leaves the heap only
+	// when it comes to the top.
+	for i, last := 0, false; !last; {
+		for ; i < len(claims) && bytes.Compare(claims[i].region.StartKey, at) <= 0; i++ {
+			if counts(&claims[i]) {
+				heap.Push(&open, &claims[i])
+			}
+		}
+		for len(open) > 0 && !keyrange.StartBeforeEnd(at, open[0].region.EndKey) {
+			heap.Pop(&open)
+		}
+		// The piece ends where the next claim begins, or where its own claim ends.
+		var end raftstate.Key
+		if i < len(claims) {
+			end = claims[i].region.StartKey
+		}
+		x := piece{start: at}
+		if len(open) > 0 {
+			x.claim = open[0]
+			if keyrange.CompareEnds(x.region.EndKey, end) < 0 {
+				end = x.region.EndKey
+			}
+		}
+		x.end = end
+		out = appendPiece(out, x)
+		at, last = end, len(end) == 0
+	}
+	return out
+}
+
+// appendPiece appends the next piece. Neighbours with the same claim become one.
+func appendPiece(all []piece, x piece) []piece {
+	if n := len(all); n > 0 && all[n-1].claim == x.claim {
+		all[n-1].end = x.end
+		return all
+	}
+	return append(all, x)
+}
+
+// piecesOf returns the pieces that overlap a range. A piece has no details of packed regions. So
+// piecesOf notes those in the range in replicas.toUnpack, as regions that the planner needs
+// unpacked.
+func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
+	all := piecesIn(km.pieces, start, end)
+	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
+		km.replicas.toUnpack.add(km.reports.Packed.In(keyrange.Span{Start: start, End: end})...)
+	}
+	return all
+}
+
+// piecesIn returns the pieces that overlap [start, end). all must cover the key space, in order.
+func piecesIn(all []piece, start, end raftstate.Key) []piece {
+	i, found := slices.BinarySearchFunc(all, start, func(x piece, k raftstate.Key) int {
+		return bytes.Compare(x.start, k)
+	})
+	if !found {
+		i--
+	}
+	j := i
+	for j < len(all) && keyrange.StartBeforeEnd(all[j].start, end) {
+		j++
+	}
+	return all[i:j]
+}
+
+type claimHeap []*claim
+
+func (h claimHeap) Len() int           { return len(h) }
+func (h claimHeap) Less(i, j int) bool { return h[i].isNewer(h[j]) }
+func (h claimHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *claimHeap) Push(x any)        { *h = append(*h, x.(*claim)) }
+func (h *claimHeap) Pop() any {
+	old := *h
+	x := old[len(old)-1]
+	*h = old[:len(old)-1]
+	return x
+}
+
+// collectClaims returns the claims of all regions. Normally, only the best replica of a region has
+// claims. Another replica has claims if it has keys that the best replica lacks: a replica that
+// lags behind a split still has the other half.
+func (rs *replicaSet) collectClaims() []claim {
+	out := make([]claim, 0, len(rs.groups))
+	for i := range rs.groups {
+		g := &rs.groups[i]
+		if g.best == nil {
+			continue
+		}
+		// Take the descriptor that the best replica has after its unapplied entries.
+		region, _ := g.outcome.region(g.best, g.outcome.index)
+		version := report.RangeVersion(region)
+		out = rs.appendClaims(out, g, g.best, g.outcome, version)
+		for _, p := range g.peers {
+			if p != g.best && rs.isUsable(p) &&
+				!keyrange.Covers(region.StartKey, region.EndKey, p.Region.StartKey,
+					p.Region.EndKey) {
+				out = rs.appendClaims(out, g, p, rs.follow(p), version)
+			}
+		}
+	}
+	return out
+}
+
+// appendClaims adds the claims of the replica p to out: one for its own region, and one for each
+// region that an unapplied split in its log creates. o is the state of p after its unapplied
+// entries. bestVersion is the version of the region's best replica; no claim gets a higher one.
+func (rs *replicaSet) appendClaims(out []claim, g *group, p *report.PeerReport, o outcome,
+	bestVersion uint64) []claim {
+	region, _ := o.region(p, o.index)
+	c := claim{region: region, group: g, replica: p, notAbandoned: !rs.isGivenUp(p),
+		version: min(region.Epoch.Version, bestVersion),
+		isBest:  p == g.best, term: o.term, index: o.index}
+	if c.isBest {
+		c.version = bestVersion
+	}
+	out = append(out, c)
+	for i := range o.changes {
+		for j := range o.changes[i].children {
+			r := &o.changes[i].children[j]
+			childExists := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
+			out = append(out,
+				claim{region: r, group: g, replica: p, isSplitChild: true,
+					splitAppliedElsewhere: childExists,
+					notAbandoned:          c.notAbandoned,
+					version:               min(r.Epoch.Version, bestVersion),
+					isBest:                c.isBest, term: c.term, index: c.index})
+		}
+	}
+	return out
+}
+
+// pieceOf returns the piece of the key space that has a raw user key.
+func (km *keyMap) pieceOf(user []byte) *piece {
+	key := mvcc.EncodeBytes(nil, user)
+	return &km.piecesOf(key, append(key, 0))[0]
+}
+
+// peekAt is pieceOf for a caller that does not need the region if it is packed.
+func (km *keyMap) peekAt(user []byte) *piece {
+	key := mvcc.EncodeBytes(nil, user)
+	return &piecesIn(km.pieces, key, append(key, 0))[0]
+}
+
+func (x *piece) span() keyrange.Span { return keyrange.Span{Start: x.start, End: x.end} }
+
+func spanOf(r *raftstate.Region) keyrange.Span {
+	return keyrange.Span{Start: r.StartKey, End: r.EndKey}
+}

@@ -1,0 +1,106 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/txn"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// A committed transaction can show that a replica lags: the replica lacks one of its writes. This
+// file records such signs for each piece: a key range with the replica that the plan keeps for it.
+
+// noteOutcome records whether a transaction with locks has committed or is undecided. For a
+// committed one, it also records which kept replicas lack its writes, or may lack them.
+func (tj *txnJudge) noteOutcome(t *lockedTxn, v txn.Status) {
+	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
+	if commit == 0 {
+		tj.noteIfUndecided(t)
+		return
+	}
+	tj.txns.commitTSByStart[t.StartTS] = commit
+	tj.noteMissingWrites(t, commit)
+	tj.noteLockOnlyCommits(t, commit)
+}
+
+// noteIfUndecided handles a transaction without a commit record. If it has no rollback either, the
+// outcome may be in entries that the primary's replica lacks.
+func (tj *txnJudge) noteIfUndecided(t *lockedTxn) {
+	primary := []byte(t.Primary)
+	rolledBack, _ := tj.txns.evidence.RollbackAt(primary, t.StartTS)
+	if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
+		return
+	}
+	tj.txns.undecided = append(tj.txns.undecided,
+		recoverypoint.Undecided{Earliest: t.earliest(), Primary: mvcc.EncodeBytes(nil, primary)})
+}
+
+// noteMissingWrites records the writes of a committed transaction that kept replicas lack.
+func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
+	// A key with neither a lock nor a record tears the transaction, unless GC may have
+	// deleted the record.
+	for _, key := range t.keys {
+		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
+			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.pieceOf([]byte(key))) {
+			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
+		}
+	}
+	// A two-phase commit commits its primary first. If that is still locked, its replica lags. An
+	// async commit sends all commits at once, so a client that dies can leave any key locked.
+	primary := []byte(t.Primary)
+	async := slices.ContainsFunc(t.locks, func(l *report.LockReport) bool { return l.AsyncCommit })
+	if !async && tj.txns.evidence.state(primary, t.StartTS) == keyLocked &&
+		!tj.ends.isServing(tj.keys.pieceOf(primary)) {
+		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
+	}
+}
+
+// txnTimes has the start_ts and the commit_ts of a transaction.
+type txnTimes struct{ start, commit mvcc.TS }
+
+// noteLockOnlyCommits records the kept replicas that have a lock of t, and end before its commit.
+// They may lack other keys of the transaction.
+func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
+	oldest, newest := tj.txns.oldestLockOnlyCommit, tj.txns.newestLockOnly
+	for _, l := range t.locks {
+		x := tj.keys.pieceOf(l.Key)
+		if tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
+			tj.logEndTime(x) < commit {
+			oldest[x] = min(cmp.Or(oldest[x], commit), commit)
+			if commit > newest[x].commit {
+				newest[x] = txnTimes{t.StartTS, commit}
+			}
+			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
+		}
+	}
+}
+
+// addTear notes that a committed transaction lacks a raw user key in a piece.
+func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
+	txns.tears = append(txns.tears, tear{start, commit, key, x})
+	txns.addMissingWrite(x, key, commit)
+}
+
+// addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
+func (txns *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
+	txns.tableLacksWrite[pieceTable{x, tableOf(key)}] = true
+	txns.lags.add(x, commit)
+}
+
+// pieceTable names the keys of one table in one piece.
+type pieceTable struct {
+	piece *piece
+	table int64
+}
+
+// lags has, for some pieces, the time of the oldest write that their replica is known to lack.
+type lags map[*piece]mvcc.TS
+
+func (l lags) add(x *piece, written mvcc.TS) {
+	if x.hasReplica() {
+		l[x] = min(cmp.Or(l[x], mvcc.MaxTS), written)
+	}
+}

@@ -1,0 +1,235 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb/catalog"
+)
+
+// A record that no reader can reach is no loss. GC even leaves such records incomplete in healthy
+// stores, because it deletes long values before their versions. A store cannot tell that from
+// damage: it knows neither the safe point nor the entire schema. So this file takes two kinds of
+// gaps out of the reports:
+//   - A version that a newer one had replaced at the safe point.
+//   - Keys of a table that was dropped before the safe point. FLASHBACK TABLE cannot bring it back.
+//
+// Which safe point counts depends on the gap. A value that is missing from intact files is itself a
+// trace of GC (explainedByGCUntil). An unreadable block is none, so it needs a safe point that GC
+// has certainly reached (ReachedSafePoint).
+
+// withoutUnreachable returns the reports without the gaps that no reader can reach. dropped has the
+// keys of dropped tables, as a result of keyrange.Union.
+func withoutUnreachable(reports report.Input, opt plan.Options,
+	dropped []keyrange.Span) report.Input {
+	if !slices.ContainsFunc(reports.Stores, func(s *report.StoreReport) bool { return s.Damaged }) {
+		return reports
+	}
+	facts, _ := clusterinfo.New(reports, opt)
+	if facts == nil {
+		return reports
+	}
+	in := input{Info: facts, opt: opt}
+	firstRead := min(in.explainedByGCUntil(), in.lastTS())
+	isUnreachable := func(g replicastate.Gap) bool {
+		return g.ReplacedAt != 0 && g.ReplacedAt <= firstRead ||
+			keyrange.HasSpan(dropped, g.Start, g.End)
+	}
+	hasGaps := map[uint64]bool{} // by store
+	reports.Peers = slices.Clone(reports.Peers)
+	for i, p := range reports.Peers {
+		if p.Gaps != "" && !p.Mended {
+			reports.Peers[i] = withoutGaps(p, isUnreachable)
+		}
+		hasGaps[p.StoreID] = hasGaps[p.StoreID] || reports.Peers[i].Gaps != ""
+	}
+	reports.Stores = slices.Clone(reports.Stores)
+	for i, s := range reports.Stores {
+		if s.OnlyValuesMissing && !hasGaps[s.StoreID] && len(s.LostRecords) == 0 {
+			reports.Stores[i] = withoutDamage(*s)
+		}
+	}
+	return reports
+}
+
+// withoutGaps returns a copy of p without some of its gaps. If none is left, the copy is intact.
+func withoutGaps(p *report.PeerReport, drop func(replicastate.Gap) bool) *report.PeerReport {
+	q := copyPeer(p)
+	q.GapKeys = slices.DeleteFunc(slices.Clone(p.GapKeys), drop)
+	q.Damage = slices.DeleteFunc(slices.Clone(p.Damage),
+		func(d replicastate.Damage) bool { return drop(d.Gap) })
+	q.Restored = p.Restored || len(p.Damage) > 0 && len(q.Damage) == 0
+	if len(p.GapKeys) > 0 && len(q.GapKeys) == 0 { // no keys would mean any key
+		q.Gaps, q.Damage, q.Restored, q.Doubt = "", nil, false, nil
+	}
+	return q
+}
+
+// withoutDamage returns the report of a store in which GC has caused all that looks like damage.
+func withoutDamage(s report.StoreReport) *report.StoreReport {
+	s.Damaged = false
+	s.Problems = slices.DeleteFunc(slices.Clone(s.Problems), func(p problem.Record) bool {
+		return p.Name == new(problem.UnreadableKeys).Name()
+	})
+	return &s
+}
+
+// withCollectedValues returns the reports, in which the values that are missing from intact files
+// are only a possible loss if the last repair has rewound to a T that GC may have passed.
+//
+// Such a rewind makes garbage the newest version of its row. For example, a row has a Put at 10, a
+// Delete at 20 and a Put at 40. GC removes the Delete and the old value, but has yet to compact the
+// Put at 10. After a rewind to 30, that Put lacks its value, although the row did not exist at T.
+func withCollectedValues(reports report.Input) report.Input {
+	rewound := map[uint64]bool{}
+	for _, s := range reports.Stores {
+		if s.OnlyValuesMissing && s.Earlier != nil && s.Earlier.Collected {
+			rewound[s.StoreID] = true
+		}
+	}
+	if len(rewound) == 0 {
+		return reports
+	}
+	reports.Peers = slices.Clone(reports.Peers)
+	for i, p := range reports.Peers {
+		if !rewound[p.StoreID] || len(p.Damage) == 0 {
+			continue
+		}
+		q := copyPeer(p)
+		q.Damage = nil
+		for _, d := range p.Damage {
+			q.Damage = append(q.Damage, replicastate.Damage{Gap: d.Gap,
+				Cause: replicastate.LossCollected})
+		}
+		reports.Peers[i] = q
+	}
+	return reports
+}
+
+// explainedByGCUntil returns the time up to which GC explains records that are missing from intact
+// files. That is the highest safe point, if mysql.tidb has one. If not, collectedUntil may guess.
+func (in *input) explainedByGCUntil() mvcc.TS {
+	if in.HasSavedSafePoint() {
+		sp, _, _ := in.SafePoint()
+		return sp
+	}
+	return in.collectedUntil()
+}
+
+// gapTables has the ids of the tables in which the reports have gaps.
+type gapTables struct {
+	// unreadable has those with a gap on a store with damaged files, and lackingValues the others.
+	unreadable, lackingValues map[int64]bool
+}
+
+func findGapTables(reports report.Input) gapTables {
+	hasIntactFiles := map[uint64]bool{}
+	for _, s := range reports.Stores {
+		hasIntactFiles[s.StoreID] = s.OnlyValuesMissing
+	}
+	t := gapTables{map[int64]bool{}, map[int64]bool{}}
+	for _, p := range reports.Peers {
+		for _, g := range p.GapKeys {
+			switch id := keyrange.TableOf(g.Start); {
+			case id == 0: // keys outside of tables
+			case hasIntactFiles[p.StoreID]:
+				t.lackingValues[id] = true
+			default:
+				t.unreadable[id] = true
+			}
+		}
+	}
+	maps.DeleteFunc(t.lackingValues, func(id int64, _ bool) bool { return t.unreadable[id] })
+	return t
+}
+
+// findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
+// returns nil while the stores have yet to send the schema.
+func (rv *review) findDroppedWithGaps() []keyrange.Span {
+	if rv.reportsGaps {
+		rv.askSafePointForGarbage()
+	}
+	return keyrange.Union(slices.Concat(rv.findDropped(rv.gapTables.unreadable,
+		rv.ReachedSafePoint()),
+		rv.findDropped(rv.gapTables.lackingValues, rv.explainedByGCUntil())))
+}
+
+// findDroppedInLogs returns the keys of the dropped tables to which the raft logs write. GC does
+// not wait for a replica to apply its log. So a rewind can apply a commit whose value GC has
+// destroyed, although the store has reported no gap.
+func (rv *review) findDroppedInLogs() []keyrange.Span {
+	live := rv.schemas[rv.lastTS()].LiveTables()
+	if !rv.rewinds() || len(live) == 0 {
+		return nil
+	}
+	undefined := map[int64]bool{}
+	for _, a := range rv.reports.Activity {
+		for _, t := range a.Tables {
+			if _, isLive := live[t.Table]; !isLive && t.Table != 0 {
+				undefined[t.Table] = true
+			}
+		}
+	}
+	return rv.findDropped(undefined, rv.ReachedSafePoint())
+}
+
+// findDropped returns the keys of those of some tables that were dropped before a safe point.
+func (rv *review) findDropped(tables map[int64]bool, safePoint mvcc.TS) (dropped []keyrange.Span) {
+	// If GC may have passed T, the schema may lack a table that existed then.
+	if len(tables) == 0 || safePoint == 0 || rv.lastTS() < rv.collectedUntil() {
+		return nil
+	}
+	// A table can be created after the safe point, and RECOVER TABLE brings an old id back.
+	old, last := rv.askSchema(safePoint, answerOptional), rv.askSchema(rv.lastTS(), answerOptional)
+	live, answered := rv.askIDsInJobs()
+	if old == nil || last == nil || old.Partial || last.Partial || !answered {
+		return nil
+	}
+	live = append(live, last.DroppedAfter(safePoint)...)
+	for _, t := range slices.Concat(old.Tables, last.Tables) {
+		live = append(live, t.LiveIDs()...)
+	}
+	slices.Sort(live)
+	for id := range tables {
+		if _, isLive := slices.BinarySearch(live, id); !isLive && id <= old.NextGlobalID {
+			dropped = append(dropped, keyrange.TableSpan(id))
+		}
+	}
+	return keyrange.Union(dropped)
+}
+
+// askIDsInJobs returns the ids that the open DDL jobs mention. A job whose row is lost never runs.
+func (rv *review) askIDsInJobs() (ids []int64, answered bool) {
+	if len(rv.reports.Tables) == 0 {
+		return nil, true
+	}
+	var spans []keyrange.Span
+	for _, keys := range catalog.JobRanges() {
+		spans = append(spans, keyrange.SpanOfUserKeys(keys[0], keys[1]))
+	}
+	parts, _, answered := askKept(rv, report.AskSchema, spans, answerOptional, "the open DDL jobs",
+		func(rows report.KeptRows) report.SchemaQuery {
+			return report.SchemaQuery{At: rv.lastTS(), KeptRows: rows}
+		})
+	return report.JoinSchemas(parts).JobIDs, answered
+}
+
+// findRecoverable returns the ids of the dropped tables that GC has not reached. It asks for the
+// schema only if replicas differ. Otherwise it takes the one that an earlier step has read, if any.
+func (rv *review) findRecoverable() []int64 {
+	schema := rv.schemas[rv.lastTS()]
+	if len(rv.opt.Examination.Differences) > 0 {
+		schema = rv.askSchema(rv.lastTS(), answerOptional)
+	}
+	if stated, _, _ := rv.StatedSafePoint(); len(schema.DroppedAfter(stated)) > 0 {
+		rv.askSafePointForGarbage()
+	}
+	return schema.DroppedAfter(rv.explainedByGCUntil())
+}

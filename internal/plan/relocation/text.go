@@ -1,0 +1,119 @@
+package relocation
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+)
+
+// Runbook describes the restore of a copy.
+const Runbook = "docs/runbooks/restore.md"
+
+// Flag is the name of the flag with which the operator tells resume that the cluster is a copy.
+const Flag = "isolate"
+
+// String returns the word of --json.
+func (k Kind) String() string {
+	return map[Kind]string{Unknown: "unknown", Same: "unchanged", Moved: "moved"}[k]
+}
+
+// String returns the doubt as one sentence; "" if there is none.
+func (d Doubt) String() string {
+	name := d.Address[:max(0, strings.LastIndex(d.Address, ":"))]
+	var why string
+	switch d.Cause {
+	case NoAddress:
+		why = "the last addresses of the stores are not known"
+	case OtherPath:
+		why = "TiKV last ran at other paths"
+	case NameIsLoopback:
+		why = "the old host name " + name + " resolves to loopback, as it would on a clone"
+	case NameIsUnresolved:
+		why = "the old host name " + name + " does not resolve"
+	case StoresDisagree:
+		why = "some stores are in their old place, and others are not"
+	default:
+		return ""
+	}
+	return "cannot tell whether this cluster is a copy: " + why
+}
+
+// URLVariable stands for PD's client URL in a printed command, unless the cluster is known to be
+// at the recorded one. A shell refuses the command while the variable is unset.
+const URLVariable = `"${PD_URL:?}"`
+
+// SetURL is the instruction for URLVariable.
+const SetURL = "set PD_URL to the client URL of this cluster's PD"
+
+// URLArg returns PD's URL as a word of a command; URLVariable if url is "".
+func URLArg(url string) hint.Arg {
+	if url == "" {
+		return hint.Arg{Text: URLVariable}
+	}
+	return hint.Arg{Text: url, Kind: hint.Value}
+}
+
+// QuoteURL returns PD's URL and a path as one word of a shell. url is "" if it is not known.
+func QuoteURL(url, path string) string {
+	if url == "" && path != "" {
+		return URLVariable + hint.Quote(path)
+	}
+	return URLArg(url + path).String()
+}
+
+// TrustedURL returns the first of PD's recorded client URLs if the cluster is still there, and
+// otherwise "".
+func (f Status) TrustedURL(recorded ...string) string {
+	if f.Kind != Same || len(recorded) == 0 {
+		return ""
+	}
+	return recorded[0]
+}
+
+// Warnings returns the lines that must precede the start of any server; none unless it has moved.
+func (f Status) Warnings() []string {
+	if !f.HasMoved() {
+		return nil
+	}
+	var peers, feeds []string
+	for _, m := range f.members() {
+		peers = append(peers, m.PeerURLs...)
+		for _, feed := range m.Feeds {
+			feeds = append(feeds, feed.String())
+		}
+	}
+	claim := "This cluster has MOVED, or is a COPY"
+	if f.Basis == ByOperator {
+		claim = "Because of --" + Flag + ", resume treats this cluster as a COPY"
+	}
+	lines := []string{claim + ". If the original still runs, block the network between the two: " +
+		"they have the same ids"}
+	for _, list := range []struct {
+		title string
+		items []string
+	}{{"old addresses of the stores", f.OldStores()}, {"old addresses of PD", sortUsable(peers)},
+		{"inherited tasks", slices.Compact(slices.Sorted(slices.Values(feeds)))}} {
+		if len(list.items) > 0 {
+			lines = append(lines, list.title+": "+joinFirst(list.items))
+		}
+	}
+	return lines
+}
+
+// Warn puts the Warnings before a next step.
+func (f Status) Warn(next hint.Message) hint.Message {
+	for _, line := range slices.Backward(f.Warnings()) {
+		next = hint.Say("%s; %s", line, next)
+	}
+	return next
+}
+
+func joinFirst(items []string) string {
+	const most = 6
+	if len(items) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
+	}
+	return strings.Join(items, ", ")
+}

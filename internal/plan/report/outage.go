@@ -1,0 +1,85 @@
+package report
+
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Outage describes the stores before a repair, if some regions may be missing their last writes.
+// The recommendation for or against a rewind rests on these facts. For example:
+//
+//	11:00:00  Stopped     two of five stores fail, and some regions lose their quorum
+//	12:00:00  LastServed  the other regions have accepted commits until now
+type Outage struct {
+	// Unsynced is true for snapshots of different moments, and for a DR Auto-Sync site that was not
+	// in sync. A quorum then proves nothing.
+	Unsynced bool `json:"unsynced,omitempty"`
+	// LagIsProven is true if a transaction is partially committed, or a known write is missing.
+	LagIsProven bool `json:"lag_is_proven,omitempty"`
+
+	// Stopped is the last known write to a region without a quorum, or the last partially committed
+	// transaction if that is later. It is 0 if these regions show no recent write.
+	Stopped mvcc.TS `json:"stopped_ts,omitempty"`
+	// LastServed is the last commit of user data in a region with a quorum, among the commits that
+	// the offered rewinds would delete; 0: there is none.
+	LastServed mvcc.TS `json:"last_served_ts,omitempty"`
+	// Uncounted is true if a proven lag calls for a rewind, some regions have a quorum, and the
+	// stores have yet to count the commits that it would delete. LastServed then proves nothing.
+	Uncounted bool `json:"uncounted,omitempty"`
+	// Newest is the newest commit in any region.
+	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
+	// WorkedUntil is the last time at which the cluster is known to have worked. It is set if and
+	// only if lost stores may have had commits that no survivor has. If no such time is known, as
+	// with RawKV, it is 1, and WorkedUntilTime is empty.
+	WorkedUntil     mvcc.TS `json:"worked_until_ts,omitempty"`
+	WorkedUntilTime string  `json:"worked_until_time,omitempty"`
+
+	// ConsistentTS is the recovery point of --to-ts consistent; 0 if that rewinds nothing. If it is
+	// not recent, ShortTS may be a recent one that ignores the older signs of lag.
+	ConsistentTS mvcc.TS `json:"consistent_ts,omitempty"`
+	ShortTS      mvcc.TS `json:"short_rewind_ts,omitempty"`
+
+	// Partial has the start_ts of the transactions that are known to be partially committed.
+	Partial map[mvcc.TS]bool `json:"-"`
+	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
+	OnlyIndexesMissing map[mvcc.TS]bool `json:"-"`
+}
+
+// ShortRewind is the most that a recommendation deletes without a proof of lag.
+const ShortRewind = time.Minute
+
+func isLongAfter(later, earlier mvcc.TS) bool {
+	return later.Time().Sub(earlier.Time()) > ShortRewind
+}
+
+// IsRecent tells whether ts is at most ShortRewind before the newest commit.
+func (o *Outage) IsRecent(ts mvcc.TS) bool { return !isLongAfter(o.Newest, ts) }
+
+// KeptServing tells whether regions with a quorum committed user data long after the others had
+// stopped.
+func (o *Outage) KeptServing() bool { return isLongAfter(o.LastServed, o.Stopped) }
+
+// IsPartial tells whether the regions without a quorum stopped long before the rest of the cluster.
+// Unlike KeptServing, it also counts TiDB's own commits. o may be nil.
+func (o *Outage) IsPartial() bool { return o != nil && !o.Unsynced && !o.IsRecent(o.Stopped) }
+
+// IsTooLate tells whether a rewind to ts would only delete commits from after a partial outage.
+func (o *Outage) IsTooLate(ts mvcc.TS) bool { return o.IsPartial() && ts > o.Stopped }
+
+// PartialTxn is a transaction that has committed, although some of its keys are missing.
+type PartialTxn struct {
+	StartTS    mvcc.TS `json:"start_ts"`
+	CommitTS   mvcc.TS `json:"commit_ts"`
+	CommitTime string  `json:"commit_time"`
+	// Missing has the keys that locks and raft logs name, sorted. More can be missing.
+	Missing []MissingKey `json:"missing_keys"`
+}
+
+// MissingKey is a key of a PartialTxn.
+type MissingKey struct {
+	Table   string        `json:"table,omitempty"`
+	Key     raftstate.Key `json:"key"` // raw user key
+	Decoded mvcc.KeyInfo  `json:"key_decoded"`
+}

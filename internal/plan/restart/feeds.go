@@ -1,0 +1,367 @@
+package restart
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+)
+
+// A repair removes commits without writing a deletion. So a backup or a sink that has such a commit
+// keeps it, and no later increment reverts it. This file has the steps for the feeds (log backups
+// and changefeeds). They are paused before TiKV starts. When the cluster serves, the operator
+// copies the sinks, makes them equal to the cluster again, and only then resumes the changefeeds.
+
+const (
+	backupsRunbook = "docs/runbooks/backups.md"
+	sinksRunbook   = "docs/runbooks/sinks.md"
+)
+
+// feedSteps adds the steps of this file to a list.
+type feedSteps struct{ *stepBuilder }
+
+// feedFilter selects feeds.
+type feedFilter func(pdstate.Feed) bool
+
+func isOf(program pdstate.FeedProgram) feedFilter {
+	return func(f pdstate.Feed) bool { return f.Program == program }
+}
+
+func not(keep feedFilter) feedFilter { return func(f pdstate.Feed) bool { return !keep(f) } }
+
+func isChangefeed(f pdstate.Feed) bool { return f.Program != pdstate.BR }
+func wasRunning(f pdstate.Feed) bool   { return f.State == "" }
+
+// isHalted tells whether a feed does not run, but can be resumed. Such a feed blocks GC.
+func isHalted(f pdstate.Feed) bool { return f.State == "stopped" || f.State == "failed" }
+func hasEnded(f pdstate.Feed) bool { return !wasRunning(f) && !isHalted(f) }
+
+func selectFeeds(all []pdstate.Feed, filters ...feedFilter) []pdstate.Feed {
+	all = slices.Clone(all)
+	for _, keep := range filters {
+		all = slices.DeleteFunc(all, not(keep))
+	}
+	return all
+}
+
+// listFeeds returns the feeds in PD that pass all filters.
+func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.Feed {
+	if s.pd == nil {
+		return nil
+	}
+	return selectFeeds(s.pd.Feeds, filters...)
+}
+
+// listGoneFeeds returns the feeds that only the stopped PD has. The operator has removed them
+// since, or that PD is lost.
+func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.Feed) {
+	for _, old := range []*pdstate.ClusterState{s.input.PD, s.pdBeforeRecover} {
+		if old != nil {
+			gone = append(gone, selectFeeds(old.Feeds, filters...)...)
+		}
+	}
+	now := s.listFeeds()
+	return slices.DeleteFunc(gone,
+		func(f pdstate.Feed) bool { return hasEnded(f) || slices.ContainsFunc(now, f.Same) })
+}
+
+// mayLose tells whether the cluster may lack commits that a backup or a sink has.
+func (s feedSteps) mayLose() bool {
+	r := s.input.Repair
+	return s.input.MayLose || s.input.Loss.LosesCommits() ||
+		r != nil && (r.ToTime != "" || len(r.Tables) > 0)
+}
+
+// hasLostPD tells whether PD is a new one, without the feeds and checkpoints of the old one.
+func (s feedSteps) hasLostPD() bool {
+	if live := s.input.Live; live != nil {
+		return len(live.Stores) == 0
+	}
+	return s.route == PDRouteRecover
+}
+
+// addForFeeds adds a step for people with one command for each feed; nothing without feeds.
+func (s feedSteps) addForFeeds(step Step, feeds []pdstate.Feed, spell feedSpeller) {
+	if len(feeds) == 0 {
+		return
+	}
+	step.Kind, step.Feeds = KindAfter, feeds
+	for _, f := range feeds {
+		step.Commands = append(step.Commands, spell(f))
+	}
+	step.Warnings = append(step.Warnings, explainCommands(step.Commands)...)
+	s.add(step)
+}
+
+// addPauseFeeds adds the step that pauses the running feeds, if commits may be lost.
+func (s feedSteps) addPauseFeeds() {
+	feeds := s.listFeeds(wasRunning)
+	if !s.mayLose() || len(feeds) == 0 || s.input.isolatesStoppedPD() { // that pauses them, too
+		return
+	}
+	step := s.newPauseStep(feeds)
+	for _, program := range []pdstate.FeedProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
+		if slices.ContainsFunc(feeds, isOf(program)) {
+			step.Commands = append(step.Commands, s.spellPauseInPD(program))
+			step.Done = `the command prints "paused" for each changefeed`
+		}
+	}
+	// After the edit of one store, no step has stopped the clients.
+	if s.input.Repair == nil && slices.ContainsFunc(feeds, isOf(pdstate.TiCDC)) {
+		step.Warnings = []string{"stop TiCDC first: a running one may not notice the pause"}
+	}
+	s.add(step)
+}
+
+// newPauseStep returns the step that pauses feeds, with only the commands for log backups.
+func (s feedSteps) newPauseStep(feeds []pdstate.Feed) Step {
+	step := Step{Kind: KindStopFeeds, Feeds: feeds,
+		Why: "these tasks would continue without an error, on top of commits that the cluster " +
+			"no longer has"}
+	var names []string
+	if logs := selectFeeds(feeds, isOf(pdstate.BR)); len(logs) > 0 {
+		names = append(names, "the log backup "+joinNames(logs))
+		for _, f := range logs {
+			step.Commands = append(step.Commands, s.spellLogBackup("pause")(f))
+		}
+	}
+	if changefeeds := selectFeeds(feeds, isChangefeed); len(changefeeds) == 1 {
+		names = append(names, "the changefeed "+joinNames(changefeeds))
+	} else if len(changefeeds) > 1 {
+		names = append(names, "the changefeeds "+joinNames(changefeeds))
+	}
+	step.What = "Pause " + strings.Join(names, ", and ")
+	return step
+}
+
+// AfterOnlineRecovery returns the steps for backups and sinks that follow PD's online recovery. The
+// feeds are those of in.Live. It also reads in.URL, in.Tools and in.Loss. If a feed runs, the first
+// step is of KindStopFeeds, and is best done before the recovery.
+func AfterOnlineRecovery(in Input) []Step {
+	in.MayLose = true
+	s := feedSteps{newStepBuilder(in)}
+	s.clientsRun = true
+	if feeds := s.listFeeds(wasRunning); len(feeds) > 0 {
+		step := s.newPauseStep(feeds)
+		for _, f := range selectFeeds(feeds, isChangefeed) {
+			step.Commands = append(step.Commands, s.spellChangefeed("pause")(f))
+		}
+		step.Warnings = explainCommands(step.Commands)
+		s.add(step)
+	}
+	s.addBackupsAndSinks()
+	s.explainURL()
+	return s.steps
+}
+
+// addBackupsAndSinks adds the steps for a cluster that serves, after a loss, a move, or the loss of
+// PD. After any other repair, the feeds have just continued.
+func (s feedSteps) addBackupsAndSinks() {
+	s.addDeleteInheritedFeeds()
+	s.addCopySinks()
+	if s.mayLose() {
+		s.addNewFullBackup()
+	} else if s.input.Location.HasMoved() {
+		s.addContinueLogBackups()
+	}
+	if s.mayLose() || s.input.Location.HasMoved() {
+		s.addContinueChangefeeds()
+	}
+	s.addRecreateChangefeeds()
+	s.addDeleteOldSafePoints()
+}
+
+// mayHaveUnknownFeeds tells whether the cluster may have had feeds of which no record is left.
+func (s feedSteps) mayHaveUnknownFeeds() bool {
+	return !s.hasNoTiDB() && !s.pd.KnowsFeeds() && !s.input.PD.KnowsFeeds() &&
+		!s.pdBeforeRecover.KnowsFeeds()
+}
+
+// addCopySinks adds the step that must precede each step that changes a sink. A sink can be ahead
+// of its checkpoint, so the step names all changefeeds but those that had ended before the loss.
+func (s feedSteps) addCopySinks() {
+	feeds := s.listFeeds(isChangefeed, func(f pdstate.Feed) bool {
+		return !hasEnded(f) || s.input.Loss.Overlaps(f.Start, f.Checkpoint)
+	})
+	all := slices.Concat(feeds, s.listGoneFeeds(isChangefeed))
+	if !s.mayLose() || len(all) == 0 || s.hasDeletedNothing() {
+		return
+	}
+	s.add(Step{Kind: KindAfter, Feeds: feeds,
+		What: "Copy the sinks of " + joinNames(all) + " before you change them, and get the " +
+			"lost rows back: " + sinksRunbook,
+		Why: "a sink may have the only copy of commits that the cluster no longer has"})
+}
+
+// hasDeletedNothing tells that a rewind has found no commit to delete, and that nothing else is
+// lost. The sinks then still match the cluster, unless that was restored from a backup.
+func (s feedSteps) hasDeletedNothing() bool {
+	in := s.input
+	return in.Repair != nil && in.Repair.ToTime != "" && in.Loss != nil && in.Loss.IsEmpty() &&
+		len(in.Loss.Accepted) == 0 && !in.Location.HasMoved() && !s.hasLostPD()
+}
+
+// addNewFullBackup adds the steps that replace the backups from before the repair. The log backup
+// comes first: a restore needs its log from the moment of the full backup on.
+func (s feedSteps) addNewFullBackup() {
+	logs := s.listFeeds(isOf(pdstate.BR))
+	s.addForFeeds(Step{What: "Remove the paused log backup, and keep its files",
+		Why: "it blocks GC. If it continued, a restore would bring back commits that the " +
+			"cluster no longer has"}, logs, s.spellLogBackup("stop"))
+	if logs = append(logs, s.listGoneFeeds(isOf(pdstate.BR))...); len(logs) > 0 {
+		s.add(Step{Kind: KindAfter,
+			What: "Start the log backup " + joinNames(logs) + " again, into an empty folder"})
+	}
+	s.add(Step{Kind: KindAfter, What: "Take a new full backup",
+		Warnings: []string{"an incremental backup on top of one from before the repair " +
+			"restores wrong data"}})
+}
+
+// addContinueChangefeeds adds the steps for the paused changefeeds.
+func (s feedSteps) addContinueChangefeeds() {
+	feeds := s.listFeeds(isChangefeed, not(hasEnded))
+	if len(feeds) == 0 {
+		return
+	}
+	running := selectFeeds(feeds, wasRunning)
+	// A deployment has its own step for the start, before the steps with NeedsClients.
+	if !s.input.Tools.StartsClients && !s.clientsRun {
+		programs := string(feeds[0].Program)
+		if last := feeds[len(feeds)-1].Program; last != feeds[0].Program {
+			programs += " and " + string(last)
+		}
+		s.add(Step{Kind: KindAfter, Feeds: feeds, What: "Start " + programs + ", if it is stopped",
+			Why: "the changefeeds stay paused. They block GC until you resume or remove them"})
+	}
+	add := func(step Step, feeds []pdstate.Feed, spell feedSpeller) {
+		step.NeedsClients = true
+		if s.input.Location.HasMoved() {
+			step.What = "Only if the original is gone: " + strings.ToLower(step.What[:1]) +
+				step.What[1:]
+		}
+		s.addForFeeds(step, feeds, spell)
+	}
+	resume := s.spellChangefeed("resume --no-confirm")
+	if !s.mayLose() || s.hasDeletedNothing() {
+		add(Step{What: "Resume the changefeeds that were running", Warnings: []string{"if the " +
+			"stores come from an older backup, reload the sinks instead: " + backupsRunbook}},
+			running, resume)
+		running = nil
+	}
+	revertible := selectFeeds(running, s.canRevertSink)
+	add(Step{What: "Return each MySQL sink to the recovery point. It then needs no reload",
+		Why: "the deleted-rows file has all rows that the rewind has changed",
+		Warnings: []string{"if the script refuses, or " + sinksRunbook + " excludes your case, " +
+			"reload that sink instead: " + backupsRunbook}}, revertible, s.spellRevert)
+	add(Step{What: "Resume these changefeeds, each only if the script has returned its sink"},
+		revertible, resume)
+	stale := selectFeeds(running, not(s.canRevertSink))
+	add(Step{What: "Reload the sinks of these changefeeds from a new full copy. Then set COPY_TS " +
+		"to the timestamp of that copy, and resume them"},
+		selectFeeds(stale, s.canSetCheckpoint),
+		s.spellChangefeed(`resume --no-confirm --overwrite-checkpoint-ts "${COPY_TS:?}"`))
+	add(Step{What: "Note the settings of these changefeeds, and remove them. Then reload their " +
+		"sinks from a new full copy, and recreate them"},
+		selectFeeds(stale, not(s.canSetCheckpoint)), s.spellChangefeed("query"))
+	idle := Step{What: "Decide on the changefeeds that were already paused, or had failed",
+		Why: "they block GC until you resume or remove them"}
+	if s.mayLose() {
+		idle.Warnings = []string{"reload the sink before you resume one: " + backupsRunbook}
+	}
+	add(idle, selectFeeds(feeds, isHalted), s.spellChangefeed("query --simple"))
+}
+
+// canRevertSink tells whether the deleted-rows file can return the sink of a changefeed to T. A
+// cluster that has moved may come from a backup, and then lacks commits that no file has.
+func (s feedSteps) canRevertSink(f pdstate.Feed) bool {
+	in := s.input
+	return f.ToMySQL && in.Loss.IsPlainRewind() && in.Repair != nil &&
+		in.Repair.DeletedRows != "" && !in.Location.HasMoved()
+}
+
+func (s feedSteps) spellRevert(f pdstate.Feed) string {
+	return fmt.Sprintf("docs/runbooks/reenter.py %s --revert --host SINK-HOST --port PORT "+
+		"--user USER  # %s", hint.Quote(s.input.Repair.DeletedRows), f)
+}
+
+// canSetCheckpoint tells whether a changefeed can continue from a chosen timestamp.
+func (s feedSteps) canSetCheckpoint(f pdstate.Feed) bool {
+	return f.Program == pdstate.TiCDC && !pdstate.Before(s.pd.ClusterVersion, 6, 2)
+}
+
+// addRecreateChangefeeds adds the step for the changefeeds that PD no longer has.
+func (s feedSteps) addRecreateChangefeeds() {
+	gone := s.listGoneFeeds(isChangefeed)
+	step := Step{Kind: KindAfter, NeedsClients: true,
+		What: "Copy the sinks (" + sinksRunbook + "). Then start TiCDC, reload them from a new " +
+			"full copy, and recreate the changefeeds"}
+	switch unknown := s.mayHaveUnknownFeeds(); {
+	case s.hasLostPD() && (unknown || len(s.listGoneFeeds()) > 0):
+		step.What = "PD was lost, so all log backups and changefeeds have ended, and all sinks " +
+			"are stale. Start each log backup again. " + step.What
+	case !s.mayLose():
+		return
+	case unknown:
+		step.What = "PD is missing records. If other log backups or changefeeds ran, their sinks " +
+			"are stale. Start each log backup again. " + step.What
+	case len(gone) == 0:
+		return
+	}
+	if len(gone) > 0 {
+		step.What += ": " + joinNames(gone)
+	}
+	if s.input.Location.HasMoved() {
+		step.Warnings = []string{"skip this in a copy: the sinks belong to the original"}
+	}
+	s.add(step)
+}
+
+// WithPausedFeeds returns a step that follows resume, reduced to the feeds that a running PD still
+// has as resume has left them. isOpen is false if there are none, or if the safe point of the step
+// is gone. Any other step stays as it is.
+func (p Step) WithPausedFeeds(live *pdstate.ClusterState) (_ Step, isOpen bool) {
+	if p.SafePoint != "" {
+		return p, slices.Contains(live.CDCSafePoints, p.SafePoint)
+	}
+	if len(p.Feeds) == 0 {
+		return p, true
+	}
+	open := p
+	open.Feeds = nil
+	hasCommandPerFeed := len(p.Commands) == len(p.Feeds)
+	if hasCommandPerFeed {
+		open.Commands = nil
+	}
+	for i, f := range p.Feeds {
+		// A changefeed that has advanced was resumed, even if somebody has paused it again. But a
+		// TiCDC that ran during the pause can have saved one more checkpoint.
+		const lastWrite = 10_000 // ms
+		if slices.ContainsFunc(live.Feeds, func(now pdstate.Feed) bool {
+			hasAdvanced := isChangefeed(f) && f.Checkpoint != 0 &&
+				now.Checkpoint.Physical() > f.Checkpoint.Physical()+lastWrite
+			return now.Same(f) && isHalted(now) && !hasAdvanced
+		}) {
+			open.Feeds = append(open.Feeds, f)
+			if hasCommandPerFeed {
+				open.Commands = append(open.Commands, p.Commands[i])
+			}
+		}
+	}
+	return open, len(open.Feeds) > 0
+}
+
+// joinNames lists the first names of feeds, each once, and counts the others.
+func joinNames(feeds []pdstate.Feed) string {
+	const most = 8
+	var names []string
+	for _, f := range feeds {
+		names = append(names, fmt.Sprintf("%q", f.Name))
+	}
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

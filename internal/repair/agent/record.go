@@ -1,0 +1,115 @@
+package agent
+
+import (
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+)
+
+// This file chooses the content of the record that outlasts the undo files of a repair (see
+// journal.Tx.Reduce). It names the fields that stay, so that a new field cannot bring rows or
+// values into the record. The only keys that stay are bounds of regions, of gaps and of losses.
+
+// ShortenRecord returns the plan.json and the result.json for the record of a finished repair. p is
+// its plan, or nil for a command without one. loss is the summary for this store.
+func ShortenRecord(tx *journal.Tx, p *plan.Plan, loss *loss.Summary) (record, result any, _ error) {
+	var r struct {
+		backupRecord
+		Cluster *plan.Plan `json:"cluster_plan,omitempty"`
+	}
+	var res Result
+	if err := tx.Plan(&r.backupRecord); err != nil {
+		return nil, nil, err
+	}
+	if err := tx.Result(&res); err != nil {
+		return nil, nil, err
+	}
+	if v := r.Preview; v != nil {
+		r.Preview = &Result{StoreID: v.StoreID, PDDirs: v.PDDirs, RepairDirs: v.RepairDirs}
+	}
+	if p != nil {
+		r.Cluster = shortenPlan(p, r.StoreID, loss)
+	}
+	return &r, shortenResult(&res, loss), nil
+}
+
+// shortenPlan returns the facts of a plan that resume and later repairs of a store need. The result
+// is not Final, so apply refuses it.
+func shortenPlan(p *plan.Plan, store uint64, loss *loss.Summary) *plan.Plan {
+	short := &plan.Plan{Format: plan.PlanFormat, PlanID: p.PlanID, Tool: p.Tool, Made: p.Made,
+		ClusterID: p.ClusterID, ToTS: p.ToTS, ToTime: p.ToTime, Consistent: p.Consistent,
+		SafePoint: p.SafePoint, Alone: p.Alone, Mend: p.Mend, ByHand: p.ByHand, Forced: p.Forced,
+		FailedStores: p.FailedStores, LostNodes: p.LostNodes, LivingNodes: p.LivingNodes,
+		Summary: p.Summary, LossSummary: loss, Price: p.Price, DeletedRows: p.DeletedRows,
+		OpenJobs: p.OpenJobs, Counters: p.Counters, Floors: p.Floors, PD: p.PD,
+		AfterRepair: p.AfterRepair}
+	if p.Consistency != nil {
+		short.Consistency = new(*p.Consistency)
+		short.Consistency.Partial = nil
+	}
+	if l := p.Losses; l != nil {
+		short.Losses = &plan.Losses{Tables: l.Tables, CompleteTables: l.CompleteTables}
+		for _, r := range l.Ranges {
+			if r.Fate != plan.FateComplete {
+				short.Losses.Ranges = append(short.Losses.Ranges, r)
+			}
+		}
+	}
+	for _, s := range p.Stores {
+		actions := s.Actions
+		if s.StoreID != store { // one action shows that a store is not idle
+			actions = actions[:min(1, len(actions))]
+		}
+		s.Actions = nil
+		for _, a := range actions {
+			s.Actions = append(s.Actions, plan.Action{Kind: a.Kind, RegionID: a.RegionID})
+		}
+		short.Stores = append(short.Stores, s)
+	}
+	for _, r := range p.Regions { // resume compares their epochs with those in PD
+		if r.New.ID != 0 {
+			short.Regions = append(short.Regions, plan.RegionPlan{ID: r.ID, New: r.New})
+		}
+	}
+	short.Seal()
+	return short
+}
+
+func shortenResult(r *Result, loss *loss.Summary) *Result {
+	short := &Result{RepairID: r.RepairID, PlanID: r.PlanID, PlanHash: r.PlanHash,
+		Command: r.Command, ClusterID: r.ClusterID, StoreID: r.StoreID, Dir: r.Dir, State: r.State,
+		Before: r.Before, After: r.After, Started: r.Started, Ended: r.Ended,
+		Lines:    []RegionResult{},
+		Problems: []problem.Record{}, RepairDirs: r.RepairDirs, Hashes: r.Hashes, LossSummary: loss,
+		Counters: r.Counters, Kept: r.Kept, Unseen: r.Unseen, Gaps: r.Gaps,
+		Rewind: shortenRewind(r.Rewind), Totals: (*Totals)(shortenRewind((*Rewind)(r.Totals)))}
+	if r.Losses != nil {
+		short.Losses = &plan.Losses{Tables: r.Losses.Tables}
+	}
+	for _, l := range r.Lines {
+		if l.Replaced { // PD must remove this peer
+			short.Lines = append(short.Lines, RegionResult{Region: l.Region, Kind: l.Kind,
+				Replaced: true})
+		}
+	}
+	seen := map[string]bool{}
+	for _, p := range r.Problems { // their texts can quote values
+		if !seen[p.Name] {
+			seen[p.Name] = true
+			short.Problems = append(short.Problems, problem.Record{Name: p.Name,
+				Severity: p.Severity})
+		}
+	}
+	return short
+}
+
+func shortenRewind(w *Rewind) *Rewind {
+	if w == nil {
+		return nil
+	}
+	return &Rewind{RepairID: w.RepairID, PlanID: w.PlanID, State: w.State, ToTS: w.ToTS,
+		ToTime: w.ToTime, NewestCommitTS: w.NewestCommitTS, NewestCommitTime: w.NewestCommitTime,
+		VersionsRemoved: w.VersionsRemoved, RowsChanged: w.RowsChanged, RawRemoved: w.RawRemoved,
+		LocksRemoved: w.LocksRemoved, RegionsNeutralised: w.RegionsNeutralised}
+}

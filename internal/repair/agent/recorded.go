@@ -1,0 +1,192 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+)
+
+// The driver of a repair usually calls functions on each store through package rpc. Without ssh it
+// cannot, so the operator carries each call to the store in a file:
+//
+//	Pose         turns the call into a question of the plan file
+//	answerPosed  runs the call on the store, which has prepared its part of that plan
+//	ValueOf      takes the result out of the answer that the operator has brought back
+//
+// For example, a call of tsbounds.LookUp has the kind "history". The question has the fields
+// {"history": {"look_up": ARGUMENT}}, and the answer has {"history": RESULT}.
+
+// questionForm says how a call of package rpc is written in a plan file.
+type questionForm struct {
+	// name is the name of the call in package rpc. kind is its report.Question.Kind in the file.
+	// Two calls can share a kind, and then differ in path.
+	name, kind string
+	// path has the nested JSON fields that lead to the argument; nil: there is no argument.
+	path []string
+	// reason tells the operator why the plan asks.
+	reason string
+}
+
+const forGuard = "the replicas that stay must have the rows of those that the plan deletes"
+
+// releasedForms are the forms that released versions write and read, so they must not change. All
+// other calls use newForm.
+var releasedForms = []questionForm{
+	{losscheck.Digests.Name(), report.AskDigests, []string{"query"}, forGuard},
+	{losscheck.Rows.Name(), report.AskVersions, []string{"query"}, forGuard},
+	{tsbounds.TakeSurvey.Name(), report.AskHistory, []string{"history", "survey"},
+		"locks can show a partially committed transaction"},
+	{tsbounds.LookUp.Name(), report.AskHistory, []string{"history", "look_up"},
+		"locks can show a partially committed transaction"},
+	{MakePreview.Name(), report.AskPreview, nil, "the rewind deletes rows"},
+}
+
+func newForm(name string) questionForm {
+	return questionForm{name, name, []string{"argument"}, "the answer can change the plan"}
+}
+
+// formOf returns the form of the call with this name.
+func formOf(name string) questionForm {
+	for _, form := range releasedForms {
+		if form.name == name {
+			return form
+		}
+	}
+	return newForm(name)
+}
+
+// Poser turns the calls of the driver into questions of a plan file.
+type Poser struct {
+	Plan *plan.Plan
+
+	// rewindHash caches hashRewindInput(Plan).
+	rewindHash replicastate.Fingerprint
+	// straysQuestion is the guard's question about rows outside of live replicas. All stores get
+	// the same question, so Pose builds it once.
+	straysQuestion *report.Question
+}
+
+// Pose returns the question that stands for the call name(arg) on a store. The caller must fill in
+// q.Stores.
+func (p *Poser) Pose(store uint64, name string, arg any) (q report.Question, err error) {
+	if p.rewindHash == (replicastate.Fingerprint{}) {
+		if p.rewindHash, err = hashRewindInput(p.Plan); err != nil {
+			return q, err
+		}
+	}
+	if asksForStrays(arg) && p.straysQuestion != nil {
+		return *p.straysQuestion, nil
+	}
+	form := formOf(name)
+	id, err := p.hashQuestion(p.Plan.Store(store), form, arg)
+	if err != nil {
+		return q, err
+	}
+	q = report.Question{ID: fmt.Sprintf("%s-%s", form.kind, id), Kind: form.kind,
+		Reason: form.reason}
+	if q.Argument, err = json.Marshal(nest(form.path, arg)); err != nil {
+		return q, err
+	}
+	if asksForStrays(arg) {
+		p.straysQuestion = &q
+	}
+	return q, nil
+}
+
+// hashQuestion returns the hash in the id of a question. It covers arg, and those facts of the plan
+// that the answer depends on. Answers are found by that id. So if a new plan changes these facts,
+// the old answer no longer matches.
+//
+// The nesting of the lists is hashed too. With another nesting, existing answers would not match.
+func (p *Poser) hashQuestion(part *plan.StorePlan, form questionForm,
+	arg any) (replicastate.Fingerprint, error) {
+	_, fromGuard := arg.(report.RowQuery)
+	switch {
+	case asksForStrays(arg): // goes to all stores alike, so it depends on all parts
+		return fingerprint([]any{p.Plan.Stores, arg})
+	case fromGuard: // does not depend on the rewind
+		parts := []any{part}
+		return fingerprint([]any{parts, arg})
+	case form.path == nil: // has no argument
+		return fingerprint([]any{p.rewindHash, part})
+	default:
+		// The inner fields tell apart two calls of one kind, such as survey and look_up.
+		innerFields := form.path[1:]
+		return fingerprint([]any{p.rewindHash, part, nest(innerFields, arg)})
+	}
+}
+
+func asksForStrays(arg any) bool {
+	query, ok := arg.(report.RowQuery)
+	return ok && query.Strays
+}
+
+// nest wraps a value in JSON objects: the path a, b gives {"a": {"b": value}}.
+func nest(path []string, value any) any {
+	for _, name := range slices.Backward(path) {
+		value = map[string]any{name: value}
+	}
+	return value
+}
+
+// hashRewindInput returns a hash of all that a rewind takes from a plan besides the store's part.
+func hashRewindInput(p *plan.Plan) (replicastate.Fingerprint, error) {
+	facts := []any{p.ToTS, p.Txns, p.KnowsSafePoint() || p.Consistent}
+	for _, s := range p.Stores {
+		facts = append(facts, s.StoreID)
+	}
+	for _, r := range p.Regions {
+		facts = append(facts, r.ID, r.Decision, r.WinnerStore, r.Range.Start, r.Range.End)
+	}
+	return fingerprint(facts)
+}
+
+func fingerprint(facts []any) (replicastate.Fingerprint, error) {
+	b, err := json.Marshal(facts)
+	return replicastate.FingerprintOf(b), err
+}
+
+// ValueOf returns the answer to a question of Pose.
+func ValueOf(q report.Question, a *report.Answer) json.RawMessage {
+	object, _ := a.Value.(json.RawMessage)
+	if value, ok := field(object, q.Kind); ok {
+		return value
+	}
+	return json.RawMessage("null") // an empty list is left out
+}
+
+// field returns the value at a path in a JSON object.
+func field(value json.RawMessage, path ...string) (_ json.RawMessage, ok bool) {
+	for _, name := range path {
+		var fields map[string]json.RawMessage
+		if json.Unmarshal(value, &fields) != nil || fields[name] == nil {
+			return nil, false
+		}
+		value = fields[name]
+	}
+	return value, true
+}
+
+// answerPosed answers a question of Pose beside the data. It runs the call whose form has the kind
+// of q, and whose path exists in the argument of q.
+func answerPosed(ctx context.Context, local *rpc.Local, q report.Question) (json.RawMessage,
+	error) {
+	for _, f := range append(slices.Clip(releasedForms), newForm(q.Kind)) {
+		if arg, ok := field(q.Argument, f.path...); ok && f.kind == q.Kind {
+			value, err := local.Answer(ctx, f.name, arg)
+			if err != nil {
+				return nil, err
+			}
+			return json.Marshal(map[string]json.RawMessage{q.Kind: value})
+		}
+	}
+	return nil, rpc.ErrUnknown
+}

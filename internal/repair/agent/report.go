@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"context"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+)
+
+// The driver gets the planner's input with Report, from a store that it keeps open. A repair step
+// by step uses Collect instead, which opens the store itself.
+
+// Report writes the report of the store, or its answers to the planner.
+var Report = rpc.NewOutput("store/report", (*agent).writeReport)
+
+func (a *agent) writeReport(ctx context.Context, o collect.Options, out io.Writer) (rpc.Empty,
+	error) {
+	o.Logs = a.logs
+	return rpc.Empty{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
+}
+
+// chooseLogCache returns the cache of check, or else one for the opened store alone.
+func (a *agent) chooseLogCache() *collect.LogCache {
+	if a.host.Logs.IsEnabled() {
+		return a.host.Logs
+	}
+	own := new(collect.LogCache)
+	own.Enable(a.job.Memory)
+	return own
+}
+
+// summarizeLogs lets one pass over the long raft logs serve both the search for damage and the
+// report. It leaves out a store that shows damage: healing may change its logs.
+func (a *agent) summarizeLogs(ctx context.Context) error {
+	s := a.opened
+	if a.job.Reading != ReadAll || s.Layout.Tablets || s.Raft == nil || s.showsDamage() {
+		return nil
+	}
+	return a.logs.Fill(ctx, s.Store)
+}
+
+// writeReport calls collect.Collect, and tells it which damage the healing has found.
+func (s *openedStore) writeReport(ctx context.Context, out io.Writer,
+	o collect.Options) (err error) {
+	o.Harm = nil
+	if s.heal != nil {
+		o.Harm = s.heal.Harms // returns a region's losses from damaged files
+		o.OnlyValuesMissing = s.heal.OnlyValuesMissing()
+		if o.LostRecords, err = s.heal.LostRecords(); err != nil {
+			return err
+		}
+	}
+	return collect.Collect(ctx, s.Store, out, o)
+}

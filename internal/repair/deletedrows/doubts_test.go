@@ -1,0 +1,43 @@
+package deletedrows
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+)
+
+func TestDoubts(t *testing.T) {
+	plain := func() *plan.Plan {
+		return &plan.Plan{ToTS: 9, SafePoint: 5, Consistency: new(report.Consistency),
+			LossSummary: &loss.Summary{Deleted: &loss.Rewind{T: 9},
+				Accepted: []string{"most-rows-lost"}}}
+	}
+	exact := &Count{Exact: true}
+	if got := FindDoubts(plain(), exact, false); got != nil {
+		t.Errorf("a plain rewind has the doubts %v", got)
+	}
+	if got := FindDoubts(plain(), new(Count), true); !slices.Equal(got,
+		[]Doubt{Unlisted, ReplicasDiffer}) {
+		t.Errorf("an inexact count of different replicas has the doubts %v", got)
+	}
+	for i, c := range []struct {
+		want   Doubt
+		change func(*plan.Plan)
+	}{
+		{OtherLoss, func(p *plan.Plan) { p.Consistency.Outage = new(report.Outage) }},
+		{OtherLoss, func(p *plan.Plan) { p.LossSummary.Tables = make([]loss.Table, 1) }},
+		{OtherStores, func(p *plan.Plan) { p.Alone = true }},
+		{MaybeCollected, func(p *plan.Plan) { p.SafePoint = 0 }},
+		{MaybeCollected, func(p *plan.Plan) { p.SafePoint = 10 }},
+		{MaybeCollected, func(p *plan.Plan) { p.LossSummary.MayBeCollected = true }},
+	} {
+		p := plain()
+		c.change(p)
+		if got := FindDoubts(p, exact, false); !slices.Equal(got, []Doubt{c.want}) {
+			t.Errorf("case %d: %v, want %s", i, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package deletedrows
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Check fails if the file that the operator has named is in no usable directory. It is quick, so
+// that a repair can refuse before it reads the stores.
+func (o Options) Check() error {
+	if !o.IsDemanded() {
+		return nil
+	}
+	return checkDir(o.FS, o.FS.PathDir(o.File))
+}
+
+// CheckUnused fails if the file that the operator has named exists. It is for a cluster that still
+// serves, whose deleted rows cannot be those of an earlier run.
+func (o Options) CheckUnused() error {
+	if !o.IsDemanded() {
+		return nil
+	}
+	exists, err := fsys.Exists(o.FS, o.File)
+	if exists {
+		return refusePlace(o.File, "this file exists")
+	}
+	return err
+}
+
+// checkDir fails unless dir exists, and is outside of all data directories. People delete these,
+// or copy them to other hosts.
+func checkDir(fs fsys.FS, dir string) error {
+	if st, err := fs.Stat(dir); err != nil || !st.IsDir() {
+		return refusePlace(dir, "this directory does not exist, or cannot be used")
+	}
+	path, err := fsys.RealPath(fs, dir)
+	if err != nil {
+		return err
+	}
+	for ; path != fs.PathDir(path); path = fs.PathDir(path) {
+		if isDataDir(fs, path) {
+			return refusePlace(path, "this is a data directory")
+		}
+	}
+	return nil
+}
+
+// isDataDir tells whether dir is that of a store, of its raft log or its write-ahead logs, or of
+// PD. It need not belong to this repair.
+func isDataDir(fs fsys.FS, dir string) bool {
+	for _, mark := range []string{"db/CURRENT", "db/LOCK", "member/snap"} {
+		if _, err := fs.Stat(fs.PathJoin(dir, mark)); err == nil {
+			return true
+		}
+	}
+	names, _ := fs.List(dir) // a parent directory need not be readable
+	return slices.ContainsFunc(names, func(name string) bool {
+		// The engines number their logs with leading zeros, such as 000012.log.
+		kind := strings.TrimLeft(name, "0123456789")
+		return strings.HasPrefix(name, "0") && (kind == ".raftlog" || kind == ".log")
+	})
+}
+
+func refusePlace(path, reason string) error {
+	return &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: path,
+		Reason: reason, Advice: hint.Words("specify another file with --deleted-rows")}
+}
+
+// File is the receipt of one rewind, before it is written.
+//
+// No file is ever replaced. But the same rewind of the same stores gives the same bytes. So a run
+// that repeats a killed or an undone one takes over its file.
+type File struct {
+	Options
+	T mvcc.TS
+	// Write writes the content. It can be called several times.
+	Write func(io.Writer) error
+	// Size is Estimate.LeastBytes. Reserved has the bytes that the repair will write, by the
+	// path of each store.
+	Size     int64
+	Reserved map[string]int64
+
+	sum *xxh3.Uint128 // of the content; nil until it has been written once
+}
+
+// Choose returns the path that Save tries first, and whether an earlier run has written that file.
+// It writes nothing.
+func (f *File) Choose() (path string, isWritten bool, err error) {
+	path, err = f.tryPaths(func(_ string, hasContent bool) error {
+		isWritten = hasContent
+		return nil
+	})
+	return path, isWritten, err
+}
+
+// Save writes the file durably, reads it back, and returns its path.
+func (f *File) Save() (path string, err error) {
+	return f.tryPaths(func(path string, isWritten bool) error {
+		if isWritten { // the earlier run may have been killed before these steps
+			_ = f.FS.Remove(path + fsys.OutputSuffix)
+			return fsys.SyncDir(f.FS, f.FS.PathDir(path))
+		}
+		write := func(w io.Writer) error {
+			return f.writeTo(&spaceGuard{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
+		}
+		err := fsys.WriteNewOutput(earlySyncFS{f.FS}, progress.Unrefused(f.FS), path, write)
+		if err != nil {
+			return err
+		}
+		if same, err := f.isIn(path); err != nil || same {
+			return err
+		}
+		return errs.IO("read back", path, errors.New("the file differs from what was written"))
+	})
+}
+
+// tryPaths calls use for a path in one directory after the other, until it succeeds. isWritten says
+// that the path has the content already.
+func (f *File) tryPaths(use func(path string, isWritten bool) error) (string, error) {
+	dirs := f.Dirs
+	if f.IsDemanded() {
+		dirs = []string{f.FS.PathDir(f.File)}
+	}
+	var firstErr error
+	for _, dir := range dirs {
+		path, isWritten, err := f.findPath(dir)
+		if err == nil {
+			err = use(path, isWritten)
+		}
+		if err == nil || EndsRepair(err) {
+			return path, err
+		}
+		firstErr = cmp.Or(firstErr, err)
+	}
+	return "", cmp.Or(firstErr, errors.New("there is no current directory"))
+}
+
+// EndsRepair tells whether an error of a File is about more than that file.
+func EndsRepair(err error) bool {
+	return errs.IsInterrupted(err) || errors.Is(err, ErrViewChanged)
+}
+
+// findPath returns a path in dir that is free, or has the content already.
+func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
+	if err := checkDir(f.FS, dir); err != nil {
+		return "", false, err
+	}
+	path = cmp.Or(f.File, f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s.jsonl", f.T)))
+	for number := 2; ; number++ {
+		st, err := f.FS.Stat(path)
+		if errors.Is(err, os.ErrNotExist) {
+			return path, false, f.checkSpace(dir, f.Size)
+		} else if err != nil {
+			return "", false, errs.IO("stat", path, err)
+		}
+		if st.Mode().IsRegular() {
+			if same, err := f.isIn(path); same || err != nil {
+				return path, same, err
+			}
+		}
+		if f.IsDemanded() {
+			return "", false, refusePlace(path, "it exists, and has other content")
+		}
+		path = f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s-%d.jsonl", f.T, number))
+	}
+}
+
+// writeTo writes the content, and sets f.sum.
+func (f *File) writeTo(w io.Writer) error {
+	hash := xxh3.New()
+	// The hash comes first, because a vfs.File may change the bytes that it has written.
+	if err := f.Write(io.MultiWriter(hash, w)); err != nil {
+		return err
+	}
+	f.sum = new(hash.Sum128())
+	return nil
+}
+
+// isIn tells whether an existing file has the content.
+func (f *File) isIn(path string) (bool, error) {
+	if f.sum == nil {
+		if err := f.writeTo(io.Discard); err != nil {
+			return false, err
+		}
+	}
+	in, err := f.FS.Open(path)
+	if err != nil {
+		return false, errs.IO("open", path, err)
+	}
+	defer in.Close()
+	st, err := in.Stat()
+	if err != nil {
+		return false, errs.IO("stat", path, err)
+	}
+	defer progress.Begin(f.FS, "verifying the deleted-rows file").Reads(st.Size()).End()
+	hash := xxh3.New()
+	_, err = io.Copy(hash, bufio.NewReaderSize(in, 256<<10))
+	return hash.Sum128() == *f.sum, errs.IO("read", path, err)
+}

@@ -1,0 +1,155 @@
+// Package deletedrows counts the versions that a rewind deletes, and saves them in a file on the
+// control host, so that people can enter them again.
+//
+//	price.go      how many there are
+//	receipt.go    whether there is a file, and what the screens say of it
+//	estimate.go   how large it will be, and how long it will take
+//	file.go       where the file may be, and how it is written
+//	earlysync.go  how the disk is kept busy meanwhile
+//	space.go      how much of the disk it may take
+//	content.go    its lines, in order and on several threads
+//	line.go       the format of one line
+//	doubts.go     whether it has the entire loss
+package deletedrows
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+)
+
+// None is the value of --deleted-rows that asks for no file.
+const None = "none"
+
+// MaxPeriod is the longest rewind that saves any number of rows unasked. A longer one does so up to
+// MaxListed.
+const MaxPeriod = 10 * time.Minute
+
+// Options say where a receipt may be. The zero value saves none, for a command without receipts.
+type Options struct {
+	FS fsys.FS
+	// File is the value of --deleted-rows: an absolute path, None, or "" for the default.
+	File string
+	// Dirs are the directories for the default file, the preferred one first.
+	Dirs []string
+}
+
+// IsDemanded tells whether the operator has named a file. No rewind may then run without it.
+func (o Options) IsDemanded() bool { return o.File != "" && o.File != None }
+
+// Receipt says where the deleted rows are, or why they are not saved.
+type Receipt struct {
+	// File is "" if NotSaved is set. Saved is false until the file is complete.
+	File     string `json:"file,omitempty"`
+	Saved    bool   `json:"saved"`
+	NotSaved Reason `json:"not_saved,omitempty"`
+	// Error explains Failed, Missing and Damaged.
+	Error string `json:"error,omitempty"`
+	// Estimate is that of a file that is yet to be written, and else zero.
+	Estimate Estimate `json:"-"`
+}
+
+// Reason says why there is no file.
+type Reason string
+
+// The reasons.
+const (
+	Declined  Reason = "declined"
+	ByPlan    Reason = "plan-file"
+	Encrypted Reason = "encrypted"
+	TooLarge  Reason = "too-large"
+	Failed    Reason = "failed"
+	// Continued: an earlier run has begun the rewind without a file.
+	Continued Reason = "continued"
+	// Missing: the file of an earlier run was moved or deleted, or is on another machine.
+	Missing Reason = "missing"
+	// Damaged: the versions cannot be listed.
+	Damaged Reason = "damaged"
+)
+
+// Failure returns the receipt of a file that could not be made.
+func Failure(err error) *Receipt { return &Receipt{NotSaved: Failed, Error: err.Error()} }
+
+// Rewind has the facts that decide whether a rewind gets a file.
+type Rewind struct {
+	Period    time.Duration // from T to the newest commit
+	Encrypted bool          // any of the stores
+}
+
+// MaySave tells whether the rewind gets a file, at least if it deletes few rows.
+func (o Options) MaySave(r Rewind) bool {
+	return o.IsDemanded() || o.FS != nil && o.File == "" && !r.Encrypted
+}
+
+// SavesAnyNumber tells whether the rewind gets a file, however many rows it deletes.
+func (o Options) SavesAnyNumber(r Rewind) bool {
+	return o.IsDemanded() || o.MaySave(r) && r.Period <= MaxPeriod
+}
+
+// FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one.
+func (o Options) FindObstacle(c *Count, r Rewind) *Receipt {
+	switch {
+	case o.FS == nil:
+		return &Receipt{NotSaved: ByPlan}
+	case o.File == None:
+		return &Receipt{NotSaved: Declined}
+	case o.IsDemanded():
+		return nil
+	case c.Damage != nil:
+		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
+	case r.Encrypted: // the file is not
+		return &Receipt{NotSaved: Encrypted}
+	case c.Txns == nil && !o.SavesAnyNumber(r):
+		return &Receipt{NotSaved: TooLarge}
+	}
+	return nil
+}
+
+// Recall returns the receipt of a rewind that an earlier run has begun. saved is the file of that
+// run, or "". It fails if the operator names another file: the stores may lack the rows by now.
+func (o Options) Recall(saved string) (*Receipt, error) {
+	if o.IsDemanded() && o.File != saved {
+		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
+			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
+			Advice: hint.Words("omit --deleted-rows, or run undo first")}
+	}
+	if saved == "" {
+		return &Receipt{NotSaved: Continued}, nil
+	}
+	if o.FS != nil {
+		if _, err := o.FS.Stat(saved); err != nil {
+			return &Receipt{NotSaved: Missing,
+				Error: "the first run wrote " + saved + ", which is not on this machine"}, nil
+		}
+	}
+	return &Receipt{File: saved, Saved: true}, nil
+}
+
+// Why words NotSaved.
+func (r *Receipt) Why() string {
+	switch r.NotSaved {
+	case Declined:
+		return "the command has --deleted-rows none"
+	case ByPlan:
+		return "only recover and reset do that, without a plan file"
+	case Encrypted:
+		return "the stores are encrypted, and the file would not be"
+	case TooLarge:
+		return fmt.Sprintf("the rewind deletes more than %.0f minutes and %s records",
+			MaxPeriod.Minutes(), humanize.Number(MaxListed))
+	case Continued:
+		return "the first run of this repair wrote no file"
+	}
+	return r.Error
+}
+
+// NeedsFlag tells whether --deleted-rows FILE would save rows that the operator may miss.
+func (r *Receipt) NeedsFlag() bool {
+	return slices.Contains([]Reason{Encrypted, TooLarge, Failed, Continued, Missing}, r.NotSaved)
+}

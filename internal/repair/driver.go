@@ -1,0 +1,265 @@
+// Package repair drives the repair of a cluster. It runs on the control host, and knows the stores
+// only by their answers.
+//
+//	earlier.go  continue an interrupted run, or find that nothing is left to do
+//	open.go     open all stores; identify.go gives them lost records back
+//	examine.go  compare their replicas
+//	plan.go     collect the reports, and let the planner decide
+//	prepare.go  let each store plan its part; guard.go and loss.go judge what it deletes
+//	price.go    count the versions that a rewind deletes, and save them
+//	run.go      show, ask, fence, write, examine again, release
+//
+// recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
+// offline.go has stores that answer from files. Package agent answers beside the data, and package
+// backup takes a repair back.
+//
+// The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
+// meets damage, or a rewind finds rows that cannot be read and that another replica has.
+package repair
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// driver is one run of a command. It makes one attempt to plan, or rarely more: see planAll.
+type driver struct {
+	// options are the caller's options. The driver adds its own results, such as the consistent T,
+	// the examination and the replicas to avoid. So these reach the next attempt.
+	options ClusterOptions
+	// began is the start of the run.
+	began  time.Time
+	stores []*clusterStore // in the order of the command line
+	attempt
+
+	// summary is the preview for the operator. It is nil until show has run.
+	summary *Overview
+	// warnedOfMemory keeps a second attempt from repeating that warning.
+	warnedOfMemory bool
+}
+
+// attempt is the state of one pass from opening the stores to the preview. planAll clears it before
+// each pass.
+type attempt struct {
+	// mode says how the command behaves. runAttempt sets it before it opens the stores.
+	mode mode
+	// result is the result for the caller. The steps add to it, and finish completes it.
+	result *ClusterResult
+	// recalls are the region descriptors that restoreLostRecords has offered to stores which have
+	// lost their own. The plan keeps them, so that a run that continues it offers the same ones.
+	recalls []report.Recall
+	// droppedTails describe incomplete ends of files, which TiKV would drop, too. open collects
+	// them for the summary.
+	droppedTails []string
+	// schema is the SQL schema by which the examination before the repair has skipped dropped
+	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
+	schema compare.Schema
+	// equalReplicas are those in which that examination has found the same rows, by region id. The
+	// guard need not read them again.
+	equalReplicas map[uint64]plan.EqualReplicas
+	// reports are the input from which decide has made the plan; nil if this run has not made it.
+	reports *report.Input
+	// plan is the latest plan of decide, the given plan, or that of an earlier run. It is nil until
+	// there is one.
+	plan *plan.Plan
+	// members are the stores that have prepared their parts, in the order of the plan. They include
+	// stores that do not change. prepareMembers sets them.
+	members []*Participant
+	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
+	pdsWithMeta []rpc.Client
+	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
+	guardFinished bool
+	// receipt is the file for the rows that the rewind deletes; nil: they are not saved.
+	receipt *deletedrows.File
+}
+
+// clusterStore is a store with its latest answers. driver.close clears the answers.
+type clusterStore struct {
+	rpc.Client
+	// earlier is the run of the same command that the store remembers. findPlanToContinue sets it.
+	earlier agent.Earlier
+	// notStore is the error of openStore if the directory holds no store.
+	notStore error
+	// load is how much there is to read. openStore copies it out of Opened, because later answers
+	// lack it.
+	load agent.Load
+	// Opened is set by openStore. It is replaced when the store is identified, and when it is
+	// healed.
+	agent.Opened
+}
+
+func newDriver(stores []rpc.Client, o ClusterOptions) *driver {
+	if o.Say == nil {
+		o.Say = func(string, ...any) {}
+	}
+	if o.Step == nil {
+		o.Step = o.Say
+	}
+	d := &driver{options: o, began: time.Now()}
+	for _, s := range stores {
+		d.stores = append(d.stores, &clusterStore{Client: s})
+	}
+	return d
+}
+
+// Cluster repairs the stores of a cluster. It combines the commands `collect`, `plan`, `apply`,
+// `verify` and `release`. After a crash or a cut link, the same call continues, on any machine:
+// every store that it has begun to change has the plan in its backup.
+func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*ClusterResult, error) {
+	if err := o.DeletedRows.Check(); err != nil {
+		return nil, err
+	}
+	d := newDriver(stores, o)
+	defer d.close()
+	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
+		beforeFence: d.saveReceipt,
+		atOnce:      d.storesAtOnce(),
+		rehearses:   o.Rehearsal != nil,
+		Options:     agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
+	if o.Confirm != nil {
+		run.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
+	}
+	state, err := Run(ctx, run, d.planAll)
+	d.show()
+	d.finish(state)
+	err = d.explainStop(ctx, err)
+	if d.result.Plan == nil {
+		return nil, err
+	}
+	return d.result, err
+}
+
+// errAgain ends an attempt that has changed the options for the next one.
+var errAgain = errors.New("the repair begins again")
+
+// planAll is the Planner of a cluster. It makes another attempt, and opens the stores again, in
+// rare cases: after unexpected damage, or if a step returns errAgain.
+func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, error) {
+	asked := d.options.Plan
+	for {
+		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
+		run.Refused = nil
+		err := d.runAttempt(ctx, run)
+		metDamage := errors.Is(err, agent.ErrDamageMet) || errs.Unreadable(err)
+		if metDamage && d.mode.retriesOnDamage {
+			d.options.Say("a store is damaged: reading all files")
+			d.options.damageMet = err
+			d.options.Plan = asked // forget the results of the earlier attempts
+		} else if !errors.Is(err, errAgain) {
+			return d.members, err
+		}
+		d.close()
+	}
+}
+
+// runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
+// their parts. It publishes no change.
+func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
+	if d.plan, err = d.findPlanToContinue(ctx); err != nil {
+		return err
+	}
+	d.mode = modeOf(&d.options, d.plan)
+	if err := d.open(ctx); err != nil {
+		return err
+	}
+	if d.mode.planIsFixed {
+		if err := d.recallReceipt(); err != nil {
+			return err
+		}
+	} else {
+		if err := d.examineBeforePlan(ctx); err != nil {
+			return err
+		}
+		// Stop if the same command has finished before: a new plan would repeat its changes.
+		if err := d.detectFinishedRepair(ctx); err != nil {
+			return err
+		}
+		if d.result.DoneBefore {
+			return d.recallReceipt()
+		}
+		if err := d.makePlan(ctx); err != nil {
+			return err
+		}
+		if err := RefuseFutureT(d.plan.ToTS, d.options.Now, d.reports); err != nil {
+			return err
+		}
+	}
+	d.result.PlanID, d.result.Plan = d.plan.PlanID, d.plan
+	if r := d.options.Rehearsal; r != nil && r.OnlyPlan {
+		return nil
+	}
+	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
+		return err
+	}
+	if err := d.prepare(ctx, run); err != nil {
+		return err
+	}
+	return d.checkNoDamageMetLate(ctx)
+}
+
+// examineAndResetPD compares the repaired stores, and then sets PD's region-meta aside. Run calls
+// it when each store is verified, and before TiKV can start on any.
+func (d *driver) examineAndResetPD(ctx context.Context) error {
+	// If one store has no fence, an earlier run has done this. That store and PD may have been
+	// started since, so that only the other fences have to be removed.
+	if d.mode.isMend || slices.ContainsFunc(d.members, (*Participant).isReleased) {
+		return nil
+	}
+	if err := d.examineResult(ctx); err != nil {
+		return err
+	}
+	return d.setMetaAside(ctx)
+}
+
+// memoryPerStore is what a long step needs at least for the buffers of one store.
+const memoryPerStore = 64 << 20
+
+// storesAtOnce returns how many stores of a host fit into its threads and its memory, for a long
+// step.
+func (d *driver) storesAtOnce() int {
+	n := d.options.Threads
+	if d.options.Memory > 0 {
+		n = min(n, int(d.options.Memory/memoryPerStore))
+	}
+	return max(n, 1)
+}
+
+// store returns an opened store; nil if it was not given.
+func (d *driver) store(id uint64) *clusterStore {
+	for _, s := range d.stores {
+		if s.StoreID == id {
+			return s
+		}
+	}
+	return nil
+}
+
+// dirs returns the directories of the stores.
+func (d *driver) dirs() (dirs []string) {
+	for _, s := range d.stores {
+		dirs = append(dirs, s.Dir())
+	}
+	return dirs
+}
+
+// Local returns the stores in directories of this machine. It opens none.
+func Local(fs fsys.FS, dirs []string, so scan.Options) (stores []rpc.Client) {
+	for _, dir := range dirs {
+		at := rpc.NewLocal(dir)
+		agent.Attach(at, agent.Host{FS: fs, Scan: so})
+		stores = append(stores, at)
+	}
+	return stores
+}

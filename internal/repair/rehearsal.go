@@ -1,0 +1,65 @@
+package repair
+
+import (
+	"errors"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+)
+
+// Rehearsal has the options of a silent dry run. Before check suggests a repair command, it
+// rehearses that command, to learn whether and why the command would refuse. The run goes no
+// further than the preview. The stores reuse the results of check (scan.Pass), so they read less.
+type Rehearsal struct {
+	// Patience is the time limit for each step of the driver. If a step is estimated to take
+	// longer, the rehearsal ends with ErrTooLong before that step. If the plan exists by then,
+	// ClusterOptions.Show is still called with the plan.
+	Patience time.Duration
+	// OnlyPlan ends the rehearsal as soon as the plan exists. The stores then do not prepare their
+	// parts, and the guard reads no rows.
+	OnlyPlan bool
+	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
+	HasReadOldData bool
+}
+
+// ErrTooLong ends a rehearsal that would read for longer than its Patience.
+var ErrTooLong = errors.New("that would take too long")
+
+// limitRehearsal returns ErrTooLong if this is a rehearsal, and its next step would take too long.
+// bytes estimates how much that step reads of a store.
+func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
+	if d.options.Rehearsal == nil {
+		return nil
+	}
+	hosts := map[string][]agent.Load{}
+	for _, s := range d.stores {
+		hosts[s.Host()] = append(hosts[s.Host()],
+			agent.Load{All: bytes(s), Threads: s.load.Threads})
+	}
+	duration := ForecastOf(hosts).All
+	if duration > d.options.Rehearsal.Patience {
+		return ErrTooLong
+	}
+	return nil
+}
+
+// bytesToPlan estimates the bytes that a store reads for the search for damage, the examination,
+// and the preview of a rewind.
+func (d *driver) bytesToPlan(s *clusterStore) int64 {
+	// All and Quick are the bytes of a full and of a quick run. Passed are the bytes that check has
+	// read already.
+	if d.mode.reading == agent.ReadAll {
+		return s.load.All - s.load.Passed
+	}
+	return max(0, s.load.Quick-s.load.Passed)
+}
+
+// bytesToGuard estimates the bytes that the guard reads on a store: one replica of average size for
+// each action of the plan.
+func (d *driver) bytesToGuard(s *clusterStore) int64 {
+	part := d.plan.Store(s.StoreID)
+	if part == nil {
+		return 0
+	}
+	return s.load.OfReplicas(len(part.Actions))
+}

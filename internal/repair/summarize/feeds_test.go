@@ -1,0 +1,47 @@
+package summarize
+
+import (
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// The summary names a feed exactly if one moment is both copied and lost.
+func TestFeedMayHaveLostCommits(t *testing.T) {
+	const n = 5
+	for i := range mvcc.TS(n * n * n * n * n) {
+		f := pdstate.Feed{Start: i % n, Checkpoint: i / n % n}
+		since, until, rewound := i/n/n%n, i/n/n/n%n, i/n/n/n/n
+		if until != 0 && until <= since {
+			continue
+		}
+		s := &loss.Summary{Missing: loss.NewPeriod(since, until, false),
+			Deleted: Rewind(rewound, nil, 0)}
+		want := false
+		for ts := f.Start + 1; ts <= f.Checkpoint; ts++ {
+			want = want || ts > since && (until == 0 || ts <= until) || rewound != 0 && ts > rewound
+		}
+		s = AddFeeds(s, &pdstate.ClusterState{Feeds: []pdstate.Feed{f}})
+		if got := loss.Merge(s, s).Feeds; len(got) != replicastate.Btoi(want) {
+			t.Fatalf("%#v, period %d to %d, T %d: %v", f, since, until, rewound, got)
+		}
+	}
+}
+
+func TestRewindOfDDLIsNotPlain(t *testing.T) {
+	for i, p := range []*plan.Plan{{}, {JobsTakenBack: make([]tidb.Job, 1)},
+		{SchemaChanges: make([]report.SchemaChange, 1)}} {
+		p.ToTS, p.Price = at(1), &report.Price{Rows: 1}
+		s := New(p, Evidence{Rewound: []*rewrite.TableLoss{}})
+		if s.Deleted.OnlyRows != (i == 0) || Plan(p).Deleted.OnlyRows {
+			t.Errorf("plan %d: %+v", i, s.Deleted)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package undo
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+)
+
+// After an interrupted repair, status prints the command that continues it, such as "recover
+// --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
+// from the plan, and from the flags that the operator typed (Typed).
+//
+// The command is built in pieces, which joinCommandLine puts on one line:
+//
+//	hint.Say("`recover`")       one element, with "recover" in its field Command
+//	hint.Say("`--pd %D`", dir)  one element, with both words in Flags; %D is a directory
+
+// recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
+// decisions. With other decisions, the command would not count as the same repair. The result has
+// one element for each flag, and no directories: pass it to joinCommandLine.
+func (r *clusterRepair) recoverOrResetCommand() hint.Message {
+	// r.Plan is not a plan.Plan, but an extract of it (Decisions).
+	decisions, t := r.Plan, hint.Say("`recover`")
+	add := func(format string, args ...any) { t = append(t, hint.Say(format, args...)...) }
+	if strings.HasPrefix(r.RepairID, "reset-") {
+		t = hint.Say("`reset`")
+	}
+	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
+		add("`--raft-lost`")
+	}
+	if decisions.Quick { // without it, the command can meet damage that the plan does not know
+		add("`--quick`")
+	}
+	if len(decisions.Failed) > 0 {
+		add("`--failed-stores %s`", strings.ReplaceAll(humanize.IDs(decisions.Failed), " ", ""))
+	}
+	if decisions.Consistent {
+		add("`--to-ts consistent`")
+	} else if r.ToTS != 0 {
+		add("`--to-ts %s`", r.ToTS)
+	}
+	for _, h := range decisions.ByHand {
+		t = append(t, byHandFlag(h)...)
+	}
+	if len(decisions.Forced) > 0 {
+		add("`--force=%s`", strings.Join(decisions.Forced, ","))
+	}
+	return t
+}
+
+// byHandFlag returns the flag that repeats the operator's decision about one region.
+func byHandFlag(h plan.ByHand) hint.Message {
+	switch h.What {
+	case "winner":
+		return hint.Say("`--winner %d=%d`", h.Region, h.Store)
+	case "tombstone":
+		return hint.Say("`--tombstone %d@%d`", h.Region, h.Store)
+	}
+	return hint.Say("`--recreate %d`", h.Region)
+}
+
+// joinCommandLine joins the elements of t into one command line, and appends the directories of PD
+// and of the stores.
+func joinCommandLine(t hint.Message, pds, stores []string) hint.Message {
+	for _, dir := range pds {
+		t = append(t, hint.Say("`--pd %D`", dir)...)
+	}
+	var args []hint.Arg
+	for _, element := range t {
+		args = slices.Concat(args, element.Command, element.Flags)
+	}
+	for _, dir := range stores {
+		args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
+	}
+	return hint.Message{{Command: args}}
+}
+
+// The backups come from hosts that are not trusted, so status prints only the commands and flags
+// that are listed here. None of them runs another program, or answers a prompt.
+//
+// Each list of flags extends the one before it.
+var (
+	// storeFlags tell any command where the files of a store are, and how to read them.
+	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
+		"master-key-file", hint.SecretFlag, "memory", "threads"}
+	// applyFlags are those of the command apply.
+	applyFlags = slices.Concat(storeFlags, []string{"look-in"})
+	// clusterFlags are those of recover and reset, without the decisions that their plan has. The
+	// plan is more exact: a typed T or address can have another meaning later.
+	clusterFlags = slices.Concat(applyFlags,
+		[]string{"safe-point", "tiflash-stores", "alloc-id", "store-id", "cluster-id"})
+	// allFlags also has those of the oneStoreCommands.
+	allFlags = slices.Concat(clusterFlags, []string{"force", "pd", "raft-lost", "other-replicas",
+		"other-store", "key", "regions", "all", "keep-history", "from", "to-index", "peer"})
+
+	oneStoreCommands = []string{agent.CommandMend, "tombstone", "set-peers", "cut-tail",
+		"apply-tail"}
+)
+
+// Repeatable returns those flags of a command that its backup keeps. The result is not nil.
+func Repeatable(typed []hint.Flag) []hint.Flag {
+	return slices.DeleteFunc(append([]hint.Flag{}, typed...),
+		func(f hint.Flag) bool { return !slices.Contains(allFlags, f.Name) })
+}
+
+// withTypedFlags inserts the flags that the operator typed for the repair into the first command of
+// t. It takes only the flags in names.
+func (r *clusterRepair) withTypedFlags(names []string, t hint.Message) hint.Message {
+	// apply can run separately for each store, with paths that fit only that store.
+	if r.Command == agent.CommandApply && !r.hasSameFlagsEverywhere() {
+		return t
+	}
+	var flags []hint.Arg
+	for _, f := range r.Typed {
+		if slices.Contains(names, f.Name) {
+			flags = append(flags, f.Args()...)
+		}
+	}
+	const afterCommandName = 1
+	t[0].Command = slices.Insert(t[0].Command, afterCommandName, flags...)
+	return t
+}
+
+// hasSameFlagsEverywhere tells whether each directory has a journal of the repair, and all stores
+// have recorded the same flags.
+func (r *clusterRepair) hasSameFlagsEverywhere() bool {
+	differs := func(j dirJournal) bool { return j.isStore() && !slices.Equal(j.Typed, r.Typed) }
+	return !r.hasJournal(differs) && len(r.journals) >= len(r.dirs)
+}

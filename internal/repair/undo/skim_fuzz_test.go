@@ -1,0 +1,73 @@
+package undo
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+)
+
+func fileWith(t *testing.T, content string) fsys.FS {
+	fs := fsys.NewMem(vfs.NewMem())
+	if err := fsys.WriteFileSync(fs, "f", []byte(content), ""); err != nil {
+		t.Fatal(err)
+	}
+	return fs
+}
+
+func TestBadResults(t *testing.T) {
+	for _, c := range []struct{ content, want string }{
+		{"{\n\"store_id\": 1,\n\"problems\": [\n{},\n{x}]}", "line 5: invalid character 'x'"},
+		{"{\"store_id\": 1}\n}", "line 2: invalid character '}'"},
+		{"[{}]", "this is a list"},
+		{`{"problems":` + strings.Repeat("[", 20000), "exceeded max depth"},
+		{strings.Repeat("{}", maxResults+1), "more than 10000 results"},
+	} {
+		_, err := ReadResults(fileWith(t, c.content), "f", nil)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%.30q: %v, want %s", c.content, err, c.want)
+		}
+	}
+	long := fileWith(t, `{"state":"`+strings.Repeat("x", 2<<20)+`"}`)
+	for kind, want := range map[jsonFile]string{
+		{"result", 1 << 20, 4 << 20}: "at most 1 MiB",
+		{"result", 4 << 20, 1 << 20}: "a value has more than 1 MiB",
+	} {
+		err := skimFile(long, "f", kind,
+			func(s *skimmer) error { return s.decodeResult(new(agent.Result)) })
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: %v, want %s", kind, err, want)
+		}
+	}
+}
+
+// Any file is read or refused with a cause, and a result is read as encoding/json reads it.
+func FuzzSuppliedJSON(f *testing.F) {
+	f.Add(`{"store_id":4,"regions":[{}],"region_hashes":{"2":{"rows":1}}}`)
+	f.Add("\ufeff" + `{"format":2,"plan_id":"p","stores":[{"actions":[{},1]}],"hash":""}`)
+	f.Fuzz(func(t *testing.T, content string) {
+		fs := fileWith(t, content)
+		results, errResults := ReadResults(fs, "f", nil)
+		_, errPlan := agent.ReadPlan(fs, "f")
+		_, errOutline := ReadOutline(fs, "f")
+		for _, err := range []error{errResults, errPlan, errOutline} {
+			if err != nil && !errors.As(err, new(*errs.Error)) {
+				t.Errorf("an error without a class: %v", err)
+			}
+		}
+		var want agent.Result
+		if errResults != nil || json.Unmarshal([]byte(content), &want) != nil {
+			return
+		}
+		if len(results) != 1 || results[0].StoreID != want.StoreID ||
+			len(results[0].Hashes) != len(want.Hashes) {
+			t.Errorf("%+v, want %+v", results, want)
+		}
+	})
+}

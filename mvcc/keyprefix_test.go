@@ -1,0 +1,36 @@
+package mvcc
+
+import (
+	"reflect"
+	"testing"
+)
+
+// Each key follows each other one. The keys are all beginnings of some rows and index entries.
+func TestCacheAgreesWithDecoding(t *testing.T) {
+	const table, rest = "t\x80\x00\x00\x00\x00\x00\x00", "\x80\x00\x00\x00\x00\x00\x00\x01ab"
+	var keys [][]byte
+	for _, keyspace := range []string{"", "x\x00\x00\x01", "x\x00\x00\x02", "r\x00\x00\x01"} {
+		for _, middle := range []string{"a_r", "b_r", "a_i"} {
+			key := []byte(keyspace + table + middle + rest)
+			for n := range len(key) + 1 {
+				keys = append(keys, key[:n])
+			}
+		}
+	}
+	for _, first := range keys {
+		for _, second := range keys {
+			var c PrefixCache
+			c.Advance(first)
+			before := c.Info
+			changed := c.Advance(second)
+			want := DescribeUserKey(second)
+			if want.Kind == KeyRow && (want.Handle != nil) != (len(c.Handle(second)) == 8) {
+				t.Fatalf("%q after %q has the handle %q", second, first, c.Handle(second))
+			}
+			want.Handle, want.CommonHandle, want.IndexValues = nil, "", ""
+			if !reflect.DeepEqual(c.Info, want) || !changed && !reflect.DeepEqual(before, want) {
+				t.Fatalf("%q after %q: %+v", second, first, c.Info)
+			}
+		}
+	}
+}
