@@ -117,7 +117,7 @@ type Layout struct {
 const migratingMarker = "MIGRATING-RAFT"
 
 // Discover finds the parts of the data directory dir. The class of its error says why it failed:
-//   - ErrNotStore: dir is no TiKV data directory. It may be one of TiFlash, see ErrTiFlash.
+//   - ErrNotStore: dir is no TiKV data directory. It may be one of TiFlash, see errTiFlash.
 //   - ErrUnsupported: this tool does not support such a store (tablets, two raft data sets), or the
 //     master key of an encrypted store is not known.
 //   - ErrCorrupt: a needed part is missing.

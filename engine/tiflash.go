@@ -23,13 +23,13 @@ import (
 // Sources: pingcap/tiflash dbms/src/Server/Server.cpp and StorageConfigParser.cpp;
 // pingcap/tidb-engine-ext proxy_components/proxy_server/src/setup.rs and run.rs.
 
-// ErrTiFlash is the reason why a directory of TiFlash is refused.
-var ErrTiFlash = errors.New("this directory belongs to TiFlash, whose rows tikv-repair cannot read")
+// errTiFlash is the reason why a directory of TiFlash is refused.
+var errTiFlash = errors.New("this directory belongs to TiFlash, whose rows tikv-repair cannot read")
 
 // TiFlashError refuses a directory of TiFlash. sign says how it was recognised.
 func TiFlashError(dir, sign string) error {
 	return &errs.Error{Class: errs.ErrNotStore, Op: "open store", Path: dir,
-		Err: fmt.Errorf("%w (%s)", ErrTiFlash, sign),
+		Err: fmt.Errorf("%w (%s)", errTiFlash, sign),
 		Advice: hint.Say("leave it out: TiFlash copies its rows from TiKV. If TiFlash does not " +
 			"start, remove its store from PD, and start it on empty directories")}
 }

@@ -118,7 +118,7 @@ type NodeChange struct {
 // Epoch is the region epoch in the command's header; ok is false for an entry without a command.
 func (c Command) Epoch() (e Epoch, ok bool) { return c.Header.Epoch, c.HasHeader }
 
-// Decode interprets an entry's data. Errors are of class ErrCorrupt: TiKV panics on such an entry
+// Decode interprets an entry's data. Errors are of class errCorrupt: TiKV panics on such an entry
 // when it applies it, unless it is a newer TiKV that knows a type which we do not (ErrUnknownType).
 // A command that decodes may still be unknown: see Understood.
 func Decode(e Entry) (Command, error) {

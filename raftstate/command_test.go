@@ -40,7 +40,7 @@ func TestParseEntry(t *testing.T) {
 	}
 	for _, bad := range []string{"\x10", "\x22\x05abc", "\x20\x01", "\x12\x00", "\x00\x00",
 		"\x15\x00\x00\x00\x00"} {
-		if _, err := ParseEntry([]byte(bad)); !errors.Is(err, ErrCorrupt) {
+		if _, err := ParseEntry([]byte(bad)); !errors.Is(err, errCorrupt) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}
@@ -181,7 +181,7 @@ func TestDecodeAdmin(t *testing.T) {
 	}
 	for _, e := range []Entry{{Data: []byte("\x0a\xff")}, {Type: 9},
 		{Type: EntryConfChange, Data: []byte{0xFF}}, {Data: []byte("\x1a\x00")}} {
-		if _, err := Decode(e); !errors.Is(err, ErrCorrupt) {
+		if _, err := Decode(e); !errors.Is(err, errCorrupt) {
 			t.Errorf("%+v: %v", e, err)
 		}
 	}
@@ -212,7 +212,7 @@ func TestSimpleWrite(t *testing.T) {
 		if err != nil || len(c.Requests) != 1 || string(c.Requests[0].Value) != v {
 			t.Fatalf("length %d: %v", n, err)
 		}
-		if _, err := Decode(Entry{Data: b[:len(b)-1]}); !errors.Is(err, ErrCorrupt) {
+		if _, err := Decode(Entry{Data: b[:len(b)-1]}); !errors.Is(err, errCorrupt) {
 			t.Errorf("length %d, cut: %v", n, err)
 		}
 	}
@@ -241,11 +241,11 @@ func TestSimpleWrite(t *testing.T) {
 	for _, bad := range []string{"\x09", "\x00\x04", "\x00\x01\xfc", "\x03\xfb\xff\xff\xff\xff",
 		"\x02\x01\x00\x00"} {
 		if _, err := Decode(Entry{Data: append(append([]byte{}, start...), bad...)}); !errors.Is(
-			err, ErrCorrupt) {
+			err, errCorrupt) {
 			t.Errorf("%q: %v", bad, err)
 		}
 	}
-	if _, err := Decode(Entry{Data: []byte{0}}); !errors.Is(err, ErrCorrupt) {
+	if _, err := Decode(Entry{Data: []byte{0}}); !errors.Is(err, errCorrupt) {
 		t.Errorf("no header: %v", err)
 	}
 }
@@ -256,7 +256,7 @@ func TestStoreIdent(t *testing.T) {
 		s.APIVersion.String() != "V2" {
 		t.Errorf("%+v %v", s, err)
 	}
-	if _, err := ParseStoreIdent([]byte{0x08}); !errors.Is(err, ErrCorrupt) {
+	if _, err := ParseStoreIdent([]byte{0x08}); !errors.Is(err, errCorrupt) {
 		t.Errorf("%v", err)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"fmt"
 )
 
-// ErrCorrupt is the class of every decoding error of this package.
-var ErrCorrupt = errors.New("record does not decode")
+// errCorrupt is the class of every decoding error of this package.
+var errCorrupt = errors.New("record does not decode")
 
 // ErrUnknownType is the cause of a DecodeError if a type has a value that this package does not
 // know. The record may be damaged, or from a newer TiKV.
@@ -41,12 +41,12 @@ func (e *DecodeError) Error() string {
 	return s
 }
 
-// Unwrap lets errors.Is find ErrCorrupt and the cause.
+// Unwrap lets errors.Is find errCorrupt and the cause.
 func (e *DecodeError) Unwrap() []error {
 	if e.Err == nil {
-		return []error{ErrCorrupt}
+		return []error{errCorrupt}
 	}
-	return []error{ErrCorrupt, e.Err}
+	return []error{errCorrupt, e.Err}
 }
 
 func corruptf(what, format string, args ...any) error {

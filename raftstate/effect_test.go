@@ -170,7 +170,7 @@ func TestWhatHasNoRowMayChangeAnything(t *testing.T) {
 		}
 	}
 	for _, e := range []Entry{{Type: 3}, {Data: []byte{simpleWriteMagic, 0, 4}}} {
-		if _, err := Decode(e); !errors.Is(err, ErrUnknownType) || !errors.Is(err, ErrCorrupt) {
+		if _, err := Decode(e); !errors.Is(err, ErrUnknownType) || !errors.Is(err, errCorrupt) {
 			t.Errorf("%+v: %v", e, err)
 		}
 	}

@@ -60,7 +60,7 @@ func EmptyEntry(index, term uint64) []byte {
 }
 
 // ParseEntry decodes an entry without copying: Data, Context and Raw are parts of b. Errors are of
-// class ErrCorrupt.
+// class errCorrupt.
 func ParseEntry(b []byte) (Entry, error) {
 	e := Entry{Raw: b}
 	rest := b

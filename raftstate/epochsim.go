@@ -13,8 +13,8 @@ type EpochSim struct {
 	follower Follower
 }
 
-// NewEpochSim starts from the region record s. Pass the zero value if there is no record.
-func NewEpochSim(s RegionLocalState) *EpochSim {
+// newEpochSim starts from the region record s. Pass the zero value if there is no record.
+func newEpochSim(s RegionLocalState) *EpochSim {
 	const applied = 0 // EpochSim does not look for missing entries, so it needs no index
 	return &EpochSim{Epoch: s.Region.Epoch, follower: *NewFollower(s, applied)}
 }

@@ -120,7 +120,7 @@ func TestEpochSim(t *testing.T) {
 	} {
 		story := &tailStory{t: t}
 		c.tell(story)
-		sim := NewEpochSim(RegionLocalState{
+		sim := newEpochSim(RegionLocalState{
 			Region: Region{ID: 2, Epoch: Epoch{ConfVer: 5, Version: 20},
 				Peers: []Peer{{ID: 1, StoreID: 1}, {ID: 2, StoreID: 2},
 					{ID: 3, StoreID: 3}}}})

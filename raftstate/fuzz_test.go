@@ -15,7 +15,7 @@ func FuzzParseEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := ParseEntry(b)
 		if err != nil {
-			if !errors.Is(err, ErrCorrupt) {
+			if !errors.Is(err, errCorrupt) {
 				t.Fatal(err)
 			}
 			return
@@ -40,7 +40,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(int32(2), []byte("\x1a\x04\x0a\x02\x08\x02"))
 	f.Fuzz(func(t *testing.T, typ int32, data []byte) {
 		c, err := Decode(Entry{Type: EntryType(typ), Data: data})
-		if err != nil && !errors.Is(err, ErrCorrupt) {
+		if err != nil && !errors.Is(err, errCorrupt) {
 			t.Fatal(err)
 		}
 		if err == nil && c.Kind == CommandAdmin && c.Admin == nil {
@@ -83,7 +83,7 @@ func FuzzStates(f *testing.F) {
 		_, err4 := ParseStoreIdent(b)
 		_, err5 := ParseRegion(b)
 		for _, err := range []error{err1, err2, err3, err4, err5} {
-			if err != nil && !errors.Is(err, ErrCorrupt) {
+			if err != nil && !errors.Is(err, errCorrupt) {
 				t.Fatal(err)
 			}
 		}

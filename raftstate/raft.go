@@ -35,7 +35,7 @@ type StoreIdent struct {
 	Raw        []byte     `json:"-"`
 }
 
-// ParseStoreIdent decodes a StoreIdent. Errors are of class ErrCorrupt.
+// ParseStoreIdent decodes a StoreIdent. Errors are of class errCorrupt.
 func ParseStoreIdent(b []byte) (StoreIdent, error) {
 	var m raft_serverpb.StoreIdent
 	if err := m.Unmarshal(b); err != nil {
@@ -72,7 +72,7 @@ type RaftLocalState struct {
 	Raw       []byte    `json:"-"`
 }
 
-// ParseRaftLocalState decodes a RaftLocalState. Errors are of class ErrCorrupt.
+// ParseRaftLocalState decodes a RaftLocalState. Errors are of class errCorrupt.
 func ParseRaftLocalState(b []byte) (RaftLocalState, error) {
 	var m raft_serverpb.RaftLocalState
 	if err := m.Unmarshal(b); err != nil {
@@ -111,7 +111,7 @@ type RaftApplyState struct {
 	Raw             []byte         `json:"-"`
 }
 
-// ParseRaftApplyState decodes a RaftApplyState. Errors are of class ErrCorrupt.
+// ParseRaftApplyState decodes a RaftApplyState. Errors are of class errCorrupt.
 func ParseRaftApplyState(b []byte) (RaftApplyState, error) {
 	var m raft_serverpb.RaftApplyState
 	if err := m.Unmarshal(b); err != nil {

@@ -133,7 +133,7 @@ type RegionLocalState struct {
 	Raw            []byte // the record's bytes; every rewrite starts from them
 }
 
-// ParseRegionLocalState decodes a RegionLocalState. Errors are of class ErrCorrupt. The result does
+// ParseRegionLocalState decodes a RegionLocalState. Errors are of class errCorrupt. The result does
 // not share b.
 func ParseRegionLocalState(b []byte) (RegionLocalState, error) {
 	var m raft_serverpb.RegionLocalState

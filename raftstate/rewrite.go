@@ -16,7 +16,7 @@ import (
 //	                  3 merge_state
 //
 // Source: pingcap/kvproto proto/metapb.proto, proto/raft_serverpb.proto. Errors are of class
-// ErrCorrupt.
+// errCorrupt.
 func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) (RegionLocalState,
 	error) {
 	const what = "RegionLocalState"

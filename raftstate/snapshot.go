@@ -71,7 +71,7 @@ type SnapshotMeta struct {
 	Raw             []byte         `json:"-"` // the message's bytes, unknown fields included
 }
 
-// ParseSnapshotMeta decodes a SnapshotMeta. Errors are of class ErrCorrupt. As in TiKV, a wrong
+// ParseSnapshotMeta decodes a SnapshotMeta. Errors are of class errCorrupt. As in TiKV, a wrong
 // number or order of column families is an error. The result does not share b.
 func ParseSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	var m raft_serverpb.SnapshotMeta

@@ -107,7 +107,7 @@ func TestParseSnapshotMeta(t *testing.T) {
 		"a fourth family": append(bytes.Clone(whole), cfFile("raft", 0, 0)...),
 		"a family again":  append(bytes.Clone(whole), cfFile("default", 0, 0)...),
 	} {
-		if m, err := ParseSnapshotMeta(b); !errors.Is(err, ErrCorrupt) {
+		if m, err := ParseSnapshotMeta(b); !errors.Is(err, errCorrupt) {
 			t.Errorf("%s: %+v, %v", name, m, err)
 		}
 	}
@@ -192,7 +192,7 @@ func FuzzSnapshotMeta(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := ParseSnapshotMeta(b)
 		if err != nil {
-			if !errors.Is(err, ErrCorrupt) {
+			if !errors.Is(err, errCorrupt) {
 				t.Fatal(err)
 			}
 			return

@@ -49,7 +49,7 @@ const allFamilies = 3
 // TabletIdentKey is the key of StoreIdent in group 0 of raft-engine.
 const TabletIdentKey = "\x01"
 
-// Add takes one record. It ignores keys of other forms. Errors are of class ErrCorrupt.
+// Add takes one record. It ignores keys of other forms. Errors are of class errCorrupt.
 func (t *TabletRecords) Add(key string, value []byte) error {
 	// The first byte is the kind of the record, and the last 8 are an index: see TabletRecords.
 	if len(key) < 9 {

@@ -11,7 +11,7 @@ import (
 // this tool survive. They then parse the new bytes, to verify the patch. A record without Raw is
 // encoded from scratch.
 //
-// The Go fields of the record must still agree with Raw. Otherwise the error has class ErrCorrupt.
+// The Go fields of the record must still agree with Raw. Otherwise the error has class errCorrupt.
 
 // field is the path of a varint field in a message, and its new value.
 type field struct {

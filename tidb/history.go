@@ -68,11 +68,11 @@ func ParseFinishedJob(value []byte) (*FinishedJob, error) {
 		Backfills: slices.Contains(backfillTypes, x.Type)}
 	switch x.Type {
 	case tableAttributes, partitionAttributes:
-		after, err := ParseTable(x.Binlog.TableInfo)
+		after, err := parseTable(x.Binlog.TableInfo)
 		job.Attributes = parseAttributes(x.Query, after, x.Type == partitionAttributes)
 		return job, err
 	case truncateTable, partitionBy, removePartitioning:
-		after, err := ParseTable(x.Binlog.TableInfo)
+		after, err := parseTable(x.Binlog.TableInfo)
 		job.NewTableID = after.ID
 		return job, err
 	}

@@ -117,9 +117,9 @@ func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 	return t, Database{ID: x.SchemaID, Name: x.SchemaName}, nil
 }
 
-// ParseTable reads the value of a TableKey.
+// parseTable reads the value of a TableKey.
 // Source: pingcap/tidb v8.5 pkg/meta/model/table.go.
-func ParseTable(value []byte) (Table, error) {
+func parseTable(value []byte) (Table, error) {
 	var x struct {
 		ID        int64 `json:"id"`
 		Name      name  `json:"name"`

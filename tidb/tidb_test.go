@@ -92,7 +92,7 @@ func TestSchema(t *testing.T) {
 		{31, "range_part_t", []Partition{{32, "p0"}, {33, "p1"}}, nil},
 		{77, "", []Partition{{78, "p0"}, {79, "p1"}}, nil},
 	} {
-		if got, err := ParseTable(all[i+1]); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := parseTable(all[i+1]); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v; expected %+v", got, err, want)
 		}
 	}
@@ -101,12 +101,12 @@ func TestSchema(t *testing.T) {
 		`{"id":5,"name":"Plain","partition":{"definitions":[{"id":6,"name":"p"}]}}`: {
 			ID: 5, Name: "Plain"},
 	} {
-		if got, err := ParseTable([]byte(text)); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := parseTable([]byte(text)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
 	}
 	for _, bad := range []string{"", "{", "[]", `{"id":"x"}`, `{"name":5}`} {
-		if got, err := ParseTable([]byte(bad)); err == nil {
+		if got, err := parseTable([]byte(bad)); err == nil {
 			t.Errorf("%q: %+v", bad, got)
 		}
 	}
@@ -128,7 +128,7 @@ func FuzzSchema(f *testing.F) {
 		if _, _, ok := TableKey(key); ok && !within(key, TableRange) {
 			t.Errorf("%X: a table outside of the range", key)
 		}
-		if table, err := ParseTable(value); err != nil && (table.ID != 0 || table.Name != "") {
+		if table, err := parseTable(value); err != nil && (table.ID != 0 || table.Name != "") {
 			t.Errorf("%+v in spite of %v", table, err)
 		}
 		if db, err := ParseDatabase(value); err != nil && db != (Database{}) {

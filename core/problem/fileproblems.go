@@ -41,7 +41,7 @@ func (*UnlistedSST) Name() string       { return "unlisted-sst" }
 func (*UnlistedSST) Severity() Severity { return Error }
 func (p *UnlistedSST) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
-// Restores tells whether a problem is about data that mend and recover bring back completely.
-func Restores(name string) bool {
+// restores tells whether a problem is about data that mend and recover bring back completely.
+func restores(name string) bool {
 	return name == (*FoundFile)(nil).Name() || name == (*UnlistedSST)(nil).Name()
 }

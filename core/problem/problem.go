@@ -58,8 +58,8 @@ type Problem interface {
 	Severity() Severity // decides whether writing is refused
 }
 
-// Forceable reports whether --force=<name> may accept a problem.
-func Forceable(p Problem) bool { return p.Severity() != Fatal }
+// forceable reports whether --force=<name> may accept a problem.
+func forceable(p Problem) bool { return p.Severity() != Fatal }
 
 // Blocks reports whether a problem refuses writing, given the names that the operator accepted.
 func Blocks(p Problem, forced map[string]bool) bool {
@@ -149,7 +149,7 @@ func Describe(ps []Problem) []Record {
 		}
 		next := Advice(p)
 		out = append(out, Record{p.Name(), p.Severity(), p.Where(), What(p), next.String(),
-			Forceable(p), details, next.IfTyped()})
+			forceable(p), details, next.IfTyped()})
 	}
 	return out
 }
@@ -259,7 +259,7 @@ func DamageOf(p Problem) (store uint64, d *Damage) {
 
 // Severity is Error if the repair loses data, and Warning if it can bring them back.
 func (d *Damage) Severity() Severity {
-	if d.Lost && !Restores(d.Name()) {
+	if d.Lost && !restores(d.Name()) {
 		return Error
 	}
 	return Warning
@@ -267,7 +267,7 @@ func (d *Damage) Severity() Severity {
 
 // Advice returns the next step. The operator has to act only if data are lost.
 func (d *Damage) Advice() hint.Message {
-	if Restores(d.Name()) {
+	if restores(d.Name()) {
 		return hint.Say("nothing: the repair restores this data")
 	}
 	if d.Lost {

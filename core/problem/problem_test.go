@@ -298,8 +298,8 @@ func TestBlocks(t *testing.T) {
 		if got := Blocks(c.p, forced); got != c.want {
 			t.Errorf("%s blocks: %v", c.p.Name(), got)
 		}
-		if Forceable(c.p) != (c.p.Severity() != Fatal) {
-			t.Errorf("%s: forceable %v", c.p.Name(), Forceable(c.p))
+		if forceable(c.p) != (c.p.Severity() != Fatal) {
+			t.Errorf("%s: forceable %v", c.p.Name(), forceable(c.p))
 		}
 	}
 }

@@ -40,10 +40,10 @@ type Difference struct {
 	Values []string `json:"values"` // in Order
 }
 
-// Compare finds the newest of several members' directories, and whether they are a majority of PD.
+// compare finds the newest of several members' directories, and whether they are a majority of PD.
 // ks has the content of each directory, and must not be empty. An id of 0 is unknown, and causes no
 // warning.
-func Compare(ks []*MemberState) Comparison {
+func compare(ks []*MemberState) Comparison {
 	c := Comparison{Differences: []Difference{}, Warnings: []string{}, Split: findSplit(ks)}
 	newest := c.findNewest(ks)
 	order := []*MemberState{newest}

@@ -38,7 +38,7 @@ func TestCompare(t *testing.T) {
 		{"another cluster's", []*MemberState{member(1, 100), stranger}, "/pd1", 2,
 			"different etcd clusters"},
 	} {
-		got := Compare(c.members)
+		got := compare(c.members)
 		if got.Newest != c.newest || got.Order[0] != c.newest ||
 			got.Given != c.given || !strings.HasPrefix(got.Why, c.newest+" ends at entry 10") {
 			t.Errorf("%s: %+v", c.story, got)

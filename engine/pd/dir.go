@@ -69,9 +69,9 @@ func Inside(fs fsys.FS, dir string) bool {
 	return !isDir(fs, dir, "db") && (Is(fs, above) || Is(fs, filepath.Dir(above)))
 }
 
-// Check returns nil if dir is a PD data directory. Otherwise the error has class ErrNotStore and
+// check returns nil if dir is a PD data directory. Otherwise the error has class ErrNotStore and
 // says what dir is instead, or has class ErrIO if dir cannot be read.
-func Check(fs fsys.FS, dir string) error {
+func check(fs fsys.FS, dir string) error {
 	notPD := func(reason, next string) error {
 		return &errs.Error{Class: errs.ErrNotStore, Op: "open PD directory", Path: dir,
 			Reason: reason, Advice: hint.Words(next)}
@@ -115,10 +115,10 @@ func Check(fs fsys.FS, dir string) error {
 		"name PD's data directory (data-dir of pd-server)")
 }
 
-// Lock takes a shared lock on the files that a running PD locks: those of etcd, and
+// lock takes a shared lock on the files that a running PD locks: those of etcd, and
 // region-meta/LOCK. It creates no file. If PD runs, the error has class ErrInUse, and names the
 // process if the kernel shows it.
-func Lock(fs fsys.FS, dir string) (*fsys.Held, error) { return LockAs(fs, dir, fsys.LockShared) }
+func lock(fs fsys.FS, dir string) (*fsys.Held, error) { return LockAs(fs, dir, fsys.LockShared) }
 
 // LockAs is Lock with a mode: a writer keeps other readers out as well.
 func LockAs(fs fsys.FS, dir string, mode fsys.LockMode) (*fsys.Held, error) {

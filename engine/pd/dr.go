@@ -71,8 +71,8 @@ type DRLabels struct {
 	WaitStoreTimeout string `json:"wait-store-timeout"`
 }
 
-// ParseDRStatus decodes a status. Unknown fields are ignored, an unknown state is an error.
-func ParseDRStatus(b []byte) (DRStatus, error) {
+// parseDRStatus decodes a status. Unknown fields are ignored, an unknown state is an error.
+func parseDRStatus(b []byte) (DRStatus, error) {
 	var s DRStatus
 	if err := json.Unmarshal(b, &s); err != nil {
 		return s, fmt.Errorf("not a replication status: %w", err)
@@ -129,7 +129,7 @@ func readDRState(fs fsys.FS, dir string) (rec *DRRecord, warning string, err err
 	if err != nil {
 		return nil, "", err
 	}
-	s, err := ParseDRStatus(bytes.TrimSpace(b))
+	s, err := parseDRStatus(bytes.TrimSpace(b))
 	if err != nil {
 		return nil,
 			fmt.Sprintf("%s does not decode and is ignored (PD writes it without fsync): %v", path,

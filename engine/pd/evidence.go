@@ -78,7 +78,7 @@ func Join(ks []*MemberState) (Comparison, *Evidence, error) {
 				Advice: hint.Words("pass directories of one cluster")}
 		}
 	}
-	c := Compare(ks)
+	c := compare(ks)
 	newest := c.newestOf(ks)
 	e := &Evidence{ClusterState: c.summary(ks), SafePoint: newest.GC.SafePoint,
 		SafePointKnown: newest.GC.Known, SafePointWhy: newest.GC.Reason,

@@ -44,7 +44,7 @@ func (d *decoder) decodeHistory(revisions []etcd.KV) {
 				k.resolved = append(k.resolved, stamp(ts, from))
 			}
 		case d.root + drKey:
-			s, err := ParseDRStatus(kv.Value)
+			s, err := parseDRStatus(kv.Value)
 			if err != nil {
 				k.Bad = append(k.Bad, fmt.Sprintf("%s (revision %d): %v", kv.Key, kv.Mod, err))
 				continue

@@ -328,7 +328,7 @@ func FuzzDRStatus(f *testing.F) {
 	f.Add([]byte(`{"state":"async","state_id":3005,"available_stores":[1,2,3]}`))
 	f.Add([]byte(`{"state":"as`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, err := ParseDRStatus(b)
+		s, err := parseDRStatus(b)
 		if err != nil {
 			return
 		}
@@ -336,7 +336,7 @@ func FuzzDRStatus(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := ParseDRStatus(again)
+		back, err := parseDRStatus(again)
 		if err != nil || gocmp.Diff(s.String(), back.String()) != "" {
 			t.Errorf("%s: %v, %v", again, back, err)
 		}

@@ -21,10 +21,10 @@ import (
 // ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Lesser damage is listed in
 // the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
 func Read(fs fsys.FS, dir string) (*MemberState, error) {
-	if err := Check(fs, dir); err != nil {
+	if err := check(fs, dir); err != nil {
 		return nil, err
 	}
-	locks, err := Lock(fs, dir)
+	locks, err := lock(fs, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func Read(fs fsys.FS, dir string) (*MemberState, error) {
 
 // ReadLocked is Read for a caller that holds the locks.
 func ReadLocked(fs fsys.FS, dir string) (*MemberState, error) {
-	if err := Check(fs, dir); err != nil {
+	if err := check(fs, dir); err != nil {
 		return nil, err
 	}
 	return read(fs, dir)

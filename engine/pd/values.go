@@ -313,7 +313,7 @@ func appendJSON[T any](list *[]T, b []byte) error {
 }
 
 func (d *decoder) decodeDRStatus(kv etcd.KV, _ []string) error {
-	s, err := ParseDRStatus(kv.Value)
+	s, err := parseDRStatus(kv.Value)
 	if err != nil {
 		return err
 	}

@@ -95,8 +95,8 @@ func (s *Schema) Read(text io.Reader, database string) error {
 	}
 }
 
-// Parse returns the tables of one text.
-func Parse(text string) ([]*Table, error) {
+// parse returns the tables of one text.
+func parse(text string) ([]*Table, error) {
 	s := Schema{Memory: 1 << 30}
 	if err := s.Read(strings.NewReader(text), ""); err != nil {
 		return nil, err

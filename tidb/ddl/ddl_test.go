@@ -7,7 +7,7 @@ import (
 
 // TiDB numbers the columns in the order in which they were added. Most statements do not matter.
 func TestParse(t *testing.T) {
-	tables, err := Parse(`/*!40101 SET NAMES binary*/;
+	tables, err := parse(`/*!40101 SET NAMES binary*/;
 		CREATE DATABASE shop;
 		USE shop;
 		CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20) DEFAULT 'x', c DECIMAL(10,2));
@@ -41,7 +41,7 @@ func TestParse(t *testing.T) {
 	}
 	for _, bad := range []string{"CREATE TABLE t (a INT)", "CREATE TABLE d.t (a INT", "USE d; " +
 		"CREATE TABLE t LIKE u"} {
-		if _, err := Parse(bad); err == nil {
+		if _, err := parse(bad); err == nil {
 			t.Errorf("%s: no error", bad)
 		}
 	}

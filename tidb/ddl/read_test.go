@@ -22,7 +22,7 @@ func TestValuesOfAddedColumns(t *testing.T) {
 	noColumns := []byte{0x80, 0, 0, 0, 0, 0}
 	for _, line := range strings.Split(strings.TrimSuffix(string(b), "\n"), "\n")[2:] {
 		definition, want, _ := strings.Cut(line, "\t")
-		tables, err := Parse("CREATE TABLE d.t (id INT PRIMARY KEY CLUSTERED); " +
+		tables, err := parse("CREATE TABLE d.t (id INT PRIMARY KEY CLUSTERED); " +
 			"ALTER TABLE d.t ADD c " + definition + "; ALTER TABLE d.t ALTER c DROP DEFAULT")
 		if err != nil {
 			t.Errorf("%s: %v", definition, err)
@@ -72,7 +72,7 @@ func TestAlter(t *testing.T) {
 		{"DROP DATABASE d; CREATE DATABASE d COLLATE gbk_bin; CREATE TABLE t (z int)",
 			"t (z INT) DEFAULT COLLATE = GBK_BIN"},
 	} {
-		tables, err := Parse(abc + x[0])
+		tables, err := parse(abc + x[0])
 		if err != nil || len(tables) != 1 {
 			t.Errorf("%s: %d tables, %v", x[0], len(tables), err)
 		} else if got := strings.ReplaceAll(tables[0].Create, "`", ""); got != "CREATE TABLE "+
@@ -119,7 +119,7 @@ func TestRefusals(t *testing.T) {
 		{"CREATE TABLE u (a int AS (" + strings.Repeat("1+", 3e6), "do not fit into memory"},
 		{"\x00\x00\x00", `begins with "\x00`},
 	} {
-		_, err := Parse(abc + "\n" + x[0])
+		_, err := parse(abc + "\n" + x[0])
 		if err == nil || !strings.Contains(err.Error(), x[1]) || len(err.Error()) > 220 {
 			t.Errorf("%.60q: %.300v", x[0], err)
 		}
@@ -189,7 +189,7 @@ func FuzzRead(f *testing.F) {
 	}
 	f.Add(abc + "ALTER TABLE t ADD d set('a') DEFAULT 1 AFTER a, ADD PRIMARY KEY (d), DROP c")
 	f.Fuzz(func(t *testing.T, text string) {
-		tables, err := Parse(text)
+		tables, err := parse(text)
 		if err != nil {
 			return
 		}

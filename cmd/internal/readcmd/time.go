@@ -63,7 +63,7 @@ func (a *App) echoT(t, newest mvcc.TS, known bool) {
 		a.Say("timestamp %s = %s; the store holds no commit", t, t.RFC3339())
 	default:
 		a.Say("timestamp %s = %s, %s the newest commit %s = %s", t, t.RFC3339(),
-			Distance(t, newest), newest, newest.RFC3339())
+			distance(t, newest), newest, newest.RFC3339())
 	}
 }
 
@@ -73,8 +73,8 @@ func (a *App) announceReadTime(c *cluster.Cluster, t mvcc.TS) {
 	a.echoT(t, newest, known)
 }
 
-// Distance says where t is, seen from the newest commit.
-func Distance(t, newest mvcc.TS) string {
+// distance says where t is, seen from the newest commit.
+func distance(t, newest mvcc.TS) string {
 	if t == newest {
 		return "the same as"
 	}

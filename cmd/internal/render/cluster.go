@@ -65,7 +65,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 			addStoreDetails(s.Verbose(), store)
 		}
 		if sum.Loss != nil && sum.Loss.Limits != nil {
-			LockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
+			lockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
 		if !s.showsOnlyRefusal() {
 			s.addRecommendation(&s.Doc, p)

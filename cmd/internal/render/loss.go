@@ -74,7 +74,7 @@ func (s *screen) addLostKeys(section *term.Doc, l *plan.Losses) {
 		}
 	}
 	if l != nil && len(l.Of(plan.FateLost)) > 1 && s.listLimit > 1 {
-		add(section.Brief(), CertainDetails(l), s.listLimit)
+		add(section.Brief(), certainDetails(l), s.listLimit)
 	}
 	add(section.Verbose(), LossDetails(l), verboseLimit)
 }

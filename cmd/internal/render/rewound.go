@@ -30,7 +30,7 @@ func Rewound(p *plan.Plan, l *repair.Loss) string {
 	if deleted == nil {
 		return ""
 	}
-	return DescribeRewind(deleted)
+	return describeRewind(deleted)
 }
 
 // addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be

@@ -96,12 +96,12 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 		add(Possible, "any row that was changed or dropped between T and the GC safe point")
 	}
 	if idle := s.Of(loss.Unlikely); len(idle) > 0 {
-		add(Unlikely, ListTables(idle)+": no recent write was found")
+		add(Unlikely, listTables(idle)+": no recent write was found")
 	}
 	if r := s.Deleted; r != nil && len(r.Tables) > 0 {
-		add(Deleted, DescribeRewind(r)+", in "+ListTables(r.Tables))
+		add(Deleted, describeRewind(r)+", in "+listTables(r.Tables))
 	} else if r != nil {
-		add(Deleted, DescribeRewind(r))
+		add(Deleted, describeRewind(r))
 	}
 	add(Period, describePeriod(s.Missing))
 	add(Copies, describeFeeds(s))
@@ -139,7 +139,7 @@ func describeGroup(tables []loss.Table, anyAge bool) string {
 	} else if anyAge {
 		rows = "rows of any age"
 	}
-	return ListTables(tables) + ": " + withCause(rows, replicastate.LossCause(cause))
+	return listTables(tables) + ": " + withCause(rows, replicastate.LossCause(cause))
 }
 
 // withCause joins the description of some missing rows and their cause, which may be "".
@@ -172,9 +172,9 @@ func describeKeyCount(keys, indexEntries int64, mixed bool) string {
 // namesShown is how many tables of users a line names.
 const namesShown = 3
 
-// ListTables names the first tables of users, and counts all others by their kind. The numbers add
+// listTables names the first tables of users, and counts all others by their kind. The numbers add
 // up to all tables.
-func ListTables(tables []loss.Table) string {
+func listTables(tables []loss.Table) string {
 	if len(tables) == 1 {
 		return tables[0].Label()
 	}
@@ -212,8 +212,8 @@ func shorten(names []string, most int, plural string) []string {
 		strings.Join(names[:most], ", "), humanize.Number(len(names)-most))}
 }
 
-// DescribeRewind counts the commits that a rewind deletes.
-func DescribeRewind(r *loss.Rewind) string {
+// describeRewind counts the commits that a rewind deletes.
+func describeRewind(r *loss.Rewind) string {
 	if !r.IsCounted() {
 		return "all commits after " + r.ToTime
 	}

@@ -32,7 +32,7 @@ func TestListsHaveTheRightTotal(t *testing.T) {
 				tables = append(tables, table)
 			}
 		}
-		list := ListTables(loss.Join(tables))
+		list := listTables(loss.Join(tables))
 		total := len(tableName.FindAllString(list, -1))
 		for _, group := range countedGroup.FindAllStringSubmatch(list, -1) {
 			all, _ := strconv.Atoi(group[1])

@@ -64,7 +64,7 @@ func TimeBounds(l *tsbounds.Limits) *term.Doc {
 			l.Jobs)
 	}
 	d.Gap()
-	LockEvidence(d, l)
+	lockEvidence(d, l)
 	return d
 }
 
@@ -121,8 +121,8 @@ func addReplicaGaps(t *term.Table, gs []tsbounds.ReplicaGap) {
 	}
 }
 
-// LockEvidence adds the oldest lock, the unfinished transactions and the conclusions.
-func LockEvidence(d *term.Doc, l *tsbounds.Limits) {
+// lockEvidence adds the oldest lock, the unfinished transactions and the conclusions.
+func lockEvidence(d *term.Doc, l *tsbounds.Limits) {
 	const oldest = "oldest lock"
 	addField := d.Field
 	// LocksBelow is set if the memory was too small for all locks: only older ones were read.

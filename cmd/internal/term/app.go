@@ -265,7 +265,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	removeErr := a.removeTemp()
 	a.stopProgress()
 	err = a.finalError(cmp.Or(err, removeErr, a.deferredErr))
-	status := ExitStatus(err)
+	status := exitStatus(err)
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
 	}
@@ -274,7 +274,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if err := a.Log.close(); err != nil {
 		a.PrintError(err)
 		if status == exitOK {
-			status = ExitStatus(err)
+			status = exitStatus(err)
 		}
 	}
 	return status
@@ -323,7 +323,7 @@ func (a *App) finalError(err error) error {
 	if a.Judge != nil {
 		err = a.Judge(err)
 	}
-	if err != nil && !a.parsed && ExitStatus(err) == exitBug {
+	if err != nil && !a.parsed && exitStatus(err) == exitBug {
 		// Errors of cobra and pflag are about the command line.
 		err = &errs.Error{Class: errs.ErrUsage, Op: "usage", Reason: err.Error(),
 			Advice: a.nextCommand(err)}
@@ -331,7 +331,7 @@ func (a *App) finalError(err error) error {
 	isBareCancel := !errors.As(err, new(*errs.Error)) && errors.Is(err, context.Canceled)
 	// After Ctrl-C, file operations fail. The command may report this as another error, or as a
 	// problem in a file.
-	hidesInterrupt := a.pulse.Refused() && ExitStatus(err) != exitInterrupted
+	hidesInterrupt := a.pulse.Refused() && exitStatus(err) != exitInterrupted
 	if hidesInterrupt || isBareCancel {
 		return &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted", Err: err,
 			Advice: errs.Advice(err)}

@@ -20,12 +20,12 @@ const (
 	exitInterrupted = 130
 )
 
-// ExitStatus returns the exit status for an error. ExitHelp explains the numbers.
+// exitStatus returns the exit status for an error. ExitHelp explains the numbers.
 //
 // The status depends on the class of the error, a sentinel such as errs.ErrIO. If errors wrap each
 // other, the outermost class counts. For example, a repair that stops half-way on a full disk
 // returns ErrPartial around ErrIO, and exits with 3.
-func ExitStatus(err error) int {
+func exitStatus(err error) int {
 	class := ClassOf(err)
 	switch {
 	case err == nil:
@@ -97,7 +97,7 @@ func (a *App) errorLines(err error) int {
 // on dirs, or on a placeholder if dirs is empty. Any code that reads can meet damage, and most of
 // it knows no repair.
 func NextStep(err error, dirs []string) hint.Message {
-	if own := errs.Advice(err); own != nil || ExitStatus(err) != exitDamaged {
+	if own := errs.Advice(err); own != nil || exitStatus(err) != exitDamaged {
 		return own
 	}
 	if errors.Is(err, errs.ErrUnsupported) {

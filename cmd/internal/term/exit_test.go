@@ -41,7 +41,7 @@ func TestExitStatus(t *testing.T) {
 		{of(errs.ErrPartial, of(errs.ErrIO, syscall.ENOSPC)), 3},
 		{fmt.Errorf("while reading: %w", of(errs.ErrCorrupt, nil)), 2},
 	} {
-		if got := ExitStatus(c.err); got != c.want {
+		if got := exitStatus(c.err); got != c.want {
 			t.Errorf("%v: %d, want %d", c.err, got, c.want)
 		}
 		if !strings.Contains(ExitHelp, fmt.Sprintf("\n  %-4d ", c.want)) {

@@ -74,7 +74,7 @@ func Main(version string, add func(*App)) (status int) {
 		if err != nil {
 			New(e).PrintError(err)
 		}
-		return ExitStatus(err)
+		return exitStatus(err)
 	}
 	a := New(e)
 	add(a)

@@ -163,7 +163,7 @@ func TestAnswers(t *testing.T) {
 		e.Stdin, e.Answers = strings.NewReader(answer), true
 		ok, err := New(e).Ask("Sure?", false)
 		if ok != (answer == "yes\n") || (err != nil) != (want != "") ||
-			err != nil && (ExitStatus(err) != 32 || !strings.Contains(err.Error(), want)) {
+			err != nil && (exitStatus(err) != 32 || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, %v", answer, ok, err)
 		}
 	}

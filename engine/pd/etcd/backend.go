@@ -46,9 +46,9 @@ func decodeRevision(b []byte) (r revision, ok bool) {
 	return r, r.main >= 0 && r.sub >= 0
 }
 
-// ReadBackend reads one database file alone: a member's snap/db, or a file that "etcdctl snapshot
+// readBackend reads one database file alone: a member's snap/db, or a file that "etcdctl snapshot
 // save" wrote. It takes no lock. Errors: ErrCorrupt, ErrUnsupported, ErrIO.
-func ReadBackend(fs fsys.FS, path string, opt Options) (*State, error) {
+func readBackend(fs fsys.FS, path string, opt Options) (*State, error) {
 	f, err := bolt.Open(fs, path)
 	if err != nil {
 		return nil, err

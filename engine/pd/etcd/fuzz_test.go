@@ -87,7 +87,7 @@ func FuzzBackend(f *testing.F) {
 	must(f, err)
 	f.Add(content[:min(len(content), 8<<10)])
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := ReadBackend(oneFile{content: data}, "/db", Options{})
+		s, err := readBackend(oneFile{content: data}, "/db", Options{})
 		if err != nil {
 			if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 				t.Errorf("%v", err)

@@ -243,7 +243,7 @@ func (s *simulation) readDatabase(path string) (*State, error) {
 	if st.Size() == 0 {
 		return nil, nil
 	}
-	return ReadBackend(s.fs, path, Options{})
+	return readBackend(s.fs, path, Options{})
 }
 
 // replay verifies that the log continues a snapshot without a gap, and reaches the database. It

@@ -66,7 +66,7 @@ type State struct {
 	// class errs.ErrCorrupt.
 	Damage []error
 
-	// alarms are the raised alarms in the database. ReadBackend sets them, for Simulate.
+	// alarms are the raised alarms in the database. readBackend sets them, for Simulate.
 	alarms []alarm
 }
 
@@ -133,7 +133,7 @@ func readNewest(fs fsys.FS, memberDir string, opt Options) (*State, error) {
 		if n != dbName && !strings.HasSuffix(n, sentSuffix) {
 			continue
 		}
-		s, err := ReadBackend(fs, fs.PathJoin(dir, n), opt)
+		s, err := readBackend(fs, fs.PathJoin(dir, n), opt)
 		switch {
 		case errors.Is(err, errs.ErrCorrupt):
 			damage = append(damage, err)

@@ -88,7 +88,7 @@ func TestDecompress(t *testing.T) {
 		c := compressor{code: code}
 		out, got, err := c.compress(plain, c.code)
 		if err != nil || got != code {
-			t.Fatalf("%s: %v, stored as type %d", CompressionName(code), err, got)
+			t.Fatalf("%s: %v, stored as type %d", compressionName(code), err, got)
 		}
 		forms = append(forms, form{code, 2, bytes.Clone(out), plain})
 		if code == CompressionLZ4 || code == CompressionLZ4HC {
@@ -100,7 +100,7 @@ func TestDecompress(t *testing.T) {
 		}
 	}
 	for _, f := range forms {
-		t.Run(fmt.Sprintf("%s version %d", CompressionName(f.code), f.version), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%s version %d", compressionName(f.code), f.version), func(t *testing.T) {
 			for _, dst := range [][]byte{nil, make([]byte, 3), make([]byte, 2*len(plain))} {
 				got, err := decompress(f.code, f.version, f.stored, dst)
 				if err != nil {
@@ -142,7 +142,7 @@ func TestCompressionThreshold(t *testing.T) {
 			}
 			if want := zeros == 2048; (got == code) != want {
 				t.Errorf("%s of noise and %d zeros is stored as %s, %d bytes",
-					CompressionName(code), zeros, CompressionName(got), len(out))
+					compressionName(code), zeros, compressionName(got), len(out))
 			}
 		}
 	}

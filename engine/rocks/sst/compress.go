@@ -41,18 +41,18 @@ var compressionNames = map[byte]string{
 	CompressionZSTDNotFinal: "ZSTDNotFinal",
 }
 
-// CompressionName returns RocksDB's name of a code, as in the property rocksdb.compression. The
+// compressionName returns RocksDB's name of a code, as in the property rocksdb.compression. The
 // property must be accurate: RocksDB 8.10 never decompresses the blocks of a file with
 // NoCompression.
-func CompressionName(code byte) string {
+func compressionName(code byte) string {
 	if n, ok := compressionNames[code]; ok {
 		return n
 	}
 	return fmt.Sprintf("compression type 0x%02X", code)
 }
 
-// CompressionCode is the inverse of CompressionName.
-func CompressionCode(name string) (byte, bool) {
+// compressionCode is the inverse of compressionName.
+func compressionCode(name string) (byte, bool) {
 	for c, n := range compressionNames {
 		if n == name {
 			return c, true
@@ -66,7 +66,7 @@ func CompressionCode(name string) (byte, bool) {
 type errCompression byte
 
 func (e errCompression) Error() string {
-	return CompressionName(byte(e)) +
+	return compressionName(byte(e)) +
 		" blocks are not supported"
 }
 
@@ -133,14 +133,14 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 	case version >= 2 || code == CompressionZSTD || code == CompressionZSTDNotFinal:
 		n := 0
 		if size, n = binary.Uvarint(src); n <= 0 || n > 5 {
-			return nil, fmt.Errorf("%s block has no size prefix", CompressionName(code))
+			return nil, fmt.Errorf("%s block has no size prefix", compressionName(code))
 		}
 		src = src[n:]
 	case stream:
 		sizeKnown = false
 	default:
 		if len(src) < 8 {
-			return nil, fmt.Errorf("%s block has no size prefix", CompressionName(code))
+			return nil, fmt.Errorf("%s block has no size prefix", compressionName(code))
 		}
 		size = uint64(binary.LittleEndian.Uint32(src))
 		src = src[8:]
@@ -178,7 +178,7 @@ const zstdSlack = 16
 func sizeBuffer(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
 	if size > maxBlock || size > maxExpansion(code, stored) {
 		return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
-			CompressionName(code), stored, size)
+			compressionName(code), stored, size)
 	}
 	// The buffer is never nil, not even for size 0: the assembly code of lz4 subtracts from the
 	// address of the output and would write to address 0.
@@ -211,7 +211,7 @@ func inflate(code byte, src, dst []byte, size uint64, sizeKnown bool) ([]byte, e
 		tooLargeForZlib := code == CompressionZlib && size > maxExpansion(code, len(src))
 		if size > limit || tooLargeForZlib {
 			return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
-				CompressionName(code), len(src), size)
+				compressionName(code), len(src), size)
 		}
 		limit = size
 	}
@@ -223,7 +223,7 @@ func inflate(code byte, src, dst []byte, size uint64, sizeKnown bool) ([]byte, e
 	wrongSize := sizeKnown && n != size
 	if n > limit || wrongSize {
 		return nil, fmt.Errorf("%s block decompresses to %d bytes or more, not %d",
-			CompressionName(code), n, limit)
+			compressionName(code), n, limit)
 	}
 	return buf.Bytes(), nil
 }

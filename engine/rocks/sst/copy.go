@@ -120,7 +120,7 @@ func (w *Writer) mayCopy(code byte, property string) bool {
 		return true
 	}
 	if code == CompressionNone {
-		return property != "" && property != CompressionName(CompressionNone)
+		return property != "" && property != compressionName(CompressionNone)
 	}
 	return w.o.Compression != CompressionNone
 }

@@ -68,7 +68,7 @@ func TestCopyBlockByCompression(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if m.Props.Compression != CompressionName(c.to) {
+			if m.Props.Compression != compressionName(c.to) {
 				t.Errorf("property %s", m.Props.Compression)
 			}
 			again, err := Open(fs, testFile, ReaderOptions{})

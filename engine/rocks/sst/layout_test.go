@@ -147,7 +147,7 @@ func describe(t *testing.T, b []byte) string {
 		case code != CompressionNone:
 			size, n := binary.Uvarint(b[p.at:])
 			p.take(n, "decompressed size %d", size)
-			p.take(end-p.at, "%s", CompressionName(code))
+			p.take(end-p.at, "%s", compressionName(code))
 		case key == nil:
 			p.filter(int(h.size))
 		default:
@@ -158,7 +158,7 @@ func describe(t *testing.T, b []byte) string {
 			}
 			p.take(4, "number of restart points %d", n)
 		}
-		p.take(1, "compression type %s", CompressionName(b[end]))
+		p.take(1, "compression type %s", compressionName(b[end]))
 		p.take(4, "checksum")
 	}
 	quoted := func(k []byte) string { return fmt.Sprintf("%q", k) }

@@ -21,7 +21,7 @@ func OptionsLike(r *Reader) WriterOptions {
 // likeCompression returns the compression for a new version of r. If the properties name none that
 // is known, it looks at some data blocks.
 func likeCompression(r *Reader) byte {
-	code, ok := CompressionCode(r.props.Compression)
+	code, ok := compressionCode(r.props.Compression)
 	if !ok {
 		code = CompressionNone
 		for i := 0; i < len(r.index) && code == CompressionNone; i += max(1, len(r.index)/4) {

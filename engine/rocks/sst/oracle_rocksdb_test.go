@@ -331,7 +331,7 @@ func TestRocksDBReadsOurs(t *testing.T) {
 					fmt.Sprintf("# data blocks: %d", m.Props.NumDataBlocks),
 					"column family name: " + o.CFName,
 					"comparator name: leveldb.BytewiseComparator", "compression algo: " +
-						CompressionName(o.Compression),
+						compressionName(o.Compression),
 				} {
 					if !strings.Contains(out, p) {
 						t.Errorf("sst_dump does not say %q:\n%.4000s", p, out)

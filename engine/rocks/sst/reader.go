@@ -242,7 +242,7 @@ func (r *Reader) decompressBlock(h handle, raw, dec []byte) (payload, dec2 []byt
 			return nil, dec, r.unsupportedError("%v (block at offset %d)", u, h.off)
 		}
 		return nil, dec,
-			r.corruptError(h.off, "%s block does not decompress: %v", CompressionName(code),
+			r.corruptError(h.off, "%s block does not decompress: %v", compressionName(code),
 				err)
 	}
 	if code != CompressionNone && cap(payload) > cap(dec) {

@@ -63,9 +63,9 @@ const (
 	maxRecord = maxBlock - 1<<20
 )
 
-// ErrEmpty is returned by Finish if the table has neither records nor range tombstones. RocksDB
+// errEmpty is returned by Finish if the table has neither records nor range tombstones. RocksDB
 // keeps no such file.
-var ErrEmpty = errors.New("table has no records")
+var errEmpty = errors.New("table has no records")
 
 // Meta has the facts about a written table that the MANIFEST needs. Smallest and Largest cover the
 // range tombstones too. The start of a tombstone is a boundary with its own sequence. Its end is an
@@ -309,7 +309,7 @@ func (w *Writer) addIndexEntry(h handle) {
 }
 
 // Finish writes the rest of the table and returns the facts for the MANIFEST. For an empty table it
-// returns ErrEmpty.
+// returns errEmpty.
 func (w *Writer) Finish() (Meta, error) {
 	if w.err != nil {
 		return Meta{}, w.err
@@ -333,7 +333,7 @@ func (w *Writer) finish() (Meta, error) {
 	}
 	dels := w.finishRangeDels()
 	if w.props.NumEntries == 0 {
-		return Meta{}, ErrEmpty
+		return Meta{}, errEmpty
 	}
 	meta := blockBuilder{interval: 1}
 	if filter := w.filter.finish(); filter != nil {

@@ -32,7 +32,7 @@ var profiles = []WriterOptions{
 }
 
 func profileName(o WriterOptions) string {
-	return fmt.Sprintf("%s %s %d filter %v %v", o.CFName, CompressionName(o.Compression),
+	return fmt.Sprintf("%s %s %d filter %v %v", o.CFName, compressionName(o.Compression),
 		o.BlockSize, o.Filter, o.Checksum)
 }
 
@@ -161,7 +161,7 @@ func TestWriterRefuses(t *testing.T) {
 		{"nothing", WriterOptions{}, func(w *Writer) error {
 			_, err := w.Finish()
 			return err
-		}, ErrEmpty.Error()},
+		}, errEmpty.Error()},
 		{"a record after the end", WriterOptions{}, func(w *Writer) error {
 			if err := w.Add(put("a", 1, "").Key, nil); err != nil {
 				return err
@@ -379,7 +379,7 @@ func TestParallelShards(t *testing.T) {
 
 func BenchmarkIterate(b *testing.B) {
 	for _, code := range []byte{CompressionNone, CompressionLZ4, CompressionZSTD} {
-		b.Run(CompressionName(code), func(b *testing.B) {
+		b.Run(compressionName(code), func(b *testing.B) {
 			table, m := write(b, WriterOptions{Compression: code}, manyRecords(100000), nil)
 			r, err := openBytes(b, table, ReaderOptions{})
 			if err != nil {

@@ -64,7 +64,7 @@ func (w *Writer) properties() (map[string]string, error) {
 		all[propFilterPolicy] = filterPolicy
 	}
 	all[propCollectors] = "[" + strings.Join(names, ",") + "]"
-	all[propCompression] = CompressionName(o.Compression)
+	all[propCompression] = compressionName(o.Compression)
 	all[propIndexType] = fixed32Prop(indexBinary)
 	entireKeys, prefix := filterProps(o.PrefixExtractor)
 	all[propWholeKey], all[propPrefixFiltering] = boolProp(entireKeys), boolProp(prefix)

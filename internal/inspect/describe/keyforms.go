@@ -27,9 +27,9 @@ func Decoded(key []byte) (user []byte, ok bool) {
 	return user, err == nil
 }
 
-// IsTableKey tells whether a user key is the prefix of a TiDB table, or is among its rows or
+// isTableKey tells whether a user key is the prefix of a TiDB table, or is among its rows or
 // indexes, also in a keyspace. The encoded form of such a key is never a table key.
-func IsTableKey(user []byte) bool {
+func isTableKey(user []byte) bool {
 	const keyspaceLen = 4    // 'x' and the keyspace id
 	const prefixLen = 9      // 't' and the table id
 	const firstIDByte = 0x80 // of a positive table id below 1<<56: the sign bit is flipped
@@ -43,9 +43,9 @@ func IsTableKey(user []byte) bool {
 	return rest == "" || rest == "_r" || rest == "_i"
 }
 
-// IsTiDBKey is IsTableKey, but also true for a key of TiDB's schema.
+// IsTiDBKey is isTableKey, but also true for a key of TiDB's schema.
 func IsTiDBKey(user []byte) bool {
-	return IsTableKey(user) || mvcc.DescribeUserKey(user).Kind == mvcc.KeyMeta
+	return isTableKey(user) || mvcc.DescribeUserKey(user).Kind == mvcc.KeyMeta
 }
 
 // beginsLikeTiDBKey is true for each form of a key of TiDB, and for the first bytes of a table's.

@@ -20,7 +20,7 @@ func FuzzTableKeyForms(f *testing.F) {
 		for _, user := range [][]byte{row, row[:9], row[:11], inKeyspace} {
 			db := mvcc.LockKey(user)
 			version := mvcc.AppendTS(bytes.Clone(db), 470610466230763527)
-			if !IsTableKey(user) {
+			if !isTableKey(user) {
 				t.Errorf("%X is not a table's key", user)
 			}
 			for _, form := range [][]byte{db, db[1:], version, version[1:]} {
@@ -33,7 +33,7 @@ func FuzzTableKeyForms(f *testing.F) {
 						t.Errorf("%s: %X, %v", s, b, err)
 					}
 				}
-				if got, ok := Decoded(form); !ok || !bytes.Equal(got, user) || IsTableKey(form) {
+				if got, ok := Decoded(form); !ok || !bytes.Equal(got, user) || isTableKey(form) {
 					t.Errorf("%X: %X, %t, want %X", form, got, ok, user)
 				}
 			}

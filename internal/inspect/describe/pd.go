@@ -51,8 +51,8 @@ func ReadPD(fs fsys.FS, dirs []string) (*PD, error) {
 // PDMember is the data of one directory.
 type PDMember = pd.MemberState
 
-// ReadPDMember reads one directory. GroupPD combines the results.
-func ReadPDMember(fs fsys.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
+// readPDMember reads one directory. GroupPD combines the results.
+func readPDMember(fs fsys.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
 
 // GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
 // in different groups, even if PD's cluster id is the same: one of them was restored from a copy.

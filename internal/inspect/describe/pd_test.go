@@ -126,8 +126,8 @@ func TestPDOfTwoClusters(t *testing.T) {
 		!strings.Contains(err.Error(), "of cluster") {
 		t.Error(err)
 	}
-	a, err1 := ReadPDMember(fs, "/pd")
-	b, err2 := ReadPDMember(fs, "/pd2")
+	a, err1 := readPDMember(fs, "/pd")
+	b, err2 := readPDMember(fs, "/pd2")
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}

@@ -76,12 +76,12 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 		})
 }
 
-// Diff finds the rows of a table that differ between from and to: two views of the same stores. It
+// diff finds the rows of a table that differ between from and to: two views of the same stores. It
 // calls fn with the values at both times, in the order of tidb.Rows.Columns, and the key. t has the
 // schema of the later view. If a column was added between the two times, its earlier value is its
 // default. Call Tables on both views first. If strict is set, damage is an error, and not counted
 // as Unfit.
-func Diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
+func diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	return diffRows(ctx, from, to, t, strict, newDecoders(from, to, t, tidb.NewRows), fn)
 }
@@ -126,7 +126,7 @@ func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, dec
 func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer) (*Changes, error) {
 	out := bufio.NewWriter(w)
 	columns := tidb.NewRows(t.Info).Columns
-	c, err := Diff(ctx, from, to, t, tolerateDamage, func(what Change, v [2][]tidb.Value,
+	c, err := diff(ctx, from, to, t, tolerateDamage, func(what Change, v [2][]tidb.Value,
 		key []byte) error {
 		// v has the row at the earlier and at the later time. A side is nil if the row does not
 		// exist then, or does not decode.

@@ -104,7 +104,7 @@ func (q *inquiry) find(ctx context.Context, in Input) (*Limits, error) {
 	for {
 		q.openStarts = map[mvcc.TS]bool{}
 		// While lookups are open, both results rest on provisional answers, and are dropped.
-		l, findErr := Combine(in)
+		l, findErr := combine(in)
 		var err error
 		switch {
 		case slices.ContainsFunc(q.caches, (*answerCache).hasOpenLookups):

@@ -166,8 +166,8 @@ type Input struct {
 	NoLogs   bool
 }
 
-// Combine combines the evidence of the stores of one cluster. Its errors come from a View.
-func Combine(in Input) (*Limits, error) {
+// combine combines the evidence of the stores of one cluster. Its errors come from a View.
+func combine(in Input) (*Limits, error) {
 	l := &Limits{Stores: []StoreLimits{}, Differ: []ReplicaGap{}, Txns: []TxnLimit{},
 		ByState: map[TxnState]int{}, LogFloor: in.LogFloor, NoLogs: in.NoLogs, Words: []string{}}
 	given, absent := map[uint64]bool{}, map[uint64]bool{}

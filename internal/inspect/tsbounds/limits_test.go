@@ -214,7 +214,7 @@ func TestLimitsOfTransactions(t *testing.T) {
 		for _, s := range c.stores {
 			in.Stores = append(in.Stores, s.given())
 		}
-		l, err := Combine(in)
+		l, err := combine(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +241,7 @@ func TestLimitsOfTransactions(t *testing.T) {
 		}
 	}
 	boom := fmt.Errorf("boom")
-	if _, err := Combine(Input{Stores: []Store{
+	if _, err := combine(Input{Stores: []Store{
 		(&replica{applied: both, locks: map[string]mvcc.Lock{"p": put(false)},
 			err: boom}).given()}}); err == nil {
 		t.Error("an error of the view is lost")
@@ -277,7 +277,7 @@ func TestLimitsOrder(t *testing.T) {
 	}
 	c := &replica{applied: both, locks: locks, commits: map[string]mvcc.TS{"p": 12},
 		logged: append(logged, logs("p", put(true, "Q"), true))}
-	l, err := Combine(Input{Stores: []Store{c.given()}, LogFloor: 3})
+	l, err := combine(Input{Stores: []Store{c.given()}, LogFloor: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestLimitsDiffer(t *testing.T) {
 			"1: [{2 11} {1 9}] 2 50 false"},
 		{"other regions", &replica{store: 2, applied: map[uint64]uint64{3: 11}}, ""},
 	} {
-		l, err := Combine(Input{Stores: []Store{same.given(), c.other.given()}})
+		l, err := combine(Input{Stores: []Store{same.given(), c.other.given()}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -337,7 +337,7 @@ func TestLimitsDiffer(t *testing.T) {
 		}
 	}
 	same.whole = false
-	l, err := Combine(Input{Stores: []Store{same.given(),
+	l, err := combine(Input{Stores: []Store{same.given(),
 		(&replica{store: 2, applied: map[uint64]uint64{1: 7}}).given()}})
 	if err != nil || len(l.Differ) != 1 || !l.Differ[0].Partial || l.Differ[0].Newest != 50 {
 		t.Errorf("%+v, %v", l.Differ, err)
@@ -371,7 +371,7 @@ func TestLimitsOfPD(t *testing.T) {
 				"nothing proves that a later T is consistent"}},
 	} {
 		c.pd.Stores = []pdstate.Store{{ID: 9, Labels: map[string]string{"engine": "tiflash"}}}
-		l, err := Combine(Input{Stores: []Store{one}, PD: &c.pd})
+		l, err := combine(Input{Stores: []Store{one}, PD: &c.pd})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -176,7 +176,7 @@ func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 		if err != nil || !args.matchesPlan(p) {
 			break
 		}
-		res, err := ReadResult(a.fs, a.dir, p)
+		res, err := readResult(a.fs, a.dir, p)
 		if err != nil || res == nil {
 			return &Earlier{}, err
 		}

@@ -22,7 +22,7 @@ import (
 // of the type that the question takes: for the guard, a losscheck.Local.
 func (w *writer) setPart(dispatcher *rpc.Local, part *Part) {
 	w.part = part
-	g := Guarded(part.Store, w.options.Now)
+	g := guarded(part.Store, w.options.Now)
 	// The overlay already hides some rows that the repair deletes. The guard cannot read these
 	// rows, so it gets a description of them.
 	g.Erased = part.erased
@@ -30,8 +30,8 @@ func (w *writer) setPart(dispatcher *rpc.Local, part *Part) {
 	dispatcher.Attach(g)
 }
 
-// Guarded returns the state with which an opened store answers the guard.
-func Guarded(s *scan.Store, now time.Time) losscheck.Local {
+// guarded returns the state with which an opened store answers the guard.
+func guarded(s *scan.Store, now time.Time) losscheck.Local {
 	schema := func(ctx context.Context) (losscheck.Schema, error) {
 		var all []report.TableName
 		add := func(t report.TableName) error {

@@ -165,7 +165,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	a.opened, a.logs = s, a.chooseLogCache()
 	if j.OnlyAnswers {
 		// A mend repairs another store. Let the guard look up rows in this one.
-		a.local.Attach(Guarded(s.Store, j.Now))
+		a.local.Attach(guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		// Take the ids that the operator has stated, or the only store id that fits the regions.
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {

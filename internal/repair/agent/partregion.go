@@ -163,7 +163,7 @@ func (sc *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Regio
 		return err
 	}
 	if reason != "" {
-		e := commit.Mismatch(sc.Store, sc.plan, reason, Instead(sc.plan))
+		e := commit.Mismatch(sc.Store, sc.plan, reason, instead(sc.plan))
 		e.Region = r.ID
 		return e
 	}

@@ -110,8 +110,8 @@ func WritePlan(fs fsys.FS, path string, p *plan.Plan) error {
 	})
 }
 
-// Instead returns the next step for a plan that this version cannot carry out.
-func Instead(p *plan.Plan) hint.Message {
+// instead returns the next step for a plan that this version cannot carry out.
+func instead(p *plan.Plan) hint.Message {
 	var again hint.Message
 	switch {
 	case !OneCommand(p.PlanID):

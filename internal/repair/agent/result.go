@@ -127,14 +127,14 @@ func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	}
 }
 
-// ReadResult reads the result in the backup of a plan. It returns nil if there is none.
-func ReadResult(fs fsys.FS, dir string, p *plan.Plan) (*Result, error) {
+// readResult reads the result in the backup of a plan. It returns nil if there is none.
+func readResult(fs fsys.FS, dir string, p *plan.Plan) (*Result, error) {
 	return ResultIn(fs, dir, p, func(file string, r *Result) error {
 		return commit.ReadJSON(fs, file, "result", r)
 	})
 }
 
-// ResultIn is ReadResult with another reader of the file.
+// ResultIn is readResult with another reader of the file.
 func ResultIn(fs fsys.FS, dir string, p *plan.Plan, read func(file string, r *Result) error) (
 	*Result, error) {
 	r := new(Result)

@@ -22,7 +22,7 @@ import (
 func (sc *storeChange) checkUnchanged() error {
 	if sc.plan.Outdated != "" {
 		return sc.mismatchError("an older version of tikv-repair made the plan: "+sc.plan.Outdated,
-			Instead(sc.plan))
+			instead(sc.plan))
 	}
 	if sc.storePlan.Heal && sc.heal == nil { // in apply, or when a run continues
 		var err error

@@ -44,7 +44,7 @@ func (a *agent) openWitness(ctx context.Context, _ rpc.Empty) (Witness, error) {
 	if s.Layout.HasPanicMark {
 		return Witness{}, errors.New(engine.PanicMark + " keeps TiKV from starting there")
 	}
-	g := Guarded(s, time.Now())
+	g := guarded(s, time.Now())
 	if !runs {
 		g.IsStuck = func(r scan.Region) (bool, error) {
 			why, err := commit.CannotGoOn(s, r, s.Met)

@@ -26,10 +26,10 @@ import (
 // list keeps a plan file from invoking them.
 var kinds = map[string]func(report.Question) error{}
 
-// Define registers f as the function that answers a kind of question, and allows that kind in
+// define registers f as the function that answers a kind of question, and allows that kind in
 // plans. S is the object that f works on, A the argument, and R the answer. f must not write to the
 // store.
-func Define[S, A, R any](kind report.Kind[A, R],
+func define[S, A, R any](kind report.Kind[A, R],
 	f func(S, context.Context, A) (R, error)) rpc.Question[A, R] {
 	kinds[string(kind)] = func(q report.Question) error {
 		_, err := kind.Argument(q)

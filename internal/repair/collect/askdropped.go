@@ -10,7 +10,7 @@ import (
 )
 
 // Register readDeleteRanges as a store's answer to the planner's question AskDeleteRanges.
-var _ = Define(report.AskDeleteRanges, (*collector).readDeleteRanges)
+var _ = define(report.AskDeleteRanges, (*collector).readDeleteRanges)
 
 // readDeleteRanges returns the key ranges that TiDB has told GC to delete, each with the time of
 // its drop. After a DROP TABLE, for example, TiDB adds the range of the table as a row to a system

@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-var _ = Define(report.AskEdges, (*collector).readEdges)
+var _ = define(report.AskEdges, (*collector).readEdges)
 
 // readEdges returns the first and the last row of each span, with the entries of q.Logs applied.
 // The result is Unsure if a region of the span could not apply all its entries.

@@ -21,7 +21,7 @@ import (
 // not have them then. This file finds such "late" ingests.
 
 // Register findIngests as the function that answers the planner's question.
-var _ = Define(report.AskIngests, (*collector).findIngests)
+var _ = define(report.AskIngests, (*collector).findIngests)
 
 // findIngests returns the evidence of ingests after q.At. It searches the SSTs of the entire store,
 // and the raft logs of q.Regions. It skips the files that it cannot read.

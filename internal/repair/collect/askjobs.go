@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-var _ = Define(report.AskJobs, (*collector).readJobs)
+var _ = define(report.AskJobs, (*collector).readJobs)
 
 // readJobs returns TiDB's jobs, such as DDL, each with the period in which it was open. It finds
 // them in the old versions of the rows that q names.

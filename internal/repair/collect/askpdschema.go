@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-var _ = Define(report.AskPDSchema, (*collector).readPDSchema)
+var _ = define(report.AskPDSchema, (*collector).readPDSchema)
 
 // readPDSchema reads the definitions that PD must fit, as they were at q.At.
 func (c *collector) readPDSchema(ctx context.Context, q report.SchemaQuery) (placement.Schema,

@@ -22,13 +22,13 @@ import (
 //     does so for records with any form of key, as RawKV needs it.
 //   - AskHeld counts the rows in some spans, even if the store has no replica there.
 var (
-	_ = Define(report.AskLog, (*collector).readEntries)
-	_ = Define(report.AskSums, (*collector).sums)
-	_ = Define(report.AskRows, (*collector).differingRows)
-	_ = Define(report.AskRowsAfter, (*collector).differingRows)
-	_ = Define(report.AskReplicaSum, (*collector).replicaSums)
-	_ = Define(report.AskRecordSum, (*collector).recordSums)
-	_ = Define(report.AskHeld, (*collector).heldRows)
+	_ = define(report.AskLog, (*collector).readEntries)
+	_ = define(report.AskSums, (*collector).sums)
+	_ = define(report.AskRows, (*collector).differingRows)
+	_ = define(report.AskRowsAfter, (*collector).differingRows)
+	_ = define(report.AskReplicaSum, (*collector).replicaSums)
+	_ = define(report.AskRecordSum, (*collector).recordSums)
+	_ = define(report.AskHeld, (*collector).heldRows)
 )
 
 // readEntries returns the encoded log entries from q.First to q.Last, up to the first one that is

@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-var _ = Define(report.AskSafePoint, (*collector).readSafePoint)
+var _ = define(report.AskSafePoint, (*collector).readSafePoint)
 
 // readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb.
 func (c *collector) readSafePoint(ctx context.Context,

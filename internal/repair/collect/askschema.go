@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb/catalog"
 )
 
-var _ = Define(report.AskSchema, (*collector).schemaAt)
+var _ = define(report.AskSchema, (*collector).schemaAt)
 
 // schemaAt reads TiDB's databases, tables, id counters and open jobs as they were at q.At.
 func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s report.Schema,

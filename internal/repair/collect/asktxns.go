@@ -22,10 +22,10 @@ import (
 // it needs them, for example whether the primary key of a lock has a commit record. Define
 // registers the method that answers each kind of question.
 var (
-	_ = Define(report.AskKey, (*collector).keyFacts)
-	_ = Define(report.AskCommits, (*collector).findCommits)
-	_ = Define(report.AskNewer, (*collector).sampleNewerTxns)
-	_ = Define(report.AskCollected, (*collector).findGCTraces)
+	_ = define(report.AskKey, (*collector).keyFacts)
+	_ = define(report.AskCommits, (*collector).findCommits)
+	_ = define(report.AskNewer, (*collector).sampleNewerTxns)
+	_ = define(report.AskCollected, (*collector).findGCTraces)
 )
 
 // keyFacts returns the lock, commit and rollback of one transaction at one key: first those in the

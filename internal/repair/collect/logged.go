@@ -15,7 +15,7 @@ import (
 // This file reports the committed transactions of the raft logs. describePeer adds them to
 // c.logged, while it walks the log of each replica.
 
-var _ = Define(report.AskLateKeys, (*collector).findLateKeys)
+var _ = define(report.AskLateKeys, (*collector).findLateKeys)
 
 // writeTxns writes a line for each of the transactions.
 func (c *collector) writeTxns() error {

@@ -110,7 +110,7 @@ func checkSpace(s *scan.Store, need map[string]int64) (most int64, _ error) {
 		if free < uint64(sum) {
 			return most, &errs.Error{Class: errs.ErrIO, Op: "reserve space", Path: dir,
 				Reason: "the disk is too full; nothing was written",
-				Advice: FreeSome(s.FS, s.Layout.Dir, dir, sum)}
+				Advice: freeSome(s.FS, s.Layout.Dir, dir, sum)}
 		}
 	}
 	return most, nil

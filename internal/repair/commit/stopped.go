@@ -129,12 +129,12 @@ func fullDiskAdvice(fs fsys.FS, dir, command string, f *engine.Fence, err error)
 			needed = max(needed, tx.UndoBytes())
 		}
 	}
-	return hint.Say("%s, then ", FreeSome(fs, dir, fullDir, needed))
+	return hint.Say("%s, then ", freeSome(fs, dir, fullDir, needed))
 }
 
-// FreeSome returns the next step if the file system of fullDir has too little space for
+// freeSome returns the next step if the file system of fullDir has too little space for
 // a command on the store dir.
-func FreeSome(fs fsys.FS, dir, fullDir string, needed int64) hint.Message {
+func freeSome(fs fsys.FS, dir, fullDir string, needed int64) hint.Message {
 	neededMiB := (needed-1)>>20 + 1 // rounded up
 	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", fullDir,
 		neededMiB)

@@ -151,7 +151,7 @@ func (f *File) tryPaths(use func(path string, isWritten bool) error) (string, er
 
 // EndsRepair tells whether an error of a File is about more than that file.
 func EndsRepair(err error) bool {
-	return errs.IsInterrupted(err) || errors.Is(err, ErrViewChanged)
+	return errs.IsInterrupted(err) || errors.Is(err, errViewChanged)
 }
 
 // findPath returns a path in dir that is free, or has the content already.

@@ -113,7 +113,7 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 		return err
 	})
 	isHidden := errs.Unreadable(err) || errors.Is(err, errs.ErrUnsupported)
-	if isHidden && !errors.Is(err, ErrViewChanged) {
+	if isHidden && !errors.Is(err, errViewChanged) {
 		records.Damage = err
 		return &records, nil
 	}
@@ -130,16 +130,16 @@ func changesMeta(t *rewrite.Tally) bool {
 	return false
 }
 
-// ErrViewChanged means that a store still shows log entries that Read has applied in memory. The
+// errViewChanged means that a store still shows log entries that Read has applied in memory. The
 // repair must end, or it would write them.
-var ErrViewChanged = errors.New("cannot revert the log entries that were applied in memory")
+var errViewChanged = errors.New("cannot revert the log entries that were applied in memory")
 
 // ReadNewer lets fn read the versions after o.T, and leaves the stores as they were.
 func ReadNewer(ctx context.Context, stores []rpc.Client, o CountOptions,
 	fn func(cluster.Newer) error) (err error) {
 	defer func() {
 		if resetErr := cluster.Reset(ctx, stores); resetErr != nil {
-			err = fmt.Errorf("%w: %w", ErrViewChanged, resetErr)
+			err = fmt.Errorf("%w: %w", errViewChanged, resetErr)
 		}
 	}()
 	c, err := cluster.Open(ctx, stores, cluster.Options{InTurn: o.InTurn})

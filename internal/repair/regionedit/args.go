@@ -45,14 +45,14 @@ type Args struct {
 func (a Args) Absolute() Arguments {
 	a.From = slices.Clone(a.From)
 	for i := range a.From {
-		a.From[i] = Absolute(a.From[i])
+		a.From[i] = absolute(a.From[i])
 	}
 	return a
 }
 
-// Absolute returns the absolute form of a path. It returns path unchanged if it is empty or on
+// absolute returns the absolute form of a path. It returns path unchanged if it is empty or on
 // another host, or if the current directory is not known.
-func Absolute(path string) string {
+func absolute(path string) string {
 	if abs, err := fsys.Abs(path); err == nil && !transport.Parse(path).Remote() {
 		return abs
 	}

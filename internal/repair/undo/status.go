@@ -287,8 +287,8 @@ func (b *Repair) hasClusterWideID() bool {
 // Undone tells whether the old files are back.
 func (b *Repair) Undone() bool { return b.State == string(journal.Undone) }
 
-// MarkText says whose panic_mark_file is in a data directory without repairs; "" if there is none.
-func MarkText(fs fsys.FS, dir string) (string, error) {
+// markText says whose panic_mark_file is in a data directory without repairs; "" if there is none.
+func markText(fs fsys.FS, dir string) (string, error) {
 	f, err := engine.ReadFence(fs, dir)
 	switch {
 	case err != nil || f == nil:

@@ -130,7 +130,7 @@ func (l *directory) status(context.Context, rpc.Empty) (s *DirStatus, err error)
 		s.Journals = append(s.Journals, b.journal)
 	}
 	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Repair) bool { return b.Fenced }) {
-		s.Mark, err = MarkText(l.fs, l.dir)
+		s.Mark, err = markText(l.fs, l.dir)
 	}
 	return s, err
 }
