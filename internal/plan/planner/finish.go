@@ -36,6 +36,9 @@ func assemble(in *input, c *changes, n *notes) *plan.Plan {
 	if p.FailedStores == nil {
 		p.FailedStores = []uint64{} // [] in JSON, not null
 	}
+	if p.Regions == nil {
+		p.Regions = []plan.RegionPlan{}
+	}
 	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
 		if n.optional[id] {
 			p.Optional = append(p.Optional, *n.questions[id])
