@@ -3,7 +3,7 @@
 // This package has the commands that write, most in a file of their name; release is in apply.go,
 // and discard in backup.go. deployment.go wraps them for --tiup and --kube, state.go refuses
 // commands during an unfinished repair.
-// Package look has the commands that read.
+// Package readcmd has the commands that read.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Package hint builds the sentences that tell the operator what to do next. A Text keeps plain
-// words, commands of tikv-repair, and flags for the running command apart, so that callers can
-// adapt them. It survives JSON.
+// Package hint builds the sentences that tell the operator what to do next. A Message keeps
+// plain words, commands of tikv-repair, and flags for the running command apart, so that callers
+// can adapt them. It survives JSON.
 package hint
 
 import (

@@ -8,9 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// Package found finds missing files of a store elsewhere, for example in lost+found. Its result is
-// a view: a file system that shows those files at their proper paths, although nothing has moved.
-// This file copies them into the store as a part of an edit.
+// Package lostfiles finds missing files of a store elsewhere, for example in lost+found. Its
+// result is a view: a file system that shows those files at their proper paths, although nothing
+// has moved. This file copies them into the store as a part of an edit.
 
 // PutBack stages a copy of the file that the view of the store shows at path. If there is another
 // file at path, the copy replaces it, and undo restores it.

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file handles raft logs that TiKV keeps in a RocksDB, and not in raft-engine. rockskv.go reads
-// the records. rocksEdit implements Edit: it writes one new SST and a new MANIFEST.
+// This file handles raft logs that TiKV keeps in a RocksDB, and not in raft-engine. rockskv.go
+// reads the records. rocksEdit implements Edit: it writes one new SST and a new MANIFEST.
 
 // defaultCF is the one column family of a raft RocksDB.
 const defaultCF = "default"

@@ -1,7 +1,7 @@
 // Package readcmd has the commands that only read, and how every command opens a store.
 //
-// Package internal/inspect/describe gathers the facts, and the files *text.go print them. Package
-// verdict finds the command with which check ends, and tablenames.go reads the names of tables.
+// Package describe gathers the facts, and the files *text.go print them. Package recommend
+// finds the command with which check ends, and tablenames.go reads the names of tables.
 package readcmd
 
 import (

@@ -1,4 +1,4 @@
-// Package explain explains one key or one region in the terms of SQL: its table, its columns, the
+// Package explain describes one key or one region in the terms of SQL: its table, its columns, the
 // transaction that has locked it, its size. It also lists the transactions of a period. It only
 // reads.
 package explain

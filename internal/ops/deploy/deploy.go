@@ -1,5 +1,5 @@
 // Package deploy is what the commands know of the tool that runs a cluster: which servers exist,
-// and how to reach, stop and start them. Packages tiup and internal/ops/kube implement it.
+// and how to reach, stop and start them. Packages tiup and kube implement it.
 //
 // Capabilities names the ways in which the two differ. The largest is how servers stay stopped.
 // With tiup, their units are disabled: see Systemd. On Kubernetes, the repair holds the pods until

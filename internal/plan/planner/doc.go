@@ -1,5 +1,5 @@
-// Package planner is the planner. It chooses the replica that each region keeps, and the changes
-// that each store needs for that. docs/internals/planner.md explains the rules with an example.
+// Package planner chooses the replica that each region keeps, and the changes that each store needs
+// for that. docs/internals/planner.md explains the rules with an example.
 //
 // The planner is a line of steps: see steps.go. Each step takes the results that it reads, and
 // returns its own. No step changes the result of another one, and tests/arch checks that.

@@ -12,7 +12,7 @@ import (
 )
 
 // Kind names a kind of question, with the types of its argument and of its answer. Both are
-// structs. Package internal/repair/collect has the function that answers each kind.
+// structs. Package collect has the function that answers each kind.
 type Kind[A, R any] string
 
 // Question asks stores for facts that the planner needs.

@@ -14,7 +14,7 @@ import (
 // with its timestamps, and compares the rows one by one.
 
 // The kinds of questions that the driver of a repair asks once it has a plan. A store answers as if
-// it had carried out its part. Only package internal/repair/agent knows their arguments and
+// it had carried out its part. Only package agent knows their arguments and
 // answers.
 const (
 	AskDigests  = "digests"  // the digests of its rows, for the guard

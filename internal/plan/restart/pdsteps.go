@@ -1,6 +1,6 @@
 // Package restart lists what PD and TiKV need before a cluster serves again: the steps of the
 // operator, and the settings that TiKV took from last_tikv.toml, which a repair sets aside. It is
-// pure: package internal/ops/resume/steps reads its input, and package resume sends the steps to
+// pure: package steps reads its input, and package resume sends the steps to
 // PD.
 package restart
 

@@ -1,4 +1,4 @@
-// Package salvage salvages the readable records of the damaged files of one store. It plans new
+// Package salvage saves the readable records of the damaged files of one store. It plans new
 // files without the unreadable parts, and tells which replicas then have gaps. The planner decides
 // what happens to these replicas.
 //

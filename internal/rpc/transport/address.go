@@ -6,7 +6,7 @@
 //
 // The control host is where the operator types the command. A far end is the process that runs a
 // Server. The relay is the process that starts the far ends of one host, and carries their bytes.
-// Package ask makes all calls. A session serves one directory, and speaks HTTP/2. The sessions of a
+// Package rpc makes all calls. A session serves one directory, and speaks HTTP/2. The sessions of a
 // host share one login and one copy of the program. They open no port and leave no file. If the
 // link is cut, both ends notice it within 15 seconds, and the far end exits.
 package transport

@@ -1,5 +1,5 @@
 // Package steps reads the stopped directories of TiKV and PD, and the backups of their repairs, for
-// package internal/plan/restart. That package computes how the cluster gets back to service.
+// package restart. That package computes how the cluster gets back to service.
 package steps
 
 import (
