@@ -24,7 +24,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-var now = time.Unix(1_790_000_000, 0).UTC()
+// now is later than the commits of all fixtures: a repair refuses a T in the future.
+var now = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // multi are the archives of several stores.
 var multi = []string{"multi3-dr-autosync", "multi3-lost2", "multi3-merging-early",

@@ -74,11 +74,11 @@ type cost struct {
 // repairAndCompare repairs the stores of mem. Each replica that stays must have the records that it
 // has in sound, at the same log entry, unless the plan names a loss in its region.
 func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
-	pd *report.PDReport) (c cost, _ *plan.Plan) {
+	pd *report.PDReport, forced ...string) (c cost, _ *plan.Plan) {
 	t.Helper()
 	dirs := slices.Sorted(slices.Values(storeDirs(t, sound)))
 	o := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
-		Plan: plan.Options{PlanID: planID, Forced: []string{"unreadable-keys", "wal-damage"}}}
+		Plan: plan.Options{PlanID: planID, Forced: append(forced, "unreadable-keys", "wal-damage")}}
 	if pd != nil {
 		s := lean(t, sound, dirs[0])
 		o.PD = []*report.PDReport{new(*pd)}
@@ -273,9 +273,6 @@ func TestSumsDecide(t *testing.T) {
 		{"delete-is-lost", collected, ssts{sstOn("rrr", 6, old),
 			sstOn("drr", 5, w("y1", 'D', 10, 11, ""))}, cost{deleted: 1}},
 		{"lock-is-lost", nil, ssts{sstOn("drr", 6, l("y1", 'S', 130, "y1", ""))}, cost{deleted: 1}},
-		{"rewritten-value-is-lost", nil, ssts{sstOn("rrr", 6, w("y1", 'P', 10, 11, "")),
-			sstOn("rrr", 6, value(10, "first")), sstOn("drr", 5, value(10, "second"))},
-			cost{deleted: 1}},
 	}
 	for _, c := range fixtures.Some(2, cases) {
 		t.Run(c.name, func(t *testing.T) {
@@ -291,6 +288,30 @@ func TestSumsDecide(t *testing.T) {
 				t.Errorf("a loss is named: %t; rows are joined: %t", named, joins(p))
 			}
 		})
+	}
+}
+
+// Damage brings back the first of two values. The other replicas outnumber it, but two replicas can
+// share a wrong value, so the operator must accept its deletion.
+func TestRewrittenValueIsLost(t *testing.T) {
+	t.Parallel()
+	value := func(v string) report.Record {
+		return report.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("y1"), joinTS+10),
+			Value: []byte(v)}
+	}
+	sound, mem := fixtures.Mem(t, "v857-power3"), fixtures.Mem(t, "v857-power3")
+	addSSTs(t, sound, mem, []addedSST{sstOn("rrr", 6, writeRecord("y1", 'P', 10, 11, "")),
+		sstOn("rrr", 6, value("first")), sstOn("drr", 5, value("second"))})
+	_, err := repair.Cluster(t.Context(),
+		repair.Local(fixtures.Disk(mem), storeDirs(t, mem), scan.Options{}),
+		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
+			Plan: plan.Options{PlanID: planID}})
+	if err == nil || !strings.Contains(err.Error(), "rows-deleted") {
+		t.Fatalf("without --force: %v", err)
+	}
+	if got, _ := repairAndCompare(t, sound, mem, nil, "rows-deleted"); got.deleted != 1 ||
+		got.compared == 0 {
+		t.Errorf("with --force: %+v", got)
 	}
 }
 
