@@ -172,6 +172,7 @@ func lifeStories(t *testing.T) []lifeStory {
 			"0 apply-tail --from /store3 --from /store4 --yes /store1", "0 undo --yes /store1",
 		}},
 		{"single-levels", nil, nil, []string{
+			"0 inspect --pd-steps /data", // this store has locks in an SST
 			"0 reset --to-ts 470610469692637190 --safe-point 1 --dry-run /data",
 			"0 tombstone --regions 4 --force=last-replica --yes /data", "0 undo --yes /data",
 			"0 set-peers --regions 4 --peer 5@1 --peer 900@77:learner --force=multi-store --yes /data",
