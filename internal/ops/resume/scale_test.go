@@ -246,6 +246,7 @@ func peakHeap(f func()) (peak, allocated uint64) {
 		return s[0].Value.Uint64()
 	}
 	runtime.GC()
+	runtime.GC() // pools survive one collection
 	before, done := read("/gc/heap/allocs:bytes"), make(chan struct{})
 	go func() {
 		defer close(done)
@@ -271,6 +272,8 @@ func TestManyRegions(t *testing.T) {
 	defer pd.Close()
 	var res *Result
 	var err error
+	// A closed LevelDB keeps a goroutine for a second, and with it the files of an earlier test.
+	time.Sleep(1500 * time.Millisecond)
 	began := time.Now()
 	peak, allocated := peakHeap(func() {
 		res, err = Run(t.Context(), fsys.NewOS(), Options{URL: pd.URL, Plan: file, Now: time.Now,
