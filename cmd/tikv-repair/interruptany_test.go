@@ -63,6 +63,12 @@ func TestInterruptedAnywhere(t *testing.T) {
 							"%s, Ctrl-C at operation %d: it prints what no whole run does: %.300q",
 							line, k, out)
 					}
+				// The undo was finished. Its closing check was not, so it must leave that to check.
+				case status == 0 && args[0] == "undo" && withoutTimes(out) != withoutTimes(want):
+					if !strings.Contains(out, "Undone and verified") ||
+						!strings.Contains(out, "before you start a server:") {
+						t.Errorf("%s, Ctrl-C at operation %d: it prints %q", line, k, out)
+					}
 				case fmt.Sprint(status) != line[:1] || withoutTimes(out) != withoutTimes(want):
 					t.Errorf("%s, Ctrl-C at operation %d: exit status %d\n%s%s", line, k, status,
 						out, errs)
