@@ -56,7 +56,8 @@ func Installed() error {
 // Run starts a server with its data in dir.
 func Run(dir string) (s *Server, stop func(), err error) {
 	data, s := filepath.Join(dir, "data"), &Server{socket: filepath.Join(dir, "s")}
-	user := []string{"--no-defaults", "--datadir=" + data}
+	// A starting server deletes the temporary tables in its tmpdir, also those of other servers.
+	user := []string{"--no-defaults", "--datadir=" + data, "--tmpdir=" + dir}
 	if os.Getuid() == 0 {
 		user = append(user, "--user=root")
 	}
