@@ -16,7 +16,7 @@ import (
 
 // Comparable returns the tables whose rows can be compared with those of from, an earlier view of
 // the cluster. altered has a line for each table whose schema has changed since. If changed rows
-// are left out, that is a doubt in the Verdict.
+// are left out, that is a doubt for Judge.
 //
 // needSameSchema demands that a table has the same schema at both times, as an Undo needs it. All
 // altered tables are then left out, and it is an error if that leaves no table.

@@ -30,7 +30,7 @@ type changedRow struct {
 
 // PrintChangesJSON prints the rows that differ as one JSON document, a row a line. If tables is
 // nil, it prints keys and values. After AddOtherKeys, those follow the tables. The document ends
-// with the Verdict.
+// with the doubts of Judge.
 func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	w io.Writer) (all []*Changes, err error) {
 	out := bufio.NewWriter(w)

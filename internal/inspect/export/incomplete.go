@@ -19,7 +19,7 @@ import (
 //   - cluster.Gaps is the kind for keys whose best replica is there, but may lack records.
 //   - The type Gap is just a range of user keys. Flaws of any kind use it.
 
-// Incomplete lists the flaws of the ranges that are read at T. They are a part of the Verdict.
+// Incomplete lists the flaws of the ranges that are read at T. Judge turns them into doubts.
 type Incomplete struct {
 	T     mvcc.TS
 	Flaws []Flaw

@@ -17,7 +17,7 @@ import (
 )
 
 // This file decides whether the output of dump, diff, history or tables is complete. The exit
-// status, the warnings, the JSON and the comments in SQL all come from one Verdict.
+// status, the warnings, the JSON and the comments in SQL all come from one Completeness.
 
 // Completeness has all reasons why an output may be incomplete. Without any, it is complete.
 type Completeness struct {
