@@ -243,7 +243,7 @@ func TestPrintedLinePausesChangefeeds(t *testing.T) {
 	feeds := pd.withFeeds()
 	feeds.set(logPauseKey, "")
 	in := restart.Input{URL: pd.URL, Edited: true, MayLose: true, Live: &pdstate.ClusterState{
-		Feeds: []pdstate.Feed{{Program: pdstate.TiCDC, Name: "orders"}}}}
+		Feeds: []pdstate.ReplicationTask{{Program: pdstate.TiCDC, Name: "orders"}}}}
 	shell := exec.Command("sh", "-c", restart.Steps(in)[0].Commands[0])
 	shell.Env = append(os.Environ(), "no_proxy=*")
 	out, err := shell.CombinedOutput()

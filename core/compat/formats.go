@@ -27,7 +27,7 @@ const (
 type rule struct {
 	// since has the first releases that read the format. {"v7.5.5", "v8.4.0"} means the patches of
 	// 7.5 from 7.5.5 on, and all releases from 8.4.0 on, but not 8.1.
-	since  since
+	since  minVersions
 	effect string // what a release without the format does; "it" is that release
 	change string // how the operator can remove the format from the store
 }
@@ -40,38 +40,38 @@ const (
 
 var formats = map[Format]rule{
 	// tikv/rocksdb table/format.h: BlockBasedTableSupportedVersion, kLatestFormatVersion.
-	TableFormat5: {since{"v6.3.0"}, "it cannot read these tables",
+	TableFormat5: {minVersions{"v6.3.0"}, "it cannot read these tables",
 		"start the newer release with format-version = 2 for each column family" + thenCompact},
-	TableFormat6: {since{"v8.4.0"}, "it cannot read these tables",
+	TableFormat6: {minVersions{"v8.4.0"}, "it cannot read these tables",
 		"start the newer release with format-version = 2 for each column family" + thenCompact},
 	// tikv/rocksdb include/rocksdb/table.h: ChecksumType.
-	TableXXH3: {since{"v6.3.0"}, "it cannot read these tables",
+	TableXXH3: {minVersions{"v6.3.0"}, "it cannot read these tables",
 		"start the newer release with checksum = \"crc32c\" for each column family" + thenCompact},
 	// tikv/titan src/version_edit.h: kAddedBlobFileV3. All releases that know it write it for every
 	// file, except 7.5.6 and later patches of 7.5.
-	BlobFileV3: {since{"v7.5.5", "v8.4.0"}, doesNotStart,
+	BlobFileV3: {minVersions{"v7.5.5", "v8.4.0"}, doesNotStart,
 		"start the newer release with rocksdb.defaultcf.titan.blob-run-mode = \"fallback\"" +
 			thenCompact + ", until titandb has no blob file"},
 	// tikv/raft-engine src/file_pipe_log/format.rs: Version. 6.2 knows a version 2 of another form.
-	RaftLogV2: {since{"v6.3.0"}, doesNotStart,
+	RaftLogV2: {minVersions{"v6.3.0"}, doesNotStart,
 		"start the newer release once with raft-engine.enable = false: it moves the raft log into a " +
 			"RocksDB; start the older release with the same setting"},
 	// tikv/tikv components/raftstore/src: is_witness, PeerState::Unavailable, is_in_flashback.
-	Witness: {since{"v6.5.0"}, "it treats them as complete replicas, and rows are missing",
+	Witness: {minVersions{"v6.5.0"}, "it treats them as complete replicas, and rows are missing",
 		"turn them into full replicas while the newer release runs"},
-	Unavailable: {since{"v6.6.0"}, "it treats them as complete replicas, and rows are missing",
+	Unavailable: {minVersions{"v6.6.0"}, "it treats them as complete replicas, and rows are missing",
 		"let the newer release run until the replicas have their data"},
-	Flashback: {since{"v6.4.0"}, "it serves regions of which only a part went back",
+	Flashback: {minVersions{"v6.4.0"}, "it serves regions of which only a part went back",
 		"finish the flashback while the newer release runs"},
 	// tikv/tikv components/raftstore/src/store/entry_storage.rs: validate_states.
-	AppliedAhead: {since{"v8.1.0"},
+	AppliedAhead: {minVersions{"v8.1.0"},
 		doesNotStart + " (\"applied index > max(commit index, recorded commit index)\")",
 		"let the newer release run for some minutes without load, and stop it"},
 	// tikv/tikv components/txn_types/src/lock.rs: FLAG_SHARED.
-	SharedLocks: {since{"v8.5.6", "v9.0.0"},
+	SharedLocks: {minVersions{"v8.5.6", "v9.0.0"},
 		"requests for these keys fail (\"bad format lock data\")",
 		"let the newer release run until their transactions have ended"},
 	// tikv/tikv components/encryption/src/config.rs: SM4_CTR.
-	SM4: {since{"v6.2.0"}, doesNotStart, "start the newer release with " +
+	SM4: {minVersions{"v6.2.0"}, doesNotStart, "start the newer release with " +
 		"security.encryption.data-encryption-method = \"aes256-ctr\"" + thenCompact},
 }

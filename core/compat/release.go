@@ -48,13 +48,13 @@ func Parse(s string) (Version, error) {
 // String is the number without the "v".
 func (v Version) String() string { return strings.TrimPrefix(string(v), "v") }
 
-// since lists the first releases that have a feature, ascending. The last one stands for all later
-// releases, and the others only for later patches. So {"v7.5.5", "v8.4.0"} includes 7.5.6 and
+// minVersions lists the first releases that have a feature, ascending. The last one stands for all
+// later releases, and the others only for later patches. So {"v7.5.5", "v8.4.0"} includes 7.5.6 and
 // 8.5.0, but not 8.1.0.
-type since []Version
+type minVersions []Version
 
 // includes tells whether the release v has the feature.
-func (s since) includes(v Version) bool {
+func (s minVersions) includes(v Version) bool {
 	last := s[len(s)-1]
 	return semver.Compare(string(v), string(last)) >= 0 ||
 		slices.ContainsFunc(s, func(first Version) bool {
@@ -63,7 +63,7 @@ func (s since) includes(v Version) bool {
 		})
 }
 
-func (s since) String() string {
+func (s minVersions) String() string {
 	names := make([]string, len(s))
 	for i, v := range s {
 		names[i] = v.String()
@@ -75,8 +75,8 @@ func (s since) String() string {
 // Cargo.lock librocksdb_sys).
 var rocksDBVersions = []struct {
 	name  string
-	since since
-}{{"8.10", since{"v8.4.0"}}, {"6.29", since{"v6.3.0"}}, {"6.4", since{oldest}}}
+	since minVersions
+}{{"8.10", minVersions{"v8.4.0"}}, {"6.29", minVersions{"v6.3.0"}}, {"6.4", minVersions{oldest}}}
 
 // Line returns the version of RocksDB that a release is built with: "6.4", "6.29", "8.10".
 func (v Version) Line() string {
@@ -90,16 +90,18 @@ func (v Version) Line() string {
 
 // HasOnlineRecovery tells whether PD's online unsafe recovery is fit for production in a release.
 // Earlier ones have an experimental form, or none.
-func (v Version) HasOnlineRecovery() bool { return since{"v6.1.0"}.includes(v) }
+func (v Version) HasOnlineRecovery() bool { return minVersions{"v6.1.0"}.includes(v) }
 
 // RecoversOnlineWithTiFlash tells whether the online recovery of a release ends although a region
 // has a TiFlash replica. In earlier ones, that learner can hold the commit index back
 // (tikv/tikv#18197, fixed by #18211).
-func (v Version) RecoversOnlineWithTiFlash() bool { return since{"v7.5.7", "v8.5.2"}.includes(v) }
+func (v Version) RecoversOnlineWithTiFlash() bool {
+	return minVersions{"v7.5.7", "v8.5.2"}.includes(v)
+}
 
 // RecoversOnlineWithMerge tells whether the online recovery of a release can roll back the merge of
 // a region without a quorum (tikv/tikv#15580, fixed by #15578). In 6.5.5 and 7.4.0, that rollback
 // can still time out (#15629, fixed by #15635).
 func (v Version) RecoversOnlineWithMerge() bool {
-	return since{"v6.5.6", "v7.1.2", "v7.5.0"}.includes(v)
+	return minVersions{"v6.5.6", "v7.1.2", "v7.5.0"}.includes(v)
 }

@@ -15,16 +15,16 @@ import (
 // 6.5.12, 7.1.6, 7.5.7, 8.1.2, 8.5.7 and 9.0.0-beta.2 were compared.
 var retypedSettings = []struct {
 	name  string
-	since since                   // the first release that parses the newer form
+	since minVersions             // the first release that parses the newer form
 	newer func(value string) bool // tells whether a value has the newer form
 	old   string                  // what older releases accept
 }{
 	// components/security/src/lib.rs redact_info_log: a bool, later a RedactOption.
-	{"security.redact-info-log", since{"v8.3.0"},
+	{"security.redact-info-log", minVersions{"v8.3.0"},
 		func(v string) bool { return v != "true" && v != "false" }, "true or false"},
 	// components/tikv_util/src/config.rs ReadableSizeOrPercent; in no release yet.
-	{"memory-usage-limit", since{"v9.0.0"}, isPercent, "a size, as \"8GiB\""},
-	{"storage.block-cache.capacity", since{"v9.0.0"}, isPercent, "a size, as \"8GiB\""},
+	{"memory-usage-limit", minVersions{"v9.0.0"}, isPercent, "a size, as \"8GiB\""},
+	{"storage.block-cache.capacity", minVersions{"v9.0.0"}, isPercent, "a size, as \"8GiB\""},
 }
 
 func isPercent(v string) bool { return strings.HasSuffix(strings.TrimSpace(v), "%") }
@@ -118,11 +118,11 @@ func (c *settingsCheck) require(name, want, byDefault, reason string, starts boo
 // RaftEngineConfig.
 func (c *settingsCheck) checkDefaults() {
 	if c.s.Blobs {
-		byDefault := strconv.FormatBool(since{"v7.6.0"}.includes(c.v))
+		byDefault := strconv.FormatBool(minVersions{"v7.6.0"}.includes(c.v))
 		c.require("rocksdb.titan.enabled", "true", byDefault,
 			"it does not start without Titan while titandb has blob files", failsToStart)
 	}
-	engineByDefault := strconv.FormatBool(since{"v6.1.0"}.includes(c.v))
+	engineByDefault := strconv.FormatBool(minVersions{"v6.1.0"}.includes(c.v))
 	c.require("raft-engine.enable", strconv.FormatBool(c.s.RaftEngine), engineByDefault,
 		"it moves the entire raft log into the other kind of raft store, "+
 			"and undo cannot revert that",
@@ -138,7 +138,7 @@ func (c *settingsCheck) checkDefaults() {
 	// TiKV switches the API version of a store only if all keys are TiDB's, and to V2 only since
 	// 6.1. Otherwise the setting must match the store (src/server/raft_server.rs
 	// check_api_version).
-	tooOldForV2 := c.isAPIV2() && !since{"v6.1.0"}.includes(c.v)
+	tooOldForV2 := c.isAPIV2() && !minVersions{"v6.1.0"}.includes(c.v)
 	if !c.s.OnlyTiDB || tooOldForV2 {
 		c.require("storage.api-version", storedAPI, defaultAPI,
 			"it does not start if the store has other data than TiDB's", failsToStart)
@@ -156,7 +156,7 @@ func (c *settingsCheck) checkDefaults() {
 // From its branch tikv-5.0 on, tikv/rocksdb has dropped only one other option:
 // enable_pipelined_commit. TiKV 8.4.0 has got that one back (tikv/tikv pull request 17732).
 func (c *settingsCheck) checkOldOption() {
-	panics := since{"v8.4.0"}.includes(c.v) && !since{"v8.5.2"}.includes(c.v)
+	panics := minVersions{"v8.4.0"}.includes(c.v) && !minVersions{"v8.5.2"}.includes(c.v)
 	if panics && c.s.MultiThreadWrite != "" {
 		c.add(&problem.RefusedSetting{Path: c.s.OptionsPath, Setting: "enable_multi_thread_write",
 			Value: c.s.MultiThreadWrite, Reason: `it panics ("failed to load_latest_options")`,
@@ -227,7 +227,7 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 		next := dirOf(m, "raft-engine.dir", "raft-engine")
 		// Since 7.6, the default directory of raft-engine is inside raftdb-path, if that is set.
 		if raftdb := m["raftstore.raftdb-path"]; raftdb != "" && m["raft-engine.dir"] == "" &&
-			(since{"v7.6.0"}).includes(c.v) {
+			(minVersions{"v7.6.0"}).includes(c.v) {
 			next = path.Join(raftdb, "raft-engine")
 		}
 		requireSameDir("raft-engine.dir", dirOf(last, "raft-engine.dir", "raft-engine"), next)

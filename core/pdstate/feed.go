@@ -6,9 +6,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Feed is a task that copies the commits of a cluster to another place: a log backup or a
-// changefeed. It leaves out that place, because the URI can have passwords.
-type Feed struct {
+// ReplicationTask is a task that copies the commits of a cluster to another place: a log backup or
+// a changefeed. It leaves out that place, because the URI can have passwords.
+type ReplicationTask struct {
 	Program FeedProgram `json:"program"`
 	// Name begins with "CLUSTER/NAMESPACE/" if a changefeed has other ones than TiCDC's default.
 	Name string `json:"name"`
@@ -45,7 +45,7 @@ func (p FeedProgram) KeyRange() (start, end string) {
 }
 
 // String names the feed for people: `log backup "nightly"`.
-func (f Feed) String() string {
+func (f ReplicationTask) String() string {
 	if f.Program == BR {
 		return fmt.Sprintf("log backup %q", f.Name)
 	}
@@ -54,7 +54,7 @@ func (f Feed) String() string {
 
 // Same tells whether two records are of one task. A task that was started anew under its old name
 // is another one.
-func (f Feed) Same(other Feed) bool {
+func (f ReplicationTask) Same(other ReplicationTask) bool {
 	return f.Program == other.Program && f.Name == other.Name && f.Start == other.Start
 }
 

@@ -123,9 +123,9 @@ type ClusterState struct {
 	// of max-replicas does not change the rule.
 	OwnDefaultRule bool `json:"own_default_rule,omitempty"`
 	// LabelRules, ResourceGroups and Feeds are absent in the reports of older releases.
-	LabelRules     []LabelRule     `json:"label_rules,omitempty"`
-	ResourceGroups []ResourceGroup `json:"resource_groups,omitempty"`
-	Feeds          []Feed          `json:"feeds,omitempty"`
+	LabelRules     []LabelRule       `json:"label_rules,omitempty"`
+	ResourceGroups []ResourceGroup   `json:"resource_groups,omitempty"`
+	Feeds          []ReplicationTask `json:"feeds,omitempty"`
 	// CDCSafePoints are the ids of TiCDC's service safe points. Each ends with the EtcdClusterID at
 	// the time when TiCDC wrote it. Reports and plans lack both, and the second may be 0: unknown.
 	CDCSafePoints []string `json:"-"`

@@ -57,7 +57,7 @@ func (s *store) findKeys() error {
 	})
 	// Some kinds of files have no fixed bytes. Their plaintext must be guessed from hints: strings
 	// that other files of the store contain. So recover the keys of those other files first.
-	var unhinted, hinted []place
+	var unhinted, hinted []resolvedPath
 	for _, f := range files {
 		if signatureOf(f.name, &hints{}).hinted {
 			hinted = append(hinted, f)
@@ -131,11 +131,11 @@ func (s *store) hasEncryptedFile() (bool, error) {
 // listUndecryptable lists the files that are not plaintext, and that the dictionary cannot decrypt.
 // Files with an entry are tested only if dictDamaged is set. If such a file proves to be plaintext,
 // its entry is removed in memory.
-func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
+func (s *store) listUndecryptable(dictDamaged bool) (out []resolvedPath, err error) {
 	// look adds one file to out, if it cannot be decrypted. p.path is its path today, and p.name
 	// its path in the dictionary. They differ if the store has moved. sig is nil for an unknown
 	// kind of file.
-	look := func(p place, size int64) error {
+	look := func(p resolvedPath, size int64) error {
 		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
 		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
 		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+backups)
@@ -176,7 +176,8 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 	walk := func(dir, name string) {
 		walkErr := fsys.Walk(s.fs, dir, func(file string, st vfs.FileInfo) {
 			if err == nil {
-				err = look(place{path: file, name: name + strings.TrimPrefix(file, dir)}, st.Size())
+				err = look(resolvedPath{path: file, name: name + strings.TrimPrefix(file, dir)},
+					st.Size())
 			}
 		})
 		err = cmp.Or(err, walkErr)
@@ -212,7 +213,7 @@ type hints struct {
 }
 
 // find returns the entry of a file, or nil if no key fits.
-func (x *finder) find(p place) (*Entry, error) {
+func (x *finder) find(p resolvedPath) (*Entry, error) {
 	sig := signatureOf(p.name, &hints{})
 	if sig.hinted {
 		if x.hints == nil {
@@ -385,7 +386,7 @@ func (x *finder) collectHints() {
 
 // readEnds returns the first bytes of a file and its last ones; nil if the file cannot be read.
 func (x *finder) readEnds(name string, most int) (begin, end []byte) {
-	p := place{store: x.store, path: name, name: x.home + strings.TrimPrefix(name, x.dir)}
+	p := resolvedPath{store: x.store, path: name, name: x.home + strings.TrimPrefix(name, x.dir)}
 	f, err := p.wrapFile(x.fs.Open(name))
 	if err != nil {
 		return nil, nil

@@ -33,17 +33,17 @@ type FS struct {
 
 	mu sync.Mutex
 	// dirs caches the results of locateDir, by directory.
-	dirs map[string]place
+	dirs map[string]resolvedPath
 	// spills has the keys of the spill files that were written since a store was found to be
 	// encrypted. A spill file (fsys.SpillSuffix) is temporary, for records that do not fit into
 	// memory.
 	spills map[string][]byte
 }
 
-// place is a file or a directory, with the encrypted store that it belongs to; store is nil if
-// there is none. path and name differ if the store was moved since TiKV last ran. For example, path
-// is /mnt/copy/db/000012.sst, and name is still /data/tikv/db/000012.sst.
-type place struct {
+// resolvedPath is a file or a directory, with the encrypted store that it belongs to; store is nil
+// if there is none. path and name differ if the store was moved since TiKV last ran. For example,
+// path is /mnt/copy/db/000012.sst, and name is still /data/tikv/db/000012.sst.
+type resolvedPath struct {
 	*store
 	path string // the present path
 	name string // the path in the file dictionary
@@ -55,7 +55,7 @@ type place struct {
 // New returns the file system. It asks for a master key when the first encrypted file of a store is
 // opened.
 func New(fs fsys.FS, keys Keys) *FS {
-	return &FS{FS: fs, keys: keys, dirs: map[string]place{}, spills: map[string][]byte{}}
+	return &FS{FS: fs, keys: keys, dirs: map[string]resolvedPath{}, spills: map[string][]byte{}}
 }
 
 // Unwrap returns the file system below.
@@ -77,35 +77,36 @@ func isEncryptable(name string) bool {
 }
 
 // locateFile finds the store of a file. It has none if TiKV does not encrypt the file.
-func (f *FS) locateFile(file string) (place, error) {
+func (f *FS) locateFile(file string) (resolvedPath, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// Locate the directory of any file, so that its store becomes known.
 	dir, err := f.locateDir(f.PathDir(file))
 	if !isEncryptable(file) {
-		return place{path: file}, nil // such a file needs no dictionary, so err does not matter
+		// such a file needs no dictionary, so err does not matter
+		return resolvedPath{path: file}, nil
 	}
 	if err != nil || dir.store == nil {
-		return place{path: file}, err
+		return resolvedPath{path: file}, err
 	}
-	return place{store: dir.store, path: file, name: dir.name + "/" + f.PathBase(file)}, nil
+	return resolvedPath{store: dir.store, path: file, name: dir.name + "/" + f.PathBase(file)}, nil
 }
 
 // locateDir finds the encrypted store of a directory, and caches the result. It tries, in this
 // order: a file dictionary in dir, an outside directory of a known store, the store of the parent,
 // and an outside directory that has been moved. The caller holds f.mu.
-func (f *FS) locateDir(dir string) (place, error) {
+func (f *FS) locateDir(dir string) (resolvedPath, error) {
 	if p, ok := f.dirs[dir]; ok {
 		return p, nil
 	}
 	s, err := newStore(f.FS, dir, f.keys)
 	if err != nil {
-		return place{}, err
+		return resolvedPath{}, err
 	}
 	if s != nil {
 		// Directories that seemed to be in no store may belong to this one.
-		maps.DeleteFunc(f.dirs, func(_ string, p place) bool { return p.store == nil })
-		f.dirs[dir] = place{store: s, path: dir, name: s.home}
+		maps.DeleteFunc(f.dirs, func(_ string, p resolvedPath) bool { return p.store == nil })
+		f.dirs[dir] = resolvedPath{store: s, path: dir, name: s.home}
 		return f.dirs[dir], nil
 	}
 	// A part of a store, such as its logs, may be in a directory of its own.
@@ -113,15 +114,16 @@ func (f *FS) locateDir(dir string) (place, error) {
 		return fsys.SameDir(f.FS, name, dir)
 	})
 	if err != nil {
-		return place{}, err
+		return resolvedPath{}, err
 	}
 	if up := f.PathDir(dir); p.store == nil && up != dir {
 		above, err := f.locateDir(up)
 		if err != nil {
-			return place{}, err
+			return resolvedPath{}, err
 		}
 		if above.store != nil {
-			p = place{store: above.store, path: dir, name: above.name + "/" + f.PathBase(dir)}
+			p = resolvedPath{store: above.store, path: dir, name: above.name + "/" +
+				f.PathBase(dir)}
 		}
 		p.inPlainStore = above.inPlainStore
 	}
@@ -129,7 +131,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 	if !p.inPlainStore {
 		p.inPlainStore, err = fsys.Exists(f.FS, f.PathJoin(dir, "db"))
 		if err != nil {
-			return place{}, err
+			return resolvedPath{}, err
 		}
 	}
 	if p.store == nil && !p.inPlainStore {
@@ -139,7 +141,7 @@ func (f *FS) locateDir(dir string) (place, error) {
 			return err == nil && !there && f.PathBase(name) == f.PathBase(dir)
 		})
 		if err != nil {
-			return place{}, err
+			return resolvedPath{}, err
 		}
 	}
 	f.dirs[dir] = p
@@ -148,8 +150,8 @@ func (f *FS) locateDir(dir string) (place, error) {
 
 // locateOutsideDir finds the known store that keeps files in dir, outside of its data directory.
 // matches tells whether a directory that the file dictionary names is dir.
-func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, error) {
-	found := place{path: dir}
+func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (resolvedPath, error) {
+	found := resolvedPath{path: dir}
 	for _, p := range f.dirs {
 		isDataDir := p.store != nil && p.path == p.store.dir
 		if !isDataDir {
@@ -160,11 +162,12 @@ func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (place, err
 				continue
 			}
 			if found.store != nil && found.store != p.store {
-				return place{}, &errs.Error{Class: errs.ErrUnsupported, Op: "open", Path: dir,
+				return resolvedPath{}, &errs.Error{Class: errs.ErrUnsupported, Op: "open",
+					Path:   dir,
 					Reason: "it may belong to several encrypted stores",
 					Advice: hint.Words("pass these stores one at a time")}
 			}
-			found = place{store: p.store, path: dir, name: name}
+			found = resolvedPath{store: p.store, path: dir, name: name}
 		}
 	}
 	return found, nil
@@ -220,7 +223,8 @@ func (f *FS) loadStore(dir string, outside []string) (*store, error) {
 		changed, err := cached.hasChangedOnDisk()
 		cached.mu.Unlock()
 		if changed || err != nil {
-			maps.DeleteFunc(f.dirs, func(_ string, p place) bool { return p.store == cached })
+			maps.DeleteFunc(f.dirs,
+				func(_ string, p resolvedPath) bool { return p.store == cached })
 		}
 	}
 	p, err := f.locateDir(dir)
@@ -258,7 +262,7 @@ func Enter(fs fsys.FS, dir string) error {
 	if err != nil || p.store == nil {
 		return err
 	}
-	maps.DeleteFunc(layer.dirs, func(_ string, q place) bool { return q.store == p.store })
+	maps.DeleteFunc(layer.dirs, func(_ string, q resolvedPath) bool { return q.store == p.store })
 	return p.moveHome(home)
 }
 
@@ -267,7 +271,7 @@ func (f *FS) addOutsideDirs(s *store, dirs []string) {
 	for _, dir := range dirs {
 		s.outsideDirs[dir] = true
 	}
-	maps.DeleteFunc(f.dirs, func(_ string, p place) bool { return p.store == nil })
+	maps.DeleteFunc(f.dirs, func(_ string, p resolvedPath) bool { return p.store == nil })
 }
 
 // findLayer returns the FS among the file systems that fs is made of, or nil.
@@ -332,7 +336,7 @@ func (f *FS) wrapSpill(name string, file vfs.File) (vfs.File, error) {
 
 // wrapFile takes the results of opening p, and returns a file that is read and written as
 // plaintext. It closes f if it fails.
-func (p place) wrapFile(f vfs.File, err error) (vfs.File, error) {
+func (p resolvedPath) wrapFile(f vfs.File, err error) (vfs.File, error) {
 	if err != nil || p.store == nil {
 		return f, err
 	}
@@ -455,7 +459,7 @@ func (f *FS) Rename(oldname, newname string) error {
 
 // locateBoth locates the two names of a rename or a link, which must be in the same store. replaces
 // tells whether an encrypted store already has a file with the new name.
-func (f *FS) locateBoth(oldname, newname string) (from, to place, replaces bool, err error) {
+func (f *FS) locateBoth(oldname, newname string) (from, to resolvedPath, replaces bool, err error) {
 	if from, err = f.locateFile(oldname); err != nil {
 		return from, to, false, err
 	}

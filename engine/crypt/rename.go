@@ -26,7 +26,7 @@ type renameIntent struct {
 // replace renames a file over another one, and gives the target the entry of the source. After a
 // crash before the rename, newStore restores targetEntry. After a later crash, the dictionary is
 // already right.
-func (s *store) replace(from, to place, targetEntry, sourceEntry *Entry) error {
+func (s *store) replace(from, to resolvedPath, targetEntry, sourceEntry *Entry) error {
 	// The name of the source must be durable: newStore looks for it.
 	if err := fsys.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
 		return err

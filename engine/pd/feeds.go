@@ -39,8 +39,8 @@ const stopped = "stopped"
 // idleStates are those in which TiCDC does not run a changefeed.
 var idleStates = []string{stopped, "failed", "finished", "removed"}
 
-func (id feedID) newFeed(start uint64) pdstate.Feed {
-	return pdstate.Feed{Program: id.program, Name: id.name, Start: mvcc.TS(start)}
+func (id feedID) newFeed(start uint64) pdstate.ReplicationTask {
+	return pdstate.ReplicationTask{Program: id.program, Name: id.name, Start: mvcc.TS(start)}
 }
 
 // completeFeeds adds the facts that have keys of their own.
@@ -159,7 +159,7 @@ func (k *MemberState) listCDCSafePoints() (ids []string) {
 
 // PauseFeeds returns the changes that pause some feeds. keys must have all keys of their programs.
 // A feed that does not run needs no change.
-func PauseFeeds(keys []etcd.KV, feeds []pdstate.Feed) ([]etcd.Change, error) {
+func PauseFeeds(keys []etcd.KV, feeds []pdstate.ReplicationTask) ([]etcd.Change, error) {
 	return Isolate(slices.DeleteFunc(slices.Clone(keys), func(kv etcd.KV) bool {
 		if strings.HasPrefix(string(kv.Key), pausePrefix) {
 			return false

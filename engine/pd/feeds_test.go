@@ -40,12 +40,12 @@ var keysOfCDC = map[string]string{
 func TestFeeds(t *testing.T) {
 	for _, c := range []struct {
 		keys map[string]string
-		want []pdstate.Feed
+		want []pdstate.ReplicationTask
 		bad  int
 	}{
-		{keysOfBR, []pdstate.Feed{{Program: pdstate.BR, Name: "nightly-pitr",
+		{keysOfBR, []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly-pitr",
 			Start: 471551583221972993, Checkpoint: 471551586760654849}}, 0},
-		{keysOfCDC, []pdstate.Feed{{Program: pdstate.TiCDC, Name: "old", Checkpoint: 3},
+		{keysOfCDC, []pdstate.ReplicationTask{{Program: pdstate.TiCDC, Name: "old", Checkpoint: 3},
 			{Program: pdstate.TiCDC, Name: "a", Start: 1, Checkpoint: 470610471291715601},
 			{Program: pdstate.TiCDC, Name: "job/team/a"},
 			{Program: pdstate.TiKVCDC, Name: "old", Checkpoint: 4}}, 1},
@@ -54,7 +54,7 @@ func TestFeeds(t *testing.T) {
 			"/tidb/br-stream/checkpoint/a/\xff/store/1":        be(9),
 			"/tidb/br-stream/storage-checkpoint/a/\xff/1":      be(5),
 			"/tidb/br-stream/storage-checkpoint/a/\xff/2":      be(4)},
-			[]pdstate.Feed{{Program: pdstate.BR, Name: "a/\uFFFD", Checkpoint: 5}}, 2},
+			[]pdstate.ReplicationTask{{Program: pdstate.BR, Name: "a/\uFFFD", Checkpoint: 5}}, 2},
 	} {
 		k, err := decode("pd", view(basic(t, c.keys)))
 		if err != nil {
@@ -74,7 +74,7 @@ func TestPauseFeedsChangesOnlyTheNamedOnes(t *testing.T) {
 	keys := map[string]string{"/tidb/br-stream/info/log": "\x10\x01",
 		info + "a": `{"sink-uri":"tidb://db","state":"warning"}`, info + "b": `{"state":"failed"}`,
 		info + "new": `{"start-ts":2}`, "/topology/tidb/db:4000/info": "{}"}
-	changes, err := PauseFeeds(view(keys).Keys, []pdstate.Feed{
+	changes, err := PauseFeeds(view(keys).Keys, []pdstate.ReplicationTask{
 		{Program: pdstate.BR, Name: "log", Start: 1}, {Program: pdstate.TiCDC, Name: "a"},
 		{Program: pdstate.TiCDC, Name: "b"}, {Program: pdstate.TiCDC, Name: "new", Start: 1}})
 	if err != nil || len(changes) != 2 {
@@ -84,7 +84,8 @@ func TestPauseFeedsChangesOnlyTheNamedOnes(t *testing.T) {
 		keys[string(c.Key)] = string(c.Value)
 	}
 	k, err := decode("pd", view(keys))
-	want := []pdstate.Feed{{Program: pdstate.BR, Name: "log", Start: 1, State: "stopped"},
+	want := []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "log", Start: 1,
+		State: "stopped"},
 		{Program: pdstate.TiCDC, Name: "a", State: "stopped", ToMySQL: true},
 		{Program: pdstate.TiCDC, Name: "b", State: "failed"},
 		{Program: pdstate.TiCDC, Name: "new", Start: 2}}
@@ -105,7 +106,7 @@ func FuzzFeeds(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var again []pdstate.Feed
+		var again []pdstate.ReplicationTask
 		text, _ := json.Marshal(k.Feeds)
 		if err := json.Unmarshal(text, &again); err != nil || !slices.Equal(again, k.Feeds) {
 			t.Errorf("%#v becomes %#v: %v", k.Feeds, again, err)

@@ -71,7 +71,7 @@ type MemberState struct {
 
 	ResourceGroups []pdstate.ResourceGroup `json:"resource_groups,omitempty"`
 	// Feeds are the log backups and the changefeeds.
-	Feeds []pdstate.Feed `json:"feeds,omitempty"`
+	Feeds []pdstate.ReplicationTask `json:"feeds,omitempty"`
 
 	Keyspaces []Keyspace `json:"keyspaces"`
 	// Schedulers are the persisted configurations by name. Config has the persisted sections of

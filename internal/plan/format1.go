@@ -88,7 +88,7 @@ func (old *plan1) toPlan() *Plan {
 	}
 	// Format 1 also asked for log entries. Plans no longer need those answers.
 	p.Questions = slices.DeleteFunc(p.Questions,
-		func(q report.Question) bool { return !report.AskKey.Is(q) })
+		func(q report.Request) bool { return !report.AskKey.Is(q) })
 	if p.Final {
 		p.AfterRepair = AfterRepair(p, report.Input{})
 	}

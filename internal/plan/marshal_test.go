@@ -17,7 +17,7 @@ func TestPiecesOfPlan(t *testing.T) {
 			Stores: make([]StorePlan, 4+minLongList*replicastate.Btoi(n == minLongList+1))}
 		for i := range n {
 			p.Regions = append(p.Regions, RegionPlan{ID: uint64(i + 1), Reason: "a <b>"})
-			p.Optional = append(p.Optional, report.Question{Stores: []uint64{uint64(i)}})
+			p.Optional = append(p.Optional, report.Request{Stores: []uint64{uint64(i)}})
 			for s, has := range []bool{i == 0, true, i%2 == 0} {
 				if has {
 					p.Stores[s].Actions = append(p.Stores[s].Actions,

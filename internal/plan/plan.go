@@ -55,12 +55,12 @@ type Plan struct {
 	Recalls []report.Recall `json:"recalls,omitempty"`
 	Stores  []StorePlan     `json:"stores"`
 	// Regions has every region that the plan changes, by start key.
-	Regions   []RegionPlan      `json:"regions"`
-	Txns      []txn.TxnVerdict  `json:"transactions"`        // with ToTS: by start_ts, primary
-	Questions []report.Question `json:"questions,omitempty"` // by id
+	Regions   []RegionPlan     `json:"regions"`
+	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
+	Questions []report.Request `json:"questions,omitempty"` // by id
 	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
 	// worst, and may delete replicas that are intact.
-	Optional []report.Question `json:"optional_questions,omitempty"`
+	Optional []report.Request `json:"optional_questions,omitempty"`
 	// Unchecked lists the checks whose missing answers can still change an action or the loss
 	// statement. It is for the readers of the file. Plans of older versions lack it.
 	Unchecked []Check `json:"unchecked,omitempty"`

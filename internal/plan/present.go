@@ -193,7 +193,7 @@ func (p *Plan) Store(id uint64) *StorePlan {
 }
 
 // AllQuestions returns the questions that collect --answer answers.
-func (p *Plan) AllQuestions() []report.Question { return slices.Concat(p.Questions, p.Optional) }
+func (p *Plan) AllQuestions() []report.Request { return slices.Concat(p.Questions, p.Optional) }
 
 // Heals tells whether the plan takes damage out of the files of a store.
 func (p *Plan) Heals() bool {

@@ -79,7 +79,7 @@ func (p *Plan) OpenChecks() (open []Check) {
 //   - With --to-ts consistent (p.Consistent), the plan chooses its T by the count.
 //   - The loss statement shows no loss so far. A count of 0 then lets it say that no transaction is
 //     torn.
-func (p *Plan) onlyInforms(q report.Question) bool {
+func (p *Plan) onlyInforms(q report.Request) bool {
 	if q.Kind == report.AskHistory || report.AskPDSchema.Is(q) {
 		return true
 	}

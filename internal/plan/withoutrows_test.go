@@ -20,7 +20,7 @@ func TestWithoutRows(t *testing.T) {
 			Apply: &replicastate.ApplyLog{Merge: &replicastate.MergeEntries{Entry: secret}}}),
 		"rows": planWith(plan.Action{Join: &report.JoinRows{
 			Rows: []report.Rows{{Records: []report.Record{{Value: secret}}}}}}),
-		"question": {Optional: []report.Question{
+		"question": {Optional: []report.Request{
 			*report.AskRowsAfter.Pose("q", nil, "", report.DiffQuery{Entries: [][]byte{secret}})}},
 	} {
 		hasSecret := func(p *plan.Plan) bool {

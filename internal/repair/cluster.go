@@ -54,7 +54,7 @@ type ClusterOptions struct {
 	Now     time.Time
 	Version string
 	// Rehearsal is nil unless `check` makes this dry run.
-	Rehearsal *Rehearsal
+	Rehearsal *DryRun
 	// Foresee shows how long reading all data will take. It is called once, before that reading,
 	// and never with Quick. It may be nil.
 	Foresee func(Forecast)

@@ -31,7 +31,7 @@ type offlineCluster struct {
 	// poser turns the driver's calls into questions about the current plan.
 	poser agent.Poser
 	// unanswered are the questions about that plan for which findAnswer had no answer, by id.
-	unanswered map[string]*report.Question
+	unanswered map[string]*report.Request
 	// cachedPeers is the last result of affectedPeers, and cachedKeys was its argument.
 	cachedPeers livePeers
 	cachedKeys  []raftstate.Key
@@ -71,7 +71,7 @@ func (f *offlineCluster) currentPlan() *plan.Plan { return f.poser.Plan }
 func (f *offlineCluster) setPlan(p *plan.Plan) {
 	if f.currentPlan() != p {
 		f.poser = agent.Poser{Plan: p}
-		f.unanswered = map[string]*report.Question{}
+		f.unanswered = map[string]*report.Request{}
 		f.cachedPeers = nil
 	}
 }

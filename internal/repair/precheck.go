@@ -172,7 +172,7 @@ func (r Running) countCommits(in *report.Input, p *plan.Plan) *report.Price {
 	q := report.AskNewer.Pose("before-stop", stores, "how many transactions committed after T",
 		report.TimeQuery{At: t})
 	known := len(in.Answers)
-	err := r.Reports.collect(in, collect.Options{Questions: []report.Question{*q},
+	err := r.Reports.collect(in, collect.Options{Questions: []report.Request{*q},
 		PlanID: "precheck"})
 	if err != nil || len(in.Answers) != known+len(stores) {
 		return nil

@@ -37,7 +37,7 @@ func (r *reportedStore) newRecall() *report.Recall {
 
 // newReportQuestion returns the question that asks the store for a new report, with the same
 // arguments as before. Pass a nil recall if Plan.Recalls already carries it.
-func (r *reportedStore) newReportQuestion(recall *report.Recall) report.Question {
+func (r *reportedStore) newReportQuestion(recall *report.Recall) report.Request {
 	id := r.opened.StoreID
 	query := r.collectArgs
 	query.Recall = recall

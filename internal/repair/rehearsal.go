@@ -7,10 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
-// Rehearsal has the options of a silent dry run. Before check suggests a repair command, it
+// DryRun has the options of a silent dry run. Before check suggests a repair command, it
 // rehearses that command, to learn whether and why the command would refuse. The run goes no
 // further than the preview. The stores reuse the results of check (scan.Pass), so they read less.
-type Rehearsal struct {
+type DryRun struct {
 	// Patience is the time limit for each step of the driver. If a step is estimated to take
 	// longer, the rehearsal ends with ErrTooLong before that step. If the plan exists by then,
 	// ClusterOptions.Show is still called with the plan.

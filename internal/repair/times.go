@@ -57,7 +57,7 @@ func FindPDSchema(reports Reports) (*placement.Schema, error) {
 }
 
 // find lets the stores answer the questions of read, until it has none.
-func find[R any](reports Reports, read func(report.Input) (R, []report.Question)) (none R,
+func find[R any](reports Reports, read func(report.Input) (R, []report.Request)) (none R,
 	_ error) {
 	var in report.Input
 	var o collect.Options

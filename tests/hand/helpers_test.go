@@ -1,4 +1,4 @@
-// Package hand_test holds the edits of single regions to what TiKV's start rules, real raft-engine
+// Package hand holds the edits of single regions to what TiKV's start rules, real raft-engine
 // and real RocksDB make of them.
 package hand_test
 

@@ -1,4 +1,4 @@
-// Package mend_test damages real store directories in every way that operators report, and holds
+// Package mend damages real store directories in every way that operators report, and holds
 // what mend makes of them to its promise: TiKV starts, and what is left is what was there.
 package mend_test
 

@@ -128,7 +128,7 @@ func (c *cluster) tellKeysOfBR() {
 }
 
 // stopLogBackupAsInPod pastes the command for Kubernetes, without its "kubectl exec".
-func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.Feed) {
+func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.ReplicationTask) {
 	for _, s := range restart.Steps(restart.Input{Live: &pdstate.ClusterState{Feeds: feeds},
 		URL: "http://" + c.pdAddress, Edited: true, MayLose: true,
 		Tools: restart.Tools{CurlInPod: "curl"}}) {

@@ -1,4 +1,4 @@
-// Package releases_test holds the tool to the stores of every supported release of TiKV.
+// Package releases holds the tool to the stores of every supported release of TiKV.
 package releases_test
 
 import (

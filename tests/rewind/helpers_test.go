@@ -1,4 +1,4 @@
-// Package rewind_test holds the rewind of whole stores to what real clients read, to the rules of
+// Package rewind holds the rewind of whole stores to what real clients read, to the rules of
 // TiKV's garbage collection and to real RocksDB.
 package rewind_test
 

@@ -29,7 +29,7 @@ type rehearser struct {
 	run *checkRun
 }
 
-func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.Rehearsal) {
+func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.DryRun) {
 	o := r.newOptions(agent.CommandRecover, &out, args.Forced())
 	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
 	o.Rehearsal.HasReadOldData = !r.run.Quick && !r.run.HasRunningStore()
@@ -47,7 +47,7 @@ func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.Rehearsal) {
 }
 
 func (r rehearser) Survey(args recommend.RecoverArgs) *plan.Plan {
-	o := r.newOptions(agent.CommandRecover, new(choice.Rehearsal), nil).Plan
+	o := r.newOptions(agent.CommandRecover, new(choice.DryRun), nil).Plan
 	o.FailedStores, o.Running, o.MayOutline = args.FailedStores, r.run.HasRunningStore(), true
 	reports, closeStores := r.OpenReports(r.ctx, args.Dirs)
 	defer closeStores()
@@ -65,7 +65,7 @@ func (r rehearser) reportPD(args recommend.RecoverArgs) []*report.PDReport {
 	return []*report.PDReport{collect.FromPD(args.PD, r.Version)}
 }
 
-func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
+func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.DryRun) {
 	o := r.newOptions(agent.CommandMend, &out, nil)
 	o.RaftLost, o.Others = raftLost, r.Nodes.Cluster.OtherStores()
 	if r.run.Stores[0].StoreID == 0 {
@@ -81,7 +81,7 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.Rehearsal) {
 	return out
 }
 
-func (r rehearser) Tombstone(regions []uint64) (out choice.Rehearsal) {
+func (r rehearser) Tombstone(regions []uint64) (out choice.DryRun) {
 	o := regionedit.Options{Command: regionedit.Tombstone, Args: regionedit.Args{Regions: regions},
 		DryRun: true, Now: r.Now(), Version: r.Version, Others: r.Nodes.Cluster.OtherStores(),
 		Preview: func(res *agent.Result) {
@@ -108,7 +108,7 @@ func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 
 // newOptions returns the options of a rehearsal that writes its preview into out. forced are the
 // problems that the command accepts.
-func (r rehearser) newOptions(command string, out *choice.Rehearsal,
+func (r rehearser) newOptions(command string, out *choice.DryRun,
 	forced []string) repair.ClusterOptions {
 	planner := plan.Options{PlanID: command + "-rehearsal", Tool: r.Version,
 		SafePoint: r.run.options.SafePoint, Forced: forced}
@@ -121,7 +121,7 @@ func (r rehearser) newOptions(command string, out *choice.Rehearsal,
 		}
 	}
 	return repair.ClusterOptions{Command: command, DryRun: true, Plan: planner,
-		Rehearsal: &repair.Rehearsal{Patience: r.patience()},
+		Rehearsal: &repair.DryRun{Patience: r.patience()},
 		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
 		Version: r.Version, DeletedRows: deletedrows.Options{FS: r.FS, Dirs: r.OutputDirs},
 		Foresee: func(f repair.Forecast) { out.Forecast = f },
@@ -132,7 +132,7 @@ func (r rehearser) newOptions(command string, out *choice.Rehearsal,
 }
 
 // setRefusals notes those of a preview's problems with which the command would refuse.
-func setRefusals(out *choice.Rehearsal, all []problem.Record, forced []string) {
+func setRefusals(out *choice.DryRun, all []problem.Record, forced []string) {
 	run := render.CommandInfo{Accepted: map[string]bool{}}
 	for _, name := range forced {
 		run.Accepted[name] = true

@@ -62,7 +62,7 @@ func checked30(change func(r *check.CheckResult)) *checkRun {
 // tooLong gives up each rehearsal of recover.
 type tooLong struct{ recommend.Rehearser }
 
-func (tooLong) Recover(recommend.RecoverArgs) choice.Rehearsal { return choice.UnknownOutcome() }
+func (tooLong) Recover(recommend.RecoverArgs) choice.DryRun { return choice.UnknownOutcome() }
 
 func (tooLong) Survey(recommend.RecoverArgs) *plan.Plan { return nil }
 

@@ -39,7 +39,7 @@ func doubtAboutFeeds(p *plan.Plan) string {
 	return ""
 }
 
-func describeFeed(f pdstate.Feed) string {
+func describeFeed(f pdstate.ReplicationTask) string {
 	line := f.String()
 	if f.State != "" {
 		line += " (" + f.State + ")"

@@ -12,7 +12,7 @@ import (
 
 func TestFeedsWarnOnlyWithAReason(t *testing.T) {
 	stores := []pdstate.Store{{ID: 1}}
-	feeds := []pdstate.Feed{{Program: pdstate.BR, Name: "a\n"}}
+	feeds := []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "a\n"}}
 	const lacks = "PD is missing records, so some may be unknown"
 	for _, c := range []struct {
 		pd   *pdstate.ClusterState

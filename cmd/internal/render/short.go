@@ -244,7 +244,7 @@ func describePeriod(p *loss.Period) string {
 // describeFeeds names all feeds that may have lost commits; "" if there are none. Neighbors with
 // the same lead share its words.
 func describeFeeds(s *loss.Summary) string {
-	describeLead := func(f loss.Feed) string {
+	describeLead := func(f loss.ReplicationTask) string {
 		if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
 			return humanize.Between(begin, f.Checkpoint) + " after the loss begins"
 		}
@@ -252,7 +252,8 @@ func describeFeeds(s *loss.Summary) string {
 	}
 	var parts []string
 	for i, f := range s.Feeds {
-		part := pdstate.Feed{Program: pdstate.FeedProgram(f.Program), Name: f.Name}.String()
+		part := pdstate.ReplicationTask{Program: pdstate.FeedProgram(f.Program),
+			Name: f.Name}.String()
 		if lead := describeLead(f); i == len(s.Feeds)-1 || lead != describeLead(s.Feeds[i+1]) {
 			part += " (checkpoint " + lead + ")"
 		}

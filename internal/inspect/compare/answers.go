@@ -18,7 +18,7 @@ import (
 
 // presenceAnswer says whether readers of a replica see the effect of the change at b.ts: present or
 // none.
-func (b *ballot) presenceAnswer(replica int) string {
+func (b *keyVersions) presenceAnswer(replica int) string {
 	withChange := b.replicasWithChange()
 	switch {
 	case b.mayBeAbsent || len(withChange) == 0:
@@ -35,7 +35,7 @@ func (b *ballot) presenceAnswer(replica int) string {
 
 // presenceAfterGC answers for a replica that lacks a change at or below the safe point. That is a
 // fault only if a reader at the safe point gets another result than on the replicas withChange.
-func (b *ballot) presenceAfterGC(records *keyRecords, withChange []int) string {
+func (b *keyVersions) presenceAfterGC(records *keyRecords, withChange []int) string {
 	older := records.findChange(b.ts)
 	hasOlderChange := older >= 0
 	if hasOlderChange && !records.readsAsNothing(older, b.safePoint) {
@@ -56,13 +56,13 @@ func (b *ballot) presenceAfterGC(records *keyRecords, withChange []int) string {
 }
 
 // showsRow tells whether a replica's change at b.ts gives a row to a reader at the safe point.
-func (b *ballot) showsRow(replica int) bool {
+func (b *keyVersions) showsRow(replica int) bool {
 	k := b.records[replica]
 	return !k.readsAsNothing(k.find(b.ts), b.safePoint)
 }
 
 // headAnswer returns the parts of a Put or a Delete that never change.
-func (b *ballot) headAnswer(replica int) string {
+func (b *keyVersions) headAnswer(replica int) string {
 	k := b.records[replica]
 	if i := k.find(b.ts); i >= 0 {
 		return k.headText(i)
@@ -75,7 +75,7 @@ func (b *ballot) headAnswer(replica int) string {
 //
 // GC deletes a value before its record. So a replica without the value also abstains if no reader
 // needs the version, or if the replica lags.
-func (b *ballot) valueAnswer(replica int) string {
+func (b *keyVersions) valueAnswer(replica int) string {
 	k := b.records[replica]
 	i := k.find(b.ts)
 	if i < 0 {
@@ -93,7 +93,7 @@ func (b *ballot) valueAnswer(replica int) string {
 }
 
 // recordAnswer returns the entire record, with its flags. It may also be a rollback or a Lock.
-func (b *ballot) recordAnswer(replica int) string {
+func (b *keyVersions) recordAnswer(replica int) string {
 	k := b.records[replica]
 	switch i := k.find(b.ts); {
 	case b.lags(replica), b.mayBeAbsent && !k.hasGCFence(i):
@@ -123,7 +123,7 @@ func (k *keyRecords) hasGCFence(i int) bool {
 // isInvisible tells whether the record at b.ts gives no row to any reader at the safe point or
 // later. For that, b.ts must be at or below the safe point. The record must be missing, or be a
 // rollback, a Lock, a Delete, or a Put that its gc_fence hides. All these count as equal.
-func (b *ballot) isInvisible(replica int) bool {
+func (b *keyVersions) isInvisible(replica int) bool {
 	k := b.records[replica]
 	i := k.find(b.ts)
 	return b.ts <= b.safePoint && (i < 0 || !k.isChange(i) || k.readsAsNothing(i, b.safePoint))
@@ -133,6 +133,6 @@ func (b *ballot) isInvisible(replica int) bool {
 // time of the comparison. That holds for each replica at the index of the region. It also holds for
 // a lagging replica with a commit of the key after that time (later is not 0), because the commits
 // of one key are applied in order.
-func (b *ballot) hasAllCommits(replica int) bool {
+func (b *keyVersions) hasAllCommits(replica int) bool {
 	return !b.lags(replica) || b.records[replica].later != 0
 }

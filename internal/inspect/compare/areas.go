@@ -18,7 +18,7 @@ import (
 
 // jobs returns a job for each area in which the replicas may differ. With compareGarbage, old
 // versions must be compared, too, so no area is left out.
-func (t *tally) jobs(compareGarbage bool) (out []*job) {
+func (t *regionDiff) jobs(compareGarbage bool) (out []*job) {
 	sumsAgree, buckets := t.keptSumsAgree(), t.bucketCount()
 	for _, span := range t.cutAtLaggingBorders(t.commonSpan()) {
 		area := Area{Span: span, Buckets: buckets}
@@ -34,19 +34,19 @@ func (t *tally) jobs(compareGarbage bool) (out []*job) {
 			continue
 		}
 		for _, part := range t.splitByForm(area, sumsAgree) {
-			out = append(out, &job{tally: t, Area: part})
+			out = append(out, &job{regionDiff: t, Area: part})
 		}
 	}
 	return slices.DeleteFunc(out, func(j *job) bool { return j.Empty() })
 }
 
 // keptSumsAgree tells whether the replicas at the index have equal checksums, garbage aside.
-func (t *tally) keptSumsAgree() bool {
+func (t *regionDiff) keptSumsAgree() bool {
 	differs := func(p *replica) bool { return p.sum.Kept != t.atIndex[0].sum.Kept }
 	return !slices.ContainsFunc(t.atIndex, differs)
 }
 
-func (t *tally) bucketCount() int {
+func (t *regionDiff) bucketCount() int {
 	mostKeys := int64(0)
 	for _, p := range t.atIndex {
 		mostKeys = max(mostKeys, p.sum.Keys)
@@ -55,7 +55,7 @@ func (t *tally) bucketCount() int {
 }
 
 // commonSpan returns the keys that are in the ranges of all replicas at the index.
-func (t *tally) commonSpan() cluster.Span {
+func (t *regionDiff) commonSpan() cluster.Span {
 	common := t.atIndex[0].Span()
 	for _, p := range t.atIndex {
 		common = common.Within(p.Span())
@@ -65,7 +65,7 @@ func (t *tally) commonSpan() cluster.Span {
 
 // cutAtLaggingBorders divides a span so that each lagging replica has all of a part, or nothing of
 // it. A smaller range then makes no bucket differ. Parts may be empty.
-func (t *tally) cutAtLaggingBorders(span cluster.Span) (parts []cluster.Span) {
+func (t *regionDiff) cutAtLaggingBorders(span cluster.Span) (parts []cluster.Span) {
 	if span.Empty() {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (t *tally) cutAtLaggingBorders(span cluster.Span) (parts []cluster.Span) {
 
 // splitByForm takes an area of transactional rows. If the cluster can have RawKV pairs, it adds a
 // copy that reads those. If it can have nothing else, only the copy is returned.
-func (t *tally) splitByForm(area Area, sumsAgree bool) []Area {
+func (t *regionDiff) splitByForm(area Area, sumsAgree bool) []Area {
 	switch t.c.cluster.Raw {
 	case scan.RawV1TTL: // TiKV refuses transactions then
 		return []Area{area.asPairs(scan.RawV1TTL)}
@@ -104,7 +104,7 @@ func (a *Area) asPairs(mode scan.RawMode) Area {
 }
 
 // splitForAPIV1 is splitByForm if RawKV clients and transactions can write into the same region.
-func (t *tally) splitForAPIV1(area Area, sumsAgree bool) []Area {
+func (t *regionDiff) splitForAPIV1(area Area, sumsAgree bool) []Area {
 	pairs := area.asPairs(scan.RawV1)
 	pairs.Garbage = false // these pairs have no versions
 	hasOnlyPairs := func(p *replica) bool { return p.store.Raw == scan.RawV1 }
@@ -121,7 +121,7 @@ func (t *tally) splitForAPIV1(area Area, sumsAgree bool) []Area {
 
 // strayAreas handles stores with transactions. A RawKV pair between their long values is called
 // stray, and store.BareKeys counts the known ones. The result is nil if they need no search.
-func (t *tally) strayAreas(pairs Area, sumsAgree bool) []Area {
+func (t *regionDiff) strayAreas(pairs Area, sumsAgree bool) []Area {
 	pairs.OnlyStray = true
 	hasKnownStrays := func(p *replica) bool { return p.store.BareKeys > 0 }
 	switch {

@@ -457,7 +457,7 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 // votes of one region. narrow adds the keys that differ to it, and end writes the verdict to out.
 func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error) {
 	out := make([]Region, len(all))
-	var tallies, withRows []*tally
+	var tallies, withRows []*regionDiff
 	for i, g := range all {
 		if c.isUnread(g) {
 			g.markLagging()

@@ -33,7 +33,7 @@ import (
 
 // voteOnRecord returns the positions of the replicas that lose the dispute of a ballot. If neither
 // the raft logs nor a majority decide, ok is false.
-func (t *tally) voteOnRecord(b *ballot) (odd []int, ok bool) {
+func (t *regionDiff) voteOnRecord(b *keyVersions) (odd []int, ok bool) {
 	d, hasVote := b.dispute, func(i int) bool { return t.hasVote(b, i) }
 	losers, _, _ := d.countVotes(hasVote)
 	if !slices.ContainsFunc(losers, func(i int) bool { return hasVote(i) && t.contests(b, i) }) {
@@ -64,7 +64,7 @@ func (t *tally) voteOnRecord(b *ballot) (odd []int, ok bool) {
 
 // contests tells whether a replica that loses a vote has a form of the record that clients may
 // read. For the mere existence of a version, see logged.go.
-func (t *tally) contests(b *ballot, replica int) bool {
+func (t *regionDiff) contests(b *keyVersions, replica int) bool {
 	if !b.dispute.aboutLock {
 		return b.dispute.aspect != aspectPresence && b.stance(replica) == holds
 	}
@@ -80,7 +80,7 @@ func (t *tally) contests(b *ballot, replica int) bool {
 
 // weighLogs returns the right answer to a contested dispute, by the table above. majority is the
 // answer of most replicas. Both are abstains if there is none.
-func (t *tally) weighLogs(b *ballot, majority string) (right string, confirmed bool) {
+func (t *regionDiff) weighLogs(b *keyVersions, majority string) (right string, confirmed bool) {
 	// independent has the answers of the logs whose replica has another form of the record.
 	logs, independent, total := map[string]int{}, map[string]bool{}, 0
 	var majorityIndex uint64 // of the entry that has written the form of the majority
@@ -114,7 +114,7 @@ func (t *tally) weighLogs(b *ballot, majority string) (right string, confirmed b
 }
 
 // noteContested adds the row of a ballot to those that readContested looks up.
-func (g *group) noteContested(b *ballot) {
+func (g *group) noteContested(b *keyVersions) {
 	if g.contested == nil {
 		g.contested = map[string]scan.RawMode{}
 	}
@@ -125,7 +125,7 @@ func (g *group) noteContested(b *ballot) {
 
 // onlyRow returns the keys from the row of a ballot to the next one. For an integer row id of
 // TiDB, that is the next id, so that screens can name both ends.
-func (b *ballot) onlyRow() keyrange.Span {
+func (b *keyVersions) onlyRow() keyrange.Span {
 	user := userKey(b.raw, b.key)
 	next := append(slices.Clone(user), 0)
 	if id := mvcc.DescribeUserKey(user).Handle; id != nil && *id < math.MaxInt64 {
@@ -141,7 +141,7 @@ func (b *ballot) onlyRow() keyrange.Span {
 
 // noteUnconfirmed adds the disputed record to the possible losses of the region. If their list is
 // full, its last element grows.
-func (t *tally) noteUnconfirmed(b *ballot) {
+func (t *regionDiff) noteUnconfirmed(b *keyVersions) {
 	loss := plan.LossRange{Span: b.onlyRow(),
 		MissingWrites: plan.MissingWrites{Fate: plan.FatePossible,
 			Cause: replicastate.LossUnconfirmed,

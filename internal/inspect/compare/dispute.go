@@ -67,9 +67,9 @@ func (d *dispute) hasConflict() bool {
 	return false
 }
 
-// ballot has the records of one key in all replicas, and the dispute that is being decided.
+// keyVersions has the records of one key in all replicas, and the dispute that is being decided.
 // compareKey makes it. Its methods name a replica by its position in replicas.
-type ballot struct {
+type keyVersions struct {
 	dispute  *dispute // voteOnKey sets it for each vote
 	key      []byte   // of the database, without a timestamp
 	raw      scan.RawMode
@@ -109,7 +109,7 @@ type ballot struct {
 // For each timestamp, the replicas answer four questions. Do they have a Put or a Delete there?
 // What are its type, start_ts and short value? What is its long value? What is the entire record,
 // with its flags? A question is a dispute if two replicas that do not abstain answer differently.
-func (b *ballot) disputes() iter.Seq[*dispute] {
+func (b *keyVersions) disputes() iter.Seq[*dispute] {
 	// Each vote is among the winners of the one before, so that the last winners agree in all.
 	aspects := []func(replica int) string{aspectPresence: b.presenceAnswer,
 		aspectHead: b.headAnswer, aspectValue: b.valueAnswer, aspectRecord: b.recordAnswer}
@@ -144,7 +144,7 @@ func (b *ballot) disputes() iter.Seq[*dispute] {
 }
 
 // timestamps returns those of the versions of all replicas, the newest first.
-func (b *ballot) timestamps() (all []mvcc.TS) {
+func (b *keyVersions) timestamps() (all []mvcc.TS) {
 	for _, k := range b.records {
 		for _, v := range k.versions {
 			all = append(all, v.ts)
@@ -157,7 +157,7 @@ func (b *ballot) timestamps() (all []mvcc.TS) {
 
 // isUndisputed tells whether all replicas have the same version at b.ts. If b.mayBeAbsent is set,
 // some may lack it. This shortcut saves the four questions for most versions.
-func (b *ballot) isUndisputed() bool {
+func (b *keyVersions) isUndisputed() bool {
 	var first *keyRecords
 	for _, k := range b.records {
 		switch i := k.find(b.ts); {
@@ -174,7 +174,7 @@ func (b *ballot) isUndisputed() bool {
 }
 
 // collectAnswers collects the answers of the replicas about the version at ts.
-func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
+func (b *keyVersions) collectAnswers(answer func(replica int) string) *dispute {
 	d := newDispute(len(b.records))
 	for i, k := range b.records {
 		// A pair of RawKV has no timestamp, and any later entry may replace it.
@@ -190,7 +190,7 @@ func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
 	return d
 }
 
-func (b *ballot) collectLockAnswers() *dispute {
+func (b *keyVersions) collectLockAnswers() *dispute {
 	d := newDispute(len(b.records))
 	d.aboutLock = true
 	for i, k := range b.records[:b.numAtIndex] {
@@ -201,11 +201,11 @@ func (b *ballot) collectLockAnswers() *dispute {
 	return d
 }
 
-func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
+func (b *keyVersions) lags(replica int) bool { return replica >= b.numAtIndex }
 
 // replicasWithChange returns the replicas that are not outvoted, and at whose record at ts a reader
 // stops: a Put, a Delete, or an undecodable record.
-func (b *ballot) replicasWithChange() (replicas []int) {
+func (b *keyVersions) replicasWithChange() (replicas []int) {
 	for i, k := range b.records {
 		if j := k.find(b.ts); j >= 0 && k.isChange(j) && !b.outvoted[i] {
 			replicas = append(replicas, i)

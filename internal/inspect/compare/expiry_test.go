@@ -22,7 +22,7 @@ func TestAlignExpiries(t *testing.T) {
 	const now, tolerance = 5, replicastate.ExpiryTolerance
 	differ := func(keys ...*keyRecords) bool {
 		alignExpiries(keys, now)
-		b := &ballot{records: keys, numAtIndex: len(keys), safePoint: mvcc.MaxTS}
+		b := &keyVersions{records: keys, numAtIndex: len(keys), safePoint: mvcc.MaxTS}
 		return len(slices.Collect(b.disputes())) > 0
 	}
 	for early := uint64(1); early < 3*tolerance; early++ {

@@ -118,7 +118,7 @@ func (c *comparison) hasRewind(matches func(scan.Rewind) bool) bool {
 // noteDoubted adds the disputed version of a ballot to g.doubted. holder is the position in the
 // ballot of a replica that has the version. laggingIndex is that replica's applied index in case 2,
 // and notFromLag in case 1. A record that does not decode is not added.
-func (g *group) noteDoubted(b *ballot, holder int, laggingIndex uint64) {
+func (g *group) noteDoubted(b *keyVersions, holder int, laggingIndex uint64) {
 	records := b.records[holder]
 	w, err := mvcc.ParseWrite(bytes.Clone(records.record(records.find(b.ts))))
 	if err != nil || len(g.doubted) >= limits.Of(mostDoubted) || g.isConfirmed(b) {
@@ -133,7 +133,7 @@ func (g *group) noteDoubted(b *ballot, holder int, laggingIndex uint64) {
 // findCollected handles case 2: only a lagging replica has the row of a ballot. If the logs have
 // confirmed the row, it returns a dispute, which is a question for the vote. Otherwise it notes the
 // row as doubted, and returns nil.
-func (t *tally) findCollected(b *ballot) *dispute {
+func (t *regionDiff) findCollected(b *keyVersions) *dispute {
 	firstLagging := len(t.atIndex)
 	hasPutOrDelete := func(k *keyRecords) bool { return k.findReadableChange(mvcc.MaxTS) >= 0 }
 	if slices.ContainsFunc(b.records[:firstLagging], hasPutOrDelete) {
@@ -157,13 +157,13 @@ func (t *tally) findCollected(b *ballot) *dispute {
 
 // hasCurrentRange is false for a replica from before a split or a merge. The entries that it lacks
 // may be in the log of another region.
-func (t *tally) hasCurrentRange(p *replica) bool {
+func (t *regionDiff) hasCurrentRange(p *replica) bool {
 	return p.Region.ID == t.group.id && p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
 }
 
 // openDispute makes the version at ts the disputed one of a ballot. The lagging replica holder has
 // it, the replicas at the region's index lack it, and all others abstain.
-func (t *tally) openDispute(b *ballot, holder int, ts mvcc.TS) {
+func (t *regionDiff) openDispute(b *keyVersions, holder int, ts mvcc.TS) {
 	d := newDispute(len(b.records))
 	for i := range t.atIndex {
 		d.answers[i] = none
@@ -173,10 +173,10 @@ func (t *tally) openDispute(b *ballot, holder int, ts mvcc.TS) {
 }
 
 // logKey returns the encoded key as a raft log has it: without the prefix z of the database.
-func (b *ballot) logKey() []byte { return b.key[1:] }
+func (b *keyVersions) logKey() []byte { return b.key[1:] }
 
 // isConfirmed tells whether the logs have the disputed record of a ballot.
-func (g *group) isConfirmed(b *ballot) bool {
+func (g *group) isConfirmed(b *keyVersions) bool {
 	v := g.doubted[string(b.logKey())]
 	return v != nil && v.confirmed && v.ts == b.ts && !b.dispute.aboutLock
 }

@@ -103,7 +103,7 @@ func findRow(q raftstate.Request, contested map[string]scan.RawMode) (key record
 
 // answer returns what the log says to the dispute of a ballot, and the index of that entry. The
 // answer is abstains if the log does not have the record, or if a later entry may have changed it.
-func (l *loggedRows) answer(b *ballot) (answer string, index uint64) {
+func (l *loggedRows) answer(b *keyVersions) (answer string, index uint64) {
 	row := string(b.logKey())
 	if b.dispute.aboutLock {
 		return l.lockAnswer(row)

@@ -35,17 +35,17 @@ const (
 // job is the comparison of one Area of a region: a span, read either as transactional rows or as
 // RawKV pairs. Its results go into the tally of the region.
 type job struct {
-	*tally
+	*regionDiff
 	Area
 }
 
 // narrow runs the three rounds, and adds each key that differs to its tally.
-func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
+func (c *comparison) narrow(ctx context.Context, tallies []*regionDiff) error {
 	// Round 1: the sums.
 	if err := c.fetchSums(ctx, tallies); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(tallies, (*tally).hasLocatedGaps) { // they may be in dropped tables
+	if slices.ContainsFunc(tallies, (*regionDiff).hasLocatedGaps) { // they may be in dropped tables
 		if err := c.readSchema(ctx); err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 
 // listJobs returns the jobs that the sums leave open, and those among them that need round 2. A
 // region in which only the garbage differs skips that round.
-func listJobs(tallies []*tally) (jobs, toHash []*job) {
+func listJobs(tallies []*regionDiff) (jobs, toHash []*job) {
 	for _, t := range tallies {
 		// "Kept" are the records that GC must keep: all but the garbage.
 		keptMayDiffer, compareGarbage := t.compareSums()
@@ -112,7 +112,7 @@ func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 }
 
 // fetchSums fetches the sums of the replicas that are at the index of their region.
-func (c *comparison) fetchSums(ctx context.Context, tallies []*tally) error {
+func (c *comparison) fetchSums(ctx context.Context, tallies []*regionDiff) error {
 	asked := map[*cluster.Member][]*replica{}
 	for _, t := range tallies {
 		for _, p := range t.atIndex {
@@ -195,10 +195,10 @@ func (j *job) markWanted(digests [][]byte) {
 // go to one thread.
 func (c *comparison) compareInParallel(ctx context.Context, jobs []*job) error {
 	lanes, lane := make([][]*job, c.cluster.Threads(c.options.Threads)), 0
-	var last *tally
+	var last *regionDiff
 	for _, j := range jobs {
-		if j.tally != last {
-			last, lane = j.tally, (lane+1)%len(lanes)
+		if j.regionDiff != last {
+			last, lane = j.regionDiff, (lane+1)%len(lanes)
 		}
 		lanes[lane] = append(lanes[lane], j)
 	}

@@ -103,7 +103,7 @@ func smallestKey(readers []*keyReader) (key []byte) {
 func (j *job) compareKey(key []byte, records []*keyRecords) {
 	// A store may also send a key outside of the wanted buckets, because it has old versions that
 	// the hashes leave out. Other stores may not send it, so only shared versions can be compared.
-	b := &ballot{key: key, raw: j.Raw, replicas: j.all(), numAtIndex: len(j.atIndex),
+	b := &keyVersions{key: key, raw: j.Raw, replicas: j.all(), numAtIndex: len(j.atIndex),
 		safePoint: j.c.gcHorizon(), onlyShared: !j.wants(key)}
 	for _, k := range records {
 		b.records = append(b.records, k.until(j.c.options.until()))
@@ -120,7 +120,7 @@ func (j *job) compareKey(key []byte, records []*keyRecords) {
 	}
 }
 
-func (b *ballot) firstDispute() *dispute {
+func (b *keyVersions) firstDispute() *dispute {
 	for d := range b.disputes() {
 		return d
 	}
@@ -129,7 +129,7 @@ func (b *ballot) firstDispute() *dispute {
 
 // addIfCollected is for a comparison at a past time that GC may have passed. A lagging replica may
 // then have a row of that time which GC has deleted on the others.
-func (j *job) addIfCollected(b *ballot) {
+func (j *job) addIfCollected(b *keyVersions) {
 	if d := j.findCollected(b); d != nil {
 		b.mayBeCollected = true
 		j.addDifferingKey(j.Raw, b, d, slices.Values([]*dispute{d}))
@@ -139,7 +139,7 @@ func (j *job) addIfCollected(b *ballot) {
 // showsLead tells whether the first replica has a record of the key that no lagging replica has
 // reached. Without such a key, hasUnfoundedIndex may conclude that the replica has applied fewer
 // entries than it claims. A key of a dropped table does not count. Any raw pair that differs does.
-func (j *job) showsLead(b *ballot, records []*keyRecords) bool {
+func (j *job) showsLead(b *keyVersions, records []*keyRecords) bool {
 	if j.Raw != scan.RawNone {
 		return true
 	}

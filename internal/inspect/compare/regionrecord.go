@@ -20,7 +20,7 @@ import (
 // index must have equal records. If several are at the index and agree, it also checks the lagging
 // replicas with the same epoch version. These must have the same range, because each change of a
 // range raises that version.
-func (t *tally) compareRegionRecords() {
+func (t *regionDiff) compareRegionRecords() {
 	t.blameRefutedRanges()
 	compared, d := t.atIndex, recordAnswers(t.atIndex)
 	if !d.hasConflict() && len(compared) > 1 {
@@ -63,7 +63,7 @@ func rangeAnswers(compared []*replica) *dispute {
 }
 
 // voteOnRegionRecords blames the replicas that lose the vote on d, and describes the difference.
-func (t *tally) voteOnRegionRecords(compared []*replica, d *dispute) {
+func (t *regionDiff) voteOnRegionRecords(compared []*replica, d *dispute) {
 	// A replica has no vote if its range is empty, or if damage may have changed its region record.
 	// Damage in a known span of rows cannot do that. With an empty span, isDamaged ignores such
 	// damage, and reports only damage that may be at any key.
@@ -95,7 +95,7 @@ func (t *tally) voteOnRegionRecords(compared []*replica, d *dispute) {
 // treatAsLagging moves a replica with a wrong range from t.atIndex to t.lagging. Rows are compared
 // only in the keys that all of t.atIndex share. So a range that is too small would hide differences
 // between the other replicas.
-func (t *tally) treatAsLagging(p *replica) {
+func (t *regionDiff) treatAsLagging(p *replica) {
 	if slices.Contains(t.atIndex, p) {
 		t.atIndex = slices.DeleteFunc(slices.Clone(t.atIndex), func(o *replica) bool {
 			return o == p
@@ -108,7 +108,7 @@ func (t *tally) treatAsLagging(p *replica) {
 // entry of such a replica writes a key outside of its range (outsideRange). A replica with another
 // range has applied that entry. No leader proposes a write outside of the true range, so this needs
 // no vote.
-func (t *tally) blameRefutedRanges() {
+func (t *regionDiff) blameRefutedRanges() {
 	for _, p := range t.lagging {
 		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.atIndex[0], p) {
 			const explainedByDamage = false

@@ -82,7 +82,7 @@ func (d *dispute) isFirstWithAnswer(i int) bool {
 
 // listRows fetches the records of the listed keys, once for all replicas that agree, and with one
 // call to each store.
-func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
+func (c *comparison) listRows(ctx context.Context, tallies []*regionDiff) error {
 	keys := map[*cluster.Member][][]byte{}
 	for _, t := range tallies {
 		for _, listed := range t.examples {
@@ -124,7 +124,8 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 
 // describeRow describes a listed key. It consumes the next report of each store that listRows has
 // asked for this key.
-func (t *tally) describeRow(listed listedKey, reports map[*cluster.Member][]*describe.KeyReport) (
+func (t *regionDiff) describeRow(listed listedKey,
+	reports map[*cluster.Member][]*describe.KeyReport) (
 	Row,
 	error) {
 	r := Row{Key: humanize.Hex(listed.user), KeyDecoded: mvcc.DescribeUserKey(listed.user)}

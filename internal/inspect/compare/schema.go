@@ -121,7 +121,7 @@ func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool
 //     point has passed all its versions.
 //
 // A ballot has the records of one key in all replicas: b.records has an element for each replica.
-func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
+func (t *regionDiff) isDropped(mode scan.RawMode, b *keyVersions) bool {
 	c := t.c
 	droppedNow := !c.disputedSchema && c.isDroppedIn(c.schema, mode, b.key)
 	dropped := droppedNow || c.isDroppedIn(c.options.SchemaBefore, mode, b.key)
@@ -138,7 +138,7 @@ func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 // Without a current safe point, isDropped only assumes that GC has reached the drop. That explains
 // a missing record, but GC changes none, and FLASHBACK TABLE may still bring a wrong one back. If
 // GC has certainly reached the drop, nobody reads the key again, and the result is nil.
-func (t *tally) findContradiction(mode scan.RawMode, b *ballot) *dispute {
+func (t *regionDiff) findContradiction(mode scan.RawMode, b *keyVersions) *dispute {
 	reached, user := t.c.options.SafePoint, userKey(mode, b.key)
 	if reached == mvcc.MaxTS {
 		reached = 0

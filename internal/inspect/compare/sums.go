@@ -17,7 +17,7 @@ import (
 
 // compareSums settles as much as the sums allow, and returns which records must still be read. If
 // the sums show a winner, it takes the outvoted replicas out of the tally.
-func (t *tally) compareSums() (readKept, readGarbage bool) {
+func (t *regionDiff) compareSums() (readKept, readGarbage bool) {
 	// If the safe point is unknown, clients may still read the garbage.
 	garbageMatters := t.c.options.SafePoint == mvcc.MaxTS
 	candidates := slices.DeleteFunc(slices.Clone(t.atIndex), t.maySkip)
@@ -33,7 +33,7 @@ func (t *tally) compareSums() (readKept, readGarbage bool) {
 
 // maySkip tells whether a replica is damaged, and the caller would rather not read such replicas.
 // A gap in a dropped table changes the sum, and may be all that differs. Only the keys show that.
-func (t *tally) maySkip(p *replica) bool {
+func (t *regionDiff) maySkip(p *replica) bool {
 	isDropped := func(s cluster.Span) bool {
 		return t.c.isDroppedIn(t.c.schema, scan.RawNone, s.Lower)
 	}
@@ -41,13 +41,13 @@ func (t *tally) maySkip(p *replica) bool {
 		!slices.ContainsFunc(p.GapSpans, isDropped)
 }
 
-func (t *tally) hasLocatedGaps() bool {
+func (t *regionDiff) hasLocatedGaps() bool {
 	return slices.ContainsFunc(t.atIndex, func(p *replica) bool { return len(p.GapSpans) > 0 })
 }
 
 // dropOutvoted blames and removes the replicas with another sum than winner. outvotesBySum has
 // shown that they are damaged. It also removes the lagging replicas that may be skipped.
-func (t *tally) dropOutvoted(winner *replica) {
+func (t *regionDiff) dropOutvoted(winner *replica) {
 	outvoted := func(p *replica) bool { return p.sum.Kept != winner.sum.Kept }
 	for _, p := range t.atIndex {
 		if outvoted(p) {
@@ -61,7 +61,7 @@ func (t *tally) dropOutvoted(winner *replica) {
 
 // noteUncompared updates Apart, the result's list of the replicas that are not at the index. NoData
 // tells the operator that the rows of such a replica were not compared.
-func (t *tally) noteUncompared() {
+func (t *regionDiff) noteUncompared() {
 	for i := range t.out.Apart {
 		apart := &t.out.Apart[i]
 		apart.NoData = !slices.ContainsFunc(t.lagging,
@@ -70,7 +70,7 @@ func (t *tally) noteUncompared() {
 }
 
 // noteSameSums lists the intact replicas that have the sums of winner.
-func (t *tally) noteSameSums(winner *replica, garbageMatters bool) {
+func (t *regionDiff) noteSameSums(winner *replica, garbageMatters bool) {
 	same := plan.EqualReplicas{Index: t.group.index, Version: winner.Region.Epoch.Version}
 	for _, p := range t.atIndex {
 		sameGarbage := !garbageMatters || p.sum.Garbage == winner.sum.Garbage
@@ -82,7 +82,7 @@ func (t *tally) noteSameSums(winner *replica, garbageMatters bool) {
 }
 
 // garbageDiffers tells whether two replicas have garbage, and their sums of it are not equal.
-func (t *tally) garbageDiffers() bool {
+func (t *regionDiff) garbageDiffers() bool {
 	last := uint64(0)
 	for _, p := range t.atIndex {
 		if sum := p.sum.Garbage; sum != 0 {
@@ -99,7 +99,7 @@ func (t *tally) garbageDiffers() bool {
 //
 // Each replica at the index must have the sum of winner, or be skipped. And those with that sum
 // must outnumber the other skipped replicas, lagging ones included.
-func (t *tally) outvotesBySum(winner *replica) bool {
+func (t *regionDiff) outvotesBySum(winner *replica) bool {
 	lead := 0
 	for _, p := range t.atIndex {
 		switch {

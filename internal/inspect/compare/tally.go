@@ -23,10 +23,10 @@ import (
 // A ballot has the records of all replicas for one key. A dispute is one record in it on which the
 // replicas disagree.
 
-// tally collects the differences between the replicas of one region, and the replicas that are to
-// blame for them. newTally begins it, compareRegionRecords and addDifferingKey hold the votes,
+// regionDiff collects the differences between the replicas of one region, and the replicas that are
+// to blame for them. newTally begins it, compareRegionRecords and addDifferingKey hold the votes,
 // and end writes the verdict.
-type tally struct {
+type regionDiff struct {
 	c     *comparison
 	group *group
 	// atIndex are the replicas at the log index of the comparison. lagging are at earlier indexes,
@@ -44,16 +44,16 @@ type tally struct {
 	hasNewerRecord bool
 }
 
-func (t *tally) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
+func (t *regionDiff) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
 
 // newTally resets the result of a region, and sorts its replicas by whether they have reached its
 // index.
-func (c *comparison) newTally(g *group, out *Region) *tally {
+func (c *comparison) newTally(g *group, out *Region) *regionDiff {
 	// Keep the id of the store whose index an earlier comparison has found unfounded; 0: none.
 	unfoundedStore := c.unfoundedResults[g.id].Unfounded
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
 		Unfounded: unfoundedStore}
-	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
+	t := &regionDiff{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		t.addReplica(p)
 	}
@@ -69,7 +69,7 @@ func (c *comparison) newTally(g *group, out *Region) *tally {
 	return t
 }
 
-func (t *tally) termsDiffer() bool {
+func (t *regionDiff) termsDiffer() bool {
 	return slices.ContainsFunc(t.atIndex, func(p *replica) bool {
 		return p.Term != t.atIndex[0].Term
 	})
@@ -77,7 +77,7 @@ func (t *tally) termsDiffer() bool {
 
 // addReplica lists a replica as at the index, or else as apart. A replica that is apart takes part
 // as a lagging one, unless it is excluded from the comparison.
-func (t *tally) addReplica(p *replica) {
+func (t *regionDiff) addReplica(p *replica) {
 	out, store := t.out, p.store.StoreID
 	if p.Parent != 0 { // a split has created the replica, but only in memory
 		out.noteUnsplit(store, p.Parent)
@@ -99,7 +99,7 @@ func (t *tally) addReplica(p *replica) {
 
 // addParent lets a replica of another region take part as a lagging one. It still has the rows,
 // because it has not applied the split that creates this region.
-func (t *tally) addParent(p *replica) {
+func (t *regionDiff) addParent(p *replica) {
 	t.lagging = append(t.lagging, p)
 	t.out.noteUnsplit(p.store.StoreID, cmp.Or(p.Parent, p.Region.ID))
 	t.out.Apart = append(t.out.Apart, Apart{StoreID: p.store.StoreID, Index: p.appliedIndex(),
@@ -117,7 +117,7 @@ func (r *Region) noteUnsplit(store, parent uint64) {
 // addDifferingKey counts a key that differs, and puts all its disputes to the vote. It keeps the
 // first dispute as an example for the operator. A key of a dropped table only counts in
 // Region.Dropped, unless findContradiction finds a dispute.
-func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
+func (t *regionDiff) addDifferingKey(mode scan.RawMode, b *keyVersions, first *dispute,
 	disputes iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
 		if first = t.findContradiction(mode, b); first == nil {
@@ -137,7 +137,7 @@ func (t *tally) addDifferingKey(mode scan.RawMode, b *ballot, first *dispute,
 // notePossibleGC is for a comparison at a past time. It tells the vote whether GC may have deleted
 // the version of that time on only some replicas. Either a later commit (k.later) has made the
 // version garbage, or the table was dropped since (mayBeDestroyed).
-func (t *tally) notePossibleGC(mode scan.RawMode, b *ballot) {
+func (t *regionDiff) notePossibleGC(mode scan.RawMode, b *keyVersions) {
 	overwritten := slices.ContainsFunc(b.records,
 		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
 	b.mayBeDestroyed = t.c.isReadBelowGC() && t.c.isDroppedIn(t.c.schema, mode, b.key)
@@ -155,7 +155,7 @@ func userKey(mode scan.RawMode, dbKey []byte) []byte {
 }
 
 // end completes the result of the region.
-func (t *tally) end() {
+func (t *regionDiff) end() {
 	for _, p := range slices.SortedFunc(maps.Keys(t.odd), func(a, b *replica) int {
 		return cmp.Compare(a.store.StoreID, b.store.StoreID)
 	}) {
@@ -167,7 +167,7 @@ func (t *tally) end() {
 	t.setVerdict()
 }
 
-func (t *tally) setVerdict() {
+func (t *regionDiff) setVerdict() {
 	// Different raft logs are reported only if keys or region records differ, too.
 	if t.out.Keys == 0 && t.out.Record == "" && len(t.odd) == 0 {
 		t.out.Rivals = false
@@ -187,7 +187,7 @@ func (t *tally) setVerdict() {
 // lacksReplicaToKeep tells whether each replica at the index has a wrong record. A majority for
 // each key is then not enough, because the repair needs one replica to keep. Missing records are no
 // obstacle: the other replicas can supply them.
-func (t *tally) lacksReplicaToKeep() bool {
+func (t *regionDiff) lacksReplicaToKeep() bool {
 	isUnexplained := func(o Odd) bool { return !o.Damaged }
 	if !slices.ContainsFunc(t.out.Odd, isUnexplained) {
 		return false // known damage or GC explains all differences
@@ -199,7 +199,7 @@ func (t *tally) lacksReplicaToKeep() bool {
 // isSettledAtIndex tells whether the differences have nothing to do with the lagging replicas. That
 // is so if there is a majority, and it blames some of the replicas at the index, but not all, and
 // no lagging one. A different log of a lagging replica then does not explain the differences.
-func (t *tally) isSettledAtIndex() bool {
+func (t *regionDiff) isSettledAtIndex() bool {
 	odd := 0
 	for _, p := range t.atIndex {
 		if t.odd[p] != nil {
@@ -216,7 +216,7 @@ func (t *tally) isSettledAtIndex() bool {
 //   - The rows were read, and that replica has no newer record than the lagging ones.
 //   - No store lags behind a split that has created the region (parents).
 //   - A lagging replica has at least the same epoch, so the entries have not changed the region.
-func (t *tally) hasUnfoundedIndex() bool {
+func (t *regionDiff) hasUnfoundedIndex() bool {
 	if t.out.Unread || len(t.group.parents) > 0 || t.hasNewerRecord || len(t.atIndex) != 1 {
 		return false
 	}

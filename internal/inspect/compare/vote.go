@@ -30,7 +30,7 @@ import (
 
 // voteOnKey holds a vote on each dispute about one key, and blames the replicas that lose. Each
 // vote can have different losers.
-func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
+func (t *regionDiff) voteOnKey(b *keyVersions, disputes iter.Seq[*dispute]) {
 	t.out.Disputed = addRow(t.out.Disputed, b.key)
 	faults := make([]keyFault, len(b.replicas))
 	undecided := false
@@ -62,7 +62,7 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 }
 
 // blameForKey counts the key once for each replica with a fault, however many votes it has lost.
-func (t *tally) blameForKey(b *ballot, faults []keyFault) {
+func (t *regionDiff) blameForKey(b *keyVersions, faults []keyFault) {
 	for i, f := range faults {
 		if !f.differs {
 			continue
@@ -79,7 +79,7 @@ func (t *tally) blameForKey(b *ballot, faults []keyFault) {
 // findUntrusted returns the replicas to blame although a dispute has no majority. They have
 // answered, but have no vote, because their record is impossible or their key is damaged. Whoever
 // is right, these replicas must not stay as they are.
-func (t *tally) findUntrusted(b *ballot) (replicas []int) {
+func (t *regionDiff) findUntrusted(b *keyVersions) (replicas []int) {
 	for i, answer := range b.dispute.answers {
 		if answer == abstains || t.hasVote(b, i) {
 			continue
@@ -102,7 +102,7 @@ type keyFault struct {
 }
 
 // addFault adds one vote that a replica has lost. givenUp: no right replica holds the record.
-func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
+func (t *regionDiff) addFault(f *keyFault, b *keyVersions, replica int, givenUp bool) {
 	damaged, stance := t.isDamagedAt(b, replica), b.stance(replica)
 	f.differs = true
 	// Known damage explains any difference. GC explains only a missing record.
@@ -121,7 +121,7 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 }
 
 // isKept tells whether a replica that is not among the odd ones holds the disputed record.
-func (b *ballot) isKept(odd []int) bool {
+func (b *keyVersions) isKept(odd []int) bool {
 	for i := range b.records {
 		if b.stance(i) == holds && !b.outvoted[i] && !slices.Contains(odd, i) {
 			return true
@@ -152,7 +152,7 @@ func (d *dispute) countVotes(hasVote func(replica int) bool) (odd []int, votes i
 
 // vote returns the positions of the replicas that contradict the majority. Without a majority, ok
 // is false. If any replica had a vote then, it sets Region.NoMajority.
-func (t *tally) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok bool) {
+func (t *regionDiff) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok bool) {
 	odd, votes, ok := d.countVotes(hasVote)
 	if !ok {
 		t.out.NoMajority = t.out.NoMajority || votes > 0
@@ -162,7 +162,7 @@ func (t *tally) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok 
 }
 
 // blame notes that a replica contradicts the majority. explained: damage or GC accounts for that.
-func (t *tally) blame(p *replica, explained bool) *Odd {
+func (t *regionDiff) blame(p *replica, explained bool) *Odd {
 	if t.odd[p] == nil {
 		t.odd[p] = &Odd{StoreID: p.store.StoreID, Damaged: true}
 	}

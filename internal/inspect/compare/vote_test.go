@@ -15,7 +15,7 @@ import (
 // tallyOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
 // damaged place. One that begins with "<" is on a replica that lags; these come last.
 func tallyOf(o Options, rows ...string) *Region {
-	t := &tally{c: &comparison{options: o, cluster: new(cluster.Cluster)}, group: new(group),
+	t := &regionDiff{c: &comparison{options: o, cluster: new(cluster.Cluster)}, group: new(group),
 		out: new(Region), odd: map[*replica]*Odd{}}
 	var items []*keyRecords
 	for i, row := range rows {
@@ -33,7 +33,7 @@ func tallyOf(o Options, rows ...string) *Region {
 		}
 		items = append(items, itemOf(row))
 	}
-	j := &job{tally: t, Area: Area{Raw: scan.RawNone, Buckets: 1, Wanted: []byte{1}}}
+	j := &job{regionDiff: t, Area: Area{Raw: scan.RawNone, Buckets: 1, Wanted: []byte{1}}}
 	j.compareKey(mvcc.LockKey([]byte("k")), items)
 	t.end()
 	return t.out

@@ -39,7 +39,7 @@ const (
 )
 
 // hasVote tells whether a replica counts in the vote on the disputed record.
-func (t *tally) hasVote(b *ballot, replica int) bool {
+func (t *regionDiff) hasVote(b *keyVersions, replica int) bool {
 	damaged := t.isDamagedAt(b, replica)
 	if b.isImpossible(replica) {
 		return false
@@ -61,7 +61,7 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 //   - It lacks only the value, and another replica has that.
 //   - The comparison is at a time below the GC safe point, and GC may have taken the record.
 //   - A raft log shows that the record was written, and not deleted since. See logged.go.
-func (t *tally) mayHaveLostRecord(b *ballot, replica int) bool {
+func (t *regionDiff) mayHaveLostRecord(b *keyVersions, replica int) bool {
 	onlyValue := b.lacksOnlyValue(replica) && b.holder() >= 0
 	return onlyValue || b.mayBeCollected || t.group.isConfirmed(b)
 }
@@ -72,7 +72,7 @@ func (t *tally) mayHaveLostRecord(b *ballot, replica int) bool {
 // TiKV overwrites such a record in two cases. A raw pair without a timestamp (b.ts is 0) gets a new
 // value. Or a rollback sets a flag in a commit record, which changes the answer, but not the
 // commitText.
-func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
+func (t *regionDiff) mayBeUncovered(b *keyVersions, replica int) bool {
 	for i := range b.records {
 		sameRecord := b.ts == 0 || b.commitText(i) == b.commitText(replica)
 		answers := b.dispute.answers
@@ -90,7 +90,7 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 //   - The damage is limited to known keys, as that of an SST is.
 //   - The version is old enough for GC.
 //   - A replica that does not lag has a vote, and no version of the key at all.
-func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
+func (t *regionDiff) mayHaveLostDeletion(b *keyVersions, replica int) bool {
 	p := b.replicas[replica]
 	damagedAtAnyKey := p.Gaps != "" && p.GapSpans == nil
 	if damagedAtAnyKey || b.ts > t.c.gcHorizon() {
@@ -106,7 +106,7 @@ func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	return false
 }
 
-func (b *ballot) stance(replica int) stance {
+func (b *keyVersions) stance(replica int) stance {
 	k := b.records[replica]
 	switch {
 	// mayBeDestroyed: the table has been dropped, so GC may have deleted the lock.
@@ -124,7 +124,7 @@ func (b *ballot) stance(replica int) stance {
 
 // commitText returns the unchanging parts of the disputed version in a replica, with the hash of
 // its value. It returns abstains unless the replica has a Delete or a readable Put.
-func (b *ballot) commitText(replica int) string {
+func (b *keyVersions) commitText(replica int) string {
 	k := b.records[replica]
 	if i := k.find(b.ts); i >= 0 && !b.dispute.aboutLock {
 		return k.commitText(i)
@@ -133,13 +133,13 @@ func (b *ballot) commitText(replica int) string {
 }
 
 // lacksOnlyValue tells whether the dispute is about a value that a replica cannot read.
-func (b *ballot) lacksOnlyValue(replica int) bool {
+func (b *keyVersions) lacksOnlyValue(replica int) bool {
 	answer := b.dispute.answers[replica]
 	return answer == noValue || strings.HasPrefix(answer, unreadable)
 }
 
 // isImpossible tells whether a replica has the disputed record in a form that TiKV never writes.
-func (b *ballot) isImpossible(replica int) bool {
+func (b *keyVersions) isImpossible(replica int) bool {
 	k := b.records[replica]
 	i := k.find(b.ts)
 	if b.dispute.aboutLock || i < 0 {
@@ -151,7 +151,7 @@ func (b *ballot) isImpossible(replica int) bool {
 
 // holder returns the first replica that holds the disputed record, and has lost no vote on it; -1
 // if there is none.
-func (b *ballot) holder() int {
+func (b *keyVersions) holder() int {
 	for i := range b.records {
 		if b.stance(i) == holds && !b.outvoted[i] {
 			return i
@@ -165,7 +165,7 @@ func (b *ballot) holder() int {
 // There are two sources. t.c.damaged has the rows in the damaged blocks that the store has met.
 // p.Gaps is a reason why the replica may lack applied records, or "" if it is intact. p.GapSpans
 // limits these gaps to some keys; if it is nil, any key may be affected.
-func (t *tally) isDamaged(p *replica, s cluster.Span) bool {
+func (t *regionDiff) isDamaged(p *replica, s cluster.Span) bool {
 	if cluster.Overlap(t.c.damaged[p.store], s) {
 		return true
 	}
@@ -176,7 +176,7 @@ func (t *tally) isDamaged(p *replica, s cluster.Span) bool {
 }
 
 // isDamagedAt is isDamaged for the key of a ballot.
-func (t *tally) isDamagedAt(b *ballot, replica int) bool {
+func (t *regionDiff) isDamagedAt(b *keyVersions, replica int) bool {
 	oldestVersion := mvcc.AppendTS(bytes.Clone(b.key), 0) // it sorts last
 	allVersions := cluster.Span{Lower: b.key, Upper: append(oldestVersion, 0)}
 	return t.isDamaged(b.replicas[replica], allVersions)

@@ -27,7 +27,7 @@ func (c *Client) Isolate(ctx context.Context, clusterID uint64) error {
 }
 
 // PauseFeeds makes the changes of pd.PauseFeeds in a running PD.
-func (c *Client) PauseFeeds(ctx context.Context, feeds []pdstate.Feed) error {
+func (c *Client) PauseFeeds(ctx context.Context, feeds []pdstate.ReplicationTask) error {
 	var keys []etcd.KV
 	for _, r := range listFeedRanges() {
 		more, err := c.readKeys(ctx, r.start, r.end)

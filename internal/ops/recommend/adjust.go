@@ -18,7 +18,7 @@ import (
 // lists it, but no usable directory has it. It is missing once the command declares it failed.
 
 // adjust makes at most one kind of change to the command that r has rehearsed.
-func (c *decision) adjust(r *recoverRehearsal) (changed bool) {
+func (c *recommender) adjust(r *recoverRehearsal) (changed bool) {
 	if r.LacksRaftDir() && !r.raftLost {
 		r.raftLost = true
 		return true
@@ -42,7 +42,7 @@ func (c *decision) adjust(r *recoverRehearsal) (changed bool) {
 // check reads the id 7 in a directory, and so misses store 5. recover reads the id 5 there, and
 // refuses --failed-stores 5. A silent or empty node (isGoneNode) has no directory, and stays
 // missing.
-func (c *decision) dropPresentStores(err error) bool {
+func (c *recommender) dropPresentStores(err error) bool {
 	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
 	if !ok {
 		return false
@@ -58,7 +58,7 @@ func (c *decision) dropPresentStores(err error) bool {
 }
 
 // addMissingIDs adds the stores that a rehearsal calls missing to c.missing.
-func (c *decision) addMissingIDs(ids []uint64) (added bool) {
+func (c *recommender) addMissingIDs(ids []uint64) (added bool) {
 	for _, id := range ids {
 		if isNew := c.addMissing(c.missingStoreOf(id)); isNew {
 			added = true
@@ -68,7 +68,7 @@ func (c *decision) addMissingIDs(ids []uint64) (added bool) {
 }
 
 // missingStoreOf returns a missing store with the address that PD knows.
-func (c *decision) missingStoreOf(id uint64) MissingStore {
+func (c *recommender) missingStoreOf(id uint64) MissingStore {
 	for _, m := range c.findUnseen() {
 		if m.ID == id {
 			return m
@@ -79,7 +79,7 @@ func (c *decision) missingStoreOf(id uint64) MissingStore {
 
 // adjustForBadStore is adjust for a rehearsal that has failed. It can help only if the cause is one
 // empty or damaged store.
-func (c *decision) adjustForBadStore(r *recoverRehearsal) (changed bool) {
+func (c *recommender) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 	isEmpty := errors.Is(r.Err, errs.ErrNotStore)
 	if !isEmpty && !errs.Unreadable(r.Err) {
 		return false
@@ -95,7 +95,7 @@ func (c *decision) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 }
 
 // adjustForDamagedStore is adjust for a rehearsal that cannot read c.usable[i].
-func (c *decision) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bool) {
+func (c *recommender) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bool) {
 	// Giving up the store does not help if the operator must supply the id of the cluster.
 	if c.lacksClusterID() {
 		return false
@@ -110,7 +110,7 @@ func (c *decision) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bo
 
 // giveUpUnlessLast gives up c.usable[i]. The last store cannot be given up, and gets one more try
 // with its ids as flags.
-func (c *decision) giveUpUnlessLast(r *recoverRehearsal, i int,
+func (c *recommender) giveUpUnlessLast(r *recoverRehearsal, i int,
 	why unusableCause) (changed bool) {
 	if len(c.usable) == 1 {
 		return r.setIDFlags(c.usable[i])
@@ -129,7 +129,7 @@ func (r *recoverRehearsal) setIDFlags(store *check.CheckResult) (areNew bool) {
 }
 
 // giveUpStore moves c.usable[i] to the unusable directories, and updates c.missing.
-func (c *decision) giveUpStore(r *recoverRehearsal, i int, why unusableCause) {
+func (c *recommender) giveUpStore(r *recoverRehearsal, i int, why unusableCause) {
 	dir := c.usable[i].Dir
 	if dir == r.dirWithoutID { // the guess of its id has not helped
 		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)
@@ -141,7 +141,7 @@ func (c *decision) giveUpStore(r *recoverRehearsal, i int, why unusableCause) {
 }
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
-func (c *decision) lacksClusterID() bool {
+func (c *recommender) lacksClusterID() bool {
 	// For a single store, check may have rehearsed mend. That repair salvages the records of a
 	// truncated SST, and so can find an id that check has not found.
 	if m := c.rehearsedMend; m != nil && m.Plan != nil && m.Plan.ClusterID != 0 {
@@ -157,7 +157,7 @@ func (c *decision) lacksClusterID() bool {
 // With the candidates 4, 5 and 6, it declares 4 and 5 missing, so that recover takes dir for store
 // 6. The guess only serves the rehearsal: the advice has one command for each candidate. With fewer
 // than two candidates there is nothing to guess, and it returns false.
-func (c *decision) guessIdentity(r *recoverRehearsal, dir string) bool {
+func (c *recommender) guessIdentity(r *recoverRehearsal, dir string) bool {
 	candidates := slices.DeleteFunc(c.findUnseen(), func(m MissingStore) bool {
 		return slices.ContainsFunc(c.missing, func(o MissingStore) bool { return o.ID == m.ID })
 	})
@@ -173,7 +173,7 @@ func (c *decision) guessIdentity(r *recoverRehearsal, dir string) bool {
 
 // missingAssumingIdentity returns the stores that are missing if the directory without an id is
 // candidate, instead of the store that guessIdentity has guessed.
-func (c *decision) missingAssumingIdentity(candidate MissingStore) []MissingStore {
+func (c *recommender) missingAssumingIdentity(candidate MissingStore) []MissingStore {
 	guessed := c.recovery.possibleIdentities[len(c.recovery.possibleIdentities)-1]
 	return slices.DeleteFunc(append(slices.Clone(c.missing), guessed),
 		func(m MissingStore) bool { return m.ID == candidate.ID })

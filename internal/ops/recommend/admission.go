@@ -19,7 +19,7 @@ import (
 // for a repair depends on what PD knows.
 
 // checkAdmission sets c.admission. It needs the result of diagnose.
-func (c *decision) checkAdmission() {
+func (c *recommender) checkAdmission() {
 	if c.pdSummary == nil || c.pdSummary.New || len(c.usable) == 0 || c.isNarrowCheck() {
 		return
 	}
@@ -65,7 +65,7 @@ func (c *decision) checkAdmission() {
 // findStoresOlderThanGC reports stores that only TiDB's GC shows to be older than PD, because no
 // region has changed since. TiDB commits each safe point to mysql.tidb before it tells PD, and it
 // commits its lease every minute. PD's disk is often the later one in a copy, so copies are exempt.
-func (c *decision) findStoresOlderThanGC() {
+func (c *recommender) findStoresOlderThanGC() {
 	if c.pdEvidence == nil || !c.hasRecoverPlan() || c.needsRecover() || c.needsIsolation() ||
 		c.admission.Older != nil || len(c.missing)+len(c.errorsOfStores()) > 0 {
 		return
@@ -80,7 +80,7 @@ func (c *decision) findStoresOlderThanGC() {
 }
 
 // nodesAt returns the nodes that have some directories; none without a deployment.
-func (c *decision) nodesAt(dirs ...string) deploy.Nodes {
+func (c *recommender) nodesAt(dirs ...string) deploy.Nodes {
 	if c.Nodes.Cluster == nil {
 		return nil
 	}
@@ -90,14 +90,14 @@ func (c *decision) nodesAt(dirs ...string) deploy.Nodes {
 
 // canPDStart tells whether PD can be started for some requests. Without a deployment, members that
 // were not given count as sound, unless a majority of the stores is missing, too.
-func (c *decision) canPDStart() bool {
+func (c *recommender) canPDStart() bool {
 	return !c.hasLostPDQuorum() && !c.hasSplitPD() && !(c.noQuorum && c.lacksMajorityOfPDDirs()) &&
 		!slices.ContainsFunc(c.errors(), hasType[*problem.PDStart])
 }
 
 // nextForAdmission returns the steps after which PD accepts the stores. Its text is nil if there
 // are none, or if another step has to come first.
-func (c *decision) nextForAdmission() NextAction {
+func (c *recommender) nextForAdmission() NextAction {
 	a := c.admission
 	// A repair sets the regions of PD aside, and resume deletes the marker.
 	isCuredByRepair := len(a.Forget)+len(a.Unmoved) == 0 && !a.AcceptAnyLabels
@@ -131,7 +131,7 @@ func (c *decision) nextForAdmission() NextAction {
 		covers: c.isCuredByAdmission}
 }
 
-func (c *decision) stepThatChecksAgain() restart.Step {
+func (c *recommender) stepThatChecksAgain() restart.Step {
 	again := c.command("check", nil, c.GivenDirs)
 	if c.hasDeployment() {
 		again = c.checkOfAll()
@@ -140,7 +140,7 @@ func (c *decision) stepThatChecksAgain() restart.Step {
 }
 
 // isCuredByAdmission tells whether nextForAdmission deals with a problem, or its next check will.
-func (c *decision) isCuredByAdmission(p problem.Problem) bool {
+func (c *recommender) isCuredByAdmission(p problem.Problem) bool {
 	if taken, ok := p.(*problem.AddressTaken); ok {
 		return slices.Contains(c.admission.Forget, taken.Holder)
 	}
@@ -149,7 +149,7 @@ func (c *decision) isCuredByAdmission(p problem.Problem) bool {
 }
 
 // stepsWhilePDRuns returns the steps that need a running PD, and those for a cluster that serves.
-func (c *decision) stepsWhilePDRuns() (steps, later []restart.Step) {
+func (c *recommender) stepsWhilePDRuns() (steps, later []restart.Step) {
 	a := c.admission
 	if len(a.Unmoved) > 0 {
 		var dirs []string
@@ -177,7 +177,7 @@ func (c *decision) stepsWhilePDRuns() (steps, later []restart.Step) {
 
 // withRunOfPD puts the start and the stop of PD around some steps. PD reads its records of stores
 // only when it starts.
-func (c *decision) withRunOfPD(steps []restart.Step) []restart.Step {
+func (c *recommender) withRunOfPD(steps []restart.Step) []restart.Step {
 	members := c.nodesAt(c.Nodes.PDs...).Without(c.setup.members.Rejoin)
 	if !c.Nodes.Live.hasRunningPD() {
 		steps = slices.Insert(steps, 0, c.stepThatStarts("Start only PD", members))
@@ -185,7 +185,7 @@ func (c *decision) withRunOfPD(steps []restart.Step) []restart.Step {
 	return append(steps, c.stepThatHalts("PD", members))
 }
 
-func (c *decision) stepThatStarts(what string, nodes deploy.Nodes) restart.Step {
+func (c *recommender) stepThatStarts(what string, nodes deploy.Nodes) restart.Step {
 	t := c.Nodes.Cluster
 	if t == nil || t.Capabilities().StartsServers && !t.IsHolding() {
 		return restart.Step{What: what}
@@ -193,7 +193,7 @@ func (c *decision) stepThatStarts(what string, nodes deploy.Nodes) restart.Step 
 	return t.StartByHand(what, t.Start(nodes))
 }
 
-func (c *decision) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
+func (c *recommender) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
 	switch t := c.Nodes.Cluster; {
 	case t == nil:
 		return restart.Step{What: "Stop " + name}
@@ -205,7 +205,7 @@ func (c *decision) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
 }
 
 // stepThatCleansPD sets region-meta aside, from which PD would load the newer regions.
-func (c *decision) stepThatCleansPD() restart.Step {
+func (c *recommender) stepThatCleansPD() restart.Step {
 	step := restart.Step{What: "While PD is stopped, clear its region cache",
 		Why: "PD rebuilds the cache from the heartbeats of the stores",
 		Run: c.command("clean", nil, c.PDDirs)}
@@ -219,7 +219,7 @@ func (c *decision) stepThatCleansPD() restart.Step {
 
 // nextWithoutRemoved returns the start of a cluster that still has stores which PD has removed for
 // good. tiup would wait for them in vain, and start no TiDB. The text is nil if there are none.
-func (c *decision) nextWithoutRemoved() NextAction {
+func (c *recommender) nextWithoutRemoved() NextAction {
 	names, t := c.admission.Removed, c.Nodes.Cluster
 	var steps []restart.Step
 	if t != nil {

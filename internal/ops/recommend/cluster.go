@@ -59,7 +59,7 @@ type unusableDir struct {
 // diagnose finds the missing stores, and rehearses recover on the others: a dry run that prints
 // nothing. It does so even without errors, because stores from different moments each look sound
 // alone. It fails only if it is interrupted.
-func (c *decision) diagnose() error {
+func (c *recommender) diagnose() error {
 	c.missing = slices.Clone(c.Nodes.Gone.Stores)
 	if !c.maySuggestRecover(len(c.errorsOfStores()) == 0) {
 		return nil
@@ -95,7 +95,7 @@ func (c *decision) diagnose() error {
 
 // dropGarbage takes the missing values out of the problems of a store, if a rehearsed plan has
 // found them all in dropped tables. p may be nil.
-func (c *decision) dropGarbage(p *plan.Plan) {
+func (c *recommender) dropGarbage(p *plan.Plan) {
 	for _, s := range c.Stores {
 		if p != nil && p.Store(s.StoreID) != nil && p.Store(s.StoreID).HalfDestroyed {
 			s.DropLostValues()
@@ -106,7 +106,7 @@ func (c *decision) dropGarbage(p *plan.Plan) {
 // noteHiddenNeedForRepair is for stores that have a quorum and no error. If the rehearsed recover
 // would change or rewind them all the same, they do not fit together. Disk snapshots from different
 // moments are an example.
-func (c *decision) noteHiddenNeedForRepair() {
+func (c *recommender) noteHiddenNeedForRepair() {
 	switch r := c.recovery; {
 	case r.planWithoutRewind != nil:
 		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds())
@@ -118,7 +118,7 @@ func (c *decision) noteHiddenNeedForRepair() {
 
 // notePDSchema reports it if the rehearsal has found that PD does not fit TiDB's schema. That needs
 // no word if resume will follow, which corrects PD.
-func (c *decision) notePDSchema() {
+func (c *recommender) notePDSchema() {
 	if !c.hasRecoverPlan() || c.needsRecover() || c.awaitsResume() {
 		return
 	}
@@ -132,7 +132,7 @@ func (c *decision) notePDSchema() {
 
 // unfitProblem describes the repair that the stores need. It returns nil if p changes no store, and
 // check suggests no rewind.
-func (c *decision) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
+func (c *recommender) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	changesStores := p.Busy() > 0
 	if !changesStores && !rewinds {
 		return nil
@@ -148,7 +148,7 @@ func (c *decision) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit
 }
 
 // countPartialTxns returns how many transactions are known to be partially committed.
-func (c *decision) countPartialTxns() int {
+func (c *recommender) countPartialTxns() int {
 	if r := c.recovery; r != nil && r.planWithoutRewind != nil {
 		if v := r.planWithoutRewind.Verdict(); v != nil {
 			return int(v.Torn)
@@ -161,7 +161,7 @@ func (c *decision) countPartialTxns() int {
 }
 
 // maySuggestRecover tells whether recover can be the next step. sound: no store has an error.
-func (c *decision) maySuggestRecover(sound bool) bool {
+func (c *recommender) maySuggestRecover(sound bool) bool {
 	switch {
 	case c.HasBadSectors, c.LastRepair.Mixed(), c.hasUncheckedData(), c.checksOnlySomeNodes():
 		return false // the operator must deal with that first
@@ -195,7 +195,7 @@ func showsNoQuorum(p problem.Problem) bool {
 // joinPD sets c.pdSummary and c.pdEvidence from the given members of PD. It ignores a PD of
 // another cluster: some stores know their cluster id, and none has that of PD. If PD runs, only
 // c.pdSummary is set, from its answer over the network.
-func (c *decision) joinPD() {
+func (c *recommender) joinPD() {
 	if c.Nodes.Live.hasRunningPD() {
 		c.pdSummary = c.Nodes.Live.PD
 		return
@@ -215,7 +215,7 @@ func (c *decision) joinPD() {
 }
 
 // classifyStores divides the directories into usable and unusable ones.
-func (c *decision) classifyStores(clusterID uint64) {
+func (c *recommender) classifyStores(clusterID uint64) {
 	for _, dir := range c.EmptyDirs {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: hasNoData, empty: true})
 	}
@@ -234,7 +234,7 @@ func (c *decision) classifyStores(clusterID uint64) {
 
 // isNewStore tells whether the other directories, or the running PD, show s to be a new store
 // without data.
-func (c *decision) isNewStore(s *check.CheckResult) bool {
+func (c *recommender) isNewStore(s *check.CheckResult) bool {
 	callsItNew := func(p problem.Problem) bool {
 		newStore, ok := p.(*problem.NewStore)
 		return ok && newStore.Store == s.StoreID
@@ -247,7 +247,7 @@ func (c *decision) isNewStore(s *check.CheckResult) bool {
 //
 // If no store knows its cluster, nothing is in conflict: the id is 0, and known is true. If the
 // directories contradict each other without a majority, known is false.
-func (c *decision) findCluster() (id uint64, known bool) {
+func (c *recommender) findCluster() (id uint64, known bool) {
 	if c.pdSummary != nil {
 		return c.pdSummary.ClusterID, true
 	}
@@ -272,7 +272,7 @@ func (c *decision) findCluster() (id uint64, known bool) {
 	return 0, withClusterID == 0
 }
 
-func (c *decision) usableDirs() (dirs []string) {
+func (c *recommender) usableDirs() (dirs []string) {
 	for _, s := range c.usable {
 		dirs = append(dirs, s.Dir)
 	}

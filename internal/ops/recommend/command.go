@@ -11,7 +11,7 @@ import (
 // This file builds the command lines and the texts that check suggests.
 
 // command returns a command line with those flags of check that the command has, too.
-func (c *decision) command(name string, flags []hint.Arg, dirs []string) hint.Message {
+func (c *recommender) command(name string, flags []hint.Arg, dirs []string) hint.Message {
 	args := slices.Concat(literal(name), flags, c.FlagsSharedWith(name))
 	for _, dir := range dirs {
 		args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
@@ -21,7 +21,7 @@ func (c *decision) command(name string, flags []hint.Arg, dirs []string) hint.Me
 
 // fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
 // directory that has the problem. It is "" for a problem between several directories.
-func (c *decision) fillInDirs(next hint.Message, dir string) hint.Message {
+func (c *recommender) fillInDirs(next hint.Message, dir string) hint.Message {
 	if dir != "" {
 		next = next.In(dir)
 	}

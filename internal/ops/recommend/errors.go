@@ -18,7 +18,7 @@ import (
 // replaces.
 
 // nextWithoutRecover returns the next step for at least one error.
-func (c *decision) nextWithoutRecover(errors []problem.Problem) NextAction {
+func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
 		return NextAction{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
@@ -50,7 +50,7 @@ func (c *decision) nextWithoutRecover(errors []problem.Problem) NextAction {
 }
 
 // hasOnlyPDOfOtherCluster tells whether the stores agree, and all errors are about PD's cluster id.
-func (c *decision) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
+func (c *recommender) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
 	id := c.clusterOfAllStores()
 	fits := func(member *check.PDResult) bool { return member.ClusterID == id }
 	isOther := func(p problem.Problem) bool { return !hasType[*problem.ClusterMix](p) }
@@ -58,7 +58,7 @@ func (c *decision) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
 }
 
 // pdStepsWithoutPD returns the command that prints the steps for a lost PD.
-func (c *decision) pdStepsWithoutPD() hint.Message {
+func (c *recommender) pdStepsWithoutPD() hint.Message {
 	flags := literal("--pd-steps")
 	if c.hasDeployment() {
 		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
@@ -71,14 +71,14 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 }
 
 // adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
-func (c *decision) adviseStopForMend(dir string) hint.Message {
+func (c *recommender) adviseStopForMend(dir string) hint.Message {
 	return joinAdvice(c.adviseLookIn(), hint.Say("handle one store at a time: stop its TiKV, "+
 		"and check it for the command that repairs it: %s",
 		c.command("check", nil, []string{dir})))
 }
 
 // explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
-func (c *decision) explainFailedRecover() hint.Message {
+func (c *recommender) explainFailedRecover() hint.Message {
 	if c.lacksClusterID() {
 		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
 	}
@@ -86,7 +86,7 @@ func (c *decision) explainFailedRecover() hint.Message {
 }
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
-func (c *decision) nextOfSingleStore(errors []problem.Problem) NextAction {
+func (c *recommender) nextOfSingleStore(errors []problem.Problem) NextAction {
 	if wider := c.nextIfOthersAreDown(errors); wider.Text != nil {
 		return wider
 	}
@@ -103,7 +103,7 @@ func (c *decision) nextOfSingleStore(errors []problem.Problem) NextAction {
 
 // nextFromAdviceOf returns the advice that all errors share. If their advice differs, it refers the
 // operator to each error.
-func (c *decision) nextFromAdviceOf(errors []problem.Problem) NextAction {
+func (c *recommender) nextFromAdviceOf(errors []problem.Problem) NextAction {
 	first := problem.Advice(errors[0])
 	// problem.Next is problem.Advice as a string.
 	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
@@ -114,7 +114,7 @@ func (c *decision) nextFromAdviceOf(errors []problem.Problem) NextAction {
 }
 
 // dirWithAll returns the directory that has all the errors; "" if there is none.
-func (c *decision) dirWithAll(errors []problem.Problem) string {
+func (c *recommender) dirWithAll(errors []problem.Problem) string {
 	for _, d := range slices.Backward(c.checkedDirs()) {
 		if errorCount, _ := d.Count(); errorCount >= uint64(len(errors)) {
 			return d.Path
@@ -126,7 +126,7 @@ func (c *decision) dirWithAll(errors []problem.Problem) string {
 // nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
 // would change nothing. Two kinds of errors allow a start all the same, and the advice explains
 // why. If any other error needs its own step, the advice points to these steps.
-func (c *decision) nextIfRecoverChangesNothing() NextAction {
+func (c *recommender) nextIfRecoverChangesNothing() NextAction {
 	why, remaining := c.explainErrorsThatAllowStart()
 	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
 		// The start replaces the advice of the errors that would normally call for recover.
@@ -143,7 +143,7 @@ func (c *decision) nextIfRecoverChangesNothing() NextAction {
 
 // explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It
 // also returns the errors that it has not explained.
-func (c *decision) explainErrorsThatAllowStart() (hint.Message, []problem.Problem) {
+func (c *recommender) explainErrorsThatAllowStart() (hint.Message, []problem.Problem) {
 	var why hint.Message
 	errors := c.errorsOfStores()
 	// explain takes the errors of one kind off the list. If there were any, it adds words to why.

@@ -85,13 +85,13 @@ type Facts struct {
 
 // Rehearser makes dry runs that print nothing.
 type Rehearser interface {
-	Recover(RecoverArgs) choice.Rehearsal
+	Recover(RecoverArgs) choice.DryRun
 	// Survey plans recover from the reports alone, also while stores run. It returns nil if that
 	// fails.
 	Survey(RecoverArgs) *plan.Plan
 	// Mend and Tombstone are for the only store of a Request.
-	Mend(how plan.Mend, raftLost bool) choice.Rehearsal
-	Tombstone(regions []uint64) choice.Rehearsal
+	Mend(how plan.Mend, raftLost bool) choice.DryRun
+	Tombstone(regions []uint64) choice.DryRun
 	// FindStoppedOthers names the other stores of the deployment that do not run.
 	FindStoppedOthers() []string
 }

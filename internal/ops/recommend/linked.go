@@ -7,7 +7,7 @@ import (
 
 // unshareFirst puts clean before a step in which the operator starts servers, if these would write
 // into a linked copy. Repairs and resume need no such step, except for a PD that must run first.
-func (c *decision) unshareFirst(next NextAction) NextAction {
+func (c *recommender) unshareFirst(next NextAction) NextAction {
 	linked := c.Location.Names(relocation.Dir.IsLinked)
 	isLinkedPD := func(d relocation.Dir) bool { return d.IsLinked() && d.IsMember() }
 	startsLinkedPD := next.Kind == Resume && !c.hasDeployment() && !c.Location.HasMoved() &&

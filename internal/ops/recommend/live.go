@@ -73,7 +73,7 @@ func (l *Live) adviseOutside() hint.Message {
 }
 
 // adviseEndOfHold returns the command that lets held servers start; nil if none are held.
-func (c *decision) adviseEndOfHold() hint.Message {
+func (c *recommender) adviseEndOfHold() hint.Message {
 	if c.Nodes.Live == nil || !c.Nodes.Live.Holds {
 		return nil
 	}

@@ -20,7 +20,7 @@ type Loss struct {
 
 // findLoss returns the loss of the repair that a step recommends. For any other step, it returns
 // that of the last repair, as long as that matters.
-func (c *decision) findLoss(next NextAction) Loss {
+func (c *recommender) findLoss(next NextAction) Loss {
 	past := c.LastRepair.LossSummary
 	announce := func(planned *loss.Summary) Loss {
 		// A plan lacks the feeds if PD runs, or if the repair is of one store.

@@ -60,7 +60,7 @@ type Gone struct {
 }
 
 // findMissing adds the unseen stores to c.missing.
-func (c *decision) findMissing() {
+func (c *recommender) findMissing() {
 	unseen := c.findUnseen()
 	for _, s := range c.usable {
 		if s.StoreID == 0 {
@@ -74,7 +74,8 @@ func (c *decision) findMissing() {
 
 // dropPossibleIDsOf returns unseen without the ids that may belong to s, a store that has lost its
 // id. That store is among the unseen ones, but is not missing.
-func (c *decision) dropPossibleIDsOf(s *check.CheckResult, unseen []MissingStore) []MissingStore {
+func (c *recommender) dropPossibleIDsOf(s *check.CheckResult,
+	unseen []MissingStore) []MissingStore {
 	hasSameAddress := func(m MissingStore) bool { return m.Address != "" && m.Address == s.Address }
 	if i := slices.IndexFunc(unseen, hasSameAddress); i >= 0 {
 		return slices.Delete(unseen, i, i+1)
@@ -84,7 +85,7 @@ func (c *decision) dropPossibleIDsOf(s *check.CheckResult, unseen []MissingStore
 }
 
 // findUnseen returns the stores that PD or a region lists, and whose id no usable store has.
-func (c *decision) findUnseen() (unseen []MissingStore) {
+func (c *recommender) findUnseen() (unseen []MissingStore) {
 	seen := map[uint64]bool{}
 	for _, s := range c.usable {
 		seen[s.StoreID] = true
@@ -117,7 +118,7 @@ func (c *decision) findUnseen() (unseen []MissingStore) {
 
 // isNeededForQuorum tells whether a running cluster lacks a quorum, and its regions still list a
 // store. A failed online recovery leaves this state, after PD has made the store a tombstone.
-func (c *decision) isNeededForQuorum(id uint64) bool {
+func (c *recommender) isNeededForQuorum(id uint64) bool {
 	return c.HasRunningStore() && slices.ContainsFunc(c.crossCheck.Problems,
 		func(p problem.Problem) bool {
 			absent, ok := p.(*problem.StoreAbsent)
@@ -127,14 +128,14 @@ func (c *decision) isNeededForQuorum(id uint64) bool {
 
 // indexOfGoneNode returns the index in c.missing of the gone node that has the address of store; -1
 // if there is none.
-func (c *decision) indexOfGoneNode(store MissingStore) int {
+func (c *recommender) indexOfGoneNode(store MissingStore) int {
 	return slices.IndexFunc(c.missing,
 		func(m MissingStore) bool { return m.isGoneNode() && m.Address == store.Address })
 }
 
 // addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
 // that entry gets the id. addMissing returns false if the id was in the list already.
-func (c *decision) addMissing(store MissingStore) bool {
+func (c *recommender) addMissing(store MissingStore) bool {
 	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
 		return false
 	}

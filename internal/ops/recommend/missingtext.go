@@ -21,7 +21,7 @@ import (
 
 // adviseBringingServersBack names the servers that check has not seen, and says how it can see
 // them. It returns nil if there are none.
-func (c *decision) adviseBringingServersBack() hint.Message {
+func (c *recommender) adviseBringingServersBack() hint.Message {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
@@ -39,7 +39,7 @@ func (c *decision) adviseBringingServersBack() hint.Message {
 const shownServers = 6
 
 // describeMissing names the servers that check has not seen; nil if there are none.
-func (c *decision) describeMissing() hint.Message {
+func (c *recommender) describeMissing() hint.Message {
 	names := c.missingServerNames()
 	if len(names) == 0 {
 		return nil
@@ -56,7 +56,7 @@ func (c *decision) describeMissing() hint.Message {
 // A given directory may have lost its store id. If it can be store 4, 5 or 6, then two of these
 // are missing, but check cannot tell which. They share one entry. It refers to the end of the
 // advice, which has a command for each possible identity.
-func (c *decision) missingServerNames() (names []string) {
+func (c *recommender) missingServerNames() (names []string) {
 	var possibleIdentities []MissingStore
 	if c.recovery != nil {
 		possibleIdentities = c.recovery.possibleIdentities
@@ -77,7 +77,7 @@ func (c *decision) missingServerNames() (names []string) {
 }
 
 // describeUnusable names the directories that no repair can use; nil if there are none.
-func (c *decision) describeUnusable() (out hint.Message) {
+func (c *recommender) describeUnusable() (out hint.Message) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
 		out = joinAdvice(out, hint.Words(d.dir+" "+string(d.why)))
 	}
@@ -87,7 +87,7 @@ func (c *decision) describeUnusable() (out hint.Message) {
 // adviseReplacement returns the requests that make PD give up missing stores. PD refuses a new
 // store at the address of an old one until then. That matters only if a directory is unusable, or a
 // node is empty. Otherwise the result is nil.
-func (c *decision) adviseReplacement() (next hint.Message) {
+func (c *recommender) adviseReplacement() (next hint.Message) {
 	isEmptyNode := func(m MissingStore) bool { return m.Why == nodestate.NoData }
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, isEmptyNode) {
 		return nil
@@ -104,12 +104,12 @@ func (c *decision) adviseReplacement() (next hint.Message) {
 }
 
 // deletionOf returns the command that makes PD give up a store.
-func (c *decision) deletionOf(m MissingStore) string {
+func (c *recommender) deletionOf(m MissingStore) string {
 	return c.spellRequest("DELETE", fmt.Sprintf("store/%d?force", m.ID))
 }
 
 // spellRequest returns the command that sends a request to PD's API.
-func (c *decision) spellRequest(method, path string) string {
+func (c *recommender) spellRequest(method, path string) string {
 	curl, url := "curl", ""
 	if live := c.Nodes.Live; live != nil {
 		curl = cmp.Or(live.Curl, curl)
@@ -124,7 +124,7 @@ func (c *decision) spellRequest(method, path string) string {
 
 // stepsForLostPods is adviseReplacement for the stores whose pods cannot get their volumes. Such a
 // pod waits for ever, unless people delete its claim.
-func (c *decision) stepsForLostPods() []restart.Step {
+func (c *recommender) stepsForLostPods() []restart.Step {
 	t := c.Nodes.Cluster
 	giveUp := restart.Step{
 		What: "ONLY if the volumes of the missing stores are permanently lost, " +

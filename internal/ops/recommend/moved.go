@@ -11,10 +11,10 @@ import (
 // This file has the advice for directories that are not where they last ran.
 
 // needsIsolation tells whether resume must run before any server starts.
-func (c *decision) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
+func (c *recommender) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
 
 // adviseIsolation returns the next step of moved stores that need no repair.
-func (c *decision) adviseIsolation() hint.Message {
+func (c *recommender) adviseIsolation() hint.Message {
 	sound := c.describeSoundStores()
 	if c.hasDeployment() {
 		return hint.Say("%s; do not start any server yourself. This isolates the cluster, and "+
@@ -23,7 +23,7 @@ func (c *decision) adviseIsolation() hint.Message {
 	return hint.Say("%s; %s", sound, c.adviseIsolationByHand())
 }
 
-func (c *decision) adviseIsolationByHand() hint.Message {
+func (c *recommender) adviseIsolationByHand() hint.Message {
 	stores := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
 		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
 	})
@@ -49,7 +49,7 @@ func (c *decision) adviseIsolationByHand() hint.Message {
 
 // adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if
 // it has last run there. Without a deployment, TiKV may or may not see the present paths.
-func (c *decision) adviseMovedStores() hint.Message {
+func (c *recommender) adviseMovedStores() hint.Message {
 	if !c.hasDeployment() && c.Location.Names(relocation.Dir.HasStaleConfig) != nil {
 		return hint.Words("unless a container mounts the stores at their old paths, " +
 			"first follow " + relocation.Runbook)

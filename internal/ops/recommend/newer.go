@@ -12,7 +12,7 @@ import (
 // This file has the part of check for stores that may be from a TiKV newer than this tool.
 
 // findUnsupported returns the first problem with a format that the tool does not know, or nil.
-func (c *decision) findUnsupported() problem.Problem {
+func (c *recommender) findUnsupported() problem.Problem {
 	all := c.allProblems()
 	if i := slices.IndexFunc(all, hasType[*problem.UnsupportedFormat]); i >= 0 {
 		return all[i]
@@ -23,7 +23,7 @@ func (c *decision) findUnsupported() problem.Problem {
 // adoptUnsupported takes over the verdict of a rehearsal that has failed at records or log entries
 // of a newer TiKV. Only the planner can tell them from damage, so each store alone has called these
 // records bad. adoptUnsupported returns false if err is no such verdict.
-func (c *decision) adoptUnsupported(err error) bool {
+func (c *recommender) adoptUnsupported(err error) bool {
 	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
 	if !ok || !slices.ContainsFunc(noPlan.Problems, hasType[*problem.UnsupportedFormat]) {
 		return false
@@ -42,7 +42,7 @@ func (c *decision) adoptUnsupported(err error) bool {
 }
 
 // asksForUnknownLine tells whether --for names a release line that the tool does not know.
-func (c *decision) asksForUnknownLine() bool {
+func (c *recommender) asksForUnknownLine() bool {
 	p := compat.CheckKnown(c.Release, "")
 	return p != nil && !p.Patch
 }

@@ -15,12 +15,12 @@ import (
 // In hint.Say, backquotes enclose a command, and %D stands for directories.
 
 // next returns what to do about all directories.
-func (c *decision) next() NextAction { return c.unshareFirst(c.chooseNext()) }
+func (c *recommender) next() NextAction { return c.unshareFirst(c.chooseNext()) }
 
 // chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
 // unknown format, unseen parts of the cluster, no data, PD, running stores, recover, a start
 // without a repair, and finally the advice of the errors themselves.
-func (c *decision) chooseNext() NextAction {
+func (c *recommender) chooseNext() NextAction {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
@@ -77,7 +77,7 @@ func (c *decision) chooseNext() NextAction {
 
 // nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
 // before the stores, because their repair reads PD.
-func (c *decision) nextForPD() NextAction {
+func (c *recommender) nextForPD() NextAction {
 	// Different histories need no step before a repair. chooseStart has theirs.
 	errors := slices.DeleteFunc(c.errors(), hasType[*problem.PDHistories])
 	// PDIDs says that PD would give out ids that the stores use. If resume will follow, that needs
@@ -98,7 +98,7 @@ func (c *decision) nextForPD() NextAction {
 }
 
 // needsRecover tells whether check ends with recover.
-func (c *decision) needsRecover() bool {
+func (c *recommender) needsRecover() bool {
 	r, errors := c.recovery, c.errorsOfStores()
 	return r != nil && r.IsNeeded(choice.Signs{NoQuorum: c.noQuorum, Errors: len(errors) > 0,
 		Curable: slices.ContainsFunc(errors, isCuredByRecover), Planned: r.planWithoutRewind != nil,
@@ -106,7 +106,7 @@ func (c *decision) needsRecover() bool {
 }
 
 // hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.
-func (c *decision) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
+func (c *recommender) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
 
 // needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
 //
@@ -116,7 +116,7 @@ func (c *decision) hasRecoverPlan() bool { return c.recovery != nil && c.recover
 //   - There is an unusable directory, and no usable store has an error of its own.
 //   - p does not say that the directories belong to different clusters (ClusterMix).
 //   - The rehearsal of recover has made a plan for the usable stores.
-func (c *decision) needsOwnStep(p problem.Problem) bool {
+func (c *recommender) needsOwnStep(p problem.Problem) bool {
 	comesFromUnusable := len(c.unusable) > 0 && !c.hasDamagedStore() &&
 		!hasType[*problem.ClusterMix](p) && c.hasRecoverPlan()
 	return !comesFromUnusable

@@ -16,7 +16,7 @@ import (
 
 // findNoData sets and reports c.noData, if check has looked at a cluster, and has found only empty
 // directories and new stores.
-func (c *decision) findNoData() {
+func (c *recommender) findNoData() {
 	if c.isNarrowCheck() || c.hasUncheckedData() || c.checksOnlySomeNodes() ||
 		slices.ContainsFunc(c.Stores, mayHaveData) {
 		return
@@ -51,7 +51,7 @@ func mayHaveData(s *check.CheckResult) bool {
 
 // countEmptyStores returns the number of stores that check has found without data, and whether the
 // cluster is known to have no others.
-func (c *decision) countEmptyStores() (empty int, areAll bool) {
+func (c *recommender) countEmptyStores() (empty int, areAll bool) {
 	if t := c.Nodes.Cluster; t != nil {
 		leftOut := t.LeftOut.Of(deploy.TiKV)
 		emptyNodes := leftOut.Among(t.States.In(nodestate.Empty))
@@ -68,14 +68,14 @@ func (c *decision) countEmptyStores() (empty int, areAll bool) {
 }
 
 // leavesOutAllStores tells whether a check of an entire deployment has looked at no store.
-func (c *decision) leavesOutAllStores() bool {
+func (c *recommender) leavesOutAllStores() bool {
 	t := c.Nodes.Cluster
 	return t != nil && t.IsEntire() && len(c.StoreDirs) == 0 && c.noData == nil
 }
 
 // nextWithoutData returns the next step if check has seen no store with data. Otherwise its text is
 // nil.
-func (c *decision) nextWithoutData() NextAction {
+func (c *recommender) nextWithoutData() NextAction {
 	switch {
 	case c.leavesOutAllStores():
 		return NextAction{Text: hint.Say("check the stores, too. To check only PD, pass pd as the "+

@@ -20,7 +20,7 @@ type Objection struct {
 }
 
 // findObjection must run before addSetupProblems. next is the step that check recommends.
-func (c *decision) findObjection(next NextAction) (o Objection) {
+func (c *recommender) findObjection(next NextAction) (o Objection) {
 	add := func(names *[]string, p problem.Problem) {
 		if !slices.Contains(*names, p.Name()) && !c.hasRepairAccepted(p) {
 			*names = append(*names, p.Name())
@@ -70,7 +70,7 @@ func (c *decision) findObjection(next NextAction) (o Objection) {
 }
 
 // hasRepairAccepted tells whether --force has accepted a problem since TiKV last ran.
-func (c *decision) hasRepairAccepted(p problem.Problem) bool {
+func (c *recommender) hasRepairAccepted(p problem.Problem) bool {
 	last := c.LastRepair
 	return last.Phase == undo.Done && last.LossSummary != nil &&
 		slices.Contains(last.LossSummary.Accepted, p.Name())

@@ -25,12 +25,12 @@ const onlineRecoveryPath = "admin/unsafe/remove-failed-stores"
 const partialShown = 3
 
 // advisesOnlineRecovery tells whether PD's online recovery is a smaller step than recover.
-func (c *decision) advisesOnlineRecovery() bool {
+func (c *recommender) advisesOnlineRecovery() bool {
 	return c.allowsOnlineRecovery() && c.findOnlineBlocker() == nil
 }
 
 // allowsOnlineRecovery tells whether the outage is one for PD's online recovery.
-func (c *decision) allowsOnlineRecovery() bool {
+func (c *recommender) allowsOnlineRecovery() bool {
 	r, live := c.recovery, c.Nodes.Live
 	if !c.noQuorum || r.survey == nil || r.rewinds() || live == nil || live.PD == nil {
 		return false
@@ -59,7 +59,7 @@ type onlineBlocker struct {
 
 // findOnlineBlocker returns a known fault of the release that a surviving region can trigger; nil
 // if there is none. allowsOnlineRecovery must be true.
-func (c *decision) findOnlineBlocker() *onlineBlocker {
+func (c *recommender) findOnlineBlocker() *onlineBlocker {
 	pd := c.Nodes.Live.PD
 	hasPeerOn := func(r raftstate.RegionLocalState, stores []uint64) bool {
 		return slices.ContainsFunc(r.Region.Peers,
@@ -94,7 +94,7 @@ func (c *decision) findOnlineBlocker() *onlineBlocker {
 
 // warnOfOnlineBlocker says why check does not recommend the online recovery, if only a fault of the
 // release is against it. Otherwise it returns nil.
-func (c *decision) warnOfOnlineBlocker() hint.Message {
+func (c *recommender) warnOfOnlineBlocker() hint.Message {
 	if !c.allowsOnlineRecovery() {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (c *decision) warnOfOnlineBlocker() hint.Message {
 		", which can block it in TiKV " + c.Nodes.Live.PD.ClusterVersion + " (" + b.issue + ")")
 }
 
-func (c *decision) listMissingIDs() (ids []uint64) {
+func (c *recommender) listMissingIDs() (ids []uint64) {
 	for _, m := range c.missing {
 		ids = append(ids, m.ID)
 	}
@@ -114,7 +114,7 @@ func (c *decision) listMissingIDs() (ids []uint64) {
 }
 
 // nextOnlineRecovery returns the fallback, and then the steps of PD's online recovery.
-func (c *decision) nextOnlineRecovery() NextAction {
+func (c *recommender) nextOnlineRecovery() NextAction {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
 	fallbacks := c.describeChoices()
@@ -132,7 +132,7 @@ func (c *decision) nextOnlineRecovery() NextAction {
 }
 
 // listOnlineRequests returns the steps that start the recovery, and wait for its end.
-func (c *decision) listOnlineRequests() []restart.Step {
+func (c *recommender) listOnlineRequests() []restart.Step {
 	list := strings.Join(FormatIDs(c.listMissingIDs()), ",")
 	start := restart.Step{
 		What: "Remove the failed stores, as pd-ctl unsafe remove-failed-stores " + list + " does",
@@ -163,7 +163,7 @@ func (c *decision) listOnlineRequests() []restart.Step {
 
 // listOnlineFeedSteps returns the steps for backups and sinks, which may have commits that the
 // recovery loses. The feeds stop before it, because they continue as soon as the regions serve.
-func (c *decision) listOnlineFeedSteps() (before, after []restart.Step) {
+func (c *recommender) listOnlineFeedSteps() (before, after []restart.Step) {
 	in := restart.Input{Live: c.Nodes.Live.PD, Location: c.Location,
 		Loss: c.recovery.summarizeLoss()}
 	if t := c.Nodes.Cluster; t != nil {
@@ -180,7 +180,7 @@ func (c *decision) listOnlineFeedSteps() (before, after []restart.Step) {
 }
 
 // listChecksAfterOnline returns the steps for the data, which recover would print in its result.
-func (c *decision) listChecksAfterOnline() []restart.Step {
+func (c *recommender) listChecksAfterOnline() []restart.Step {
 	p := c.recovery.survey
 	steps := p.Counters.Steps()
 	for _, job := range p.OpenJobs {
@@ -203,7 +203,7 @@ func (c *decision) listChecksAfterOnline() []restart.Step {
 }
 
 // omitMissingNodes returns the flag with which a command that only reads skips the missing servers.
-func (c *decision) omitMissingNodes() []hint.Arg {
+func (c *recommender) omitMissingNodes() []hint.Arg {
 	gone := slices.Concat(c.failedStoreNames(c.Nodes.Gone.Stores), c.Nodes.Gone.Without)
 	return listFlagArgs("--without", c.nodesToLeaveOut(gone))
 }

@@ -55,7 +55,8 @@ func TestCheckpointInRunningPDExtendsTheLoss(t *testing.T) {
 		if mayMissCommits {
 			w.outage.WorkedUntil, want = w.outage.Newest, checkpoint
 		}
-		w.Nodes.Live.PD.Feeds = []pdstate.Feed{{Program: pdstate.TiCDC, Checkpoint: checkpoint}}
+		w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{{Program: pdstate.TiCDC,
+			Checkpoint: checkpoint}}
 		choices := w.decide(t).Next.Choices
 		if got := choices[len(choices)-1].StaysWrong.Outage.WorkedUntil; got != want {
 			t.Errorf("the cluster worked until %d, want %d", got, want)
@@ -95,13 +96,13 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 
 func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 	w := newServingWorld()
-	w.Nodes.Live.PD.Feeds = []pdstate.Feed{{Program: pdstate.BR, Name: "nightly"},
+	w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
 		{Program: pdstate.TiCDC, Name: "to-kafka"}}
 	steps := w.decide(t).Next.Steps
 	request := slices.IndexFunc(steps, func(s restart.Step) bool {
 		return strings.Contains(fmt.Sprint(s.Commands), onlineRecoveryPath)
 	})
-	var stopped []pdstate.Feed
+	var stopped []pdstate.ReplicationTask
 	for _, s := range steps[:request] {
 		stopped = append(stopped, s.Feeds...)
 	}
@@ -119,7 +120,7 @@ func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 func TestLossNamesTheFeedsOfARunningPD(t *testing.T) {
 	w := newServingWorld()
 	w.outage.WorkedUntil = w.outage.Newest
-	w.Nodes.Live.PD.Feeds = []pdstate.Feed{
+	w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{
 		{Program: pdstate.TiCDC, Name: "ahead", Start: 1, Checkpoint: w.outage.Newest},
 		{Program: pdstate.TiCDC, Name: "new", Start: w.outage.Newest, Checkpoint: w.outage.Newest}}
 	loss := w.decide(t).Loss.Summary

@@ -16,7 +16,7 @@ import (
 
 // hasLostPDQuorum tells whether at least half of PD's members in a deployment are gone, or of
 // those that etcd lists. c.Nodes.PDs has only the remaining members.
-func (c *decision) hasLostPDQuorum() bool {
+func (c *recommender) hasLostPDQuorum() bool {
 	if live := c.Nodes.Live; live != nil && live.PD != nil && !live.PD.New {
 		return false // it has a leader, so its silent members may well run
 	}
@@ -25,7 +25,7 @@ func (c *decision) hasLostPDQuorum() bool {
 }
 
 // adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
-func (c *decision) adviseRevival() hint.Message {
+func (c *recommender) adviseRevival() hint.Message {
 	goneServers := c.adviseBringingServersBack()
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = hint.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
@@ -40,14 +40,14 @@ func (c *decision) adviseRevival() hint.Message {
 // waitsForSilentPD tells whether no store runs, beside a PD that runs and does not answer. That is
 // how a supervisor leaves a PD whose members cannot reach each other. check has then seen neither
 // its files nor its records, so it cannot tell whether a start would help.
-func (c *decision) waitsForSilentPD() bool {
+func (c *recommender) waitsForSilentPD() bool {
 	isSilent := c.Nodes.Live.hasRunningPD() && c.Nodes.Live.PD == nil
 	resumeComesNext := c.hasLostPDQuorum() || c.awaitsResume()
 	return isSilent && !c.HasRunningStore() && !resumeComesNext && !c.isNarrowCheck()
 }
 
 // nextForSilentPD returns the steps after which check can read the files of PD.
-func (c *decision) nextForSilentPD() NextAction {
+func (c *recommender) nextForSilentPD() NextAction {
 	stop := c.stepThatHalts("PD", c.nodesAt(c.Nodes.PDs...))
 	if c.Nodes.Cluster.Capabilities().StartsServers { // a halted member would start again
 		flags := append(literal("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
@@ -63,12 +63,12 @@ func (c *decision) nextForSilentPD() NextAction {
 
 // lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.
 // It is false with a deployment, where hasLostPDQuorum decides.
-func (c *decision) lacksMajorityOfPDDirs() bool {
+func (c *recommender) lacksMajorityOfPDDirs() bool {
 	return c.pdSummary != nil && !c.pdSummary.Majority() && c.Nodes.PDs == nil
 }
 
 // advisePDMajority returns the way to a majority of PD; nil if it has one.
-func (c *decision) advisePDMajority() hint.Message {
+func (c *recommender) advisePDMajority() hint.Message {
 	if !c.lacksMajorityOfPDDirs() || c.hasSplitPD() {
 		return nil
 	}
@@ -86,10 +86,10 @@ func (c *decision) advisePDMajority() hint.Message {
 }
 
 // hasSplitPD tells whether the given members of PD have different histories.
-func (c *decision) hasSplitPD() bool { return c.pdSummary != nil && c.pdSummary.Split != nil }
+func (c *recommender) hasSplitPD() bool { return c.pdSummary != nil && c.pdSummary.Split != nil }
 
 // adviseOneHistory returns the way to a PD that continues only the history of one member.
-func (c *decision) adviseOneHistory() hint.Message {
+func (c *recommender) adviseOneHistory() hint.Message {
 	how, command := "These steps keep", c.command("inspect", literal("--pd-steps"),
 		slices.Concat(c.PDDirs, c.usableDirs()))
 	if c.hasDeployment() {

@@ -11,19 +11,19 @@ import (
 // Step.covers: they tell which problems a suggested command deals with.
 
 // allProblems returns the problems of all directories.
-func (c *decision) allProblems() (all []problem.Problem) {
+func (c *recommender) allProblems() (all []problem.Problem) {
 	for _, dir := range c.checkedDirs() {
 		all = append(all, dir.Problems...)
 	}
 	return append(all, c.crossCheck.Problems...)
 }
 
-func (c *decision) errors() []problem.Problem {
+func (c *recommender) errors() []problem.Problem {
 	return slices.DeleteFunc(c.allProblems(), func(p problem.Problem) bool { return !isError(p) })
 }
 
 // errorsOfStores leaves out the errors that only PD has, and its full disks.
-func (c *decision) errorsOfStores() []problem.Problem {
+func (c *recommender) errorsOfStores() []problem.Problem {
 	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
 		return hasType[*problem.PDStart](p) || hasType[*problem.PDNew](p) ||
 			hasType[*problem.PDIDs](p) || hasType[*problem.PDHistories](p) ||
@@ -77,7 +77,7 @@ func hasType[P problem.Problem](p problem.Problem) bool {
 }
 
 // hasDamagedStore tells whether a usable store has an error of its own.
-func (c *decision) hasDamagedStore() bool {
+func (c *recommender) hasDamagedStore() bool {
 	return slices.ContainsFunc(c.usable,
 		func(s *check.CheckResult) bool { return slices.ContainsFunc(s.Problems, isError) })
 }

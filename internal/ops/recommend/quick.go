@@ -15,20 +15,20 @@ import (
 
 // savesLongRead tells whether --quick is worth an offer. Only advice that has not waited for the
 // long reading makes one: the early advice, and that for running stores, whose rows check skips.
-func (c *decision) savesLongRead() bool {
+func (c *recommender) savesLongRead() bool {
 	f := c.recovery.Forecast
 	isLong := c.LongRead > 0 && f.All > c.LongRead && f.Quick < f.All
 	return isLong && (c.IsEarly || c.HasRunningStore()) && len(c.missing) > 0 &&
 		c.recovery.possibleIdentities == nil && !c.hintsAtDamage()
 }
 
-func (c *decision) hintsAtDamage() bool {
+func (c *recommender) hintsAtDamage() bool {
 	return len(c.errorsOfStores())+len(c.unusable) > 0 ||
 		slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
 }
 
 // advisesQuick tells whether the advised command gets --quick. Only then may another choice get it.
-func (c *decision) advisesQuick() bool {
+func (c *recommender) advisesQuick() bool {
 	return c.savesLongRead() && isSafeWithQuick(c.recovery.Choice)
 }
 
@@ -42,7 +42,7 @@ func isSafeWithQuick(c choice.Choice) bool {
 }
 
 // adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
-func (c *decision) adviseQuick() hint.Message {
+func (c *recommender) adviseQuick() hint.Message {
 	const risk = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
 	if slices.Contains(hint.FlagNames(c.FlagsSharedWith("recover")), "quick") {
 		return hint.Words("with --quick, the command " + risk)
@@ -67,7 +67,7 @@ func (c *decision) adviseQuick() hint.Message {
 }
 
 // listRereads returns the steps after a repair with --quick that this check has done.
-func (c *decision) listRereads() []restart.RereadCommand {
+func (c *recommender) listRereads() []restart.RereadCommand {
 	switch {
 	case c.Checksums:
 		return []restart.RereadCommand{restart.RereadChecksums}

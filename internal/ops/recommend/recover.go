@@ -29,12 +29,12 @@ const safeguards = "The command asks for confirmation, and you can undo it until
 
 // adviseRecover returns the warnings about recover, followed by its command line. If there are
 // several choices, it lists them. The advised command is always the last one.
-func (c *decision) adviseRecover() hint.Message {
+func (c *recommender) adviseRecover() hint.Message {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
 	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
 	warnings := joinAdvice(c.adviseQuick(), c.announceLivingStores())
-	refusals := adviseRefusals(r.Rehearsal)
+	refusals := adviseRefusals(r.DryRun)
 	var decision hint.Message
 	switch {
 	case len(r.others) > 0:
@@ -62,7 +62,7 @@ func (c *decision) adviseRecover() hint.Message {
 }
 
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
-func (c *decision) adviseBeyondRecover() (next hint.Message) {
+func (c *recommender) adviseBeyondRecover() (next hint.Message) {
 	if c.admission.Older != nil {
 		next = hint.Words("if newer TiKV disks exist, check those instead")
 	}
@@ -82,7 +82,7 @@ func (r *recoverRehearsal) purpose() string {
 
 // adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
 // which of the candidates it is. So each candidate gets a command that gives up the others.
-func (c *decision) adviseForEachCandidate() hint.Message {
+func (c *recommender) adviseForEachCandidate() hint.Message {
 	r := c.recovery
 	next := hint.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
 		r.dirWithoutID, r.purpose())
@@ -94,7 +94,7 @@ func (c *decision) adviseForEachCandidate() hint.Message {
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *decision) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
+func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
 	quick bool) hint.Message {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
@@ -122,7 +122,7 @@ func (c *decision) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
 }
 
 // failedStoreNames names each missing store by its host, or else by its node, or else by its id.
-func (c *decision) failedStoreNames(missing []MissingStore) []string {
+func (c *recommender) failedStoreNames(missing []MissingStore) []string {
 	var nodes, ids []string
 	for _, m := range missing {
 		if name := cmp.Or(m.Host, m.Node); name == "" {
@@ -143,7 +143,7 @@ func (c *decision) failedStoreNames(missing []MissingStore) []string {
 // canInferIDs tells whether some missing nodes have no id, and recover can find theirs by
 // elimination. It needs the ids of all survivors, and a node for each other id that the regions
 // list. An id has no node if its store was scaled in by force, or if a survivor has a wrong id.
-func (c *decision) canInferIDs(missing []MissingStore) bool {
+func (c *recommender) canInferIDs(missing []MissingStore) bool {
 	var nodesWithoutID, idsWithoutNode int
 	for _, m := range missing {
 		if m.ID == 0 {
@@ -159,14 +159,14 @@ func (c *decision) canInferIDs(missing []MissingStore) bool {
 // knowsAllSurvivorIDs tells whether the ids of all surviving stores are known. They are not if a
 // directory is unusable, if the operator has excluded a store from check, or if a store has lost
 // its id.
-func (c *decision) knowsAllSurvivorIDs() bool {
+func (c *recommender) knowsAllSurvivorIDs() bool {
 	return len(c.unusable) == 0 && !c.Nodes.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s *check.CheckResult) bool { return s.StoreID == 0 })
 }
 
 // nodesToLeaveOut returns the values of --without for a suggested command: the names in gone, and
 // the nodes whose directories check has found unusable.
-func (c *decision) nodesToLeaveOut(gone []string) []string {
+func (c *recommender) nodesToLeaveOut(gone []string) []string {
 	names := slices.Clone(gone)
 	for _, d := range c.unusable {
 		if id := c.Nodes.IDs[d.dir]; id != "" {
@@ -177,12 +177,12 @@ func (c *decision) nodesToLeaveOut(gone []string) []string {
 }
 
 // describeChoices returns the choices for --json.
-func (c *decision) describeChoices() []choice.JSON {
+func (c *recommender) describeChoices() []choice.JSON {
 	return choice.Describe(c.recovery.choices(), c.commandOf)
 }
 
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
-func (c *decision) commandOf(way choice.Choice) hint.Message {
+func (c *recommender) commandOf(way choice.Choice) hint.Message {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
@@ -191,7 +191,7 @@ func (c *decision) commandOf(way choice.Choice) hint.Message {
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
-func adviseRefusals(r choice.Rehearsal) (next hint.Message) {
+func adviseRefusals(r choice.DryRun) (next hint.Message) {
 	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
 		return hint.Words("the command reads all data itself. If it finds a further loss, it " +
 			"refuses, and prints the flag that accepts it")
@@ -208,7 +208,7 @@ func adviseRefusals(r choice.Rehearsal) (next hint.Message) {
 
 // announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
 // at each store that it gives up, and may find a part of the data that check cannot use.
-func (c *decision) announceLivingStores() (next hint.Message) {
+func (c *recommender) announceLivingStores() (next hint.Message) {
 	for _, d := range c.unusable {
 		if c.hasDeployment() && d.why == cannotBeRead {
 			next = joinAdvice(next, hint.Words("if "+d.dir+" still opens, the command will "+
@@ -220,7 +220,7 @@ func (c *decision) announceLivingStores() (next hint.Message) {
 
 // adviseLookIn suggests --look-in if a file is damaged, because an intact copy avoids the loss. It
 // returns nil if the operator has given that flag already.
-func (c *decision) adviseLookIn() hint.Message {
+func (c *recommender) adviseLookIn() hint.Message {
 	if c.HasLookIn || !slices.ContainsFunc(c.errors(), hasType[*problem.DamagedFile]) {
 		return nil
 	}
@@ -229,7 +229,7 @@ func (c *decision) adviseLookIn() hint.Message {
 }
 
 // adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
-func (c *decision) adviseRaft() hint.Message {
+func (c *recommender) adviseRaft() hint.Message {
 	if !c.recovery.raftLost {
 		return nil
 	}

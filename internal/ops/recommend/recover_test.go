@@ -21,7 +21,7 @@ func TestFailedStoresWithoutPD(t *testing.T) {
 		"that id may be TiFlash's": {[]MissingStore{node, {ID: 3}, {ID: 7}}, 1, "h2:20160"},
 		"no node is gone":          {[]MissingStore{{ID: 7}}, 1, "7"},
 	} {
-		c := new(decision)
+		c := new(recommender)
 		c.Nodes.TiFlashNodes = tc.tiflash
 		if got := strings.Join(c.failedStoreNames(tc.missing), ","); got != tc.want {
 			t.Errorf("%s: --failed-stores %s, want %s", name, got, tc.want)
@@ -36,7 +36,7 @@ func TestMissingStoreIsNamedOnce(t *testing.T) {
 		"h2:20160 (no answer), store 3, store 7": {node, {ID: 3}, {ID: 7}}, // one has no node
 		"store 7":                                {{ID: 7}},
 	} {
-		c := new(decision)
+		c := new(recommender)
 		c.missing = missing
 		if got := strings.Join(c.missingServerNames(), ", "); got != want {
 			t.Errorf("missing: %s; want %s", got, want)

@@ -36,17 +36,17 @@ type recoverRehearsal struct {
 
 // findRecoverCommand returns the recover to suggest, and the other choices. On the way, it may move
 // directories from c.usable to c.unusable, and change c.missing.
-func (c *decision) findRecoverCommand() *recoverRehearsal {
+func (c *recommender) findRecoverCommand() *recoverRehearsal {
 	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
 	// One without a quorum needs a repair, so a rehearsal that ends at the plan would be repeated.
 	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum}
 	for changed := true; changed; changed = c.adjust(r) {
-		r.Rehearsal = c.rehearseRecover(r, choice.RecoverFlags{Kind: choice.KeepAll})
+		r.DryRun = c.rehearseRecover(r, choice.RecoverFlags{Kind: choice.KeepAll})
 	}
-	facts := choice.Facts{Plain: r.Rehearsal, OnlyPlanned: r.onlyPlan,
+	facts := choice.Facts{Plain: r.DryRun, OnlyPlanned: r.onlyPlan,
 		Repaired: c.LastRepair.Phase == undo.InService || c.awaitsResume()}
 	r.planWithoutRewind, r.onlyPlan = r.Plan, false
-	r.choose(choice.Decide(facts, func(t choice.RecoverFlags) choice.Rehearsal {
+	r.choose(choice.Decide(facts, func(t choice.RecoverFlags) choice.DryRun {
 		return c.rehearseRecover(r, t)
 	}))
 	return r
@@ -54,7 +54,7 @@ func (c *decision) findRecoverCommand() *recoverRehearsal {
 
 // weighUnrehearsed chooses for or against a rewind, if no rehearsal has got as far as a plan. That
 // reads the raft logs, so it waits until recover is known to be the next step.
-func (c *decision) weighUnrehearsed() {
+func (c *recommender) weighUnrehearsed() {
 	r := c.recovery
 	if r.planWithoutRewind != nil || !r.IsOutcomeUnknown() {
 		return
@@ -62,7 +62,7 @@ func (c *decision) weighUnrehearsed() {
 	r.survey = c.rehearser.Survey(c.recoverArgs(r, choice.RecoverFlags{Kind: choice.KeepAll}))
 	c.countCheckpoints(r.survey)
 	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
-	r.choose(choice.DecideUnrehearsed(r.Rehearsal, r.survey, mayBeUnsynced))
+	r.choose(choice.DecideUnrehearsed(r.DryRun, r.survey, mayBeUnsynced))
 }
 
 // choose sets the advised choice, which is the last of all, and the others.
@@ -78,7 +78,7 @@ func (r *recoverRehearsal) choices() []choice.Choice {
 func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // rehearseRecover rehearses one command line.
-func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.RecoverFlags) choice.Rehearsal {
+func (c *recommender) rehearseRecover(r *recoverRehearsal, t choice.RecoverFlags) choice.DryRun {
 	rehearsal := c.rehearser.Recover(c.recoverArgs(r, t))
 	c.countCheckpoints(rehearsal.Plan)
 	return rehearsal
@@ -86,7 +86,7 @@ func (c *decision) rehearseRecover(r *recoverRehearsal, t choice.RecoverFlags) c
 
 // countCheckpoints extends the period in which commits may be missing to the last checkpoint in a
 // running PD. The planner gets only the files of a stopped one. p may be nil.
-func (c *decision) countCheckpoints(p *plan.Plan) {
+func (c *recommender) countCheckpoints(p *plan.Plan) {
 	if p == nil || p.Verdict() == nil || !c.Nodes.Live.hasRunningPD() {
 		return
 	}
@@ -96,7 +96,7 @@ func (c *decision) countCheckpoints(p *plan.Plan) {
 	}
 }
 
-func (c *decision) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) RecoverArgs {
+func (c *recommender) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) RecoverArgs {
 	args := RecoverArgs{RecoverFlags: t, Dirs: c.usableDirs(), PD: c.pdEvidence,
 		RaftLost: r.raftLost,
 		StoreID:  r.storeID, ClusterID: r.clusterID, Quick: c.rehearsesQuickly(),
@@ -111,7 +111,7 @@ func (c *decision) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) Recov
 
 // rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
 // sign of damage, or the command will have --quick.
-func (c *decision) rehearsesQuickly() bool {
+func (c *recommender) rehearsesQuickly() bool {
 	if c.Quick {
 		return true
 	}

@@ -13,7 +13,7 @@ import (
 
 // nextWhileRunning returns such a mild step. If there is none, the result has no text, and the
 // caller tries its other rules, beginning with recover.
-func (c *decision) nextWhileRunning() NextAction {
+func (c *recommender) nextWhileRunning() NextAction {
 	switch {
 	case !c.HasRunningStore():
 		return NextAction{}
@@ -56,7 +56,7 @@ func (c *decision) nextWhileRunning() NextAction {
 
 // adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
 // have no error. Otherwise it returns nil.
-func (c *decision) adviseWiderCheck() hint.Message {
+func (c *recommender) adviseWiderCheck() hint.Message {
 	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (c *decision) adviseWiderCheck() hint.Message {
 
 // findDamagedAndDown looks at the stores that a repair would get. It returns the directories with
 // errors, and the sound ones on which no TiKV runs.
-func (c *decision) findDamagedAndDown() (damaged, down []string) {
+func (c *recommender) findDamagedAndDown() (damaged, down []string) {
 	for _, s := range c.usable {
 		if slices.ContainsFunc(s.Problems, isError) {
 			damaged = append(damaged, s.Dir)
@@ -80,7 +80,7 @@ func (c *decision) findDamagedAndDown() (damaged, down []string) {
 
 // adviseUndamaged returns the advice if no store is damaged, and all regions have a quorum. down
 // are the directories on which no TiKV runs.
-func (c *decision) adviseUndamaged(down []string) (Kind, hint.Message) {
+func (c *recommender) adviseUndamaged(down []string) (Kind, hint.Message) {
 	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
 	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {
@@ -104,9 +104,9 @@ func (c *decision) adviseUndamaged(down []string) (Kind, hint.Message) {
 // finds the flags by a rehearsal, but that needs stopped stores. The guess has a rewind, which
 // intact stores with a quorum need only if they are snapshots. In any other case,
 // weighUnrehearsed decides again.
-func (c *decision) guessRecoverCommand() *recoverRehearsal {
+func (c *recommender) guessRecoverCommand() *recoverRehearsal {
 	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
-	r.Kind, r.Rehearsal = choice.Consistent, choice.UnknownOutcome()
+	r.Kind, r.DryRun = choice.Consistent, choice.UnknownOutcome()
 	r.Forecast.All = c.ReadTime
 	return r
 }

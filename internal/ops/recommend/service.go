@@ -10,7 +10,7 @@ import (
 
 // nextForPending returns the commands that give the pods with data their nodes. Its text is nil if
 // all have one, or if a repair must come first.
-func (c *decision) nextForPending() (next NextAction) {
+func (c *recommender) nextForPending() (next NextAction) {
 	if c.Nodes.Live == nil || c.noQuorum || c.hasLostPDQuorum() || c.hasDamagedStore() ||
 		c.rehearsedMend != nil || c.needsIsolation() {
 		return next
@@ -26,7 +26,7 @@ func (c *decision) nextForPending() (next NextAction) {
 }
 
 // addServiceProblems reports the Pending pods, and a missing TiDB.
-func (c *decision) addServiceProblems() {
+func (c *recommender) addServiceProblems() {
 	if c.Nodes.Live == nil {
 		return
 	}
@@ -39,6 +39,6 @@ func (c *decision) addServiceProblems() {
 }
 
 // lacksSQL tells whether TiKV serves without a TiDB.
-func (c *decision) lacksSQL() bool {
+func (c *recommender) lacksSQL() bool {
 	return c.Nodes.Live != nil && c.Nodes.Live.StartSQL != nil && c.HasRunningStore() && !c.noQuorum
 }

@@ -36,7 +36,7 @@ func (s setupFindings) all() []problem.Problem {
 
 // takeSetupProblems moves the problems of the setup out of the result of a store. With --for, they
 // are the answer itself, and stay.
-func (c *decision) takeSetupProblems(r *check.CheckResult) {
+func (c *recommender) takeSetupProblems(r *check.CheckResult) {
 	if c.isNarrowCheck() {
 		return
 	}
@@ -54,7 +54,7 @@ func (c *decision) takeSetupProblems(r *check.CheckResult) {
 }
 
 // addSetupProblems gives the problems of the setup to the output.
-func (c *decision) addSetupProblems() {
+func (c *recommender) addSetupProblems() {
 	for _, s := range c.Stores {
 		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
 		problem.Sort(s.Problems)
@@ -65,7 +65,7 @@ func (c *decision) addSetupProblems() {
 }
 
 // clusterOfAllStores returns the cluster id on which all stores agree; 0 if they do not.
-func (c *decision) clusterOfAllStores() (id uint64) {
+func (c *recommender) clusterOfAllStores() (id uint64) {
 	for _, s := range c.Stores {
 		if id = cmp.Or(id, s.ClusterID); s.ClusterID != 0 && s.ClusterID != id {
 			return 0
@@ -77,7 +77,7 @@ func (c *decision) clusterOfAllStores() (id uint64) {
 // setOtherPDsAside lets check go on without the members that belong to another cluster than all
 // stores, and returns the rest. It does so if another given member fits the stores. A deployment
 // can also replace a new PD, but only such a one.
-func (c *decision) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
+func (c *recommender) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
 	id := c.clusterOfAllStores()
 	var fitting []string
 	for _, m := range members {
@@ -107,7 +107,7 @@ func (c *decision) setOtherPDsAside(members []*check.PDResult) []*check.PDResult
 
 // setPDAside takes a directory of PD out of the suggested commands. In a deployment, its node then
 // counts like an empty one.
-func (c *decision) setPDAside(dir string, why problem.Problem) {
+func (c *recommender) setPDAside(dir string, why problem.Problem) {
 	without := func(dirs []string) []string { // the lists belong to the caller
 		return slices.DeleteFunc(slices.Clone(dirs), func(d string) bool { return d == dir })
 	}
@@ -123,7 +123,7 @@ func (c *decision) setPDAside(dir string, why problem.Problem) {
 }
 
 // compareWithDeployment compares PD's members and its version with the deployment.
-func (c *decision) compareWithDeployment() {
+func (c *recommender) compareWithDeployment() {
 	t := c.Nodes.Cluster
 	if t == nil || c.isNarrowCheck() {
 		return
@@ -143,7 +143,7 @@ func (c *decision) compareWithDeployment() {
 }
 
 // compareReleases finds the stopped stores whose release PD would refuse.
-func (c *decision) compareReleases() {
+func (c *recommender) compareReleases() {
 	t, demanded := c.Nodes.Cluster, c.pdSummary.ClusterVersion
 	p := &problem.ClusterVersion{Cluster: demanded}
 	var refused deploy.Nodes
@@ -161,7 +161,7 @@ func (c *decision) compareReleases() {
 }
 
 // describeOtherPDs says with which directories of PD check has gone on; nil if it had no choice.
-func (c *decision) describeOtherPDs() hint.Message {
+func (c *recommender) describeOtherPDs() hint.Message {
 	if len(c.setup.otherPDs) == 0 || len(c.PDDirs) == 0 {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (c *decision) describeOtherPDs() hint.Message {
 
 // nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
 // a server down. Otherwise its text is nil.
-func (c *decision) nextForSetup() NextAction {
+func (c *recommender) nextForSetup() NextAction {
 	sound := c.describeSoundStores() + ", but not all servers can start"
 	next := NextAction{Kind: Prepare, Steps: c.setup.steps}
 	switch full := c.listFullDirs(); {
@@ -193,9 +193,9 @@ func (c *decision) nextForSetup() NextAction {
 
 // hasSetupErrorWithOwnStep tells whether a server stays down until the operator follows the advice
 // of an error, for example in its configuration. resume has no cure for that either.
-func (c *decision) hasSetupErrorWithOwnStep() bool { return len(c.listErrorsWithOwnStep()) > 0 }
+func (c *recommender) hasSetupErrorWithOwnStep() bool { return len(c.listErrorsWithOwnStep()) > 0 }
 
-func (c *decision) listErrorsWithOwnStep() (errors []problem.Problem) {
+func (c *recommender) listErrorsWithOwnStep() (errors []problem.Problem) {
 	for _, p := range c.admission.Problems {
 		if hasType[*problem.AddressTaken](p) {
 			errors = append(errors, p)
@@ -209,7 +209,7 @@ func (c *decision) listErrorsWithOwnStep() (errors []problem.Problem) {
 }
 
 // listFullDirs returns the directories of PD and of the stores that have a full disk.
-func (c *decision) listFullDirs() (dirs []string) {
+func (c *recommender) listFullDirs() (dirs []string) {
 	for _, d := range c.checkedDirs() {
 		if slices.ContainsFunc(slices.Concat(d.Problems, c.setup.ofStores[d.Path]),
 			hasType[*problem.DiskFull]) {
@@ -220,7 +220,7 @@ func (c *decision) listFullDirs() (dirs []string) {
 }
 
 // isCuredBySetupSteps tells whether the advice for a start deals with a problem.
-func (c *decision) isCuredBySetupSteps(p problem.Problem) bool {
+func (c *recommender) isCuredBySetupSteps(p problem.Problem) bool {
 	return isOfMovedStore(p) || hasType[*problem.DiskFull](p) ||
 		isError(p) && slices.Contains(c.setup.ofCluster, p)
 }
@@ -231,7 +231,7 @@ func isOfMovedStore(p problem.Problem) bool {
 }
 
 // adviseFor names the flag that judges a release; nil if check has known the release.
-func (c *decision) adviseFor() hint.Message {
+func (c *recommender) adviseFor() hint.Message {
 	for _, installed := range c.Nodes.Installed() {
 		if _, err := compat.Parse(installed.Release); err == nil {
 			return nil

@@ -17,7 +17,7 @@ import (
 
 // nextStart returns the next step of stores that need no repair. Its text is nil if that is not
 // known. It replaces the advice of the problems that covers selects, and of those of the setup.
-func (c *decision) nextStart(covers func(problem.Problem) bool) NextAction {
+func (c *recommender) nextStart(covers func(problem.Problem) bool) NextAction {
 	next := c.chooseStart()
 	next.covers = func(p problem.Problem) bool {
 		hasNoStep := hasType[*problem.ClusterVersion](p) && next.Steps == nil
@@ -27,7 +27,7 @@ func (c *decision) nextStart(covers func(problem.Problem) bool) NextAction {
 	return next
 }
 
-func (c *decision) chooseStart() NextAction {
+func (c *recommender) chooseStart() NextAction {
 	say := func(kind Kind, lines ...hint.Message) NextAction {
 		return NextAction{Kind: kind, Text: joinAdvice(lines...)}
 	}
@@ -78,7 +78,7 @@ func (c *decision) chooseStart() NextAction {
 
 // describeSoundStores says that check has found nothing to repair, and claims no more than it has
 // read.
-func (c *decision) describeSoundStores() string {
+func (c *recommender) describeSoundStores() string {
 	switch {
 	case c.HasRunningStore():
 		return "the region records need no repair (the rows of running stores were not read)"
@@ -89,7 +89,7 @@ func (c *decision) describeSoundStores() string {
 }
 
 // sayNothingToRepair continues with rest. It claims no more than check has read.
-func (c *decision) sayNothingToRepair(rest string) hint.Message {
+func (c *recommender) sayNothingToRepair(rest string) hint.Message {
 	switch {
 	case c.HasRunningStore():
 		return hint.Words("the region records show nothing to repair" + rest)
@@ -100,7 +100,7 @@ func (c *decision) sayNothingToRepair(rest string) hint.Message {
 }
 
 // advisePlainStart says to start the cluster, and names the stores that it can do without.
-func (c *decision) advisePlainStart() hint.Message {
+func (c *recommender) advisePlainStart() hint.Message {
 	if c.LastRepair.LossSummary.ForbidsTiDB() {
 		return joinAdvice(c.describeMissing(), c.describeUnusable(), c.sayNothingToRepair(". PD "+
 			"and TiKV can start, but TiDB must not. status says how to export the rows"))
@@ -121,7 +121,7 @@ func (c *decision) advisePlainStart() hint.Message {
 
 // adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup
 // that was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
-func (c *decision) adviseOnFeeds() hint.Message {
+func (c *recommender) adviseOnFeeds() hint.Message {
 	if c.pdSummary == nil {
 		return nil
 	}
@@ -144,7 +144,7 @@ func (c *decision) adviseOnFeeds() hint.Message {
 }
 
 // adviseLateStart names the stores whose votes could cost a commit; nil if there are none.
-func (c *decision) adviseLateStart() hint.Message {
+func (c *recommender) adviseLateStart() hint.Message {
 	var stores []admission.Store
 	for _, s := range c.usable {
 		stores = append(stores, s.Admission())
@@ -158,7 +158,7 @@ func (c *decision) adviseLateStart() hint.Message {
 }
 
 // adviseUncheckedPD warns of a start without a look at PD; nil if check has seen PD.
-func (c *decision) adviseUncheckedPD() hint.Message {
+func (c *recommender) adviseUncheckedPD() hint.Message {
 	if len(c.PDDirs) > 0 || c.Nodes.Live.hasRunningPD() {
 		return nil
 	}
@@ -168,13 +168,13 @@ func (c *decision) adviseUncheckedPD() hint.Message {
 }
 
 // resumeCommand returns a resume whose --without names the nodes that are gone or unusable.
-func (c *decision) resumeCommand() hint.Message {
+func (c *recommender) resumeCommand() hint.Message {
 	others := c.nodesToLeaveOut(c.Nodes.Gone.WithoutAtResume)
 	return c.command("resume", c.withoutFlag(others), c.StoreDirs)
 }
 
 // withoutFlag returns a --without for the stores that are gone, and for other nodes.
-func (c *decision) withoutFlag(others []string) []hint.Arg {
+func (c *recommender) withoutFlag(others []string) []hint.Arg {
 	var goneStores []string
 	for _, m := range c.Nodes.Gone.Stores {
 		goneStores = append(goneStores, cmp.Or(m.Host, m.Node))
@@ -184,7 +184,7 @@ func (c *decision) withoutFlag(others []string) []hint.Arg {
 
 // adviseResume returns the way back to service after a repair that is done. The first command of
 // c.LastRepair.Next must be resume. The others, undo and discard, are not repeated here.
-func (c *decision) adviseResume() hint.Message {
+func (c *recommender) adviseResume() hint.Message {
 	const repaired = "the stores are repaired: do not start TiKV yet"
 	resume := c.LastRepair.Next[:1]
 	lacksURL := slices.Contains(resume[0].Command, relocation.URLArg(""))

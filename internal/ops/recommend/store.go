@@ -52,7 +52,7 @@ func isRaftMissing(p problem.Problem) bool {
 // is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
 // store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
 // is interrupted.
-func (c *decision) diagnoseStore() (err error) {
+func (c *recommender) diagnoseStore() (err error) {
 	s := c.Stores[0]
 	switch {
 	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
@@ -83,7 +83,7 @@ func (c *decision) diagnoseStore() (err error) {
 // nextIfOthersAreDown sends the operator to the check of the entire deployment, if the repair of
 // the only store needs other stores that do not run. They may have the same errors, and the same
 // advice on each node would delete every replica. Otherwise the result has no text.
-func (c *decision) nextIfOthersAreDown(errors []problem.Problem) NextAction {
+func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 	deletesReplica := func(p problem.Problem) bool {
 		return problem.Advice(p).Suggests("tombstone")
 	}
@@ -107,7 +107,7 @@ func (c *decision) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 // unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
 // must settle, and becomes a part of the advice. The text of the result is nil if there is no
 // suggestion.
-func (c *decision) nextFromStoreRehearsal() NextAction {
+func (c *recommender) nextFromStoreRehearsal() NextAction {
 	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
 	case mending != nil && !mending.Fails():
@@ -116,7 +116,7 @@ func (c *decision) nextFromStoreRehearsal() NextAction {
 		tombstone := c.command("tombstone", listFlagArgs("--regions", FormatIDs(deletion.regions)),
 			c.StoreDirs)
 		return NextAction{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
-			adviseRefusals(deletion.Rehearsal),
+			adviseRefusals(deletion.DryRun),
 			hint.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
 	}
 	return NextAction{}
@@ -126,7 +126,7 @@ func (c *decision) nextFromStoreRehearsal() NextAction {
 // has seen only one store, so the operator must verify them. --other-replicas=whole may delete
 // damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
 // really lost.
-func (c *decision) adviseMend(m *mendRehearsal) hint.Message {
+func (c *recommender) adviseMend(m *mendRehearsal) hint.Message {
 	var flags []hint.Arg
 	var conditions hint.Message
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
@@ -147,13 +147,13 @@ func (c *decision) adviseMend(m *mendRehearsal) hint.Message {
 			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
 				"check again. Continue ONLY if it is permanently lost"), conditions)
 	}
-	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.Rehearsal),
+	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.DryRun),
 		hint.Say("%s. %s: %s", instruction, safeguards, c.command("mend", flags, c.StoreDirs)))
 }
 
 // adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do
 // not run.
-func (c *decision) adviseIfClusterIsDown() hint.Message {
+func (c *recommender) adviseIfClusterIsDown() hint.Message {
 	// With --tiup or --kube, the other stores are known.
 	if c.hasDeployment() {
 		return hint.Say("if the entire cluster is down, check all its stores: %s", c.checkOfAll())
@@ -179,12 +179,12 @@ var adviseIDs = hint.Say("none of these directories has the store id and the clu
 	"--cluster-id to recover")
 
 // checkOfAll returns the check of all nodes of a deployment.
-func (c *decision) checkOfAll() hint.Message {
+func (c *recommender) checkOfAll() hint.Message {
 	return c.command("check", nil, slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
 }
 
 // adviseSoundStore says what can stop a store in which check has found no error.
-func (c *decision) adviseSoundStore() hint.Message {
+func (c *recommender) adviseSoundStore() hint.Message {
 	s := c.Stores[0]
 	next := hint.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
 		"status 137), its configuration, and its limit of open files")
@@ -221,13 +221,13 @@ type mendRehearsal struct {
 	plan.Mend
 	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
 	raftLost bool
-	choice.Rehearsal
+	choice.DryRun
 }
 
 // findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
 // to know the state of the other replicas, it assumes that they are intact. It fails only if it is
 // interrupted.
-func (c *decision) findMendCommand() (*mendRehearsal, error) {
+func (c *recommender) findMendCommand() (*mendRehearsal, error) {
 	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
 	kind := mendKindOf(c.Stores[0])
 	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
@@ -237,7 +237,7 @@ func (c *decision) findMendCommand() (*mendRehearsal, error) {
 	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
 	// rehearsal takes too long, assume that a store with other replicas needs the second one.
 	for {
-		m.Rehearsal = c.rehearser.Mend(m.Mend, m.raftLost)
+		m.DryRun = c.rehearser.Mend(m.Mend, m.raftLost)
 		unknown := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
 		switch {
 		case errs.IsInterrupted(m.Err):
@@ -255,5 +255,5 @@ func (c *decision) findMendCommand() (*mendRehearsal, error) {
 // tombstoneRehearsal is a command line of tombstone, and its rehearsal.
 type tombstoneRehearsal struct {
 	regions []uint64
-	choice.Rehearsal
+	choice.DryRun
 }

@@ -22,7 +22,7 @@ type Dir struct {
 }
 
 // checkedDirs lists the stores, PD, and the directories that could not be checked.
-func (c *decision) checkedDirs() (out []Dir) {
+func (c *recommender) checkedDirs() (out []Dir) {
 	for _, s := range c.Stores {
 		role := "a store whose id cannot be read"
 		if s.StoreID != 0 {
@@ -63,7 +63,7 @@ func (d Dir) Count() (errors, warnings uint64) {
 }
 
 // notChecked returns the checks that were not made, each once.
-func (c *decision) notChecked() (out []string) {
+func (c *recommender) notChecked() (out []string) {
 	var order []string
 	dirs := map[string][]string{}
 	for _, s := range c.Stores {
@@ -84,7 +84,7 @@ func (c *decision) notChecked() (out []string) {
 }
 
 // sumUp sums up all directories in one sentence. next is the recommended step.
-func (c *decision) sumUp(next NextAction) (Grade, string) {
+func (c *recommender) sumUp(next NextAction) (Grade, string) {
 	var warnings uint64
 	var withErrors, fenced, problems int
 	for _, dir := range append(c.checkedDirs(), Dir{Problems: c.crossCheck.Problems}) {

@@ -14,12 +14,12 @@ import (
 type Ways struct{ IfCopy, IfInPlace hint.Message }
 
 // isUnlocated tells whether check has to say that the cluster may be a copy.
-func (c *decision) isUnlocated() bool {
+func (c *recommender) isUnlocated() bool {
 	return c.joined && len(c.Stores) > 0 && c.Location.Doubt.Exists()
 }
 
 // findWays returns the two ways forward. inPlace is the step for a cluster that has not moved.
-func (c *decision) findWays(inPlace NextAction) Ways {
+func (c *recommender) findWays(inPlace NextAction) Ways {
 	if c.needsRecover() {
 		return Ways{}
 	}
@@ -33,7 +33,7 @@ func (c *decision) findWays(inPlace NextAction) Ways {
 }
 
 // stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
-func (c *decision) stateDoubt(next hint.Message, ways Ways) hint.Message {
+func (c *recommender) stateDoubt(next hint.Message, ways Ways) hint.Message {
 	if ways.IfCopy == nil {
 		return warnOfDoubt(c.Location.Doubt, next)
 	}
@@ -52,7 +52,7 @@ func warnOfDoubt(doubt relocation.Doubt, next hint.Message) hint.Message {
 }
 
 // addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.
-func (c *decision) addIsolateFlag(resume hint.Message) hint.Message {
+func (c *recommender) addIsolateFlag(resume hint.Message) hint.Message {
 	if c.Location.Basis != relocation.ByOperator {
 		return resume
 	}

@@ -115,8 +115,8 @@ type NextAction struct {
 // Covers tells whether the step deals with a problem, which then needs no advice of its own.
 func (s NextAction) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
 
-// decision is the working state of Decide, in the order in which its steps fill it.
-type decision struct {
+// recommender is the working state of Decide, in the order in which its steps fill it.
+type recommender struct {
 	Facts
 	rehearser Rehearser
 	// joined is IsCluster, from before any directory of PD was set aside.
@@ -138,7 +138,7 @@ type decision struct {
 // Decide returns the verdict on some facts, and does not change them. It fails only if a rehearsal
 // is interrupted.
 func Decide(f Facts, r Rehearser) (*Verdict, error) {
-	c := &decision{Facts: f, rehearser: r, joined: f.IsCluster()}
+	c := &recommender{Facts: f, rehearser: r, joined: f.IsCluster()}
 	c.Stores = nil
 	for _, s := range f.Stores {
 		own := *s
@@ -182,7 +182,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 }
 
 // examine compares the directories, and rehearses the repair that they may need.
-func (c *decision) examine() error {
+func (c *recommender) examine() error {
 	switch {
 	case len(c.Stores) == 0:
 		c.joinPD()
@@ -221,7 +221,7 @@ func (c *decision) examine() error {
 }
 
 // compareDirs finds the problems between the stores, and between them and PD.
-func (c *decision) compareDirs() {
+func (c *recommender) compareDirs() {
 	c.compared = true
 	t := &c.crossCheck
 	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}

@@ -32,7 +32,7 @@ type world struct {
 	pds       []*pd.MemberState
 	stores    []check.Portable
 	// repair is the rehearsal if stores are lost or damaged.
-	repair choice.Rehearsal
+	repair choice.DryRun
 	// outage is the one that a survey finds.
 	outage *report.Outage
 }
@@ -68,11 +68,11 @@ func (w *world) setReadTime(d time.Duration) {
 	w.LongRead, w.ReadTime, w.repair.Forecast.All = 5*time.Minute, d, d
 }
 
-func (w *world) Recover(args RecoverArgs) choice.Rehearsal {
+func (w *world) Recover(args RecoverArgs) choice.DryRun {
 	if len(args.FailedStores) > 1 || len(w.stores[0].Problems) > 0 {
 		return w.repair
 	}
-	return choice.Rehearsal{Plan: &plan.Plan{Final: true}}
+	return choice.DryRun{Plan: &plan.Plan{Final: true}}
 }
 
 func (w *world) Survey(RecoverArgs) *plan.Plan {
@@ -135,7 +135,7 @@ var events = map[string]func(*world){
 		}
 	},
 	"feeds": func(w *world) {
-		w.pds[0].Feeds = []pdstate.Feed{{Program: pdstate.BR, Name: "nightly"},
+		w.pds[0].Feeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
 			{Program: pdstate.TiCDC, Name: "idle", State: "stopped"},
 			{Program: pdstate.TiCDC, Name: "orders"}}
 	},
@@ -235,10 +235,10 @@ func TestNextStep(t *testing.T) {
 
 // A rehearsal vouches only for its own command.
 func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
-	c := &decision{}
+	c := &recommender{}
 	c.FlagsSharedWith = func(string) []hint.Arg { return nil }
 	c.IsEarly, c.LongRead, c.missing = true, time.Minute, []MissingStore{{ID: 2}}
-	clean := choice.Choice{Rehearsal: choice.Rehearsal{Forecast: repair.Forecast{All: time.Hour}}}
+	clean := choice.Choice{DryRun: choice.DryRun{Forecast: repair.Forecast{All: time.Hour}}}
 	tooLong, refused, forced := clean, clean, clean
 	tooLong.Err = repair.ErrTooLong
 	refused.Refusals = []problem.Record{{Name: "certain-loss"}}

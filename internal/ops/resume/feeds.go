@@ -55,7 +55,7 @@ func (r *run) restoreEarlierStates(live, stopped *pdstate.ClusterState) {
 	}
 	for i, f := range live.Feeds {
 		if f.State == "stopped" && slices.ContainsFunc(earlier,
-			func(old pdstate.Feed) bool { return old.Same(f) && old.State == "" }) {
+			func(old pdstate.ReplicationTask) bool { return old.Same(f) && old.State == "" }) {
 			live.Feeds[i].State = ""
 		}
 	}
@@ -78,7 +78,8 @@ func dropClosedSteps(steps []restart.Step, live *pdstate.ClusterState) []restart
 }
 
 // listRemaining returns the present records of those feeds that PD still has.
-func listRemaining(feeds []pdstate.Feed, live *pdstate.ClusterState) []pdstate.Feed {
+func listRemaining(feeds []pdstate.ReplicationTask,
+	live *pdstate.ClusterState) []pdstate.ReplicationTask {
 	return slices.DeleteFunc(slices.Clone(live.Feeds),
-		func(f pdstate.Feed) bool { return !slices.ContainsFunc(feeds, f.Same) })
+		func(f pdstate.ReplicationTask) bool { return !slices.ContainsFunc(feeds, f.Same) })
 }

@@ -64,7 +64,7 @@ func (r *run) updateFeedsOfOlderRelease(live *pdstate.ClusterState) {
 		return
 	}
 	m.PausesFeeds = true
-	var named []pdstate.Feed
+	var named []pdstate.ReplicationTask
 	mayLose := m.Loss.LosesCommits()
 	for _, s := range m.Steps {
 		named = append(named, s.Feeds...)

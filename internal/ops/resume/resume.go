@@ -140,7 +140,7 @@ type run struct {
 	// isolatesStoppedPD is set if this run isolates PD before its start. feedsBeforeStart are then
 	// those of the stopped PD.
 	isolatesStoppedPD bool
-	feedsBeforeStart  []pdstate.Feed
+	feedsBeforeStart  []pdstate.ReplicationTask
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.
 	unmetWaits []restart.Step

@@ -8,9 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Feed is a changefeed or a log backup. Its sink or its files can be the only copy of lost commits.
-type Feed struct {
-	// Program and Name are those of a pdstate.Feed.
+// ReplicationTask is a changefeed or a log backup. Its sink or its files can be the only copy of
+// lost commits.
+type ReplicationTask struct {
+	// Program and Name are those of a pdstate.ReplicationTask.
 	Program        string  `json:"program"`
 	Name           string  `json:"name"`
 	Checkpoint     mvcc.TS `json:"checkpoint_ts"`
@@ -47,7 +48,7 @@ func (s *Summary) Overlaps(start, end mvcc.TS) bool {
 }
 
 // WithFeeds returns s with more feeds.
-func (s *Summary) WithFeeds(feeds []Feed) *Summary {
+func (s *Summary) WithFeeds(feeds []ReplicationTask) *Summary {
 	if len(feeds) == 0 {
 		return s
 	}
@@ -57,13 +58,13 @@ func (s *Summary) WithFeeds(feeds []Feed) *Summary {
 }
 
 // joinFeeds sorts feeds, and keeps the newest entry of each.
-func joinFeeds(feeds []Feed) []Feed {
-	slices.SortFunc(feeds, func(a, b Feed) int {
+func joinFeeds(feeds []ReplicationTask) []ReplicationTask {
+	slices.SortFunc(feeds, func(a, b ReplicationTask) int {
 		return cmp.Or(cmp.Compare(b.Checkpoint, a.Checkpoint), cmp.Compare(a.Program, b.Program),
 			cmp.Compare(a.Name, b.Name))
 	})
 	seen := map[[2]string]bool{}
-	return slices.DeleteFunc(feeds, func(f Feed) bool {
+	return slices.DeleteFunc(feeds, func(f ReplicationTask) bool {
 		id := [2]string{f.Program, f.Name}
 		isRepeated := seen[id]
 		seen[id] = true

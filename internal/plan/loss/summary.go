@@ -23,7 +23,7 @@ type Summary struct {
 	// Missing is the period in which commits may be missing; nil if none is known.
 	Missing *Period `json:"missing_commits,omitempty"`
 	// Feeds may have copied commits that the cluster loses. The newest checkpoint comes first.
-	Feeds []Feed `json:"feeds,omitempty"`
+	Feeds []ReplicationTask `json:"feeds,omitempty"`
 	// Accepted are the sorted names of the problems that have occurred, and that --force accepts.
 	Accepted []string `json:"accepted_problems,omitempty"`
 

@@ -24,7 +24,7 @@ import (
 func (in *input) ackedEnd(p *report.PeerReport, peers []*report.PeerReport) (index, term uint64) {
 	committed, committedTerm := p.CommittedEnd()
 	end, endTerm := p.LogEnd()
-	g := &group{peers: peers}
+	g := &regionReplicas{peers: peers}
 	canApplyLaterEntries := end > committed && replayableEnd(p, committed) >= end
 	if canApplyLaterEntries &&
 		in.raftMayLoseEntries(g, p) &&
@@ -37,7 +37,7 @@ func (in *input) ackedEnd(p *report.PeerReport, peers []*report.PeerReport) (ind
 
 // raftMayLoseEntries tells whether the region g may elect a leader without entries of p that a
 // majority has logged. Only damage makes that possible.
-func (in *input) raftMayLoseEntries(g *group, p *report.PeerReport) bool {
+func (in *input) raftMayLoseEntries(g *regionReplicas, p *report.PeerReport) bool {
 	anyStoreLostEntries := len(in.storeLostEntries) > 0 // in the cluster, not only in this region
 	wiped := func(q raftstate.Peer) bool { return in.mayBeWiped(g, q) }
 	return losesVoteToGaps(p) || anyStoreLostEntries || slices.ContainsFunc(p.Region.Peers, wiped)
@@ -49,7 +49,7 @@ func losesVoteToGaps(p *report.PeerReport) bool { return p.Gaps != "" }
 
 // mayBeWiped tells whether damage may have destroyed the entire replica of q. TiKV then creates the
 // peer again with an empty log, and that peer votes for any candidate.
-func (in *input) mayBeWiped(g *group, q raftstate.Peer) bool {
+func (in *input) mayBeWiped(g *regionReplicas, q raftstate.Peer) bool {
 	store := in.Store(q.StoreID)
 	return store != nil && store.Damaged && g.peerOn(q.StoreID) == nil
 }
@@ -65,7 +65,7 @@ func anyLogEndsAfterTerm(peers []*report.PeerReport, term uint64) bool {
 
 // majorityMayHaveLogged tells whether a majority has the entries of p up to end, or may have had
 // them before the damage.
-func (in *input) majorityMayHaveLogged(g *group, p *report.PeerReport, end uint64) bool {
+func (in *input) majorityMayHaveLogged(g *regionReplicas, p *report.PeerReport, end uint64) bool {
 	return replicastate.Quorum(in.Latest(g.peers), func(q raftstate.Peer) bool {
 		replica := g.peerOn(q.StoreID)
 		if replica == nil {

@@ -20,8 +20,8 @@ import (
 
 // planChanges returns the actions, and their effects on the data. commits are the locks to commit
 // in each piece, by the start key of the piece.
-func planChanges(replicas *replicaSet, keys *keyMap, health *diagnosis,
-	commits map[string][]report.LockCommit, n *notes) (*changes, *effects) {
+func planChanges(replicas *replicaSet, keys *keyMap, health *clusterHealth,
+	commits map[string][]report.LockCommit, n *diagnostics) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
 	cp.reserveRegionPlans()
 	// The rewrites come first. They may apply merges, and retire must know the sources of these
@@ -60,7 +60,7 @@ func (cp *changePlanner) rewriteRegions() {
 	}
 }
 
-func (cp *changePlanner) needsRewrite(g *group) bool {
+func (cp *changePlanner) needsRewrite(g *regionReplicas) bool {
 	return cp.health.of(g).needsRepair && cp.keys.shareOf(g).keptPiece != nil
 }
 
@@ -95,12 +95,14 @@ func (cp *changePlanner) createRegions() {
 
 // isHoleToFill tells whether no replica has the keys of a piece. If the plan is for one store
 // alone, that is no hole: the other stores have these keys.
-func (cp *changePlanner) isHoleToFill(x *piece) bool { return !x.hasReplica() && !cp.Alone() }
+func (cp *changePlanner) isHoleToFill(x *assignedRange) bool {
+	return !x.hasReplica() && !cp.Alone()
+}
 
 // hasRowsWithoutRegion tells whether the plan takes the rows of a piece away from their region. A
 // region that needs no repair keeps all its rows, unless the diagnosis has given the replica to a
 // new region.
-func (cp *changePlanner) hasRowsWithoutRegion(x *piece) bool {
+func (cp *changePlanner) hasRowsWithoutRegion(x *assignedRange) bool {
 	if !x.hasReplica() || x == cp.keys.shareOf(x.group).keptPiece {
 		return false
 	}
@@ -117,7 +119,7 @@ func (cp *changePlanner) sortActions() {
 }
 
 // keepRegion plans for a region that needs no repair, but may have single bad replicas.
-func (cp *changePlanner) keepRegion(g *group) {
+func (cp *changePlanner) keepRegion(g *regionReplicas) {
 	// A region is obsolete if newer regions have all its keys.
 	if !cp.health.of(g).obsolete {
 		cp.changes.healthy++
@@ -139,7 +141,7 @@ func (cp *changePlanner) keepRegion(g *group) {
 	cp.removeHarmfulReplicas(g, &latest)
 }
 
-func (cp *changePlanner) reportBadReplicas(g *group) {
+func (cp *changePlanner) reportBadReplicas(g *regionReplicas) {
 	for _, p := range g.peers {
 		if why := cp.health.whyDelete(p); why != "" {
 			cp.notes.addProblem(&problem.RegionStart{Store: p.StoreID, Region: g.id,
@@ -152,7 +154,7 @@ func (cp *changePlanner) reportBadReplicas(g *group) {
 // removeHarmfulReplicas removes the replicas that must not stay in a kept region. Examples are one
 // that keeps TiKV from starting, and one whose data are used for another region. latest is the
 // newest descriptor of the region.
-func (cp *changePlanner) removeHarmfulReplicas(g *group, latest *raftstate.Region) {
+func (cp *changePlanner) removeHarmfulReplicas(g *regionReplicas, latest *raftstate.Region) {
 	// Unlisted replicas are dangerous if they can elect their own leader, also with the votes of
 	// empty peers that their messages create.
 	unlisted := replicasNotListedIn(latest, g.peers)
@@ -200,7 +202,7 @@ func needsOwnData(p *report.PeerReport) bool {
 // replace discards the bad part of the replica p, so that the running cluster can replace it. If
 // only the raft log is damaged, and p can safely forget that log, the plan empties the log.
 // Otherwise the plan destroys p, and the region goes on with its other replicas.
-func (cp *changePlanner) replace(g *group, p *report.PeerReport) {
+func (cp *changePlanner) replace(g *regionReplicas, p *report.PeerReport) {
 	if cp.health.mayDropLog(g, p) {
 		cp.emptyLog(g, p, p.Applied)
 		return
@@ -219,7 +221,7 @@ func (cp *changePlanner) replace(g *group, p *report.PeerReport) {
 
 // retire destroys all replicas of a region if newer regions have its keys, or if no replica is
 // usable.
-func (cp *changePlanner) retire(g *group) {
+func (cp *changePlanner) retire(g *regionReplicas) {
 	rp := cp.explainRetirement(g)
 	cp.noteOldReplicas(g)
 	// The raised conf_ver of the tombstones makes TiKV drop the messages of the old group.
@@ -242,7 +244,7 @@ func (cp *changePlanner) retire(g *group) {
 
 // explainRetirement tells the operator why a region ends, and whether rows are lost. A region gives
 // its keys back to older replicas if it began empty, as after tikv-ctl's recreate-region.
-func (cp *changePlanner) explainRetirement(g *group) plan.RegionPlan {
+func (cp *changePlanner) explainRetirement(g *regionReplicas) plan.RegionPlan {
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"

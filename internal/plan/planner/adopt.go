@@ -29,7 +29,7 @@ type orphans struct {
 //
 // A run is the rows of one table on one store. If two runs overlap, the one with the newer commit
 // wins. If that is equal, the one with more rows wins.
-func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
+func (cp *changePlanner) findOrphans(x assignedRange) (out []orphans, answered bool) {
 	// Without the answers, the hole gets an empty region.
 	held, answered := cp.askHeldRows(cp.notes, x.span(), cp.StoreIDs(), answerOptional,
 		"whether a store holds rows at keys of which no replica is left")
@@ -95,7 +95,7 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, answered bool) {
 // askHeldRows returns, for each store, the rows that it holds in a span. stores must be sorted. If
 // an answer is missing, askHeldRows adds the question to the plan and returns false. If needed is
 // true, the plan is not final without the answers.
-func (in *input) askHeldRows(n *notes, s keyrange.Span, stores []uint64, needed bool,
+func (in *input) askHeldRows(n *diagnostics, s keyrange.Span, stores []uint64, needed bool,
 	reason string) (map[uint64][]report.Held, bool) {
 	id := fmt.Sprintf("held-%s", replicastate.FingerprintOf(fmt.Appendf(nil, "%x %x",
 		[]byte(s.Start),

@@ -76,7 +76,7 @@ func TestFleet(t *testing.T) {
 }
 
 // measure runs plan, and returns the questions without which the plan is not final.
-func (f fleet) measure(t *testing.T, name, dir string, files []string) []report.Question {
+func (f fleet) measure(t *testing.T, name, dir string, files []string) []report.Request {
 	out := filepath.Join(dir, "plan.json")
 	cmd := exec.Command(*fleetProgram, append([]string{"plan", "--failed-stores", "998,999,1000",
 		"--force=empty-region", "-o", out}, files...)...)
@@ -90,7 +90,7 @@ func (f fleet) measure(t *testing.T, name, dir string, files []string) []report.
 	memory := cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
 	b, err := os.ReadFile(out)
 	var p struct {
-		Questions []report.Question
+		Questions []report.Request
 		Summary   plan.Totals
 	}
 	if err != nil || json.Unmarshal(b, &p) != nil || p.Summary.Rewritten == 0 {
@@ -140,7 +140,7 @@ func (discardedLines) Add(line []byte) error { return json.Unmarshal(line, &stru
 func (discardedLines) Whole() error { return nil }
 
 // answerLines returns the answers of all stores.
-func (f fleet) answerLines(questions []report.Question) (lines []any) {
+func (f fleet) answerLines(questions []report.Request) (lines []any) {
 	for store := uint64(1); store <= f.up(); store++ {
 		head, answers := f.head(store), f.answers(store, questions)
 		head.Answers, lines = "p", append(lines, head)

@@ -10,7 +10,7 @@ import (
 // causeOf returns why the plan changes a region, as a value and as a sentence. A fault of the
 // region itself comes first (whyUnhealthy). A healthy region changes for --winner, to commit locks,
 // for a rewind, or together with a neighbour.
-func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
+func (dg *clusterHealth) causeOf(g *regionReplicas) (plan.Cause, string) {
 	switch {
 	case dg.of(g).whyUnhealthy != "" && dg.of(g).cause == plan.CauseNoQuorum:
 		return dg.causeWithCounts(g, dg.of(g).cause), dg.of(g).whyUnhealthy
@@ -36,7 +36,7 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 //   - Absent: any other reason. For example, the store has no replica of the region.
 //
 // If --tombstone or --recreate names a replica, the result is CauseByHand without counts.
-func (dg *diagnosis) causeWithCounts(g *group, kind plan.CauseKind) plan.Cause {
+func (dg *clusterHealth) causeWithCounts(g *regionReplicas, kind plan.CauseKind) plan.Cause {
 	peers := dg.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}
 	for _, q := range peers {
@@ -61,7 +61,7 @@ func (dg *diagnosis) causeWithCounts(g *group, kind plan.CauseKind) plan.Cause {
 
 // regionPlan returns the plan for an existing region, with its survivors and without the result.
 // It sets LostQuorum for each unhealthy region, also if the cause is another one.
-func (dg *diagnosis) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
+func (dg *clusterHealth) regionPlan(g *regionReplicas, d plan.Decision) plan.RegionPlan {
 	old := *dg.Latest(g.peers)
 	rp := plan.RegionPlan{ID: g.id, Range: dg.rangeOf(old), Decision: d,
 		LostQuorum: dg.of(g).whyUnhealthy != "", Old: old}

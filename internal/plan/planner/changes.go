@@ -50,9 +50,9 @@ type effects struct {
 	// storeLacksRecords has the stores with a kept replica that may have lost records for good.
 	storeLacksRecords map[uint64]bool
 	// lostEntries has the committed log entries that the kept replica of a region lacks.
-	lostEntries map[*group][]plan.LostEntries
+	lostEntries map[*regionReplicas][]plan.LostEntries
 	// joins has the regions whose kept replica fills its gaps with rows of other replicas.
-	joins map[*group]bool
+	joins map[*regionReplicas]bool
 	// fromLagging are the keys at which a rewind takes rows from a replica that cannot catch up
 	// with the log. They are a possible loss if GC has run.
 	fromLagging []keyrange.Span
@@ -72,14 +72,14 @@ type effects struct {
 }
 
 // isStale tells whether only an outdated replica of a piece is left.
-func (e *effects) isStale(x *piece) bool {
+func (e *effects) isStale(x *assignedRange) bool {
 	_, stale := e.stale[string(x.start)]
 	return stale
 }
 
 // usesRemovedReplica tells whether a piece is stale, and its region has even removed that replica
 // from its peers.
-func (e *effects) usesRemovedReplica(x *piece) bool { return e.stale[string(x.start)] }
+func (e *effects) usesRemovedReplica(x *assignedRange) bool { return e.stale[string(x.start)] }
 
 // changePlanner is one call of planChanges or planMend.
 type changePlanner struct {
@@ -89,10 +89,10 @@ type changePlanner struct {
 	replicas *replicaSet
 	keys     *keyMap // the key space, divided into pieces
 	// Which regions to change, and which replicas to delete.
-	health *diagnosis
+	health *clusterHealth
 	// The locks to commit, by the start key of their piece.
 	locksToCommit map[string][]report.LockCommit
-	notes         *notes // collects problems and questions
+	notes         *diagnostics // collects problems and questions
 
 	// Its results.
 	changes *changes
@@ -105,8 +105,8 @@ type changePlanner struct {
 	ranges map[uint64]*ranges
 }
 
-func newChangePlanner(replicas *replicaSet, keys *keyMap, health *diagnosis,
-	commits map[string][]report.LockCommit, n *notes) *changePlanner {
+func newChangePlanner(replicas *replicaSet, keys *keyMap, health *clusterHealth,
+	commits map[string][]report.LockCommit, n *diagnostics) *changePlanner {
 	return &changePlanner{
 		input: replicas.input, replicas: replicas, keys: keys, health: health,
 		locksToCommit: commits,
@@ -119,8 +119,8 @@ func newChangePlanner(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		effects: &effects{
 			destroyed:         map[*report.PeerReport]bool{},
 			storeLacksRecords: map[uint64]bool{},
-			lostEntries:       map[*group][]plan.LostEntries{},
-			joins:             map[*group]bool{},
+			lostEntries:       map[*regionReplicas][]plan.LostEntries{},
+			joins:             map[*regionReplicas]bool{},
 			adopted:           map[string][]orphans{},
 			gainsRows:         map[string]bool{},
 			stale:             map[string]bool{},

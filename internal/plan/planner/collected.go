@@ -24,7 +24,7 @@ import (
 // deleted. It returns true if there may be such rows.
 //
 // false is no proof of safety: the stores may have yet to answer. The plan then has the question.
-func (rv *review) checkGC() (mayHaveDeleted bool) {
+func (rv *lossAnalysis) checkGC() (mayHaveDeleted bool) {
 	rv.askSavedSafePoint()
 	tracesDecide := rv.CutOff(rv.opt.ToTS)
 	switch {
@@ -55,20 +55,20 @@ func (rv *review) checkGC() (mayHaveDeleted bool) {
 
 // askSavedSafePoint asks for the safe point in mysql.tidb, if a rewind has no other that is up to
 // date. Package cluster reads the answer in the next run of the planner.
-func (rv *review) askSavedSafePoint() {
+func (rv *lossAnalysis) askSavedSafePoint() {
 	if rv.needsSavedSafePoint() {
 		rv.askVariablesTable(answerNeeded)
 	}
 }
 
-func (rv *review) needsSavedSafePoint() bool {
+func (rv *lossAnalysis) needsSavedSafePoint() bool {
 	_, _, known := rv.StatedSafePoint()
 	return rv.rewinds() && (!known || rv.HasOldPD())
 }
 
 // askSafePointForGarbage asks for the safe point in mysql.tidb, to tell which dropped tables are
 // garbage. PD does not suffice for that: TiDB destroys them before it tells PD the new safe point.
-func (rv *review) askSafePointForGarbage() {
+func (rv *lossAnalysis) askSafePointForGarbage() {
 	if !rv.needsSavedSafePoint() {
 		rv.askVariablesTable(answerOptional)
 	}
@@ -76,7 +76,7 @@ func (rv *review) askSafePointForGarbage() {
 
 // askVariablesTable asks for the safe point in mysql.tidb. The answer to an optional question is
 // only a lower bound.
-func (rv *review) askVariablesTable(needed bool) {
+func (rv *lossAnalysis) askVariablesTable(needed bool) {
 	for id, t := range rv.reports.Tables {
 		if t.DB != "mysql" || t.Name != tidb.VariablesTable {
 			continue
@@ -99,7 +99,7 @@ func (rv *review) askVariablesTable(needed bool) {
 // filesRefuteSavedSafePoint tells whether GC has destroyed rows of T, although mysql.tidb is the
 // only source of the safe point, and permits the rewind. Another client than TiDB may drive GC. The
 // function adds these rows to the loss statement.
-func (rv *review) filesRefuteSavedSafePoint() bool {
+func (rv *lossAnalysis) filesRefuteSavedSafePoint() bool {
 	_, _, stated := rv.StatedSafePoint()
 	safePoint, _, _ := rv.SafePoint()
 	if stated || !rv.rewinds() || safePoint > rv.opt.ToTS || !rv.HasActivity() {
@@ -111,7 +111,7 @@ func (rv *review) filesRefuteSavedSafePoint() bool {
 
 // rewindsWithUnsureSafePoint tells whether the safe point permits the rewind, but is only a lower
 // bound: GC may have gone further.
-func (rv *review) rewindsWithUnsureSafePoint() bool {
+func (rv *lossAnalysis) rewindsWithUnsureSafePoint() bool {
 	safePoint, _, exact := rv.SafePoint()
 	// An old directory of PD may have missed later runs of GC.
 	onlyLowerBound := !exact || rv.HasOldPD()
@@ -129,7 +129,7 @@ type gcFinding struct {
 
 // noteTracedLosses asks the stores for traces of GC, and adds the losses that follow from them. It
 // returns nil if the stores have yet to answer.
-func (rv *review) noteTracedLosses(needed bool) *gcFinding {
+func (rv *lossAnalysis) noteTracedLosses(needed bool) *gcFinding {
 	question := rv.gcTracesQuestion(rv.opt.ToTS)
 	// The schema at T tells which tables and indexes the affected keys belong to.
 	schema := rv.askSchema(rv.opt.ToTS, answerOptional)
@@ -146,7 +146,7 @@ func (rv *review) noteTracedLosses(needed bool) *gcFinding {
 	return &gcFinding{trace: trace, stores: stores, lostData: lostData}
 }
 
-func (rv *review) gcTracesQuestion(at mvcc.TS) *report.Question {
+func (rv *lossAnalysis) gcTracesQuestion(at mvcc.TS) *report.Request {
 	return report.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), report.TimeQuery{At: at})
 }
@@ -154,7 +154,7 @@ func (rv *review) gcTracesQuestion(at mvcc.TS) *report.Question {
 // doubtRowsFromLagging adds a possible loss where the plan copies rows from a replica that lags.
 // Such a row may have been deleted before T, by a log entry that this replica has missed. GC may
 // have removed the deletion from all other replicas, so the row would come back unnoticed.
-func (rv *review) doubtRowsFromLagging() {
+func (rv *lossAnalysis) doubtRowsFromLagging() {
 	for _, keys := range rv.effects.fromLagging {
 		rv.notes.lose(keys, plan.FatePossible, replicastate.LossGaps)
 	}
@@ -163,7 +163,7 @@ func (rv *review) doubtRowsFromLagging() {
 // addSafePointProblem reports a safe point that is above T or unknown. An unknown one is a problem
 // only if the files show a trace of GC, or rows may be missing. SafePointAboveT has the severity
 // Error in just these cases, so its Severity serves as the test.
-func (rv *review) addSafePointProblem(found *gcFinding) {
+func (rv *lossAnalysis) addSafePointProblem(found *gcFinding) {
 	safePoint, _, _ := rv.SafePoint()
 	aboveT := &problem.SafePointAboveT{T: rv.opt.ToTS, SafePoint: safePoint,
 		Data: found.lostData, Trace: found.trace, Stores: found.stores}

@@ -27,7 +27,7 @@ import (
 //
 // counterLags are signs of a lag from TiDB's id counters. If the data use an id above its counter,
 // the replica with that counter has missed a write.
-func (rv *review) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
+func (rv *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
 	missing := mergedLags(rv.txns.lags, counterLags)
 	evidence, incomplete := rv.evidenceOfLags(missing)
@@ -59,7 +59,7 @@ func (rv *review) judgeConsistency(counterLags lags) (*report.Consistency, []*do
 }
 
 // newVerdict copies the results of the steps so far. incomplete may lack rows of any age.
-func (rv *review) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
+func (rv *lossAnalysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
 	incomplete []keyrange.Span) *report.Consistency {
 	return &report.Consistency{
 		TS:         times.TS,
@@ -84,15 +84,15 @@ func mergedLags(a, b lags) lags {
 
 // lastKeptTS returns the newest commit_ts that the repair keeps: T, or without a rewind the end of
 // time.
-func (rv *review) lastKeptTS() mvcc.TS { return cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1) }
+func (rv *lossAnalysis) lastKeptTS() mvcc.TS { return cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1) }
 
 // oldReportMayHideLag tells whether a replica may lag, while the report of an older release lacks
 // the evidence to tell.
-func (rv *review) oldReportMayHideLag() bool { return !rv.HasActivity() && rv.ends.mayLag() }
+func (rv *lossAnalysis) oldReportMayHideLag() bool { return !rv.HasActivity() && rv.ends.mayLag() }
 
 // disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
 // one right. The plan keeps the rows of one replica there, and gives up those of the others.
-func (rv *review) disputedKeys() (keys []keyrange.Span) {
+func (rv *lossAnalysis) disputedKeys() (keys []keyrange.Span) {
 	for _, f := range rv.notes.losses {
 		switch f.Cause {
 		case replicastate.LossDisputed, replicastate.LossChosen, replicastate.LossUnconfirmed,
@@ -105,7 +105,7 @@ func (rv *review) disputedKeys() (keys []keyrange.Span) {
 
 // tearsAfterRepair returns the tears that the plan leaves. A tear is one key that a committed
 // transaction has written, and that the cluster lacks.
-func (rv *review) tearsAfterRepair() []*tear {
+func (rv *lossAnalysis) tearsAfterRepair() []*tear {
 	left := make([]*tear, 0, len(rv.txns.tears))
 	for i := range rv.txns.tears {
 		tear := &rv.txns.tears[i]
@@ -121,8 +121,8 @@ func (rv *review) tearsAfterRepair() []*tear {
 }
 
 // countTears sets which transactions are torn, since when, and in which tables.
-func (rv *review) countTears(verdict *report.Consistency, tears []*tear) {
-	regions := map[*piece]bool{}
+func (rv *lossAnalysis) countTears(verdict *report.Consistency, tears []*tear) {
+	regions := map[*assignedRange]bool{}
 	var keys []keyrange.Span
 	for _, tear := range tears {
 		key := mvcc.EncodeBytes(nil, tear.key)
@@ -147,7 +147,7 @@ func oldestCurableTS(tears []*tear) (curableTS mvcc.TS) {
 }
 
 // decidingLag describes the lag that has determined the consistent time; nil if there is none.
-func (rv *review) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
+func (rv *lossAnalysis) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
 	if times.TS == 0 {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (rv *review) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
 }
 
 // priceConsistentTime sets how many commits a rewind to the consistent time deletes.
-func (rv *review) priceConsistentTime(verdict *report.Consistency) {
+func (rv *lossAnalysis) priceConsistentTime(verdict *report.Consistency) {
 	// Found is set if a first plan has found T, and this is the second one.
 	if firstVerdict := rv.opt.Found; firstVerdict != nil && rv.rewinds() {
 		rv.takeOverFirstVerdict(verdict, firstVerdict)
@@ -180,7 +180,7 @@ func (rv *review) priceConsistentTime(verdict *report.Consistency) {
 // takeOverFirstVerdict is for --to-ts consistent, which plans twice: first to find T, and then to
 // rewind. The second plan states T as its consistent time. It takes the numbers of the first plan,
 // which has also seen the locks after T.
-func (rv *review) takeOverFirstVerdict(verdict, first *report.Consistency) {
+func (rv *lossAnalysis) takeOverFirstVerdict(verdict, first *report.Consistency) {
 	verdict.TS = rv.opt.ToTS
 	verdict.Newest, verdict.Price, verdict.SetBy = first.Newest, first.Price, first.SetBy
 	if verdict.Price == nil {
@@ -190,7 +190,7 @@ func (rv *review) takeOverFirstVerdict(verdict, first *report.Consistency) {
 
 // foreseeRefusals returns the problems that would refuse the rewind which a verdict offers, as far
 // as this plan knows them.
-func (rv *review) foreseeRefusals(verdict *report.Consistency) (names []string) {
+func (rv *lossAnalysis) foreseeRefusals(verdict *report.Consistency) (names []string) {
 	t := cmp.Or(verdict.SilentSince, verdict.SafeTS)
 	if verdict.TS != 0 && verdict.TS < rv.lastKeptTS() {
 		t = verdict.TS
@@ -213,7 +213,7 @@ func (rv *review) foreseeRefusals(verdict *report.Consistency) (names []string) 
 }
 
 // reportCurableTears adds a problem if T leaves torn transactions that an older T would avoid.
-func (rv *review) reportCurableTears(verdict *report.Consistency, curableTS mvcc.TS) {
+func (rv *lossAnalysis) reportCurableTears(verdict *report.Consistency, curableTS mvcc.TS) {
 	// The rewind of one store (Alone) cannot judge that: it does not see the keys of other stores.
 	if rv.rewinds() && curableTS != 0 && !rv.Alone() {
 		rv.notes.addProblem(&problem.TornTransactions{T: rv.opt.ToTS, Count: verdict.Torn,

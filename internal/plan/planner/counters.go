@@ -36,7 +36,7 @@ const maxCounterSeeks = 1 << 18
 type counterCheck struct {
 	// checkCounters sets these. schema has the counters. ingested are the keys of the SSTs that
 	// were ingested after T, or may have been.
-	review   *review
+	review   *lossAnalysis
 	schema   *report.Schema
 	ingested []keyrange.Span
 
@@ -60,10 +60,10 @@ type tableCounter struct {
 	table *report.SchemaTable
 	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
 	value    uint64
-	written  mvcc.TS // when the counter got its value
-	piece    *piece  // has the key that stores the counter
-	from, to int     // counterCheck.spans[from:to] are the keys of the ids above value
-	skipped  bool    // not searched: no key begins with the id, or it needs too many spans
+	written  mvcc.TS        // when the counter got its value
+	piece    *assignedRange // has the key that stores the counter
+	from, to int            // counterCheck.spans[from:to] are the keys of the ids above value
+	skipped  bool           // not searched: no key begins with the id, or it needs too many spans
 	// hasMax: a row has the highest possible id. No statement raises a counter above it.
 	hasMax bool
 }
@@ -71,7 +71,7 @@ type tableCounter struct {
 // checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
 // are none. An id above its counter also shows that the replica of the counter lags: these are the
 // lags that it returns.
-func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
+func (rv *lossAnalysis) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	// The check needs a TiDB and all stores. A counter can be behind only if the schema may lack a
 	// write, or if a rewind keeps rows that came after T (late).
 	if len(rv.reports.Tables) == 0 || rv.Alone() {
@@ -164,7 +164,7 @@ func (c *counterCheck) seekBelowMax(edges []replicastate.Edges) bool {
 }
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
-func (rv *review) doubtsCountersIn(s keyrange.Span) bool {
+func (rv *lossAnalysis) doubtsCountersIn(s keyrange.Span) bool {
 	pieces := piecesIn(rv.keys.pieces, s.Start, s.End)
 	for i := range pieces {
 		if !pieces[i].packed && rv.doubtsCountersOf(&pieces[i]) {
@@ -175,7 +175,7 @@ func (rv *review) doubtsCountersIn(s keyrange.Span) bool {
 }
 
 // doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
-func (rv *review) doubtsCountersOf(x *piece) bool {
+func (rv *lossAnalysis) doubtsCountersOf(x *assignedRange) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
 		if !x.hasReplica() || x.replica.StoreID != m.Store || hasOtherPeers(x.replica) {
 			return false
@@ -347,7 +347,7 @@ func (c *counterCheck) latestRaiseTS(e replicastate.Edges) (ts mvcc.TS) {
 // earlier. It notes nothing if ts is 0, or in a mend. Nor does it if the low counter has another
 // explanation: the schema is damaged (Partial), or x lacks no write, so that the rows were
 // ingested.
-func (c *counterCheck) noteLag(x *piece, ts mvcc.TS) {
+func (c *counterCheck) noteLag(x *assignedRange, ts mvcc.TS) {
 	if ts != 0 && c.review.opt.Mend == nil && !c.schema.Partial && c.review.doubtsCountersOf(x) {
 		c.lags.add(x, ts)
 	}

@@ -28,7 +28,7 @@ import (
 //
 // For example, region 7 has split [a, z) at m, and kept [m, z). The region of [a, m) is lost, but a
 // lagging replica of region 7 still has these keys. They become a new region on its store.
-func (cp *changePlanner) createFrom(x piece) {
+func (cp *changePlanner) createFrom(x assignedRange) {
 	replica, oldRegion := x.replica, x.group
 	r := cp.newRegion(x.start, x.end, replica.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", replica.StoreID,
@@ -64,7 +64,8 @@ func (cp *changePlanner) fillHole(at int) {
 			store: cp.storeFor(at)}}
 	}
 	for _, part := range parts {
-		for _, p := range cp.peersInTheWay(part.store, piece{start: part.Start, end: part.End}) {
+		for _, p := range cp.peersInTheWay(part.store, assignedRange{start: part.Start,
+			end: part.End}) {
 			cp.destroyPeer(p, "its data cannot be used, and a new region takes its keys",
 				withoutPeerOn(p.Region, p.StoreID))
 		}
@@ -137,7 +138,7 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 
 // peersInTheWay returns the live peers of a store that overlap a hole. Their data are unusable:
 // otherwise divideKeys would have used them for these keys.
-func (cp *changePlanner) peersInTheWay(store uint64, x piece) []*report.PeerReport {
+func (cp *changePlanner) peersInTheWay(store uint64, x assignedRange) []*report.PeerReport {
 	return slices.DeleteFunc(cp.peersAt(store, x.start, x.end), func(p *report.PeerReport) bool {
 		return cp.replicas.isUsable(p) || cp.effects.destroyed[p]
 	})

@@ -18,7 +18,7 @@ import (
 // A surviving store may be in the old peer list, and have no replica yet. An unapplied split or a
 // raft message could still create one there, and help the old peers to elect a second leader. So
 // each such store gets a tombstone.
-func (cp *changePlanner) blockOldGroup(g *group, record raftstate.Region) {
+func (cp *changePlanner) blockOldGroup(g *regionReplicas, record raftstate.Region) {
 	stores := cp.health.findUnbornRivals(g)
 	for _, replica := range g.peers {
 		for _, member := range replica.Region.Peers {
@@ -34,7 +34,8 @@ func (cp *changePlanner) blockOldGroup(g *group, record raftstate.Region) {
 // addTombstones creates a tombstone with the descriptor record on stores without a live replica of
 // the region. Such a store may have a bare peer: records without a range. The action then names
 // their fingerprint, because it replaces them.
-func (cp *changePlanner) addTombstones(g *group, record raftstate.Region, stores []uint64) {
+func (cp *changePlanner) addTombstones(g *regionReplicas, record raftstate.Region,
+	stores []uint64) {
 	for _, s := range stores {
 		a := plan.Action{Kind: plan.ActionTombstone, RegionID: g.id,
 			Reason: "the old group must not start again on this store",
@@ -54,7 +55,7 @@ func (cp *changePlanner) addTombstones(g *group, record raftstate.Region, stores
 // For example, a split has created g on store 1, and an earlier repair has made that replica the
 // only voter. Stores 2 and 3 have yet to apply the split. They would create g with its three old
 // peers, and elect a leader without store 1.
-func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
+func (dg *clusterHealth) findUnbornRivals(g *regionReplicas) []uint64 {
 	latest := dg.Latest(g.peers)
 	// An unborn rival is a peer that the newest descriptor no longer lists, and that a split has
 	// yet to create. pendingReplicas has, by region, the stores on which such a split waits.

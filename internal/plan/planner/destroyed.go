@@ -32,8 +32,8 @@ type destroyedPart struct {
 
 // newGCCheck takes the traces of GC and the destroyed ranges from the answers of the stores. schema
 // is the schema at T, and may be nil.
-func (rv *review) newGCCheck(answers []*report.Answer, schema *report.Schema) *gcCheck {
-	gc := &gcCheck{review: rv, schema: schema, objects: objectsOf(schema),
+func (rv *lossAnalysis) newGCCheck(answers []*report.Answer, schema *report.Schema) *gcCheck {
+	gc := &gcCheck{lossAnalysis: rv, schema: schema, objects: objectsOf(schema),
 		traces: map[uint64]problem.GCTrace{}, gcMayHaveRun: map[uint64]bool{},
 		mayHaveKeys: map[int64]bool{}}
 	// The traces of all stores come first: they tell whether the schema can be trusted.
@@ -92,7 +92,7 @@ func (gc *gcCheck) wasDestroyedBeforeT(d replicastate.Destroyed) bool {
 
 // keptParts returns the parts of a destroyed range in the replicas that the store keeps.
 func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []destroyedPart) {
-	isDeleted := func(x piece) bool {
+	isDeleted := func(x assignedRange) bool {
 		return x.hasReplica() && gc.planDeletes(x.group.peerOn(store))
 	}
 	if slices.ContainsFunc(gc.keys.piecesOf(d.Start, d.End), isDeleted) {

@@ -25,7 +25,7 @@ import (
 // the verdict on transactions are made from the same doubts, so they cannot contradict each other.
 type doubt struct {
 	lossranges.Finding
-	piece       *piece
+	piece       *assignedRange
 	table       int64 // 0 if the keys are in no table, or if coversPiece is set
 	coversPiece bool  // the part is the entire piece, with all its tables
 	// hasRecentWrites: the keys themselves show recent writes, not only other regions of their
@@ -38,7 +38,7 @@ type doubt struct {
 // doubtFinder gathers the doubts of one plan. Keys without a finding count as proven complete, so
 // every doubt has to end up here.
 type doubtFinder struct {
-	*review
+	*lossAnalysis
 	// historyEnds has, besides the consistent time, the end of each piece. Use endOf to read it.
 	historyEnds *recoverypoint.Time
 	// counterLags has the pieces whose keys of the schema are known to lack a write.
@@ -53,8 +53,8 @@ type doubtFinder struct {
 //
 // A doubt can begin after T. The writes that it may be missing are then lost like those that the
 // rewind deletes, but no file has them.
-func (rv *review) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) []*doubt {
-	df := &doubtFinder{review: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
+func (rv *lossAnalysis) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) []*doubt {
+	df := &doubtFinder{lossAnalysis: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
 		counterLags: counterLags}
 	for i := range rv.keys.pieces {
 		if x := &rv.keys.pieces[i]; x.hasReplica() {
@@ -71,7 +71,9 @@ func (rv *review) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) 
 }
 
 // endOf tells up to which time a piece has its writes; nil if it has the last ones.
-func (df *doubtFinder) endOf(x *piece) *recoverypoint.End { return df.historyEnds.At(x.start) }
+func (df *doubtFinder) endOf(x *assignedRange) *recoverypoint.End {
+	return df.historyEnds.At(x.start)
+}
 
 // keepsWritesAfter is false if the rewind deletes all writes after ts. It then does not matter
 // whether some of them are missing. lastTS is T, or mvcc.MaxTS without a rewind.
@@ -79,7 +81,7 @@ func (df *doubtFinder) keepsWritesAfter(ts mvcc.TS) bool { return ts < df.lastTS
 
 // addUnprovenLogEnd adds doubts for a piece if its region may have committed more entries than the
 // kept replica has received.
-func (df *doubtFinder) addUnprovenLogEnd(x *piece) {
+func (df *doubtFinder) addUnprovenLogEnd(x *assignedRange) {
 	end := df.endOf(x)
 	if end == nil {
 		return
@@ -96,13 +98,13 @@ func (df *doubtFinder) addUnprovenLogEnd(x *piece) {
 }
 
 // addEntirePiece adds one doubt for all tables of a piece, and counts them as being written.
-func (df *doubtFinder) addEntirePiece(x *piece, f lossranges.Finding) {
+func (df *doubtFinder) addEntirePiece(x *assignedRange, f lossranges.Finding) {
 	df.doubts = append(df.doubts,
 		&doubt{Finding: f, piece: x, coversPiece: true, hasRecentWrites: true})
 }
 
 // addLostEntries adds the committed log entries that the region of a piece lacks.
-func (df *doubtFinder) addLostEntries(x *piece) {
+func (df *doubtFinder) addLostEntries(x *assignedRange) {
 	for _, lost := range df.effects.lostEntries[x.group] {
 		missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: replicastate.LossEntries,
 			Since: df.timeBeforeEntries(x, lost)}
@@ -124,13 +126,13 @@ func (df *doubtFinder) addLostEntries(x *piece) {
 
 // isCertainLoss tells whether lost entries have versions that no join can bring back, and that no
 // rewind would delete.
-func (df *doubtFinder) isCertainLoss(g *group, lost plan.LostEntries) bool {
+func (df *doubtFinder) isCertainLoss(g *regionReplicas, lost plan.LostEntries) bool {
 	return lost.Versions > 0 && !df.effects.joins[g] && !df.rewinds()
 }
 
 // beginsInDroppedTable tells whether the lost writes of a piece may all be beyond any reader's
 // reach. Their loss is then only possible, although the operator must still accept it.
-func (df *doubtFinder) beginsInDroppedTable(x *piece) bool {
+func (df *doubtFinder) beginsInDroppedTable(x *assignedRange) bool {
 	table := keyrange.TableOf(x.start)
 	return table != 0 && len(df.findDropped(map[int64]bool{table: true}, df.collectedUntil())) > 0
 }
@@ -140,7 +142,7 @@ func (df *doubtFinder) beginsInDroppedTable(x *piece) bool {
 //
 // For example, the kept replica has all commits until 100, so the doubt is since 100. In a rewind
 // to 90 with a lost commit at 80, it is since 79.
-func (df *doubtFinder) timeBeforeEntries(x *piece, lost plan.LostEntries) mvcc.TS {
+func (df *doubtFinder) timeBeforeEntries(x *assignedRange, lost plan.LostEntries) mvcc.TS {
 	if lastKeptEntry := x.group.outcome.index; lost.First <= lastKeptEntry {
 		return 0 // the mark dates only entries after the kept log, and these begin within it
 	}
@@ -161,7 +163,7 @@ func (df *doubtFinder) timeBeforeEntries(x *piece, lost plan.LostEntries) mvcc.T
 // the primary is lost with the end of the log of region 1. After the repair, a client finds no
 // commit, and rolls the lock back. So region 2 loses a committed write, although its log is intact.
 func (df *doubtFinder) addOpenLocks() {
-	oldestDoubt := map[*piece]mvcc.TS{}
+	oldestDoubt := map[*assignedRange]mvcc.TS{}
 	for _, txn := range df.lockedTxns(df.lastTS()) {
 		if df.isOutcomeKnown(txn.Primary, txn.StartTS) {
 			continue
@@ -218,7 +220,7 @@ func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
 
 // addLockedTable adds a doubt for the keys of one table in a piece. If the lock is in no table (0),
 // the doubt has all keys of the piece.
-func (df *doubtFinder) addLockedTable(x *piece, table int64, since mvcc.TS) {
+func (df *doubtFinder) addLockedTable(x *assignedRange, table int64, since mvcc.TS) {
 	f := lossranges.Finding{Span: x.span(), MissingWrites: missingOutcome(since)}
 	if table != 0 {
 		f.Span, _ = keyrange.TableSpan(table).Cut(x.start, x.end)

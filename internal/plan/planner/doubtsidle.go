@@ -21,7 +21,7 @@ import (
 
 // addByTable adds one doubt about missing writes for each table in the key range x, and for the
 // keys between the tables.
-func (df *doubtFinder) addByTable(x *piece, missing plan.MissingWrites) {
+func (df *doubtFinder) addByTable(x *assignedRange, missing plan.MissingWrites) {
 	activity, receivedUntil := df.replicas.activity(x), df.receivedUntil(x)
 	// An import that runs on the replica may write to any of its tables.
 	anyMayBeActive := df.activeTablesUnknown(x.replica, activity, receivedUntil) ||
@@ -59,7 +59,7 @@ func (df *doubtFinder) isActive(writes report.TableActivity, at mvcc.TS) bool {
 
 // receivedUntil returns until when the replica of x is believed to have received entries, at
 // most T.
-func (df *doubtFinder) receivedUntil(x *piece) mvcc.TS {
+func (df *doubtFinder) receivedUntil(x *assignedRange) mvcc.TS {
 	if end := df.endOf(x); end != nil {
 		return min(end.Heard, df.lastTS()) // Heard: until when it probably got entries
 	}

@@ -26,7 +26,7 @@ import (
 
 // gcCheck finds the rows that were visible at T, and that GC has deleted since.
 type gcCheck struct {
-	*review
+	*lossAnalysis
 	schema *report.Schema // at T; nil if it is not known
 	// objects are those of the schema, sorted by key. An object is the rows of one table or
 	// partition, or one index of them.
@@ -107,7 +107,7 @@ func (gc *gcCheck) askFirstRows(spans []keyrange.Span) []replicastate.Edges {
 		"whether tables and indexes have rows at "+gc.opt.ToTS.String(), answerOptional)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
-			gc.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
+			gc.keys.piecesOf(spans[i].Start, spans[i].End), func(x assignedRange) bool {
 				return !x.hasReplica()
 			})
 	}
@@ -161,7 +161,7 @@ func (gc *gcCheck) fateOf(part destroyedPart) plan.MissingWrites {
 // joinsIn tells whether a kept replica in a span takes rows from others.
 func (gc *gcCheck) joinsIn(s keyrange.Span) bool {
 	return slices.ContainsFunc(gc.keys.piecesOf(s.Start, s.End),
-		func(x piece) bool { return x.hasReplica() && gc.effects.joins[x.group] })
+		func(x assignedRange) bool { return x.hasReplica() && gc.effects.joins[x.group] })
 }
 
 // addEmptiedTables adds a possible loss for each dropped table of which a store has no row at T, if

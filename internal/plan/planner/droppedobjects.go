@@ -69,7 +69,7 @@ func (gc *gcCheck) latestPossibleSafePoint() mvcc.TS {
 // uses the answers that have arrived so far.
 func (gc *gcCheck) askDrops(gcLimit mvcc.TS) (drops []keyrange.Span) {
 	lists, doneTable := gc.deleteRangeTables()
-	answers, _, _ := askKept(gc.review, report.AskDeleteRanges, lists, answerOptional,
+	answers, _, _ := askKept(gc.lossAnalysis, report.AskDeleteRanges, lists, answerOptional,
 		"which tables and indexes TiDB has dropped",
 		func(q report.KeptRows) report.KeptRows { return q })
 	for _, a := range answers {

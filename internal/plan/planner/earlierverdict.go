@@ -18,7 +18,7 @@ import (
 //   - Unproven, Behind, Incomplete and GivenUp list tables. A list with 0 Regions is empty.
 
 // addEarlierRepairDoubts adds the doubts of the previous repair to the verdict.
-func (rv *review) addEarlierRepairDoubts(verdict *report.Consistency) {
+func (rv *lossAnalysis) addEarlierRepairDoubts(verdict *report.Consistency) {
 	for _, s := range rv.reports.Stores {
 		if s.Earlier != nil {
 			rv.inheritDoubts(verdict, s.Earlier)
@@ -26,7 +26,7 @@ func (rv *review) addEarlierRepairDoubts(verdict *report.Consistency) {
 	}
 }
 
-func (rv *review) inheritDoubts(verdict, previous *report.Consistency) {
+func (rv *lossAnalysis) inheritDoubts(verdict, previous *report.Consistency) {
 	rv.inheritUnproven(verdict, previous)
 	if previous.Sampled.Regions > verdict.Sampled.Regions {
 		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
@@ -47,7 +47,7 @@ func (rv *review) inheritDoubts(verdict, previous *report.Consistency) {
 }
 
 // inheritOutage takes over the facts whose evidence the previous repair has removed.
-func (rv *review) inheritOutage(o *report.Outage) {
+func (rv *lossAnalysis) inheritOutage(o *report.Outage) {
 	for _, s := range rv.reports.Stores {
 		if s.Earlier == nil {
 			continue
@@ -63,7 +63,7 @@ func (rv *review) inheritOutage(o *report.Outage) {
 
 // inheritedCurableTS returns the oldest commit_ts of the transactions that the previous repair has
 // left torn, if an older T would delete them. Otherwise it returns 0.
-func (rv *review) inheritedCurableTS() (curableTS mvcc.TS) {
+func (rv *lossAnalysis) inheritedCurableTS() (curableTS mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		if s.Earlier != nil && rv.keepsCurableTears(s.Earlier) {
 			curableTS = s.Earlier.TornSince
@@ -74,7 +74,7 @@ func (rv *review) inheritedCurableTS() (curableTS mvcc.TS) {
 
 // inheritUnproven takes over the tables that were being written, and may lag without a sign. They
 // are proven complete up to SafeTS, so a rewind to that time ends the doubt.
-func (rv *review) inheritUnproven(verdict, previous *report.Consistency) {
+func (rv *lossAnalysis) inheritUnproven(verdict, previous *report.Consistency) {
 	if rv.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
 		verdict.Unproven = previous.Unproven
 	}
@@ -92,7 +92,7 @@ func inheritMissingRows(verdict, previous *report.Consistency) {
 
 // inheritLag takes over the consistent time. If this repair keeps later commits, the tables
 // that lagged then still do.
-func (rv *review) inheritLag(verdict, previous *report.Consistency) {
+func (rv *lossAnalysis) inheritLag(verdict, previous *report.Consistency) {
 	verdict.TS = olderNonZero(verdict.TS, previous.TS)
 	if rv.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
 		verdict.Behind = previous.Behind
@@ -101,7 +101,7 @@ func (rv *review) inheritLag(verdict, previous *report.Consistency) {
 
 // keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous
 // one, although a rewind to the previous consistent time would delete it.
-func (rv *review) keepsCurableTears(previous *report.Consistency) bool {
+func (rv *lossAnalysis) keepsCurableTears(previous *report.Consistency) bool {
 	if previous.Torn == 0 || previous.TS == 0 {
 		return false
 	}
@@ -111,7 +111,7 @@ func (rv *review) keepsCurableTears(previous *report.Consistency) bool {
 
 // inheritTears takes over the torn transactions. A rewind may delete some of them. Then only the
 // oldest one is certain.
-func (rv *review) inheritTears(verdict, previous *report.Consistency) {
+func (rv *lossAnalysis) inheritTears(verdict, previous *report.Consistency) {
 	verdict.TornSince = olderNonZero(verdict.TornSince, previous.TornSince)
 	if !rv.rewinds() && previous.Torn > verdict.Torn {
 		verdict.Torn, verdict.TornIn = previous.Torn, previous.TornIn

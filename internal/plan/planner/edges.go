@@ -22,7 +22,7 @@ import (
 //
 // If a store has not answered yet, askEdges adds the question to the plan, with reason as its
 // explanation, and returns nil. If needed is true, the plan is not final without the answer.
-func (rv *review) askEdges(seek replicastate.Seek, spans []keyrange.Span, reason string,
+func (rv *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span, reason string,
 	needed bool) []replicastate.Edges {
 	return rv.askEdgesWithDeletions(seek, spans, nil, reason, needed)
 }
@@ -30,7 +30,7 @@ func (rv *review) askEdges(seek replicastate.Seek, spans []keyrange.Span, reason
 // askEdgesWithDeletions is askEdges with a separate seek.DeletedAfter for each span. With
 // seek.Deleted, a deleted row of spans[i] still counts if it was deleted after deletedAfter[i]. If
 // deletedAfter is nil, all spans use the time in seek.
-func (rv *review) askEdgesWithDeletions(seek replicastate.Seek, spans []keyrange.Span,
+func (rv *lossAnalysis) askEdgesWithDeletions(seek replicastate.Seek, spans []keyrange.Span,
 	deletedAfter []mvcc.TS,
 	reason string, needed bool) []replicastate.Edges {
 	// A span can lie on several stores. Each store gets one question, with all its parts.
@@ -113,7 +113,7 @@ func (rv *review) askEdgesWithDeletions(seek replicastate.Seek, spans []keyrange
 // committedBy returns the sorted start_ts of the transactions that have locks, and whose commit_ts
 // is not above readTS. The store counts their locks as committed. At MaxTS, it counts every lock of
 // a write, and needs no list.
-func (rv *review) committedBy(readTS mvcc.TS) (starts []mvcc.TS) {
+func (rv *lossAnalysis) committedBy(readTS mvcc.TS) (starts []mvcc.TS) {
 	for start, commit := range rv.txns.commitTSByStart {
 		if commit <= readTS && readTS != mvcc.MaxTS {
 			starts = append(starts, start)

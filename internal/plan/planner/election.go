@@ -16,7 +16,7 @@ import (
 // may change its peer list. So a candidate counts its votes by committedDescriptor.
 
 // whyNoLeader returns a reason if no replica with data can win an election.
-func (dg *diagnosis) whyNoLeader(g *group) string {
+func (dg *clusterHealth) whyNoLeader(g *regionReplicas) string {
 	if len(dg.pendingReplicas[g.id]) > 0 {
 		return "" // unapplied splits will create more replicas
 	}
@@ -28,14 +28,14 @@ func (dg *diagnosis) whyNoLeader(g *group) string {
 	return "no replica with data can be elected: others have longer logs"
 }
 
-func (dg *diagnosis) isCandidateWithData(p *report.PeerReport) bool {
+func (dg *clusterHealth) isCandidateWithData(p *report.PeerReport) bool {
 	own, _ := p.Region.PeerOn(p.StoreID)
 	return own.Role != raftstate.Learner && dg.replicas.isUsable(p) &&
 		dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
 }
 
 // canWinElection tells whether a majority of the candidate's own peer list would vote for it.
-func (dg *diagnosis) canWinElection(g *group, candidate *report.PeerReport) bool {
+func (dg *clusterHealth) canWinElection(g *regionReplicas, candidate *report.PeerReport) bool {
 	grantsVote := func(member raftstate.Peer) bool {
 		if !dg.countsForQuorum(g, member) {
 			return false
@@ -51,7 +51,7 @@ func (dg *diagnosis) canWinElection(g *group, candidate *report.PeerReport) bool
 }
 
 // countsForQuorum tells whether the plan may count on the vote of a member.
-func (dg *diagnosis) countsForQuorum(g *group, member raftstate.Peer) bool {
+func (dg *clusterHealth) countsForQuorum(g *regionReplicas, member raftstate.Peer) bool {
 	p := g.peerOn(member.StoreID)
 	if p == nil {
 		return dg.countsOnceCreated(g, member)
@@ -62,7 +62,7 @@ func (dg *diagnosis) countsForQuorum(g *group, member raftstate.Peer) bool {
 
 // countsOnceCreated is countsForQuorum for a member without a replica. TiKV can create one in two
 // ways. An unapplied split creates a replica with data. A raft message creates an empty replica.
-func (dg *diagnosis) countsOnceCreated(g *group, member raftstate.Peer) bool {
+func (dg *clusterHealth) countsOnceCreated(g *regionReplicas, member raftstate.Peer) bool {
 	// If the plan deletes a replica of the region, an empty one does not count. Too few replicas
 	// with data would be left.
 	if slices.ContainsFunc(g.peers, dg.mustDelete) {
@@ -75,7 +75,7 @@ func (dg *diagnosis) countsOnceCreated(g *group, member raftstate.Peer) bool {
 }
 
 // takesPartInElections tells whether the replica p votes after TiKV has started.
-func (dg *diagnosis) takesPartInElections(p *report.PeerReport) bool {
+func (dg *clusterHealth) takesPartInElections(p *report.PeerReport) bool {
 	own, listed := p.Region.PeerOn(p.StoreID)
 	if !listed || dg.mustDelete(p) {
 		return false
@@ -93,7 +93,7 @@ func (dg *diagnosis) takesPartInElections(p *report.PeerReport) bool {
 
 // isAmongCurrent tells whether p is a current replica of its region. These are the replicas on
 // stores that are not abandoned. If there are none, all replicas are current.
-func (dg *diagnosis) isAmongCurrent(p *report.PeerReport) bool {
+func (dg *clusterHealth) isAmongCurrent(p *report.PeerReport) bool {
 	return slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p)
 }
 
@@ -124,7 +124,7 @@ func (rs *replicaSet) canBeCreated(region uint64, member raftstate.Peer,
 // reason if the old replicas can still elect a leader, which would serve these keys a second time.
 // A replica does not count if its log leaves it as the source of a merge, or cannot be applied to
 // the end.
-func (rs *replicaSet) whyObsoleteCanElect(g *group) string {
+func (rs *replicaSet) whyObsoleteCanElect(g *regionReplicas) string {
 	candidates := slices.DeleteFunc(slices.Clone(g.peers), func(p *report.PeerReport) bool {
 		afterLog := rs.follow(p)
 		_, state := afterLog.region(p, afterLog.index)

@@ -20,7 +20,7 @@ import (
 // may have been told about. A member is an entry in a peer list, and may have no replica.
 
 // whyStaleLeader returns a reason if a majority can elect a leader that lacks the acked entry.
-func (dg *diagnosis) whyStaleLeader(g *group) string {
+func (dg *clusterHealth) whyStaleLeader(g *regionReplicas) string {
 	if dg.hasEmptyMajority(g) {
 		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
 			clusterinfo.Newest(g.peers).StoreID, g.ackedIndex)
@@ -34,7 +34,7 @@ func (dg *diagnosis) whyStaleLeader(g *group) string {
 }
 
 // hasEmptyMajority tells whether the replicas that TiKV would create empty are a majority.
-func (dg *diagnosis) hasEmptyMajority(g *group) bool {
+func (dg *clusterHealth) hasEmptyMajority(g *regionReplicas) bool {
 	descriptor := dg.Latest(g.peers)
 	return replicastate.Quorum(descriptor, func(member raftstate.Peer) bool {
 		return g.peerOn(member.StoreID) == nil && dg.startsEmpty(g, member, descriptor.Epoch)
@@ -42,7 +42,8 @@ func (dg *diagnosis) hasEmptyMajority(g *group) bool {
 }
 
 // whyStaleCandidateWins returns a reason if the candidate lacks the acked entry, and can still win.
-func (dg *diagnosis) whyStaleCandidateWins(g *group, candidate *report.PeerReport) string {
+func (dg *clusterHealth) whyStaleCandidateWins(g *regionReplicas,
+	candidate *report.PeerReport) string {
 	// A candidate counts votes by its own peer list, as it is after its committed entries.
 	descriptor := dg.replicas.committedDescriptor(candidate)
 	own, _ := descriptor.PeerOn(candidate.StoreID)
@@ -60,7 +61,8 @@ func (dg *diagnosis) whyStaleCandidateWins(g *group, candidate *report.PeerRepor
 }
 
 // isStaleVoter tells whether a member may vote, and lacks the acked entry.
-func (dg *diagnosis) isStaleVoter(g *group, member raftstate.Peer, epoch raftstate.Epoch) bool {
+func (dg *clusterHealth) isStaleVoter(g *regionReplicas, member raftstate.Peer,
+	epoch raftstate.Epoch) bool {
 	p := g.peerOn(member.StoreID)
 	if p == nil {
 		return dg.startsEmpty(g, member, epoch)
@@ -68,13 +70,13 @@ func (dg *diagnosis) isStaleVoter(g *group, member raftstate.Peer, epoch raftsta
 	return dg.replicaMayVote(g, member) && lacksAckedEntry(g, p)
 }
 
-func lacksAckedEntry(g *group, p *report.PeerReport) bool {
+func lacksAckedEntry(g *regionReplicas, p *report.PeerReport) bool {
 	term, known := p.TermAt(g.ackedIndex)
 	hasOtherEntry := known && g.ackedTerm != 0 && term != g.ackedTerm
 	return p.Last < g.ackedIndex || hasOtherEntry
 }
 
-func (dg *diagnosis) mayVoteFor(g *group, member raftstate.Peer,
+func (dg *clusterHealth) mayVoteFor(g *regionReplicas, member raftstate.Peer,
 	candidate *report.PeerReport) bool {
 	voter := g.peerOn(member.StoreID)
 	if voter == nil {
@@ -88,12 +90,13 @@ func (dg *diagnosis) mayVoteFor(g *group, member raftstate.Peer,
 
 // startsEmpty tells whether TiKV can create the missing replica of a member without the acked
 // entry. An unapplied split does that, or a message from a replica with the sender's epoch.
-func (dg *diagnosis) startsEmpty(g *group, member raftstate.Peer, sender raftstate.Epoch) bool {
+func (dg *clusterHealth) startsEmpty(g *regionReplicas, member raftstate.Peer,
+	sender raftstate.Epoch) bool {
 	return dg.replicas.canBeCreated(g.id, member, sender) && g.ackedIndex > raftstate.InitLogIndex
 }
 
 // replicaMayVote tells whether the existing replica of a member may vote at all.
-func (dg *diagnosis) replicaMayVote(g *group, member raftstate.Peer) bool {
+func (dg *clusterHealth) replicaMayVote(g *regionReplicas, member raftstate.Peer) bool {
 	if dg.countsForQuorum(g, member) {
 		return true
 	}

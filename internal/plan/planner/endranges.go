@@ -21,7 +21,7 @@ import (
 
 // evidenceOfLags returns the input of recoverypoint.Find. incomplete are the spans that may lack
 // rows of any age, so that no choice of T helps them.
-func (rv *review) evidenceOfLags(oldestMissing lags) (
+func (rv *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 	evidence *recoverypoint.Evidence, incomplete []keyrange.Span) {
 	evidence = &recoverypoint.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
 		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}
@@ -55,7 +55,7 @@ func (rv *review) evidenceOfLags(oldestMissing lags) (
 
 // lacksRowsOfAnyAge tells whether a kept replica has gaps on a store with records that are lost for
 // good, or a log in which empty entries replace lost ones.
-func (rv *review) lacksRowsOfAnyAge(p *report.PeerReport) bool {
+func (rv *lossAnalysis) lacksRowsOfAnyAge(p *report.PeerReport) bool {
 	lacksRecords := rv.effects.storeLacksRecords[p.StoreID] && rv.replicas.hasGaps(p)
 	return lacksRecords || rv.hasLogHoles(p)
 }
@@ -63,7 +63,7 @@ func (rv *review) lacksRowsOfAnyAge(p *report.PeerReport) bool {
 // laggingRange describes where the replica of a piece ends. It returns false if the replica is
 // proven to lack nothing. oldestMissing is the time of the oldest write that the replica is known
 // to lack; 0: none. newestCommit is that of the cluster.
-func (rv *review) laggingRange(x *piece, oldestMissing, newestCommit mvcc.TS) (
+func (rv *lossAnalysis) laggingRange(x *assignedRange, oldestMissing, newestCommit mvcc.TS) (
 	r recoverypoint.Range, mayLag bool) {
 	completeUntil := rv.provenCompleteUntil(x)
 	if completeUntil == mvcc.MaxTS && oldestMissing == 0 {
@@ -94,7 +94,7 @@ func isLongBefore(mark, ts mvcc.TS) bool {
 
 // provenCompleteUntil returns the time up to which the other replicas prove a piece complete;
 // mvcc.MaxTS if it has all entries. They prove nothing if only an outdated replica is left.
-func (rv *review) provenCompleteUntil(x *piece) mvcc.TS {
+func (rv *lossAnalysis) provenCompleteUntil(x *assignedRange) mvcc.TS {
 	until := rv.ends.completeUntil(x)
 	if rv.effects.isStale(x) {
 		return 0
@@ -103,7 +103,7 @@ func (rv *review) provenCompleteUntil(x *piece) mvcc.TS {
 }
 
 // keptReplicaEnd describes the last write of the replica of a piece, with CutOff and Locked.
-func (rv *review) keptReplicaEnd(x *piece) recoverypoint.Replica {
+func (rv *lossAnalysis) keptReplicaEnd(x *assignedRange) recoverypoint.Replica {
 	activity := rv.replicas.activity(x)
 	end := replicaEnd(x.replica, activity)
 	// If an unapplied split gives these keys to a child region, their later writes are in the log
@@ -120,13 +120,13 @@ func (rv *review) keptReplicaEnd(x *piece) recoverypoint.Replica {
 
 // otherSiteMayBeAhead tells whether one site of DR Auto-Sync is left, and the other one may have
 // committed without p. The sites were not in sync then, and the log of p ends amid writes.
-func (rv *review) otherSiteMayBeAhead(p *report.PeerReport) bool {
+func (rv *lossAnalysis) otherSiteMayBeAhead(p *report.PeerReport) bool {
 	site := rv.ends.site
 	return site != nil && site.DRState != "sync" && !p.Quiet()
 }
 
 // otherStores returns the stores of the region's replicas, without the one that serves the piece.
-func (x *piece) otherStores() (stores []uint64) {
+func (x *assignedRange) otherStores() (stores []uint64) {
 	for _, p := range x.group.peers {
 		if p != x.replica {
 			stores = append(stores, p.StoreID)

@@ -99,7 +99,7 @@ func hasLostLogEnd(p *report.PeerReport) bool {
 // mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven. It tries two proofs:
 //  1. With DR Auto-Sync, each commit has reached the surviving site.
 //  2. Each majority includes a survivor.
-func (le *logEnds) completeUntil(x *piece) mvcc.TS {
+func (le *logEnds) completeUntil(x *assignedRange) mvcc.TS {
 	if le.isServing(x) {
 		return mvcc.MaxTS
 	}
@@ -128,14 +128,14 @@ func (le *logEnds) hasQuorum(r *raftstate.Region) bool {
 
 // isServing tells whether TiKV runs, and the region of a piece has a quorum without damaged logs.
 // A write that seems to be missing there has arrived after its store was read.
-func (le *logEnds) isServing(x *piece) bool {
+func (le *logEnds) isServing(x *assignedRange) bool {
 	hasDamagedLog := func(q raftstate.Peer) bool { return le.logDamaged[q.StoreID] }
 	return le.opt.Running && x.hasReplica() && le.hasQuorum(x.replica.Region) &&
 		!slices.ContainsFunc(x.replica.Region.Peers, hasDamagedLog)
 }
 
 // provenByMajoritiesUntil is the second proof of completeUntil, and has the same results.
-func (le *logEnds) provenByMajoritiesUntil(g *group, beforeLog,
+func (le *logEnds) provenByMajoritiesUntil(g *regionReplicas, beforeLog,
 	afterLog *raftstate.Region) mvcc.TS {
 	provenUntil := func(ts mvcc.TS) bool {
 		return le.majoritiesProveComplete(g, afterLog, ts) &&
@@ -166,7 +166,7 @@ func isMajorityByItself(store uint64, region *raftstate.Region) bool {
 //   - Its replica is not the best one of its region.
 //   - Another replica has won a part of its range, so it has missed a split or a merge.
 //   - A survivor knows of a committed entry after the last one that the plan keeps.
-func (le *logEnds) lacksCommitted(x *piece) bool {
+func (le *logEnds) lacksCommitted(x *assignedRange) bool {
 	if x.replica != x.group.best || !x.isEntireClaim() {
 		return true
 	}
@@ -178,7 +178,8 @@ func (le *logEnds) lacksCommitted(x *piece) bool {
 
 // majoritiesProveComplete tells whether each majority includes a peer that still ran at ts, and
 // whose entries the plan keeps. That is so if the other peers are no majority.
-func (le *logEnds) majoritiesProveComplete(g *group, region *raftstate.Region, ts mvcc.TS) bool {
+func (le *logEnds) majoritiesProveComplete(g *regionReplicas, region *raftstate.Region,
+	ts mvcc.TS) bool {
 	provesNothing := func(q raftstate.Peer) bool {
 		return !le.keepsAckedEntriesOf(g, q) || le.lastRunning(q.StoreID) < ts
 	}
@@ -188,7 +189,7 @@ func (le *logEnds) majoritiesProveComplete(g *group, region *raftstate.Region, t
 // keepsAckedEntriesOf tells whether the kept replica provably has each committed entry that the
 // peer q has ever acknowledged. If each majority includes such a peer, no committed entry is lost.
 // There is no proof if the store of q is lost or abandoned, or has damaged raft logs.
-func (le *logEnds) keepsAckedEntriesOf(g *group, q raftstate.Peer) bool {
+func (le *logEnds) keepsAckedEntriesOf(g *regionReplicas, q raftstate.Peer) bool {
 	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
 	switch {
 	case s == nil || le.Abandoned(q.StoreID) || le.logDamaged[q.StoreID]:
@@ -211,7 +212,7 @@ func (le *logEnds) keepsAckedEntriesOf(g *group, q raftstate.Peer) bool {
 // siteProvesComplete tells whether DR Auto-Sync proves that the plan keeps all committed entries of
 // a region. In the state sync, a commit needs a voter of each site that has voters. Any voter of
 // the site may have been that one, and learners never count.
-func (le *logEnds) siteProvesComplete(g *group, r *raftstate.Region) bool {
+func (le *logEnds) siteProvesComplete(g *regionReplicas, r *raftstate.Region) bool {
 	pd := le.site
 	// DRReserve is set if PD may have lost a later state.
 	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
@@ -232,7 +233,7 @@ func (le *logEnds) siteProvesComplete(g *group, r *raftstate.Region) bool {
 // hasMinorityCommit tells whether an entry of a region is committed, although no majority can have
 // it. Raft never does that. So the stores are copies of different moments, or have lost synced
 // writes. A peer whose log is missing or unreliable counts as if it had the entry.
-func (le *logEnds) hasMinorityCommit(g *group) bool {
+func (le *logEnds) hasMinorityCommit(g *regionReplicas) bool {
 	committed := uint64(raftstate.InitLogIndex)
 	for _, p := range g.peers {
 		if p.Region.Epoch.ConfVer != g.peers[0].Region.Epoch.ConfVer {

@@ -37,11 +37,11 @@ func (le *logEnds) storeEnds() map[uint64]recoverypoint.Store {
 	for _, s := range le.reports.Stores {
 		writes[s.StoreID] = storeWrites{last: s.NewestCommit, marks: new(recoverypoint.Recent)}
 	}
-	peersOf, g := le.reports.PeersOf(), group{}
+	peersOf, g := le.reports.PeersOf(), regionReplicas{}
 	for i, a := range le.reports.Activity {
 		// Look the peers up only when the region changes.
 		if i == 0 || a.RegionID != g.id {
-			g = group{id: a.RegionID, peers: peersOf(a.RegionID)}
+			g = regionReplicas{id: a.RegionID, peers: peersOf(a.RegionID)}
 		}
 		if p := g.peerOn(a.StoreID); p != nil && p.Live() {
 			w := writes[a.StoreID]
@@ -105,7 +105,7 @@ func (le *logEnds) replicasBehind() (lagging []recoverypoint.Replica) {
 }
 
 // endBehindBest describes the end of p, if p lacks writes of the best replica of its region.
-func (le *logEnds) endBehindBest(g *group, p *report.PeerReport, bestMark mvcc.TS) (
+func (le *logEnds) endBehindBest(g *regionReplicas, p *report.PeerReport, bestMark mvcc.TS) (
 	end recoverypoint.Replica, lags bool) {
 	lastIndex := max(p.Last, p.Applied)
 	end = replicaEnd(p, le.reports.ActivityOf(g.id, p.StoreID))
@@ -148,7 +148,7 @@ func oldestWriteAfter(p *report.PeerReport, index uint64, ts mvcc.TS) mvcc.TS {
 //
 // The reported mark includes all committed entries. If the repair cannot apply some of them,
 // activity lowers the mark to their oldest timestamp.
-func (rs *replicaSet) activity(x *piece) report.Activity {
+func (rs *replicaSet) activity(x *assignedRange) report.Activity {
 	a := rs.reports.ActivityOf(x.replica.RegionID, x.replica.StoreID)
 	for _, entries := range x.replica.EntriesAbove(rs.follow(x.replica).index) {
 		// The repair cannot apply these entries. Only committed writes count for the mark.

@@ -23,7 +23,8 @@ import (
 // For example, the best replica has applied entry 100. Entry 90 commits before T, and 91 to 100
 // write only after T. A replica that has applied 80 is kept if its log goes up to 90, but not if
 // the log ends at 85.
-func (dg *diagnosis) chooseEqualReplicas(g *group) (logStart uint64, kept []*report.PeerReport,
+func (dg *clusterHealth) chooseEqualReplicas(g *regionReplicas) (logStart uint64,
+	kept []*report.PeerReport,
 	whyNotKept map[uint64]string) {
 	best := g.best
 	bestEnd, _ := best.LogEnd()
@@ -113,7 +114,7 @@ func logsMayAgree(a, b *report.PeerReport, index uint64) bool {
 // its replicas must be here and healthy, with the same descriptor and the same last entry. Their
 // unapplied entries must have no effect (Inert). Otherwise TiKV could write a version again that
 // the rewind has deleted.
-func (dg *diagnosis) isReadyForRewind(g *group) bool {
+func (dg *clusterHealth) isReadyForRewind(g *regionReplicas) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
 	// A replica may break only those start rules that concern old releases of TiKV alone.

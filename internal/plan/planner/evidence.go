@@ -16,7 +16,7 @@ import (
 // record does not count. The "result" below is the cluster as the plan leaves it.
 
 // keyQuestion asks stores for the records with one start_ts at a raw user key.
-func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *report.Question {
+func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *report.Request {
 	return report.AskKey.Pose(keyQuestionID(key, start), stores,
 		"whether the transaction with this start_ts committed: "+start.String(),
 		report.KeyQuery{Key: key, StartTS: start})
@@ -33,7 +33,7 @@ type txnEvidence struct {
 	*input
 	replicas *replicaSet
 	keys     *keyMap
-	notes    *notes
+	notes    *diagnostics
 
 	// newTxnEvidence fills these. locks has the reported locks by their raw user key. commits has
 	// each commit_ts that a store has found at any key, by its start_ts.
@@ -46,7 +46,7 @@ type txnEvidence struct {
 	unanswered bool
 }
 
-func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *notes) *txnEvidence {
+func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *diagnostics) *txnEvidence {
 	e := &txnEvidence{input: replicas.input, replicas: replicas, keys: keys, notes: n,
 		locks: map[string][]*report.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
 	for _, l := range e.reports.Locks {
@@ -67,7 +67,7 @@ func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *notes) *txnEvidence {
 
 // ask tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
-func (e *txnEvidence) ask(q *report.Question, needed bool) bool {
+func (e *txnEvidence) ask(q *report.Request, needed bool) bool {
 	if e.isAnswered(q) {
 		return true
 	}

@@ -19,7 +19,7 @@ import (
 
 // assemble builds the plan. It also changes its arguments: it sorts c.regions, and updates
 // n.problems to be the problems of the plan.
-func assemble(in *input, c *changes, n *notes) *plan.Plan {
+func assemble(in *input, c *changes, n *diagnostics) *plan.Plan {
 	// Report each store that has replicas of regions which have gone on without it.
 	for _, store := range slices.Sorted(maps.Keys(c.oldReplicas)) {
 		n.addProblem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})

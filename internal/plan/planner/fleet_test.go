@@ -208,7 +208,7 @@ func (f fleet) input() (in report.Input) {
 }
 
 // answers returns the answers of a store to the questions of a plan. A commit follows each time.
-func (f fleet) answers(store uint64, questions []report.Question) (all []*report.Answer) {
+func (f fleet) answers(store uint64, questions []report.Request) (all []*report.Answer) {
 	for _, q := range questions {
 		for _, s := range q.Stores {
 			if s != store {

@@ -61,7 +61,7 @@ func missedRepairOf(left, kept *report.PeerReport) bool {
 // isAsReported tells whether the report and the answers of a store completely describe the piece x.
 // They do not if its replica takes log entries from other stores (borrowed), has yet to apply a
 // snapshot, or has gaps.
-func (rs *replicaSet) isAsReported(x *piece) bool {
+func (rs *replicaSet) isAsReported(x *assignedRange) bool {
 	return rs.borrowed[x.replica] == nil && !x.replica.HasSnapshot() && !rs.hasGaps(x.replica)
 }
 

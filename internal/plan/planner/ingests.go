@@ -30,7 +30,7 @@ func (l lateKeys) isEmpty() bool { return len(l.reused)+len(l.ingested) == 0 }
 
 // checkLateRows reports the rows that came after T, and that a rewind keeps, and returns their
 // keys. Imports and restores ingest rows with older timestamps.
-func (rv *review) checkLateRows() (late lateKeys) {
+func (rv *lossAnalysis) checkLateRows() (late lateKeys) {
 	if !rv.rewinds() {
 		return late
 	}
@@ -56,7 +56,7 @@ func (rv *review) checkLateRows() (late lateKeys) {
 type ingestsByStore map[uint64]*report.Ingests
 
 // askIngests asks each store for its ingests after T. A store that has yet to answer has none.
-func (rv *review) askIngests() ingestsByStore {
+func (rv *lossAnalysis) askIngests() ingestsByStore {
 	regionsByStore := map[uint64][]uint64{}
 	for _, p := range rv.reports.Peers {
 		if slices.ContainsFunc(p.Log, ingestsSST) {
@@ -76,7 +76,8 @@ func ingestsSST(entries report.LogGroup) bool {
 
 // askStoreForIngests asks one store. ingestingRegions are the regions whose logs on that store have
 // an ingest. The plan waits for the answer only if there is such a region.
-func (rv *review) askStoreForIngests(store uint64, ingestingRegions []uint64) *report.Ingests {
+func (rv *lossAnalysis) askStoreForIngests(store uint64,
+	ingestingRegions []uint64) *report.Ingests {
 	q := report.AskIngests.Pose(fmt.Sprintf("ingests-%s", rv.opt.ToTS), []uint64{store},
 		"which SSTs were ingested after T",
 		report.IngestsQuery{At: rv.opt.ToTS, Regions: ingestingRegions})
@@ -94,7 +95,7 @@ func (rv *review) askStoreForIngests(store uint64, ingestingRegions []uint64) *r
 }
 
 // ingestsShownByLogs returns the keys of the late ingests whose raft log entries the repair keeps.
-func (rv *review) ingestsShownByLogs(answers ingestsByStore) []keyrange.Span {
+func (rv *lossAnalysis) ingestsShownByLogs(answers ingestsByStore) []keyrange.Span {
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, ingest := range answer.Logged {
@@ -107,7 +108,7 @@ func (rv *review) ingestsShownByLogs(answers ingestsByStore) []keyrange.Span {
 }
 
 // ingestsSuggestedBySSTs returns the keys at which the time of an SST suggests a late ingest.
-func (rv *review) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrange.Span {
+func (rv *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrange.Span {
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, sstKeys := range answer.SSTs {
@@ -126,7 +127,8 @@ func (rv *review) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrange.Span
 // allReplicasHaveSST tells an import from a raft snapshot. TiKV ingests the SSTs of both, but a
 // snapshot reaches only one replica. After an import, each usable replica that has applied as much
 // as the kept one has an SST at the keys.
-func (rv *review) allReplicasHaveSST(kept piece, keys keyrange.Span, answers ingestsByStore) bool {
+func (rv *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Span,
+	answers ingestsByStore) bool {
 	for _, p := range kept.group.peers {
 		upToDate := rv.replicas.isUsable(p) && p.Applied >= kept.replica.Applied
 		if upToDate && !keyrange.Touches(answers[p.StoreID].SSTs, keys) {
@@ -138,7 +140,7 @@ func (rv *review) allReplicasHaveSST(kept piece, keys keyrange.Span, answers ing
 
 // reportKeptIngests adds a problem if a reader at T finds rows in ingested spans: the rewind keeps
 // these rows. The plan waits for the answers of the stores only if a raft log shows the ingests.
-func (rv *review) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
+func (rv *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
 	p, tables := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: shownByLog}, rv.Data()
 	// The edges of a span are its first and its last row.
 	edgesOfSpans := rv.askEdges(replicastate.Seek{At: p.T}, spans,

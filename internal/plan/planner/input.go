@@ -55,7 +55,7 @@ type input struct {
 // The notes have the problems, losses and questions that arise here. The input is nil if the
 // reports do not belong together. dropped has the keys of dropped tables, as far as they are known.
 func prepareInput(reports report.Input, opt plan.Options, dropped []keyrange.Span) (*input,
-	*notes) {
+	*diagnostics) {
 	reportsGaps := slices.ContainsFunc(reports.Peers,
 		func(p *report.PeerReport) bool { return len(p.GapKeys) > 0 })
 	reports = withCollectedValues(withoutUnreachable(reports, opt, dropped))
@@ -65,7 +65,7 @@ func prepareInput(reports report.Input, opt plan.Options, dropped []keyrange.Spa
 	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
 	facts, clusterProblems := clusterinfo.New(reports, opt)
 	if facts == nil {
-		return nil, &notes{problems: clusterProblems}
+		return nil, &diagnostics{problems: clusterProblems}
 	}
 	// Mark the replicas with impossible raft records, such as an applied index far beyond all logs.
 	reports, disputes := withWrongRecordsMarked(facts, reports, opt)
@@ -135,7 +135,7 @@ func (in *input) isGivenUp(p *report.PeerReport) bool {
 }
 
 // isAnswered tells whether every store that a question goes to has answered it.
-func (in *input) isAnswered(q *report.Question) bool {
+func (in *input) isAnswered(q *report.Request) bool {
 	for _, s := range q.Stores {
 		if in.Answer(q.ID, s) == nil {
 			return false
@@ -185,6 +185,6 @@ func (in *input) rangeOf(r raftstate.Region) plan.Range {
 }
 
 // isOutline tells whether the plan will only be an outline, given the questions so far.
-func (in *input) isOutline(n *notes) bool {
+func (in *input) isOutline(n *diagnostics) bool {
 	return in.opt.MayOutline && (in.opt.FindsT || len(n.questions) > 0)
 }

@@ -36,7 +36,7 @@ type proverNotes struct {
 	// lack the same records, if any, so a snapshot would give them nothing.
 	sharedDamage map[uint64][]replicastate.Damage
 	// questions has the questions for sums that have no answer yet, by their ids.
-	questions map[string]*report.Question
+	questions map[string]*report.Request
 }
 
 // prover finds the replicas of damaged stores that have lost nothing. It compares each of them with
@@ -116,7 +116,7 @@ func newProver(f *clusterinfo.Info, in report.Input, opt plan.Options) *prover {
 	pr := &prover{Info: f, opt: opt, peers: in.Peers, proven: map[*report.PeerReport]bool{},
 		mergeTargets: map[*report.PeerReport]*report.PeerReport{},
 		proverNotes: proverNotes{map[uint64][]replicastate.Damage{},
-			map[string]*report.Question{}}}
+			map[string]*report.Request{}}}
 	pr.hasRawData = slices.ContainsFunc(in.Stores, func(s *report.StoreReport) bool {
 		return s.RawData
 	})

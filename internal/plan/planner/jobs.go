@@ -27,8 +27,8 @@ const jobsNamed = 3
 //
 // If Jobs returns questions, the periods are incomplete. The caller must get the answers from the
 // stores, and call it again.
-func Jobs(in report.Input) (periods []report.JobPeriod, questions []report.Question) {
-	return readKept(in, func(rv *review) []report.JobPeriod {
+func Jobs(in report.Input) (periods []report.JobPeriod, questions []report.Request) {
+	return readKept(in, func(rv *lossAnalysis) []report.JobPeriod {
 		return report.JobPeriods(slices.DeleteFunc(rv.askJobs(mvcc.MaxTS).Jobs,
 			report.Job.MayBeLeftover))
 	})
@@ -40,7 +40,7 @@ func Jobs(in report.Input) (periods []report.JobPeriod, questions []report.Quest
 // With --to-ts consistent, the planner runs twice. The first plan only proposes T, and may move it
 // before a job. The second plan rewinds. In both, checkJobs returns that move; nil if there is
 // none.
-func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.JobStep {
+func (rv *lossAnalysis) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.JobStep {
 	if rv.onlyProposesT() {
 		return rv.moveTBeforeJob(rv.periodsToAvoid(consistentTS, late), consistentTS)
 	}
@@ -55,14 +55,15 @@ func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.JobStep
 
 // onlyProposesT tells whether this plan looks for a T, and leaves the rewind to a second plan. The
 // operator asks for that with --to-ts consistent, and a caller with FindsT.
-func (rv *review) onlyProposesT() bool {
+func (rv *lossAnalysis) onlyProposesT() bool {
 	return !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT)
 }
 
 // moveTBeforeJob moves the proposed T back by at most cheapStep, if that avoids a job. Otherwise it
 // returns nil. For example, T is 12:00:05, and a job began at 12:00:02. T then moves to just before
 // 12:00:02.
-func (rv *review) moveTBeforeJob(periods []report.JobPeriod, proposed mvcc.TS) *report.JobStep {
+func (rv *lossAnalysis) moveTBeforeJob(periods []report.JobPeriod,
+	proposed mvcc.TS) *report.JobStep {
 	open := periodAt(periods, proposed)
 	if open == nil {
 		return nil
@@ -85,7 +86,7 @@ func allResume(jobs []tidb.Job) bool {
 
 // refuseTInJob adds the problem JobAtT if a job is open at the T of the rewind. The problem
 // suggests the nearest times before and after the job. Neither may be later than consistentTS.
-func (rv *review) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
+func (rv *lossAnalysis) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
 	t := rv.opt.ToTS
 	periods := rv.periodsToAvoid(t, late)
 	open := periodAt(periods, t)
@@ -104,7 +105,7 @@ func (rv *review) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
 }
 
 // periodsToAvoid asks the stores for the jobs, and returns the periods in which t must not lie.
-func (rv *review) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPeriod {
+func (rv *lossAnalysis) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPeriod {
 	// There is no T, or no commit after T. To TiDB, the result then looks like a crash, after which
 	// it continues its jobs.
 	if t == 0 || t >= rv.newestCommit() {
@@ -119,7 +120,7 @@ func (rv *review) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPeriod {
 //
 // There is one exception. If rows were ingested after T (late), that restore may really have been
 // running. dropLeftovers then removes nothing.
-func (rv *review) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKeys) []report.Job {
+func (rv *lossAnalysis) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKeys) []report.Job {
 	var open []tidb.Job
 	for _, j := range jobs {
 		if j.MayBeLeftover() && j.Has(at) {
@@ -142,7 +143,7 @@ func (rv *review) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKeys) []
 // goodBefore returns the newest time up to ts at which no job is open. If no such time is usable,
 // None says why. A rewind to before a restore would keep the restored rows, and a time below the GC
 // safe point may lack versions.
-func (rv *review) goodBefore(periods []report.JobPeriod, ts mvcc.TS) problem.GoodTime {
+func (rv *lossAnalysis) goodBefore(periods []report.JobPeriod, ts mvcc.TS) problem.GoodTime {
 	if p := periodAt(periods, ts); p != nil {
 		if slices.ContainsFunc(p.Jobs,
 			func(j report.Job) bool { return j.Kind == tidb.JobRestore }) {
@@ -173,7 +174,7 @@ func isUsableTime(t problem.GoodTime) bool { return t.None == "" }
 // addPrice adds the number of commits that a rewind to the suggested time t would delete. It skips
 // the count if the operator has accepted JobAtT, and so needs no other time. The question is
 // optional.
-func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
+func (rv *lossAnalysis) addPrice(t problem.GoodTime) problem.GoodTime {
 	if !isUsableTime(t) || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
@@ -197,7 +198,7 @@ func periodAt(periods []report.JobPeriod, ts mvcc.TS) *report.JobPeriod {
 // askJobs asks the stores for the jobs of all times. It returns none if the cluster has no TiDB, or
 // if a store has yet to answer. schemaTS selects the schema with which the stores decode TiDB's job
 // tables.
-func (rv *review) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
+func (rv *lossAnalysis) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
 	// If needed is true, the plan is not final without the answers.
 	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
 	schema := rv.askSchema(schemaTS, needed)

@@ -25,7 +25,7 @@ func TestDropLeftovers(t *testing.T) {
 		"no restore":      {job: report.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
 	} {
 		n, late := newNotes(), lateKeys{}
-		rv := &review{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
+		rv := &lossAnalysis{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
 		unanswered := report.AskIngests.Pose("ingests", []uint64{1}, "",
 			report.IngestsQuery{At: at})
 		n.pose(unanswered, false)

@@ -32,7 +32,7 @@ type jobsLeft struct {
 
 // findJobsLeft asks the stores for the jobs, if the repair can have cut one. definitions has the
 // history of DDL jobs, and may be nil.
-func (rv *review) findJobsLeft(definitions *placement.Schema) (left jobsLeft) {
+func (rv *lossAnalysis) findJobsLeft(definitions *placement.Schema) (left jobsLeft) {
 	if !rv.hasSystemTables() || !rv.rewinds() && !rv.ends.mayLag() {
 		return left
 	}

@@ -17,9 +17,9 @@ import (
 // the plan must change. The source and the target of an unfinished merge are judged together, as a
 // "team". Each other region is a team of its own.
 
-// diagnosis says which regions the plan changes, and which replicas it must delete. judgeRegions or
-// judgeForMend sets all fields.
-type diagnosis struct {
+// clusterHealth says which regions the plan changes, and which replicas it must delete.
+// judgeRegions or judgeForMend sets all fields.
+type clusterHealth struct {
 	*input
 	replicas *replicaSet
 	keys     *keyMap
@@ -51,13 +51,13 @@ type regionHealth struct {
 	needsRepair bool
 }
 
-func newDiagnosis(replicas *replicaSet, keys *keyMap) *diagnosis {
-	return &diagnosis{input: replicas.input, replicas: replicas, keys: keys,
+func newDiagnosis(replicas *replicaSet, keys *keyMap) *clusterHealth {
+	return &clusterHealth{input: replicas.input, replicas: replicas, keys: keys,
 		regions:        make([]regionHealth, len(replicas.groups)),
 		feedsNewRegion: map[*report.PeerReport]bool{}}
 }
 
-func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.position] }
+func (dg *clusterHealth) of(g *regionReplicas) *regionHealth { return &dg.regions[g.position] }
 
 // judgeRegions decides which regions the plan changes. committing are those in which it commits
 // locks.
@@ -65,7 +65,7 @@ func (dg *diagnosis) of(g *group) *regionHealth { return &dg.regions[g.position]
 // A region needs no change if three things are true. A majority of its replicas survived. Every
 // majority that can elect a leader has all entries that any survivor has applied. No newer region
 // has any of its keys.
-func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*group) *diagnosis {
+func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*regionReplicas) *clusterHealth {
 	dg := newDiagnosis(replicas, keys)
 	for _, g := range committing {
 		dg.of(g).commitsLocks = true
@@ -88,7 +88,7 @@ type teamHealth struct {
 // For example, store 1 has split region 8 off region 5, and store 2 has yet to apply that split.
 // Store 3 is lost. Region 8 gets its quorum when store 2 applies the split. But if the plan changes
 // region 5, TiKV never applies that entry, and region 8 must be judged again.
-func (dg *diagnosis) judge() {
+func (dg *clusterHealth) judge() {
 	dg.findPendingReplicas()
 	dg.findFeedersOfNewRegions()
 	teams := dg.newTeams()
@@ -107,7 +107,7 @@ func (h *regionHealth) reliesOnSplit() bool { return h.awaitsSplit && !h.needsRe
 // findFeedersOfNewRegions fills dg.feedsNewRegion. A region continues only with its best replica.
 // If the keyMap takes keys from another replica, the plan must create a region for them, unless
 // TiKV does so.
-func (dg *diagnosis) findFeedersOfNewRegions() {
+func (dg *clusterHealth) findFeedersOfNewRegions() {
 	for _, piece := range dg.keys.pieces {
 		if piece.hasReplica() && piece.replica != piece.group.best {
 			dg.feedsNewRegion[piece.replica] = !dg.willSplitOffByItself(piece)
@@ -118,13 +118,13 @@ func (dg *diagnosis) findFeedersOfNewRegions() {
 // willSplitOffByItself tells whether a piece is the child of an unapplied split, and TiKV will
 // create a majority of that child. The split does not count if an earlier repair should have
 // deleted the replica that has it.
-func (dg *diagnosis) willSplitOffByItself(child piece) bool {
+func (dg *clusterHealth) willSplitOffByItself(child assignedRange) bool {
 	return child.isSplitChild && !isLeftByInterruptedRepair(child.group, child.replica) &&
 		replicastate.Quorum(child.region, dg.willExist(child.region))
 }
 
 // newTeams returns the teams by their numbers. That number is the index of one of their regions.
-func (dg *diagnosis) newTeams() []teamHealth {
+func (dg *clusterHealth) newTeams() []teamHealth {
 	teams := make([]teamHealth, len(dg.regions))
 	for i := range teams {
 		if team := dg.replicas.mergeTeams.of(i); team != i {
@@ -135,10 +135,10 @@ func (dg *diagnosis) newTeams() []teamHealth {
 }
 
 // judgeRound judges the selected regions.
-func (dg *diagnosis) judgeRound(selected func(*regionHealth) bool) {
+func (dg *clusterHealth) judgeRound(selected func(*regionHealth) bool) {
 	// The splits in a log no longer count once the plan deletes its replica or changes its region.
 	dg.findPendingReplicas()
-	dg.replicas.eachGroup(func(g *group) {
+	dg.replicas.eachGroup(func(g *regionReplicas) {
 		if len(g.peers) > 0 && selected(dg.of(g)) && dg.canJudge(g) {
 			dg.judgeRegion(g)
 		}
@@ -146,10 +146,10 @@ func (dg *diagnosis) judgeRound(selected func(*regionHealth) bool) {
 }
 
 // canJudge is false if the plan rewinds one store alone, and lacks the other replicas of g.
-func (dg *diagnosis) canJudge(g *group) bool { return !dg.Shared(g.peers) }
+func (dg *clusterHealth) canJudge(g *regionReplicas) bool { return !dg.Shared(g.peers) }
 
 // judgeRegion finds out whether one region is obsolete or unhealthy.
-func (dg *diagnosis) judgeRegion(g *group) {
+func (dg *clusterHealth) judgeRegion(g *regionReplicas) {
 	h := dg.of(g)
 	h.awaitsSplit = len(dg.pendingReplicas[g.id]) > 0
 	h.obsolete = dg.keys.shareOf(g).piecesWon == 0 && dg.isTakenOver(g)
@@ -167,7 +167,7 @@ func (dg *diagnosis) judgeRegion(g *group) {
 // markTeamsToRepair marks the regions that the plan changes, and returns how many of them are
 // new. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
 // changes all regions of a team, or none.
-func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (marked int) {
+func (dg *clusterHealth) markTeamsToRepair(teams []teamHealth) (marked int) {
 	for i, h := range dg.regions {
 		g, team := &dg.replicas.groups[i], &teams[dg.replicas.mergeTeams.of(i)]
 		if len(g.peers) == 0 {
@@ -190,7 +190,7 @@ func (dg *diagnosis) markTeamsToRepair(teams []teamHealth) (marked int) {
 }
 
 // hasReasonForRepair tells whether the region g makes the plan change its team.
-func (dg *diagnosis) hasReasonForRepair(g *group, team *teamHealth) bool {
+func (dg *clusterHealth) hasReasonForRepair(g *regionReplicas, team *teamHealth) bool {
 	h := dg.of(g)
 	operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
 	if operatorChoseReplica || h.whyUnhealthy != "" || h.commitsLocks {
@@ -209,7 +209,7 @@ func (dg *diagnosis) hasReasonForRepair(g *group, team *teamHealth) bool {
 
 // findPendingReplicas finds the replicas that TiKV will create when it applies splits from the
 // logs.
-func (dg *diagnosis) findPendingReplicas() {
+func (dg *clusterHealth) findPendingReplicas() {
 	dg.pendingReplicas = map[uint64]map[uint64]bool{}
 	for _, p := range dg.replicas.splittingOrMerging {
 		if dg.of(dg.replicas.group(p.RegionID)).needsRepair || dg.mustDelete(p) {
@@ -226,7 +226,7 @@ func (dg *diagnosis) findPendingReplicas() {
 	}
 }
 
-func (dg *diagnosis) addPendingReplica(region, store uint64) {
+func (dg *clusterHealth) addPendingReplica(region, store uint64) {
 	onStore := func(t report.Tombstone) bool { return t.StoreID == store }
 	if slices.ContainsFunc(dg.tombstonesOf(region), onStore) {
 		return // a split creates no replica where a tombstone exists
@@ -239,7 +239,7 @@ func (dg *diagnosis) addPendingReplica(region, store uint64) {
 
 // willExist returns a function that tells whether TiKV will create a replica of r by itself: from a
 // split, or for a message of the leader.
-func (dg *diagnosis) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
+func (dg *clusterHealth) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
 	return func(q raftstate.Peer) bool {
 		return dg.pendingReplicas[r.ID][q.StoreID] || dg.replicas.canBeCreated(r.ID, q, r.Epoch)
 	}
@@ -247,12 +247,12 @@ func (dg *diagnosis) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
 
 // mustDelete tells whether the plan has to delete a peer in any case, even if its region needs no
 // change.
-func (dg *diagnosis) mustDelete(p *report.PeerReport) bool { return dg.whyDelete(p) != "" }
+func (dg *clusterHealth) mustDelete(p *report.PeerReport) bool { return dg.whyDelete(p) != "" }
 
 // whyDelete returns why the replica p cannot stay as it is; "" if it can. The first two reasons are
 // that the operator or the audit has refused p, and that TiKV would fail on it (Stops). The last
 // one is that p has gaps, which raft would never fill: p.Gaps is a sentence, or "".
-func (dg *diagnosis) whyDelete(p *report.PeerReport) string {
+func (dg *clusterHealth) whyDelete(p *report.PeerReport) string {
 	why := cmp.Or(dg.replicas.refused[report.RegionStore{Region: p.RegionID, Store: p.StoreID}],
 		p.Stops())
 	switch {
@@ -276,7 +276,7 @@ func (dg *diagnosis) whyDelete(p *report.PeerReport) string {
 }
 
 // isTakenOver tells whether newer regions have all keys of a region, and no log can undo that.
-func (dg *diagnosis) isTakenOver(g *group) bool {
+func (dg *clusterHealth) isTakenOver(g *regionReplicas) bool {
 	r := dg.Latest(g.peers)
 	for _, winner := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
 		if !winner.hasReplica() {
@@ -298,7 +298,7 @@ func (dg *diagnosis) isTakenOver(g *group) bool {
 // replica p. That repair has raised conf_ver by EpochMargin on another store, and has dropped p
 // from the peers. A finished repair deletes such a replica if it has an unapplied split or merge:
 // see dropUnlisted.
-func isLeftByInterruptedRepair(g *group, p *report.PeerReport) bool {
+func isLeftByInterruptedRepair(g *regionReplicas, p *report.PeerReport) bool {
 	latest := clusterinfo.Newest(g.peers).Region
 	own, _ := p.Region.PeerOn(p.StoreID)
 	q, listed := latest.PeerOn(p.StoreID)

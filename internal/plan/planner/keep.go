@@ -16,7 +16,7 @@ import (
 // replica could repair another, so the region keeps them all. cp.sharedDamage has the records that
 // they may all lack, and keepEquallyDamaged adds these to the loss statement. It does nothing for
 // other regions.
-func (cp *changePlanner) keepEquallyDamaged(g *group) {
+func (cp *changePlanner) keepEquallyDamaged(g *regionReplicas) {
 	if cp.sharedDamage[g.id] == nil {
 		return
 	}
@@ -39,7 +39,7 @@ func (cp *changePlanner) keepEquallyDamaged(g *group) {
 // term, and one of two things must hold:
 //   - p has applied the longest log to its end. Then it forgets no entry that matters.
 //   - All other voters have the longest log. Then each of them is a safe leader.
-func (dg *diagnosis) mayDropLog(g *group, p *report.PeerReport) bool {
+func (dg *clusterHealth) mayDropLog(g *regionReplicas, p *report.PeerReport) bool {
 	if !dg.canKeepRowsWithoutLog(g, p) {
 		return false
 	}
@@ -53,7 +53,7 @@ func (dg *diagnosis) mayDropLog(g *group, p *report.PeerReport) bool {
 }
 
 // canKeepRowsWithoutLog has the conditions of mayDropLog that do not compare the logs of voters.
-func (dg *diagnosis) canKeepRowsWithoutLog(g *group, p *report.PeerReport) bool {
+func (dg *clusterHealth) canKeepRowsWithoutLog(g *regionReplicas, p *report.PeerReport) bool {
 	// p must be intact except for its log. The reports must also show the state in which the other
 	// voters will start. The command mend lets other stores run, so Sees checks that these voters
 	// are stopped. Sees is true for all other commands.
@@ -72,7 +72,7 @@ func (dg *diagnosis) canKeepRowsWithoutLog(g *group, p *report.PeerReport) bool 
 }
 
 // votersBesides returns the other voters of the region of p, if they are all alive.
-func (dg *diagnosis) votersBesides(g *group,
+func (dg *clusterHealth) votersBesides(g *regionReplicas,
 	p *report.PeerReport) (voters []*report.PeerReport, allAlive bool) {
 	for _, peer := range p.Region.Peers {
 		if voter := g.peerOn(peer.StoreID); voter != p && peer.Role != raftstate.Learner {
@@ -140,7 +140,7 @@ func areSafeLeaders(voters []*report.PeerReport, longest, p *report.PeerReport) 
 }
 
 // emptyLog keeps a replica, applies its raft log up to an index, and deletes the log.
-func (cp *changePlanner) emptyLog(g *group, p *report.PeerReport, to uint64) {
+func (cp *changePlanner) emptyLog(g *regionReplicas, p *report.PeerReport, to uint64) {
 	why := "its raft log is emptied: " + p.Stops()
 	state := cp.newState(g, p, *p.Region, to, plan.DropUnapplied)
 	state.State = p.State
@@ -152,7 +152,7 @@ func (cp *changePlanner) emptyLog(g *group, p *report.PeerReport, to uint64) {
 }
 
 // keepAll adds a region to the plan that keeps all its replicas.
-func (cp *changePlanner) keepAll(g *group, cause plan.CauseKind, why string, l plan.Loss) {
+func (cp *changePlanner) keepAll(g *regionReplicas, cause plan.CauseKind, why string, l plan.Loss) {
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Cause, rp.Reason, rp.New, rp.Loss = plan.Cause{Kind: cause}, why, rp.Old, l
 	for i := range rp.Survivors {

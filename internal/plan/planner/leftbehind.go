@@ -30,7 +30,7 @@ import (
 // For example, a replica still has the range [a, z), but its region has split at m since. A newer
 // replica of [a, m) survives, and none of [m, z). The old replica must then serve [m, z), without
 // the writes since the split.
-func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
+func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *regionReplicas, x *assignedRange) {
 	if cp.keys.shareOf(g).givesKeysBack && x.replica == g.best {
 		return // reported already
 	}
@@ -50,7 +50,7 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 }
 
 // whyPieceIsStale returns the evidence that the keys of x went on without its replica, or "".
-func (cp *changePlanner) whyPieceIsStale(g *group, x *piece) string {
+func (cp *changePlanner) whyPieceIsStale(g *regionReplicas, x *assignedRange) string {
 	switch {
 	case x.replica != g.best || !x.isEntireClaim(): // x is only a remnant of its replica's range
 		return "newer regions hold the rest of its keys, and nobody else has these"
@@ -62,13 +62,13 @@ func (cp *changePlanner) whyPieceIsStale(g *group, x *piece) string {
 
 // whySurvivorsWereRemoved returns the evidence that the region has removed all replicas of g from
 // its peers, or "". The evidence is a newer descriptor in a tombstone or in PD.
-func (cp *changePlanner) whySurvivorsWereRemoved(g *group) string {
+func (cp *changePlanner) whySurvivorsWereRemoved(g *regionReplicas) string {
 	return cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 }
 
 // whyOlderThanPD returns a reason if PD has a higher version for the keys of x, or "". A higher
 // version is expected if the plan takes these keys back from a newer, empty region.
-func (cp *changePlanner) whyOlderThanPD(g *group, x *piece) string {
+func (cp *changePlanner) whyOlderThanPD(g *regionReplicas, x *assignedRange) string {
 	pdVersion := cp.PDVersion(x.start, x.end)
 	if pdVersion <= x.version || cp.rewinds() || cp.keys.shareOf(g).getsKeysBack {
 		return ""
@@ -78,7 +78,8 @@ func (cp *changePlanner) whyOlderThanPD(g *group, x *piece) string {
 }
 
 // reportStalePiece records x as stale, gives its region a possible loss, and adds the problem.
-func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *group, x *piece, why string,
+func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *regionReplicas, x *assignedRange,
+	why string,
 	severity problem.Severity) {
 	// Each stale piece gets an entry. Later steps also need to know whether its replica was
 	// removed: such a replica gets no writes, so its silence does not show that a table was idle.
@@ -96,7 +97,7 @@ func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *group, x *piec
 // noteOldReplicas finds the replicas of g without which the cluster has gone on, for example after
 // an earlier repair. It lists them in cp.changes.oldReplicas. Their ranges become a possible loss,
 // because they may have rows that no newer replica has.
-func (cp *changePlanner) noteOldReplicas(g *group) {
+func (cp *changePlanner) noteOldReplicas(g *regionReplicas) {
 	if share := cp.keys.shareOf(g); share.getsKeysBack || share.givesKeysBack || share.losesRows {
 		return // reported already
 	}
@@ -111,7 +112,7 @@ func (cp *changePlanner) noteOldReplicas(g *group) {
 
 // isOldReplica tells whether the cluster has gone on without p, and perhaps without its rows.
 // latest is the newest descriptor in g.
-func (cp *changePlanner) isOldReplica(g *group, p *report.PeerReport,
+func (cp *changePlanner) isOldReplica(g *regionReplicas, p *report.PeerReport,
 	latest *raftstate.Region) bool {
 	if cp.Abandoned(p.StoreID) { // by an earlier repair, or by PD
 		return true
@@ -163,12 +164,12 @@ func (cp *changePlanner) isRepairedSince(p *report.PeerReport) bool {
 // each with its own leaders. The plan prefers the side to which clients have written
 // (tookWritesAlone). If the best replica of g loses keys to that side, noteKeysLostToRival lists it
 // as old, for the problem ReturnedStore. g must keep some of its keys.
-func (cp *changePlanner) noteKeysLostToRival(g *group) {
+func (cp *changePlanner) noteKeysLostToRival(g *regionReplicas) {
 	if cp.keys.shareOf(g).keptPiece.tookWritesAlone {
 		return
 	}
 	store := g.best.StoreID
-	wonByOtherSide := func(x piece) bool {
+	wonByOtherSide := func(x assignedRange) bool {
 		return x.hasReplica() && x.tookWritesAlone && x.replica.StoreID != store
 	}
 	if slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)), wonByOtherSide) {

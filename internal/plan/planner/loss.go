@@ -18,7 +18,7 @@ import (
 // certain if the result lacks log entries that a survivor has applied, or that are known to be
 // committed. noteLostEntries then adds the problem CertainLoss. Without such entries, an unhealthy
 // region has a possible loss, and a healthy one has none.
-func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
+func (cp *changePlanner) noteLostEntries(g *regionReplicas) plan.Loss {
 	cp.noteUnknownWrites(g)
 	lost, remarks := cp.findLostEntries(g)
 	loss := plan.Loss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
@@ -38,7 +38,7 @@ func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 // noteUnknownWrites adds two possible losses without known entries to the loss statement. They do
 // not change the certainty of the region's loss. Another replica may have taken writes under a
 // leader of its own, or the kept replica may have skipped entries.
-func (cp *changePlanner) noteUnknownWrites(g *group) {
+func (cp *changePlanner) noteUnknownWrites(g *regionReplicas) {
 	const cause = replicastate.LossDeleted // a deleted replica has writes of its own
 	for _, p := range g.peers {
 		if wentOwnWay(g.best, p) {
@@ -52,7 +52,8 @@ func (cp *changePlanner) noteUnknownWrites(g *group) {
 
 // findLostEntries returns the committed entries that the repaired region lacks. The remarks name
 // dropped entries that are not known to be committed.
-func (cp *changePlanner) findLostEntries(g *group) (lost []plan.LostEntries, remarks []string) {
+func (cp *changePlanner) findLostEntries(g *regionReplicas) (lost []plan.LostEntries,
+	remarks []string) {
 	search := lossSearch{input: cp.input, group: g, kept: g.best, accounted: g.outcome.index}
 	search.addMissingFromBorrowedLog()
 	search.addCommittedOnSurvivors()
@@ -67,7 +68,7 @@ func (cp *changePlanner) findLostEntries(g *group) (lost []plan.LostEntries, rem
 // lossSearch collects the lost entries of one region.
 type lossSearch struct {
 	*input
-	group *group
+	group *regionReplicas
 	kept  *report.PeerReport
 	// accounted is the index up to which each entry is either kept, or listed as lost.
 	accounted uint64
@@ -162,7 +163,7 @@ func (s *lossSearch) countsAsLoss(p *report.PeerReport, from, to uint64) bool {
 }
 
 // certainLossProblem sums up the lost entries of a region.
-func (cp *changePlanner) certainLossProblem(g *group,
+func (cp *changePlanner) certainLossProblem(g *regionReplicas,
 	lost []plan.LostEntries) *problem.CertainLoss {
 	first, last, region := lost[0], lost[len(lost)-1], cp.Latest(g.peers)
 	p := &problem.CertainLoss{Region: g.id, Store: first.StoreID, First: first.First,
@@ -180,7 +181,7 @@ func (cp *changePlanner) certainLossProblem(g *group,
 // would then never apply the entries below that index. The index is suspicious if it is beyond the
 // replica's own log and commit index, and beyond the logs of a majority. Stores that have lost log
 // entries do not count for that majority.
-func (cp *changePlanner) mayHaveSkipped(g *group) bool {
+func (cp *changePlanner) mayHaveSkipped(g *regionReplicas) bool {
 	kept := g.best
 	lacksEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
@@ -192,7 +193,7 @@ func (cp *changePlanner) mayHaveSkipped(g *group) bool {
 
 // isOnMajority tells whether a majority of the region has a log entry of the best replica. Then the
 // entry is committed, even if no replica has learned it yet.
-func (in *input) isOnMajority(g *group, index uint64) bool {
+func (in *input) isOnMajority(g *regionReplicas, index uint64) bool {
 	return replicastate.Quorum(in.Latest(g.peers), func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
@@ -242,7 +243,7 @@ func lostRange(p *report.PeerReport, from, to uint64, why string) *plan.LostEntr
 // rivalNotes returns a note for each rival that may have writes which the kept replica lacks. A
 // rival is a replica whose descriptor contradicts that of the kept one, as after tikv-ctl's
 // remove-fail-stores on only some stores. It may have followed another leader.
-func rivalNotes(g *group) (notes []string) {
+func rivalNotes(g *regionReplicas) (notes []string) {
 	for _, p := range g.peers {
 		if wentOwnWay(g.best, p) {
 			notes = append(notes, fmt.Sprintf(rivalNote, p.StoreID))

@@ -33,8 +33,8 @@ const (
 )
 
 // planMend plans the actions of mend.
-func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
-	n *notes) (*changes, *effects) {
+func planMend(replicas *replicaSet, keys *keyMap, health *clusterHealth,
+	n *diagnostics) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, nil, n)
 	store := cp.opt.Mend.Store
 	logEndMayBeLost := cp.mayLackNewestRaftFiles(store)
@@ -107,7 +107,7 @@ func (cp *changePlanner) blockForgottenPeers() {
 }
 
 // chooseMend decides on one replica of the mended store.
-func (dg *diagnosis) chooseMend(p *report.PeerReport) mendChoice {
+func (dg *clusterHealth) chooseMend(p *report.PeerReport) mendChoice {
 	if dg.isServedWithoutRepair(p) {
 		return mendRelyOnRaft
 	}

@@ -22,7 +22,7 @@ import (
 //     hard cases to a plan for all stores.
 
 // judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
-func judgeForMend(replicas *replicaSet, keys *keyMap, n *notes) *diagnosis {
+func judgeForMend(replicas *replicaSet, keys *keyMap, n *diagnostics) *clusterHealth {
 	dg := newDiagnosis(replicas, keys)
 	if othersCanFinishMerges(dg.opt.Mend) {
 		dg.markDamagedMerges()
@@ -49,7 +49,7 @@ func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWho
 
 // areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
 // Only then does mend "see" the state in which they will start.
-func (dg *diagnosis) areOtherVotersStopped(p *report.PeerReport) bool {
+func (dg *clusterHealth) areOtherVotersStopped(p *report.PeerReport) bool {
 	return dg.opt.Mend.Sees(p.Region)
 }
 
@@ -62,7 +62,7 @@ const mergePartnerDeleted = "it cannot finish a merge without a replica that is 
 // replicas, and the other stores finish the merge.
 //
 // The regions of one unfinished merge form a team. Any other region is a team by itself.
-func (dg *diagnosis) markDamagedMerges() {
+func (dg *clusterHealth) markDamagedMerges() {
 	store, teams := dg.opt.Mend.Store, dg.replicas.mergeTeams
 	damagedTeams := map[int]bool{}
 	for i := range dg.replicas.groups {
@@ -82,7 +82,7 @@ func (dg *diagnosis) markDamagedMerges() {
 
 // markRegionsAwaitingLogs keeps mend from relying on a region if a store has not sent the log
 // entries that the planner has asked for. Nobody knows where the log of that region ends.
-func (dg *diagnosis) markRegionsAwaitingLogs(n *notes) {
+func (dg *clusterHealth) markRegionsAwaitingLogs(n *diagnostics) {
 	for _, q := range n.questions {
 		if report.AskLog.Is(*q) {
 			log, _ := report.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
@@ -92,7 +92,7 @@ func (dg *diagnosis) markRegionsAwaitingLogs(n *notes) {
 }
 
 // markRegionsWithLostLogs does the same if a majority is on stores that have lost log entries.
-func (dg *diagnosis) markRegionsWithLostLogs() {
+func (dg *clusterHealth) markRegionsWithLostLogs() {
 	lostEntries := func(q raftstate.Peer) bool { return dg.storeLostEntries[q.StoreID] }
 	for i := range dg.replicas.groups {
 		g := &dg.replicas.groups[i]
@@ -103,10 +103,10 @@ func (dg *diagnosis) markRegionsWithLostLogs() {
 }
 
 // markUnreliable keeps mend from relying on a region, by counting it as one that needs a repair.
-func (dg *diagnosis) markUnreliable(g *group) { dg.of(g).needsRepair = true }
+func (dg *clusterHealth) markUnreliable(g *regionReplicas) { dg.of(g).needsRepair = true }
 
 // isServedWithoutRepair tells whether healthy regions serve all keys of the replica p.
-func (dg *diagnosis) isServedWithoutRepair(p *report.PeerReport) bool {
+func (dg *clusterHealth) isServedWithoutRepair(p *report.PeerReport) bool {
 	for _, piece := range dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
 		// A piece is a key range with its newest replica.
 		if !piece.hasReplica() || dg.of(piece.group).needsRepair {
@@ -122,7 +122,7 @@ func (dg *diagnosis) isServedWithoutRepair(p *report.PeerReport) bool {
 }
 
 // hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled.
-func (dg *diagnosis) hasUnmendedDamage(p *report.PeerReport) bool {
+func (dg *clusterHealth) hasUnmendedDamage(p *report.PeerReport) bool {
 	why := dg.whyDelete(p)
 	hasOwnDamage := why != "" && why != mergePartnerDeleted
 	// p.Gaps describes the gaps. whyDelete returns that text only if p has no other damage.
@@ -134,7 +134,7 @@ func (dg *diagnosis) hasUnmendedDamage(p *report.PeerReport) bool {
 // mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
 // unnoticed. LogCut says that each raft log of the store may lack its end. Only a comparison with
 // the other voters would show that, and they must be stopped for it.
-func (dg *diagnosis) mayHaveForgotten(p *report.PeerReport) bool {
+func (dg *clusterHealth) mayHaveForgotten(p *report.PeerReport) bool {
 	m := dg.opt.Mend
 	if m == nil || p.StoreID != m.Store || !dg.Store(m.Store).LogCut {
 		return false
@@ -145,7 +145,7 @@ func (dg *diagnosis) mayHaveForgotten(p *report.PeerReport) bool {
 
 // mayKeep tells whether mend may keep p, although there is a reason to delete it. The region of p
 // has other peers.
-func (dg *diagnosis) mayKeep(p *report.PeerReport) bool {
+func (dg *clusterHealth) mayKeep(p *report.PeerReport) bool {
 	m := dg.opt.Mend
 	switch {
 	case m.Alone && m.Others == plan.OthersLost:

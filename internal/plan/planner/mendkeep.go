@@ -18,7 +18,8 @@ import (
 // keepDamaged keeps the damaged replica p, and adds its losses to the loss statement. If the region
 // has other replicas, it also lists p in the plan, so that later reports still name its gaps.
 // logEndMayBeLost is true if the newest files of the raft store may be missing.
-func (cp *changePlanner) keepDamaged(g *group, p *report.PeerReport, logEndMayBeLost bool) {
+func (cp *changePlanner) keepDamaged(g *regionReplicas, p *report.PeerReport,
+	logEndMayBeLost bool) {
 	for _, d := range p.Damages() {
 		cp.notes.losses = append(cp.notes.losses, lossranges.OfDamage(d))
 	}
@@ -56,7 +57,8 @@ func (in *input) hasIntactLog(p *report.PeerReport) bool {
 
 // describeKeptDamaged returns the record of p for later reports. It names the known gaps only if
 // the raft log is intact: only then does p lack nothing else.
-func (in *input) describeKeptDamaged(g *group, p *report.PeerReport) replicastate.KeptReplica {
+func (in *input) describeKeptDamaged(g *regionReplicas,
+	p *report.PeerReport) replicastate.KeptReplica {
 	peer, _ := p.Region.PeerOn(p.StoreID)
 	kept := replicastate.KeptReplica{RegionID: g.id, PeerID: peer.ID,
 		Start: p.Region.StartKey, End: p.Region.EndKey}
@@ -73,7 +75,7 @@ func (in *input) describeKeptDamaged(g *group, p *report.PeerReport) replicastat
 // It stops before an entry that cannot be applied, or that changes the descriptor: mend changes no
 // descriptor. If the region has other peers, it applies only committed entries, because a leader
 // may replace the others.
-func (cp *changePlanner) restartWithEmptyLog(g *group, p *report.PeerReport) uint64 {
+func (cp *changePlanner) restartWithEmptyLog(g *regionReplicas, p *report.PeerReport) uint64 {
 	// follow simulates the unapplied entries: index is the last one that can be applied, and
 	// changes are those that change the region. replayableEnd also stops before an ingest.
 	replayed := cp.replicas.follow(p)

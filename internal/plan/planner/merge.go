@@ -17,7 +17,7 @@ import (
 
 // whyMergeIsStuck returns a reason if a store cannot finish a merge of the region g; otherwise "".
 // That store has no replica of the source, or one whose log is too short.
-func (dg *diagnosis) whyMergeIsStuck(g *group) string {
+func (dg *clusterHealth) whyMergeIsStuck(g *regionReplicas) string {
 	latest := dg.Latest(g.peers)
 	if why := dg.whyTargetIsStuck(g, latest); why != "" {
 		return why
@@ -27,7 +27,7 @@ func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 
 // whyTargetIsStuck looks at each CommitMerge in any log of a region. Each store that has yet to
 // apply that entry needs the source. latest is the newest descriptor of the region.
-func (dg *diagnosis) whyTargetIsStuck(target *group, latest *raftstate.Region) string {
+func (dg *clusterHealth) whyTargetIsStuck(target *regionReplicas, latest *raftstate.Region) string {
 	for _, holder := range target.peers {
 		for _, entry := range holder.Log {
 			if !isLastingCommitMerge(holder, entry) {
@@ -71,7 +71,7 @@ func willApplyFromLog(p, holder *report.PeerReport, index uint64) bool {
 
 // whySourceIsStuck looks at each merge that a replica of a region prepares. Each peer needs all
 // entries before the first one that the CommitMerge will carry.
-func (dg *diagnosis) whySourceIsStuck(source *group, latest *raftstate.Region) string {
+func (dg *clusterHealth) whySourceIsStuck(source *regionReplicas, latest *raftstate.Region) string {
 	for _, p := range source.peers {
 		// A repair raises the epoch by EpochMargin.
 		missedRepair := p.Region.Epoch.Version+raftstate.EpochMargin <= latest.Epoch.Version
@@ -91,7 +91,8 @@ func (dg *diagnosis) whySourceIsStuck(source *group, latest *raftstate.Region) s
 }
 
 // sourceLogEnd returns the last log entry that a store has of the source of a merge.
-func (dg *diagnosis) sourceLogEnd(source *group, store uint64) (index uint64, known bool) {
+func (dg *clusterHealth) sourceLogEnd(source *regionReplicas, store uint64) (index uint64,
+	known bool) {
 	switch p := source.peerOn(store); {
 	case p == nil && dg.Store(store) == nil: // the store has no report
 		return 0, false
@@ -107,7 +108,7 @@ func (dg *diagnosis) sourceLogEnd(source *group, store uint64) (index uint64, kn
 
 // lacksSource tells whether the store of target lacks the source of a CommitMerge entry, or log
 // entries of that source. source has the replicas of the source on all stores; nil: there are none.
-func (dg *diagnosis) lacksSource(target *report.PeerReport, source *group,
+func (dg *clusterHealth) lacksSource(target *report.PeerReport, source *regionReplicas,
 	merge report.LogGroup) bool {
 	store, sourceID := target.StoreID, merge.Admin.Source.ID
 	if s := source.peerOn(store); s != nil {
@@ -129,7 +130,8 @@ func (dg *diagnosis) lacksSource(target *report.PeerReport, source *group,
 
 // preparedMerge returns the MinIndex of the merge that a replica has begun, or will begin by its
 // log, and the peers that the region then has; 0: there is no merge.
-func (dg *diagnosis) preparedMerge(p *report.PeerReport) (minIndex uint64, peers []raftstate.Peer) {
+func (dg *clusterHealth) preparedMerge(p *report.PeerReport) (minIndex uint64,
+	peers []raftstate.Peer) {
 	if m := p.MergeState; p.State == raftstate.Merging && m != nil {
 		minIndex, peers = m.MinIndex, p.Region.Peers
 	}
@@ -145,7 +147,7 @@ func (dg *diagnosis) preparedMerge(p *report.PeerReport) (minIndex uint64, peers
 // whyMergeLacksLog returns a reason if a replica that is being merged lacks log entries from
 // MinIndex on. Every such replica reads them when it goes on with the merge, and TiKV panics
 // without them: "failed to get merge entires".
-func whyMergeLacksLog(g *group) string {
+func whyMergeLacksLog(g *regionReplicas) string {
 	for _, p := range g.peers {
 		if m := p.MergeState; p.State == raftstate.Merging && m != nil && m.MinIndex > 0 &&
 			p.Truncated.Index >= m.MinIndex {

@@ -12,37 +12,37 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// notes collects what the steps have to tell the operator, and to ask the stores. Each step adds
-// to it, and assemble writes it into the plan.
-type notes struct {
+// diagnostics collects what the steps have to tell the operator, and to ask the stores. Each step
+// adds to it, and assemble writes it into the plan.
+type diagnostics struct {
 	problems []problem.Problem
 	// losses are the findings from which the loss statement is made.
 	losses []lossranges.Finding
 	// questions are those without an answer, by their ids. The plan is not final while it has one
 	// that is not optional.
-	questions map[string]*report.Question
+	questions map[string]*report.Request
 	optional  map[string]bool
 }
 
-func newNotes() *notes {
-	return &notes{questions: map[string]*report.Question{}, optional: map[string]bool{}}
+func newNotes() *diagnostics {
+	return &diagnostics{questions: map[string]*report.Request{}, optional: map[string]bool{}}
 }
 
-func (n *notes) clone() *notes {
-	return &notes{problems: slices.Clone(n.problems), losses: slices.Clone(n.losses),
+func (n *diagnostics) clone() *diagnostics {
+	return &diagnostics{problems: slices.Clone(n.problems), losses: slices.Clone(n.losses),
 		questions: maps.Clone(n.questions), optional: maps.Clone(n.optional)}
 }
 
-func (n *notes) addProblem(p problem.Problem) { n.problems = append(n.problems, p) }
+func (n *diagnostics) addProblem(p problem.Problem) { n.problems = append(n.problems, p) }
 
 // lose adds a finding that some keys lack, or may lack, writes of any age.
-func (n *notes) lose(in keyrange.Span, fate plan.Fate, cause replicastate.LossCause) {
+func (n *diagnostics) lose(in keyrange.Span, fate plan.Fate, cause replicastate.LossCause) {
 	n.losses = append(n.losses, lossranges.Finding{Span: in,
 		MissingWrites: plan.MissingWrites{Fate: fate, Cause: cause}})
 }
 
 // loseRows adds the rows that a store has counted, and that the result lacks.
-func (n *notes) loseRows(rows []report.Held, cause replicastate.LossCause) {
+func (n *diagnostics) loseRows(rows []report.Held, cause replicastate.LossCause) {
 	for _, h := range rows {
 		if h.Rows > 0 {
 			n.losses = append(n.losses, lossranges.Finding{Span: h.Span,
@@ -58,7 +58,7 @@ const (
 )
 
 // pose adds a question to the plan. needed: the plan is not final without the answer.
-func (n *notes) pose(q *report.Question, needed bool) {
+func (n *diagnostics) pose(q *report.Request, needed bool) {
 	if old := n.questions[q.ID]; old != nil {
 		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
 		needed = needed || !n.optional[q.ID]
@@ -67,7 +67,7 @@ func (n *notes) pose(q *report.Question, needed bool) {
 }
 
 // needIngests keeps the plan from being final until all stores have named their ingests after T.
-func (n *notes) needIngests() {
+func (n *diagnostics) needIngests() {
 	for id, q := range n.questions {
 		if report.AskIngests.Is(*q) {
 			n.optional[id] = false

@@ -18,7 +18,7 @@ import (
 // describeOutage returns nil if no region can be missing writes. It also does so for the reports of
 // old releases, which show no lag, unless commits may be lost. missing has the oldest write that
 // each piece is known to be missing.
-func (rv *review) describeOutage(e *recoverypoint.Evidence, times *recoverypoint.Time,
+func (rv *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoint.Time,
 	missing lags) *report.Outage {
 	if rv.Alone() {
 		return rv.opt.Outage
@@ -59,7 +59,7 @@ func (rv *review) describeOutage(e *recoverypoint.Evidence, times *recoverypoint
 }
 
 // findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
-func (rv *review) findIndexOnlyTears() map[mvcc.TS]bool {
+func (rv *lossAnalysis) findIndexOnlyTears() map[mvcc.TS]bool {
 	onlyIndexes := map[mvcc.TS]bool{}
 	for _, t := range rv.txns.tears {
 		if soFar, isKnown := onlyIndexes[t.startTS]; soFar || !isKnown {
@@ -80,7 +80,7 @@ func raiseWorkedUntil(o *report.Outage, ts mvcc.TS) {
 }
 
 // findWorkedUntil returns report.Outage.WorkedUntil. newest is the newest surviving commit.
-func (rv *review) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
+func (rv *lossAnalysis) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		if s.Earlier != nil && s.Earlier.Outage != nil { // that repair has removed the lost peers
 			ts = max(ts, s.Earlier.Outage.WorkedUntil)
@@ -102,7 +102,7 @@ func (rv *review) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
 // The operator need not declare a store lost if PD has made it a tombstone, or if an earlier repair
 // has given it up. But PD also keeps the tombstones of stores that it has emptied. So such a store
 // counts only for the regions that list it, and for keys without any replica.
-func (rv *review) hasLostMajority() bool {
+func (rv *lossAnalysis) hasLostMajority() bool {
 	gone := map[uint64]bool{}
 	for _, pd := range rv.reports.PD {
 		for _, s := range pd.Stores {
@@ -117,7 +117,7 @@ func (rv *review) hasLostMajority() bool {
 		}
 	}
 	isGone := func(q raftstate.Peer) bool { return gone[q.StoreID] }
-	mayHaveLostPeer := func(x *piece) bool {
+	mayHaveLostPeer := func(x *assignedRange) bool {
 		return len(rv.opt.FailedStores) > 0 || len(gone) > 0 &&
 			(!x.hasReplica() || slices.ContainsFunc(x.replica.Region.Peers, isGone))
 	}
@@ -175,7 +175,7 @@ func backdateEnds(e *recoverypoint.Evidence, times *recoverypoint.Time, o *repor
 }
 
 // noteRecoveryPoint completes the outage of a verdict, unless a first plan has done so.
-func (rv *review) noteRecoveryPoint(verdict *report.Consistency) {
+func (rv *lossAnalysis) noteRecoveryPoint(verdict *report.Consistency) {
 	if verdict.Outage != nil && rv.opt.Outage == nil {
 		verdict.Outage.ConsistentTS = rv.opt.At(verdict).ToTS
 		verdict.Outage.Uncounted = service{rv}.awaitsCount(verdict)
@@ -183,7 +183,7 @@ func (rv *review) noteRecoveryPoint(verdict *report.Consistency) {
 }
 
 // listPartial groups tears by their transactions, the oldest first.
-func (rv *review) listPartial(tears []*tear) (txns []report.PartialTxn) {
+func (rv *lossAnalysis) listPartial(tears []*tear) (txns []report.PartialTxn) {
 	compare := func(a, b *tear) int {
 		return cmp.Or(cmp.Compare(a.commitTS, b.commitTS), cmp.Compare(a.startTS, b.startTS),
 			bytes.Compare(a.key, b.key))

@@ -119,9 +119,9 @@ func TestServiceIsDecidedByCountedCommits(t *testing.T) {
 
 func TestWorkedUntil(t *testing.T) {
 	end, later := beforeOutage(0), beforeOutage(-41*time.Second)
-	withPD := func(in *report.Input, feed pdstate.Feed, tombstones ...uint64) {
+	withPD := func(in *report.Input, feed pdstate.ReplicationTask, tombstones ...uint64) {
 		pd := &report.PDReport{ClusterID: 1, TSO: beforeOutage(-time.Hour), MinResolvedTS: end - 1,
-			Left: &pdstate.ClusterState{Feeds: []pdstate.Feed{feed}}}
+			Left: &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{feed}}}
 		for _, id := range tombstones {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: id, State: pdstate.StoreTombstone})
 		}
@@ -136,17 +136,17 @@ func TestWorkedUntil(t *testing.T) {
 	}{
 		"the newest commit": {func(*report.Input, *plan.Options) {}, end},
 		"a checkpoint": {func(in *report.Input, _ *plan.Options) {
-			withPD(in, pdstate.Feed{Start: 1, Checkpoint: later})
+			withPD(in, pdstate.ReplicationTask{Start: 1, Checkpoint: later})
 		}, later},
 		"a feed that has never advanced": {func(in *report.Input, _ *plan.Options) {
-			withPD(in, pdstate.Feed{Start: later, Checkpoint: later})
+			withPD(in, pdstate.ReplicationTask{Start: later, Checkpoint: later})
 		}, end},
 		"tombstones": {func(in *report.Input, o *plan.Options) {
-			withPD(in, pdstate.Feed{}, 2, 3)
+			withPD(in, pdstate.ReplicationTask{}, 2, 3)
 			o.FailedStores = nil
 		}, end},
 		"the tombstone of an emptied store": {func(in *report.Input, o *plan.Options) {
-			withPD(in, pdstate.Feed{}, 9)
+			withPD(in, pdstate.ReplicationTask{}, 9)
 			removeLostPeers(in, o)
 		}, 0},
 		"a second repair": {func(in *report.Input, o *plan.Options) {

@@ -125,7 +125,7 @@ func eachNewestVersion(rows report.Rows, until mvcc.TS, fn func(key []byte, isPu
 }
 
 // reportOutdatedRows adds one problem for the outdated rows of all regions.
-func (rv *review) reportOutdatedRows() {
+func (rv *lossAnalysis) reportOutdatedRows() {
 	rows := rv.effects.outdatedRows
 	if len(rows) == 0 {
 		return

@@ -15,8 +15,8 @@ import (
 
 // PDSchema returns these definitions for stores that have no plan; nil without a TiDB. If it
 // returns questions, the caller must get the answers from the stores, and call it again.
-func PDSchema(in report.Input) (*placement.Schema, []report.Question) {
-	return readKept(in, func(rv *review) *placement.Schema {
+func PDSchema(in report.Input) (*placement.Schema, []report.Request) {
+	return readKept(in, func(rv *lossAnalysis) *placement.Schema {
 		s := rv.askPDSchema()
 		// A store that was not given may have a newer schema, and may start with these.
 		if s != nil && rv.doubtsCountersIn(keyrange.SchemaSpan) {
@@ -28,7 +28,7 @@ func PDSchema(in report.Input) (*placement.Schema, []report.Question) {
 
 // askPDSchema returns the definitions as the repair leaves them; nil without a TiDB. They are
 // Partial until all stores have answered.
-func (rv *review) askPDSchema() *placement.Schema {
+func (rv *lossAnalysis) askPDSchema() *placement.Schema {
 	if !rv.hasSystemTables() || rv.Alone() {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (rv *review) askPDSchema() *placement.Schema {
 }
 
 // comparePD adds a problem if the given directories of PD do not fit the definitions.
-func (rv *review) comparePD(s *placement.Schema) {
+func (rv *lossAnalysis) comparePD(s *placement.Schema) {
 	pd := plan.JoinPDSummaries(rv.reports.PD)
 	if s == nil || pd == nil {
 		return

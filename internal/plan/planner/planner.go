@@ -113,7 +113,7 @@ func makeAudited(reports report.Input, opt plan.Options,
 }
 
 // addAuditedLoss adds a loss to the plan that audit.Check found and the planner did not name.
-func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *notes) {
+func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *diagnostics) {
 	certain := &problem.CertainLoss{Region: v.Region, Store: v.Store, First: v.Lost.First,
 		Last: v.Lost.Last,
 		Why:  v.Lost.Why}

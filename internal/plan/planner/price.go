@@ -15,7 +15,7 @@ import (
 // Only the stores can count, so the planner needs two runs. In the first, rv.ask adds the question
 // to the plan, and returns false. In the second, the answers are there, and rv.ask returns true.
 
-func (rv *review) priceQuestion(at mvcc.TS) *report.Question {
+func (rv *lossAnalysis) priceQuestion(at mvcc.TS) *report.Request {
 	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
 		"how many transactions committed after "+at.String(), report.TimeQuery{At: at})
 }
@@ -23,7 +23,7 @@ func (rv *review) priceQuestion(at mvcc.TS) *report.Question {
 // askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
 // a round of questions. It asks only if all open questions are about transactions, whose answers
 // rarely move the time.
-func (rv *review) askAhead(at mvcc.TS) {
+func (rv *lossAnalysis) askAhead(at mvcc.TS) {
 	for _, q := range rv.notes.questions {
 		if !report.AskKey.Is(*q) && !report.AskCommits.Is(*q) {
 			return
@@ -45,7 +45,7 @@ func (rv *review) askAhead(at mvcc.TS) {
 // If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
 // nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
 // rewind, so the plan waits for it.
-func (rv *review) setPrice(c *report.Consistency) {
+func (rv *lossAnalysis) setPrice(c *report.Consistency) {
 	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
 	if oldReportFormat := !rv.HasActivity(); oldReportFormat {
 		return
@@ -62,7 +62,7 @@ func (rv *review) setPrice(c *report.Consistency) {
 }
 
 // commitsAfter estimates the commits after a time, from the answers to its priceQuestion.
-func (rv *review) commitsAfter(at mvcc.TS) *report.Price {
+func (rv *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
 	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
 	// keeps only one of 2^Level transactions.
 	var all txn.Sample

@@ -26,10 +26,10 @@ import (
 
 // giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
 // has taken no writes there. If it has, the operator chooses.
-func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
+func (km *keyMap) giveKeysBack(claims []candidateRange, n *diagnostics) {
 	// A replica that gets keys back may have begun empty itself, so this can take several rounds.
 	// Each region is challenged in at most one of them.
-	setAside := map[*group]bool{}
+	setAside := map[*regionReplicas]bool{}
 	for {
 		challenged := km.challengedClaims(claims, setAside)
 		if len(challenged) == 0 {
@@ -39,7 +39,7 @@ func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
 			setAside[top.group] = true
 		}
 		// See who would win without the regions that were challenged so far.
-		runnersUp := divide(claims, func(c *claim) bool { return !setAside[c.group] })
+		runnersUp := divide(claims, func(c *candidateRange) bool { return !setAside[c.group] })
 		contests := km.reassignPieces(challenged, runnersUp, n)
 		km.reportContests(contests, n)
 	}
@@ -47,16 +47,18 @@ func (km *keyMap) giveKeysBack(claims []claim, n *notes) {
 
 // challengedClaims returns the winning claims from which an older claim may take keys back. It
 // ignores the regions in setAside.
-func (km *keyMap) challengedClaims(claims []claim, setAside map[*group]bool) map[*claim]bool {
-	challenged := map[*claim]bool{}
+func (km *keyMap) challengedClaims(claims []candidateRange,
+	setAside map[*regionReplicas]bool) map[*candidateRange]bool {
+	challenged := map[*candidateRange]bool{}
 	for i := range claims {
 		old := &claims[i]
 		if old.wonEntireRange || setAside[old.group] {
 			continue
 		}
 		for _, won := range km.piecesOf(old.region.StartKey, old.region.EndKey) {
-			if won.hasReplica() && !setAside[won.group] && km.mayTakeKeysBack(old, won.claim) {
-				challenged[won.claim] = true
+			if won.hasReplica() && !setAside[won.group] &&
+				km.mayTakeKeysBack(old, won.candidateRange) {
+				challenged[won.candidateRange] = true
 			}
 		}
 	}
@@ -67,7 +69,7 @@ func (km *keyMap) challengedClaims(claims []claim, setAside map[*group]bool) map
 // may if top began empty. It also may if --winner names the replica of old, and its region has won
 // no keys at all. That second rule does not hold between the regions of a merge, or for the child
 // of an unapplied split.
-func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
+func (km *keyMap) mayTakeKeysBack(old, top *candidateRange) bool {
 	if km.beganEmpty(top, old) {
 		return true
 	}
@@ -75,12 +77,12 @@ func (km *keyMap) mayTakeKeysBack(old, top *claim) bool {
 	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
 		return false
 	}
-	wonByOld := func(x piece) bool { return x.hasReplica() && x.group == old.group }
+	wonByOld := func(x assignedRange) bool { return x.hasReplica() && x.group == old.group }
 	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
 }
 
 // beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
-func (km *keyMap) beganEmpty(top, old *claim) bool {
+func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 	// top has inherited the rows if it is the child of an unapplied split, is the same region as
 	// old, or is tied to old by an unfinished merge (inOneMergeTeam).
 	if top.isSplitChild || top.group == old.group ||
@@ -106,22 +108,22 @@ func (km *keyMap) beganEmpty(top, old *claim) bool {
 
 // reassignPieces chooses between each challenged claim and the runners-up for its keys. It updates
 // km.pieces, and returns the choices.
-func (km *keyMap) reassignPieces(challenged map[*claim]bool, runnersUp []piece,
-	n *notes) (contests []*contest) {
-	var pieces []piece
+func (km *keyMap) reassignPieces(challenged map[*candidateRange]bool, runnersUp []assignedRange,
+	n *diagnostics) (contests []*contest) {
+	var pieces []assignedRange
 	for _, won := range km.pieces {
-		if !challenged[won.claim] {
+		if !challenged[won.candidateRange] {
 			pieces = appendPiece(pieces, won)
 			continue
 		}
 		for _, runnerUp := range piecesIn(runnersUp, won.start, won.end) {
 			overlap, _ := won.span().Cut(runnerUp.start, runnerUp.end)
-			winner, c := km.decideContest(won.claim, runnerUp.claim, overlap, n)
+			winner, c := km.decideContest(won.candidateRange, runnerUp.candidateRange, overlap, n)
 			if c != nil {
 				contests = c.addTo(contests)
 			}
 			pieces = appendPiece(pieces,
-				piece{start: overlap.Start, end: overlap.End, claim: winner})
+				assignedRange{start: overlap.Start, end: overlap.End, candidateRange: winner})
 		}
 	}
 	km.pieces = pieces
@@ -138,8 +140,8 @@ type contest struct {
 
 // decideContest chooses whether top or old serves keys, and records the rows of the loser as lost.
 // old is nil if no other replica has the keys. c is nil if there is no choice to report.
-func (km *keyMap) decideContest(top, old *claim, keys keyrange.Span,
-	n *notes) (winner *claim, c *contest) {
+func (km *keyMap) decideContest(top, old *candidateRange, keys keyrange.Span,
+	n *diagnostics) (winner *candidateRange, c *contest) {
 	if old == nil || !km.mayTakeKeysBack(old, top) {
 		return top, nil
 	}
@@ -164,7 +166,8 @@ func (km *keyMap) decideContest(top, old *claim, keys keyrange.Span,
 
 // prepareContest asks the stores of both claims to count their rows at keys. It returns nil until
 // they have answered.
-func (km *keyMap) prepareContest(top, old *claim, keys keyrange.Span, n *notes) *contest {
+func (km *keyMap) prepareContest(top, old *candidateRange, keys keyrange.Span,
+	n *diagnostics) *contest {
 	stores := []uint64{top.replica.StoreID, old.replica.StoreID}
 	slices.Sort(stores)
 	held, ok := km.askHeldRows(n, keys, slices.Compact(stores), answerNeeded,
@@ -183,7 +186,7 @@ func (km *keyMap) prepareContest(top, old *claim, keys keyrange.Span, n *notes) 
 }
 
 // oldClaimWins lets --winner decide. Without that flag, old wins if top has taken no writes.
-func (km *keyMap) oldClaimWins(top, old *claim, topTookWrites bool) bool {
+func (km *keyMap) oldClaimWins(top, old *candidateRange, topTookWrites bool) bool {
 	switch {
 	case km.replicas.winners[old.group.id] != 0:
 		return true
@@ -194,14 +197,15 @@ func (km *keyMap) oldClaimWins(top, old *claim, topTookWrites bool) bool {
 }
 
 // noteContestLost adds the rows that the loser has at keys to the loss statement.
-func (km *keyMap) noteContestLost(loser *claim, keys keyrange.Span, rows []report.Held, n *notes) {
+func (km *keyMap) noteContestLost(loser *candidateRange, keys keyrange.Span, rows []report.Held,
+	n *diagnostics) {
 	km.shareOf(loser.group).losesRows = true
 	n.lose(keys, plan.FatePossible, replicastate.LossRecreated)
 	n.loseRows(rows, replicastate.LossRecreated)
 }
 
 // reportContests adds a problem for each contest, with the rows of both sides.
-func (km *keyMap) reportContests(contests []*contest, n *notes) {
+func (km *keyMap) reportContests(contests []*contest, n *diagnostics) {
 	for _, c := range contests {
 		c.Own = clusterinfo.RowsOf(km.reports, c.recreatedRows)
 		c.OldRows = clusterinfo.RowsOf(km.reports, c.olderRows)

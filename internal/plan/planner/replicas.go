@@ -19,7 +19,7 @@ import (
 type replicaSet struct {
 	*input
 	// groups has each region that is not packed, sorted by id.
-	groups []group
+	groups []regionReplicas
 	// bare has the peers that have records and no range, by region.
 	bare map[uint64][]*report.PeerReport
 	// splittingOrMerging are the replicas that have yet to apply a split or a merge.
@@ -38,8 +38,8 @@ type replicaSet struct {
 // refusals has the replicas that a plan must not keep, each with the reason.
 type refusals map[report.RegionStore]string
 
-// group holds the surviving replicas of one region id.
-type group struct {
+// regionReplicas holds the surviving replicas of one region id.
+type regionReplicas struct {
 	// groupByRegion sets these. position is the place of the group in replicaSet.groups, and in the
 	// lists that later steps keep for each group. peers are live, have a range, and are sorted by
 	// store.
@@ -57,7 +57,7 @@ type group struct {
 }
 
 // chooseReplicas finds the best replica of each region, and follows its raft log to the end.
-func chooseReplicas(in *input, refused refusals, n *notes) *replicaSet {
+func chooseReplicas(in *input, refused refusals, n *diagnostics) *replicaSet {
 	rs := &replicaSet{input: in, bare: map[uint64][]*report.PeerReport{}, refused: refusals{},
 		winners: map[uint64]uint64{}}
 	maps.Copy(rs.refused, refused)
@@ -76,10 +76,10 @@ func (rs *replicaSet) groupByRegion() {
 	for range rs.reports.Regions() {
 		n++
 	}
-	rs.groups = make([]group, 0, n)
+	rs.groups = make([]regionReplicas, 0, n)
 	for r := range rs.reports.Regions() {
 		rs.groups = append(rs.groups,
-			group{id: r.ID, position: int32(len(rs.groups)), peers: r.Live})
+			regionReplicas{id: r.ID, position: int32(len(rs.groups)), peers: r.Live})
 		if len(r.Bare) > 0 {
 			rs.bare[r.ID] = r.Bare
 		}
@@ -101,7 +101,7 @@ func (rs *replicaSet) indexOf(id uint64) int {
 }
 
 // group returns the survivors of a region; nil if there are none.
-func (rs *replicaSet) group(id uint64) *group {
+func (rs *replicaSet) group(id uint64) *regionReplicas {
 	if i := rs.indexOf(id); i >= 0 {
 		return &rs.groups[i]
 	}
@@ -109,7 +109,7 @@ func (rs *replicaSet) group(id uint64) *group {
 }
 
 // peerOn returns the live peer of a region on a store; nil if there is none.
-func (g *group) peerOn(store uint64) *report.PeerReport {
+func (g *regionReplicas) peerOn(store uint64) *report.PeerReport {
 	if g == nil {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (rs *replicaSet) whyUnusable(p *report.PeerReport) string {
 }
 
 // eachGroup calls f for all groups, several at the same time. f must change nothing but its group.
-func (rs *replicaSet) eachGroup(f func(*group)) {
+func (rs *replicaSet) eachGroup(f func(*regionReplicas)) {
 	const threads, part = 8, 1024
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -165,7 +165,7 @@ func (rs *replicaSet) eachGroup(f func(*group)) {
 
 // chooseBest sets the last entry that the region must not lose, and the best usable replica with
 // the outcome of its log. If --winner names a store, only that replica can be the best.
-func (rs *replicaSet) chooseBest(g *group) {
+func (rs *replicaSet) chooseBest(g *regionReplicas) {
 	// Find the highest entry that must count as committed on any replica (ackedEnd). Current leaves
 	// out the replicas of abandoned stores, unless there are no others.
 	for _, p := range rs.Current(g.peers) {
@@ -191,7 +191,8 @@ func (rs *replicaSet) chooseBest(g *group) {
 
 // isBetter tells whether replica a is better than replica b, by report.Rank. ea and eb are the
 // outcomes of their logs.
-func (rs *replicaSet) isBetter(g *group, a *report.PeerReport, ea outcome, b *report.PeerReport,
+func (rs *replicaSet) isBetter(g *regionReplicas, a *report.PeerReport, ea outcome,
+	b *report.PeerReport,
 	eb outcome) bool {
 	rank := func(p *report.PeerReport, o outcome, forked bool) report.Rank {
 		lacksRecords := rs.whyGaps(p, o) != ""
@@ -211,7 +212,7 @@ func (rs *replicaSet) isBetter(g *group, a *report.PeerReport, ea outcome, b *re
 
 // isContradicted tells whether the log of p contradicts applied or committed entries of another
 // survivor. Its entries may come from an earlier leader, and may never have been committed.
-func isContradicted(g *group, p *report.PeerReport) bool {
+func isContradicted(g *regionReplicas, p *report.PeerReport) bool {
 	end, _ := p.LogEnd()
 	for _, other := range g.peers {
 		// Rivals are replicas whose descriptors contradict each other, in peers or in range. Their
@@ -284,7 +285,7 @@ func newTeams(n int) teams {
 }
 
 // inOneMergeTeam tells whether two regions are the same, or are tied by unfinished merges.
-func (rs *replicaSet) inOneMergeTeam(a, b *group) bool {
+func (rs *replicaSet) inOneMergeTeam(a, b *regionReplicas) bool {
 	return rs.mergeTeams.of(int(a.position)) == rs.mergeTeams.of(int(b.position))
 }
 
@@ -299,7 +300,7 @@ func (t teams) of(i int) int {
 func (t teams) join(a, b int) { t[t.of(a)] = int32(t.of(b)) }
 
 // applyOverrides refuses the replicas that the options name, and checks --tombstone and --winner.
-func (rs *replicaSet) applyOverrides(n *notes) {
+func (rs *replicaSet) applyOverrides(n *diagnostics) {
 	for _, t := range rs.opt.Unreadable {
 		rs.refused[t] = "values of its rows cannot be read"
 	}
@@ -342,4 +343,4 @@ func (rs *replicaSet) applyOverrides(n *notes) {
 	}
 }
 
-func (g *group) String() string { return fmt.Sprintf("region %d", g.id) }
+func (g *regionReplicas) String() string { return fmt.Sprintf("region %d", g.id) }

@@ -43,7 +43,7 @@ func (in *input) hasLogHoles(p *report.PeerReport) bool {
 // log. If the logs do not have them all, a replica with gaps may be the better one: see in.current.
 //
 // refused are the replicas that the plan must not keep. The questions to donors are added to n.
-func completeLogs(in *input, refused refusals, n *notes) *input {
+func completeLogs(in *input, refused refusals, n *diagnostics) *input {
 	if !in.completesLogs() {
 		return in
 	}
@@ -74,7 +74,7 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 // entries. longer is nil if no entries are needed or available, or if the donors have yet to send
 // them.
 func (in *input) completeLog(peers []*report.PeerReport, refused refusals,
-	n *notes) (at int, longer *report.PeerReport, borrowed *borrowedLog) {
+	n *diagnostics) (at int, longer *report.PeerReport, borrowed *borrowedLog) {
 	var receiver *report.PeerReport // the intact replica that gets the entries
 	var ownEnd uint64               // the last entry that receiver can apply without help
 	// the highest such entry of all intact replicas, merging ones too
@@ -115,7 +115,7 @@ func (in *input) completeLog(peers []*report.PeerReport, refused refusals,
 	borrowed.reportedEnd, _ = receiver.LogEnd()
 	extended.Log = upTo(receiver.Log, ownEnd)
 	extended.LastTerm, _ = receiver.TermAt(ownEnd)
-	unanswered := map[string]*report.Question{}
+	unanswered := map[string]*report.Request{}
 	for last := ownEnd; last < committedEnd; {
 		donor := findDonor(extended, peers, last, committedEnd)
 		if donor == nil {
@@ -303,7 +303,7 @@ func between(log []report.LogGroup, from, to uint64) []report.LogGroup {
 	return out
 }
 
-func logQuestion(region, store, first, last uint64) *report.Question {
+func logQuestion(region, store, first, last uint64) *report.Request {
 	return report.AskLog.Pose(fmt.Sprintf("log-%d-%d-%d", region, store, first), []uint64{store},
 		"log entries that an intact copy of the region is missing",
 		report.LogQuery{RegionID: region, First: first, Last: last})

@@ -23,7 +23,7 @@ import (
 
 // checkReusedIDs adds a problem if there are rows at T under ids that are unused at T. It returns
 // their keys. It finds nothing until the stores have answered its questions.
-func (rv *review) checkReusedIDs() (found []keyrange.Span) {
+func (rv *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
 	// The plan waits for the answers only if a TiDB has bootstrapped the cluster.
 	mustWait := rv.hasSystemTables()
 	schema := rv.askSchema(rv.opt.ToTS, mustWait)
@@ -50,7 +50,7 @@ func (rv *review) checkReusedIDs() (found []keyrange.Span) {
 
 // spansOfUnusedIDs returns the keys of the ids that are unused at T. The first span has the table
 // ids, and a nil owner. Each later span has index ids of the table owners[i].
-func (rv *review) spansOfUnusedIDs(schema *report.Schema) (spans []keyrange.Span,
+func (rv *lossAnalysis) spansOfUnusedIDs(schema *report.Schema) (spans []keyrange.Span,
 	owners []*report.SchemaTable) {
 	spans = []keyrange.Span{keyrange.SpanOfUserKeys(tidb.TablesAbove(schema.NextGlobalID))}
 	owners = []*report.SchemaTable{nil}
@@ -77,7 +77,7 @@ func (rv *review) spansOfUnusedIDs(schema *report.Schema) (spans []keyrange.Span
 }
 
 // nameReusedID names the index of owner in which rows lie. Without an owner, it names their tables.
-func (rv *review) nameReusedID(rows replicastate.Edges, owner *report.SchemaTable) string {
+func (rv *lossAnalysis) nameReusedID(rows replicastate.Edges, owner *report.SchemaTable) string {
 	if owner != nil {
 		return fmt.Sprintf("index %d of %s", mvcc.DescribeUserKey(rows.First.Key).IndexID,
 			owner.FullName())

@@ -10,20 +10,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// review works out what the operator must know about the cluster after the repair: whether
+// lossAnalysis works out what the operator must know about the cluster after the repair: whether
 // transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are in
 // order.
 //
 // It runs when the planner has decided all changes, and cannot alter them. It only adds problems,
 // losses and questions to the notes.
-type review struct {
+type lossAnalysis struct {
 	*input
 	replicas *replicaSet   // the surviving replicas of each region
 	keys     *keyMap       // which replica serves each key after the repair
 	ends     *logEnds      // how far the kept replicas reach in time; nil for mend
 	txns     *transactions // the outcome of the transactions that were open
 	effects  *effects      // what the planned changes mean for the data
-	notes    *notes        // the output, which becomes a part of the plan
+	notes    *diagnostics  // the output, which becomes a part of the plan
 
 	// schemas keeps the schemas that askSchema has put together, by their time.
 	schemas map[mvcc.TS]*report.Schema
@@ -32,16 +32,17 @@ type review struct {
 }
 
 func newReview(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
-	n *notes) *review {
-	return &review{input: replicas.input, replicas: replicas, keys: keys, ends: ends, txns: txns,
+	n *diagnostics) *lossAnalysis {
+	return &lossAnalysis{input: replicas.input, replicas: replicas, keys: keys, ends: ends,
+		txns:    txns,
 		effects: e, notes: n, schemas: map[mvcc.TS]*report.Schema{}}
 }
 
 // readKept lets read ask about the replicas that a repair would keep, without making a plan. It
 // returns the result of read, and the questions that the stores have yet to answer. The result is
 // zero if the reports do not belong together.
-func readKept[R any](in report.Input, read func(*review) R) (result R,
-	questions []report.Question) {
+func readKept[R any](in report.Input, read func(*lossAnalysis) R) (result R,
+	questions []report.Request) {
 	in = in.Sorted().UnpackAll()
 	facts, _ := clusterinfo.New(in, plan.Options{})
 	if facts == nil {
@@ -64,7 +65,7 @@ func readKept[R any](in report.Input, read func(*review) R) (result R,
 
 // ask tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
-func (rv *review) ask(q *report.Question, needed bool) bool {
+func (rv *lossAnalysis) ask(q *report.Request, needed bool) bool {
 	if rv.isAnswered(q) {
 		return true
 	}
@@ -74,7 +75,7 @@ func (rv *review) ask(q *report.Question, needed bool) bool {
 
 // newestCommit returns the newest commit_ts in the data of the stores, in the locks that the plan
 // commits, and in unapplied entries.
-func (rv *review) newestCommit() (ts mvcc.TS) {
+func (rv *lossAnalysis) newestCommit() (ts mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		ts = max(ts, s.NewestCommit)
 	}

@@ -25,7 +25,7 @@ import (
 // regionRewrite has the decisions for one region.
 type regionRewrite struct {
 	// keptKeys is the range of the region, without the keys that newer regions have taken.
-	keptKeys   *piece
+	keptKeys   *assignedRange
 	emptiesLog bool
 	desc       raftstate.Region // the new descriptor
 	members    membership
@@ -34,7 +34,7 @@ type regionRewrite struct {
 
 // rewrite plans the repair of the region whose surviving replicas are g. g.best is the best
 // replica, and g.outcome is its state after the last log entry that it can apply.
-func (cp *changePlanner) rewrite(g *group) {
+func (cp *changePlanner) rewrite(g *regionReplicas) {
 	rw, rp := cp.decideRewrite(g)
 	// Report if the best replica is out of date: clients may have written its keys elsewhere.
 	cp.noteStale(&rp, g, rw.keptKeys)
@@ -45,7 +45,7 @@ func (cp *changePlanner) rewrite(g *group) {
 
 // decideRewrite chooses the data, the descriptor and the members of the region. rp describes the
 // result to the operator.
-func (cp *changePlanner) decideRewrite(g *group) (rw regionRewrite, rp plan.RegionPlan) {
+func (cp *changePlanner) decideRewrite(g *regionReplicas) (rw regionRewrite, rp plan.RegionPlan) {
 	rw.keptKeys = cp.keys.shareOf(g).keptPiece
 	loss := cp.noteLostEntries(g)
 	rowSources := cp.findRowSources(g.best, g.outcome, rw.keptKeys.span())
@@ -64,7 +64,7 @@ func (cp *changePlanner) decideRewrite(g *group) (rw regionRewrite, rp plan.Regi
 }
 
 // noteSnapshotInRewind adds a problem if a rewind keeps a replica that has yet to apply a snapshot.
-func (cp *changePlanner) noteSnapshotInRewind(g *group) {
+func (cp *changePlanner) noteSnapshotInRewind(g *regionReplicas) {
 	if g.best.HasSnapshot() && cp.rewinds() {
 		cp.notes.addProblem(&problem.RegionState{Store: g.best.StoreID, Region: g.id,
 			State: g.best.State.String()})
@@ -72,7 +72,7 @@ func (cp *changePlanner) noteSnapshotInRewind(g *group) {
 }
 
 // addRewriteActions tells each store what to do with its replica of the region.
-func (cp *changePlanner) addRewriteActions(g *group, rw regionRewrite, reason string) {
+func (cp *changePlanner) addRewriteActions(g *regionReplicas, rw regionRewrite, reason string) {
 	for _, p := range rw.members.kept {
 		action := cp.planKeptReplica(g, p, rw.desc, rw.members.applyTo, rw.emptiesLog)
 		action.Reason = reason
@@ -90,7 +90,8 @@ func (cp *changePlanner) addRewriteActions(g *group, rw regionRewrite, reason st
 
 // needsEmptyLog tells whether TiKV cannot go on with the log of the best replica. rowSources is nil
 // if that replica takes no rows from others.
-func (cp *changePlanner) needsEmptyLog(g *group, keptKeys *piece, rowSources *rowJoin) bool {
+func (cp *changePlanner) needsEmptyLog(g *regionReplicas, keptKeys *assignedRange,
+	rowSources *rowJoin) bool {
 	best := g.best
 	if best.HasSnapshot() {
 		return false // TiKV has yet to apply the snapshot, and the raft indexes stay as they are
@@ -115,12 +116,12 @@ func (cp *changePlanner) needsEmptyLog(g *group, keptKeys *piece, rowSources *ro
 
 // regionAfterLog returns the descriptor and the state of the best replica, once it has applied its
 // log as far as it can.
-func (g *group) regionAfterLog() (*raftstate.Region, raftstate.PeerState) {
+func (g *regionReplicas) regionAfterLog() (*raftstate.Region, raftstate.PeerState) {
 	return g.outcome.region(g.best, g.outcome.index)
 }
 
 // bestLogIsBroken tells whether the log of the best replica lacks entries, or cannot be applied.
-func (g *group) bestLogIsBroken() bool {
+func (g *regionReplicas) bestLogIsBroken() bool {
 	hasInapplicableEntry := g.outcome.whyStopped != ""
 	whyTiKVWouldFail := g.best.Stops()
 	endsBeforeData := g.best.Applied > g.best.Last
@@ -131,7 +132,7 @@ func (g *group) bestLogIsBroken() bool {
 
 // planDescriptor returns the new descriptor of a region, still with the old peers. If the region is
 // in a flashback, it ends the flashback, and reports that as a problem.
-func (cp *changePlanner) planDescriptor(g *group, keptKeys *piece,
+func (cp *changePlanner) planDescriptor(g *regionReplicas, keptKeys *assignedRange,
 	emptiesLog bool) raftstate.Region {
 	afterLog, _ := g.regionAfterLog()
 	desc := *afterLog
@@ -149,7 +150,7 @@ func (cp *changePlanner) planDescriptor(g *group, keptKeys *piece,
 }
 
 // rewriteDecision returns the name under which the plan lists a rewritten region.
-func (cp *changePlanner) rewriteDecision(g *group) plan.Decision {
+func (cp *changePlanner) rewriteDecision(g *regionReplicas) plan.Decision {
 	switch {
 	case g.best.HasSnapshot():
 		return plan.DecisionWait
@@ -160,7 +161,8 @@ func (cp *changePlanner) rewriteDecision(g *group) plan.Decision {
 }
 
 // planKeptReplica returns the action that gives the replica p its new raft records.
-func (cp *changePlanner) planKeptReplica(g *group, p *report.PeerReport, desc raftstate.Region,
+func (cp *changePlanner) planKeptReplica(g *regionReplicas, p *report.PeerReport,
+	desc raftstate.Region,
 	applyTo uint64, emptiesLog bool) plan.Action {
 	action := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
 		Strategy: plan.KeepWrites}
@@ -178,7 +180,7 @@ func (cp *changePlanner) planKeptReplica(g *group, p *report.PeerReport, desc ra
 
 // newState returns the values of a kept peer's records after the repair. desc is the new
 // descriptor, and applyTo the index up to which the repair applies the log.
-func (cp *changePlanner) newState(g *group, p *report.PeerReport, desc raftstate.Region,
+func (cp *changePlanner) newState(g *regionReplicas, p *report.PeerReport, desc raftstate.Region,
 	applyTo uint64, strategy plan.UnappliedStrategy) plan.NewState {
 	s := plan.NewState{State: raftstate.Normal, Region: desc, Applied: p.Applied,
 		AppliedTerm: p.AppliedTerm,
@@ -213,7 +215,7 @@ func (cp *changePlanner) newState(g *group, p *report.PeerReport, desc raftstate
 }
 
 // termOf returns the term of a log entry, from the peer itself or from another replica.
-func (cp *changePlanner) termOf(g *group, p *report.PeerReport, index uint64) uint64 {
+func (cp *changePlanner) termOf(g *regionReplicas, p *report.PeerReport, index uint64) uint64 {
 	for _, o := range append([]*report.PeerReport{p, g.best}, g.peers...) {
 		if t, ok := o.TermAt(index); ok {
 			return t
@@ -234,7 +236,7 @@ func (cp *changePlanner) planApply(p *report.PeerReport, to uint64) *replicastat
 // new conf_ver makes TiKV drop the messages of the old group. The version must stay low, because a
 // tombstone also blocks messages with a lower version. A later repair may keep a learner, which
 // still has its old version.
-func tombstoneDescriptor(g *group, desc raftstate.Region) raftstate.Region {
+func tombstoneDescriptor(g *regionReplicas, desc raftstate.Region) raftstate.Region {
 	for _, p := range g.peers {
 		desc.Epoch.Version = min(desc.Epoch.Version, p.Region.Epoch.Version)
 	}
@@ -242,7 +244,8 @@ func tombstoneDescriptor(g *group, desc raftstate.Region) raftstate.Region {
 }
 
 // addRewrittenRegion adds rp to the plan, with the fate of each survivor.
-func (cp *changePlanner) addRewrittenRegion(g *group, rp plan.RegionPlan, members membership) {
+func (cp *changePlanner) addRewrittenRegion(g *regionReplicas, rp plan.RegionPlan,
+	members membership) {
 	for _, p := range members.kept {
 		rp.KeptStores = append(rp.KeptStores, p.StoreID)
 	}

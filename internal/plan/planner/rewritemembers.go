@@ -30,7 +30,7 @@ type newLeader struct {
 
 // chooseMembers chooses the replicas of a region that gets the descriptor desc. emptiesLog says
 // that the repair applies the log of the best replica, and then truncates all of it.
-func (cp *changePlanner) chooseMembers(g *group, desc raftstate.Region,
+func (cp *changePlanner) chooseMembers(g *regionReplicas, desc raftstate.Region,
 	emptiesLog bool) (m membership) {
 	switch {
 	case cp.rewinds():
@@ -54,7 +54,8 @@ func (cp *changePlanner) chooseMembers(g *group, desc raftstate.Region,
 
 // chooseLearners returns the best replica, and those that can follow it as learners. whyDropped has
 // the reason for each other store.
-func (dg *diagnosis) chooseLearners(g *group, leader newLeader) (kept []*report.PeerReport,
+func (dg *clusterHealth) chooseLearners(g *regionReplicas,
+	leader newLeader) (kept []*report.PeerReport,
 	whyDropped map[uint64]string) {
 	kept, whyDropped = []*report.PeerReport{g.best}, map[uint64]string{}
 	for _, p := range g.peers {
@@ -72,7 +73,8 @@ func (dg *diagnosis) chooseLearners(g *group, leader newLeader) (kept []*report.
 
 // whyNoLearner returns why the survivor p cannot be a learner of the region. It returns "" if raft
 // can bring p up to date, by a snapshot or from the log of the leader.
-func (dg *diagnosis) whyNoLearner(g *group, p *report.PeerReport, leader newLeader) string {
+func (dg *clusterHealth) whyNoLearner(g *regionReplicas, p *report.PeerReport,
+	leader newLeader) string {
 	if why := dg.whyCannotStay(g, p, leader); why != "" {
 		return why
 	}
@@ -83,7 +85,8 @@ func (dg *diagnosis) whyNoLearner(g *group, p *report.PeerReport, leader newLead
 }
 
 // whyCannotStay returns a reason against p that holds even if p would get a snapshot, or "".
-func (dg *diagnosis) whyCannotStay(g *group, p *report.PeerReport, leader newLeader) string {
+func (dg *clusterHealth) whyCannotStay(g *regionReplicas, p *report.PeerReport,
+	leader newLeader) string {
 	switch {
 	case !dg.replicas.isUsable(p):
 		return dg.replicas.whyUnusable(p)
@@ -108,7 +111,8 @@ func (dg *diagnosis) whyCannotStay(g *group, p *report.PeerReport, leader newLea
 }
 
 // whyCannotFollowLog returns why log entries alone would not make p equal to the leader, or "".
-func (dg *diagnosis) whyCannotFollowLog(g *group, p *report.PeerReport, leader newLeader) string {
+func (dg *clusterHealth) whyCannotFollowLog(g *regionReplicas, p *report.PeerReport,
+	leader newLeader) string {
 	switch {
 	case dg.replicas.whyGaps(g.best, g.outcome) != "":
 		return keptMayLackRecords
@@ -153,7 +157,8 @@ func whyLearnerSkipsEntry(best, p *report.PeerReport) string {
 //
 // Normally, only the best replica votes, so no replica that lags can be elected. A rewind makes the
 // kept replicas equal, so all can vote. Only the learners of a healthy region keep their role.
-func (cp *changePlanner) newPeerList(g *group, kept []*report.PeerReport) (peers []raftstate.Peer) {
+func (cp *changePlanner) newPeerList(g *regionReplicas,
+	kept []*report.PeerReport) (peers []raftstate.Peer) {
 	for _, p := range kept {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		staysLearner := own.Role == raftstate.Learner && cp.health.of(g).whyUnhealthy == ""
@@ -169,7 +174,7 @@ func (cp *changePlanner) newPeerList(g *group, kept []*report.PeerReport) (peers
 // dropUnlisted handles the survivors that a region does not keep. Normally, TiKV destroys them, and
 // PD adds new replicas. The plan destroys those that TiKV could not destroy, or that could continue
 // as a second group.
-func (cp *changePlanner) dropUnlisted(g *group, members membership, newVersion uint64,
+func (cp *changePlanner) dropUnlisted(g *regionReplicas, members membership, newVersion uint64,
 	tombstone raftstate.Region) {
 	var dropped []*report.PeerReport
 	for _, p := range g.peers {

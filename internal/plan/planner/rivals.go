@@ -74,7 +74,7 @@ func descriptors(p *report.PeerReport, index uint64) []*raftstate.Region {
 // whyRivals returns why a region needs a repair after another tool has changed its peers; "" if it
 // needs none. Either two replicas are rivals, or a replica has too few peers for a split in its
 // log.
-func whyRivals(g *group) string {
+func whyRivals(g *regionReplicas) string {
 	newest := clusterinfo.Newest(g.peers)
 	peers := slices.DeleteFunc(slices.Clone(g.peers),
 		func(p *report.PeerReport) bool { return getsSnapshot(p, g.best) })
@@ -173,12 +173,12 @@ func compareLastUse(a, b *report.PeerReport) int {
 // A claim is the offer of a replica to serve a key range. Where claims overlap, the higher epoch
 // version usually wins. But both sides may have split their regions, so their versions do not tell
 // which side has the newer data. tookWritesAlone outranks the version.
-func (rs *replicaSet) markWritesAlone(claims []claim) {
+func (rs *replicaSet) markWritesAlone(claims []candidateRange) {
 	type parting struct{ wentOn, leftBehind uint64 } // two stores
 	parted := map[parting]bool{}
 	storeWentOn := map[uint64]bool{} // the stores that have gone on without another
 	// bestWroteAlone has an entry, true or false, for each region with rivals.
-	bestWroteAlone := map[*group]bool{}
+	bestWroteAlone := map[*regionReplicas]bool{}
 	// Find the regions whose best replica has dropped a rival from its peers, and has written
 	// since.
 	for i := range rs.groups {

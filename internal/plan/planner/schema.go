@@ -21,7 +21,7 @@ import (
 // askSchema returns TiDB's schema at the timestamp at. It returns nil if the reports show no table
 // of TiDB. It also returns nil if a store has not answered yet, and then adds the question to the
 // plan. If needed is true, the plan is not final without the answer.
-func (rv *review) askSchema(at mvcc.TS, needed bool) *report.Schema {
+func (rv *lossAnalysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
 	if len(rv.reports.Tables) == 0 {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (rv *review) askSchema(at mvcc.TS, needed bool) *report.Schema {
 // the argument of the question for one store. complete is false if the answers may miss rows,
 // because some keys have no intact replica to read. If a store has yet to answer, askKept adds the
 // question to the plan, and answered is false.
-func askKept[A, R any](rv *review, kind report.Kind[A, R], spans []keyrange.Span, needed bool,
+func askKept[A, R any](rv *lossAnalysis, kind report.Kind[A, R], spans []keyrange.Span, needed bool,
 	reason string, query func(report.KeptRows) A) (answers []*R, complete, answered bool) {
 	kept, complete := rv.keptRows(spans)
 	answered = true
@@ -70,7 +70,7 @@ func askKept[A, R any](rv *review, kind report.Kind[A, R], spans []keyrange.Span
 // locks to count as committed.
 //
 // complete is false if some keys have no replica, or one with gaps or with an unapplied snapshot.
-func (rv *review) keptRows(spans []keyrange.Span) (kept map[uint64]*report.KeptRows,
+func (rv *lossAnalysis) keptRows(spans []keyrange.Span) (kept map[uint64]*report.KeptRows,
 	complete bool) {
 	kept, complete = map[uint64]*report.KeptRows{}, true
 	regions, logs := map[report.RegionStore]bool{}, rv.replicas.newKeptLogs()

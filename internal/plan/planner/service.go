@@ -15,7 +15,7 @@ import (
 // It goes by the commits that a rewind would delete, which the stores count for its price. The
 // activity lines of the reports cannot tell: a region has none if its raft log is compacted, and
 // its last write is ten minutes old.
-type service struct{ *review }
+type service struct{ *lossAnalysis }
 
 // findLastWrites returns the last write to a region without a quorum, and the last commit of user
 // data in a region with one.

@@ -28,9 +28,9 @@ func unpackUnsettled(f *clusterinfo.Info, reports report.Input, opt plan.Options
 	tester := newSettledTester(f, reports, opt)
 	bounds := lowestTimestampBounds(reports)
 	var unsettled []uint64
-	g := new(group) // reused, to save an allocation for each region
+	g := new(regionReplicas) // reused, to save an allocation for each region
 	for r := range reports.Packed.Regions() {
-		*g = group{id: r.ID, peers: r.Live}
+		*g = regionReplicas{id: r.ID, peers: r.Live}
 		tester.replicas.chooseBest(g)
 		if !tester.isSettled(g) {
 			unsettled = append(unsettled, r.ID)
@@ -45,13 +45,13 @@ func unpackUnsettled(f *clusterinfo.Info, reports report.Input, opt plan.Options
 
 // settledTester applies the tests of the planner's later steps to one region at a time.
 type settledTester struct {
-	replicas *replicaSet // chooses the best replica
-	health   *diagnosis  // tells whether the region needs a change
-	ends     *logEnds    // tells whether the best replica has all committed entries
+	replicas *replicaSet    // chooses the best replica
+	health   *clusterHealth // tells whether the region needs a change
+	ends     *logEnds       // tells whether the best replica has all committed entries
 
 	// hasAllCommitted reuses these, to save allocations for each region.
-	scratchClaim claim
-	scratchPiece piece
+	scratchClaim candidateRange
+	scratchPiece assignedRange
 }
 
 func newSettledTester(f *clusterinfo.Info, reports report.Input, opt plan.Options) *settledTester {
@@ -72,7 +72,7 @@ func (in *input) noteStoresThatLostEntries() {
 
 // isSettled tells whether the region with the replicas g needs no change, and is proven to lack
 // nothing.
-func (t *settledTester) isSettled(g *group) bool {
+func (t *settledTester) isSettled(g *regionReplicas) bool {
 	if g.best == nil || !t.health.replicasAgree(g) || t.health.DeletedInPD(g.id) ||
 		t.ends.hasMinorityCommit(g) {
 		return false
@@ -85,12 +85,13 @@ func (t *settledTester) isSettled(g *group) bool {
 }
 
 // hasAllCommitted tells whether the best replica is proven to have all committed entries.
-func (t *settledTester) hasAllCommitted(g *group) bool {
+func (t *settledTester) hasAllCommitted(g *regionReplicas) bool {
 	// completeUntil takes a piece of the key space. Make one in which the best replica serves its
 	// entire range.
 	r := g.best.Region
-	t.scratchClaim = claim{region: r, group: g, replica: g.best}
-	t.scratchPiece = piece{start: r.StartKey, end: r.EndKey, claim: &t.scratchClaim}
+	t.scratchClaim = candidateRange{region: r, group: g, replica: g.best}
+	t.scratchPiece = assignedRange{start: r.StartKey, end: r.EndKey,
+		candidateRange: &t.scratchClaim}
 	return t.ends.completeUntil(&t.scratchPiece) == mvcc.MaxTS
 }
 
@@ -101,7 +102,7 @@ type boundedRegion struct {
 	bound mvcc.TS
 }
 
-func newBoundedRegion(g *group, bound mvcc.TS) boundedRegion {
+func newBoundedRegion(g *regionReplicas, bound mvcc.TS) boundedRegion {
 	r := g.best.Region
 	keys := keyrange.Span{Start: bytes.Clone(r.StartKey), End: bytes.Clone(r.EndKey)}
 	return boundedRegion{id: g.id, keys: keys, bound: bound}

@@ -29,7 +29,7 @@ func (c *simCluster) planFor(in report.Input, opt plan.Options) (*plan.Plan, []p
 	}
 }
 
-func (c *simCluster) answer(in report.Input, q report.Question, store uint64) *report.Answer {
+func (c *simCluster) answer(in report.Input, q report.Request, store uint64) *report.Answer {
 	a := &report.Answer{StoreID: store, Question: q.ID}
 	for _, s := range in.Stores {
 		if s.StoreID == a.StoreID {
@@ -72,7 +72,7 @@ func (c *simCluster) answer(in report.Input, q report.Question, store uint64) *r
 	return a
 }
 
-func argument[A, R any](kind report.Kind[A, R], q report.Question) A {
+func argument[A, R any](kind report.Kind[A, R], q report.Request) A {
 	arg, err := kind.Argument(q)
 	if err != nil {
 		panic(err)

@@ -23,7 +23,7 @@ import (
 
 // stateLosses appends the doubts and the tears to rv.notes.losses, and returns the statement of all
 // losses. It returns nil if the plan rewinds one store without its cluster (Alone).
-func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
+func (rv *lossAnalysis) stateLosses(doubts []*doubt) *plan.Losses {
 	if rv.Alone() {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (rv *review) stateLosses(doubts []*doubt) *plan.Losses {
 // whyEndUnproven returns why the replica of the piece x may lack the last log entries of its
 // region. The caller has found no proof that the replica is complete. The first cause that applies
 // counts.
-func (rv *review) whyEndUnproven(x *piece) replicastate.LossCause {
+func (rv *lossAnalysis) whyEndUnproven(x *assignedRange) replicastate.LossCause {
 	members := rv.Latest(x.group.peers).Peers
 	logDamaged := func(q raftstate.Peer) bool { return rv.ends.logDamaged[q.StoreID] }
 	storeLost := func(q raftstate.Peer) bool {
@@ -95,7 +95,7 @@ func (rv *review) whyEndUnproven(x *piece) replicastate.LossCause {
 //   - The plan keeps a replica of that store, and the replica still lacks records.
 //   - The store has a damaged raft log, and such stores are a majority of some region. A committed
 //     entry may then be in no log.
-func (rv *review) rateDamage() {
+func (rv *lossAnalysis) rateDamage() {
 	logDamaged := map[uint64]bool{}
 	for _, p := range rv.notes.problems {
 		if store, d := problem.DamageOf(p); d != nil &&
@@ -104,7 +104,7 @@ func (rv *review) rateDamage() {
 		}
 	}
 	majorityDamaged := len(logDamaged) > 0 &&
-		slices.ContainsFunc(rv.replicas.groups, func(g group) bool {
+		slices.ContainsFunc(rv.replicas.groups, func(g regionReplicas) bool {
 			return len(g.peers) > 0 && replicastate.Quorum(rv.Latest(g.peers),
 				func(q raftstate.Peer) bool { return logDamaged[q.StoreID] })
 		})
@@ -122,7 +122,7 @@ func (rv *review) rateDamage() {
 // describeWindow tells the operator in which period writes may be missing. The period begins at
 // the first sign of lag, or else at the newest commit. It ends at PD's last timestamp, if that is
 // known. The result is "" if no commit is known.
-func (rv *review) describeWindow(c *report.Consistency) string {
+func (rv *lossAnalysis) describeWindow(c *report.Consistency) string {
 	last := mvcc.TS(0)
 	for _, p := range rv.reports.PD {
 		last = max(last, p.TSO)

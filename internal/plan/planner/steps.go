@@ -28,7 +28,7 @@ type draft struct {
 // Regions that look healthy are packed to save memory, and the steps cannot see them. If a step
 // looks for such a region, its id is added to replicas.toUnpack. runSteps then returns these ids
 // and no draft. The caller must unpack the regions, and call runSteps again.
-func runSteps(in *input, refused refusals, n *notes) (_ *draft, needs []uint64) {
+func runSteps(in *input, refused refusals, n *diagnostics) (_ *draft, needs []uint64) {
 	// Let replicas borrow the committed entries that they lack from other logs. Then choose the
 	// best replica of each region, and the newest replica of each key range.
 	in = completeLogs(in, refused, n)
@@ -44,7 +44,8 @@ func runSteps(in *input, refused refusals, n *notes) (_ *draft, needs []uint64) 
 }
 
 // planAllStores runs the remaining steps for recover, reset and plan.
-func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*draft, []uint64) {
+func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics) (*draft,
+	[]uint64) {
 	// Find out whether the chosen replicas may lack committed entries. Then decide the transactions
 	// that have locks, and look for torn ones.
 	ends := findEnds(replicas, keys)
@@ -118,7 +119,8 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 
 // planOneStore runs the remaining steps for mend. It decides no transaction, because transactions
 // span stores that may be running.
-func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*draft, []uint64) {
+func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics) (*draft,
+	[]uint64) {
 	health := judgeForMend(replicas, keys, n)
 	changes, effects := planMend(replicas, keys, health, n)
 

@@ -30,7 +30,7 @@ type keyMap struct {
 	*input
 	replicas *replicaSet
 	// pieces cover the key space, in the order of their keys.
-	pieces []piece
+	pieces []assignedRange
 	// shares has what each group has got, in the order of the groups.
 	shares []share
 }
@@ -39,7 +39,7 @@ type keyMap struct {
 type share struct {
 	// keptPiece is the piece that the region keeps; nil: its best replica has won none of its own
 	// range.
-	keptPiece *piece
+	keptPiece *assignedRange
 	// piecesWon counts the pieces of all its replicas.
 	piecesWon int32
 	// giveKeysBack sets these if a newer region began empty on keys that an older replica still
@@ -48,14 +48,14 @@ type share struct {
 	givesKeysBack, getsKeysBack, losesRows bool
 }
 
-func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.position] }
+func (km *keyMap) shareOf(g *regionReplicas) *share { return &km.shares[g.position] }
 
-// claim is a part of the key space that one replica can serve.
-type claim struct {
+// candidateRange is a part of the key space that one replica can serve.
+type candidateRange struct {
 	// appendClaims sets these. The replica, a member of group, has the keys of region, after its
 	// unapplied entries.
 	region  *raftstate.Region
-	group   *group
+	group   *regionReplicas
 	replica *report.PeerReport
 	// isSplitChild: region is not that of group, but one that a split in the replica's log creates.
 	isSplitChild bool
@@ -81,7 +81,7 @@ type claim struct {
 
 // isNewer tells whether c wins against o where they overlap. In a tie, the lower region id wins,
 // and then the lower store id.
-func (c *claim) isNewer(o *claim) bool {
+func (c *candidateRange) isNewer(o *candidateRange) bool {
 	return cmp.Or(cmp.Compare(replicastate.Btoi(c.notAbandoned), replicastate.Btoi(o.notAbandoned)),
 		cmp.Compare(replicastate.Btoi(c.tookWritesAlone), replicastate.Btoi(o.tookWritesAlone)),
 		cmp.Compare(c.version, o.version),
@@ -93,36 +93,36 @@ func (c *claim) isNewer(o *claim) bool {
 		cmp.Compare(o.replica.StoreID, c.replica.StoreID)) > 0
 }
 
-// piece is a key range with the claim that has won it. The claim is nil if no usable replica has
-// these keys, or if they belong to packed regions.
-type piece struct {
+// assignedRange is a key range with the claim that has won it. The claim is nil if no usable
+// replica has these keys, or if they belong to packed regions.
+type assignedRange struct {
 	// start and end are encoded keys, as in a region's range. An empty end is no bound.
 	start, end raftstate.Key
-	*claim
+	*candidateRange
 	// packed: the keys belong to packed regions, which need no change. markPacked sets it.
 	packed bool
 }
 
 // hasReplica tells whether a replica has won the piece. Only then may the caller read the fields of
 // the claim. It is false for a hole, and for the keys of packed regions.
-func (x *piece) hasReplica() bool { return x.claim != nil }
+func (x *assignedRange) hasReplica() bool { return x.candidateRange != nil }
 
 // isEntireClaim tells whether the replica won all keys of its claim.
-func (x piece) isEntireClaim() bool {
+func (x assignedRange) isEntireClaim() bool {
 	return bytes.Equal(x.start, x.region.StartKey) && bytes.Equal(x.end, x.region.EndKey)
 }
 
 // divideKeys divides the key space into pieces, and finds the newest replica of each.
-func divideKeys(replicas *replicaSet, n *notes) *keyMap {
+func divideKeys(replicas *replicaSet, n *diagnostics) *keyMap {
 	km := &keyMap{input: replicas.input, replicas: replicas,
 		shares: make([]share, len(replicas.groups))}
 	// Give each key to the newest replica that claims it.
 	claims := replicas.collectClaims()
 	replicas.markWritesAlone(claims)
-	slices.SortFunc(claims, func(a, b claim) int {
+	slices.SortFunc(claims, func(a, b candidateRange) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
-	km.pieces = divide(claims, func(*claim) bool { return true })
+	km.pieces = divide(claims, func(*candidateRange) bool { return true })
 	for _, x := range km.pieces {
 		if x.hasReplica() {
 			x.wonEntireRange = x.isEntireClaim()
@@ -149,8 +149,8 @@ func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 // divide returns pieces that cover the entire key space, each with its newest claim. It ignores the
 // claims for which counts returns false. claims must be sorted by start key, and the pieces point
 // into that slice.
-func divide(claims []claim, counts func(*claim) bool) []piece {
-	out := make([]piece, 0, len(claims))
+func divide(claims []candidateRange, counts func(*candidateRange) bool) []assignedRange {
+	out := make([]assignedRange, 0, len(claims))
 	var open claimHeap // claims that begin at or before at
 	var at raftstate.Key
 	// Sweep over the keys. open[0] is the newest claim. A claim that has ended leaves the heap only
@@ -169,9 +169,9 @@ func divide(claims []claim, counts func(*claim) bool) []piece {
 		if i < len(claims) {
 			end = claims[i].region.StartKey
 		}
-		x := piece{start: at}
+		x := assignedRange{start: at}
 		if len(open) > 0 {
-			x.claim = open[0]
+			x.candidateRange = open[0]
 			if keyrange.CompareEnds(x.region.EndKey, end) < 0 {
 				end = x.region.EndKey
 			}
@@ -184,8 +184,8 @@ func divide(claims []claim, counts func(*claim) bool) []piece {
 }
 
 // appendPiece appends the next piece. Neighbours with the same claim become one.
-func appendPiece(all []piece, x piece) []piece {
-	if n := len(all); n > 0 && all[n-1].claim == x.claim {
+func appendPiece(all []assignedRange, x assignedRange) []assignedRange {
+	if n := len(all); n > 0 && all[n-1].candidateRange == x.candidateRange {
 		all[n-1].end = x.end
 		return all
 	}
@@ -195,17 +195,17 @@ func appendPiece(all []piece, x piece) []piece {
 // piecesOf returns the pieces that overlap a range. A piece has no details of packed regions. So
 // piecesOf notes those in the range in replicas.toUnpack, as regions that the planner needs
 // unpacked.
-func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
+func (km *keyMap) piecesOf(start, end raftstate.Key) []assignedRange {
 	all := piecesIn(km.pieces, start, end)
-	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
+	if slices.ContainsFunc(all, func(x assignedRange) bool { return x.packed }) {
 		km.replicas.toUnpack.add(km.reports.Packed.In(keyrange.Span{Start: start, End: end})...)
 	}
 	return all
 }
 
 // piecesIn returns the pieces that overlap [start, end). all must cover the key space, in order.
-func piecesIn(all []piece, start, end raftstate.Key) []piece {
-	i, found := slices.BinarySearchFunc(all, start, func(x piece, k raftstate.Key) int {
+func piecesIn(all []assignedRange, start, end raftstate.Key) []assignedRange {
+	i, found := slices.BinarySearchFunc(all, start, func(x assignedRange, k raftstate.Key) int {
 		return bytes.Compare(x.start, k)
 	})
 	if !found {
@@ -218,12 +218,12 @@ func piecesIn(all []piece, start, end raftstate.Key) []piece {
 	return all[i:j]
 }
 
-type claimHeap []*claim
+type claimHeap []*candidateRange
 
 func (h claimHeap) Len() int           { return len(h) }
 func (h claimHeap) Less(i, j int) bool { return h[i].isNewer(h[j]) }
 func (h claimHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *claimHeap) Push(x any)        { *h = append(*h, x.(*claim)) }
+func (h *claimHeap) Push(x any)        { *h = append(*h, x.(*candidateRange)) }
 func (h *claimHeap) Pop() any {
 	old := *h
 	x := old[len(old)-1]
@@ -234,8 +234,8 @@ func (h *claimHeap) Pop() any {
 // collectClaims returns the claims of all regions. Normally, only the best replica of a region has
 // claims. Another replica has claims if it has keys that the best replica lacks: a replica that
 // lags behind a split still has the other half.
-func (rs *replicaSet) collectClaims() []claim {
-	out := make([]claim, 0, len(rs.groups))
+func (rs *replicaSet) collectClaims() []candidateRange {
+	out := make([]candidateRange, 0, len(rs.groups))
 	for i := range rs.groups {
 		g := &rs.groups[i]
 		if g.best == nil {
@@ -259,10 +259,11 @@ func (rs *replicaSet) collectClaims() []claim {
 // appendClaims adds the claims of the replica p to out: one for its own region, and one for each
 // region that an unapplied split in its log creates. o is the state of p after its unapplied
 // entries. bestVersion is the version of the region's best replica; no claim gets a higher one.
-func (rs *replicaSet) appendClaims(out []claim, g *group, p *report.PeerReport, o outcome,
-	bestVersion uint64) []claim {
+func (rs *replicaSet) appendClaims(out []candidateRange, g *regionReplicas, p *report.PeerReport,
+	o outcome,
+	bestVersion uint64) []candidateRange {
 	region, _ := o.region(p, o.index)
-	c := claim{region: region, group: g, replica: p, notAbandoned: !rs.isGivenUp(p),
+	c := candidateRange{region: region, group: g, replica: p, notAbandoned: !rs.isGivenUp(p),
 		version: min(region.Epoch.Version, bestVersion),
 		isBest:  p == g.best, term: o.term, index: o.index}
 	if c.isBest {
@@ -274,7 +275,7 @@ func (rs *replicaSet) appendClaims(out []claim, g *group, p *report.PeerReport, 
 			r := &o.changes[i].children[j]
 			childExists := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
 			out = append(out,
-				claim{region: r, group: g, replica: p, isSplitChild: true,
+				candidateRange{region: r, group: g, replica: p, isSplitChild: true,
 					splitAppliedElsewhere: childExists,
 					notAbandoned:          c.notAbandoned,
 					version:               min(r.Epoch.Version, bestVersion),
@@ -285,18 +286,18 @@ func (rs *replicaSet) appendClaims(out []claim, g *group, p *report.PeerReport, 
 }
 
 // pieceOf returns the piece of the key space that has a raw user key.
-func (km *keyMap) pieceOf(user []byte) *piece {
+func (km *keyMap) pieceOf(user []byte) *assignedRange {
 	key := mvcc.EncodeBytes(nil, user)
 	return &km.piecesOf(key, append(key, 0))[0]
 }
 
 // peekAt is pieceOf for a caller that does not need the region if it is packed.
-func (km *keyMap) peekAt(user []byte) *piece {
+func (km *keyMap) peekAt(user []byte) *assignedRange {
 	key := mvcc.EncodeBytes(nil, user)
 	return &piecesIn(km.pieces, key, append(key, 0))[0]
 }
 
-func (x *piece) span() keyrange.Span { return keyrange.Span{Start: x.start, End: x.end} }
+func (x *assignedRange) span() keyrange.Span { return keyrange.Span{Start: x.start, End: x.end} }
 
 func spanOf(r *raftstate.Region) keyrange.Span {
 	return keyrange.Span{Start: r.StartKey, End: r.EndKey}

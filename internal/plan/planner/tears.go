@@ -30,7 +30,7 @@ type tear struct {
 	key               []byte // raw user key
 	// piece is the range around the key, with the replica that the plan keeps for it. If there is
 	// no such replica, no rewind makes the transaction whole.
-	piece *piece
+	piece *assignedRange
 }
 
 // findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
@@ -68,7 +68,7 @@ func (le *logEnds) explainImpossibleTears() {
 
 // reportsShowTear tells whether the reports alone show that the piece x lacks a key of a
 // transaction.
-func (le *logEnds) reportsShowTear(x *piece, key []byte, logged *report.LoggedTxn) bool {
+func (le *logEnds) reportsShowTear(x *assignedRange, key []byte, logged *report.LoggedTxn) bool {
 	if !x.hasReplica() {
 		return !le.Alone() // if the plan sees only one store, another one may have the key
 	}
@@ -82,7 +82,7 @@ func (le *logEnds) reportsShowTear(x *piece, key []byte, logged *report.LoggedTx
 }
 
 // looksOlderThan tells whether all timestamps of the replica that serves key are below ts.
-func (le *logEnds) looksOlderThan(x *piece, key []byte, ts mvcc.TS) bool {
+func (le *logEnds) looksOlderThan(x *assignedRange, key []byte, ts mvcc.TS) bool {
 	upperBound := le.replicas.activity(x).Bound // of the replica's timestamps; 0: unknown
 	if upperBound == 0 || upperBound >= ts {
 		return false
@@ -121,7 +121,7 @@ func (tj *txnJudge) findTears() {
 }
 
 // isWorthAsking tells whether only the store can show if the piece x lacks a key of a transaction.
-func (tj *txnJudge) isWorthAsking(x *piece, key []byte, logged *report.LoggedTxn) bool {
+func (tj *txnJudge) isWorthAsking(x *assignedRange, key []byte, logged *report.LoggedTxn) bool {
 	switch {
 	case !x.hasReplica() || tj.ends.reportsShowTear(x, key, logged):
 		return false // findEarlyTears has handled the key
@@ -137,12 +137,12 @@ func (tj *txnJudge) isWorthAsking(x *piece, key []byte, logged *report.LoggedTxn
 
 // logEndTime returns the time up to which the replica of x has all log entries. That is its
 // mark, unless raft's majorities prove a later time.
-func (tj *txnJudge) logEndTime(x *piece) mvcc.TS {
+func (tj *txnJudge) logEndTime(x *assignedRange) mvcc.TS {
 	return max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark)
 }
 
 // askAboutTear asks the store of x for a key of a transaction, and notes a tear if it is missing.
-func (tj *txnJudge) askAboutTear(x *piece, key []byte, logged *report.LoggedTxn) {
+func (tj *txnJudge) askAboutTear(x *assignedRange, key []byte, logged *report.LoggedTxn) {
 	q := keyQuestion(key, logged.StartTS, []uint64{x.replica.StoreID})
 	needed := tj.opt.Consistent // with --to-ts consistent, the answer can move T
 	answered := tj.txns.evidence.ask(q, needed)

@@ -26,7 +26,7 @@ import (
 // It returns a copy of the reports with the marks, and the questions for the sums that are still
 // missing.
 func withThinned(f *clusterinfo.Info, reports report.Input, opt plan.Options) (_ report.Input,
-	open []*report.Question) {
+	open []*report.Request) {
 	if !comparesAtT(f, opt) {
 		return reports, nil
 	}
@@ -64,7 +64,7 @@ func comparesAtT(f *clusterinfo.Info, opt plan.Options) bool {
 // compareAtT tells whether the replicas of a region have different rows at T. If answers are
 // missing, it returns the question.
 func compareAtT(f *clusterinfo.Info, replicas []*report.PeerReport,
-	opt plan.Options) (differ bool, open *report.Question) {
+	opt plan.Options) (differ bool, open *report.Request) {
 	region := replicas[0].RegionID
 	keys := spanOf(f.Latest(replicas))
 	// A later run of the planner computes the same id, and finds the answers of the stores by it.

@@ -79,27 +79,27 @@ func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
 }
 
 // addTear notes that a committed transaction lacks a raw user key in a piece.
-func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
+func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *assignedRange) {
 	txns.tears = append(txns.tears, tear{start, commit, key, x})
 	txns.addMissingWrite(x, key, commit)
 }
 
 // addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
-func (txns *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
+func (txns *transactions) addMissingWrite(x *assignedRange, key []byte, commit mvcc.TS) {
 	txns.tableLacksWrite[pieceTable{x, tableOf(key)}] = true
 	txns.lags.add(x, commit)
 }
 
 // pieceTable names the keys of one table in one piece.
 type pieceTable struct {
-	piece *piece
+	piece *assignedRange
 	table int64
 }
 
 // lags has, for some pieces, the time of the oldest write that their replica is known to lack.
-type lags map[*piece]mvcc.TS
+type lags map[*assignedRange]mvcc.TS
 
-func (l lags) add(x *piece, written mvcc.TS) {
+func (l lags) add(x *assignedRange, written mvcc.TS) {
 	if x.hasReplica() {
 		l[x] = min(cmp.Or(l[x], mvcc.MaxTS), written)
 	}

@@ -47,7 +47,7 @@ type transactions struct {
 	// regions. completedCount counts these transactions, and stuckCount those whose locks the
 	// repair cannot reach.
 	locksToCommit              map[string][]report.LockCommit
-	regionsWithLocksToCommit   []*group
+	regionsWithLocksToCommit   []*regionReplicas
 	completedCount, stuckCount int
 
 	// The other fields are signs that kept replicas lag.
@@ -61,9 +61,9 @@ type transactions struct {
 	// oldestLockOnlyCommit has, for a piece, the oldest commit_ts of a transaction of which it has
 	// only the lock. For example, its log ends at time 10 with a lock, and another region shows
 	// the commit at 12. The piece may then lack other keys of that transaction.
-	oldestLockOnlyCommit map[*piece]mvcc.TS
+	oldestLockOnlyCommit map[*assignedRange]mvcc.TS
 	// newestLockOnly has the transaction with the newest such commit_ts.
-	newestLockOnly map[*piece]txnTimes
+	newestLockOnly map[*assignedRange]txnTimes
 	// tableLacksWrite says in which tables of a piece any of these signs was found.
 	tableLacksWrite map[pieceTable]bool
 }
@@ -72,19 +72,20 @@ type transactions struct {
 type txnJudge struct {
 	*input
 	replicas *replicaSet
-	keys     *keyMap  // the pieces
-	ends     *logEnds // knows whether kept replicas may lack committed log entries
-	notes    *notes   // collects the questions and problems of the plan
+	keys     *keyMap      // the pieces
+	ends     *logEnds     // knows whether kept replicas may lack committed log entries
+	notes    *diagnostics // collects the questions and problems of the plan
 	txns     *transactions
 }
 
 // decideTransactions decides the transactions that have locks, and looks for torn ones. It uses the
 // reports and the answers of the stores. If an answer is missing, it adds a question to the notes.
-func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *notes) *transactions {
+func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds,
+	n *diagnostics) *transactions {
 	txns := &transactions{evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
 		commitTSByStart: map[mvcc.TS]mvcc.TS{}, locksToCommit: map[string][]report.LockCommit{},
-		lags: lags{}, oldestLockOnlyCommit: map[*piece]mvcc.TS{},
-		newestLockOnly: map[*piece]txnTimes{}, tableLacksWrite: map[pieceTable]bool{}}
+		lags: lags{}, oldestLockOnlyCommit: map[*assignedRange]mvcc.TS{},
+		newestLockOnly: map[*assignedRange]txnTimes{}, tableLacksWrite: map[pieceTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
 	tj.findTears()
 	if tj.rewinds() {
@@ -235,7 +236,7 @@ func (tj *txnJudge) searchCommits(rules *txn.Judge, locked []*lockedTxn) (pendin
 
 // commitsQuestion asks all stores for any commit record of some transactions, up to a time. It
 // returns nil if there is no transaction.
-func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *report.Question {
+func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *report.Request {
 	q := report.CommitsQuery{Until: until}
 	for _, t := range txns {
 		q.Starts = append(q.Starts, t.StartTS)

@@ -16,7 +16,7 @@ import (
 const smallConfVerLead = raftstate.EpochMargin / 2
 
 // whyHalfRepaired returns a reason if an earlier repair has changed only some replicas of g.
-func (dg *diagnosis) whyHalfRepaired(g *group) string {
+func (dg *clusterHealth) whyHalfRepaired(g *regionReplicas) string {
 	for _, newer := range dg.Current(g.peers) { // Current leaves abandoned stores out
 		for _, older := range g.peers {
 			if isAheadByRepair(newer, older) {

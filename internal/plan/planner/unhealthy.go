@@ -17,7 +17,7 @@ import (
 // It asks what would happen if the surviving stores just started. The first reason that applies
 // counts. g.peers are the surviving replicas of the region. g.best is the one that a repair would
 // keep, and g.outcome its state after its unapplied entries.
-func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
+func (dg *clusterHealth) findWhyUnhealthy(g *regionReplicas) (plan.CauseKind, string) {
 	if g.best == nil {
 		return plan.CauseNoQuorum, "no survivor has usable data"
 	}
@@ -48,7 +48,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 
 // whyRaftCannotRecover is findWhyUnhealthy for replicas that form one raft group, but may be too
 // few or too different.
-func (dg *diagnosis) whyRaftCannotRecover(g *group) (plan.CauseKind, string) {
+func (dg *clusterHealth) whyRaftCannotRecover(g *regionReplicas) (plan.CauseKind, string) {
 	applied := dg.Latest(g.peers) // the newest descriptor that a replica has applied
 	latest := descriptorInForce(g, applied)
 	// If the plan deletes a replica, the applied configuration needs a majority, too.
@@ -86,7 +86,7 @@ func (dg *diagnosis) whyRaftCannotRecover(g *group) (plan.CauseKind, string) {
 
 // supersedingRegion returns a region that has won keys of g; nil if there is none. A partner in an
 // unfinished merge does not count.
-func (dg *diagnosis) supersedingRegion(g *group) *group {
+func (dg *clusterHealth) supersedingRegion(g *regionReplicas) *regionReplicas {
 	for _, won := range dg.keys.piecesOf(g.outcome.span(g.best)) {
 		if won.hasReplica() && !dg.replicas.inOneMergeTeam(won.group, g) {
 			return won.group
@@ -97,7 +97,7 @@ func (dg *diagnosis) supersedingRegion(g *group) *group {
 
 // descriptorInForce returns the descriptor at the commit index of the best replica, if it is newer
 // than the applied one. A committed conf change counts even if it is not applied.
-func descriptorInForce(g *group, applied *raftstate.Region) *raftstate.Region {
+func descriptorInForce(g *regionReplicas, applied *raftstate.Region) *raftstate.Region {
 	committed, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last))
 	if replicastate.CompareEpoch(committed.Epoch, applied.Epoch) > 0 {
 		return committed
@@ -106,12 +106,12 @@ func descriptorInForce(g *group, applied *raftstate.Region) *raftstate.Region {
 }
 
 // whyTooFewVoters returns a reason if the live voters are no majority of desc.
-func (dg *diagnosis) whyTooFewVoters(g *group, desc *raftstate.Region) string {
+func (dg *clusterHealth) whyTooFewVoters(g *regionReplicas, desc *raftstate.Region) string {
 	return replicastate.Lacks(desc, func(q raftstate.Peer) bool { return dg.countsForQuorum(g, q) })
 }
 
 // whySplitChildFails returns a reason if an unapplied split creates a region that could not serve.
-func (dg *diagnosis) whySplitChildFails(g *group) string {
+func (dg *clusterHealth) whySplitChildFails(g *regionReplicas) string {
 	for _, won := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		splitOffByBest := won.hasReplica() && won.isSplitChild && won.replica == g.best
 		if !splitOffByBest {
@@ -134,7 +134,7 @@ func (dg *diagnosis) whySplitChildFails(g *group) string {
 
 // whyConfChangeLosesQuorum returns a reason if an unapplied entry leads to a configuration without
 // a majority. Raft may have to commit that entry.
-func (dg *diagnosis) whyConfChangeLosesQuorum(g *group) string {
+func (dg *clusterHealth) whyConfChangeLosesQuorum(g *regionReplicas) string {
 	for _, change := range g.outcome.changes {
 		if why := dg.whyTooFewVoters(g, &change.after); why != "" {
 			return fmt.Sprintf("%s once log entry %d is applied", why, change.index)
@@ -146,7 +146,7 @@ func (dg *diagnosis) whyConfChangeLosesQuorum(g *group) string {
 // replicasAgree tells whether a majority of a region survived, and all survivors are equal. They
 // have the same descriptor, and their logs hold only writes and end with the same entry. Then each
 // of them can be the leader.
-func (dg *diagnosis) replicasAgree(g *group) bool {
+func (dg *clusterHealth) replicasAgree(g *regionReplicas) bool {
 	first := g.peers[0]
 	for i, p := range g.peers {
 		// Equal replicas share their descriptor and records in memory, so this compares pointers.
@@ -172,7 +172,7 @@ func (dg *diagnosis) replicasAgree(g *group) bool {
 
 // whyLeftBehind returns a reason if a region had continued without its surviving replicas. In that
 // case, a tombstone or PD has a higher conf_ver and lists none of them.
-func (dg *diagnosis) whyLeftBehind(id uint64, latest *raftstate.Region,
+func (dg *clusterHealth) whyLeftBehind(id uint64, latest *raftstate.Region,
 	peers []*report.PeerReport) string {
 	isSurvivor := func(q uint64) bool {
 		return slices.ContainsFunc(peers, func(p *report.PeerReport) bool {
@@ -196,7 +196,7 @@ func (dg *diagnosis) whyLeftBehind(id uint64, latest *raftstate.Region,
 
 // rivalDifferences returns the differences that the examination has found between replicas of g
 // that do not have the same raft log (Rivals). The examination lists differences by region id.
-func (in *input) rivalDifferences(g *group) (found []plan.Difference) {
+func (in *input) rivalDifferences(g *regionReplicas) (found []plan.Difference) {
 	all := in.opt.Examination.Differences
 	i, _ := slices.BinarySearchFunc(all, g.id,
 		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
@@ -210,7 +210,7 @@ func (in *input) rivalDifferences(g *group) (found []plan.Difference) {
 
 // whyHistoriesDiffer returns a reason if the examination has found that the replicas of a region
 // differ, and do not have the same raft log.
-func (dg *diagnosis) whyHistoriesDiffer(g *group) string {
+func (dg *clusterHealth) whyHistoriesDiffer(g *regionReplicas) string {
 	for _, d := range dg.rivalDifferences(g) {
 		// If the plan deletes one of the replicas that differ, this difference is no reason to
 		// repair the entire region.

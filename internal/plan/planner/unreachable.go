@@ -152,7 +152,7 @@ func findGapTables(reports report.Input) gapTables {
 
 // findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
 // returns nil while the stores have yet to send the schema.
-func (rv *review) findDroppedWithGaps() []keyrange.Span {
+func (rv *lossAnalysis) findDroppedWithGaps() []keyrange.Span {
 	if rv.reportsGaps {
 		rv.askSafePointForGarbage()
 	}
@@ -164,7 +164,7 @@ func (rv *review) findDroppedWithGaps() []keyrange.Span {
 // findDroppedInLogs returns the keys of the dropped tables to which the raft logs write. GC does
 // not wait for a replica to apply its log. So a rewind can apply a commit whose value GC has
 // destroyed, although the store has reported no gap.
-func (rv *review) findDroppedInLogs() []keyrange.Span {
+func (rv *lossAnalysis) findDroppedInLogs() []keyrange.Span {
 	live := rv.schemas[rv.lastTS()].LiveTables()
 	if !rv.rewinds() || len(live) == 0 {
 		return nil
@@ -181,7 +181,8 @@ func (rv *review) findDroppedInLogs() []keyrange.Span {
 }
 
 // findDropped returns the keys of those of some tables that were dropped before a safe point.
-func (rv *review) findDropped(tables map[int64]bool, safePoint mvcc.TS) (dropped []keyrange.Span) {
+func (rv *lossAnalysis) findDropped(tables map[int64]bool,
+	safePoint mvcc.TS) (dropped []keyrange.Span) {
 	// If GC may have passed T, the schema may lack a table that existed then.
 	if len(tables) == 0 || safePoint == 0 || rv.lastTS() < rv.collectedUntil() {
 		return nil
@@ -206,7 +207,7 @@ func (rv *review) findDropped(tables map[int64]bool, safePoint mvcc.TS) (dropped
 }
 
 // askIDsInJobs returns the ids that the open DDL jobs mention. A job whose row is lost never runs.
-func (rv *review) askIDsInJobs() (ids []int64, answered bool) {
+func (rv *lossAnalysis) askIDsInJobs() (ids []int64, answered bool) {
 	if len(rv.reports.Tables) == 0 {
 		return nil, true
 	}
@@ -223,7 +224,7 @@ func (rv *review) askIDsInJobs() (ids []int64, answered bool) {
 
 // findRecoverable returns the ids of the dropped tables that GC has not reached. It asks for the
 // schema only if replicas differ. Otherwise it takes the one that an earlier step has read, if any.
-func (rv *review) findRecoverable() []int64 {
+func (rv *lossAnalysis) findRecoverable() []int64 {
 	schema := rv.schemas[rv.lastTS()]
 	if len(rv.opt.Examination.Differences) > 0 {
 		schema = rv.askSchema(rv.lastTS(), answerOptional)

@@ -45,7 +45,7 @@ const (
 
 // classifyDoubts sorts the doubts into the lists of the verdict. ends has the times Proven and
 // Believed of each kept replica.
-func (rv *review) classifyDoubts(verdict *report.Consistency, ends *recoverypoint.Time,
+func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recoverypoint.Time,
 	doubts []*doubt) {
 	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
 	doubts = slices.DeleteFunc(slices.Clone(doubts),
@@ -97,10 +97,10 @@ func (rv *review) classifyDoubts(verdict *report.Consistency, ends *recoverypoin
 // likeliestLag returns the T to offer for some doubts of the class doubtSilent; 0 if all are below
 // the GC safe point. That limit does not hold if even the newest kept commit is below it: these
 // stores were cut off, and GC may never have reached them.
-func (rv *review) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
+func (rv *lossAnalysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
 	newestKept mvcc.TS) mvcc.TS {
 	safePoint, _, _ := rv.SafePoint()
-	byPiece := map[*piece]mvcc.TS{}
+	byPiece := map[*assignedRange]mvcc.TS{}
 	for _, d := range suspects {
 		if t := ends.At(d.piece.start).Suspected; t >= safePoint || newestKept < safePoint {
 			byPiece[d.piece] = t
@@ -156,7 +156,8 @@ func isSuspectedBefore(d *doubt, end *recoverypoint.End, ts mvcc.TS) bool {
 }
 
 // listDoubtfulTables puts the tables of each class into the verdict, with SQL to check them.
-func (rv *review) listDoubtfulTables(verdict *report.Consistency, byClass map[doubtClass][]*doubt) {
+func (rv *lossAnalysis) listDoubtfulTables(verdict *report.Consistency,
+	byClass map[doubtClass][]*doubt) {
 	// Idle tables are named as behind only if no other table shows the lag.
 	behind, idle := byClass[doubtBehind], byClass[doubtIdle]
 	if len(behind) == 0 {
@@ -198,7 +199,7 @@ func cautiousTime(doubts []*doubt) mvcc.TS {
 }
 
 // offerCautiousT offers the operator an earlier T, with its price. The verdict calls it SafeTS.
-func (rv *review) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS) {
+func (rv *lossAnalysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS) {
 	gcSafePoint, _, _ := rv.SafePoint()
 	consistentT := verdict.At() // verdict.TS, or the newest commit if no replica lags
 	currentT := min(consistentT, rv.lastTS())
@@ -226,16 +227,16 @@ func (rv *review) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS)
 // keys outside of tables only if there is nothing else to name.
 // A doubt about the entire range of a replica counts as one about tables, because it may
 // span several.
-func (rv *review) tablesOf(doubts []*doubt) report.Tables {
+func (rv *lossAnalysis) tablesOf(doubts []*doubt) report.Tables {
 	return rv.nameDoubts(doubts, rv.Tables)
 }
 
 // nameDoubts is tablesOf with a choice of how to name keys.
-func (rv *review) nameDoubts(doubts []*doubt,
+func (rv *lossAnalysis) nameDoubts(doubts []*doubt,
 	name func([]keyrange.Span) report.Tables) report.Tables {
 	var others []keyrange.Span
 	tables := make([]keyrange.Span, 0, len(doubts)) // there can be one for each region
-	regions := map[*piece]bool{}
+	regions := map[*assignedRange]bool{}
 	for _, d := range doubts {
 		regions[d.piece] = true
 		isWrittenSchema := d.hasRecentWrites && rv.SchemaIn(d.Start, d.End)

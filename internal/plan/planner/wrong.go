@@ -202,7 +202,7 @@ func withPossibleRange(r raftstate.Region, peers []*report.PeerReport) raftstate
 // outvotesRange returns a replica of a majority that has the epoch of p, and another range; nil if
 // there is none. Only a new version changes a range.
 func outvotesRange(p *report.PeerReport, peers []*report.PeerReport) *report.PeerReport {
-	g := group{peers: peers}
+	g := regionReplicas{peers: peers}
 	for _, o := range peers {
 		agrees := func(q raftstate.Peer) bool {
 			voter := g.peerOn(q.StoreID)

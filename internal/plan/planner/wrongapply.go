@@ -100,7 +100,7 @@ func hasUnknownTerm(p *report.PeerReport, peers []*report.PeerReport) bool {
 // all contradict p.
 func allOthersContradict(p *report.PeerReport, peers []*report.PeerReport,
 	contradicts func(*report.PeerReport) bool) bool {
-	g := group{peers: peers}
+	g := regionReplicas{peers: peers}
 	denies := func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
 		return o != nil && o != p && o.Usable && o.Gaps == "" && contradicts(o)

@@ -68,7 +68,7 @@ func disputeAt(index uint64, p *report.PeerReport, peers []*report.PeerReport,
 	}) {
 		return nil
 	}
-	holders := group{peers: slices.DeleteFunc(slices.Clone(peers),
+	holders := regionReplicas{peers: slices.DeleteFunc(slices.Clone(peers),
 		func(o *report.PeerReport) bool { return !holds(o) })}
 	// The longest log is right, unless a majority agrees on an entry. --winner overrules both.
 	d := &dispute{index: index, right: slices.MaxFunc(holders.peers, compareEnd),

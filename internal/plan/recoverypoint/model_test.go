@@ -316,7 +316,7 @@ func (s *survivor) report(t mvcc.TS) report.Input {
 	return in
 }
 
-func (s *survivor) answer(q report.Question) *report.Answer {
+func (s *survivor) answer(q report.Request) *report.Answer {
 	a := &report.Answer{StoreID: 1, Question: q.ID}
 	switch {
 	case report.AskKey.Is(q):

@@ -15,8 +15,8 @@ import (
 // structs. Package collect has the function that answers each kind.
 type Kind[A, R any] string
 
-// Question asks stores for facts that the planner needs.
-type Question struct {
+// Request asks stores for facts that the planner needs.
+type Request struct {
 	// ID finds the answers. Two questions with the same id must have the same answer.
 	ID     string   `json:"question_id"`
 	Kind   string   `json:"kind"`
@@ -43,20 +43,20 @@ type Answer struct {
 }
 
 // Pose returns a question of this kind.
-func (k Kind[A, R]) Pose(id string, stores []uint64, reason string, argument A) *Question {
+func (k Kind[A, R]) Pose(id string, stores []uint64, reason string, argument A) *Request {
 	b, err := json.Marshal(argument)
 	if err != nil {
 		panic(err) // every field is plain data
 	}
-	return &Question{ID: id, Kind: string(k), Stores: stores, Reason: reason, Argument: b}
+	return &Request{ID: id, Kind: string(k), Stores: stores, Reason: reason, Argument: b}
 }
 
 // Is tells whether a question is of this kind.
-func (k Kind[A, R]) Is(q Question) bool { return q.Kind == string(k) }
+func (k Kind[A, R]) Is(q Request) bool { return q.Kind == string(k) }
 
 // Argument decodes the argument of a question. It refuses a field that this version does not know:
 // by ignoring the field, the store would answer a different question.
-func (k Kind[A, R]) Argument(q Question) (argument A, err error) {
+func (k Kind[A, R]) Argument(q Request) (argument A, err error) {
 	d := json.NewDecoder(bytes.NewReader(q.Argument))
 	d.DisallowUnknownFields()
 	err = d.Decode(&argument)
@@ -96,15 +96,15 @@ func (k Kind[A, R]) Values(answers []*Answer) iter.Seq2[*Answer, *R] {
 // An envelope has the fields that all questions, or all answers, share. These types have no JSON
 // methods, so the methods below can encode them without calling themselves.
 type (
-	questionEnvelope Question
+	questionEnvelope Request
 	answerEnvelope   Answer
 )
 
 // MarshalJSON writes the envelope and the argument as one object.
-func (q Question) MarshalJSON() ([]byte, error) { return flatten(questionEnvelope(q), q.Argument) }
+func (q Request) MarshalJSON() ([]byte, error) { return flatten(questionEnvelope(q), q.Argument) }
 
 // UnmarshalJSON keeps the bytes of the argument, so that a plan keeps its hash.
-func (q *Question) UnmarshalJSON(b []byte) (err error) {
+func (q *Request) UnmarshalJSON(b []byte) (err error) {
 	q.Argument, err = unflatten(b, (*questionEnvelope)(q), "question_id", "kind", "stores",
 		"reason")
 	return err

@@ -24,7 +24,7 @@ const (
 )
 
 // OfGuard tells whether the guard asks the question.
-func (q Question) OfGuard() bool { return q.Kind == AskDigests || q.Kind == AskVersions }
+func (q Request) OfGuard() bool { return q.Kind == AskDigests || q.Kind == AskVersions }
 
 // RowQuery selects rows of one store.
 type RowQuery struct {

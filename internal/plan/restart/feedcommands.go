@@ -27,7 +27,7 @@ type Tools struct {
 }
 
 // feedSpeller returns the command for one feed.
-type feedSpeller func(pdstate.Feed) string
+type feedSpeller func(pdstate.ReplicationTask) string
 
 // spellComponent returns the command that runs br or cdc. Both refuse a cluster of a release that
 // is far from their own.
@@ -43,7 +43,7 @@ func (s feedSteps) spellComponent(name string) string {
 
 // spellLogBackup spells "br log pause", "resume" or "stop". They need only PD.
 func (s feedSteps) spellLogBackup(verb string) feedSpeller {
-	return func(f pdstate.Feed) string {
+	return func(f pdstate.ReplicationTask) string {
 		if s.input.Tools.CurlInPod == "" {
 			return fmt.Sprintf("%s log %s --task-name %s --pd %s%s", s.spellComponent("br"), verb,
 				hint.Quote(f.Name), s.quoteURL(""), s.spellCertificates("--ca"))
@@ -61,8 +61,8 @@ func (s feedSteps) spellLogBackup(verb string) feedSpeller {
 	}
 }
 
-// splitChangefeedName returns the parts of pdstate.Feed.Name.
-func splitChangefeedName(f pdstate.Feed) (cluster, namespace, id string) {
+// splitChangefeedName returns the parts of pdstate.ReplicationTask.Name.
+func splitChangefeedName(f pdstate.ReplicationTask) (cluster, namespace, id string) {
 	if parts := strings.SplitN(f.Name, "/", 3); len(parts) == 3 {
 		return parts[0], parts[1], parts[2]
 	}
@@ -72,11 +72,11 @@ func splitChangefeedName(f pdstate.Feed) (cluster, namespace, id string) {
 // spellChangefeed spells "cdc cli changefeed" with a verb and its flags. It needs a running TiCDC.
 func (s feedSteps) spellChangefeed(verb string) feedSpeller {
 	// cdc finds its server through PD only if there is just the default cluster of TiCDC.
-	needsServer := len(s.listFeeds(isOf(pdstate.TiCDC), func(f pdstate.Feed) bool {
+	needsServer := len(s.listFeeds(isOf(pdstate.TiCDC), func(f pdstate.ReplicationTask) bool {
 		cluster, _, _ := splitChangefeedName(f)
 		return cluster != "default"
 	})) > 0
-	return func(f pdstate.Feed) string {
+	return func(f pdstate.ReplicationTask) string {
 		program, component := s.spellComponent("cdc"), "ticdc"
 		if f.Program == pdstate.TiKVCDC {
 			program, component = "tikv-cdc", "tikv-cdc"

@@ -23,22 +23,24 @@ const (
 type feedSteps struct{ *stepBuilder }
 
 // feedFilter selects feeds.
-type feedFilter func(pdstate.Feed) bool
+type feedFilter func(pdstate.ReplicationTask) bool
 
 func isOf(program pdstate.FeedProgram) feedFilter {
-	return func(f pdstate.Feed) bool { return f.Program == program }
+	return func(f pdstate.ReplicationTask) bool { return f.Program == program }
 }
 
-func not(keep feedFilter) feedFilter { return func(f pdstate.Feed) bool { return !keep(f) } }
+func not(keep feedFilter) feedFilter {
+	return func(f pdstate.ReplicationTask) bool { return !keep(f) }
+}
 
-func isChangefeed(f pdstate.Feed) bool { return f.Program != pdstate.BR }
-func wasRunning(f pdstate.Feed) bool   { return f.State == "" }
+func isChangefeed(f pdstate.ReplicationTask) bool { return f.Program != pdstate.BR }
+func wasRunning(f pdstate.ReplicationTask) bool   { return f.State == "" }
 
 // isHalted tells whether a feed does not run, but can be resumed. Such a feed blocks GC.
-func isHalted(f pdstate.Feed) bool { return f.State == "stopped" || f.State == "failed" }
-func hasEnded(f pdstate.Feed) bool { return !wasRunning(f) && !isHalted(f) }
+func isHalted(f pdstate.ReplicationTask) bool { return f.State == "stopped" || f.State == "failed" }
+func hasEnded(f pdstate.ReplicationTask) bool { return !wasRunning(f) && !isHalted(f) }
 
-func selectFeeds(all []pdstate.Feed, filters ...feedFilter) []pdstate.Feed {
+func selectFeeds(all []pdstate.ReplicationTask, filters ...feedFilter) []pdstate.ReplicationTask {
 	all = slices.Clone(all)
 	for _, keep := range filters {
 		all = slices.DeleteFunc(all, not(keep))
@@ -47,7 +49,7 @@ func selectFeeds(all []pdstate.Feed, filters ...feedFilter) []pdstate.Feed {
 }
 
 // listFeeds returns the feeds in PD that pass all filters.
-func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.Feed {
+func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.ReplicationTask {
 	if s.pd == nil {
 		return nil
 	}
@@ -56,7 +58,7 @@ func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.Feed {
 
 // listGoneFeeds returns the feeds that only the stopped PD has. The operator has removed them
 // since, or that PD is lost.
-func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.Feed) {
+func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.ReplicationTask) {
 	for _, old := range []*pdstate.ClusterState{s.input.PD, s.pdBeforeRecover} {
 		if old != nil {
 			gone = append(gone, selectFeeds(old.Feeds, filters...)...)
@@ -64,7 +66,10 @@ func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.Feed) {
 	}
 	now := s.listFeeds()
 	return slices.DeleteFunc(gone,
-		func(f pdstate.Feed) bool { return hasEnded(f) || slices.ContainsFunc(now, f.Same) })
+		func(f pdstate.ReplicationTask) bool {
+			return hasEnded(f) ||
+				slices.ContainsFunc(now, f.Same)
+		})
 }
 
 // mayLose tells whether the cluster may lack commits that a backup or a sink has.
@@ -83,7 +88,7 @@ func (s feedSteps) hasLostPD() bool {
 }
 
 // addForFeeds adds a step for people with one command for each feed; nothing without feeds.
-func (s feedSteps) addForFeeds(step Step, feeds []pdstate.Feed, spell feedSpeller) {
+func (s feedSteps) addForFeeds(step Step, feeds []pdstate.ReplicationTask, spell feedSpeller) {
 	if len(feeds) == 0 {
 		return
 	}
@@ -116,7 +121,7 @@ func (s feedSteps) addPauseFeeds() {
 }
 
 // newPauseStep returns the step that pauses feeds, with only the commands for log backups.
-func (s feedSteps) newPauseStep(feeds []pdstate.Feed) Step {
+func (s feedSteps) newPauseStep(feeds []pdstate.ReplicationTask) Step {
 	step := Step{Kind: KindStopFeeds, Feeds: feeds,
 		Why: "these tasks would continue without an error, on top of commits that the cluster " +
 			"no longer has"}
@@ -182,7 +187,7 @@ func (s feedSteps) mayHaveUnknownFeeds() bool {
 // addCopySinks adds the step that must precede each step that changes a sink. A sink can be ahead
 // of its checkpoint, so the step names all changefeeds but those that had ended before the loss.
 func (s feedSteps) addCopySinks() {
-	feeds := s.listFeeds(isChangefeed, func(f pdstate.Feed) bool {
+	feeds := s.listFeeds(isChangefeed, func(f pdstate.ReplicationTask) bool {
 		return !hasEnded(f) || s.input.Loss.Overlaps(f.Start, f.Checkpoint)
 	})
 	all := slices.Concat(feeds, s.listGoneFeeds(isChangefeed))
@@ -235,7 +240,7 @@ func (s feedSteps) addContinueChangefeeds() {
 		s.add(Step{Kind: KindAfter, Feeds: feeds, What: "Start " + programs + ", if it is stopped",
 			Why: "the changefeeds stay paused. They block GC until you resume or remove them"})
 	}
-	add := func(step Step, feeds []pdstate.Feed, spell feedSpeller) {
+	add := func(step Step, feeds []pdstate.ReplicationTask, spell feedSpeller) {
 		step.NeedsClients = true
 		if s.input.Location.HasMoved() {
 			step.What = "Only if the original is gone: " + strings.ToLower(step.What[:1]) +
@@ -275,19 +280,19 @@ func (s feedSteps) addContinueChangefeeds() {
 
 // canRevertSink tells whether the deleted-rows file can return the sink of a changefeed to T. A
 // cluster that has moved may come from a backup, and then lacks commits that no file has.
-func (s feedSteps) canRevertSink(f pdstate.Feed) bool {
+func (s feedSteps) canRevertSink(f pdstate.ReplicationTask) bool {
 	in := s.input
 	return f.ToMySQL && in.Loss.IsPlainRewind() && in.Repair != nil &&
 		in.Repair.DeletedRows != "" && !in.Location.HasMoved()
 }
 
-func (s feedSteps) spellRevert(f pdstate.Feed) string {
+func (s feedSteps) spellRevert(f pdstate.ReplicationTask) string {
 	return fmt.Sprintf("docs/runbooks/reenter.py %s --revert --host SINK-HOST --port PORT "+
 		"--user USER  # %s", hint.Quote(s.input.Repair.DeletedRows), f)
 }
 
 // canSetCheckpoint tells whether a changefeed can continue from a chosen timestamp.
-func (s feedSteps) canSetCheckpoint(f pdstate.Feed) bool {
+func (s feedSteps) canSetCheckpoint(f pdstate.ReplicationTask) bool {
 	return f.Program == pdstate.TiCDC && !pdstate.Before(s.pd.ClusterVersion, 6, 2)
 }
 
@@ -338,7 +343,7 @@ func (p Step) WithPausedFeeds(live *pdstate.ClusterState) (_ Step, isOpen bool) 
 		// A changefeed that has advanced was resumed, even if somebody has paused it again. But a
 		// TiCDC that ran during the pause can have saved one more checkpoint.
 		const lastWrite = 10_000 // ms
-		if slices.ContainsFunc(live.Feeds, func(now pdstate.Feed) bool {
+		if slices.ContainsFunc(live.Feeds, func(now pdstate.ReplicationTask) bool {
 			hasAdvanced := isChangefeed(f) && f.Checkpoint != 0 &&
 				now.Checkpoint.Physical() > f.Checkpoint.Physical()+lastWrite
 			return now.Same(f) && isHalted(now) && !hasAdvanced
@@ -353,7 +358,7 @@ func (p Step) WithPausedFeeds(live *pdstate.ClusterState) (_ Step, isOpen bool) 
 }
 
 // joinNames lists the first names of feeds, each once, and counts the others.
-func joinNames(feeds []pdstate.Feed) string {
+func joinNames(feeds []pdstate.ReplicationTask) string {
 	const most = 8
 	var names []string
 	for _, f := range feeds {

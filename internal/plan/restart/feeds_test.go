@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 )
 
-var someFeeds = []pdstate.Feed{{Program: pdstate.BR, Name: "it's"},
+var someFeeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "it's"},
 	{Program: pdstate.TiCDC, Name: "a", ToMySQL: true},
 	{Program: pdstate.TiCDC, Name: "default/eu/b"},
 	{Program: pdstate.TiCDC, Name: "held", State: "stopped", ToMySQL: true},

@@ -48,7 +48,7 @@ type Step struct {
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
 	// Feeds are those that the step is about, with their states from before resume.
-	Feeds []pdstate.Feed `json:"feeds,omitempty"`
+	Feeds []pdstate.ReplicationTask `json:"feeds,omitempty"`
 	// SafePoint is the id of the service safe point that the step deletes.
 	SafePoint string `json:"service_safe_point,omitempty"`
 	// Problems are the names of the accepted problems that make the step necessary.

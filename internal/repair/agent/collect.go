@@ -95,7 +95,7 @@ func (s *openedStore) collect(ctx context.Context, out io.Writer, o CollectOptio
 // writeNewReport writes the report that q asks for. It is like a first report, but has the recalled
 // records.
 func (s *openedStore) writeNewReport(ctx context.Context, out io.Writer, o CollectOptions,
-	memory int64, q report.Question) error {
+	memory int64, q report.Request) error {
 	request, err := report.AskReport.Argument(q)
 	if err != nil {
 		return err
@@ -142,11 +142,11 @@ func (s *openedStore) healAndWrite(ctx context.Context, out io.Writer, o Collect
 // answererAfterPlan returns a function that answers questions about the data as the plan would
 // leave them. At the first question, it applies the store's part of the plan to the view.
 func (s *openedStore) answererAfterPlan(ctx context.Context, o CollectOptions,
-	memory int64) func(report.Question) (json.RawMessage, error) {
+	memory int64) func(report.Request) (json.RawMessage, error) {
 	storeAfterPlan := sync.OnceValues(func() (*rpc.Local, error) {
 		return applyPartToView(ctx, s, o, memory)
 	})
-	return func(q report.Question) (json.RawMessage, error) {
+	return func(q report.Request) (json.RawMessage, error) {
 		local, err := storeAfterPlan()
 		if err != nil {
 			return nil, err

@@ -26,7 +26,7 @@ import (
 
 // questionForm says how a call of package rpc is written in a plan file.
 type questionForm struct {
-	// name is the name of the call in package rpc. kind is its report.Question.Kind in the file.
+	// name is the name of the call in package rpc. kind is its report.Request.Kind in the file.
 	// Two calls can share a kind, and then differ in path.
 	name, kind string
 	// path has the nested JSON fields that lead to the argument; nil: there is no argument.
@@ -71,12 +71,12 @@ type Poser struct {
 	rewindHash replicastate.Fingerprint
 	// straysQuestion is the guard's question about rows outside of live replicas. All stores get
 	// the same question, so Pose builds it once.
-	straysQuestion *report.Question
+	straysQuestion *report.Request
 }
 
 // Pose returns the question that stands for the call name(arg) on a store. The caller must fill in
 // q.Stores.
-func (p *Poser) Pose(store uint64, name string, arg any) (q report.Question, err error) {
+func (p *Poser) Pose(store uint64, name string, arg any) (q report.Request, err error) {
 	if p.rewindHash == (replicastate.Fingerprint{}) {
 		if p.rewindHash, err = hashRewindInput(p.Plan); err != nil {
 			return q, err
@@ -90,7 +90,7 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q report.Question, err
 	if err != nil {
 		return q, err
 	}
-	q = report.Question{ID: fmt.Sprintf("%s-%s", form.kind, id), Kind: form.kind,
+	q = report.Request{ID: fmt.Sprintf("%s-%s", form.kind, id), Kind: form.kind,
 		Reason: form.reason}
 	if q.Argument, err = json.Marshal(nest(form.path, arg)); err != nil {
 		return q, err
@@ -155,7 +155,7 @@ func fingerprint(facts []any) (replicastate.Fingerprint, error) {
 }
 
 // ValueOf returns the answer to a question of Pose.
-func ValueOf(q report.Question, a *report.Answer) json.RawMessage {
+func ValueOf(q report.Request, a *report.Answer) json.RawMessage {
 	object, _ := a.Value.(json.RawMessage)
 	if value, ok := field(object, q.Kind); ok {
 		return value
@@ -177,7 +177,7 @@ func field(value json.RawMessage, path ...string) (_ json.RawMessage, ok bool) {
 
 // answerPosed answers a question of Pose beside the data. It runs the call whose form has the kind
 // of q, and whose path exists in the argument of q.
-func answerPosed(ctx context.Context, local *rpc.Local, q report.Question) (json.RawMessage,
+func answerPosed(ctx context.Context, local *rpc.Local, q report.Request) (json.RawMessage,
 	error) {
 	for _, f := range append(slices.Clip(releasedForms), newForm(q.Kind)) {
 		if arg, ok := field(q.Argument, f.path...); ok && f.kind == q.Kind {

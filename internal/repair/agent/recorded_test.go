@@ -28,7 +28,7 @@ var titles = rpc.New("test/titles", func(s shelf, _ context.Context, n int) ([]s
 func TestNewQuestionInFiles(t *testing.T) {
 	p := &plan.Plan{Stores: []plan.StorePlan{{StoreID: 1}}}
 	posed, err := (&Poser{Plan: p}).Pose(1, titles.Name(), 1)
-	var q report.Question
+	var q report.Request
 	var a report.Answer
 	if err = cmp.Or(err, throughFile(posed, &q)); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestPlanFileCannotWrite(t *testing.T) {
 		o := CollectOptions{Threads: 1, Say: t.Logf, Plan: new(plan.Plan)}
 		o.Quick = true
 		o.PlanID = "p"
-		o.Questions = []report.Question{{ID: "q", Kind: name, Stores: []uint64{1, 4, 5},
+		o.Questions = []report.Request{{ID: "q", Kind: name, Stores: []uint64{1, 4, 5},
 			Argument: []byte(`{"argument":{}}`)}}
 		for _, id := range o.Questions[0].Stores {
 			o.Plan.Stores = append(o.Plan.Stores, plan.StorePlan{StoreID: id})

@@ -24,14 +24,14 @@ import (
 // kinds lists the kinds of questions that the planner may ask. Each has a function that checks
 // whether the argument decodes. Package rpc knows more calls, and some of them change a store. This
 // list keeps a plan file from invoking them.
-var kinds = map[string]func(report.Question) error{}
+var kinds = map[string]func(report.Request) error{}
 
 // define registers f as the function that answers a kind of question, and allows that kind in
 // plans. S is the object that f works on, A the argument, and R the answer. f must not write to the
 // store.
 func define[S, A, R any](kind report.Kind[A, R],
 	f func(S, context.Context, A) (R, error)) rpc.Question[A, R] {
-	kinds[string(kind)] = func(q report.Question) error {
+	kinds[string(kind)] = func(q report.Request) error {
 		_, err := kind.Argument(q)
 		return err
 	}
@@ -50,7 +50,7 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 	// here calls the functions of Define in this process.
 	here := rpc.NewLocal(c.store.Layout.Dir, c)
 	for _, q := range slices.SortedStableFunc(slices.Values(c.options.Questions),
-		func(a, b report.Question) int { return answerOrder(a) - answerOrder(b) }) {
+		func(a, b report.Request) int { return answerOrder(a) - answerOrder(b) }) {
 		if err := step(ctx, phase); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (c *collector) writeAnswers(ctx context.Context) (err error) {
 // answerOrder ranks a question: 0 for those of the planner, 1 for those of the driver, and 2 for
 // the preview. The planner asks about the store as it is. The later answers apply the plan to the
 // store's view, and so must wait.
-func answerOrder(q report.Question) int {
+func answerOrder(q report.Request) int {
 	switch {
 	case q.Kind == report.AskPreview:
 		return 2
@@ -86,7 +86,7 @@ func answerOrder(q report.Question) int {
 // answer answers one question of the planner, or passes it to Options.AfterPlan. It returns an
 // error if this version does not know the kind of the question, or a field of its argument.
 func (c *collector) answer(ctx context.Context, here *rpc.Local,
-	q report.Question) (json.RawMessage, error) {
+	q report.Request) (json.RawMessage, error) {
 	fault := fmt.Sprintf("the unknown kind %q", q.Kind)
 	if check := kinds[q.Kind]; check != nil {
 		err := check(q)

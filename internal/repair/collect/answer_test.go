@@ -21,10 +21,10 @@ func TestUnknownQuestion(t *testing.T) {
 	defer s.Close()
 	for kind, want := range map[string]string{"weather": `unknown kind "weather"`,
 		string(report.AskLog): `unknown field "rain"`} {
-		q := report.Question{ID: "q", Kind: kind, Stores: []uint64{s.Ident.StoreID},
+		q := report.Request{ID: "q", Kind: kind, Stores: []uint64{s.Ident.StoreID},
 			Argument: []byte(`{"rain":true}`)}
 		err := Collect(t.Context(), s, io.Discard,
-			Options{PlanID: "p", Questions: []report.Question{q}})
+			Options{PlanID: "p", Questions: []report.Request{q}})
 		if !errors.Is(err, errs.ErrPlanMismatch) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", kind, err)
 		}

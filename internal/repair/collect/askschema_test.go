@@ -18,7 +18,7 @@ func answerOf[A, R any](t *testing.T, s *scan.Store, kind report.Kind[A, R], arg
 	var b bytes.Buffer
 	q := kind.Pose("q", []uint64{s.Ident.StoreID}, "", argument)
 	if err := Collect(t.Context(), s, &b,
-		Options{PlanID: "p", Questions: []report.Question{*q}}); err != nil {
+		Options{PlanID: "p", Questions: []report.Request{*q}}); err != nil {
 		t.Fatal(err)
 	}
 	var in report.Input

@@ -39,10 +39,10 @@ type Options struct {
 	SafePoint mvcc.TS
 	// If PlanID is set, Collect writes only the answers to Questions. The planner has put them into
 	// that plan, because it needs more facts than the first report has.
-	Questions []report.Question
+	Questions []report.Request
 	PlanID    string
 	// AfterPlan answers a question of the driver about the store as it would be after the plan.
-	AfterPlan func(report.Question) (json.RawMessage, error) `json:"-"`
+	AfterPlan func(report.Request) (json.RawMessage, error) `json:"-"`
 	// Recall has the identity or region records that the store has lost, as PD and other stores
 	// know them; nil: none.
 	Recall *report.Recall

@@ -17,7 +17,7 @@ import (
 
 // isDropped tells whether some rows belong to a dropped table or index, so that deleting them is no
 // loss. written is their newest commit. If the schema does not show a drop, the result is false.
-func (g *guard) isDropped(ctx context.Context, ids space, written mvcc.TS) (bool, error) {
+func (g *checker) isDropped(ctx context.Context, ids space, written mvcc.TS) (bool, error) {
 	p := g.Plan
 	if ids.table == 0 { // rows outside of tables are never dropped
 		return false, nil
@@ -43,14 +43,14 @@ func (g *guard) isDropped(ctx context.Context, ids space, written mvcc.TS) (bool
 
 // seemsDropped tells whether the schema that isDropped has fetched hints at the drop of a table.
 // Its rows are then a possible loss, and no certain one. A rewind may go before that drop.
-func (g *guard) seemsDropped(table int64) bool {
+func (g *checker) seemsDropped(table int64) bool {
 	rewinds := g.Plan != nil && g.Plan.ToTS != 0
 	return !rewinds && g.schema != nil && g.schema.seemsDropped(table)
 }
 
 // fetchSchema sets g.schema and g.names, unless an earlier call has done so. After an error it
 // still asks the other stores for their names, and returns the first error.
-func (g *guard) fetchSchema(ctx context.Context) (firstErr error) {
+func (g *checker) fetchSchema(ctx context.Context) (firstErr error) {
 	if g.schema != nil {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (g *guard) fetchSchema(ctx context.Context) (firstErr error) {
 
 // schemaSurvivedUpTo returns the time up to which the plan's loss statement misses no write to the
 // definitions of tables. It is 0 if that is not known.
-func (g *guard) schemaSurvivedUpTo() mvcc.TS {
+func (g *checker) schemaSurvivedUpTo() mvcc.TS {
 	if g.Plan == nil || g.Plan.Losses == nil {
 		return 0
 	}

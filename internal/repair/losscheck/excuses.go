@@ -48,7 +48,7 @@ const (
 //     read may have these rows, which excuses them, too.
 //   - lost: no excuse.
 //   - disputed (a keeper has another record at the same timestamp, without a majority): no excuse.
-func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
+func (g *checker) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
 	for space, t := range c.spaces {
 		var old, partly missingRows // lost, unless the table is dropped
@@ -96,13 +96,13 @@ func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out
 
 // mayLackDeletions tells whether the store that loses the rows may have lost records itself: its
 // replica contradicts the majority, or the plan mends its files.
-func (g *guard) mayLackDeletions(c *comparison) bool {
+func (g *checker) mayLackDeletions(c *comparison) bool {
 	isOutvoted := c.deleted != nil && g.outvoted[subject{c.from.StoreID, c.deleted.ID}]
 	return isOutvoted || g.isDamaged(c.from)
 }
 
 // isDamaged tells whether the plan mends files of a store.
-func (g *guard) isDamaged(s *member) bool {
+func (g *checker) isDamaged(s *member) bool {
 	if g.Plan == nil {
 		return false
 	}

@@ -21,7 +21,7 @@ import (
 
 // findRows returns the comparisons in which a store has rows to lose, and their row sets: one for
 // the transactional rows, and one for the RawKV pairs.
-func (g *guard) findRows(ctx context.Context) ([]*comparison, []*rowSet, error) {
+func (g *checker) findRows(ctx context.Context) ([]*comparison, []*rowSet, error) {
 	replicaRanges, strayRanges := g.listRanges()
 	// Send both queries, even if the first one fails: a plan file must get all open questions.
 	replicasErr := g.fetchDigests(ctx, replicaRanges)
@@ -34,7 +34,7 @@ func (g *guard) findRows(ctx context.Context) ([]*comparison, []*rowSet, error) 
 }
 
 // listRanges returns the ranges of the two queries, in the order of g.comparisons.
-func (g *guard) listRanges() (replicaRanges round, strayRanges []report.RowRange) {
+func (g *checker) listRanges() (replicaRanges round, strayRanges []report.RowRange) {
 	replicaRanges = round{} // a list of ranges for each store
 	for c := range g.comparisons() {
 		if !c.isStray() {
@@ -50,7 +50,7 @@ func (g *guard) listRanges() (replicaRanges round, strayRanges []report.RowRange
 	return replicaRanges, strayRanges
 }
 
-func (g *guard) fetchStrayDigests(ctx context.Context, ranges []report.RowRange) error {
+func (g *checker) fetchStrayDigests(ctx context.Context, ranges []report.RowRange) error {
 	query := g.query(ranges)
 	query.Strays = true
 	return forEachInParallel(g.members, func(s *member) (err error) {
@@ -62,7 +62,7 @@ func (g *guard) fetchStrayDigests(ctx context.Context, ranges []report.RowRange)
 // matchAnswers returns the comparisons for which a store has sent digests, and their row sets. An
 // answer names its range by its index in the query. So matchAnswers walks the comparisons in the
 // same order as listRanges, and counts along.
-func (g *guard) matchAnswers(strayRanges []report.RowRange) (found []*comparison, out []*rowSet) {
+func (g *checker) matchAnswers(strayRanges []report.RowRange) (found []*comparison, out []*rowSet) {
 	replicaIndex := map[*member]int{} // where the ranges of c begin in the query of its store
 	strayIndex := 0                   // where they begin in strayRanges
 	for c := range g.comparisons() {
@@ -86,7 +86,7 @@ func (g *guard) matchAnswers(strayRanges []report.RowRange) (found []*comparison
 
 // newRowSets returns a row set for each range of c that has digests. The row sets share one
 // comparison. The ranges of c begin at firstIndex in the answer.
-func (g *guard) newRowSets(c comparison, answer map[int][]report.RowDigest,
+func (g *checker) newRowSets(c comparison, answer map[int][]report.RowDigest,
 	firstIndex int) (out []*rowSet) {
 	var begun *comparison
 	for i, rowRange := range c.ranges(g.raw) {
@@ -103,7 +103,7 @@ func (g *guard) newRowSets(c comparison, answer map[int][]report.RowDigest,
 }
 
 // beginComparison prepares a comparison in whose span the store has rows.
-func (g *guard) beginComparison(c comparison) *comparison {
+func (g *checker) beginComparison(c comparison) *comparison {
 	c.replicas = slices.Clone(c.replicas) // g.comparisons reuses the slice
 	c.spaces = map[space]*tally{}         // will count the missing rows of each table and index
 	c.keepers = g.findKeepers(&c)
@@ -117,7 +117,7 @@ func (g *guard) beginComparison(c comparison) *comparison {
 // findKeepers returns the replicas on which to look for the rows: those that serve the span after
 // the repair, and that the guard can read. There are none to ask if the region begins empty, or if
 // the repair has deleted the rows from a serving replica.
-func (g *guard) findKeepers(c *comparison) (found []*keeper) {
+func (g *checker) findKeepers(c *comparison) (found []*keeper) {
 	if beginsEmpty(c.serving) || c.keepsReplica {
 		return nil
 	}

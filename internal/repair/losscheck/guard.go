@@ -114,8 +114,8 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	return g.makeProblems(ctx)
 }
 
-// guard is the state of one call of Check. newGuard sets all fields but the last two.
-type guard struct {
+// checker is the state of one call of Check. newGuard sets all fields but the last two.
+type checker struct {
 	Repair
 	// members are the stores that the guard can read, sorted by id. memberByID finds them by id.
 	members    []*member
@@ -163,8 +163,8 @@ type member struct {
 	notCompared problemDraft // perhaps still on a store that the guard cannot read
 }
 
-func newGuard(ctx context.Context, r Repair) (*guard, error) {
-	g := &guard{Repair: r, memberByID: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
+func newGuard(ctx context.Context, r Repair) (*checker, error) {
+	g := &checker{Repair: r, memberByID: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
 		until: mvcc.MaxTS, knownLosses: map[subject]bool{}, outvoted: map[subject]bool{},
 		tombstones: map[subject]bool{}}
 	if p := r.Plan; p != nil {
@@ -201,7 +201,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 
 // describe sets the Description of each member, which lists its replicas. keys are encoded keys
 // whose replicas must be in that list; nil asks for no particular ones.
-func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
+func (g *checker) describe(ctx context.Context, keys []raftstate.Key) error {
 	return forEachInParallel(g.members, func(s *member) (err error) {
 		s.Description, err = Describe.Of(ctx, s.Store, keys)
 		return err

@@ -17,7 +17,7 @@ import (
 // the guard looks for the commit record at the primary key, on all stores.
 
 // decideLocks counts the missing locks of committed transactions as missing rows.
-func (g *guard) decideLocks(ctx context.Context, comparisons []*comparison) error {
+func (g *checker) decideLocks(ctx context.Context, comparisons []*comparison) error {
 	tallies := g.talliesToDecide(comparisons)
 	keys := primaryKeys(tallies)
 	if err := g.findReplicasOf(ctx, keys); err != nil {
@@ -41,7 +41,7 @@ func (g *guard) decideLocks(ctx context.Context, comparisons []*comparison) erro
 // talliesToDecide returns the tallies whose missing locks matter. It skips a comparison if a keeper
 // has had the same locks, and may have resolved them (hasSuccessor). It also skips one if a replica
 // that the guard cannot read may have the locks.
-func (g *guard) talliesToDecide(comparisons []*comparison) (tallies []*tally) {
+func (g *checker) talliesToDecide(comparisons []*comparison) (tallies []*tally) {
 	for _, c := range comparisons {
 		if !c.hasSuccessor() && !g.hasUnreadKeepers(c) {
 			tallies = slices.AppendSeq(tallies, maps.Values(c.spaces))
@@ -63,7 +63,7 @@ func primaryKeys(tallies []*tally) []string {
 
 // findReplicasOf makes sure that g.replicas has the regions of some keys. A Partial description of
 // a store may lack them.
-func (g *guard) findReplicasOf(ctx context.Context, keys []string) error {
+func (g *checker) findReplicasOf(ctx context.Context, keys []string) error {
 	isPartial := func(s *member) bool { return s.Partial }
 	if len(keys) == 0 || !slices.ContainsFunc(g.members, isPartial) {
 		return nil
@@ -81,7 +81,7 @@ func (g *guard) findReplicasOf(ctx context.Context, keys []string) error {
 
 // primaryRanges returns a round that asks every store for each of the sorted keys, with all
 // unapplied entries of its replica there.
-func (g *guard) primaryRanges(keys []string) round {
+func (g *checker) primaryRanges(keys []string) round {
 	r := round{}
 	for span, here := range spans(g.replicas) {
 		var parts []keyrange.Span
@@ -106,7 +106,7 @@ func (g *guard) primaryRanges(keys []string) round {
 // fetchCommits returns the commit_ts of the transactions that have committed. An async commit can
 // be committed while its primary key is still locked. So such a lock counts, too, with its
 // start_ts.
-func (g *guard) fetchCommits(ctx context.Context, r round) (map[txn]mvcc.TS, error) {
+func (g *checker) fetchCommits(ctx context.Context, r round) (map[txn]mvcc.TS, error) {
 	var mu sync.Mutex
 	committed := map[txn]mvcc.TS{}
 	err := forEachInParallel(g.members, func(s *member) error {

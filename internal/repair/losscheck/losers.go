@@ -21,7 +21,7 @@ import (
 // each span and each store that may lose rows there, in key order.
 //
 // The slice comparison.replicas is reused, so a caller that keeps it must copy it.
-func (g *guard) comparisons() iter.Seq[comparison] {
+func (g *checker) comparisons() iter.Seq[comparison] {
 	return func(yield func(comparison) bool) {
 		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
 		yielded := map[*replica]bool{} // the serving replicas that have their comparison
@@ -69,7 +69,7 @@ func (c *comparison) mayLoseRows(own *replica, spanChanged bool) bool {
 // equalsKeepers tells whether the examination has shown already that the keepers have each row of a
 // deleted replica. Its result holds only if the deleted replica has committed nothing beyond the
 // compared index, and the keepers have applied that index on disk, and keep their rows.
-func (g *guard) equalsKeepers(c *comparison) bool {
+func (g *checker) equalsKeepers(c *comparison) bool {
 	// The checksums of transactional data leave RawKV pairs out.
 	if c.deleted == nil || c.keepsReplica || len(c.serving) == 0 || g.raw == report.RawStray {
 		return false
@@ -110,7 +110,7 @@ func (c *comparison) staysAsLearner() bool {
 // A store without a replica in the span can still have stray rows there. All such stores get the
 // same query, so the first walk needs only one of them to put the span into that query. The second
 // walk also gets each store that has answered with stray rows.
-func (g *guard) appendCandidates(stores []*member, replicas []*replica) []*member {
+func (g *checker) appendCandidates(stores []*member, replicas []*replica) []*member {
 	straysCovered := false
 	for _, s := range g.members {
 		switch {

@@ -22,7 +22,7 @@ import (
 
 // recordLosses adds the missing rows of c to a problem of the store that loses them. It leaves out
 // the harmless ones, such as old rows that GC may have deleted on the keepers.
-func (g *guard) recordLosses(ctx context.Context, c *comparison) error {
+func (g *checker) recordLosses(ctx context.Context, c *comparison) error {
 	unsure := g.hasUnreadKeepers(c)
 	losses, err := g.findLosses(ctx, c, unsure)
 	if err != nil || len(losses) == 0 {
@@ -51,7 +51,7 @@ func (s *member) lossDraft(known bool) *problemDraft {
 
 // hasUnreadKeepers tells whether replicas that the guard cannot read may keep the rows of a
 // comparison. Missing rows are then reported as not compared, instead of as deleted.
-func (g *guard) hasUnreadKeepers(c *comparison) bool {
+func (g *checker) hasUnreadKeepers(c *comparison) bool {
 	regionRecordMayBeLost := c.from.Forgets && c.deleted == nil
 	if regionRecordMayBeLost && len(c.serving) == 0 {
 		return true // nothing tells where the peers of that region are
@@ -61,7 +61,7 @@ func (g *guard) hasUnreadKeepers(c *comparison) bool {
 }
 
 // unreadStores returns the stores that may keep the rows of a span, unseen by the guard.
-func (g *guard) unreadStores(c *comparison) []uint64 {
+func (g *checker) unreadStores(c *comparison) []uint64 {
 	stores := append(c.waitingStores(), g.onlyUnreadable(g.possibleHolders(c))...)
 	for _, r := range c.serving {
 		if r.isStuck() {
@@ -89,7 +89,7 @@ func (c *comparison) waitingStores() (stores []uint64) {
 }
 
 // possibleHolders returns the stores that may have a replica of the span after the repair.
-func (g *guard) possibleHolders(c *comparison) (stores []uint64) {
+func (g *checker) possibleHolders(c *comparison) (stores []uint64) {
 	for _, r := range c.serving {
 		stores = append(stores, r.store)
 	}
@@ -108,7 +108,7 @@ func (g *guard) possibleHolders(c *comparison) (stores []uint64) {
 }
 
 // appendRemainingPeers appends the stores of those peers of r that the repair does not delete.
-func (g *guard) appendRemainingPeers(stores []uint64, r *replica) []uint64 {
+func (g *checker) appendRemainingPeers(stores []uint64, r *replica) []uint64 {
 	for _, p := range r.Peers {
 		if !g.tombstones[subject{p.StoreID, r.ID}] {
 			stores = append(stores, p.StoreID)
@@ -118,7 +118,7 @@ func (g *guard) appendRemainingPeers(stores []uint64, r *replica) []uint64 {
 }
 
 // onlyUnreadable returns those stores that still exist, and that the guard cannot read.
-func (g *guard) onlyUnreadable(stores []uint64) (unreadable []uint64) {
+func (g *checker) onlyUnreadable(stores []uint64) (unreadable []uint64) {
 	for _, store := range stores {
 		if g.memberByID[store] == nil && !g.isStoreLost(store) {
 			unreadable = append(unreadable, store)
@@ -129,13 +129,13 @@ func (g *guard) onlyUnreadable(stores []uint64) (unreadable []uint64) {
 
 // isStoreLost tells whether a plan for the entire cluster lacks a store. Without a plan, or with a
 // plan for one store (Alone), all stores are taken to exist.
-func (g *guard) isStoreLost(store uint64) bool {
+func (g *checker) isStoreLost(store uint64) bool {
 	return !g.isForOneStore() && g.Plan.Store(store) == nil
 }
 
 // isKnownLoss tells whether the operator has asked for the loss of the rows of c, or must already
 // accept another problem that states this loss.
-func (g *guard) isKnownLoss(c *comparison) bool {
+func (g *checker) isKnownLoss(c *comparison) bool {
 	store := c.from.StoreID
 	if g.knownLosses[subject{store: store}] || g.isEmptiedByOperator(c) {
 		return true
@@ -147,7 +147,7 @@ func (g *guard) isKnownLoss(c *comparison) bool {
 
 // isEmptiedByOperator tells whether --tombstone names the deleted replica, and an empty region
 // replaces it. Only then has the operator asked for the loss of its rows.
-func (g *guard) isEmptiedByOperator(c *comparison) bool {
+func (g *checker) isEmptiedByOperator(c *comparison) bool {
 	if c.deleted == nil || !beginsEmpty(c.serving) || g.Plan == nil {
 		return false
 	}
@@ -161,7 +161,7 @@ func (g *guard) isEmptiedByOperator(c *comparison) bool {
 //
 // An odd replica counts only if the operator has chosen the winner. If a majority has outvoted it,
 // nobody has agreed to lose its rows.
-func (g *guard) findKnownLosses() {
+func (g *checker) findKnownLosses() {
 	for _, p := range g.Problems {
 		var details struct {
 			Store  uint64   `json:"store_id"`

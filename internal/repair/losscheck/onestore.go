@@ -14,7 +14,7 @@ import (
 func (r Repair) isForOneStore() bool { return r.Plan == nil || r.Plan.Alone }
 
 // addEvictions treats the evicted replicas of readable stores as if the repair deleted them.
-func (g *guard) addEvictions() {
+func (g *checker) addEvictions() {
 	for _, e := range g.Evicted {
 		s := g.memberByID[e.Store]
 		isEvicted := func(r Replica) bool { return r.Region.ID == e.Region }
@@ -26,7 +26,7 @@ func (g *guard) addEvictions() {
 }
 
 // deletedReplicas returns the replicas that the repair deletes from a store, by region id.
-func (g *guard) deletedReplicas(s *member) map[uint64]*Replica {
+func (g *checker) deletedReplicas(s *member) map[uint64]*Replica {
 	deleted := map[uint64]*Replica{}
 	for _, a := range g.actions[s.StoreID] {
 		if a.Kind == plan.ActionTombstone {
@@ -44,7 +44,7 @@ func (g *guard) deletedReplicas(s *member) map[uint64]*Replica {
 
 // forgetRemovedReplicas takes those replicas out of the descriptions that a deleted replica shows
 // to be removed from their region. TiKV deletes them, so they keep no row.
-func (g *guard) forgetRemovedReplicas(own *member) {
+func (g *checker) forgetRemovedReplicas(own *member) {
 	deleted := g.deletedReplicas(own)
 	for _, s := range g.members {
 		s.Replicas = slices.DeleteFunc(slices.Clone(s.Replicas), func(r Replica) bool {
@@ -65,7 +65,7 @@ func (g *guard) forgetRemovedReplicas(own *member) {
 // A replica learns of a commit late, and a power failure can take that knowledge away. For example,
 // stores 1 and 2 have entry 100, so a client has seen its commit. Both still have the commit index
 // 99. If store 2 has lost the end of its log, only the replica on store 1 has that write.
-func (g *guard) includeUndecidedEntries(own *member) {
+func (g *checker) includeUndecidedEntries(own *member) {
 	undecided := g.deletedReplicas(own)
 	for _, s := range g.members {
 		for _, id := range s.Merged {

@@ -9,8 +9,8 @@ import (
 
 // twoStores returns a guard for the deletion of region 7 on store 1, whose entry 100 is not known
 // to be committed. change alters the replica on store 2.
-func twoStores(change func(*Replica)) *guard {
-	g := &guard{actions: map[uint64][]plan.Action{1: {{Kind: plan.ActionTombstone, RegionID: 7}}}}
+func twoStores(change func(*Replica)) *checker {
+	g := &checker{actions: map[uint64][]plan.Action{1: {{Kind: plan.ActionTombstone, RegionID: 7}}}}
 	for store := uint64(1); store <= 2; store++ {
 		r := Replica{Applied: 99, Commit: 99, Last: 100, Term: 6, Region: &raftstate.Region{ID: 7,
 			Epoch: raftstate.Epoch{ConfVer: 5, Version: 5},

@@ -86,7 +86,7 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 
 // makeProblems turns the drafts into problems with table names, by store id. If it cannot fetch all
 // names, it returns the problems together with that error.
-func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
+func (g *checker) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
 	var namesErr error
 	rows := func(f *problemDraft) problem.Rows {
 		namesErr = cmp.Or(namesErr, g.fetchSchema(ctx))

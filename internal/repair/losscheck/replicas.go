@@ -80,7 +80,7 @@ func replicaAfter(a *plan.Action) Replica {
 
 // findReplicas sets g.replicas, sorted by start key, and fills g.tombstones. g.members are the
 // stores that the guard can read. Of any other store, it knows only the replicas in the actions.
-func (g *guard) findReplicas() {
+func (g *checker) findReplicas() {
 	merged := map[uint64]bool{}
 	for _, s := range g.members {
 		for _, id := range s.Merged {

@@ -37,7 +37,7 @@ func (r round) add(s *member, rowRange report.RowRange) int {
 	return len(r[s]) - 1
 }
 
-func (g *guard) query(ranges []report.RowRange) report.RowQuery {
+func (g *checker) query(ranges []report.RowRange) report.RowQuery {
 	return report.RowQuery{Raw: g.raw, SafePoint: g.SafePoint, Until: g.until, Ranges: ranges}
 }
 
@@ -54,7 +54,7 @@ func forEachInParallel(stores []*member, fn func(*member) error) error {
 }
 
 // fetchDigests sends the queries of a round, and puts the answers into member.digests.
-func (g *guard) fetchDigests(ctx context.Context, r round) error {
+func (g *checker) fetchDigests(ctx context.Context, r round) error {
 	return forEachInParallel(g.members, func(s *member) (err error) {
 		s.digests, err = s.askDigests(ctx, g.query(r[s]))
 		return err
@@ -92,7 +92,7 @@ type rowSet struct {
 // addKeeperRanges adds the unsettled parts of a row set to the queries of its keepers, and returns
 // these parts. A part is the span of one digest. With history, the keepers also send the old
 // versions below the safe point.
-func (g *guard) addKeeperRanges(r round, s *rowSet, history bool) (parts []keyrange.Span) {
+func (g *checker) addKeeperRanges(r round, s *rowSet, history bool) (parts []keyrange.Span) {
 	for _, d := range s.unsettled {
 		parts = append(parts, d.Span)
 	}
@@ -114,7 +114,7 @@ func (g *guard) addKeeperRanges(r round, s *rowSet, history bool) (parts []keyra
 // compareDigests is the second round. It asks the keepers for a digest of each part. If a keeper
 // has the same digest, no row is missing. If no keeper has any row there, all rows are missing. The
 // other parts stay unsettled for the third round.
-func (g *guard) compareDigests(ctx context.Context, sets []*rowSet) error {
+func (g *checker) compareDigests(ctx context.Context, sets []*rowSet) error {
 	r := round{}
 	for _, s := range sets {
 		const withHistory = false
@@ -132,7 +132,7 @@ func (g *guard) compareDigests(ctx context.Context, sets []*rowSet) error {
 }
 
 // settleDigests takes those digests out of s.unsettled that the keepers' digests decide.
-func (g *guard) settleDigests(s *rowSet) error {
+func (g *checker) settleDigests(s *rowSet) error {
 	var unsettled []report.RowDigest
 	for i, d := range s.unsettled {
 		// equal: a keeper has exactly these rows. anyRow: a keeper has any row in this part.
@@ -176,7 +176,7 @@ func (c *comparison) noteKeeperFacts(k *keeper, answer *report.RowDigest) {
 // needsLocks tells whether the third round must fetch the locks of a digest, which has only their
 // number. If a store that the guard cannot read may have the rows, they are reported as "not
 // compared", and their counts are enough. But these counts miss a row that has only its lock.
-func (g *guard) needsLocks(s *rowSet, d report.RowDigest) bool {
+func (g *checker) needsLocks(s *rowSet, d report.RowDigest) bool {
 	hasOnlyLocks := g.isForOneStore() && d.Lost.Rows+d.Gone.Rows == 0
 	return d.Locks > 0 && (hasOnlyLocks || !g.hasUnreadKeepers(s.comparison))
 }
@@ -184,7 +184,7 @@ func (g *guard) needsLocks(s *rowSet, d report.RowDigest) bool {
 // countAllAsMissing counts all rows of a digest as missing. The store has classified them for this
 // case. d.Lost lose their newest version, d.Partly lose an older one, and d.Gone are so old that GC
 // may have deleted them.
-func (g *guard) countAllAsMissing(s *rowSet, d report.RowDigest) {
+func (g *checker) countAllAsMissing(s *rowSet, d report.RowDigest) {
 	t := s.tally(space{d.Table, d.Index, s.rowRange.Raw})
 	for f, n := range map[fate]report.RowCount{lost: d.Lost, maybeCollected: d.Gone,
 		partlyLost: d.Partly} {
@@ -197,7 +197,7 @@ func (g *guard) countAllAsMissing(s *rowSet, d report.RowDigest) {
 }
 
 // compareRows is the third round: it compares the parts that differ, row by row.
-func (g *guard) compareRows(ctx context.Context, sets []*rowSet) error {
+func (g *checker) compareRows(ctx context.Context, sets []*rowSet) error {
 	r := round{}
 	sets = slices.DeleteFunc(sets, func(s *rowSet) bool { return len(s.unsettled) == 0 })
 	for _, s := range sets {
@@ -230,7 +230,7 @@ func (g *guard) compareRows(ctx context.Context, sets []*rowSet) error {
 
 // addRowRanges adds the unsettled parts of a row set to the queries of the store that loses the
 // rows, of the keepers, and of the bystanders.
-func (g *guard) addRowRanges(r round, s *rowSet) {
+func (g *checker) addRowRanges(r round, s *rowSet) {
 	const withHistory = true
 	s.rowRange.Parts = g.addKeeperRanges(r, s, withHistory)
 	s.fromIndex = r.add(s.from, s.rowRange)
@@ -243,7 +243,7 @@ func (g *guard) addRowRanges(r round, s *rowSet) {
 }
 
 // countMissingRows looks for each row of a row set in the streams of the other stores.
-func (g *guard) countMissingRows(streams map[*member]*stream, s *rowSet) {
+func (g *checker) countMissingRows(streams map[*member]*stream, s *rowSet) {
 	var names spaceFinder
 	unversioned := s.rowRange.Raw && g.raw.Unversioned()
 	// A raw pair without versions is overwritten in place. If a keeper is ahead in the log,
@@ -261,7 +261,7 @@ func (g *guard) countMissingRows(streams map[*member]*stream, s *rowSet) {
 }
 
 // seekOtherRows moves the streams of the keepers and bystanders of a row set to a key.
-func (g *guard) seekOtherRows(streams map[*member]*stream, s *rowSet, key []byte) (c otherRows) {
+func (g *checker) seekOtherRows(streams map[*member]*stream, s *rowSet, key []byte) (c otherRows) {
 	for i, k := range s.keepers {
 		if v := streams[g.memberByID[k.store]]; v.seek(s.keeperIndexes[i], key) {
 			c.ofKeepers = append(c.ofKeepers, &v.row)

@@ -17,7 +17,7 @@ import (
 func TestFeedMayHaveLostCommits(t *testing.T) {
 	const n = 5
 	for i := range mvcc.TS(n * n * n * n * n) {
-		f := pdstate.Feed{Start: i % n, Checkpoint: i / n % n}
+		f := pdstate.ReplicationTask{Start: i % n, Checkpoint: i / n % n}
 		since, until, rewound := i/n/n%n, i/n/n/n%n, i/n/n/n/n
 		if until != 0 && until <= since {
 			continue
@@ -28,7 +28,7 @@ func TestFeedMayHaveLostCommits(t *testing.T) {
 		for ts := f.Start + 1; ts <= f.Checkpoint; ts++ {
 			want = want || ts > since && (until == 0 || ts <= until) || rewound != 0 && ts > rewound
 		}
-		s = AddFeeds(s, &pdstate.ClusterState{Feeds: []pdstate.Feed{f}})
+		s = AddFeeds(s, &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{f}})
 		if got := loss.Merge(s, s).Feeds; len(got) != replicastate.Btoi(want) {
 			t.Fatalf("%#v, period %d to %d, T %d: %v", f, since, until, rewound, got)
 		}

@@ -71,10 +71,10 @@ func AddFeeds(s *loss.Summary, pd *pdstate.ClusterState) *loss.Summary {
 	if pd == nil {
 		return s
 	}
-	var feeds []loss.Feed
+	var feeds []loss.ReplicationTask
 	for _, f := range pd.Feeds {
 		if s.Overlaps(f.Start, f.Checkpoint) {
-			feeds = append(feeds, loss.Feed{Program: string(f.Program), Name: f.Name,
+			feeds = append(feeds, loss.ReplicationTask{Program: string(f.Program), Name: f.Name,
 				Checkpoint: f.Checkpoint, CheckpointTime: f.Checkpoint.RFC3339()})
 		}
 	}

@@ -63,7 +63,7 @@ func TestPeriod(t *testing.T) {
 		return &report.Outage{Stopped: at(stopped), Newest: at(100), WorkedUntil: at(140),
 			WorkedUntilTime: at(140).RFC3339()}
 	}
-	feed := &pdstate.ClusterState{Feeds: []pdstate.Feed{{Checkpoint: at(30)}}}
+	feed := &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{{Checkpoint: at(30)}}}
 	for name, c := range map[string]struct {
 		found  []lossranges.Finding
 		outage *report.Outage

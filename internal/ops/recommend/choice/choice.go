@@ -74,7 +74,7 @@ func (t RecoverFlags) Flags() (flags []string) {
 // Choice is one way to go on.
 type Choice struct {
 	RecoverFlags
-	Rehearsal
+	DryRun
 	// Price is nil if the command rewinds nothing, or if its T is not known yet.
 	Price *Price
 	// Reason is set for the choice that Recommend has made.
@@ -123,15 +123,15 @@ func (c Choice) precedesAllSigns() bool {
 type Facts struct {
 	// Plain is the rehearsal of recover without a rewind. With OnlyPlanned it has stopped at its
 	// plan, and so lacks the refusals of the later steps.
-	Plain       Rehearsal
+	Plain       DryRun
 	OnlyPlanned bool
 	// Repaired: an earlier repair is done. TiKV has run since, or resume is still to come.
 	Repaired bool
 }
 
 // Decide returns the choices. The last one is the advice. rehearse makes an entire dry run.
-func Decide(f Facts, rehearse func(RecoverFlags) Rehearsal) []Choice {
-	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: f.Plain}
+func Decide(f Facts, rehearse func(RecoverFlags) DryRun) []Choice {
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: f.Plain}
 	if keep.Plan == nil {
 		return []Choice{keep}
 	}
@@ -141,7 +141,7 @@ func Decide(f Facts, rehearse func(RecoverFlags) Rehearsal) []Choice {
 		return []Choice{keep}
 	}
 	if f.OnlyPlanned && keep.ChangesStores() {
-		keep.Rehearsal = rehearse(keep.RecoverFlags)
+		keep.DryRun = rehearse(keep.RecoverFlags)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
 	if keep.ChangesStores() {
@@ -158,21 +158,21 @@ func Decide(f Facts, rehearse func(RecoverFlags) Rehearsal) []Choice {
 // Running stores do not show the first state of the table: whether they are snapshots of different
 // moments. If they may be, and no region is in doubt otherwise, the command gets --to-ts
 // consistent. That flag then rewinds only in the first state, however late the operator pastes it.
-func DecideUnrehearsed(unknown Rehearsal, survey *plan.Plan, mayBeUnsynced bool) []Choice {
-	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, Rehearsal: unknown}
+func DecideUnrehearsed(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []Choice {
+	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: unknown}
 	if survey == nil {
 		return []Choice{keep}
 	}
 	if v := survey.Verdict(); mayBeUnsynced && v != nil && v.Outage == nil {
-		return []Choice{{RecoverFlags: RecoverFlags{Kind: Consistent}, Rehearsal: unknown,
+		return []Choice{{RecoverFlags: RecoverFlags{Kind: Consistent}, DryRun: unknown,
 			basis: v}}
 	}
-	return weigh(keep, survey, func(RecoverFlags) Rehearsal { return unknown })
+	return weigh(keep, survey, func(RecoverFlags) DryRun { return unknown })
 }
 
 // weigh returns keep and the rewinds, the recommended choice last. plain is the plan without a
 // rewind.
-func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) Rehearsal) []Choice {
+func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) DryRun) []Choice {
 	if keep.basis = plain.Verdict(); keep.basis == nil {
 		return []Choice{keep}
 	}
@@ -192,7 +192,7 @@ func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) Rehearsal)
 
 // listRewinds rehearses the rewinds that can repair something.
 func listRewinds(plain *plan.Plan, best Recommendation,
-	rehearse func(RecoverFlags) Rehearsal) (rewinds []Choice) {
+	rehearse func(RecoverFlags) DryRun) (rewinds []Choice) {
 	v := plain.Verdict()
 	add := func(c Choice, t mvcc.TS, estimate *report.Price) {
 		c.basis = v
@@ -214,8 +214,8 @@ func listRewinds(plain *plan.Plan, best Recommendation,
 }
 
 // rehearseRewind rehearses a rewind.
-func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) Rehearsal) Choice {
-	return acceptHarmless(Choice{RecoverFlags: t, Rehearsal: rehearse(t)}, rehearse)
+func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) DryRun) Choice {
+	return acceptHarmless(Choice{RecoverFlags: t, DryRun: rehearse(t)}, rehearse)
 }
 
 // acceptHarmless lets the command accept two refusals that cost no data:
@@ -223,7 +223,7 @@ func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) Rehearsal) Choic
 //   - PD's snapshot was taken shortly before those of the stores.
 //
 // One refusal can hide the other, so each new flag needs another rehearsal.
-func acceptHarmless(c Choice, rehearse func(RecoverFlags) Rehearsal) Choice {
+func acceptHarmless(c Choice, rehearse func(RecoverFlags) DryRun) Choice {
 	for {
 		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
 			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD()
@@ -233,7 +233,7 @@ func acceptHarmless(c Choice, rehearse func(RecoverFlags) Rehearsal) Choice {
 			return c
 		}
 		c.Accepts = append(slices.Clip(c.Accepts), c.Refusals[i])
-		c.Rehearsal = rehearse(c.RecoverFlags)
+		c.DryRun = rehearse(c.RecoverFlags)
 	}
 }
 
@@ -309,7 +309,7 @@ type Signs struct {
 }
 
 // IsNeeded tells whether the cluster needs the recover that r has rehearsed.
-func (r Rehearsal) IsNeeded(s Signs) bool {
+func (r DryRun) IsNeeded(s Signs) bool {
 	switch {
 	case r.IsOutcomeUnknown():
 		// If a cluster shows no damage and its first plan calls for no repair, check stops at that

@@ -23,17 +23,17 @@ var end = mvcc.FromTime(time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), false)
 func ago(d time.Duration) mvcc.TS { return recoverypoint.Before(end, d) }
 
 // planned returns a rehearsal that changes a store, and has this verdict.
-func planned(v report.Consistency) Rehearsal {
+func planned(v report.Consistency) DryRun {
 	v.Newest = end
 	v.Outage = cmp.Or(v.Outage,
 		&report.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS, LagIsProven: v.Torn > 0})
-	return Rehearsal{Plan: &plan.Plan{Final: true, Consistency: &v,
+	return DryRun{Plan: &plan.Plan{Final: true, Consistency: &v,
 		Stores: []plan.StorePlan{{Rewind: true}}}}
 }
 
 // rewindMeets returns rehearsals that end with err, or with the problems that they do not accept.
-func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) Rehearsal {
-	return func(t RecoverFlags) Rehearsal {
+func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) DryRun {
+	return func(t RecoverFlags) DryRun {
 		r := planned(report.Consistency{TS: ago(2 * time.Second), Price: &report.Price{Commits: 5}})
 		r.Err, r.Refusals = err, slices.DeleteFunc(problem.Describe(problems),
 			func(p problem.Record) bool { return slices.Contains(t.Forced(), p.Name) })
@@ -57,7 +57,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
 	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
 	for name, c := range map[string]struct {
-		rehearse         func(RecoverFlags) Rehearsal
+		rehearse         func(RecoverFlags) DryRun
 		ifUnsure, ifTorn string
 		saysIfUnsure     string
 	}{

@@ -147,7 +147,7 @@ func (c Choice) describeRisk() string {
 }
 
 // describeRefusals names the flags that accept the refusals, or one that no flag accepts.
-func (r Rehearsal) describeRefusals() string {
+func (r DryRun) describeRefusals() string {
 	var flags []string
 	for _, p := range r.Refusals {
 		if isFatal(p) {

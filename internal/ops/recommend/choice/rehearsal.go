@@ -17,8 +17,8 @@ import (
 // operator has to settle. It fails with another error. Or its outcome is unknown, because it would
 // take too long.
 
-// Rehearsal is how a command would end.
-type Rehearsal struct {
+// DryRun is how a command would end.
+type DryRun struct {
 	Plan *plan.Plan // nil if it ends before it has one
 	// StoreLoss is the loss summary of mend or tombstone; nil if they know of no loss.
 	StoreLoss *loss.Summary
@@ -36,31 +36,31 @@ type Rehearsal struct {
 
 // UnknownOutcome stands in for a rehearsal that cannot be made, because stores run. check treats it
 // like one that would take too long.
-func UnknownOutcome() Rehearsal { return Rehearsal{Err: repair.ErrTooLong} }
+func UnknownOutcome() DryRun { return DryRun{Err: repair.ErrTooLong} }
 
 // IsOutcomeUnknown tells whether the rehearsal was given up, or never made.
-func (r Rehearsal) IsOutcomeUnknown() bool { return errors.Is(r.Err, repair.ErrTooLong) }
+func (r DryRun) IsOutcomeUnknown() bool { return errors.Is(r.Err, repair.ErrTooLong) }
 
 // ChangesStores tells whether the plan of the command has something to do.
-func (r Rehearsal) ChangesStores() bool { return r.Plan != nil && r.Plan.Busy() > 0 }
+func (r DryRun) ChangesStores() bool { return r.Plan != nil && r.Plan.Busy() > 0 }
 
 // isRefusedBeforeFullPlan tells whether the command is refused before it has a complete plan. Then
 // it may have work to do, although ChangesStores is false. A plan is incomplete if it has open
 // questions (it is not Final), or a problem that --force cannot accept.
-func (r Rehearsal) isRefusedBeforeFullPlan() bool {
+func (r DryRun) isRefusedBeforeFullPlan() bool {
 	return len(r.Refusals) > 0 &&
 		(r.Plan == nil || !r.Plan.Final || slices.ContainsFunc(r.Refusals, isFatal))
 }
 
 // Fails tells whether the command would end with an error other than a refusal. Files that cannot
 // be read are a failure, even if there are refusals too. An unknown outcome is no failure.
-func (r Rehearsal) Fails() bool {
+func (r DryRun) Fails() bool {
 	isRefusal := len(r.Refusals) > 0 && !errs.Unreadable(r.Err)
 	return r.Err != nil && !isRefusal && !r.IsOutcomeUnknown()
 }
 
 // LacksRaftDir tells whether the command would end at a store without a raft directory.
-func (r Rehearsal) LacksRaftDir() bool {
+func (r DryRun) LacksRaftDir() bool {
 	return r.Fails() && errs.Advice(r.Err).HasFlag("raft-lost")
 }
 

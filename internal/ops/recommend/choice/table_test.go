@@ -78,7 +78,7 @@ func TestNoPromiseAfterASignOfLag(t *testing.T) {
 		r := planned(report.Consistency{TS: ago(time.Second),
 			Silent: report.Tables{Regions: silent}})
 		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
-			Decide(Facts{Plain: r}, func(RecoverFlags) Rehearsal { return r })} {
+			Decide(Facts{Plain: r}, func(RecoverFlags) DryRun { return r })} {
 			if got := screen(all); strings.Contains(got, "last consistent time") != (silent == 0) {
 				t.Errorf("with %d older signs: %s", silent, got)
 			}
