@@ -36,8 +36,8 @@ type Loss struct {
 
 // Price sums up the loss in the form of a plan. All screens state this value.
 func (l *Loss) Price() *report.Price {
-	p := &report.Price{Rows: l.Logical.Rows, RawEntries: l.Logical.RawEntries, Newest: l.Newest,
-		Estimated: l.Inexact, RowsEstimated: l.Inexact}
+	p := &report.Price{Newest: l.Newest, Estimated: l.Inexact}
+	p.Rows, p.RawEntries, p.RowsEstimated = l.Logical.Rows, l.Logical.RawEntries, l.Inexact
 	if l.Commits != nil {
 		p.Commits, p.Estimated = l.Commits.Count(), l.Inexact || l.Commits.Level > 0
 		p.Commits = max(p.Commits, min(l.Logical.Rows, 1)) // a sample can be empty

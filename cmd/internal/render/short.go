@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
-	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
 // This file puts the loss summary of a repair into words. All screens print the same short
@@ -217,9 +216,7 @@ func describeRewind(r *loss.Rewind) string {
 	if !r.IsCounted() {
 		return "all commits after " + r.ToTime
 	}
-	return recoverypoint.DescribePrice(&report.Price{Commits: r.Commits, Estimated: r.Estimated,
-		Rows: r.Rows, UserRows: r.UserRows, IndexEntries: r.IndexEntries,
-		RowsEstimated: r.RowsEstimated, RawEntries: r.RawEntries}, r.T, r.Newest)
+	return recoverypoint.DescribePrice(r.Price(), r.T, r.Newest)
 }
 
 func describePeriod(p *loss.Period) string {

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -110,19 +111,21 @@ type Rewind struct {
 	ToTime string  `json:"to_time"`
 	// Newest is the last of the commits; 0: unknown.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-	// The next fields repeat those of report.Price, because package plan imports this one. All are
-	// zero if nobody has counted the commits.
-	Commits       int64 `json:"commits,omitempty"`
-	Estimated     bool  `json:"estimated,omitempty"`
-	Rows          int64 `json:"rows,omitempty"`
-	UserRows      int64 `json:"user_rows,omitempty"`
-	IndexEntries  int64 `json:"index_entries,omitempty"`
-	RowsEstimated bool  `json:"rows_estimated,omitempty"`
-	RawEntries    int64 `json:"raw_entries,omitempty"`
+	// The counts are those of a report.Price, which cannot be embedded: the hash of a plan covers
+	// the order of these fields, and that Commits is omitted. All are zero if nobody has counted.
+	Commits   int64 `json:"commits,omitempty"`
+	Estimated bool  `json:"estimated,omitempty"`
+	report.ChangedRows
 	// Tables have the changed rows. They are unknown in the plans of older releases.
 	Tables []Table `json:"tables,omitempty"`
 	// OnlyRows: these are the commits of a single rewind, and are known to include no DDL.
 	OnlyRows bool `json:"only_rows,omitempty"`
+}
+
+// Price returns the counts in the form that all screens state.
+func (r *Rewind) Price() *report.Price {
+	return &report.Price{Commits: r.Commits, Estimated: r.Estimated, ChangedRows: r.ChangedRows,
+		Newest: r.Newest}
 }
 
 // Period is the time in which the cluster may have accepted commits that it no longer has.

@@ -159,16 +159,20 @@ type Price struct {
 
 	// The other fields are set once the stores have previewed the rewind.
 
-	// Rows counts the rows that these commits have changed, without index entries. UserRows is the
-	// part of them in the tables of users.
+	ChangedRows
+	// Newest is the last of the commits.
+	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
+}
+
+// ChangedRows are the rows that a rewind changes, without their replicas.
+type ChangedRows struct {
+	// Rows leaves out the index entries. UserRows is the part of them in the tables of users.
 	Rows          int64 `json:"rows,omitempty"`
 	UserRows      int64 `json:"user_rows,omitempty"`
 	IndexEntries  int64 `json:"index_entries,omitempty"`
 	RowsEstimated bool  `json:"rows_estimated,omitempty"`
 	// RawEntries counts the deleted versions of RawKV in API V2.
 	RawEntries int64 `json:"raw_entries,omitempty"`
-	// Newest is the last of the commits.
-	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 }
 
 // IsFree tells whether the rewind deletes no committed data.

@@ -121,9 +121,7 @@ func Rewind(t mvcc.TS, price *report.Price, newest mvcc.TS) *loss.Rewind {
 	}
 	price = cmp.Or(price, new(report.Price))
 	return &loss.Rewind{T: t, ToTime: t.RFC3339(), Newest: cmp.Or(price.Newest, newest),
-		Commits: price.Commits, Estimated: price.Estimated, Rows: price.Rows,
-		UserRows: price.UserRows, IndexEntries: price.IndexEntries,
-		RowsEstimated: price.RowsEstimated, RawEntries: price.RawEntries}
+		Commits: price.Commits, Estimated: price.Estimated, ChangedRows: price.ChangedRows}
 }
 
 // findPeriod returns the period in which commits may be missing; nil if there is none. It leaves

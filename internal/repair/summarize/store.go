@@ -25,8 +25,8 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *loss.Summary {
 		s.Missing = loss.NewPeriod(since, until, false)
 	}
 	if t := res.Totals; t != nil { // the first release has reset one store without a plan
-		price := report.Price{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
-		s.Deleted = Rewind(t.ToTS, &price, t.NewestCommitTS)
+		rows := report.ChangedRows{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
+		s.Deleted = Rewind(t.ToTS, &report.Price{ChangedRows: rows}, t.NewestCommitTS)
 	}
 	onlyVouches := slices.Equal(accepted, []string{new(problem.RowsNotCompared).Name()})
 	if s.IsEmpty() && (len(accepted) == 0 || onlyVouches) {
