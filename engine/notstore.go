@@ -131,11 +131,35 @@ func noData(dir string, why error, next string) error {
 
 var (
 	// dataDirFlag finds the data directory in a start script, with or without quotes.
-	dataDirFlag  = regexp.MustCompile(`--data-dir[\s=\\]+(?:"([^"]*)"|'([^']*)'|([^\s\\]+))`)
-	shellComment = regexp.MustCompile(`(?m)(^|\s)#.*`)
+	dataDirFlag = regexp.MustCompile(`--data-dir[\s=\\]+(?:"([^"]*)"|'([^']*)'|([^\s\\]+))`)
+	// dataDirSetting finds an absolute one in a configuration file.
+	dataDirSetting = regexp.MustCompile(`(?m)^\s*data-dir\s*=\s*["'](/[^"']*)`)
+	shellComment   = regexp.MustCompile(`(?m)(^|\s)#.*`)
 	// shellConstant is a line that only assigns a plain path. An indented one may be conditional.
 	shellConstant = regexp.MustCompile(`(?m)^(?:export )?(\w+)="?([\w/.+-]+)"?\s*$`)
 )
+
+// DataDirsIn returns the absolute data directories that a script, a command line or a configuration
+// names. A path without quotes comes first as one word, and then with the rest of its line: in the
+// arguments of a process, it can have spaces.
+func DataDirsIn(text string) (dirs []string) {
+	const bare = 2 * 3 // where the indexes of a match have the group without quotes
+	for _, m := range dataDirFlag.FindAllStringSubmatchIndex(text, -1) {
+		line := strings.TrimLeft(text[m[0]+len("--data-dir"):], "=\\ \t\r\n\f\"'")
+		line = line[:strings.IndexAny(line+"\n", "\"'\n")]
+		if line = strings.TrimRight(line, "\\ \t\r\f"); !strings.HasPrefix(line, "/") {
+			continue
+		}
+		if end := strings.IndexAny(line, " \t"); end > 0 && m[bare] >= 0 {
+			dirs = append(dirs, line[:end])
+		}
+		dirs = append(dirs, line)
+	}
+	for _, m := range dataDirSetting.FindAllStringSubmatch(text, -1) {
+		dirs = append(dirs, m[1])
+	}
+	return dirs
+}
 
 // DeployedData returns the data directory that belongs to a deploy directory of tiup. It returns ""
 // if dir is none, or if only a shell could tell the directory. server is tikv or pd.

@@ -85,8 +85,6 @@ func Find(fs fsys.FS) Found {
 
 var (
 	mentionsServer = regexp.MustCompile(`tikv|pd-server|run_pd`)
-	dataDirFlag    = regexp.MustCompile(`--data-dir[=\s]+["']?(/[^"'\n]*[^"'\s\\])`)
-	dataDirSetting = regexp.MustCompile(`(?m)^\s*data-dir\s*=\s*["'](/[^"']+)`)
 	// configOrScript matches the configuration of a server, or the script that starts it.
 	configOrScript = regexp.MustCompile(`/[^"'\s=]+\.(?:toml|sh)\b`)
 )
@@ -94,12 +92,7 @@ var (
 // findDataDirs returns the data directories that a command line, a unit, a script or a
 // configuration names, and those that the files in it name, down to the given depth.
 func findDataDirs(fs fsys.FS, text string, depth int) []string {
-	var out []string
-	for _, re := range []*regexp.Regexp{dataDirFlag, dataDirSetting} {
-		for _, m := range re.FindAllStringSubmatch(text, -1) {
-			out = append(out, m[1])
-		}
-	}
+	out := engine.DataDirsIn(text)
 	if depth > 0 {
 		for _, f := range configOrScript.FindAllString(text, -1) {
 			out = append(out, findDataDirs(fs, read(fs, f), depth-1)...)

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
@@ -140,13 +140,6 @@ func (s *server) dataClaim() string {
 	return ""
 }
 
-// These find the data directory in the start script of operator 1, and in the configuration file
-// of operator 2.
-var (
-	dataDirFlag    = regexp.MustCompile(`--data-dir=(/[^\s"]*)`)
-	dataDirSetting = regexp.MustCompile(`(?m)^\s*data-dir *= *['"](/[^'"]*)`)
-)
-
 // readConfig takes the data directory and the settings from the ConfigMap of the pod. They differ
 // from the spec of the cluster if a change of that spec has not reached the pod.
 func (s *server) readConfig(configMaps map[string]*configMap) {
@@ -155,12 +148,10 @@ func (s *server) readConfig(configMaps map[string]*configMap) {
 		if m == nil {
 			continue
 		}
-		dir := dataDirFlag.FindStringSubmatch(m.Data["startup-script"])
-		if dir == nil {
-			dir = dataDirSetting.FindStringSubmatch(m.Data["config.toml"])
-		}
-		if dir != nil {
-			s.Data.Dir = path.Clean(dir[1])
+		// Operator 1 names it in the start script, and operator 2 in the configuration file.
+		dirs := engine.DataDirsIn(m.Data["startup-script"] + "\n" + m.Data["config.toml"])
+		if len(dirs) > 0 {
+			s.Data.Dir = path.Clean(dirs[0])
 			s.settings = cmp.Or(m.Data["config-file"], m.Data["config.toml"])
 		}
 	}
