@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
@@ -151,10 +152,8 @@ func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) 
 		if !errors.Is(err, errs.ErrInUse) || errors.Is(err, errs.ErrOtherRun) {
 			break
 		}
-		select {
-		case <-ctx.Done():
-			return errs.Interrupted(ctx)
-		case <-time.After(pause):
+		if err := progress.Sleep(ctx, pause); err != nil {
+			return err
 		}
 		err = read()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
 const (
@@ -36,7 +37,7 @@ func (w *podWatch) list(ctx context.Context, k kubectl) (map[string]*pod, error)
 	if w.asked.After(now) {
 		return w.pods, nil
 	}
-	if err := sleep(ctx, pollEvery-time.Since(w.asked)); err != nil {
+	if err := progress.Sleep(ctx, pollEvery-time.Since(w.asked)); err != nil {
 		return nil, err
 	}
 	asked := time.Now()
@@ -46,14 +47,6 @@ func (w *podWatch) list(ctx context.Context, k kubectl) (map[string]*pod, error)
 	}
 	w.pods, w.asked = byName(pods), asked
 	return w.pods, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return errs.Interrupted(ctx)
 }
 
 // await lists the pods and calls step, again and again, until step returns "" or an error. Any

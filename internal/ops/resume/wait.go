@@ -114,13 +114,11 @@ func isPermanent(err error) bool {
 		errors.Is(err, errs.ErrPlanMismatch)
 }
 
-// Sleep waits for d, or until ctx ends.
+// Sleep is progress.Sleep with an error that names PD.
 func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted",
-			Err: fmt.Errorf("while waiting for PD: %w", context.Cause(ctx))}
-	case <-time.After(d):
+	if progress.Sleep(ctx, d) == nil {
 		return nil
 	}
+	return &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted",
+		Err: fmt.Errorf("while waiting for PD: %w", context.Cause(ctx))}
 }
