@@ -18,7 +18,7 @@ func Quote(word string) string {
 		return word
 	}
 	if utf8.ValidString(word) && !strings.ContainsFunc(word, IsControl) {
-		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		return SingleQuote(word)
 	}
 	// A shell drops the newlines at the end of printf's output. So they follow it in plain quotes.
 	head := strings.TrimRight(word, "\n")
@@ -39,6 +39,10 @@ func Quote(word string) string {
 	}
 	return out
 }
+
+// SingleQuote quotes any word for a shell, and leaves its control characters as they are. People
+// get the result of Quote.
+func SingleQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // IsControl tells whether a terminal obeys a character instead of showing it.
 func IsControl(r rune) bool {

@@ -113,6 +113,3 @@ func (t *lastLines) String() string {
 	})
 	return strings.Join(lines[max(0, len(lines)-3):], "; ")
 }
-
-// quote returns a word that sh takes as it is.
-func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

@@ -133,7 +133,7 @@ func (s *Session) loginCommand(flags, options []string) (command string, ssh boo
 	if ssh = path.Base(program) == "ssh"; ssh {
 		program += " -T -x"
 		for _, word := range flags {
-			program += " " + quote(word)
+			program += " " + hint.SingleQuote(word)
 		}
 		for _, o := range append(options, sshOptions...) {
 			name, _, _ := strings.Cut(strings.ToLower(o), "=")

@@ -108,15 +108,15 @@ func (s *Session) sendScript(c *child, args []string) error {
 		stage = "login"
 	}
 	for _, arg := range args {
-		words += " " + quote(arg)
+		words += " " + hint.SingleQuote(arg)
 	}
 	// kib is the room for a copy of the program: its size and a quarter more.
 	//
 	// The braces make sh read the entire script before it runs any of it. If the child has ended
 	// already, the read in greet fails, too.
 	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
-		"exit; }\n", words, stage, quote(s.options.Program), own.size*5/4>>10,
-		quote(scriptComment.ReplaceAllString(startScript, "")))
+		"exit; }\n", words, stage, hint.SingleQuote(s.options.Program), own.size*5/4>>10,
+		hint.SingleQuote(scriptComment.ReplaceAllString(startScript, "")))
 	return nil
 }
 
