@@ -9,13 +9,18 @@ import (
 	"time"
 )
 
-// Plural puts a number in front of its noun. Both forms are written out, so that irregular nouns
-// and verbs come out right: Plural(n, "entry is", "entries are").
-func Plural[N int | int64 | uint64](n N, one, many string) string {
+// Noun returns the form of a noun that fits a number. Both forms are written out, so that irregular
+// nouns and verbs come out right: Noun(n, "entry is", "entries are").
+func Noun[N int | int64 | uint64](n N, one, many string) string {
 	if n == 1 {
-		many = one
+		return one
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return many
+}
+
+// Plural puts a number in front of its Noun.
+func Plural[N int | int64 | uint64](n N, one, many string) string {
+	return fmt.Sprintf("%d %s", n, Noun(n, one, many))
 }
 
 // Number writes a count with separators: "412,380".
@@ -29,10 +34,7 @@ func Number[N int | int64 | uint64](n N) string {
 
 // Count is Plural with separators.
 func Count[N int | int64 | uint64](n N, one, many string) string {
-	if n == 1 {
-		many = one
-	}
-	return Number(n) + " " + many
+	return Number(n) + " " + Noun(n, one, many)
 }
 
 // Hex is the upper-case form that TiKV's logs and tikv-ctl print keys in.
@@ -50,10 +52,32 @@ func Stores(ids []uint64) string { return listIDs("store", ids) }
 func Regions(ids []uint64) string { return listIDs("region", ids) }
 
 func listIDs(what string, ids []uint64) string {
-	if len(ids) != 1 {
-		what += "s"
+	return Noun(len(ids), what, what+"s") + " " + IDs(ids)
+}
+
+// AndMore ends the text of a list from which n items are left out: "a, b and 12 more".
+func AndMore(list string, n int) string {
+	if n <= 0 {
+		return list
 	}
-	return what + " " + IDs(ids)
+	return fmt.Sprintf("%s and %d more", list, n)
+}
+
+// First returns the first items as text. One more element counts the others: "and 12 more".
+func First[T any](items []T, most int) (first []string) {
+	for i, item := range items {
+		if i == most {
+			return append(first, strings.TrimSpace(AndMore("", len(items)-most)))
+		}
+		first = append(first, fmt.Sprint(item))
+	}
+	return first
+}
+
+// List joins the first items, and counts the others: "a, b and 12 more".
+func List[T any](items []T, most int) string {
+	most = min(most, len(items))
+	return AndMore(strings.Join(First(items[:most], most), ", "), len(items)-most)
 }
 
 // Bytes prints a size the way TiKV's configuration does.

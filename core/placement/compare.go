@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -65,14 +66,7 @@ func (d Difference) String() string {
 // List names the first differences, and counts the others.
 func List(all []Difference) string {
 	const most = 6
-	var names []string
-	for _, d := range all[:min(len(all), most)] {
-		names = append(names, d.String())
-	}
-	if len(all) > most {
-		names = append(names, fmt.Sprintf("and %d more", len(all)-most))
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(humanize.First(all, most), ", ")
 }
 
 // Correction makes PD fit the schema.

@@ -1,7 +1,6 @@
 package problem
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -85,15 +84,11 @@ func (p *DamagedFile) Where() string    { return joinPlace(p.Path, inCF(p.CF)) }
 
 // regionList names some regions, and counts more: "regions 2, 5 and 7 more".
 func regionList(ids []uint64, more int) string {
-	s := "region "
+	noun := "region "
 	if len(ids)+more > 1 {
-		s = "regions "
+		noun = "regions "
 	}
-	s += humanize.IDs(ids)
-	if more > 0 {
-		s += fmt.Sprintf(" and %d more", more)
-	}
-	return s
+	return noun + humanize.AndMore(humanize.IDs(ids), more)
 }
 
 // VersionRule: the set of SSTs in the MANIFEST (RocksDB's "version") breaks an invariant that

@@ -1,8 +1,6 @@
 package problem
 
-import (
-	"fmt"
-)
+import "github.com/tikv-repair/tikv-repair/core/humanize"
 
 // These problems keep a release of TiKV from starting on a store. texts.txt has their messages.
 
@@ -21,10 +19,7 @@ type UnknownFormat struct {
 func (*UnknownFormat) Name() string       { return "unknown-format" }
 func (*UnknownFormat) Severity() Severity { return Error }
 func (p *UnknownFormat) Where() string {
-	if p.Count > 1 {
-		return fmt.Sprintf("%s and %d more", p.Path, p.Count-1)
-	}
-	return p.Path
+	return humanize.AndMore(p.Path, p.Count-1)
 }
 
 // RefusedSetting: a release of TiKV does not start on the store with a setting.

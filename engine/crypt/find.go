@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
@@ -105,10 +106,7 @@ func (s *store) describeDamage(found int, lost []string) {
 			"again from the files", found)
 	}
 	if len(lost) > 0 {
-		what += ", but not those of " + strings.Join(lost[:min(len(lost), 3)], ", ")
-		if more := len(lost) - 3; more > 0 {
-			what += fmt.Sprintf(" and %d more", more)
-		}
+		what += ", but not those of " + humanize.List(lost, 3)
 	}
 	s.dict.Damage = errs.Corruptf(s.dict.Path, 0, "%s", what)
 }

@@ -68,7 +68,7 @@ func timeTile(name string, ts mvcc.TS) tile {
 }
 
 func countTile(name, mood string, n int64, one, many string) tile {
-	return tile{name, humanize.Number(n), noun(n, one, many), mood}
+	return tile{name, humanize.Number(n), humanize.Noun(n, one, many), mood}
 }
 
 // deletedTile says how much the rewind deletes: its commits, or its rows if only these were
@@ -208,13 +208,6 @@ func (p *Page) missingStores() (ids []uint64) {
 		}
 	}
 	return ids
-}
-
-func noun(n int64, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
 }
 
 // phrase is a part of a text, and the time that follows it, if any.

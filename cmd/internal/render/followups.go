@@ -47,8 +47,7 @@ func addSteps(d *term.Doc, steps []restart.Step) {
 // others.
 func AddTables(d *term.Doc, tables []string, most int) {
 	if len(tables) > most+1 {
-		d.Brief().Line("%s and %s more; --verbose lists all", strings.Join(tables[:most], ", "),
-			humanize.Number(len(tables)-most))
+		d.Brief().Line("%s; --verbose lists all", joinFirst(tables, most))
 		d = d.Verbose()
 	}
 	if len(tables) > 0 {

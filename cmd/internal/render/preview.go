@@ -5,9 +5,6 @@
 package render
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -109,16 +106,9 @@ func addRestCount[T any](d *term.Doc, rest []T) {
 func joinFirst[T any](names []T, most int) string {
 	most = max(most, 1)
 	if len(names) <= most+1 {
-		most = len(names)
+		return humanize.List(names, len(names))
 	}
-	first := make([]string, most)
-	for i := range first {
-		first[i] = fmt.Sprint(names[i])
-	}
-	if most == len(names) {
-		return strings.Join(first, ", ")
-	}
-	return strings.Join(first, ", ") + " and " + humanize.Number(len(names)-most) + " more"
+	return humanize.List(names[:most], most) + " and " + humanize.Number(len(names)-most) + " more"
 }
 
 // A line names about this many stores or directories, and counts the others.

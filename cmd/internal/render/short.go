@@ -207,8 +207,8 @@ func shorten(names []string, most int, plural string) []string {
 	if len(names) <= most+1 {
 		return names
 	}
-	return []string{fmt.Sprintf("%s %s (%s and %s more)", humanize.Number(len(names)), plural,
-		strings.Join(names[:most], ", "), humanize.Number(len(names)-most))}
+	return []string{fmt.Sprintf("%s %s (%s)", humanize.Number(len(names)), plural,
+		joinFirst(names, most))}
 }
 
 // describeRewind counts the commits that a rewind deletes.

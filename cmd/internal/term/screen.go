@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/schollz/progressbar/v3"
+
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 )
 
 // screen keeps the progress bar and all other output apart. Lines come from several goroutines, and
@@ -94,7 +96,7 @@ func (s *screen) draw(r reading, columns int) {
 		lines = append(lines, "  "+l.fit(width-2))
 	}
 	if len(all) > maxLines {
-		lines = append(lines, fmt.Sprintf("  and %d more", len(all)-maxLines))
+		lines = append(lines, humanize.AndMore(" ", len(all)-maxLines))
 	}
 	_, _ = io.WriteString(s.stderr, s.eraser()+strings.Join(lines, "\n"))
 	s.drawn = len(lines)

@@ -141,10 +141,7 @@ func (c *Cluster) NoteUnmatched(tables []*Table) {
 // oneOf lists the first alternatives. A cluster can have thousands of tables of one shape.
 func oneOf[T match | string](all []T) string {
 	const shown = 10
-	var names []string
-	for _, x := range all[:min(len(all), shown)] {
-		names = append(names, fmt.Sprint(x))
-	}
+	names := humanize.First(all[:min(len(all), shown)], shown)
 	if len(all) > shown {
 		names = append(names, fmt.Sprintf("one of %d more", len(all)-shown))
 	}

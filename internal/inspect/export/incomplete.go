@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
@@ -214,11 +213,7 @@ func namesOf(flaws []Flaw) string {
 			all = append(all, f.Table.Name()+" ("+f.describeRange()+")")
 		}
 	}
-	if all = slices.Compact(all); len(all) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:maxListed], ", "),
-			len(all)-maxListed)
-	}
-	return strings.Join(all, ", ")
+	return humanize.List(slices.Compact(all), maxListed)
 }
 
 func (f Flaw) describeRange() string {

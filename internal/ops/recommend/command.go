@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 )
 
 // This file builds the command lines and the texts that check suggests.
@@ -81,7 +82,7 @@ func Share(n, total int, single, many string) string {
 // SomeDirs names the first directories of a list.
 func SomeDirs(dirs []string) string {
 	if len(dirs) > 2 {
-		return fmt.Sprintf("%s and %d more", dirs[0], len(dirs)-1)
+		return humanize.List(dirs, 1)
 	}
 	return strings.Join(dirs, ", ")
 }

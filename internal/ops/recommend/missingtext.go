@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -44,9 +45,7 @@ func (c *recommender) describeMissing() hint.Message {
 	if len(names) == 0 {
 		return nil
 	}
-	if more := len(names) - shownServers; more > 0 {
-		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
-	}
+	names = humanize.First(names, shownServers)
 	return joinAdvice(c.describeUnusable(), hint.Words("missing: "+strings.Join(names, ", ")))
 }
 

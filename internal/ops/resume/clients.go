@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -55,10 +55,7 @@ func (r *run) awaitClients(ctx context.Context) error {
 	var live []string
 	var lost int
 	explain := func() string {
-		names := strings.Join(live[:min(len(live), maxNamed)], ", ")
-		if len(live) > maxNamed {
-			names += fmt.Sprintf(" and %d more", len(live)-maxNamed)
-		}
+		names := humanize.List(live, maxNamed)
 		if lost == len(live) {
 			return "PD still lists " + names + " of a lost host. No action is needed: its lease " +
 				"expires within a minute. If it lasts longer, that host is alive, " +

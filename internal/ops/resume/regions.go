@@ -82,10 +82,7 @@ func (s *regionSample) add(id uint64) {
 }
 
 func (s regionSample) String() string {
-	if more := s.count - len(s.ids); more > 0 {
-		return fmt.Sprintf("%s and %d more", humanize.Regions(s.ids), more)
-	}
-	return humanize.Regions(s.ids)
+	return humanize.AndMore(humanize.Regions(s.ids), s.count-len(s.ids))
 }
 
 // untilReplicated returns the condition that all regions have their voters. If awaitLagging is

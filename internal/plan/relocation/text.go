@@ -1,11 +1,11 @@
 package relocation
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 )
 
 // Runbook describes the restore of a copy.
@@ -96,7 +96,8 @@ func (f Status) Warnings() []string {
 	}{{"old addresses of the stores", f.OldStores()}, {"old addresses of PD", sortUsable(peers)},
 		{"inherited tasks", slices.Compact(slices.Sorted(slices.Values(feeds)))}} {
 		if len(list.items) > 0 {
-			lines = append(lines, list.title+": "+joinFirst(list.items))
+			const most = 6
+			lines = append(lines, list.title+": "+humanize.List(list.items, most))
 		}
 	}
 	return lines
@@ -108,12 +109,4 @@ func (f Status) Warn(next hint.Message) hint.Message {
 		next = hint.Say("%s; %s", line, next)
 	}
 	return next
-}
-
-func joinFirst(items []string) string {
-	const most = 6
-	if len(items) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
-	}
-	return strings.Join(items, ", ")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
@@ -365,8 +366,5 @@ func joinNames(feeds []pdstate.ReplicationTask) string {
 		names = append(names, fmt.Sprintf("%q", f.Name))
 	}
 	slices.Sort(names)
-	if names = slices.Compact(names); len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
+	return humanize.List(slices.Compact(names), most)
 }

@@ -170,7 +170,7 @@ func (s *stepBuilder) addRelaxPolicies(changes []ruleChange) {
 		r.request = requestOldRules(s.input, byPolicy[policy]...)
 		const most = 4
 		r.Effect = fmt.Sprintf("policy %s (%s) has %s", policy,
-			strings.Join(shortenList(slices.Sorted(maps.Keys(names)), most), ", "),
+			strings.Join(humanize.First(slices.Sorted(maps.Keys(names)), most), ", "),
 			byPolicy[policy][0].describe())
 		step.Relaxed = append(step.Relaxed, r)
 	}

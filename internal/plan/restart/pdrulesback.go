@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/placement"
 )
@@ -199,14 +200,7 @@ func listEffects(prefix string, all []Relaxation) (lines []string) {
 		lines = append(lines, prefix+r.Effect)
 	}
 	const most = 10
-	return shortenList(slices.Compact(lines), most)
-}
-
-func shortenList(all []string, most int) []string {
-	if len(all) <= most {
-		return all
-	}
-	return append(all[:most:most], fmt.Sprintf("and %d more", len(all)-most))
+	return humanize.First(slices.Compact(lines), most)
 }
 
 // digestFilter computes ruleSet.digest from PD's answers. It leaves out the fields that PD sets by
