@@ -7,7 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // resume saves its steps in a state file (path r.State, content r.saved), so that a later run can
@@ -19,16 +18,13 @@ import (
 func defaultStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
-// the cluster with the id pdCluster. It fills in the cluster id of a state that lacks it.
-// p is the outline of the repair plan; nil if there is none.
-func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *undo.Outline,
-	pdCluster uint64) error {
+// the cluster with the id pdCluster.
+func (r *run) checkStateCluster(in restart.Input, pdCluster uint64) error {
 	for _, s := range in.Stores {
 		if s.ClusterID != pdCluster {
 			return r.otherClusterError(pdCluster, s.Dir, s.ClusterID)
 		}
 	}
-	r.saved.ClusterID = r.findStateCluster(ctx, p, pdCluster)
 	switch r.saved.ClusterID {
 	case pdCluster:
 		return nil
@@ -40,30 +36,6 @@ func (r *run) checkStateCluster(ctx context.Context, in restart.Input, p *undo.O
 				defaultStateFile(pdCluster))}
 	}
 	return r.otherClusterError(pdCluster, r.State, r.saved.ClusterID)
-}
-
-// findStateCluster returns the cluster id of the state file; 0: unknown.
-//
-// tikv-repair 0.2.0 saved only the id of the plan. The cluster id then comes from that plan: either
-// p, or the copy in the backup of a store, which is readable while TiKV runs. The last resort is
-// the name of the state file, by which the operator can confirm the cluster.
-func (r *run) findStateCluster(ctx context.Context, p *undo.Outline, pdCluster uint64) uint64 {
-	switch {
-	case r.saved.ClusterID != 0:
-		return r.saved.ClusterID
-	case p != nil && p.PlanID == r.saved.PlanID:
-		return p.ClusterID
-	}
-	for i := range r.dirs.Stores {
-		// After an error, try the next store: one that the plan has not changed may have no backup.
-		if p, err := r.dirs.Outline(ctx, i, r.saved.PlanID); err == nil {
-			return p.ClusterID
-		}
-	}
-	if r.fs.PathBase(r.State) == defaultStateFile(pdCluster) {
-		return pdCluster
-	}
-	return 0
 }
 
 // checkCluster refuses if the URL no longer leads to the cluster of the state file.

@@ -67,7 +67,7 @@ func dropClosedSteps(steps []restart.Step, live *pdstate.ClusterState) []restart
 	open := []restart.Step{}
 	for _, s := range steps {
 		left, isOpen := s.WithPausedFeeds(live)
-		if s.Kind == restart.KindStopFeeds { // of an older release, which has paused nothing
+		if s.Kind == restart.KindStopFeeds { // left for people, so resume has paused nothing
 			left, isOpen = s, len(listRemaining(s.Feeds, live)) > 0
 		}
 		if isOpen {

@@ -222,6 +222,30 @@ func (r *run) steps(input restart.Input) []restart.Step {
 		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }
 
+// startsTiDB tells whether the Launcher needs a step for TiDB. On Kubernetes (Holds), it does only
+// if it has a TiDB to start. After a hold of one store, TiDB has never stopped.
+func (r *run) startsTiDB() bool {
+	return r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
+}
+
+// addStartOfTiDB adds that step if it is missing, as after the edit of single stores.
+func (r *run) addStartOfTiDB() {
+	if r.startsTiDB() && r.saved.lacksStartOfTiDB() {
+		r.saved.insertStartOfTiDB()
+	}
+}
+
+func (m *savedState) lacksStartOfTiDB() bool {
+	return m.Finished == "" && !m.Loss.ForbidsTiDB() &&
+		!restart.Has(m.Steps, restart.KindStartClients)
+}
+
+// insertStartOfTiDB starts TiDB as soon as TiKV serves. Finished steps stay in place.
+func (m *savedState) insertStartOfTiDB() {
+	at := max(indexOfStart(m.Steps)+1, m.Done)
+	m.Steps = slices.Insert(m.Steps, at, restart.StartClients("TiDB"))
+}
+
 // refuseLost refuses to start a store that the repair has given up: it has the old data.
 func (r *run) refuseLost(input restart.Input) error {
 	for _, s := range input.Stores {

@@ -20,7 +20,7 @@ const stateFormat = 1
 type savedState struct {
 	Format int    `json:"format"`
 	PlanID string `json:"plan_id"`
-	// ClusterID is 0 in files of 0.2.0. run.findStateCluster then finds it by the plan.
+	// ClusterID is 0 if it is unknown.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
 	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
 	Flags []hint.Flag `json:"flags,omitempty"`
@@ -29,7 +29,7 @@ type savedState struct {
 	OldStores []string `json:"old_stores,omitempty"`
 	// IsolatedMember is etcd's id of the member that the first run has isolated; 0: none.
 	IsolatedMember uint64 `json:"isolated_member,omitempty"`
-	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
+	// The settings that PD had before the first run.
 	Limits         []pdstate.Limit    `json:"limits"`
 	AddPeer        map[uint64]float64 `json:"add_peer"`
 	DefaultAddPeer float64            `json:"default_add_peer,omitempty"`
@@ -42,10 +42,10 @@ type savedState struct {
 	// Regions is the expected number of regions, for the display of progress.
 	Regions int `json:"regions"`
 
-	// Loss is the summary from which the steps were made. It is nil in files of older releases.
+	// Loss is the summary from which the steps were made.
 	Loss *loss.Summary `json:"loss_summary,omitempty"`
 
-	// PausesFeeds is false in files of older releases. Their steps of KindStopFeeds are for people.
+	// PausesFeeds is true in all new files. Only upgrade.go reads it, and Discard.
 	PausesFeeds bool `json:"pauses_feeds,omitempty"`
 
 	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
@@ -53,8 +53,7 @@ type savedState struct {
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
 
 	// Runs has the command (Step.Run) of each step that has one, by Step.What. It is kept apart, so
-	// that each run can add its own flags. Older files have only Discard, the command that deletes
-	// the backups.
+	// that each run can add its own flags.
 	Runs    map[string]hint.Message `json:"runs,omitempty"`
 	Discard hint.Message            `json:"discard,omitempty"`
 
@@ -63,6 +62,10 @@ type savedState struct {
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
+
+	// manual has steps that are left for people although their kind does not say so, or in another
+	// form than in Steps. Its keys are their titles in Steps.
+	manual map[string]restart.Step
 }
 
 // noteRuns keeps the suggested commands of some steps in m.Runs.
@@ -101,22 +104,21 @@ func lostStores(steps []restart.Step) []uint64 {
 	return nil
 }
 
+func isForPeople(s restart.Step) bool {
+	return s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
+		s.Kind == restart.KindJob || s.Kind == restart.KindRestore && !s.Automatic()
+}
+
 // stepsForPeople returns the steps that people do after resume.
 func (m *savedState) stepsForPeople() []restart.Step {
 	left := []restart.Step{}
 	for _, s := range m.Steps {
-		s.Run = m.Runs[s.What]
-		if s.Run == nil && s.Discards {
-			s.Run = m.Discard
-		}
-		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters ||
-			s.Kind == restart.KindJob || s.Kind == restart.KindRestore && !s.Automatic() ||
-			!m.PausesFeeds && len(s.Feeds) > 0 {
+		if manual, ok := m.manual[s.What]; ok {
+			left = append(left, manual)
+		} else if isForPeople(s) {
+			s.Run = m.Runs[s.What]
 			left = append(left, s)
 		}
-	}
-	if !m.PausesFeeds {
-		protectCopies(left)
 	}
 	for _, s := range slices.Concat(m.Steps, m.Earlier) {
 		left = append(left, s.Reversal()...)
@@ -152,6 +154,7 @@ func parseState(file string, b []byte) (*savedState, error) {
 			Reason: "this is not a file of this version of resume",
 			Advice: hint.Say("pass another file with `--state`")}
 	}
+	m.upgrade()
 	return m, nil
 }
 

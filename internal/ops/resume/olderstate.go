@@ -1,17 +1,62 @@
 package resume
 
 import (
+	"context"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
-// updateStateOfOlderRelease completes r.saved if an older release has written it. Such a state has
-// no loss summary and no follow-ups, and may start TiDB too late, or although its schema is lost.
-func (r *run) updateStateOfOlderRelease() {
+// This file brings the state file of an older release into today's form. No other code knows the
+// older forms, or their titles. parseState calls upgrade for each state that it reads. Two parts
+// need the repair and the running PD, and follow as soon as the run has read these:
+// upgradeClusterID and upgradeSteps.
+
+// upgrade makes the changes that need only the file.
+func (m *savedState) upgrade() {
+	m.noteRuns(nil)
+	m.manual = map[string]restart.Step{}
+	for _, s := range m.Steps {
+		// Before Runs, a file had only the command that deletes the undo files.
+		if s.Discards && m.Runs[s.What] == nil && m.Discard != nil {
+			m.Runs[s.What] = m.Discard
+		}
+		// A finished run has paused no feeds, and has left that to people.
+		if m.Finished != "" && !m.PausesFeeds &&
+			(len(s.Feeds) > 0 || isForPeople(s) && isOlderFeedStep(s)) {
+			m.manual[s.What] = protectCopies(s)
+		}
+	}
+}
+
+// upgradeClusterID fills in the cluster id of an unfinished run, if it can. p may be nil.
+//
+// tikv-repair 0.2.0 saved only the id of the plan. The cluster id then comes from that plan: either
+// p, or the copy in the backup of a store, which is readable while TiKV runs. The last resort is
+// the name of the state file, by which the operator can confirm the cluster.
+func (r *run) upgradeClusterID(ctx context.Context, p *undo.Outline, pdCluster uint64) {
+	m := r.saved
+	if m.ClusterID == 0 && p != nil && p.PlanID == m.PlanID {
+		m.ClusterID = p.ClusterID
+	}
+	for i := 0; m.ClusterID == 0 && i < len(r.dirs.Stores); i++ {
+		// After an error, try the next store: one that the plan has not changed may have no backup.
+		if p, err := r.dirs.Outline(ctx, i, m.PlanID); err == nil {
+			m.ClusterID = p.ClusterID
+		}
+	}
+	if m.ClusterID == 0 && r.fs.PathBase(r.State) == defaultStateFile(pdCluster) {
+		m.ClusterID = pdCluster
+	}
+}
+
+// upgradeSteps completes the steps that the run keeps. An older state has no loss summary and no
+// follow-ups, and may start TiDB too late, or although its schema is lost.
+func (r *run) upgradeSteps(live *pdstate.ClusterState) {
 	m := r.saved
 	if m.Loss == nil && m.PlanID == r.Cluster.RepairID && r.Cluster.LossSummary != nil {
 		m.Loss = r.Cluster.LossSummary
@@ -26,12 +71,16 @@ func (r *run) updateStateOfOlderRelease() {
 		m.noteRuns(followUps)
 		m.Steps = append(m.Steps, followUps...)
 	}
-	if m.Finished == "" && !m.Loss.ForbidsTiDB() {
-		// On Kubernetes (Holds), resume starts TiDB only if the Launcher has a TiDB to start. After
-		// a hold of one store, TiDB has never stopped.
-		startsTiDB := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
-		m.Steps = restart.WithStartOfTiDB(m.Steps, m.Done, startsTiDB)
+	// If people have started TiKV already, a running TiDB still needs its late restart.
+	late := slices.IndexFunc(m.Steps,
+		func(s restart.Step) bool { return s.What == "Restart all TiDB servers" })
+	if late >= 0 && m.lacksStartOfTiDB() && (r.startsTiDB() || r.isBeforeStartOfTiKV()) {
+		if late >= m.Done {
+			m.Steps = slices.Delete(m.Steps, late, late+1)
+		}
+		m.insertStartOfTiDB()
 	}
+	r.upgradeFeeds(live)
 }
 
 // dropStepsOfTiDB removes the steps that start TiDB, or that need it.
@@ -56,9 +105,9 @@ func isOlderFeedStep(s restart.Step) bool {
 		func(title string) bool { return strings.HasPrefix(s.What, title) })
 }
 
-// updateFeedsOfOlderRelease gives an unfinished run of an older release today's steps for the
-// feeds. If TiKV has started already, the pause comes next.
-func (r *run) updateFeedsOfOlderRelease(live *pdstate.ClusterState) {
+// upgradeFeeds gives an unfinished run today's steps for the feeds. If TiKV has started already,
+// the pause comes next.
+func (r *run) upgradeFeeds(live *pdstate.ClusterState) {
 	m := r.saved
 	if m.PausesFeeds || m.Finished != "" {
 		return
@@ -99,21 +148,17 @@ func (r *run) updateFeedsOfOlderRelease(live *pdstate.ClusterState) {
 	m.Steps, m.Done = slices.Concat(done, rest, later), len(done)
 }
 
-// protectCopies corrects the steps that a finished run of an older release has left to people.
-// These could delete the keys of feeds without saving them, and overwrite the sinks.
-func protectCopies(steps []restart.Step) {
-	for i, s := range steps {
-		if strings.HasPrefix(s.What, olderReload) {
-			steps[i].What = "First copy the sinks (docs/runbooks/sinks.md). " + s.What
-		}
-		if !isOlderFeedStep(s) || len(s.Commands) == 0 {
-			continue
-		}
-		if last := s.Commands[len(s.Commands)-1]; strings.Contains(last, "/v3/kv/deleterange") {
-			deletion := strings.Replace(last, " -X POST ", " -fsS -X POST ", 1)
-			steps[i].Commands = []string{`f=$(mktemp keys.XXXXXX) && ` +
-				strings.Replace(deletion, "/deleterange", "/range", 1) + ` > "$f" && ` + deletion}
-			steps[i].Warnings = []string{"the saved file has the credentials of the tasks"}
-		}
+// protectCopies corrects a step for feeds that a finished run has left to people. It could delete
+// the keys of feeds without saving them, or overwrite the sinks.
+func protectCopies(s restart.Step) restart.Step {
+	if strings.HasPrefix(s.What, olderReload) {
+		s.What = "First copy the sinks (docs/runbooks/sinks.md). " + s.What
 	}
+	if n := len(s.Commands); n > 0 && strings.Contains(s.Commands[n-1], "/v3/kv/deleterange") {
+		deletion := strings.Replace(s.Commands[n-1], " -X POST ", " -fsS -X POST ", 1)
+		s.Commands = []string{`f=$(mktemp keys.XXXXXX) && ` +
+			strings.Replace(deletion, "/deleterange", "/range", 1) + ` > "$f" && ` + deletion}
+		s.Warnings = []string{"the saved file has the credentials of the tasks"}
+	}
+	return s
 }

@@ -216,8 +216,8 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
-	r.updateStateOfOlderRelease()
-	r.updateFeedsOfOlderRelease(live)
+	r.upgradeSteps(live)
+	r.addStartOfTiDB()
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
 	r.res.LossSummary = r.saved.Loss
 	if r.saved.Finished != "" {
@@ -281,7 +281,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 		}
 	}
 	if unfinished {
-		if err := r.checkStateCluster(ctx, in, outline, live.ClusterID); err != nil {
+		r.upgradeClusterID(ctx, outline, live.ClusterID)
+		if err := r.checkStateCluster(in, live.ClusterID); err != nil {
 			return err
 		}
 		if err := r.checkPDOfContinued(live); err != nil {

@@ -1,7 +1,5 @@
 package restart
 
-import "slices"
-
 // A TiDB that runs through a repair keeps the old schema and its ranges of AUTO_INCREMENT. TiCDC
 // and TiFlash go on from writes that may no longer exist. So all clients stop before TiKV starts.
 
@@ -38,8 +36,7 @@ func (s *stepBuilder) addStartClients() {
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		return
 	}
-	step := Step{Kind: KindStartClients, What: "Start " + s.clientsName(),
-		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
+	step := StartClients(s.clientsName())
 	counters := s.input.Repair.Counters.Steps()
 	if Has(counters, KindCounters) {
 		step.What = "Block application traffic to TiDB, and start it"
@@ -54,27 +51,8 @@ func (s *stepBuilder) addStartClients() {
 	}
 }
 
-// WithStartOfTiDB updates the steps from a state file of an older release, which restart TiDB near
-// their end. The result starts TiDB as soon as TiKV serves instead.
-//
-// done is the number of finished steps, which stay in place. launches says that resume starts the
-// servers. It then needs the step for TiDB even without a repair.
-func WithStartOfTiDB(steps []Step, done int, launches bool) []Step {
-	isLateRestart := func(s Step) bool { return s.What == "Restart all TiDB servers" }
-	if Has(steps, KindStartClients) { // the steps are up to date
-		return steps
-	}
-	startOfTiKV := slices.IndexFunc(steps, func(s Step) bool { return s.Kind == KindStart })
-	if !launches {
-		// If TiKV has started already, a running TiDB still needs its late restart.
-		tikvStarted := done > startOfTiKV
-		if tikvStarted || !slices.ContainsFunc(steps, isLateRestart) {
-			return steps
-		}
-	}
-	s := stepBuilder{input: Input{Repair: &AfterRepair{}}}
-	s.addStartClients()
-	insertAt := max(startOfTiKV+1, done)
-	rest := slices.DeleteFunc(slices.Clone(steps[insertAt:]), isLateRestart)
-	return slices.Concat(steps[:insertAt], s.steps, rest)
+// StartClients returns the step that starts the clients with this name, such as "TiDB".
+func StartClients(name string) Step {
+	return Step{Kind: KindStartClients, What: "Start " + name,
+		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
 }
