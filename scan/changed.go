@@ -43,7 +43,7 @@ func (v *View) SliceOfChanges(ctx context.Context, other *View, lower, upper []b
 		for _, span := range rows.Spans() {
 			from, to := Bounds(span)
 			changed.segments = append(changed.segments,
-				segment{Span: Span{MaxKey(from, seg.Lower), MinKey(to, seg.Upper)}})
+				segment{Span: Span{MaxKey(from, seg.Start), MinKey(to, seg.End)}})
 		}
 	}
 	return changed, nil
@@ -54,12 +54,12 @@ func (v *View) SliceOfChanges(ctx context.Context, other *View, lower, upper []b
 func (v *View) findWrittenRows(ctx context.Context, other *View, keys Span,
 	m *Meter) (rows RowSet, err error) {
 	after, until := min(v.T, other.T), max(v.T, other.T)
-	in, err := v.Store.WritesAfter(after, keys.Lower, keys.Upper)
+	in, err := v.Store.WritesAfter(after, keys.Start, keys.End)
 	if err != nil {
 		return rows, err
 	}
 	defer func() { err = cmp.Or(err, in.Close()) }()
-	track := NewTrack(v.Store.DB.CF(CFWrite), keys.Lower, keys.Upper, m)
+	track := NewTrack(v.Store.DB.CF(CFWrite), keys.Start, keys.End, m)
 	defer track.End()
 	for n, more := 0, in.First(); more; n, more = n+1, in.Next() {
 		if n%1024 == 0 {
@@ -77,7 +77,7 @@ func (v *View) findWrittenRows(ctx context.Context, other *View, keys Span,
 		rows.Add(key, key)
 		return nil
 	}
-	err = errors.Join(in.Err(), v.EachCommit(keys.Lower, keys.Upper, addLock),
-		other.EachCommit(keys.Lower, keys.Upper, addLock))
+	err = errors.Join(in.Err(), v.EachCommit(keys.Start, keys.End, addLock),
+		other.EachCommit(keys.Start, keys.End, addLock))
 	return rows, err
 }

@@ -36,9 +36,9 @@ type destroyedSpan struct {
 func (w *gcWalk) hasLiveReplica(s keyrange.Span) bool {
 	// w.live has database keys. Cut off their 'z' to compare them with s.
 	i := sort.Search(len(w.live), func(i int) bool {
-		return keyrange.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
+		return keyrange.StartBeforeEnd(s.Start, w.live[i].End[1:])
 	})
-	return i < len(w.live) && keyrange.StartBeforeEnd(w.live[i].Lower[1:], s.End)
+	return i < len(w.live) && keyrange.StartBeforeEnd(w.live[i].Start[1:], s.End)
 }
 
 // rowSpan returns the rows from one database key to another, both included. A key outside of the

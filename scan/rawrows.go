@@ -277,7 +277,7 @@ func (r *Rows) nextRawV1(s segment) (found, more bool) {
 		r.pairs.Next()
 	}
 	r.keyConsumed = true
-	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.Upper) >= 0 {
+	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.End) >= 0 {
 		r.err = r.pairs.Err()
 		return false, false
 	}

@@ -81,7 +81,7 @@ func (r *Rows) Watch(ctx context.Context, m *Meter) {
 		if r.write == nil {
 			cf = CFDefault
 		}
-		r.track = NewTrack(r.v.Store.DB.CF(cf), r.segs[0].Lower, r.segs[len(r.segs)-1].Upper, m)
+		r.track = NewTrack(r.v.Store.DB.CF(cf), r.segs[0].Start, r.segs[len(r.segs)-1].End, m)
 	}
 }
 
@@ -93,13 +93,13 @@ func (r *Rows) enterSegment() {
 	}
 	s := r.segs[r.seg]
 	if s.raw != RawNone {
-		r.pairs.SeekGE(s.Lower)
+		r.pairs.SeekGE(s.Start)
 		return
 	}
-	r.write.SeekGE(s.Lower)
+	r.write.SeekGE(s.Start)
 	// Skip the locks before the segment. loadCommittedLocks refills r.commits if necessary, and
 	// tells whether r.commits[0] exists.
-	for r.loadCommittedLocks() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.Lower) < 0 {
+	for r.loadCommittedLocks() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.Start) < 0 {
 		r.commits = r.commits[1:]
 	}
 }
@@ -151,7 +151,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 	}
 	var lockKey []byte
 	if r.loadCommittedLocks() {
-		if lockKey = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lockKey, s.Upper) >= 0 {
+		if lockKey = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lockKey, s.End) >= 0 {
 			lockKey = nil
 		}
 	}
@@ -258,7 +258,7 @@ func (r *Rows) skipVersions(it *rocks.Stream, s segment) bool {
 		}
 	}
 	r.keyConsumed = false
-	return ok && bytes.Compare(it.User(), s.Upper) < 0
+	return ok && bytes.Compare(it.User(), s.End) < 0
 }
 
 // versions returns a function for mvcc.Visible, which returns the records of the current key from T

@@ -10,19 +10,19 @@ import (
 )
 
 // Span is a half-open range of database keys.
-type Span struct{ Lower, Upper []byte }
+type Span struct{ Start, End []byte }
 
 // Empty tells whether the span has no keys.
-func (s Span) Empty() bool { return bytes.Compare(s.Lower, s.Upper) >= 0 }
+func (s Span) Empty() bool { return bytes.Compare(s.Start, s.End) >= 0 }
 
 // Has tells whether the span has a key.
 func (s Span) Has(key []byte) bool {
-	return bytes.Compare(s.Lower, key) <= 0 && bytes.Compare(key, s.Upper) < 0
+	return bytes.Compare(s.Start, key) <= 0 && bytes.Compare(key, s.End) < 0
 }
 
 // Within returns the keys that both spans have.
 func (s Span) Within(o Span) Span {
-	return Span{MaxKey(s.Lower, o.Lower), MinKey(s.Upper, o.Upper)}
+	return Span{MaxKey(s.Start, o.Start), MinKey(s.End, o.End)}
 }
 
 // Keys returns s. It lets generic code reach the span of any type that embeds one.
@@ -31,8 +31,8 @@ func (s Span) Keys() Span { return s }
 // AppendSpan appends a span that begins at or after all others. If it overlaps or touches the last
 // one, the two become one.
 func AppendSpan(spans []Span, s Span) []Span {
-	if last := len(spans) - 1; last >= 0 && bytes.Compare(s.Lower, spans[last].Upper) <= 0 {
-		spans[last].Upper = MaxKey(spans[last].Upper, s.Upper)
+	if last := len(spans) - 1; last >= 0 && bytes.Compare(s.Start, spans[last].End) <= 0 {
+		spans[last].End = MaxKey(spans[last].End, s.End)
 		return spans
 	}
 	return append(spans, s)
@@ -60,17 +60,17 @@ type segment struct {
 func (v *View) segments(lower, upper []byte) []segment {
 	var out []segment
 	first := sort.Search(len(v.spans), func(i int) bool {
-		return bytes.Compare(v.spans[i].Upper, lower) > 0
+		return bytes.Compare(v.spans[i].End, lower) > 0
 	})
 	for _, s := range v.spans[first:] {
-		if upper != nil && bytes.Compare(s.Lower, upper) >= 0 {
+		if upper != nil && bytes.Compare(s.Start, upper) >= 0 {
 			break
 		}
-		if lower != nil && bytes.Compare(s.Lower, lower) < 0 {
-			s.Lower = lower
+		if lower != nil && bytes.Compare(s.Start, lower) < 0 {
+			s.Start = lower
 		}
-		if upper != nil && bytes.Compare(s.Upper, upper) > 0 {
-			s.Upper = upper
+		if upper != nil && bytes.Compare(s.End, upper) > 0 {
+			s.End = upper
 		}
 		cuts := []segment{{s, v.Raw}}
 		if v.Raw == RawV2 {
@@ -78,9 +78,9 @@ func (v *View) segments(lower, upper []byte) []segment {
 			// transactional.
 			from, to := []byte{mvcc.DataPrefix, 'r'}, []byte{mvcc.DataPrefix, 'r' + 1}
 			cuts = []segment{
-				{Span{s.Lower, MinKey(s.Upper, from)}, RawNone},
-				{Span{MaxKey(s.Lower, from), MinKey(s.Upper, to)}, RawV2},
-				{Span{MaxKey(s.Lower, to), s.Upper}, RawNone},
+				{Span{s.Start, MinKey(s.End, from)}, RawNone},
+				{Span{MaxKey(s.Start, from), MinKey(s.End, to)}, RawV2},
+				{Span{MaxKey(s.Start, to), s.End}, RawNone},
 			}
 		}
 		for _, c := range cuts {

@@ -28,12 +28,12 @@ func (s *Store) addStrays() error {
 	at := []byte{mvcc.DataPrefix}
 	var free []Span // the ranges before, between and after the live regions
 	for _, r := range s.liveSpans() {
-		free = append(free, Span{at, r.Lower})
-		at = r.Upper
+		free = append(free, Span{at, r.Start})
+		at = r.End
 	}
 	free = append(free, Span{at, []byte{mvcc.DataPrefix + 1}})
 	for _, f := range free {
-		there, err := s.HasRecords(f.Lower, f.Upper)
+		there, err := s.HasRecords(f.Start, f.End)
 		if err != nil {
 			return err
 		}
@@ -41,9 +41,9 @@ func (s *Store) addStrays() error {
 			continue
 		}
 		r := Region{ApplyErr: errStray}
-		r.State.Region.StartKey = bytes.Clone(f.Lower[1:])
-		if f.Upper[0] == mvcc.DataPrefix { // otherwise the range has no end
-			r.State.Region.EndKey = bytes.Clone(f.Upper[1:])
+		r.State.Region.StartKey = bytes.Clone(f.Start[1:])
+		if f.End[0] == mvcc.DataPrefix { // otherwise the range has no end
+			r.State.Region.EndKey = bytes.Clone(f.End[1:])
 		}
 		// With a peer, the region counts as live.
 		r.State.Region.Peers = []raftstate.Peer{{StoreID: s.Ident.StoreID}}

@@ -120,7 +120,7 @@ func (v *View) openRows(segs []segment) (*Rows, error) {
 	if len(r.segs) == 0 {
 		return r, nil
 	}
-	lo, hi := r.segs[0].Lower, r.segs[len(r.segs)-1].Upper
+	lo, hi := r.segs[0].Start, r.segs[len(r.segs)-1].End
 	var hasTxnKeys, hasRawKeys bool
 	for _, s := range r.segs {
 		hasTxnKeys = hasTxnKeys || s.raw == RawNone

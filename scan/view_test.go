@@ -32,7 +32,7 @@ func segmentText(segs []segment) string {
 			}
 			return fmt.Sprintf("%q", b)
 		}
-		out = append(out, fmt.Sprintf("%s..%s %s", name(s.Lower), name(s.Upper), s.raw))
+		out = append(out, fmt.Sprintf("%s..%s %s", name(s.Start), name(s.End), s.raw))
 	}
 	return strings.Join(out, "; ")
 }

@@ -85,15 +85,15 @@ func (w *writes) clipTo(spans []tablets.Span) string {
 	for _, rec := range w.records {
 		for _, span := range spans {
 			if rec.kind != ikey.KindRangeDelete {
-				if bytes.Compare(rec.user, span.Lower) >= 0 &&
-					bytes.Compare(rec.user, span.Upper) < 0 {
+				if bytes.Compare(rec.user, span.Start) >= 0 &&
+					bytes.Compare(rec.user, span.End) < 0 {
 					kept = append(kept, rec)
 				}
 				continue
 			}
 			part := rec
-			part.user, part.valueOrEnd = scan.MaxKey(rec.user, span.Lower),
-				scan.MinKey(rec.valueOrEnd, span.Upper)
+			part.user, part.valueOrEnd = scan.MaxKey(rec.user, span.Start),
+				scan.MinKey(rec.valueOrEnd, span.End)
 			if bytes.Compare(part.user, part.valueOrEnd) < 0 {
 				kept = append(kept, part)
 			}
@@ -103,7 +103,7 @@ func (w *writes) clipTo(spans []tablets.Span) string {
 	for _, file := range w.files {
 		inside := false
 		for _, span := range spans {
-			inside = inside || file.Within(span.Lower, span.Upper)
+			inside = inside || file.Within(span.Start, span.End)
 		}
 		if !inside {
 			return beyondRegion

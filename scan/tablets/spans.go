@@ -15,20 +15,20 @@ type spans []Span
 func (c *spans) take(lower, upper []byte) (free []Span) {
 	all := *c
 	first := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Upper, lower) > 0
+		return bytes.Compare(all[i].End, lower) > 0
 	})
-	joined, next := Span{Lower: lower, Upper: upper}, first
-	for ; next < len(all) && bytes.Compare(all[next].Lower, upper) < 0; next++ {
+	joined, next := Span{Start: lower, End: upper}, first
+	for ; next < len(all) && bytes.Compare(all[next].Start, upper) < 0; next++ {
 		o := all[next]
-		if bytes.Compare(lower, o.Lower) < 0 {
-			free = append(free, Span{Lower: lower, Upper: o.Lower})
+		if bytes.Compare(lower, o.Start) < 0 {
+			free = append(free, Span{Start: lower, End: o.Start})
 		}
-		lower = o.Upper
-		joined = Span{Lower: scan.MinKey(joined.Lower, o.Lower),
-			Upper: scan.MaxKey(joined.Upper, o.Upper)}
+		lower = o.End
+		joined = Span{Start: scan.MinKey(joined.Start, o.Start),
+			End: scan.MaxKey(joined.End, o.End)}
 	}
 	if bytes.Compare(lower, upper) < 0 {
-		free = append(free, Span{Lower: lower, Upper: upper})
+		free = append(free, Span{Start: lower, End: upper})
 	}
 	*c = slices.Replace(all, first, next, joined)
 	return free

@@ -189,7 +189,7 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 			open[tablet.dir] = db
 		}
 		for _, p := range tablet.Spans {
-			out = append(out, rocks.Piece{DB: db, Lower: p.Lower, Upper: p.Upper})
+			out = append(out, rocks.Piece{DB: db, Lower: p.Start, Upper: p.End})
 		}
 	}
 	return out, nil

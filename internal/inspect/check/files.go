@@ -238,8 +238,8 @@ func (c *checker) noteDamagedRanges() {
 		cf := db.CF(name)
 		for _, f := range cf.Files() {
 			if c.damagedFiles[db.TablePath(f.Number)] != nil {
-				c.damagedRanges = append(c.damagedRanges, scan.Span{Lower: keyPrefix(
-					f.Smallest.User), Upper: pastVersions(f.Largest.User)})
+				c.damagedRanges = append(c.damagedRanges, scan.Span{Start: keyPrefix(
+					f.Smallest.User), End: pastVersions(f.Largest.User)})
 			}
 		}
 	}

@@ -296,7 +296,7 @@ func (t *sstRead) verifyMetadata(r *sst.Reader) bool {
 func (w *shard) overlapsAny(bad []scan.Span) bool {
 	for _, p := range w.spans {
 		for _, b := range bad {
-			if bytes.Compare(b.Lower, p.Upper) < 0 && bytes.Compare(b.Upper, p.Lower) > 0 {
+			if bytes.Compare(b.Start, p.End) < 0 && bytes.Compare(b.End, p.Start) > 0 {
 				return true
 			}
 		}

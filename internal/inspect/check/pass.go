@@ -25,7 +25,7 @@ func (c *checker) keepPass() {
 		doubts.Join(&w.doubts)
 		for _, part := range w.spans {
 			if part.live { // the end of all data, 'z'+1, becomes the empty key
-				read = append(read, keyrange.Span{Start: part.Lower[1:], End: part.Upper[1:]})
+				read = append(read, keyrange.Span{Start: part.Start[1:], End: part.End[1:]})
 			}
 		}
 	}

@@ -28,7 +28,7 @@ const (
 func (w *shard) checkPlainRows(ctx context.Context) error {
 	// w.writes, w.defaults and w.locks are the cursors of the three column families. The plain rows
 	// end at limit: the next row with a record in default or lock.
-	limit := w.span.Upper
+	limit := w.span.End
 	if w.defaults.Valid() {
 		prefix, _, ok := mvcc.SplitKey(w.defaults.User())
 		if !ok {

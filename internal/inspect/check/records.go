@@ -49,8 +49,8 @@ func (c *checker) checkRecords(ctx context.Context) error {
 func (c *checker) checkLocalKeys() error {
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		stray := &problem.StrayKeys{CF: name}
-		for _, b := range []scan.Span{{Upper: []byte{'z'}}, {Lower: []byte{'z' + 1}}} {
-			v, err := c.store.DB.CF(name).NewStream(b.Lower, b.Upper, nil)
+		for _, b := range []scan.Span{{End: []byte{'z'}}, {Start: []byte{'z' + 1}}} {
+			v, err := c.store.DB.CF(name).NewStream(b.Start, b.End, nil)
 			if err != nil {
 				c.reportError("column family "+name, err)
 				continue

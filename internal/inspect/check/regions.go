@@ -146,7 +146,7 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	at := []byte{'z'}
 	outside := func(upTo []byte) {
 		if bytes.Compare(at, upTo) < 0 {
-			out = append(out, checkSpan{Span: scan.Span{Lower: at, Upper: upTo}})
+			out = append(out, checkSpan{Span: scan.Span{Start: at, End: upTo}})
 		}
 	}
 	for _, r := range live {
@@ -157,7 +157,7 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 			absent = append(absent, r)
 			continue
 		}
-		held = scan.AppendSpan(held, scan.Span{Lower: lower, Upper: upper})
+		held = scan.AppendSpan(held, scan.Span{Start: lower, End: upper})
 	}
 	outside([]byte{'z' + 1})
 	for _, l := range held {
@@ -181,7 +181,7 @@ func (c *checker) submitFirstPass(mode scan.RawMode) []checkSpan {
 				r.State.State.String() + ")")
 	}
 	same := func(a, b checkSpan) bool {
-		return a.live == b.live && bytes.Equal(a.Lower, b.Lower) && bytes.Equal(a.Upper, b.Upper)
+		return a.live == b.live && bytes.Equal(a.Start, b.Start) && bytes.Equal(a.End, b.End)
 	}
 	if c.firstPass == nil || c.firstPass.mode != mode || !slices.EqualFunc(spans, c.firstPass.spans,
 		same) {
@@ -206,13 +206,13 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	for _, damaged := range c.damagedRanges {
 		var next []checkSpan
 		for _, s := range spans {
-			if bytes.Compare(damaged.Upper, s.Lower) <= 0 ||
-				bytes.Compare(damaged.Lower, s.Upper) >= 0 {
+			if bytes.Compare(damaged.End, s.Start) <= 0 ||
+				bytes.Compare(damaged.Start, s.End) >= 0 {
 				next = append(next, s)
 				continue
 			}
-			before := scan.Span{Lower: s.Lower, Upper: damaged.Lower}
-			after := scan.Span{Lower: damaged.Upper, Upper: s.Upper}
+			before := scan.Span{Start: s.Start, End: damaged.Start}
+			after := scan.Span{Start: damaged.End, End: s.End}
 			for _, cut := range []scan.Span{before, after} {
 				if !cut.Empty() {
 					next = append(next, checkSpan{cut, s.live})

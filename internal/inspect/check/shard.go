@@ -84,7 +84,7 @@ func (w *shard) run(ctx context.Context) error {
 	for _, span := range w.spans {
 		w.span = span
 		for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
-			it.SeekGE(w.span.Lower)
+			it.SeekGE(w.span.Start)
 		}
 		check := w.reportOutsideData
 		if w.span.live || w.checker.survey { // a repair may give these rows a region
@@ -145,8 +145,8 @@ func (w *shard) reportOutsideData(ctx context.Context) error {
 	}
 	if len(found) > 0 {
 		w.addProblem(&problem.OutsideData{Store: w.checker.storeID(),
-			Start: humanize.Hex(w.span.Lower),
-			End:   humanize.Hex(w.span.Upper), Records: found})
+			Start: humanize.Hex(w.span.Start),
+			End:   humanize.Hex(w.span.End), Records: found})
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (w *shard) runSecondPass(ctx context.Context) error {
 		if err != nil {
 			w.checker.reportError("data", err)
 			w.checker.noteUnchecked(
-				"some of the keys " + humanize.Hex(span.Lower) + " to " + humanize.Hex(span.Upper))
+				"some of the keys " + humanize.Hex(span.Start) + " to " + humanize.Hex(span.End))
 		}
 	}
 	return nil
@@ -180,7 +180,7 @@ func (w *shard) runSecondPass(ctx context.Context) error {
 // open opens the three cursors. The first pass reports its progress through w.reads. Any other pass
 // gets a w.track for that.
 func (w *shard) open() (err error) {
-	lower, upper := w.spans[0].Lower, w.spans[len(w.spans)-1].Upper
+	lower, upper := w.spans[0].Start, w.spans[len(w.spans)-1].End
 	newCursor := func(cf string) (*rocks.Stream, error) {
 		return w.store.DB.CF(cf).NewStream(lower, upper, w.reads.watch())
 	}
@@ -294,5 +294,5 @@ func (w *shard) err() error {
 
 // isInSpan reports whether a cursor is inside the current span.
 func (w *shard) isInSpan(it *rocks.Stream) bool {
-	return it.Valid() && bytes.Compare(it.User(), w.span.Upper) < 0
+	return it.Valid() && bytes.Compare(it.User(), w.span.End) < 0
 }

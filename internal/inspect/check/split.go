@@ -15,7 +15,7 @@ const shardsPerThread = 4
 // splitIntoShards divides the spans among shards with about the same number of bytes. All versions
 // of a user key are in the same shard. The spans must not overlap.
 func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard {
-	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.Lower, b.Lower) })
+	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.Start, b.Start) })
 	countsForSize := func(f rocks.LevelFile) bool { return sstOverlapsSpans(f, spans) }
 	cuts := c.store.Cuts(shardsPerThread*c.options.Threads, mode, countsForSize,
 		scan.CFWrite, scan.CFDefault)
@@ -31,9 +31,9 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 func (c *checker) groupSpans(spans []checkSpan, cuts [][]byte) [][]checkSpan {
 	var groups [][]checkSpan
 	for _, span := range spans {
-		ownCuts := keysBelow(cuts, span.Upper)
+		ownCuts := keysBelow(cuts, span.End)
 		cuts = cuts[len(ownCuts):]
-		if bytes.Compare(span.Lower, span.Upper) >= 0 {
+		if bytes.Compare(span.Start, span.End) >= 0 {
 			continue
 		}
 		// If a cut cannot split the span, the new shard begins at the start of the span.
@@ -56,8 +56,8 @@ func (c *checker) splitSpan(span checkSpan, cuts [][]byte) []checkSpan {
 	rest := span
 	for _, cut := range cuts {
 		if c.canSplit(rest, cut) {
-			pieces = append(pieces, checkSpan{scan.Span{Lower: rest.Lower, Upper: cut}, span.live})
-			rest.Lower = cut
+			pieces = append(pieces, checkSpan{scan.Span{Start: rest.Start, End: cut}, span.live})
+			rest.Start = cut
 		}
 	}
 	return append(pieces, rest)
@@ -66,7 +66,7 @@ func (c *checker) splitSpan(span checkSpan, cuts [][]byte) []checkSpan {
 // canSplit tells whether a cut below the end of a span can split it. Check reports a span without a
 // live region as one problem, and must not split it. A survey checks those rows like all others.
 func (c *checker) canSplit(span checkSpan, cut []byte) bool {
-	return (span.live || c.survey) && bytes.Compare(cut, span.Lower) > 0
+	return (span.live || c.survey) && bytes.Compare(cut, span.Start) > 0
 }
 
 func keysBelow(sorted [][]byte, limit []byte) [][]byte {
@@ -80,6 +80,6 @@ func keysBelow(sorted [][]byte, limit []byte) [][]byte {
 
 func sstOverlapsSpans(f rocks.LevelFile, sorted []checkSpan) bool {
 	firstAfter := sort.Search(len(sorted),
-		func(i int) bool { return bytes.Compare(sorted[i].Lower, f.Largest.User) > 0 })
-	return firstAfter > 0 && bytes.Compare(sorted[firstAfter-1].Upper, f.Smallest.User) > 0
+		func(i int) bool { return bytes.Compare(sorted[i].Start, f.Largest.User) > 0 })
+	return firstAfter > 0 && bytes.Compare(sorted[firstAfter-1].End, f.Smallest.User) > 0
 }

@@ -110,7 +110,7 @@ func (c *checker) keepSums() {
 			continue
 		}
 		lower, upper := r.Bounds()
-		keys := []scan.Span{{Lower: lower, Upper: upper}}
+		keys := []scan.Span{{Start: lower, End: upper}}
 		overlapsRegion := func(w *shard) bool { return w.overlapsAny(keys) }
 		if !slices.ContainsFunc(failed, overlapsRegion) {
 			known.Keep(r, c.summing.SumRule, sums[r.ID])

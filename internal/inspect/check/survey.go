@@ -92,7 +92,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
 		if failed {
-			out.Doubts.Add(w.spans[0].Lower, w.spans[len(w.spans)-1].Upper)
+			out.Doubts.Add(w.spans[0].Start, w.spans[len(w.spans)-1].End)
 		}
 		for _, p := range w.problems {
 			if _, ok := p.(*problem.TimestampOrder); ok &&

@@ -81,8 +81,8 @@ func (a *Agreement) covers(r rankedRange) bool {
 		return false
 	}
 	agreed := overlapping(a.spans, r.Span)
-	return len(agreed) == 1 && agreed[0].Has(r.Lower) &&
-		bytes.Compare(r.Upper, agreed[0].Upper) <= 0
+	return len(agreed) == 1 && agreed[0].Has(r.Start) &&
+		bytes.Compare(r.End, agreed[0].End) <= 0
 }
 
 // sumNewer answers askNewerSums. It returns a checksum of the versions in each span of the query,

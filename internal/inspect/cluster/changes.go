@@ -98,7 +98,7 @@ func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *
 			return err
 		}
 	}
-	written, err := views[1].SliceOfChanges(ctx, views[0], s.Lower, s.Upper, m)
+	written, err := views[1].SliceOfChanges(ctx, views[0], s.Start, s.End, m)
 	if err != nil {
 		return err
 	}

@@ -310,7 +310,7 @@ func (c *Cluster) rankReplicas() {
 				p.on = r.replicas[layer].on
 			}
 			if n := len(parts) - 1; n >= 0 && parts[n].on == p.on {
-				parts[n].Upper = p.Upper
+				parts[n].End = p.End
 			} else {
 				parts = append(parts, p)
 			}
@@ -400,7 +400,7 @@ func (c *Cluster) Newest() (t mvcc.TS, ok bool) {
 func (c *Cluster) Source() uint64 {
 	h := fnv.New64a()
 	for _, k := range c.chunks(bestLayer, spanOf(nil, nil)) {
-		fmt.Fprintf(h, "%x %x %d %d\n", k.Lower, k.Upper, k.on.StoreID, k.on.Files)
+		fmt.Fprintf(h, "%x %x %d %d\n", k.Start, k.End, k.on.StoreID, k.on.Files)
 	}
 	for _, m := range c.Members {
 		fmt.Fprintln(h, m.StoreID, m.Files)

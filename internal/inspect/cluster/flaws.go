@@ -80,14 +80,14 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 		}
 	}
 	slices.SortFunc(all, func(a, b Flaw) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Lower, b.Lower),
-			bytes.Compare(a.Upper, b.Upper), cmp.Compare(a.Store, b.Store))
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Start, b.Start),
+			bytes.Compare(a.End, b.End), cmp.Compare(a.Store, b.Store))
 	})
 	var out []Flaw
 	for _, f := range all {
 		if len(out) > 0 && out[len(out)-1].isContinuedBy(f) {
 			last := &out[len(out)-1]
-			last.Upper = slices.MaxFunc([][]byte{last.Upper, f.Upper}, bytes.Compare)
+			last.End = slices.MaxFunc([][]byte{last.End, f.End}, bytes.Compare)
 			last.Reached = min(last.Reached, f.Reached)
 		} else {
 			out = append(out, f)
@@ -118,7 +118,7 @@ func (s *Snapshot) MayHideRows(spans ...Span) bool {
 // not begin before f.
 func (f Flaw) isContinuedBy(next Flaw) bool {
 	return f.Kind == next.Kind && f.Store == next.Store && f.Reason == next.Reason &&
-		bytes.Compare(next.Lower, f.Upper) <= 0
+		bytes.Compare(next.Start, f.End) <= 0
 }
 
 // knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a

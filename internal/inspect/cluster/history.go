@@ -242,7 +242,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	// known from the start.
 	tracks := make([]*scan.Track, len(q.Spans))
 	for i, s := range q.Spans {
-		tracks[i] = scan.NewTrack(l.store.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
+		tracks[i] = scan.NewTrack(l.store.DB.CF(scan.CFWrite), s.Start, s.End, ph.Meter)
 	}
 	for i, s := range q.Spans {
 		track := tracks[i]
@@ -289,7 +289,7 @@ func (l *Local) eachRawVersion(ctx context.Context, w Window, s Span,
 	if s = s.Within(rawV2Keys); l.raw != scan.RawV2 || s.Empty() {
 		return nil
 	}
-	in, err := l.store.DB.CF(scan.CFDefault).NewStream(s.Lower, s.Upper, nil)
+	in, err := l.store.DB.CF(scan.CFDefault).NewStream(s.Start, s.End, nil)
 	if err != nil {
 		return err
 	}

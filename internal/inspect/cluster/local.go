@@ -319,7 +319,7 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 			last = mvcc.AppendTS(row, 0) // the oldest version sorts last
 		}
 	}
-	return all.Within(Span{Lower: first, Upper: keySpan(last).Upper})
+	return all.Within(Span{Start: first, End: keySpan(last).End})
 }
 
 // describeDamage sums up the damage that the store has found so far.

@@ -86,10 +86,10 @@ func (l *Local) eachNewer(ctx context.Context, q newerQuery,
 		}
 		return r.add(row, commit, write.Append(nil), inLock)
 	}
-	if err := view.EachCommit(all.Lower, all.Upper, addLock); err != nil {
+	if err := view.EachCommit(all.Start, all.End, addLock); err != nil {
 		return err
 	}
-	if err := r.readRecordsUpTo(ctx, all.Upper); err != nil {
+	if err := r.readRecordsUpTo(ctx, all.End); err != nil {
 		return err
 	}
 	return r.addPrevious()
@@ -110,9 +110,9 @@ func (l *Local) openRecentWrites(q newerQuery) (*rocks.Pass, error) {
 	}
 	keys := spanOf(nil, nil)
 	if q.OnlyPending && l.store.DB.LastSeq == l.appliedSeq {
-		keys.Lower = keys.Upper // no log entry has written anything
+		keys.Start = keys.End // no log entry has written anything
 	}
-	return writes.NewPassWithout(skipped, keys.Lower, keys.Upper, nil)
+	return writes.NewPassWithout(skipped, keys.Start, keys.End, nil)
 }
 
 // newerReader is one call of eachNewer.
@@ -159,10 +159,10 @@ const (
 // advanceTo passes the spans before a row, and tells whether the next span has that row. The rows
 // must ascend.
 func (r *newerReader) advanceTo(row []byte) (isWanted bool) {
-	for r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].Upper) >= 0 {
+	for r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].End) >= 0 {
 		r.span++
 	}
-	return r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].Lower) >= 0
+	return r.span < len(r.Spans) && bytes.Compare(row, r.Spans[r.span].Start) >= 0
 }
 
 // readRecordsUpTo handles the write records up to a database key, including that key.
@@ -187,7 +187,7 @@ func (r *newerReader) readRecordsUpTo(ctx context.Context, last []byte) error {
 		if !r.advanceTo(row) {
 			p.Next()
 			if r.span < len(r.Spans) {
-				p.SeekGE(r.Spans[r.span].Lower)
+				p.SeekGE(r.Spans[r.span].Start)
 			}
 			continue
 		}

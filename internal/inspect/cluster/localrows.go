@@ -39,17 +39,17 @@ func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 	out := make([][]Piece, len(q.Spans))
 	for i, s := range q.Spans {
 		at := sort.Search(len(ends), func(i int) bool {
-			return bytes.Compare(ends[i].Upper, s.Lower) >= 0
+			return bytes.Compare(ends[i].Upper, s.Start) >= 0
 		})
 		size := int64(0)
 		for ; at < len(ends) && s.Has(ends[at].Upper); at++ {
 			size += ends[at].Size
-			if size >= q.Size && !bytes.Equal(ends[at].Upper, s.Lower) {
+			if size >= q.Size && !bytes.Equal(ends[at].Upper, s.Start) {
 				out[i] = append(out[i], Piece{ends[at].Upper, size})
-				s.Lower, size = ends[at].Upper, 0
+				s.Start, size = ends[at].Upper, 0
 			}
 		}
-		out[i] = append(out[i], Piece{s.Upper, size})
+		out[i] = append(out[i], Piece{s.End, size})
 	}
 	return out, nil
 }
@@ -72,7 +72,7 @@ func (l *Local) read(ctx context.Context, q Query, to rowSink) error {
 	}
 	for spans := q.Spans; len(spans) > 0; {
 		n := 1
-		for n < len(spans) && bytes.Compare(spans[n-1].Upper, spans[n].Lower) <= 0 {
+		for n < len(spans) && bytes.Compare(spans[n-1].End, spans[n].Start) <= 0 {
 			n++
 		}
 		if err := l.readAscending(ctx, v, spans[:n], to); err != nil {
@@ -89,7 +89,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	to rowSink) (err error) {
 	parts := make([]scan.Slice, len(spans))
 	for i, s := range spans {
-		parts[i] = v.SliceOf(s.Lower, s.Upper)
+		parts[i] = v.SliceOf(s.Start, s.End)
 	}
 	rows, err := v.SliceRows(parts)
 	if err != nil {
@@ -206,7 +206,7 @@ type rowStream struct {
 func (s *rowStream) addDamage(damaged Span) error {
 	// Lift the limit. The receiver may drop rows that follow damage, and would then have too few.
 	s.rowsLeft = 0
-	return s.writeRecord(kindDamage, &Row{Key: damaged.Lower, Value: damaged.Upper})
+	return s.writeRecord(kindDamage, &Row{Key: damaged.Start, Value: damaged.End})
 }
 
 func (s *rowStream) addRow(r *Row) error {
@@ -258,8 +258,8 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 	for i, s := range q.Spans {
 		counts[i] = make([]counter, len(pieces[i]))
 		for n, p := range pieces[i] {
-			piece := Query{q.T, []Span{{Lower: s.Lower, Upper: p.Upper}}}
-			s.Lower = p.Upper
+			piece := Query{q.T, []Span{{Start: s.Start, End: p.Upper}}}
+			s.Start = p.Upper
 			g.Go(func() error {
 				err := l.read(ctx, piece, &counts[i][n])
 				ph.Rows.Add(counts[i][n].Rows)

@@ -319,9 +319,9 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 				continue
 			}
 			if t.Keys++; t.Keys == 1 {
-				t.Span.Lower = key.Lower
+				t.Span.Start = key.Start
 			}
-			t.Span.Upper = key.Upper
+			t.Span.End = key.End
 		}
 		return nil
 	})

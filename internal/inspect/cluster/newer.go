@@ -87,7 +87,7 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 		return err
 	}
 	o.Agreement = nil
-	rest := Span{Lower: mvcc.LockKey(damaged.Key), Upper: spanOf(nil, nil).Upper}
+	rest := Span{Start: mvcc.LockKey(damaged.Key), End: spanOf(nil, nil).End}
 	return n.merge(ctx, o, rest, func(v *NewerVersion, _ bool) error {
 		if v.CommitTS > damaged.CommitTS && bytes.Equal(v.Key, damaged.Key) {
 			return nil // fn has got it already

@@ -75,9 +75,9 @@ func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chu
 	})
 	for i, k := range uncut {
 		for _, p := range pieces[i] {
-			k.Upper, k.Size = p.Upper, p.Size
+			k.End, k.Size = p.Upper, p.Size
 			out = append(out, k)
-			k.Lower = p.Upper
+			k.Start = p.Upper
 		}
 	}
 	return out, err
@@ -185,7 +185,7 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 	defer p.close()
 	err := r.streams.read(k, func(kind byte, row *Row) error {
 		if kind == kindDamage {
-			p.addDamage(Span{Lower: bytes.Clone(row.Key), Upper: bytes.Clone(row.Value)})
+			p.addDamage(Span{Start: bytes.Clone(row.Key), End: bytes.Clone(row.Value)})
 			return nil
 		}
 		return p.addRow(row)
@@ -194,7 +194,7 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 		return err
 	}
 	// Fill the holes after the last row.
-	return p.fillUntil(p.holes[len(p.holes)-1].Upper)
+	return p.fillUntil(p.holes[len(p.holes)-1].End)
 }
 
 // patcher merges the rows of one chunk with those of the next layer, where the chunk is damaged.
@@ -222,7 +222,7 @@ func (p *patcher) close() {
 	if p.stop != nil {
 		p.stop()
 	}
-	if p.replacedValues.Lower != nil && p.layer == bestLayer {
+	if p.replacedValues.Start != nil && p.layer == bestLayer {
 		p.s.noteFlaw(p.replacedValues)
 	}
 }
@@ -265,16 +265,16 @@ func (p *patcher) addRow(r *Row) error {
 		// Advance the next layer to this key if it may have the unreadable value, or if the rows of
 		// a hole must come first.
 		mayReplace := r.Err != nil && p.nextLayerRanges(key)[0].on != nil
-		if mayReplace || p.hasHoleBefore(key.Lower) {
-			if err := p.fillUntil(key.Lower); err != nil {
+		if mayReplace || p.hasHoleBefore(key.Start) {
+			if err := p.fillUntil(key.Start); err != nil {
 				return err
 			}
 		}
 		if r.Err != nil && p.hasReadableSpare(r.Key) {
-			if p.replacedValues.Lower == nil {
+			if p.replacedValues.Start == nil {
 				p.replacedValues = Flaw{Span: key, Kind: Spare, Store: p.spareFrom.StoreID}
 			}
-			p.replacedValues.Upper = key.Upper
+			p.replacedValues.End = key.End
 			r, from = p.spare, p.spareFrom
 		}
 	}
@@ -289,7 +289,7 @@ func (p *patcher) hasReadableSpare(user []byte) bool {
 
 // hasHoleBefore tells whether rows of a hole may have to come before a key.
 func (p *patcher) hasHoleBefore(key []byte) bool {
-	return len(p.holes) > 0 && bytes.Compare(p.holes[0].Lower, key) < 0
+	return len(p.holes) > 0 && bytes.Compare(p.holes[0].Start, key) < 0
 }
 
 // fillUntil moves the next layer to a database key, and passes on its rows that are in holes.
@@ -298,7 +298,7 @@ func (p *patcher) fillUntil(key []byte) error {
 	if p.pull == nil {
 		rest := p.chunk.Span
 		if p.last != nil {
-			rest.Lower = p.s.Key(append(bytes.Clone(p.last), 0))
+			rest.Start = p.s.Key(append(bytes.Clone(p.last), 0))
 		}
 		p.pull, p.stop = iter.Pull2(func(yield func(*Row, *Member) bool) {
 			p.err = p.s.readLayer(p.ctx, p.layer+1, rest, noLimit, func(r *Row, m *Member) error {
@@ -312,7 +312,7 @@ func (p *patcher) fillUntil(key []byte) error {
 	}
 	for ; p.spare != nil; p.spare, p.spareFrom, _ = p.pull() {
 		at := keySpan(p.s.Key(p.spare.Key))
-		if bytes.Compare(at.Lower, key) >= 0 {
+		if bytes.Compare(at.Start, key) >= 0 {
 			break
 		}
 		if Overlap(p.holes, at) && bytes.Compare(p.spare.Key, p.last) > 0 {
@@ -321,7 +321,7 @@ func (p *patcher) fillUntil(key []byte) error {
 			}
 		}
 	}
-	for len(p.holes) > 0 && bytes.Compare(p.holes[0].Upper, key) <= 0 {
+	for len(p.holes) > 0 && bytes.Compare(p.holes[0].End, key) <= 0 {
 		p.holes = p.holes[1:]
 	}
 	return p.err

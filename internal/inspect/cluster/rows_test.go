@@ -188,7 +188,7 @@ func TestIntactReplicaCatchesUp(t *testing.T) {
 	}})
 	for _, k := range s.chunks(0, s.Span(nil, nil)) {
 		if k.on.Dir() != behind {
-			t.Errorf("%X is read from %s", k.Lower, k.on.Dir())
+			t.Errorf("%X is read from %s", k.Start, k.on.Dir())
 		}
 	}
 	if flaws := s.Flaws(s.Span(nil, nil)); rowsOf(t, s) != want || len(flaws) > 0 {
@@ -216,9 +216,9 @@ func (s *scripted) Ask(ctx context.Context, c rpc.Call) error {
 			r := Row{Value: fmt.Append(nil, s.info.StoreID)}
 			switch rest[0] {
 			case '(':
-				if d := span.Within(Span{Lower: mvcc.LockKey(rest[1:2]),
-					Upper: mvcc.LockKey(rest[2:3])}); !d.Empty() {
-					_ = out.writeRecord(kindDamage, &Row{Key: d.Lower, Value: d.Upper})
+				if d := span.Within(Span{Start: mvcc.LockKey(rest[1:2]),
+					End: mvcc.LockKey(rest[2:3])}); !d.Empty() {
+					_ = out.writeRecord(kindDamage, &Row{Key: d.Start, Value: d.End})
 				}
 				rest = rest[3:]
 				continue

@@ -14,10 +14,10 @@ type Span = scan.Span
 
 // spanOf returns the database keys between two borders of regions.
 func spanOf(start, end []byte) Span {
-	s := Span{Lower: append([]byte{mvcc.DataPrefix}, start...),
-		Upper: append([]byte{mvcc.DataPrefix}, end...)}
+	s := Span{Start: append([]byte{mvcc.DataPrefix}, start...),
+		End: append([]byte{mvcc.DataPrefix}, end...)}
 	if len(end) == 0 {
-		s.Upper[0]++ // an empty end is no bound: take the first key after all data keys
+		s.End[0]++ // an empty end is no bound: take the first key after all data keys
 	}
 	return s
 }
@@ -28,11 +28,11 @@ func overlapping[E interface{ Keys() Span }](all []E, s Span) []E {
 		return nil
 	}
 	first := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Keys().Upper, s.Lower) > 0
+		return bytes.Compare(all[i].Keys().End, s.Start) > 0
 	})
 	all = all[first:]
 	count := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Keys().Lower, s.Upper) >= 0
+		return bytes.Compare(all[i].Keys().Start, s.End) >= 0
 	})
 	return all[:count]
 }
@@ -40,7 +40,7 @@ func overlapping[E interface{ Keys() Span }](all []E, s Span) []E {
 // Union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.
 func Union(spans []Span) (out []Span) {
 	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int {
-		return bytes.Compare(a.Lower, b.Lower)
+		return bytes.Compare(a.Start, b.Start)
 	}) {
 		if !s.Empty() {
 			out = scan.AppendSpan(out, s)
@@ -53,7 +53,7 @@ func Union(spans []Span) (out []Span) {
 func Overlap(spans []Span, s Span) bool { return len(overlapping(spans, s)) > 0 }
 
 // keySpan returns the span that has only one database key.
-func keySpan(key []byte) Span { return Span{Lower: key, Upper: append(key[:len(key):len(key)], 0)} }
+func keySpan(key []byte) Span { return Span{Start: key, End: append(key[:len(key):len(key)], 0)} }
 
 // Key returns the database key of a user key, without a timestamp.
 func (c *Cluster) Key(user []byte) []byte {
@@ -67,10 +67,10 @@ func (c *Cluster) Key(user []byte) []byte {
 func (c *Cluster) Span(lower, upper []byte) Span {
 	s := spanOf(nil, nil)
 	if lower != nil {
-		s.Lower = c.Key(lower)
+		s.Start = c.Key(lower)
 	}
 	if upper != nil {
-		s.Upper = c.Key(upper)
+		s.End = c.Key(upper)
 	}
 	return s
 }

@@ -81,7 +81,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return fn(&r)
 	}
 	// First the Puts and Deletes of the write column family. Undecodable records are skipped.
-	in, err := l.store.WritesAfter(q.After, s.Lower, s.Upper)
+	in, err := l.store.WritesAfter(q.After, s.Start, s.End)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 	if err != nil {
 		return err
 	}
-	return v.EachCommit(s.Lower, s.Upper, emitVersion)
+	return v.EachCommit(s.Start, s.End, emitVersion)
 }
 
 // recordsPerCheck is how often a scan of versions reports progress, and looks for an interrupt.

@@ -65,12 +65,12 @@ func (v *versionValues) open(key []byte) (err error) {
 	values := v.store.DB.CF(scan.CFDefault)
 	if v.ssts == nil {
 		v.ssts = map[uint64]bool{}
-		for _, f := range values.Touching(v.keys.Lower, v.keys.Upper) {
+		for _, f := range values.Touching(v.keys.Start, v.keys.End) {
 			v.ssts[f.Number], v.newestInSSTs = true, max(v.newestInSSTs, f.LargestSeq)
 		}
 	}
-	v.all = v.store.Values(v.keys.Upper)
-	v.logged, err = values.NewPassWithout(v.ssts, key, v.keys.Upper, nil)
+	v.all = v.store.Values(v.keys.End)
+	v.logged, err = values.NewPassWithout(v.ssts, key, v.keys.End, nil)
 	return errs.IgnoreUnreadable(err) // all reports the damage, for each value that it hides
 }
 

@@ -69,15 +69,15 @@ func (t *regionDiff) cutAtLaggingBorders(span cluster.Span) (parts []cluster.Spa
 	if span.Empty() {
 		return nil
 	}
-	borders := [][]byte{span.Lower, span.Upper}
+	borders := [][]byte{span.Start, span.End}
 	for _, p := range t.lagging {
 		if s := span.Within(p.Span()); !s.Empty() {
-			borders = append(borders, s.Lower, s.Upper)
+			borders = append(borders, s.Start, s.End)
 		}
 	}
 	slices.SortFunc(borders, bytes.Compare)
 	for i := 1; i < len(borders); i++ {
-		parts = append(parts, cluster.Span{Lower: borders[i-1], Upper: borders[i]})
+		parts = append(parts, cluster.Span{Start: borders[i-1], End: borders[i]})
 	}
 	return parts
 }
@@ -90,8 +90,8 @@ func (t *regionDiff) splitByForm(area Area, sumsAgree bool) []Area {
 		return []Area{area.asPairs(scan.RawV1TTL)}
 	case scan.RawV2: // its pairs have a range of their own in the default column family
 		pairs := area.asPairs(scan.RawV2)
-		pairs.Span = pairs.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
-			Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
+		pairs.Span = pairs.Within(cluster.Span{Start: []byte{mvcc.DataPrefix, 'r'},
+			End: []byte{mvcc.DataPrefix, 'r' + 1}})
 		return []Area{pairs, area}
 	}
 	return t.splitForAPIV1(area, sumsAgree)

@@ -186,7 +186,7 @@ func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 // forEachKey calls fn for the keys of an area. key is the database key without a timestamp.
 func (l *local) forEachKey(ctx context.Context, a Area, now uint64,
 	fn func(key []byte, k *keyRecords) error) (err error) {
-	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw,
+	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Start, Upper: a.End, Raw: a.Raw,
 		OnlyStray: a.OnlyStray})
 	var k keyRecords
 	for c.Next() {

@@ -35,7 +35,7 @@ func (t *regionDiff) compareSums() (readKept, readGarbage bool) {
 // A gap in a dropped table changes the sum, and may be all that differs. Only the keys show that.
 func (t *regionDiff) maySkip(p *replica) bool {
 	isDropped := func(s cluster.Span) bool {
-		return t.c.isDroppedIn(t.c.schema, scan.RawNone, s.Lower)
+		return t.c.isDroppedIn(t.c.schema, scan.RawNone, s.Start)
 	}
 	return t.c.options.SkipDamaged && t.isDamaged(p, p.Span()) &&
 		!slices.ContainsFunc(p.GapSpans, isDropped)

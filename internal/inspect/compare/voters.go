@@ -178,6 +178,6 @@ func (t *regionDiff) isDamaged(p *replica, s cluster.Span) bool {
 // isDamagedAt is isDamaged for the key of a ballot.
 func (t *regionDiff) isDamagedAt(b *keyVersions, replica int) bool {
 	oldestVersion := mvcc.AppendTS(bytes.Clone(b.key), 0) // it sorts last
-	allVersions := cluster.Span{Lower: b.key, Upper: append(oldestVersion, 0)}
+	allVersions := cluster.Span{Start: b.key, End: append(oldestVersion, 0)}
 	return t.isDamaged(b.replicas[replica], allVersions)
 }

@@ -161,7 +161,7 @@ func (c *Cluster) Keyspaces(ctx context.Context) (ids []uint64, err error) {
 	seen := map[uint32]bool{}
 	for _, m := range c.Members {
 		for _, r := range m.Replicas {
-			if key, err := mvcc.UserKey(r.Span().Lower); err == nil && mvcc.IsTxnV2Key(key) {
+			if key, err := mvcc.UserKey(r.Span().Start); err == nil && mvcc.IsTxnV2Key(key) {
 				seen[keyspaceOf(key)] = true
 			}
 		}

@@ -85,7 +85,7 @@ func (c *Cluster) IncompleteKeys(spans ...cluster.Span) Incomplete {
 	return out
 }
 
-func (c *Cluster) gap(s cluster.Span) Gap { return Gap{c.UserKey(s.Lower), c.UserKey(s.Upper)} }
+func (c *Cluster) gap(s cluster.Span) Gap { return Gap{c.UserKey(s.Start), c.UserKey(s.End)} }
 
 // absentRanges returns the parts of the spans that no store has.
 func (c *Cluster) absentRanges(spans ...cluster.Span) (out []Gap) {

@@ -26,9 +26,9 @@ func (c *Cluster) AddOtherKeys(ctx context.Context) (exist bool, err error) {
 	for _, rest := range c.PairSpans() {
 		for _, keys := range tidbKeys {
 			skipped := c.span([]byte(keys[0]), []byte(keys[1]))
-			before := rest.Within(cluster.Span{Lower: rest.Lower, Upper: skipped.Lower})
+			before := rest.Within(cluster.Span{Start: rest.Start, End: skipped.Start})
 			c.otherKeys = append(c.otherKeys, before)
-			rest = rest.Within(cluster.Span{Lower: skipped.Upper, Upper: rest.Upper})
+			rest = rest.Within(cluster.Span{Start: skipped.End, End: rest.End})
 		}
 		c.otherKeys = append(c.otherKeys, rest)
 	}
@@ -45,7 +45,7 @@ func (c *Cluster) AddOtherKeys(ctx context.Context) (exist bool, err error) {
 func (c *Cluster) hasOtherKeys(s cluster.Span) bool {
 	return !slices.ContainsFunc(tidbKeys, func(keys [2]string) bool {
 		own := c.span([]byte(keys[0]), []byte(keys[1]))
-		return own.Has(s.Lower) && bytes.Compare(s.Upper, own.Upper) <= 0
+		return own.Has(s.Start) && bytes.Compare(s.End, own.End) <= 0
 	})
 }
 

@@ -72,7 +72,7 @@ func (w *Rewriter) readShards(ctx context.Context, shards []shard) ([]*Effect, e
 		g.Go(func() error {
 			reader := w.newShardReader(ctx, i)
 			effects[i] = reader.effect
-			if err := reader.run(shard.Lower, shard.Upper); err != nil {
+			if err := reader.run(shard.Start, shard.End); err != nil {
 				return err
 			}
 			return reader.limitMemoryWhenFinished()

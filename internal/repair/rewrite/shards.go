@@ -43,19 +43,19 @@ func (w *Rewriter) shards() []shard {
 	}
 	n := min(max(int(size/shardBytes), minShards), maxShards)
 	enoughSSTs := 2*len(lowest) >= n     // one for every two shards
-	out := []shard{{Lower: []byte{'z'}}} // all data keys begin with 'z'
+	out := []shard{{Start: []byte{'z'}}} // all data keys begin with 'z'
 	for _, at := range w.store.Cuts(n, scan.RawNone, isRead, scan.CFWrite) {
 		if len(w.settled) == 0 && enoughSSTs {
 			at = sstBorder(lowest, at)
 		}
 		last := &out[len(out)-1]
 		// sstBorder can return nil, or the same border for two cuts. Skip those.
-		if bytes.Compare(at, last.Lower) > 0 {
-			last.Upper = at
-			out = append(out, shard{Lower: at})
+		if bytes.Compare(at, last.Start) > 0 {
+			last.End = at
+			out = append(out, shard{Start: at})
 		}
 	}
-	out[len(out)-1].Upper = []byte{'z' + 1}
+	out[len(out)-1].End = []byte{'z' + 1}
 	return out
 }
 
