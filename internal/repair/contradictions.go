@@ -32,10 +32,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 		failure = fmt.Sprintf("%s (%s)", found[0], humanize.Plural(len(found), "problem",
 			"problems"))
 	}
-	err = rpc.Each(ctx, d.members, rpc.InTurn, func(ctx context.Context, _ int,
-		m *Participant) error {
-		return agent.RecordExamination.Do(ctx, m, failure)
-	})
+	_, err = askEach(ctx, d.members, rpc.InTurn, agent.RecordExamination, failure)
 	if failure == "" {
 		return err
 	}
@@ -79,12 +76,10 @@ func (d *driver) compareOptionsAfterRepair() compare.Options {
 		return o
 	}
 	if d.options.Given != nil {
-		o.Unread = skipAllRows // after `apply`, `release` compares the hashes of the stores
-		return o
+		return withRowsOnlyIn(o, nil) // after `apply`, `release` compares the hashes of the stores
 	}
 	rewoundOnSeveralStores := verify.Kept(d.plan)
-	o = withRowsOnlyIn(o, rewoundOnSeveralStores)
-	return o
+	return withRowsOnlyIn(o, rewoundOnSeveralStores)
 }
 
 // otherProblems returns the problems with region records, lost ingest files and conflicting log

@@ -71,8 +71,7 @@ func (d *driver) checkNoDamageMetLate(ctx context.Context) error {
 
 // skippedSearch tells whether a store was not searched for damage.
 func (d *driver) skippedSearch(s *clusterStore) bool {
-	storeSkippedSearch := s.Unread
-	return storeSkippedSearch || d.neverSearches()
+	return s.Unread || d.neverSearches()
 }
 
 // neverSearches tells whether this attempt asks no store to search for damage.

@@ -246,6 +246,17 @@ func (d *driver) store(id uint64) *clusterStore {
 	return nil
 }
 
+// askEach asks the stores the same question, and returns their answers in the same order. After an
+// error, it returns the answers that have come.
+func askEach[S rpc.Client, A, R any](ctx context.Context, stores []S, perHost int,
+	q rpc.Question[A, R], arg A) ([]R, error) {
+	answers := make([]R, len(stores))
+	return answers, rpc.Each(ctx, stores, perHost, func(ctx context.Context, i int, s S) (err error) {
+		answers[i], err = q.Of(ctx, s, arg)
+		return err
+	})
+}
+
 // dirs returns the directories of the stores.
 func (d *driver) dirs() (dirs []string) {
 	for _, s := range d.stores {

@@ -24,7 +24,8 @@ func (d *driver) examineBeforePlan(ctx context.Context) error {
 	}
 	o := d.compareOptions(d.options.Plan.ToTS)
 	if !d.mode.comparesAllRows {
-		o = withoutRows(o)
+		o = withRowsOnlyIn(o, nil)
+		o.At = 0
 	}
 	err := d.updatePlannerInput(ctx, o)
 	if d.neverSearches() && errs.Unreadable(err) {
@@ -118,7 +119,8 @@ func (d *driver) compareStores(ctx context.Context, o compare.Options) (*compare
 	for _, s := range d.stores {
 		stores = append(stores, s)
 	}
-	if err := rpc.Each(ctx, stores, d.options.Threads, enableComparison); err != nil {
+	// This sets the stores up to answer the questions of compare.ExamineStores.
+	if _, err := askEach(ctx, stores, d.options.Threads, agent.Examine, rpc.Empty{}); err != nil {
 		return nil, err
 	}
 	r, err := compare.ExamineStores(ctx, stores, o)
@@ -126,11 +128,6 @@ func (d *driver) compareStores(ctx context.Context, o compare.Options) (*compare
 		d.result.Coverage = r.Coverage()
 	}
 	return r, err
-}
-
-// enableComparison sets a store up to answer the questions of compare.ExamineStores.
-func enableComparison(ctx context.Context, _ int, s rpc.Client) error {
-	return agent.Examine.Do(ctx, s, rpc.Empty{})
 }
 
 // rowsShown is how many rows a problem lists of a region whose replicas differ.
@@ -150,16 +147,8 @@ func (d *driver) compareOptions(readTS mvcc.TS) compare.Options {
 	}
 }
 
-// withoutRows narrows a comparison to the region records. Options.Unread selects the regions whose
-// rows are skipped.
-func withoutRows(o compare.Options) compare.Options {
-	o.At, o.Unread = 0, skipAllRows
-	return o
-}
-
-func skipAllRows(uint64) bool { return true }
-
-// withRowsOnlyIn narrows a comparison of rows to the given regions.
+// withRowsOnlyIn narrows a comparison of rows to the given regions. Without any, it compares only
+// the region records. Options.Unread selects the regions whose rows are skipped.
 func withRowsOnlyIn(o compare.Options, regions map[uint64]bool) compare.Options {
 	o.Unread = func(region uint64) bool { return !regions[region] }
 	return o

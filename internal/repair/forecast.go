@@ -28,12 +28,17 @@ func (d *driver) reportForecast() {
 	if d.options.Foresee == nil || !readsAll && d.options.Rehearsal == nil {
 		return
 	}
+	d.options.Foresee(d.forecast(func(s *clusterStore) agent.Load { return s.load }))
+	d.options.Foresee = nil
+}
+
+// forecast estimates the time to read the given load of each store.
+func (d *driver) forecast(load func(*clusterStore) agent.Load) Forecast {
 	hosts := map[string][]agent.Load{}
 	for _, s := range d.stores {
-		hosts[s.Host()] = append(hosts[s.Host()], s.load)
+		hosts[s.Host()] = append(hosts[s.Host()], load(s))
 	}
-	d.options.Foresee(ForecastOf(hosts))
-	d.options.Foresee = nil
+	return ForecastOf(hosts)
 }
 
 // The memory that a repair needs, in bytes. tests/bench/README.md has the measurements.

@@ -144,6 +144,5 @@ func amendPlanAfterGuard(p *plan.Plan, problemsByStore map[uint64][]problem.Prob
 // isBlockedForGood tells whether a plan will be refused, regardless of the guard's results.
 // The guard can solve only one kind of blocking problem, that of a returned store.
 func isBlockedForGood(p *plan.Plan) bool {
-	applicableIfGuardPasses := losscheck.Decides(p)
-	return !applicableIfGuardPasses
+	return !losscheck.Decides(p)
 }

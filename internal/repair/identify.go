@@ -33,12 +33,8 @@ func (d *driver) restoreLostRecords(ctx context.Context) error {
 	}) {
 		return nil
 	}
-	live := make([][]raftstate.Region, len(stores))
-	if err := rpc.Each(ctx, stores, rpc.InTurn,
-		func(ctx context.Context, i int, s *clusterStore) (err error) {
-			live[i], err = agent.Regions.Of(ctx, s, rpc.Empty{})
-			return err
-		}); err != nil {
+	live, err := askEach(ctx, stores, rpc.InTurn, agent.Regions, rpc.Empty{})
+	if err != nil {
 		return err
 	}
 	// Restore the store ids first: a store takes only regions that have a peer with its id.

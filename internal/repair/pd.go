@@ -21,12 +21,7 @@ import (
 // findMetas finds the directories of PD that have a region-meta. It keeps them in d.pdsWithMeta for
 // setMetaAside, and returns their names.
 func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
-	has := make([]bool, len(d.options.PDDirs))
-	err = rpc.Each(ctx, d.options.PDDirs, rpc.InTurn,
-		func(ctx context.Context, i int, p rpc.Client) (err error) {
-			has[i], err = agent.HasRegionMeta.Of(ctx, p, d.plan.PlanID)
-			return err
-		})
+	has, err := askEach(ctx, d.options.PDDirs, rpc.InTurn, agent.HasRegionMeta, d.plan.PlanID)
 	for i, p := range d.options.PDDirs {
 		if has[i] {
 			d.pdsWithMeta, dirs = append(d.pdsWithMeta, p), append(dirs, p.Dir())

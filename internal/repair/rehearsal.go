@@ -31,13 +31,10 @@ func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
 	if d.options.Rehearsal == nil {
 		return nil
 	}
-	hosts := map[string][]agent.Load{}
-	for _, s := range d.stores {
-		hosts[s.Host()] = append(hosts[s.Host()],
-			agent.Load{All: bytes(s), Threads: s.load.Threads})
+	load := func(s *clusterStore) agent.Load {
+		return agent.Load{All: bytes(s), Threads: s.load.Threads}
 	}
-	duration := ForecastOf(hosts).All
-	if duration > d.options.Rehearsal.Patience {
+	if d.forecast(load).All > d.options.Rehearsal.Patience {
 		return ErrTooLong
 	}
 	return nil

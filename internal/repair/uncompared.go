@@ -6,7 +6,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // A rewind compares the rows of the replicas that it keeps on several stores. With --quick, it
@@ -20,12 +19,7 @@ func (d *driver) markUncompared(ctx context.Context, p *plan.Plan) error {
 		d.options.Rehearsal != nil {
 		return nil
 	}
-	hashes := make([]map[uint64]uint64, len(d.stores))
-	err := rpc.Each(ctx, d.stores, d.storesAtOnce(),
-		func(ctx context.Context, i int, s *clusterStore) (err error) {
-			hashes[i], err = agent.HashRewound.Of(ctx, s, p.ToTS)
-			return err
-		})
+	hashes, err := askEach(ctx, d.stores, d.storesAtOnce(), agent.HashRewound, p.ToTS)
 	if err != nil {
 		return err
 	}

@@ -41,14 +41,11 @@ type Host struct {
 }
 
 // Attach makes a directory answer the questions of this package. It opens nothing.
-func Attach(at *rpc.Local, h Host) { attach(at, h) }
-
-func attach(at *rpc.Local, h Host) *agent {
+func Attach(at *rpc.Local, h Host) {
 	a := &agent{local: at, host: h, writer: writer{fs: h.FS, dir: at.Dir(), options: &Options{}}}
 	at.Attach(a)
 	at.Attach(&a.writer)
 	at.Defer(func() error { a.closeStore(); return nil })
-	return a
 }
 
 // agent is the state that one store keeps between the questions of the driver.

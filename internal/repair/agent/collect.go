@@ -6,11 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -131,9 +129,8 @@ func (s *openedStore) healAndWrite(ctx context.Context, out io.Writer, o Collect
 		return ErrDamageMet
 	}
 	if s.heal != nil {
-		for _, n := range slices.Sorted(maps.Keys(s.heal.SSTs)) {
-			o.Say("%s is damaged: apply writes what is left of it into a new file",
-				s.DB.TablePath(n))
+		for _, path := range s.heal.Paths() {
+			o.Say("%s is damaged: apply writes what is left of it into a new file", path)
 		}
 	}
 	return nil
@@ -195,10 +192,5 @@ func reportUnidentified(out io.Writer, s *scan.Store, o collect.Options) (err er
 	}); err != nil {
 		return err
 	}
-	line, err := report.MarshalLine(u)
-	if err != nil {
-		return err
-	}
-	_, err = out.Write(line)
-	return errs.IO("write", "the report", err)
+	return collect.WriteLine(out, u)
 }

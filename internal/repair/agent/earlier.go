@@ -51,7 +51,7 @@ type Rerun struct {
 
 // Earlier names the run of the same command that a store remembers. PlanID is "" if there is none.
 type Earlier struct {
-	PlanID, PlanHash string
+	PlanID string
 	// Unfinished: the run has fenced the store. Otherwise it has left the store with the
 	// fingerprint After.
 	Unfinished bool
@@ -82,8 +82,7 @@ func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
 	if r.Mend != nil { // a finished mend is safe to repeat: the second one finds nothing to do
 		return Earlier{}, nil
 	}
-	finished, err := a.findFinished(r)
-	return *finished, err
+	return a.findFinished(r)
 }
 
 // StoredPlan returns the plan with an id that an earlier run has left in its backup.
@@ -154,15 +153,15 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 	case r.DryRun:
 		return nil, commit.CannotPreview(a.dir, tx)
 	}
-	return &Earlier{PlanID: fence.PlanID, PlanHash: record.PlanHash, Unfinished: true}, nil
+	return &Earlier{PlanID: fence.PlanID, Unfinished: true}, nil
 }
 
 // findFinished returns the newest finished repair with a plan, if it had the same arguments.
-// Otherwise it returns an empty Earlier, never nil.
-func (a *agent) findFinished(args Rerun) (*Earlier, error) {
+// Otherwise it returns an empty Earlier.
+func (a *agent) findFinished(args Rerun) (Earlier, error) {
 	txs, err := journal.List(a.fs, a.dir)
 	if err != nil {
-		return &Earlier{}, nil // Open says what is wrong with the directory
+		return Earlier{}, nil // Open says what is wrong with the directory
 	}
 	for _, tx := range slices.Backward(txs) {
 		var record backupRecord
@@ -176,11 +175,13 @@ func (a *agent) findFinished(args Rerun) (*Earlier, error) {
 		if err != nil || !args.matchesPlan(p) {
 			break
 		}
-		res, err := readResult(a.fs, a.dir, p)
+		res, err := ResultIn(a.fs, a.dir, p, func(file string, r *Result) error {
+			return commit.ReadJSON(a.fs, file, "result", r)
+		})
 		if err != nil || res == nil {
-			return &Earlier{}, err
+			return Earlier{}, err
 		}
-		return &Earlier{PlanID: p.PlanID, PlanHash: res.PlanHash, After: res.After}, nil
+		return Earlier{PlanID: p.PlanID, After: res.After}, nil
 	}
-	return &Earlier{}, nil
+	return Earlier{}, nil
 }

@@ -77,17 +77,13 @@ func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (rpc
 }
 
 // identifyByRegions gives a store the only id that fits its regions. Its cluster stays unknown,
-// which is enough for a report. If several ids fit, identifyByRegions returns an error.
-func identifyByRegions(s *scan.Store) error {
+// which is enough for a report. It returns all ids that fit.
+func identifyByRegions(s *scan.Store) ([]uint64, error) {
 	ids, err := s.PossibleIDs()
-	if err != nil {
-		return err
+	if err == nil && len(ids) == 1 {
+		s.Ident.StoreID = ids[0]
 	}
-	if len(ids) != 1 {
-		return LostIdentity(s.Layout.Dir, ids)
-	}
-	s.Ident.StoreID = ids[0]
-	return nil
+	return ids, err
 }
 
 // LostIdentity returns the error for a store whose id cannot be found. possible are the ids that
@@ -102,7 +98,11 @@ func LostIdentity(dir string, possible []uint64) error {
 // the cluster, the store stays without an id, and there is no error.
 func identify(s *scan.Store, r Identity) error {
 	if r.ClusterID == 0 {
-		return identifyByRegions(s)
+		ids, err := identifyByRegions(s)
+		if err == nil && len(ids) != 1 {
+			return LostIdentity(s.Layout.Dir, ids)
+		}
+		return err
 	}
 	ids, err := salvage.Candidates(s, r.Free, r.Known)
 	if err != nil || len(ids) != 1 {
@@ -138,10 +138,7 @@ func identifyAlone(s *scan.Store, pds []*report.PDReport) error {
 			return err
 		}
 	}
-	ids, err := s.PossibleIDs()
-	if len(ids) == 1 {
-		s.Ident.StoreID = ids[0] // its cluster stays unknown, which is enough for a report
-	}
+	_, err := identifyByRegions(s)
 	return err
 }
 

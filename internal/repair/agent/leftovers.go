@@ -3,6 +3,7 @@ package agent
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
@@ -63,7 +64,8 @@ func (sc *storeChange) cleanUpBrokenTxns() error {
 	}
 	for _, act := range sc.storePlan.Actions {
 		if act.Adopt && !searchAll {
-			if err := h.FindBrokenIn(bounds(act.New.Region)); err != nil {
+			keys := keyrange.Span{Start: act.New.Region.StartKey, End: act.New.Region.EndKey}
+			if err := h.FindBrokenIn(scan.Bounds(keys)); err != nil {
 				return err
 			}
 		}

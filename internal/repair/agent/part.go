@@ -95,7 +95,9 @@ func (sc *storeChange) planChange(ctx context.Context, o *Options) error {
 	sc.dropProblemsSolvedByActions()
 	if sc.heal != nil {
 		sc.moveHealedProblemsToLosses()
-		sc.copyHealingCounts()
+		sc.Result.Tables = len(sc.heal.SSTs) // "tables" as in RocksDB, not in SQL
+		sc.Result.Locks, sc.Result.StaleLocks = sc.heal.Locks, sc.heal.StaleLocks
+		sc.Result.Restored, sc.Result.DamagedSSTs = sc.heal.Restored, sc.heal.Paths()
 	}
 	if err := sc.deleteOrphanRaftRecords(); err != nil {
 		return err
@@ -140,12 +142,6 @@ func (sc *storeChange) moveHealedProblemsToLosses() {
 		}
 	}
 	sc.Problems, sc.Result.Lost = remaining, problem.Describe(healed)
-}
-
-func (sc *storeChange) copyHealingCounts() {
-	sc.Result.Tables = len(sc.heal.SSTs) // "tables" as in RocksDB, not in SQL
-	sc.Result.Locks, sc.Result.StaleLocks = sc.heal.Locks, sc.heal.StaleLocks
-	sc.Result.Restored, sc.Result.DamagedSSTs = sc.heal.Restored, sc.heal.Paths()
 }
 
 // planActions plans each action on a region, and describes it in a line of the result.

@@ -171,17 +171,12 @@ func (sc *storeChange) applyEntries(act *plan.Action, r scan.Region, line *Regio
 	return nil
 }
 
-// bounds returns the range of a region as database keys.
-func bounds(r raftstate.Region) (lower, upper []byte) {
-	return scan.Region{State: raftstate.RegionLocalState{Region: r}}.Bounds()
-}
-
 // deleteRange deletes all records of a region's range in the data column families, and returns
 // their number.
 func (sc *storeChange) deleteRange(want raftstate.Region) (int64, error) {
-	lower, upper := bounds(want)
+	lower, upper := scan.Bounds(keyrange.Span{Start: want.StartKey, End: want.EndKey})
 	total := int64(0)
-	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+	for _, name := range rowrestore.Families {
 		v, err := sc.Store.DB.CF(name).NewStream(lower, upper, nil)
 		if err != nil {
 			return total, err

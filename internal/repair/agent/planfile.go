@@ -131,8 +131,8 @@ func OneCommand(planID string) bool {
 		func(command string) bool { return strings.HasPrefix(planID, command) })
 }
 
-// ErrNoPlan means that a command has needed no plan, or that its release has stored none.
-var ErrNoPlan = errors.New("the repair has no plan")
+// errNoPlan means that a command has needed no plan, or that its release has stored none.
+var errNoPlan = errors.New("the repair has no plan")
 
 // PlanOf returns the plan in the backup of a repair. The error for a damaged one is ErrCorrupt.
 // It needs no master key, so the plan may lack its rows.
@@ -142,7 +142,7 @@ func PlanOf(tx *journal.Tx) (*plan.Plan, error) {
 		return nil, err
 	}
 	if r.Cluster == nil {
-		return nil, ErrNoPlan
+		return nil, errNoPlan
 	}
 	p, err := r.decodeClusterPlan()
 	if err != nil && !errors.As(err, new(*plan.NewerError)) {

@@ -3,7 +3,6 @@ package agent
 import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Planning is the handle of a command that fills in a Part by itself, without a plan for the
@@ -17,7 +16,10 @@ type Planning struct{ w *writer }
 func Begin(local *rpc.Local, part *Part, o *Options) Planning {
 	const elapsed = 0
 	o.startClock(o.Now, elapsed)
-	printWarnings(part.Store, o.Say)
+	commit.Notes(part.Store, o.Say, o.Say) // prints unexpected and expected warnings alike
+	for _, tail := range part.Store.DroppedTails() {
+		o.Say("note: %s", tail)
+	}
 	w := &writer{fs: part.Store.FS, dir: local.Dir(), options: o}
 	local.Attach(w)
 	w.setPart(local, part)
@@ -29,10 +31,3 @@ func (p Planning) Stopped(err error) error { return p.w.explainStop(err) }
 
 // Prepared describes the change, when it is planned.
 func (p Planning) Prepared() *Prepared { return p.w.describeChange() }
-
-func printWarnings(s *scan.Store, say func(string, ...any)) {
-	commit.Notes(s, say, say) // prints unexpected and expected warnings alike
-	for _, tail := range s.DroppedTails() {
-		say("note: %s", tail)
-	}
-}

@@ -116,7 +116,7 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 			return nil, a.explainStop(err)
 		}
 		// If a rewind keeps replicas on several stores, release compares them by their hashes.
-		a.change.wantsHashes = verify.Compares(a.plan)
+		a.change.wantsHashes = verify.Compared(a.plan) > 0
 	}
 	needsChange, err := a.change.matchPlan(a.options)
 	if err != nil {

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"cmp"
+	"errors"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -11,20 +13,25 @@ import (
 // journal.Tx.Reduce). It names the fields that stay, so that a new field cannot bring rows or
 // values into the record. The only keys that stay are bounds of regions, of gaps and of losses.
 
-// ShortenRecord returns the plan.json and the result.json for the record of a finished repair. p is
-// its plan, or nil for a command without one. loss is the summary for this store.
-func ShortenRecord(tx *journal.Tx, p *plan.Plan, loss *loss.Summary) (record, result any, _ error) {
+// ShortenRecord returns the plan.json and the result.json for the record of a finished repair. It
+// fails if a file cannot be read. summarize returns the loss of this store; its plan is nil for a
+// command without one.
+func ShortenRecord(tx *journal.Tx,
+	summarize func(*journal.Tx, *plan.Plan, *Result, []string) *loss.Summary) (record, result any,
+	_ error) {
 	var r struct {
 		backupRecord
 		Cluster *plan.Plan `json:"cluster_plan,omitempty"`
 	}
 	var res Result
-	if err := tx.Plan(&r.backupRecord); err != nil {
+	if err := cmp.Or(tx.Plan(&r.backupRecord), tx.Result(&res)); err != nil {
 		return nil, nil, err
 	}
-	if err := tx.Result(&res); err != nil {
+	p, err := PlanOf(tx)
+	if err != nil && !errors.Is(err, errNoPlan) {
 		return nil, nil, err
 	}
+	loss := summarize(tx, p, &res, r.Force)
 	if v := r.Preview; v != nil {
 		r.Preview = &Result{StoreID: v.StoreID, PDDirs: v.PDDirs, RepairDirs: v.RepairDirs}
 	}

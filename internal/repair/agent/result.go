@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -127,14 +126,7 @@ func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	}
 }
 
-// readResult reads the result in the backup of a plan. It returns nil if there is none.
-func readResult(fs fsys.FS, dir string, p *plan.Plan) (*Result, error) {
-	return ResultIn(fs, dir, p, func(file string, r *Result) error {
-		return commit.ReadJSON(fs, file, "result", r)
-	})
-}
-
-// ResultIn is readResult with another reader of the file.
+// ResultIn returns the result in the backup of a plan; nil if there is none. read decodes the file.
 func ResultIn(fs fsys.FS, dir string, p *plan.Plan, read func(file string, r *Result) error) (
 	*Result, error) {
 	r := new(Result)

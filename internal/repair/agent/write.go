@@ -74,8 +74,10 @@ func (w *writer) explainStop(err error) error {
 	if w.part != nil {
 		tx = w.part.Tx
 	}
-	commit.Note(tx, err)
 	begun := tx != nil && tx.J.State != journal.Done
+	if begun && err != nil {
+		tx.Note(err) // status shows it; the repair does not need it, so Note ignores errors
+	}
 	return commit.Stopped(w.fs, w.dir, w.options.Command, begun, err)
 }
 
@@ -220,8 +222,12 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	rpc.Say(ctx, "verifying")
 	defer progress.Begin(p.Store.FS, "verifying").End()
 	verifyStart := time.Now()
-	p.Store.Strict() // mend has tolerated damage so far; the repaired store must have none
-	if err := commit.VerifyPublished(p.Store, p.Tx, p.raftEdit()); err != nil {
+	p.Store.Strict()          // mend has tolerated damage so far; the repaired store must have none
+	var raftEdit raftlog.Edit // nil after a resume that only had to publish
+	if p.Change != nil {
+		raftEdit = p.Change.Raft
+	}
+	if err := commit.VerifyPublished(p.Store, p.Tx, raftEdit); err != nil {
 		return err
 	}
 	if p.Change != nil { // with many regions, the result needs this memory
@@ -256,14 +262,6 @@ func (p *Part) finishVerified(o *Options, d *rewrite.Draft, verifyStart time.Tim
 	r.Seconds = time.Since(o.realStart).Seconds()
 	r.syncRewind(time.Since(verifyStart))
 	return p.Tx.FinishFenced(r)
-}
-
-// raftEdit returns the edit of the raft store; nil after a resume that only had to publish.
-func (p *Part) raftEdit() raftlog.Edit {
-	if p.Change == nil {
-		return nil
-	}
-	return p.Change.Raft
 }
 
 // Resume continues the repair tx of an interrupted run, whose plan.json holds the record r. If that

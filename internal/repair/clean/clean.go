@@ -238,11 +238,7 @@ func (c *target) resume() error {
 // of a store names it. PD has no fence, and its journals tell.
 func (c *target) findInterrupted() (*journal.Tx, error) {
 	if c.store != nil {
-		f, err := engine.ReadFence(c.fs, c.dir)
-		if err != nil || f == nil || !f.Ours {
-			return nil, err
-		}
-		return journal.Open(c.fs, c.dir, f.PlanID)
+		return commit.Unfinished(c.fs, c.dir)
 	}
 	txs, err := journal.List(c.fs, c.dir)
 	for _, t := range txs {

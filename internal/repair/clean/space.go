@@ -8,7 +8,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
@@ -103,11 +102,7 @@ func deleteGroup(fs fsys.FS, g *diskusage.Group) error {
 
 // FindSpace lists the files of a store that can be deleted. It writes nothing.
 func FindSpace(fs fsys.FS, dir string, o diskusage.Options) (*diskusage.Report, error) {
-	l, err := engine.Discover(fs, dir, o.Open.Overrides)
-	if err != nil {
-		return nil, err
-	}
-	locks, err := l.Lock(fs, fsys.LockShared)
+	l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides, fsys.LockShared)
 	if err != nil {
 		return nil, err
 	}

@@ -128,8 +128,7 @@ func (c *target) noteEarlierClean() error {
 	if err != nil {
 		return err
 	}
-	for i := len(txs) - 1; i >= 0; i-- {
-		t := txs[i]
+	for _, t := range slices.Backward(txs) {
 		if t.J.Command != Command || t.J.State != journal.Done {
 			continue
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rowrestore"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -79,9 +80,12 @@ func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error
 	return c.run(ctx)
 }
 
-// WritePD writes the report of a PD to out, as a line of package plan.
-func WritePD(out io.Writer, p *report.PDReport) error {
-	b, err := report.MarshalLine(p)
+// WritePD writes the report of a PD.
+func WritePD(out io.Writer, p *report.PDReport) error { return WriteLine(out, p) }
+
+// WriteLine writes one line of a report.
+func WriteLine(out io.Writer, line any) error {
+	b, err := report.MarshalLine(line)
 	if err != nil {
 		return err
 	}
@@ -126,18 +130,7 @@ type collector struct {
 	unapplied func() (*unappliedFacts, error)
 }
 
-func (c *collector) writeLine(v any) error {
-	b, err := report.MarshalLine(v)
-	if err != nil {
-		return err
-	}
-	return c.write(b)
-}
-
-func (c *collector) write(line []byte) error {
-	_, err := c.out.Write(line)
-	return errs.IO("write", "the report", err)
-}
+func (c *collector) writeLine(v any) error { return WriteLine(c.out, v) }
 
 // run writes all lines: the answers if the options name a plan, and otherwise the report.
 func (c *collector) run(ctx context.Context) error {
@@ -189,7 +182,8 @@ func (c *collector) run(ctx context.Context) error {
 		}
 		then(func() error {
 			c.end.Regions++
-			return c.write(b)
+			_, err := c.out.Write(b)
+			return errs.IO("write", "the report", err)
 		})
 		return nil
 	})
@@ -307,7 +301,7 @@ func (c *collector) fillHead() error {
 // findLostSSTs finds the regions whose data may be in an SST that is missing or does not open.
 func (c *collector) findLostSSTs() error {
 	c.lost = map[uint64]error{}
-	for _, name := range dataFamilies {
+	for _, name := range rowrestore.Families {
 		heads, err := c.store.DB.CF(name).Heads()
 		if heads == nil { // otherwise err is about the SSTs in heads.Lost
 			return err
@@ -335,9 +329,6 @@ func raftStoreName(l *engine.Layout) string {
 	return "raftdb"
 }
 
-// dataFamilies are the column families that hold the data of regions.
-var dataFamilies = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
-
 // dataBytes estimates the size of the data of each region. If an SST or a blob file touches several
 // regions, each of them gets an equal part of its size.
 func dataBytes(s *scan.Store, finder scan.RegionFinder) map[uint64]uint64 {
@@ -348,7 +339,7 @@ func dataBytes(s *scan.Store, finder scan.RegionFinder) map[uint64]uint64 {
 			out[id] += size / uint64(len(ids))
 		}
 	}
-	for _, name := range dataFamilies {
+	for _, name := range rowrestore.Families {
 		for _, f := range s.DB.CF(name).Files() {
 			add(uint64(f.Size), f.Smallest, f.Largest)
 		}

@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -62,15 +63,9 @@ func LongFingerprint(s *scan.Store) (string, error) {
 func Fingerprint(s *scan.Store) (replicastate.Fingerprint, error) {
 	var f replicastate.Fingerprint
 	text, err := LongFingerprint(s)
-	if err != nil {
-		return f, err
-	}
-	b, err := hex.DecodeString(text)
-	if err != nil {
-		return f, fmt.Errorf("fingerprint %q: %w", text, err)
-	}
+	b, hexErr := hex.DecodeString(text)
 	copy(f[:], b)
-	return f, nil
+	return f, cmp.Or(err, hexErr)
 }
 
 // PeerFingerprint returns the fingerprint of one region on this store. raft is its encoded raft

@@ -65,7 +65,7 @@ func (c *collector) mayBeUnchangedSince(earlier replicastate.Fingerprint) bool {
 // read.
 func (c *collector) findUnreadableRegions() {
 	for _, unreadable := range c.store.DB.Gaps() {
-		if !slices.Contains(dataFamilies, unreadable.CF) {
+		if !slices.Contains(rowrestore.Families, unreadable.CF) {
 			continue
 		}
 		keys := replicastate.Gap{Span: rowrestore.SpanOf(unreadable.First, unreadable.Last)}

@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// DRAutoSync is PD's replication mode for two sites.
-const DRAutoSync = "dr-auto-sync"
+// drAutoSync is PD's replication mode for two sites.
+const drAutoSync = "dr-auto-sync"
 
 // FromPD returns the report of a PD for the planner. e is the joined evidence of all directories of
 // the PD cluster; tool is the version of tikv-repair.
@@ -20,8 +20,9 @@ func FromPD(e *pd.Evidence, tool string) *report.PDReport {
 	p := &report.PDReport{
 		Kind: report.LinePD, Format: report.ReportFormat, Tool: tool, ClusterID: e.ClusterID,
 		SafePoint: e.SafePoint.TS, SafePointUnsure: !e.SafePointKnown,
-		GCNeverRan: e.SafePointKnown && e.SafePoint.TS == 0, SafePointSource: PDSource(e),
-		ConsistentWhy: e.ConsistentWhy, TSO: e.TSOFloor, AllocID: e.AllocID.Value,
+		GCNeverRan:      e.SafePointKnown && e.SafePoint.TS == 0,
+		SafePointSource: fmt.Sprintf("from PD: %s; %s", e.SafePointWhy, e.SafePoint.Source),
+		ConsistentWhy:   e.ConsistentWhy, TSO: e.TSOFloor, AllocID: e.AllocID.Value,
 		DataDir: strings.Join(e.Dirs, ","), Left: &e.ClusterState,
 		Stores: slices.Clone(e.Stores), LocksResolved: e.LocksResolved,
 		LowSpaceRatio: e.LowSpaceRatio,
@@ -35,7 +36,7 @@ func FromPD(e *pd.Evidence, tool string) *report.PDReport {
 	if t := e.ConsistentTS; t != nil {
 		p.ConsistentTS = t.TS
 	}
-	if e.DRMode == DRAutoSync {
+	if e.DRMode == drAutoSync {
 		p.DRState = "unknown"
 		if e.DR != nil {
 			p.DRState, p.DRStateID, p.DRReserve = e.DR.State, e.DR.StateID, e.Reserve()
@@ -51,9 +52,4 @@ func FromPD(e *pd.Evidence, tool string) *report.PDReport {
 	}
 	slices.SortFunc(p.Stores, func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) })
 	return p
-}
-
-// PDSource describes where the safe point was found in the data of PD.
-func PDSource(e *pd.Evidence) string {
-	return fmt.Sprintf("from PD: %s; %s", e.SafePointWhy, e.SafePoint.Source)
 }

@@ -211,11 +211,11 @@ func TestPDReportWords(t *testing.T) {
 		return FromPD(&pd.Evidence{DRMode: mode, DR: r}, "")
 	}
 	async := &pd.DRRecord{DRStatus: pd.DRStatus{State: pd.DRAsync, StateID: 9}}
-	if p := dr(DRAutoSync, async); p.DRState != pd.DRAsync || p.DRStateID != 9 ||
+	if p := dr(drAutoSync, async); p.DRState != pd.DRAsync || p.DRStateID != 9 ||
 		p.DRReserve == "" {
 		t.Errorf("%+v", p)
 	}
-	if on, off := dr(DRAutoSync, nil), dr("majority", async); on.DRState != "unknown" ||
+	if on, off := dr(drAutoSync, nil), dr("majority", async); on.DRState != "unknown" ||
 		off.DRState != "" {
 		t.Errorf("%q, %q", on.DRState, off.DRState)
 	}

@@ -121,10 +121,7 @@ func (c *collector) setIndexes(p *report.PeerReport, r scan.Region,
 		hard = raft.HardState
 	}
 	p.Vote, p.HardCommit = hard.Vote, hard.Commit
-	if terms.Err != nil && !errs.Unreadable(terms.Err) {
-		return terms.Err
-	}
-	return nil
+	return errs.IgnoreUnreadable(terms.Err)
 }
 
 // addStartRules sets p.StartRules: the checks that TiKV makes when it starts a peer, and that this

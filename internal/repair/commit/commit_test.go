@@ -78,7 +78,7 @@ func begin(t *testing.T, c *Change, id string) (*journal.Tx, error) {
 func run(t *testing.T, fs fsys.FS, id string) error {
 	s := open(t, fs)
 	defer s.Close()
-	tx, err := Unfinished(s)
+	tx, err := Unfinished(s.FS, s.Layout.Dir)
 	must(t, err)
 	published := false
 	if tx == nil {

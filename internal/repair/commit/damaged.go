@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -34,7 +35,7 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
 	}
-	if canAllContinue(s, s.EachRegion) {
+	if canAllContinue(s) {
 		return s, nil
 	}
 	catchesUp, err := canCatchUp(s)
@@ -52,19 +53,23 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 }
 
 // canAllContinue tells whether TiKV would start every live region, and could apply its log. The
-// function each iterates over the regions. The result is false after an error, and if there is no
-// region record.
-func canAllContinue(s *scan.Store, each func(func(scan.Region) error) error) bool {
+// result is false after an error, and if there is no region record.
+func canAllContinue(s *scan.Store) bool {
 	all, recorded := true, false
-	err := each(func(r scan.Region) error {
-		recorded = true
-		if all && r.Live() {
-			why, err := CannotGoOn(s, r, s.Met)
-			all = err == nil && why == ""
-		}
+	err := s.EachRegion(func(r scan.Region) error {
+		all, recorded = all && !isStuck(s, r), true
 		return nil
 	})
 	return err == nil && all && recorded // without region records TiKV deletes all rows
+}
+
+// isStuck tells whether TiKV cannot go on with a live region, or whether that is unknown.
+func isStuck(s *scan.Store, r scan.Region) bool {
+	if !r.Live() {
+		return false
+	}
+	why, err := CannotGoOn(s, r, s.Met)
+	return err != nil || why != ""
 }
 
 // canCatchUp tells whether all regions could continue after a catch-up. A catch-up applies entries
@@ -78,15 +83,8 @@ func canCatchUp(s *scan.Store) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	eachRegion := func(fn func(scan.Region) error) error {
-		for _, r := range regions {
-			if err := fn(r); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return canAllContinue(s, eachRegion), nil
+	stuck := func(r scan.Region) bool { return isStuck(s, r) }
+	return len(regions) > 0 && !slices.ContainsFunc(regions, stuck), nil
 }
 
 // logsHaveAppliedEntries tells whether each raft log reaches as far as its region had applied. If a

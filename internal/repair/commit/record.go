@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -133,14 +132,6 @@ func Refusal(op, dir string, ps []problem.Problem, force map[string]bool) error 
 		}
 	}
 	return nil
-}
-
-// Note writes the reason why a run stopped into the journal, where status finds it. An error while
-// writing is ignored, because the repair does not need the reason.
-func Note(tx *journal.Tx, err error) {
-	if tx != nil && err != nil && tx.J.State != journal.Done {
-		tx.Note(err)
-	}
 }
 
 // ToSecond removes the fraction of a second from a time in a journal.

@@ -125,12 +125,12 @@ func SaveSSTs(s *scan.Store, r scan.Region, list *[]string) (ssts int) {
 }
 
 // Unfinished returns the repair that has fenced the store; nil without a fence.
-func Unfinished(s *scan.Store) (*journal.Tx, error) {
-	f, err := engine.ReadFence(s.FS, s.Layout.Dir)
+func Unfinished(fs fsys.FS, dir string) (*journal.Tx, error) {
+	f, err := engine.ReadFence(fs, dir)
 	if err != nil || f == nil || !f.Ours {
 		return nil, err
 	}
-	return journal.Open(s.FS, s.Layout.Dir, f.PlanID)
+	return journal.Open(fs, dir, f.PlanID)
 }
 
 // LockDir locks the directory of a store or of a PD. The layout of a PD is nil.

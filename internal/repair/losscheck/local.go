@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -156,6 +157,7 @@ const rangesAtOnce = 64
 
 // Digests returns the digests of all ranges, in the order of the query.
 func (l Local) Digests(ctx context.Context, q report.RowQuery) (out []report.RowDigest, err error) {
+	defer progress.Begin(l.Store.FS, progressTitle).End()
 	var skipped []keyrange.Span
 	if q.Strays {
 		skipped = l.liveSpans()
@@ -179,7 +181,7 @@ func (l Local) Digests(ctx context.Context, q report.RowQuery) (out []report.Row
 			return err
 		})
 		if err != nil {
-			return nil, err
+			return nil, l.wrapError(err)
 		}
 	}
 	return out, nil

@@ -27,7 +27,7 @@ var (
 	// that Affected lists for the encoded keys in the argument.
 	Describe = rpc.New("guard/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
-	Digests = rpc.New("guard/digests", Local.digests)
+	Digests = rpc.New("guard/digests", Local.Digests)
 	// Rows writes the rows of all ranges as lines of JSON, in the order of the query.
 	Rows = rpc.NewStream("guard/rows", Local.writeRows)
 	// Tables returns the tables in the schema that the store has.
@@ -50,12 +50,6 @@ func (l Local) wrapError(err error) error {
 
 func (l Local) describe(ctx context.Context, _ []raftstate.Key) (Description, error) {
 	d, err := l.Describe(ctx)
-	return d, l.wrapError(err)
-}
-
-func (l Local) digests(ctx context.Context, q report.RowQuery) ([]report.RowDigest, error) {
-	defer progress.Begin(l.Store.FS, progressTitle).End()
-	d, err := l.Digests(ctx, q)
 	return d, l.wrapError(err)
 }
 

@@ -55,13 +55,6 @@ func (e *Edits) Put(key, value []byte) {
 	e.Change.Records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
 }
 
-// PutTombstone writes the record that deletes a replica.
-func (e *Edits) PutTombstone(r scan.Region, st raftstate.RegionLocalState) {
-	e.Put(raftstate.RegionStateKey(r.ID), st.Raw)
-	e.Actions = append(e.Actions, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID,
-		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region}})
-}
-
 // CheckStart adds a problem if TiKV would not start the region with its new records.
 func (e *Edits) CheckStart(input raftstate.StartInput) {
 	input.StoreID = e.Store.Ident.StoreID
@@ -107,7 +100,10 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 	if err != nil {
 		return nil, err
 	}
-	e.PutTombstone(r, next)
+	e.Put(raftstate.RegionStateKey(r.ID), next.Raw)
+	// The guard learns from the action that the replica is deleted.
+	e.Actions = append(e.Actions, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID,
+		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region}})
 	if raft == nil { // TiKV deletes the other records only together with a raft state
 		if err := commit.Forget(e.Store, r.ID, e.Change.Records, &e.Batch); err != nil {
 			return nil, err

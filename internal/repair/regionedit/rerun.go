@@ -24,7 +24,7 @@ type record struct {
 // continueEarlierRun looks for an interrupted edit with the same arguments. It returns true if the
 // edit only has to be finished.
 func (e *Edits) continueEarlierRun() (published bool, err error) {
-	tx, err := commit.Unfinished(e.Store)
+	tx, err := commit.Unfinished(e.Store.FS, e.Store.Layout.Dir)
 	if err != nil || tx == nil {
 		return false, err
 	}

@@ -1,7 +1,8 @@
 package rewrite
 
 import (
-	"sort"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -65,11 +66,7 @@ func (h Histogram) Buckets(n int) []Bucket {
 	if len(h.Counts) == 0 {
 		return []Bucket{} // --json prints a list
 	}
-	var keys []int64
-	for b := range h.Counts {
-		keys = append(keys, b)
-	}
-	sort.Slice(keys, func(i, j int) bool { return keys[i] < keys[j] })
+	keys := slices.Sorted(maps.Keys(h.Counts))
 	first, last := keys[0], keys[len(keys)-1]
 	if last-first >= int64(n) { // too many bars; h is a copy, so the caller keeps its buckets
 		h.widen(h.Shift + 1)

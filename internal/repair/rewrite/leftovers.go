@@ -36,10 +36,6 @@ func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 			continue
 		}
 		// Only these SSTs, by file number, may have a record above T.
-		candidates := w.candidates
-		if name == scan.CFDefault {
-			candidates = w.rawCandidates
-		}
 		cf := w.store.DB.CF(name)
 		if err := firstLeftover(ctx, cf.Log().Iter(), rule, func(l Leftover) {
 			l.CF, l.Path = name, "the write-ahead logs"
@@ -50,7 +46,7 @@ func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 		g, ctx := fsys.NewGroup(ctx)
 		g.SetLimit(w.Threads())
 		for _, f := range cf.Files() {
-			if !candidates[f.Number] {
+			if !w.isCandidate(name, f.Number) {
 				continue
 			}
 			g.Go(func() error {

@@ -139,12 +139,8 @@ func (j *keyJoin) isCollected(v version) bool {
 	if v.ts > j.safePoint {
 		return false
 	}
-	for _, replica := range j.replicas() {
-		if replica.intact.Writes && replica.lacksWithAllOlder(v) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(j.replicas(),
+		func(c replicaRow) bool { return c.intact.Writes && c.lacksWithAllOlder(v) })
 }
 
 // lacksWithAllOlder tells whether a replica is known to have neither v nor an older Put or Delete.

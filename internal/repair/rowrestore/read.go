@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -221,12 +222,8 @@ func readUnapplied(s *scan.Store, r scan.Region, spans []keyrange.Span,
 }
 
 func sortedRows(rows map[string]*row) []*row {
-	out := make([]*row, 0, len(rows))
-	for _, x := range rows {
-		out = append(out, x)
-	}
-	slices.SortFunc(out, func(a, b *row) int { return bytes.Compare(a.key, b.key) })
-	return out
+	return slices.SortedFunc(maps.Values(rows),
+		func(a, b *row) int { return bytes.Compare(a.key, b.key) })
 }
 
 // SpanOf returns the span of the rows from the database key first to last, both included. The span

@@ -1,8 +1,6 @@
 package salvage
 
 import (
-	"bytes"
-
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/limits"
@@ -201,12 +199,7 @@ func condense(all []replicastate.Damage) (out []replicastate.Damage) {
 		}
 		o := &out[i]
 		o.Rows, o.ReplacedAt = o.Rows+d.Rows, max(o.ReplacedAt, d.ReplacedAt)
-		if bytes.Compare(d.Start, o.Start) < 0 {
-			o.Start = d.Start
-		}
-		if keyrange.CompareEnds(d.End, o.End) > 0 {
-			o.End = d.End
-		}
+		o.Span = o.Hull(d.Span)
 	}
 	return out
 }

@@ -144,11 +144,8 @@ func hasBadWALOrManifest(db *rocks.DB) bool { return len(db.Log.Problems) > 0 ||
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.
 func (h *Plan) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
-// FilesDamaged tells whether the key-value database or Titan has a damaged file or record. Damaged
+// hasBadFiles tells whether the key-value database or Titan has a damaged file or record. Damaged
 // OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
-func (h *Plan) FilesDamaged() bool { return h.lacksValues || h.hasBadFiles() }
-
-// hasBadFiles is FilesDamaged without the values that intact files lack.
 func (h *Plan) hasBadFiles() bool {
 	db := h.Store.DB
 	// badStates are the region records that do not decode. A bad record is not among them if one
@@ -164,7 +161,7 @@ func (h *Plan) hasBadFiles() bool {
 	return badFiles || badRecords || badTitan || badSettings
 }
 
-// Damaged is wider than FilesDamaged. It also counts a damaged raft store, stale locks, regions
+// Damaged is wider than hasBadFiles. It also counts missing values, a damaged raft store, stale locks, regions
 // that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
 // ReadRegions must have been called.
 func (h *Plan) Damaged() bool { return h.lacksValues || h.hasOtherDamage() }

@@ -232,7 +232,7 @@ func (h *Plan) hasOnlyLeftovers(forMend bool) (bool, error) {
 // dropUnusable deletes from the view the records that TiKV still cannot use after FromLogs.
 func (h *Plan) dropUnusable() error {
 	s := h.Store
-	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
+	if err := cmp.Or(h.delete(scan.CFRaft, h.badStates), s.ReadRegions()); err != nil {
 		return err
 	}
 	if err := h.EmptyBlobs(); err != nil {

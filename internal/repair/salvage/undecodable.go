@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -35,8 +34,7 @@ var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPr
 func (h *Plan) uncheckedRanges(in keyRange) (out []keyRange) {
 	for _, s := range h.Store.Unchecked() {
 		// s has keys as in a region's range. Bounds turns them into database keys.
-		lower, upper := scan.Region{State: raftstate.RegionLocalState{
-			Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
+		lower, upper := scan.Bounds(s)
 		lower, upper = scan.MaxKey(lower, in.lower), scan.MinKey(upper, in.upper)
 		if bytes.Compare(lower, upper) < 0 {
 			out = append(out, keyRange{lower: lower, upper: upper})
@@ -276,6 +274,3 @@ func (h *Plan) findBadStates() error {
 	}
 	return errors.Join(v.Err(), v.Close())
 }
-
-// DropBadStates deletes the records that findBadStates has found.
-func (h *Plan) DropBadStates() error { return h.delete(scan.CFRaft, h.badStates) }

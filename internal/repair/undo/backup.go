@@ -78,9 +78,9 @@ type Chosen struct {
 func (c *Chosen) Locate(h rpc.Host) { c.Backup.Locate(h) }
 
 // StatusAll returns the status of each directory. One that fails does not stop the others.
-func StatusAll(ctx context.Context, dirs []rpc.Client) []*DirStatus {
+func StatusAll[S rpc.Client](ctx context.Context, dirs []S) []*DirStatus {
 	all := make([]*DirStatus, len(dirs))
-	_ = rpc.Each(ctx, dirs, rpc.InTurn, func(ctx context.Context, i int, d rpc.Client) (err error) {
+	_ = rpc.Each(ctx, dirs, rpc.InTurn, func(ctx context.Context, i int, d S) (err error) {
 		if all[i], err = askStatus.Of(ctx, d, rpc.Empty{}); err != nil {
 			all[i] = &DirStatus{Err: errs.InStore(d.Dir(), err)}
 		}
@@ -301,11 +301,7 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 // choose locks all directories, and finds the repair in each.
 func (g *group) choose(ctx context.Context) error {
 	if len(g.dirs) > 1 {
-		var dirs []rpc.Client
-		for _, d := range g.dirs {
-			dirs = append(dirs, d.Client)
-		}
-		statuses := StatusAll(ctx, dirs)
+		statuses := StatusAll(ctx, g.dirs)
 		for _, s := range statuses {
 			if s.Err != nil {
 				return s.Err

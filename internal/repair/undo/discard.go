@@ -64,7 +64,9 @@ func (l *directory) deleteUndoFiles() error {
 	markRewind := func() error { return scan.MarkRewind(l.fs, l.dir, t) }
 	b.Discarded = false
 	if b.hasOpenSteps() && !t.J.Unfenced {
-		record, result, err := shortenRecord(t)
+		// This reads the files again, because describeBackup ignores errors, and a passing error
+		// must not cost the record.
+		record, result, err := agent.ShortenRecord(t, summarizeBackup)
 		if err == nil {
 			b.Discarded = true
 			return t.Reduce(record, result, markRewind)
@@ -76,21 +78,6 @@ func (l *directory) deleteUndoFiles() error {
 			"are damaged: "+errs.Reason(err))
 	}
 	return t.Discard(markRewind, func() error { return l.saveLoss(b) })
-}
-
-// shortenRecord returns the content of the record. It reads the files again, because describeBackup
-// ignores errors, and a passing error must not cost the record.
-func shortenRecord(t *journal.Tx) (record, result any, _ error) {
-	var r commit.Record
-	var res agent.Result
-	if err := cmp.Or(t.Plan(&r), t.Result(&res)); err != nil {
-		return nil, nil, err
-	}
-	p, err := agent.PlanOf(t)
-	if err != nil && !errors.Is(err, agent.ErrNoPlan) {
-		return nil, nil, err
-	}
-	return agent.ShortenRecord(t, p, summarizeBackup(t, p, &res, r.Force))
 }
 
 // needsNoLock tells whether discard may delete the backup of t while another process has locked the

@@ -31,7 +31,10 @@ func (g *group) findOthers(ctx context.Context) error {
 		return nil
 	}
 	g.repairID = g.dirs[i].Backup.RepairID
-	search := newStoreSearch(g, g.dirs[i])
+	search := &storeSearch{group: g, reference: g.dirs[i], wanted: map[uint64]bool{}}
+	for _, id := range g.dirs[i].Backup.OtherStores {
+		search.wanted[id] = true
+	}
 	if err := search.crossOffGiven(ctx); err != nil {
 		return err
 	}
@@ -54,14 +57,6 @@ type storeSearch struct {
 	reference *groupDir
 	// wanted has the ids of the stores that are not crossed off yet.
 	wanted map[uint64]bool
-}
-
-func newStoreSearch(g *group, reference *groupDir) *storeSearch {
-	wanted := map[uint64]bool{}
-	for _, id := range reference.Backup.OtherStores {
-		wanted[id] = true
-	}
-	return &storeSearch{group: g, reference: reference, wanted: wanted}
 }
 
 func (s *storeSearch) crossOff(storeID uint64) { delete(s.wanted, storeID) }

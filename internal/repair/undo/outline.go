@@ -103,10 +103,7 @@ func (o *Outline) yieldRegionsFromFile(yield func(raftstate.Region, error) bool)
 		if decodeErr = json.Unmarshal(regionJSON, &r); decodeErr != nil {
 			return false
 		}
-		if r.New.ID == 0 { // the region has no new descriptor
-			return true
-		}
-		return yield(r.New, nil)
+		return r.New.ID == 0 || yield(r.New, nil) // 0: the region has no new descriptor
 	})
 	if decodeErr != nil {
 		yield(raftstate.Region{}, commit.NotOurs(o.path, "plan", decodeErr))

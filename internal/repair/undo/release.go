@@ -111,17 +111,13 @@ func compareResults(p *plan.Plan, results []*agent.Result) (compared, missing in
 		proofs = append(proofs, &verify.Proof{StoreID: r.StoreID, Hashes: r.Hashes})
 	}
 	differ, compared, missing := verify.Compare(p, proofs)
-	return compared, missing, replicasDiffer(differ, hint.Say("`undo DIR` on each store"))
-}
-
-// replicasDiffer returns why no store must be released; nil if no replicas differ.
-func replicasDiffer(differ []verify.Violation, undo hint.Message) error {
 	if len(differ) == 0 {
-		return nil
+		return compared, missing, nil
 	}
-	return &errs.Error{Class: errs.ErrPartial, Op: "verify",
+	return compared, missing, &errs.Error{Class: errs.ErrPartial, Op: "verify",
 		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
-			humanize.Plural(len(differ), "problem", "problems")), Advice: undo}
+			humanize.Plural(len(differ), "problem", "problems")),
+		Advice: hint.Say("`undo DIR` on each store")}
 }
 
 // ReleaseOptions of Release.

@@ -28,11 +28,8 @@ const (
 	planInBackup = ".cluster_plan"
 )
 
-// These errors end the walk through the file, and are no failures.
-var (
-	errPlanEnded     = errors.New("the plan has ended")
-	errCallerStopped = errors.New("the caller wants no more regions")
-)
+// errWalkEnded ends the walk through the file, and is no failure.
+var errWalkEnded = errors.New("the plan has ended, or the caller wants no more regions")
 
 type skimmedPlan struct {
 	shortJSON []byte // the plan without its long lists
@@ -67,21 +64,20 @@ type planSkimmer struct {
 func (p *planSkimmer) walk(s *skimmer) error {
 	p.skimmer = s
 	s.visit, s.hashSink = p.readValue, p.hasher
-	err := p.readPlan(topOfFile)
-	if err == errPlanEnded || err == errCallerStopped {
-		return nil
+	if err := p.readPlan(topOfFile); err != errWalkEnded {
+		return err
 	}
-	return err
+	return nil
 }
 
-// readPlan sets p.result from the object at path. Then it returns errPlanEnded, so that the rest of
+// readPlan sets p.result from the object at path. Then it returns errWalkEnded, so that the rest of
 // a backup's file is not read.
 func (p *planSkimmer) readPlan(path string) error {
 	if err := p.enter(path); err != nil {
 		return err
 	}
 	p.result = skimmedPlan{shortJSON: p.kept.Bytes(), hash: hex.EncodeToString(p.hasher.Sum(nil))}
-	return errPlanEnded
+	return errWalkEnded
 }
 
 // readValue is called by enter for each value in an object or array.
@@ -101,7 +97,10 @@ func (p *planSkimmer) readValue(path string, index int) error {
 		}
 		return p.skip()
 	case ".regions[]":
-		return p.skipAndYieldRegion()
+		if err := p.skip(); err != nil || p.yieldRegion(p.lastValue) {
+			return err
+		}
+		return errWalkEnded
 	case ".problems[]":
 		return p.keepFirstErrorOfName()
 	case ".transactions[]", ".questions[]", ".optional_questions[]":
@@ -110,16 +109,6 @@ func (p *planSkimmer) readValue(path string, index int) error {
 		return p.keepHashField()
 	}
 	return p.keep()
-}
-
-func (p *planSkimmer) skipAndYieldRegion() error {
-	if err := p.skip(); err != nil {
-		return err
-	}
-	if !p.yieldRegion(p.lastValue) {
-		return errCallerStopped
-	}
-	return nil
 }
 
 // keepFirstErrorOfName keeps one problem for each name that --force has accepted. The loss summary

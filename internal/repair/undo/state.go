@@ -131,15 +131,11 @@ func StateOf(dirs []*DirStatus) State { return StateAt(dirs, relocation.Status{}
 
 // StateAt is StateOf with a next step that fits the location of the directories.
 func StateAt(dirs []*DirStatus, place relocation.Status) State {
-	var r *clusterRepair
-	all := repairsOf(dirs)
-	for _, other := range all {
-		if r == nil || other.outranks(r) {
+	all, r := repairsOf(dirs), &clusterRepair{dirs: dirs, phase: Untouched}
+	for i, other := range all {
+		if i == 0 || other.outranks(r) {
 			r = other
 		}
-	}
-	if r == nil {
-		r = &clusterRepair{dirs: dirs, phase: Untouched}
 	}
 	s := State{Phase: r.phase, RepairID: r.RepairID, location: place}
 	for _, other := range all {

@@ -230,9 +230,6 @@ func planOf(t *journal.Tx) *plan.Plan {
 // otherStores returns the stores that have a backup of a plan, without this one. An older release,
 // and apply for one store at a time, may have left out the idle ones.
 func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
-	if p == nil {
-		return nil
-	}
 	var out []uint64
 	for _, s := range p.Stores {
 		if (withIdle || !s.Idle()) && s.StoreID != own {

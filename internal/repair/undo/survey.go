@@ -50,7 +50,8 @@ func placesToSurvey(given []*DirStatus, known []string) []string {
 			recordsUnusable = true
 		}
 	}
-	if hasOnlyPD(given) || recordsUnusable {
+	hasStore := slices.ContainsFunc(given, func(s *DirStatus) bool { return !s.PD })
+	if !hasStore || recordsUnusable {
 		places = append(places, known...)
 	}
 	places = slices.DeleteFunc(places, func(place string) bool {
@@ -66,15 +67,6 @@ func (r *clusterRepair) needsOtherStores() bool {
 	begun := r.phase != Untouched
 	tikvHasRunSince := r.phase == InService
 	return countNotGiven > 0 && begun && !tikvHasRunSince
-}
-
-func hasOnlyPD(statuses []*DirStatus) bool {
-	for _, s := range statuses {
-		if !s.PD {
-			return false
-		}
-	}
-	return true
 }
 
 // Journal is a summary of one backup: of its journal file, its plan and its result. A DirStatus has

@@ -60,26 +60,23 @@ type Options struct {
 // fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
 // been started since. If every repair is undone already, it returns no error.
 func Undo(fs fsys.FS, dir string, o Options) (*Repair, error) {
-	all, err := UndoAll(context.Background(), []rpc.Client{attachLocal(fs, dir, o)}, o)
-	if err != nil {
-		return nil, err
-	}
-	return all[0], nil
+	return runLocally(UndoAll, fs, dir, o)
 }
 
 // Discard deletes the backup of a finished or undone repair.
 func Discard(fs fsys.FS, dir string, o Options) (*Repair, error) {
-	all, err := DiscardAll(context.Background(), []rpc.Client{attachLocal(fs, dir, o)}, o)
+	return runLocally(DiscardAll, fs, dir, o)
+}
+
+func runLocally(run func(context.Context, []rpc.Client, Options) ([]*Repair, error), fs fsys.FS,
+	dir string, o Options) (*Repair, error) {
+	at := rpc.NewLocal(dir)
+	Attach(at, fs, o)
+	all, err := run(context.Background(), []rpc.Client{at}, o)
 	if err != nil {
 		return nil, err
 	}
 	return all[0], nil
-}
-
-func attachLocal(fs fsys.FS, dir string, o Options) rpc.Client {
-	at := rpc.NewLocal(dir)
-	Attach(at, fs, o)
-	return at
 }
 
 // Attach makes a directory answer StatusAll, UndoAll and DiscardAll.
@@ -247,10 +244,7 @@ func (l *directory) find(id string) (*journal.Tx, error) {
 	}
 	t, err := chooseRepair(l.fs, l.dir, id, func(t *journal.Tx) bool { return !t.IsOnlyRecord() },
 		func(*journal.Tx) bool { return true })
-	if err == nil {
-		return t, nil
-	}
-	if errors.Is(err, errs.ErrCorrupt) || l.request.Optional {
+	if errors.Is(err, errs.ErrCorrupt) || err != nil && l.request.Optional {
 		return withoutJournal(l.fs, l.dir, id, err)
 	}
 	return t, err

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,10 +84,7 @@ func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (*Proof, error) {
 // Hashes returns the hashes that Compare needs of one store.
 func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 	m *scan.Meter) (map[uint64]scan.RegionHash, error) {
-	several, t := Kept(p), mvcc.MaxTS
-	if p.ToTS != 0 {
-		t = p.ToTS
-	}
+	several, t := Kept(p), cmp.Or(p.ToTS, mvcc.MaxTS)
 	return s.RegionHashesBy(ctx, t, hashRule(p), func(id uint64) bool { return several[id] }, m)
 }
 
@@ -101,9 +99,6 @@ func Kept(p *plan.Plan) map[uint64]bool {
 
 // Compared returns the number of regions that Compare looks at.
 func Compared(p *plan.Plan) int { return len(keptRegions(p)) }
-
-// Compares tells whether the plan has replicas for Compare.
-func Compares(p *plan.Plan) bool { return len(keptRegions(p)) > 0 }
 
 // Compare checks that the kept replicas of a region hold the same data on all stores. It returns
 // the differences, the number of regions that it compared, and the number of the others. These have

@@ -3,12 +3,12 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -103,7 +103,7 @@ func Rewind(ctx context.Context, s *scan.Store, o Options) ([]Violation, error) 
 			return nil, err
 		}
 	}
-	sort.SliceStable(v.out, func(i, j int) bool { return v.out[i].Truth < v.out[j].Truth })
+	slices.SortStableFunc(v.out, func(a, b Violation) int { return cmp.Compare(a.Truth, b.Truth) })
 	return v.out, nil
 }
 
