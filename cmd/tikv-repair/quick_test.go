@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/livestore"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -140,7 +141,7 @@ func TestForecastComesFirst(t *testing.T) {
 	dirs := []string{"/store0", "/store1"}
 	foresee := func(quick, consistent bool) (all []repair.Forecast) {
 		fs := withIdleRows(t, "multi5-lost3", dirs, rows)
-		_, _ = repair.Cluster(t.Context(), repair.Local(fs, dirs, scan.Options{}),
+		_, _ = repair.Cluster(t.Context(), repairs.Local(fs, dirs, scan.Options{}),
 			repair.ClusterOptions{Command: "recover", DryRun: true, Quick: quick, Threads: 1,
 				Plan: plan.Options{FailedStores: []uint64{1, 5, 9}, Consistent: consistent},
 				Foresee: func(f repair.Forecast) {

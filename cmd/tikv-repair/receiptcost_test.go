@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // The size of the file decides its time. A Delete has no value, but its line has the deleted row.
@@ -44,7 +45,7 @@ func TestReceiptIsEstimated(t *testing.T) {
 		}
 		var estimate deletedrows.Estimate
 		var takes time.Duration
-		_, err := repair.Cluster(t.Context(), repair.Local(fs, s.dirs, scan.Options{}),
+		_, err := repair.Cluster(t.Context(), repairs.Local(fs, s.dirs, scan.Options{}),
 			repair.ClusterOptions{Command: "reset", Threads: 1, Now: time.Unix(1, 0),
 				Plan: plan.Options{PlanID: "reset-1", ToTS: c.to, SafePoint: 1,
 					Forced: []string{"job-at-t", "most-rows-lost"}},

@@ -24,14 +24,12 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // driver is one run of a command. It makes one attempt to plan, or rarely more: see planAll.
@@ -251,10 +249,11 @@ func (d *driver) store(id uint64) *clusterStore {
 func askEach[S rpc.Client, A, R any](ctx context.Context, stores []S, perHost int,
 	q rpc.Question[A, R], arg A) ([]R, error) {
 	answers := make([]R, len(stores))
-	return answers, rpc.Each(ctx, stores, perHost, func(ctx context.Context, i int, s S) (err error) {
+	err := rpc.Each(ctx, stores, perHost, func(ctx context.Context, i int, s S) (err error) {
 		answers[i], err = q.Of(ctx, s, arg)
 		return err
 	})
+	return answers, err
 }
 
 // dirs returns the directories of the stores.
@@ -263,14 +262,4 @@ func (d *driver) dirs() (dirs []string) {
 		dirs = append(dirs, s.Dir())
 	}
 	return dirs
-}
-
-// Local returns the stores in directories of this machine. It opens none.
-func Local(fs fsys.FS, dirs []string, so scan.Options) (stores []rpc.Client) {
-	for _, dir := range dirs {
-		at := rpc.NewLocal(dir)
-		agent.Attach(at, agent.Host{FS: fs, Scan: so})
-		stores = append(stores, at)
-	}
-	return stores
 }

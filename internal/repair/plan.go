@@ -164,7 +164,7 @@ const maxRounds = 8
 func planWithAnswers(reports *report.Input, o plan.Options,
 	addAnswers func(*report.Input, collect.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
-		p, err := orNoPlanError(planner.MakeUnsealed(*reports, o))
+		p, err := makeUnsealed(reports, o)
 		if err != nil || len(p.AllQuestions()) == 0 {
 			return p, err
 		}
@@ -182,7 +182,7 @@ func planWithAnswers(reports *report.Input, o plan.Options,
 			return p, nil
 		}
 		o.MayOutline = false // the questions stay open, and p is only an outline
-		return orNoPlanError(planner.MakeUnsealed(*reports, o))
+		return makeUnsealed(reports, o)
 	}
 }
 
@@ -195,12 +195,9 @@ type NoPlanError struct {
 // Unwrap returns the error with the class and the advice.
 func (e *NoPlanError) Unwrap() error { return e.error }
 
-// MakePlan makes a plan, or returns a NoPlanError.
-func MakePlan(in report.Input, o plan.Options) (*plan.Plan, error) {
-	return orNoPlanError(planner.Make(in, o))
-}
-
-func orNoPlanError(p *plan.Plan, problems []problem.Problem) (*plan.Plan, error) {
+// makeUnsealed makes a plan without a hash, or returns a NoPlanError.
+func makeUnsealed(reports *report.Input, o plan.Options) (*plan.Plan, error) {
+	p, problems := planner.MakeUnsealed(*reports, o)
 	if p == nil {
 		e := &errs.Error{Class: errs.ErrProblems, Op: "plan",
 			Reason: "no plan is possible for these reports"}

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // defaultMemory is the default of --memory.
@@ -69,7 +70,7 @@ func repairHere(dir string, t mvcc.TS, threads int) error {
 	if t == 0 {
 		o.Command, o.Plan = "recover", plan.Options{PlanID: "bench", FailedStores: []uint64{2, 3}}
 	}
-	stores := repair.Local(fsys.NewOS(), []string{dir}, scan.Options{Memory: defaultMemory})
+	stores := repairs.Local(fsys.NewOS(), []string{dir}, scan.Options{Memory: defaultMemory})
 	res, err := repair.Cluster(context.Background(), stores, o)
 	if err == nil {
 		o.Say("%s", res.State)

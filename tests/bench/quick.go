@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 const quickHead = "| stores lost | T | MB | ten times the rows, MB | ratio " +
@@ -80,7 +81,7 @@ func quickReads(dirs []string, consistent bool) (int64, error) {
 		o.FailedStores = append(o.FailedStores, uint64(id))
 	}
 	fs := &many.SSTReads{FS: fsys.NewOS()}
-	_, err := repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
+	_, err := repair.Cluster(context.Background(), repairs.Local(fs, dirs, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Plan: o, Quick: true, Now: time.Now(),
 			Threads: runtime.GOMAXPROCS(0), Memory: 512 << 20})
 	return fs.Bytes.Load(), err

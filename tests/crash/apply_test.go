@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // quorumLost is a cluster with a plan that does everything that a plan can do to one of its stores.
@@ -89,11 +90,11 @@ func (q quorumLost) plan(t *testing.T) *plan.Plan {
 		Tombstones: gone, Forced: []string{"empty-region", "certain-loss", "last-replica",
 			"bad-override"}}
 	collectReports(collect.Options{})
-	p, err := repair.MakePlan(*in, o)
+	p, err := repairs.MakePlan(*in, o)
 	must(t, err)
 	if len(p.Questions) > 0 {
 		collectReports(collect.Options{Questions: p.Questions, PlanID: p.PlanID})
-		p, err = repair.MakePlan(*in, o)
+		p, err = repairs.MakePlan(*in, o)
 		must(t, err)
 	}
 	if bad := p.Blocking(); len(bad) > 0 || !p.Final {

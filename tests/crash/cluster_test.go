@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // machine has the surviving stores of a cluster, and the command that repairs them all.
@@ -86,7 +87,7 @@ func newMachine(t *testing.T, name string, dirs []string, failed []uint64, ts mv
 }
 
 func (m *machine) run(fs fsys.FS, at time.Time, dirs []string) (*repair.ClusterResult, error) {
-	return repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
+	return repair.Cluster(context.Background(), repairs.Local(fs, dirs, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Threads: 1, Memory: memory, Now: at,
 			Plan: plan.Options{PlanID: fmt.Sprintf("recover-%d", at.Unix()), FailedStores: m.failed,
 				ToTS: m.ts, SafePoint: 1}})

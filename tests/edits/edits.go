@@ -13,12 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // Apply is repair.Apply.
 func Apply(ctx context.Context, fs fsys.FS, dir string, o repair.ClusterOptions) (*agent.Result,
 	error) {
-	return repair.Apply(ctx, repair.Local(fs, []string{dir}, scan.Options{})[0], o)
+	return repair.Apply(ctx, repairs.Local(fs, []string{dir}, scan.Options{})[0], o)
 }
 
 // Regions is regionedit.Edit. It opens the sources of apply-tail in fs, too.

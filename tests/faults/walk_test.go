@@ -28,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 var (
@@ -93,11 +94,11 @@ type operator struct {
 func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, error) {
 	fs := fixtures.Disk(mem)
 	return repair.Cluster(context.Background(),
-		repair.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
+		repairs.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
 			Command: "recover", RaftLost: o.raftLost, Plan: plan.Options{PlanID: "recover-1",
 				Tool: "test", FailedStores: o.failed, Winners: o.winners,
 				GCNeverRan: c.pd == nil}, // without a safe point, old versions need not agree
-			PD: c.pd, PDDirs: repair.Local(fs, c.pdDirs, scan.Options{}),
+			PD: c.pd, PDDirs: repairs.Local(fs, c.pdDirs, scan.Options{}),
 			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // Options are the flags of mend.
@@ -47,6 +48,6 @@ func Run(ctx context.Context, fs fsys.FS, dir string, o Options) (*agent.Result,
 		}
 		to.PD = []*report.PDReport{collect.FromPD(e.Evidence, "")}
 	}
-	stores := repair.Local(fs, append([]string{dir}, o.Stores...), scan.Options{})
+	stores := repairs.Local(fs, append([]string{dir}, o.Stores...), scan.Options{})
 	return repair.Mend(ctx, stores[0], stores[1:], plan.Mend{Others: o.Others}, to)
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
@@ -205,7 +206,7 @@ func samePlan(t *testing.T, fs fsys.FS, old *plan.Plan) {
 	t.Helper()
 	var in report.Input
 	must(t, collect.ReadFiles(fs, []string{"/store0.report", "/store1.report", "/pd.report"}, &in))
-	p, err := repair.MakePlan(in, plan.Options{PlanID: "plan-1", FailedStores: failed})
+	p, err := repairs.MakePlan(in, plan.Options{PlanID: "plan-1", FailedStores: failed})
 	must(t, err)
 	if !p.Final || len(p.Blocking()) > 0 || len(p.Regions) != len(old.Regions) {
 		t.Fatalf("%d regions, problems %+v", len(p.Regions), p.Blocking())
@@ -224,7 +225,7 @@ func recoverAgain(t *testing.T, fs fsys.FS, s scene) {
 	for _, dir := range s.stores {
 		dirs = append(dirs, "/"+dir)
 	}
-	res, err := repair.Cluster(t.Context(), repair.Local(fs, dirs, scan.Options{}),
+	res, err := repair.Cluster(t.Context(), repairs.Local(fs, dirs, scan.Options{}),
 		repair.ClusterOptions{
 			Command: "recover", Threads: 1, Now: time.Unix(1, 0),
 			Plan: plan.Options{PlanID: "recover-1", FailedStores: failed}})

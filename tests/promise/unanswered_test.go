@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // 0.2.0 had no question for these stores, so its users run collect, plan and apply, and answer
@@ -48,7 +49,7 @@ func TestPlanWithoutAnswers(t *testing.T) {
 					t.Errorf("%d recalls, then %d", len(p.Recalls), len(next.Recalls))
 				}
 			}
-			for _, s := range repair.Local(fs, dirs, scan.Options{}) {
+			for _, s := range repairs.Local(fs, dirs, scan.Options{}) {
 				res, err := repair.Apply(t.Context(), s,
 					repair.ClusterOptions{Given: p, Threads: 1})
 				must(t, err)

@@ -26,6 +26,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // fleet does what an operator does on many machines: one verb at a time, with files in between.
@@ -60,7 +61,7 @@ func (f *fleet) plan(files []string) *plan.Plan {
 		must(f.t, collect.ReadFile(fs, file, &in))
 	}
 	must(f.t, in.Close())
-	p, err := repair.MakePlan(in, f.o)
+	p, err := repairs.MakePlan(in, f.o)
 	must(f.t, err)
 	for _, v := range audit.Check(in, p) {
 		f.t.Error(v)

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // shortBy cuts the last n bytes off a file.
@@ -212,7 +213,7 @@ func TestQuickRecover(t *testing.T) {
 		o := s.options(0)
 		o.Forced = nil
 		res, err := repair.Cluster(t.Context(),
-			repair.Local(fixtures.Disk(s.mem), s.survive, scan.Options{}),
+			repairs.Local(fixtures.Disk(s.mem), s.survive, scan.Options{}),
 			repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 				Plan: o, DryRun: true, Quick: true})
 		if err != nil || res.State != c.state || res.Unread != c.unread {
@@ -309,12 +310,12 @@ func TestLostRaftDirectory(t *testing.T) {
 	o.Forced = nil
 	to := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o}
 	var so scan.Options
-	_, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, so), to)
+	_, err := repair.Cluster(t.Context(), repairs.Local(fixtures.Disk(mem), s.survive, so), to)
 	if next := errs.Next(err); !strings.Contains(next, "the same command with --raft-lost") {
 		t.Errorf("%v; next: %s", err, next)
 	}
 	so.Overrides.RaftLost = true
-	res, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, so), to)
+	res, err := repair.Cluster(t.Context(), repairs.Local(fixtures.Disk(mem), s.survive, so), to)
 	must(t, err)
 	r := s.look(t, mem, res.Plan)
 	defer r.close(t)

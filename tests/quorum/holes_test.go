@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // holey is a store whose reports make a proof of the planner wrong.
@@ -64,7 +65,7 @@ func TestExaminationFindsHolesInProofs(t *testing.T) {
 		for _, blind := range []bool{false, true} {
 			mem := s.copyOf(t)
 			var stores []rpc.Client
-			for _, store := range repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
+			for _, store := range repairs.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
 				stores = append(stores,
 					&holey{store, regexp.MustCompile(hole.right), hole.wrong, blind})
 			}

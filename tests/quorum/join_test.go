@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // joinTS is later than all timestamps of the fixture. Those of the cases count from here.
@@ -260,7 +261,7 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			}
 			run := func() (*repair.ClusterResult, error) {
 				return repair.Cluster(t.Context(),
-					repair.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
+					repairs.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
 			}
 			res, err := run()
 			if c.uncovers {
@@ -296,7 +297,7 @@ func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 		must(t, err)
 	}
 	gone("/store0/db/CURRENT")(t, mem)
-	_, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), storeDirs(t, mem),
+	_, err := repair.Cluster(t.Context(), repairs.Local(fixtures.Disk(mem), storeDirs(t, mem),
 		scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2,
 			Version: "test", Plan: plan.Options{PlanID: planID}, DryRun: true,

@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // recordsAt returns all records of a replica when it has applied its log up to index. It returns
@@ -87,7 +88,7 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 		must(t, s.Close())
 	}
 	res, err := repair.Cluster(t.Context(),
-		repair.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
+		repairs.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
 	must(t, err)
 	p, lacks := res.Plan, map[uint64]bool{}
 	c.force = slices.ContainsFunc(p.Problems,
@@ -303,7 +304,7 @@ func TestRewrittenValueIsLost(t *testing.T) {
 	addSSTs(t, sound, mem, []addedSST{sstOn("rrr", 6, writeRecord("y1", 'P', 10, 11, "")),
 		sstOn("rrr", 6, value("first")), sstOn("drr", 5, value("second"))})
 	_, err := repair.Cluster(t.Context(),
-		repair.Local(fixtures.Disk(mem), storeDirs(t, mem), scan.Options{}),
+		repairs.Local(fixtures.Disk(mem), storeDirs(t, mem), scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 			Plan: plan.Options{PlanID: planID}})
 	if err == nil || !strings.Contains(err.Error(), "rows-deleted") {

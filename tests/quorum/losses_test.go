@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 var (
@@ -147,7 +148,7 @@ func accept(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.Clu
 func dryRun(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.ClusterResult,
 	error) {
 	t.Helper()
-	return repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}),
+	return repair.Cluster(t.Context(), repairs.Local(fixtures.Disk(mem), s.survive, scan.Options{}),
 		repair.ClusterOptions{
 			Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o, DryRun: true})
 }
@@ -229,7 +230,7 @@ func anew(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) *plan.Plan {
 	for _, d := range s.survive {
 		reports = append(reports, reportOf(t, lean(t, mem, d), collect.Options{}))
 	}
-	p, err := repair.MakePlan(*read(t, reports...), o)
+	p, err := repairs.MakePlan(*read(t, reports...), o)
 	must(t, err)
 	return p
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
@@ -37,7 +38,8 @@ func TestRecoverRawKV(t *testing.T) {
 						Threads: 1})
 				must(t, err)
 			}
-			res, err := repair.Cluster(t.Context(), repair.Local(fs, []string{dir}, scan.Options{}),
+			res, err := repair.Cluster(t.Context(),
+				repairs.Local(fs, []string{dir}, scan.Options{}),
 				repair.ClusterOptions{Command: "recover",
 					Now: now, Threads: 1, Plan: plan.Options{PlanID: planID,
 						FailedStores: []uint64{7, 8}}})

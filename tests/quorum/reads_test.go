@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // withOldRows gives each store of v857-power3 the same old rows with long values. They stand for
@@ -128,7 +129,7 @@ func repairCounted(t *testing.T, mem *vfs.MemFS, s subset, command string,
 	o plan.Options) *fixtures.Reads {
 	for {
 		reads := fixtures.CountReads(fixtures.Disk(mem))
-		res, err := repair.Cluster(t.Context(), repair.Local(reads, s.survive, scan.Options{}),
+		res, err := repair.Cluster(t.Context(), repairs.Local(reads, s.survive, scan.Options{}),
 			repair.ClusterOptions{Command: command, Now: now, Threads: 2, Plan: o})
 		names := blocking(res, o.Forced)
 		if err == nil || len(names) == 0 {
@@ -238,7 +239,7 @@ func TestStoresWorkSideBySide(t *testing.T) {
 		for _, name := range []string{"reading", "preview", "writing"} {
 			steps[name] = &crowd{want: c.want, full: make(chan struct{})}
 		}
-		stores := repair.Local(fixtures.Disk(s.copyOf(t)), s.survive, scan.Options{})
+		stores := repairs.Local(fixtures.Disk(s.copyOf(t)), s.survive, scan.Options{})
 		var shares [3]int64
 		for i := range stores {
 			stores[i] = crowded{stores[i], steps, &shares[i]}

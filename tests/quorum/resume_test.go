@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // A disk returns after the cluster has gone on without it, and PD has its store as a tombstone. The
@@ -45,7 +46,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 	s := a.survivors("/store0", "/store2")
 	o := s.plain()
 	o.PlanID = "second"
-	_, err = repair.Cluster(t.Context(), repair.Local(fs, s.survive, scan.Options{}),
+	_, err = repair.Cluster(t.Context(), repairs.Local(fs, s.survive, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now.Add(time.Hour), Threads: 1, Plan: o,
 			PD: []*report.PDReport{collect.FromPD(e, "test")}})
 	must(t, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // After lost stores, recover makes the same plan and writes the same bytes with any threads.
@@ -43,7 +44,7 @@ func sameWithAnyThreads(t *testing.T, from *vfs.MemFS, dir string, o plan.Option
 		_, err := vfs.Clone(from, mem, dir, dir)
 		must(t, err)
 		res, err := repair.Cluster(t.Context(),
-			repair.Local(fixtures.Disk(mem), []string{dir}, scan.Options{}),
+			repairs.Local(fixtures.Disk(mem), []string{dir}, scan.Options{}),
 			repair.ClusterOptions{Command: "recover", Now: now, Threads: threads[0], Plan: o})
 		if names := blocking(res, o.Forced); err != nil && len(names) > 0 {
 			o.Forced = append(o.Forced, names...)

@@ -15,13 +15,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 func together(t testing.TB, fs fsys.FS, s subset, o plan.Options) (*repair.ClusterResult, error) {
 	t.Helper()
 	// the histories begin in an empty cluster
 	o.Forced = append(o.Forced, "nothing-left", "most-rows-lost")
-	return repair.Cluster(t.Context(), repair.Local(fs, s.survive, scan.Options{}),
+	return repair.Cluster(t.Context(), repairs.Local(fs, s.survive, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // Options of Run.
@@ -53,7 +54,7 @@ func Run(ctx context.Context, fs fsys.FS, dir string, so scan.Options,
 	if o.Ask {
 		to.Confirm = func(*repair.Overview) (bool, error) { return true, nil }
 	}
-	res, err := repair.Cluster(ctx, repair.Local(fs, []string{dir}, so), to)
+	res, err := repair.Cluster(ctx, repairs.Local(fs, []string{dir}, so), to)
 	if res == nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // Who went too far back and gives the right T next is told to undo first, and is at that T
@@ -56,7 +57,7 @@ func TestLaterTWantsUndoOnEachStore(t *testing.T) {
 	dirs := []string{"/store0", "/store1", "/store2"}
 	together := func(to mvcc.TS) (*repair.ClusterResult, error) {
 		o := plan.Options{PlanID: "reset-" + to.String(), ToTS: to, SafePoint: 1, Forced: rowLosses}
-		return repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
+		return repair.Cluster(context.Background(), repairs.Local(fs, dirs, scan.Options{}),
 			repair.ClusterOptions{Command: "reset", Now: now, Plan: o})
 	}
 	if _, err := together(ts[0]); err != nil {

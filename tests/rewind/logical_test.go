@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // The loss of a rewind counts each row once, in any order of the stores, from plain data.
@@ -25,7 +26,7 @@ func TestLossCountsRowsOnce(t *testing.T) {
 	for _, dirs := range [][]string{{"/store0", "/store1", "/store2"},
 		{"/store2", "/store0", "/store1"}} {
 		var s *repair.Overview
-		stores := repair.Local(fs, dirs, scan.Options{})
+		stores := repairs.Local(fs, dirs, scan.Options{})
 		for i := 0; first != nil && i < len(stores); i++ {
 			stores[i] = throughJSON{stores[i]}
 		}

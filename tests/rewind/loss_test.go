@@ -26,6 +26,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
@@ -155,7 +156,7 @@ func TestResumeFindsUnreadableRows(t *testing.T) {
 func TestDeclinedRewindIsRefused(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
-	res, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(fixtures.Mem(t, name)),
+	res, err := repair.Cluster(t.Context(), repairs.Local(fixtures.Disk(fixtures.Mem(t, name)),
 		[]string{dataDir}, scan.Options{}),
 		repair.ClusterOptions{Command: "reset", Now: now,
 			Plan:    plan.Options{PlanID: "p", ToTS: at, SafePoint: 1, Forced: rowLosses},
@@ -215,7 +216,7 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 	if err := collect.ReadFiles(fs, []string{"/report"}, &in); err != nil {
 		t.Fatal(err)
 	}
-	p, err := repair.MakePlan(in, plan.Options{PlanID: "loss", Made: "2026-09-21T00:00:00Z",
+	p, err := repairs.MakePlan(in, plan.Options{PlanID: "loss", Made: "2026-09-21T00:00:00Z",
 		ToTS: first - 1, SafePoint: 1})
 	if err != nil || len(p.Blocking()) > 0 {
 		t.Fatal(err, p.Blocking())

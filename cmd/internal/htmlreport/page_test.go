@@ -28,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // evil is a name that would end a script, and start another one.
@@ -43,7 +44,7 @@ func recovered(t *testing.T, failed ...uint64) *Page {
 	t.Helper()
 	p := newPage("recover", "--failed-stores", "1,5,9", "--dry-run", "/data/tikv-4", "/data/tikv-8")
 	fs := fsys.NewMem(fixtures.Mem(t, "multi5-lost3"))
-	_, err := repair.Cluster(t.Context(), repair.Local(fs, []string{"/store0", "/store1"},
+	_, err := repair.Cluster(t.Context(), repairs.Local(fs, []string{"/store0", "/store1"},
 		scan.Options{Memory: 64 << 20}),
 		repair.ClusterOptions{Command: "recover", DryRun: true,
 			Threads: 1, Memory: 64 << 20, Show: func(s *repair.Overview) {
@@ -105,7 +106,7 @@ func large(t *testing.T, regions int) *Page {
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	made, err := repair.MakePlan(in, plan.Options{PlanID: "p", FailedStores: []uint64{8, 9, 10}})
+	made, err := repairs.MakePlan(in, plan.Options{PlanID: "p", FailedStores: []uint64{8, 9, 10}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // A repair sets PD's region-meta aside, and the undo of its first store gives it back. A second run
@@ -26,10 +27,10 @@ func TestRegionMetaAside(t *testing.T) {
 	}
 	run := func() *repair.ClusterResult {
 		r, err := repair.Cluster(t.Context(),
-			repair.Local(fs, []string{"/store0", "/store1"}, scan.Options{}),
+			repairs.Local(fs, []string{"/store0", "/store1"}, scan.Options{}),
 			repair.ClusterOptions{Command: "recover", Now: time.Unix(1795240000, 0),
 				PD:     []*report.PDReport{collect.FromPD(e.Evidence, "test")},
-				PDDirs: repair.Local(fs, []string{"/pd"}, scan.Options{}),
+				PDDirs: repairs.Local(fs, []string{"/pd"}, scan.Options{}),
 				Plan: plan.Options{PlanID: "recover-1", Tool: "test",
 					FailedStores: []uint64{1, 5, 9}}})
 		if err != nil {

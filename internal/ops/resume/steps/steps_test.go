@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
 // The steps learn from the directories alone whether a repair has happened.
@@ -26,7 +27,7 @@ func TestReadFindsTheRepair(t *testing.T) {
 	if err != nil || in.PD == nil || len(in.Stores) != 1 || in.Repair != nil || outline != nil {
 		t.Fatalf("before the repair: %+v, %v, %v", in, outline, err)
 	}
-	res, err := repair.Cluster(t.Context(), repair.Local(fs, []string{"/store2"}, scan.Options{}),
+	res, err := repair.Cluster(t.Context(), repairs.Local(fs, []string{"/store2"}, scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Threads: 1, Plan: plan.Options{
 			PlanID: "recover-test", FailedStores: []uint64{1, 5},
 			Forced: []string{"certain-loss"}}})
