@@ -14,8 +14,8 @@ import (
 )
 
 // This file has the two steps that read the versions which a rewind deletes. priceRewind counts
-// them for the preview. saveReceipt writes them into a file, after the operator's yes and before
-// the first fence. So a run that continues a fenced repair finds the file complete.
+// them for the preview. saveDeletedRows writes them into a file, after the operator's yes and
+// before the first fence. So a run that continues a fenced repair finds the file complete.
 
 // priceRewind sets the loss of a new rewind and the price in its plan, and chooses the file for the
 // deleted rows.
@@ -39,7 +39,7 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 	if p.Price.Rows == 0 {
 		return nil
 	}
-	return d.chooseReceipt(ctx, count)
+	return d.chooseRowsFile(ctx, count)
 }
 
 func (d *driver) priceOptions() deletedrows.CountOptions {
@@ -77,8 +77,8 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 	return needed
 }
 
-// chooseReceipt decides whether the deleted rows are saved, and where.
-func (d *driver) chooseReceipt(ctx context.Context, count *deletedrows.Count) error {
+// chooseRowsFile decides whether the deleted rows are saved, and where.
+func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count) error {
 	lines := count.Once.VersionsRemoved
 	for _, t := range count.Once.Tables {
 		lines -= t.IndexVersions
@@ -92,13 +92,13 @@ func (d *driver) chooseReceipt(ctx context.Context, count *deletedrows.Count) er
 	}
 	estimate := deletedrows.EstimateFile(count, lines)
 	content := d.describeContent(count)
-	d.receipt = &deletedrows.File{Options: d.options.DeletedRows, T: d.plan.ToTS,
+	d.rowsFile = &deletedrows.File{Options: d.options.DeletedRows, T: d.plan.ToTS,
 		Write: func(w io.Writer) error { return d.writeDeletedRows(ctx, content, lines, w) },
 		Size:  estimate.LeastBytes, Reserved: d.listSpaceNeeded()}
 	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
-		d.receipt.Write = func(io.Writer) error { return nil }
+		d.rowsFile.Write = func(io.Writer) error { return nil }
 	}
-	path, isWritten, chooseErr := d.receipt.Choose()
+	path, isWritten, chooseErr := d.rowsFile.Choose()
 	err := d.noteReceipt(path, chooseErr)
 	if chooseErr == nil && !isWritten {
 		d.result.DeletedRows.Estimate = estimate
@@ -145,21 +145,21 @@ func (d *driver) noteReceipt(path string, err error) error {
 		d.plan.DeletedRows, d.result.DeletedRows = path, &deletedrows.Receipt{File: path}
 		return nil
 	}
-	d.plan.DeletedRows, d.result.DeletedRows, d.receipt = "", deletedrows.Failure(err), nil
+	d.plan.DeletedRows, d.result.DeletedRows, d.rowsFile = "", deletedrows.Failure(err), nil
 	if d.options.DeletedRows.IsDemanded() || deletedrows.EndsRepair(err) {
 		return err
 	}
 	return nil
 }
 
-// saveReceipt writes the file that chooseReceipt has chosen, if any.
-func (d *driver) saveReceipt() error {
-	if d.receipt == nil {
+// saveDeletedRows writes the file that chooseRowsFile has chosen, if any.
+func (d *driver) saveDeletedRows() error {
+	if d.rowsFile == nil {
 		return nil
 	}
 	announced := d.plan.DeletedRows
 	d.options.Step("saving the deleted rows")
-	if err := d.noteReceipt(d.receipt.Save()); err != nil {
+	if err := d.noteReceipt(d.rowsFile.Save()); err != nil {
 		return err
 	}
 	d.result.DeletedRows.Saved = d.plan.DeletedRows != ""

@@ -1,17 +1,17 @@
 // Package repair drives the repair of a cluster. It runs on the control host, and knows the stores
 // only by their answers.
 //
-//	earlier.go  continue an interrupted run, or find that nothing is left to do
-//	open.go     open all stores; identify.go gives them lost records back
-//	examine.go  compare their replicas
-//	plan.go     collect the reports, and let the planner decide
-//	prepare.go  let each store plan its part; guard.go and loss.go judge what it deletes
-//	price.go    count the versions that a rewind deletes, and save them
-//	run.go      show, ask, fence, write, examine again, release
+//	earlier.go      continue an interrupted run, or find that nothing is left to do
+//	open.go         open all stores; identify.go gives them lost records back
+//	examine.go      compare their replicas
+//	plan.go         collect the reports, and let the planner decide
+//	prepare.go      let each store plan its part; guard.go and loss.go judge what it deletes
+//	deletedrows.go  count the versions that a rewind deletes, and save them
+//	run.go          show, ask, fence, write, examine again, release
 //
 // recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
 // offline.go has stores that answer from files. Package agent answers beside the data, and package
-// backup takes a repair back.
+// undo takes a repair back.
 //
 // The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
 // meets damage, or a rewind finds rows that cannot be read and that another replica has.
@@ -42,8 +42,8 @@ type driver struct {
 	stores []*clusterStore // in the order of the command line
 	attempt
 
-	// summary is the preview for the operator. It is nil until show has run.
-	summary *Overview
+	// overview is the preview for the operator. It is nil until show has run.
+	overview *Overview
 	// warnedOfMemory keeps a second attempt from repeating that warning.
 	warnedOfMemory bool
 }
@@ -59,7 +59,7 @@ type attempt struct {
 	// lost their own. The plan keeps them, so that a run that continues it offers the same ones.
 	recalls []report.Recall
 	// droppedTails describe incomplete ends of files, which TiKV would drop, too. open collects
-	// them for the summary.
+	// them for the overview.
 	droppedTails []string
 	// schema is the SQL schema by which the examination before the repair has skipped dropped
 	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
@@ -79,8 +79,8 @@ type attempt struct {
 	pdsWithMeta []rpc.Client
 	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
 	guardFinished bool
-	// receipt is the file for the rows that the rewind deletes; nil: they are not saved.
-	receipt *deletedrows.File
+	// rowsFile is the file for the rows that the rewind deletes; nil: they are not saved.
+	rowsFile *deletedrows.File
 }
 
 // clusterStore is a store with its latest answers. driver.close clears the answers.
@@ -122,12 +122,12 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 	d := newDriver(stores, o)
 	defer d.close()
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
-		beforeFence: d.saveReceipt,
+		beforeFence: d.saveDeletedRows,
 		atOnce:      d.storesAtOnce(),
 		rehearses:   o.Rehearsal != nil,
 		Options:     agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
-		run.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
+		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }
 	}
 	state, err := Run(ctx, run, d.planAll)
 	d.show()

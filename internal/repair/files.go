@@ -16,7 +16,7 @@ import (
 // the stores, and then `plan` again.
 
 // PlanReports makes a plan from files of reports and answers. The plan lists the questions that the
-// stores have yet to answer. For a rewind, Summary.Loss is nil until all stores have answered.
+// stores have yet to answer. For a rewind, Overview.Loss is nil until all stores have answered.
 func PlanReports(ctx context.Context, in *report.Input, o plan.Options) (*Overview, error) {
 	offline := newOfflineCluster(in)
 	summary, err := offline.runDriver(ctx, o)
@@ -68,7 +68,7 @@ func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Overvi
 }
 
 // finishPlanFile adds the results of the guard and of the previews to the plan, and renews its
-// hash. It returns the summary for the operator.
+// hash. It returns the overview for the operator.
 func (d *driver) finishPlanFile(reports *report.Input) *Overview {
 	p := d.plan
 	sum := &Overview{Plan: p, Reports: reports, Loss: d.result.Loss,

@@ -35,31 +35,31 @@ type Overview struct {
 	DroppedTails []string
 }
 
-// show builds the summary, and passes it to the callback Show, at most once. A run that fails after
-// planning calls it too.
+// show builds the overview, and passes it to the callback Show, at most once. A run that fails
+// after planning calls it too.
 //
 // show also completes the plan: it adds warnings about disk space and the loss summary, and seals
 // the plan, which renews its hash.
 func (d *driver) show() {
-	if d.summary != nil || d.result.Plan == nil || d.result.DoneBefore {
+	if d.overview != nil || d.result.Plan == nil || d.result.DoneBefore {
 		return
 	}
-	d.summary = &Overview{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
+	d.overview = &Overview{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
 		DeletedRows:  d.result.DeletedRows,
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	if saved := d.result.DeletedRows; saved != nil {
-		d.summary.Takes += saved.Estimate.Takes
+		d.overview.Takes += saved.Estimate.Takes
 	}
 	for _, m := range d.members {
 		if m.Changes || d.mode.isMend || len(m.Result.Problems) > 0 {
-			d.summary.Stores = append(d.summary.Stores, m.Result)
+			d.overview.Stores = append(d.overview.Stores, m.Result)
 		}
 	}
-	d.summary.checkSpace()
+	d.overview.checkSpace()
 	d.summarizeLoss()
 	d.sealPlan()
 	if d.options.Show != nil {
-		d.options.Show(d.summary)
+		d.options.Show(d.overview)
 	}
 }
 
@@ -89,7 +89,7 @@ func (d *driver) sealPlan() {
 		d.plan.Seal()
 	}
 	// A store may have got the plan before its last changes, and then has another hash.
-	// Member.fence sends amendedPlan to such a store.
+	// Participant.fence sends amendedPlan to such a store.
 	amended := agent.Send(d.plan)
 	for _, m := range d.members {
 		if m.Result.PlanHash != d.plan.Hash {

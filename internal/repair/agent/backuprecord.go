@@ -37,7 +37,7 @@ func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 	return decoded, err
 }
 
-// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as an
+// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as a
 // journal.Streamed: the JSON of the plan takes more memory than the plan.
 func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	r.RepairID, r.T, r.ToTime, r.Broken = sc.plan.PlanID, sc.plan.ToTS, sc.plan.ToTS.RFC3339(),

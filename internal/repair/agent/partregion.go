@@ -27,9 +27,9 @@ import (
 // it can, because they slow down every read of the range.
 const maxPointDeletes = 100_000
 
-// planAction turns the plan's action for one region into changes of this store, and returns a Line
-// that describes them to the operator. An action rewrites a replica, creates one, or makes it a
-// tombstone. act.New has the descriptor and the raft indexes that the replica must have afterwards.
+// planAction turns the plan's action for one region into changes of this store, and describes them
+// to the operator. An action rewrites a replica, creates one, or makes it a tombstone. act.New has
+// the descriptor and the raft indexes that the replica must have afterwards.
 //
 // The store's files do not change yet. Changed rows go into the overlay of sc.Store, region states
 // and apply states into sc.records, and changes of the raft store into sc.raftBatch.

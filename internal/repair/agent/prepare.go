@@ -151,8 +151,8 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
-// attachReaders makes a store answer the guard, MakePreview, and the packages rewindlimits and
-// price. The answers describe the data as the change leaves them.
+// attachReaders makes a store answer the guard, MakePreview, and the packages tsbounds and
+// deletedrows. The answers describe the data as the change leaves them.
 func (w *writer) attachReaders(local *rpc.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
 	tsbounds.Attach(local, change.Store)

@@ -11,7 +11,7 @@ import (
 )
 
 // The operator may apply a plan again, for example after an interruption. This file finds out how
-// far the plan has come on one store. An earlier run has left a backup (an journal.Tx), whose
+// far the plan has come on one store. An earlier run has left a backup (a journal.Tx), whose
 // journal (J) tells that.
 
 // matchPlan looks up the store's part of the plan, and continues an earlier run of that plan if

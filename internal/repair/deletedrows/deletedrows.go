@@ -1,15 +1,15 @@
 // Package deletedrows counts the versions that a rewind deletes, and saves them in a file on the
 // control host, so that people can enter them again.
 //
-//	price.go      how many there are
-//	receipt.go    whether there is a file, and what the screens say of it
-//	estimate.go   how large it will be, and how long it will take
-//	file.go       where the file may be, and how it is written
-//	earlysync.go  how the disk is kept busy meanwhile
-//	space.go      how much of the disk it may take
-//	content.go    its lines, in order and on several threads
-//	line.go       the format of one line
-//	doubts.go     whether it has the entire loss
+//	count.go        how many there are
+//	deletedrows.go  whether there is a file, and what the screens say of it
+//	estimate.go     how large it will be, and how long it will take
+//	file.go         where the file may be, and how it is written
+//	earlysync.go    how the disk is kept busy meanwhile
+//	space.go        how much of the disk it may take
+//	content.go      its lines, in order and on several threads
+//	line.go         the format of one line
+//	doubts.go       whether it has the entire loss
 package deletedrows
 
 import (
@@ -31,7 +31,7 @@ const None = "none"
 // MaxListed.
 const MaxPeriod = 10 * time.Minute
 
-// Options say where a receipt may be. The zero value saves none, for a command without receipts.
+// Options say where the file may be. The zero value saves none.
 type Options struct {
 	FS fsys.FS
 	// File is the value of --deleted-rows: an absolute path, None, or "" for the default.

@@ -80,7 +80,7 @@ func refusePlace(path, reason string) error {
 		Reason: reason, Advice: hint.Words("specify another file with --deleted-rows")}
 }
 
-// File is the receipt of one rewind, before it is written.
+// File is the deleted-rows file of one rewind, before it is written.
 //
 // No file is ever replaced. But the same rewind of the same stores gives the same bytes. So a run
 // that repeats a killed or an undone one takes over its file.

@@ -84,7 +84,7 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	if r.Idle() {
 		return nil, nil
 	}
-	g, err := newGuard(ctx, r)
+	g, err := newChecker(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	return g.makeProblems(ctx)
 }
 
-// checker is the state of one call of Check. newGuard sets all fields but the last two.
+// checker is the state of one call of Check. newChecker sets all fields but the last two.
 type checker struct {
 	Repair
 	// members are the stores that the guard can read, sorted by id. memberByID finds them by id.
@@ -163,7 +163,7 @@ type member struct {
 	notCompared problemDraft // perhaps still on a store that the guard cannot read
 }
 
-func newGuard(ctx context.Context, r Repair) (*checker, error) {
+func newChecker(ctx context.Context, r Repair) (*checker, error) {
 	g := &checker{Repair: r, memberByID: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
 		until: mvcc.MaxTS, knownLosses: map[subject]bool{}, outvoted: map[subject]bool{},
 		tombstones: map[subject]bool{}}

@@ -15,8 +15,8 @@ import (
 // Mend is the name of the command.
 const Mend Command = "mend"
 
-// RawKeys is a word that Args.Keys can have in place of a key. It selects all stray raw keys: keys
-// without a timestamp that a RawKV client has written into a store with transactional data.
+// RawKeys is a word that KeyArgs.Keys can have in place of a key. It selects all stray raw keys:
+// keys without a timestamp that a RawKV client has written into a store with transactional data.
 const RawKeys = "raw"
 
 // KeyArgs are the arguments of mend --key.
@@ -26,7 +26,7 @@ type KeyArgs struct {
 
 func init() { Define[KeyArgs](Mend) }
 
-// Absolute implements Arguments. Args has no paths to make absolute.
+// Absolute implements Arguments. KeyArgs has no paths to make absolute.
 func (a KeyArgs) Absolute() Arguments { return a }
 
 // namedKeys returns Keys without RawKeys.

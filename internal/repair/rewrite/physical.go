@@ -30,7 +30,7 @@ import (
 // The old files are not touched. The new files go to a Sink, and a Draft lists the changes for the
 // MANIFEST. The calls of expect and reportBytes only feed the progress display.
 
-// Sink receives new files: an journal.Tx stages them, a CountingSink discards them.
+// Sink receives new files: a journal.Tx stages them, a CountingSink discards them.
 type Sink interface {
 	Create(final string) (vfs.File, error)
 	// Add registers a complete, synced file that gets the owner and mode of like.

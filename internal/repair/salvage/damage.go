@@ -22,7 +22,7 @@ import (
 // records are known to be lost. Otherwise the damaged file may have had no record in that span.
 
 // Damage returns the spans in which a region may still lack records; nil if there are none. Call it
-// after FromLogs has restored records, and FindBroken has looked for missing values.
+// after restoreFromLogs has restored records, and FindBroken has looked for missing values.
 func (h *Plan) Damage(r scan.Region) (out []replicastate.Damage) {
 	region, db := r.State.Region, h.Store.DB
 	all := replicastate.Gap{Span: keyrange.Span{Start: region.StartKey, End: region.EndKey}}

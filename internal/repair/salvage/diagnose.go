@@ -16,7 +16,7 @@ import (
 )
 
 // This file is the first phase of a healing. It finds out which files and regions are damaged,
-// and notes them in the Healing. The later phases restore lost records from the raft logs, and
+// and notes them in the Plan. The later phases restore lost records from the raft logs, and
 // delete the records that stay unusable.
 
 // diagnose finds the damaged files, and the regions that TiKV could not run.
@@ -161,9 +161,9 @@ func (h *Plan) hasBadFiles() bool {
 	return badFiles || badRecords || badTitan || badSettings
 }
 
-// Damaged is wider than hasBadFiles. It also counts missing values, a damaged raft store, stale locks, regions
-// that had to catch up, and files that were found elsewhere or that the MANIFEST does not list.
-// ReadRegions must have been called.
+// Damaged is wider than hasBadFiles. It also counts missing values, a damaged raft store, stale
+// locks, regions that had to catch up, and files that were found elsewhere or that the MANIFEST
+// does not list. ReadRegions must have been called.
 func (h *Plan) Damaged() bool { return h.lacksValues || h.hasOtherDamage() }
 
 // OnlyValuesMissing tells whether nothing is wrong with the store but missing values.

@@ -11,11 +11,11 @@ import (
 // This file restores lost records from the raft logs, which keep entries after TiKV has applied
 // them. wal.go has the hard case: a hole in the middle of the write-ahead logs.
 
-// FromLogs restores lost records from the raft logs, in three steps. It applies compacted entries
-// again if the database has lost its newest writes. It fills a hole in the write-ahead logs. And it
-// fills the gaps of damaged SSTs and blob files. Call it before EmptyBlobs, which deletes the
-// pointers to lost values.
-func (h *Plan) FromLogs() error {
+// restoreFromLogs restores lost records from the raft logs, in three steps. It applies compacted
+// entries again if the database has lost its newest writes. It fills a hole in the write-ahead
+// logs. And it fills the gaps of damaged SSTs and blob files. Call it before EmptyBlobs, which
+// deletes the pointers to lost values.
+func (h *Plan) restoreFromLogs() error {
 	raftLogs := &logrestore.Logs{Store: h.Store}
 	if err := h.catchUp(raftLogs); err != nil {
 		return err

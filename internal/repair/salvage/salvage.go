@@ -188,7 +188,7 @@ func (h *Plan) stopsTiKV(r scan.Region) bool { return h.Stops[r.ID] != "" }
 
 // restore takes lost records back from the raft logs.
 func (h *Plan) restore(threads int) error {
-	if err := h.FromLogs(); err != nil {
+	if err := h.restoreFromLogs(); err != nil {
 		return err
 	}
 	if len(h.CaughtUp) == 0 {
@@ -229,7 +229,7 @@ func (h *Plan) hasOnlyLeftovers(forMend bool) (bool, error) {
 	return forMend && len(h.Ingests)+len(h.Store.Restored) > 0, nil
 }
 
-// dropUnusable deletes from the view the records that TiKV still cannot use after FromLogs.
+// dropUnusable deletes from the view the records that TiKV still cannot use after restoreFromLogs.
 func (h *Plan) dropUnusable() error {
 	s := h.Store
 	if err := cmp.Or(h.delete(scan.CFRaft, h.badStates), s.ReadRegions()); err != nil {

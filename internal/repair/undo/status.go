@@ -28,7 +28,7 @@ type Repair struct {
 	PlanID   string `json:"plan_id"` // always equal to RepairID
 	Command  string `json:"verb,omitempty"`
 	StoreID  uint64 `json:"store_id,omitempty"`
-	State    string `json:"state"` // an journal.State; "" if the repair never began
+	State    string `json:"state"` // a journal.State; "" if the repair never began
 	Started  string `json:"started,omitempty"`
 	// Ended is when the result was written, RFC 3339. It is the modification time of the result
 	// file.
@@ -321,7 +321,7 @@ func Status(fs fsys.FS, dir string) ([]*Repair, error) {
 	return out, nil
 }
 
-// Locate adds the host h to the paths and commands in a Backup that a far end has sent. It
+// Locate adds the host h to the paths and commands in a Repair that a far end has sent. It
 // implements rpc.Located.
 func (b *Repair) Locate(h rpc.Host) {
 	if b == nil {

@@ -24,7 +24,7 @@ import (
 )
 
 // A repair keeps the old files of a store in a backup. Undo puts them back, and discard deletes
-// them. This file does both for one directory; UndoAll and DiscardAll coordinate several. An
+// them. This file does both for one directory; UndoAll and DiscardAll coordinate several. A
 // journal.Tx is one repair of a directory, and its field J is the journal.
 
 // Options of Undo and Discard. Overrides, Memory and TempDir belong to the host of the
