@@ -12,12 +12,9 @@ import (
 // each accepted problem, and those that bring back lost tables. They come at three moments: before
 // TiKV starts, as soon as TiDB runs, and when the cluster serves.
 
-// lossSteps adds the steps of this file to a list.
-type lossSteps struct{ *stepBuilder }
-
 // FollowUps returns those of the Steps that follow from in.Loss.
 func FollowUps(in Input) []Step {
-	s := lossSteps{newStepBuilder(in)}
+	s := newStepBuilder(in)
 	s.addFollowUpsBeforeTiKV()
 	s.addFollowUpsAtStartOfTiDB()
 	s.addFollowUpsInService()
@@ -25,7 +22,7 @@ func FollowUps(in Input) []Step {
 }
 
 // addFollowUp adds a step if an accepted problem has that follow-up.
-func (s lossSteps) addFollowUp(f loss.FollowUp, step Step) {
+func (s *stepBuilder) addFollowUp(f loss.FollowUp, step Step) {
 	if step.Problems = s.input.Loss.Demanding(f); step.Problems == nil {
 		return
 	}
@@ -35,16 +32,16 @@ func (s lossSteps) addFollowUp(f loss.FollowUp, step Step) {
 	s.add(step)
 }
 
-func (s lossSteps) addFollowUpsBeforeTiKV() {
+func (s *stepBuilder) addFollowUpsBeforeTiKV() {
 	s.addFollowUp(loss.RemovePanicMark, Step{
 		What: "Before TiKV starts, find the cause of panic_mark_file in its log, and delete that file",
 		Why:  "TiKV does not start while the file exists"})
-	s.addFollowUp(loss.CheckStores, Step{Run: s.commandOnStores("check"),
+	s.addFollowUp(loss.CheckStores, Step{Run: commandOn("check", s.storeDirs()),
 		What: "Before TiKV starts, check the stores again",
 		Why:  "the repair may have left the fault that you have accepted"})
 }
 
-func (s lossSteps) addFollowUpsAtStartOfTiDB() {
+func (s *stepBuilder) addFollowUpsAtStartOfTiDB() {
 	if s.input.Loss.ForbidsTiDB() {
 		s.addExport()
 		return
@@ -60,17 +57,18 @@ func (s lossSteps) addFollowUpsAtStartOfTiDB() {
 }
 
 // addExport adds the steps that take the place of the start of TiDB, if its schema is lost.
-func (s lossSteps) addExport() {
+func (s *stepBuilder) addExport() {
 	s.addFollowUp(loss.KeepTiDBStopped, Step{Kind: KindAfter,
 		What: "Never start TiDB on this cluster. To export your rows, put the CREATE TABLE " +
 			"statements of your tables into schema.sql",
 		Why: "a TiDB would allocate the table ids again, and new tables would get the old rows",
-		Run: s.commandOnStores("dump --schema schema.sql --at consistent --format sql -o tables")})
+		Run: commandOn("dump --schema schema.sql --at consistent --format sql -o tables",
+			s.storeDirs())})
 	s.add(Step{Kind: KindAfter, What: "Load the exported rows into a new cluster",
 		Commands: []string{"sh tables/load.sh mysql -h NEW-TIDB-HOST -P 4000 -u root -p"}})
 }
 
-func (s lossSteps) addFollowUpsInService() {
+func (s *stepBuilder) addFollowUpsInService() {
 	lost := s.input.Loss
 	s.addFollowUp(loss.SaveExcludedRows, Step{Kind: KindAfter,
 		What: "Keep a copy of each store that the repair has left out, but never start it",
@@ -107,13 +105,21 @@ func (s lossSteps) addFollowUpsInService() {
 		Why:  "this tool does not know their release of TiKV"})
 }
 
-// commandOnStores returns a command of tikv-repair, with its flags, for the stores that stay.
-func (s lossSteps) commandOnStores(command string) hint.Message {
-	var dirs []string
+// storeDirs returns the directories of the stores that stay. The result is nil if it would be
+// incomplete: a plan names no directories.
+func (s *stepBuilder) storeDirs() (dirs []string) {
 	for _, store := range s.input.Stores {
+		if store.Dir == "" {
+			return nil
+		}
 		dirs = append(dirs, store.Dir)
 	}
-	if len(dirs) == 0 || slices.Contains(dirs, "") { // a plan names no directories
+	return dirs
+}
+
+// commandOn returns a command of tikv-repair for some directories, or else with a placeholder.
+func commandOn(command string, dirs []string) hint.Message {
+	if len(dirs) == 0 {
 		return hint.Say("`" + command + " DIR…`")
 	}
 	return hint.Say("`"+command+" %D`", dirs)
@@ -133,7 +139,7 @@ func listLabels(tables []loss.Table) (labels []string) {
 
 // addRestoreRows adds the steps that list the data to restore. The first one answers the accepted
 // problems that lose rows.
-func (s lossSteps) addRestoreRows() {
+func (s *stepBuilder) addRestoreRows() {
 	lost := s.input.Loss
 	unanswered := lost.Demanding(loss.RestoreRows)
 	add := func(what, why string, tables []loss.Table) {
@@ -168,7 +174,7 @@ func (s lossSteps) addRestoreRows() {
 
 // withoutTablesToRestore returns those of some table ids that are worth a check of their indexes.
 // A table that has lost old rows has a step that restores it.
-func (s lossSteps) withoutTablesToRestore(ids []int64) []int64 {
+func (s *stepBuilder) withoutTablesToRestore(ids []int64) []int64 {
 	restored := map[int64]bool{}
 	for _, t := range s.input.Loss.Select(needsRestore) {
 		for _, id := range t.IDs {
@@ -186,7 +192,7 @@ const accountsTable = "mysql.user"
 // TiDB checks no password with skip-grant-table, and then runs only as the user root. The step
 // starts a second TiDB for that, which listens only on a socket in a private directory and on
 // loopback. So the deployment's own configuration stays as it is.
-func (s lossSteps) addLogIn() {
+func (s *stepBuilder) addLogIn() {
 	lost := s.input.Loss.Select(
 		func(t loss.Table) bool { return t.Name == accountsTable && t.AnyAge })
 	if len(lost) == 0 {

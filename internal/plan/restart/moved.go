@@ -27,20 +27,17 @@ func (in Input) isolatesStoppedPD() bool {
 	return in.Location.HasMoved() && in.Live == nil && in.Route() == PDRouteForce
 }
 
-// movedSteps adds the steps of this file to a list.
-type movedSteps struct{ *stepBuilder }
-
 // isolation names what Revival.Isolates and KindIsolate do to the records of PD.
 const isolation = "erase the old store addresses, and pause all log backups and changefeeds"
 
 // addIsolateByResume announces the isolation that resume is about to do.
-func (s movedSteps) addIsolateByResume() {
+func (s *stepBuilder) addIsolateByResume() {
 	s.add(Step{What: "Isolate PD: make " + memberLabel(s.pd.Newest) + " its only member, " +
 		isolation, Why: "the servers would otherwise call the original, and write to its backups"})
 }
 
 // addIsolateByHand is for people who type each step. Even they need resume for this one.
-func (s movedSteps) addIsolateByHand() {
+func (s *stepBuilder) addIsolateByHand() {
 	var stores []string
 	for _, store := range s.input.Stores {
 		if store.Dir != "" {
@@ -58,28 +55,20 @@ func (s movedSteps) addIsolateByHand() {
 }
 
 // isolationCommand returns the step that runs resume on the stopped PD and on some stores.
-func (s movedSteps) isolationCommand(stores []string) Step {
-	run := s.resumeCommand(stores)
+func (s *stepBuilder) isolationCommand(stores []string) Step {
+	run, member := s.resumeCommand(stores), "its newest member"
 	if s.pd != nil {
-		run = s.resumeCommand(slices.Concat(s.pd.Dirs, stores))
+		run, member = s.resumeCommand(slices.Concat(s.pd.Dirs, stores)), memberLabel(s.pd.Newest)
 	} else {
 		run[0].Command = append(run[0].Command, hint.Arg{Text: "PD-DIR…"})
 	}
 	return Step{What: "Do not start any server yet. Let tikv-repair isolate this cluster. It " +
 		"tells you when to start each server", Commands: []string{run.String()}, Run: run,
-		Warnings: []string{"first " + relocation.SetURL + ": the NEW address of " +
-			s.nameSoleMember()}}
-}
-
-func (s movedSteps) nameSoleMember() string {
-	if s.pd == nil {
-		return "its newest member"
-	}
-	return memberLabel(s.pd.Newest)
+		Warnings: []string{"first " + relocation.SetURL + ": the NEW address of " + member}}
 }
 
 // addIsolateRunningPD is for a PD that was started without an isolation.
-func (s movedSteps) addIsolateRunningPD() {
+func (s *stepBuilder) addIsolateRunningPD() {
 	if live := s.input.Live; live != nil && s.input.Location.HasMoved() && len(live.Stores) > 0 &&
 		!live.IsIsolated() {
 		s.add(Step{Kind: KindIsolate, What: "Isolate PD: " + isolation})
@@ -91,7 +80,7 @@ func (s movedSteps) addIsolateRunningPD() {
 // "cdc cli changefeed remove" would also delete the redo log of the original's changefeed. So the
 // step deletes the keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow release-8.5
 // cdc/owner/changefeed.go cleanupRedoManager, pkg/etcd/etcd.go ClearAllCDCInfo).
-func (s feedSteps) addDeleteInheritedFeeds() {
+func (s *stepBuilder) addDeleteInheritedFeeds() {
 	if !s.input.Location.HasMoved() {
 		return
 	}
@@ -108,7 +97,7 @@ func (s feedSteps) addDeleteInheritedFeeds() {
 }
 
 // addContinueLogBackups is for a cluster that has moved without a loss.
-func (s feedSteps) addContinueLogBackups() {
+func (s *stepBuilder) addContinueLogBackups() {
 	s.addForFeeds(Step{What: "Only if this cluster is a copy: remove the paused log backup",
 		Why: "its files belong to the original, and it blocks GC"},
 		s.listFeeds(isOf(pdstate.BR)), s.spellLogBackup("stop"))
@@ -121,7 +110,7 @@ func (s feedSteps) addContinueLogBackups() {
 //
 // The step must follow the start of TiCDC. Until then, only the old safe point keeps GC from
 // passing the checkpoints of the paused changefeeds.
-func (s feedSteps) addDeleteOldSafePoints() {
+func (s *stepBuilder) addDeleteOldSafePoints() {
 	if !s.input.Location.HasMoved() || s.pd == nil {
 		return
 	}
@@ -138,7 +127,7 @@ func (s feedSteps) addDeleteOldSafePoints() {
 }
 
 // addSetPeerURL is for a PD that resume has isolated without knowing its new peer URL.
-func (s movedSteps) addSetPeerURL() {
+func (s *stepBuilder) addSetPeerURL() {
 	if s.input.Live == nil {
 		return
 	}

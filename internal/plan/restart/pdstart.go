@@ -27,7 +27,7 @@ func (s *stepBuilder) addStartPD() {
 		return
 	}
 	if s.input.isolatesStoppedPD() {
-		movedSteps{s}.addIsolateByHand()
+		s.addIsolateByHand()
 		return
 	}
 	switch s.route {

@@ -123,16 +123,16 @@ func Steps(in Input) []Step {
 func (s *stepBuilder) addAll() {
 	in := s.input
 	s.steps = in.Warning()
-	movedSteps{s}.addIsolateRunningPD()
+	s.addIsolateRunningPD()
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
-		feedSteps{s}.addPauseFeeds()
-		lossSteps{s}.addFollowUpsBeforeTiKV()
+		s.addPauseFeeds()
+		s.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
-		lossSteps{s}.addFollowUpsAtStartOfTiDB()
+		s.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
-		lossSteps{s}.addFollowUpsInService()
+		s.addFollowUpsInService()
 		s.addClosingSteps()
 		return
 	}
@@ -161,8 +161,8 @@ func (s *stepBuilder) addAll() {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
-	feedSteps{s}.addPauseFeeds()
-	lossSteps{s}.addFollowUpsBeforeTiKV()
+	s.addPauseFeeds()
+	s.addFollowUpsBeforeTiKV()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()
@@ -170,13 +170,13 @@ func (s *stepBuilder) addAll() {
 	s.addRemovePeers()
 	s.addRestoreReplicas()
 	s.addResumeSchedulers()
-	lossSteps{s}.addFollowUpsInService()
+	s.addFollowUpsInService()
 	if !in.Loss.ForbidsTiDB() { // these steps need SQL
 		s.steps = append(s.steps, laterForSchema...)
 		s.addDataChecks()
 	}
 	s.addSkippedChecks()
-	movedSteps{s}.addSetPeerURL()
+	s.addSetPeerURL()
 	s.addClosingSteps()
 }
 
@@ -184,10 +184,10 @@ func (s *stepBuilder) addAll() {
 // cluster without its schema is only kept for the export, and its undo files record why.
 func (s *stepBuilder) addClosingSteps() {
 	if s.input.Loss.ForbidsTiDB() {
-		feedSteps{s}.addCopySinks()
+		s.addCopySinks()
 		return
 	}
-	feedSteps{s}.addBackupsAndSinks()
+	s.addBackupsAndSinks()
 	s.addDiscardBackups()
 }
 
@@ -316,14 +316,9 @@ func (s *stepBuilder) addSetMetaAside() {
 		return
 	}
 	dirs, machines := uniqueDirs(p.Dirs)
-	s.add(
-		Step{
-			Kind:     KindByHand,
-			What:     "Stop all PD members. Set region-meta of each one aside" + machines,
-			Why:      "PD rejects every region whose epoch is older than the one it remembers",
-			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs),
-		},
-	)
+	s.addClean(dirs, Step{Kind: KindByHand,
+		What: "Stop all PD members. Set region-meta of each one aside" + machines,
+		Why:  "PD rejects every region whose epoch is older than the one it remembers"})
 }
 
 // addSetConfigAside adds the step that moves last_tikv.toml out of the stores whose path has
@@ -338,10 +333,17 @@ func (s *stepBuilder) addSetConfigAside() {
 	}
 	if len(stale) > 0 && !s.input.ResumeCleans {
 		dirs, machines := uniqueDirs(stale)
-		s.add(Step{What: "If TiKV will run with these new paths, set last_tikv.toml aside" +
-			machines + ". Skip this step if a container mounts the stores at their old paths, " +
-			"or if you move them back",
-			Why:      "TiKV refuses to start when its data directory has changed",
-			Commands: []string{cleanCommand(dirs).String()}, Run: cleanCommand(dirs)})
+		s.addClean(dirs, Step{
+			What: "If TiKV will run with these new paths, set last_tikv.toml aside" +
+				machines + ". Skip this step if a container mounts the stores at their old paths, " +
+				"or if you move them back",
+			Why: "TiKV refuses to start when its data directory has changed"})
 	}
+}
+
+// addClean adds a step whose command cleans some directories.
+func (s *stepBuilder) addClean(dirs []string, step Step) {
+	step.Run = hint.Say("`clean %D`", dirs)
+	step.Commands = []string{step.Run.String()}
+	s.add(step)
 }

@@ -92,15 +92,11 @@ func (s *stepBuilder) addRemoveTombstones() {
 }
 
 func (s *stepBuilder) storesIn(state string) []pdstate.Store {
-	var out []pdstate.Store
-	if s.pd != nil {
-		for _, st := range s.pd.Stores {
-			if st.State == state {
-				out = append(out, st)
-			}
-		}
+	if s.pd == nil {
+		return nil
 	}
-	return out
+	return slices.DeleteFunc(slices.Clone(s.pd.Stores),
+		func(st pdstate.Store) bool { return st.State != state })
 }
 
 // addTombstoneLostStores adds the step that deletes the lost stores from PD, so that PD refuses
@@ -159,18 +155,13 @@ func (s *stepBuilder) isLost(st pdstate.Store) bool {
 // know them when it was stopped. The second test is needed because PD can forget a store.
 func (s *stepBuilder) neverKnownToPD(ids []uint64) []uint64 {
 	unknownNow := s.pd.Unknown(ids)
-	if stopped := s.stoppedPD(); stopped != nil {
+	if stopped := cmp.Or(s.input.PD, s.pdBeforeRecover); stopped != nil {
 		return stopped.Unknown(unknownNow)
 	}
 	if len(s.pd.Stores) == 0 { // a new PD knows no store
 		return nil
 	}
 	return unknownNow
-}
-
-// stoppedPD returns the state in PD's directories, even if pd-recover replaces it; nil: not read.
-func (s *stepBuilder) stoppedPD() *pdstate.ClusterState {
-	return cmp.Or(s.input.PD, s.pdBeforeRecover)
 }
 
 // lostStoreWarnings returns a warning if no plan names the lost stores: then all stores without a

@@ -1,11 +1,5 @@
 package restart
 
-import (
-	"slices"
-
-	"github.com/tikv-repair/tikv-repair/core/hint"
-)
-
 // addSkippedChecks adds steps for the operator after a repair with --quick. Such a repair has not
 // read all SSTs, and has not compared all rows. The steps make up for that once the cluster runs
 // again.
@@ -13,13 +7,7 @@ func (s *stepBuilder) addSkippedChecks() {
 	if s.input.Repair == nil || !s.input.Repair.Quick {
 		return
 	}
-	var dirs []string
-	for _, st := range s.input.Stores {
-		dirs = append(dirs, st.Dir)
-	}
-	if slices.Contains(dirs, "") { // a plan names no directories
-		dirs = nil
-	}
+	dirs := s.storeDirs()
 	s.add(Reread{RereadChecksums, dirs}.Step())
 	if len(s.input.Stores) > 1 {
 		s.add(Reread{RereadReplicas, dirs}.Step())
@@ -43,11 +31,7 @@ const (
 
 // Step returns the step for the operator.
 func (r Reread) Step() Step {
-	// Backquotes mark a command of tikv-repair, and %D stands for data directories.
-	run := hint.Say("`"+string(r.Command)+" %D`", r.Dirs)
-	if len(r.Dirs) == 0 {
-		run = hint.Say("`" + string(r.Command) + " DIR…`")
-	}
+	run := commandOn(string(r.Command), r.Dirs)
 	step := Step{Kind: KindAfter, Reread: &r, Run: run, Commands: []string{run.String()},
 		What: "Look for damage in the old data that --quick has skipped",
 		Why: "this verifies all SSTs while TiKV runs. To find missing values, too, check needs a " +

@@ -81,7 +81,7 @@ func (s *stepBuilder) addRevive() {
 		return
 	}
 	if s.input.isolatesStoppedPD() {
-		movedSteps{s}.addIsolateByResume()
+		s.addIsolateByResume()
 		return
 	}
 	p := s.pd

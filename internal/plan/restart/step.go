@@ -132,7 +132,7 @@ func Short(in Input, repairArgs ...string) []Step {
 		s.steps = in.Warning()
 		s.addSetConfigAside()
 		isStore := func(d relocation.Dir) bool { return !d.IsMember() }
-		return append(s.steps, movedSteps{s}.isolationCommand(in.Location.Names(isStore)))
+		return append(s.steps, s.isolationCommand(in.Location.Names(isStore)))
 	}
 	if s.route == PDRouteUnseen {
 		// PD's directories were not read. resume reads what it needs from the running PD.
@@ -294,5 +294,3 @@ func uniqueDirs(dirs []string) (out []string, machines string) {
 	}
 	return out, machines
 }
-
-func cleanCommand(dirs []string) hint.Message { return hint.Say("`clean %D`", dirs) }
