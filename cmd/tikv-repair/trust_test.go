@@ -105,7 +105,7 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 // forward gets the response of an honest far end.
 func forward(ctx context.Context, to *transport.Session, name string, request []byte) *response {
 	r := &response{question: name}
-	body, err := to.Call(ctx, name, request)
+	body, err := to.Call(ctx, name, bytes.NewReader(request))
 	r.err = err
 	if err != nil {
 		return r

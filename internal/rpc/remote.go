@@ -74,7 +74,7 @@ func (f remoteStore) Ask(ctx context.Context, c Call) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in, err := f.session.Call(ctx, c.Name, arg)
+	in, err := f.session.Call(ctx, c.Name, bytes.NewReader(arg))
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
@@ -125,10 +126,7 @@ func (s *Session) loginCommand(flags, options []string) (command string, ssh boo
 	if s.route.Rsh != "" {
 		return s.route.Rsh, false
 	}
-	command = strings.TrimSpace(s.options.Rsh)
-	if command == "" {
-		command = "ssh"
-	}
+	command = cmp.Or(strings.TrimSpace(s.options.Rsh), "ssh")
 	program, rest, _ := strings.Cut(command, " ")
 	if ssh = path.Base(program) == "ssh"; ssh {
 		program += " -T -x"

@@ -70,10 +70,7 @@ func serveRelayCall(ctx context.Context, _ string, request io.Reader, out *bufio
 // copyFlushing copies in to out until one of them ends or fails. It flushes out before each read.
 func copyFlushing(out *bufio.Writer, in io.Reader) {
 	buf := make([]byte, 64<<10)
-	for {
-		if err := out.Flush(); err != nil {
-			return
-		}
+	for out.Flush() == nil {
 		n, err := in.Read(buf)
 		_, _ = out.Write(buf[:n]) // Flush returns the error
 		if err != nil {
@@ -122,7 +119,7 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 		io.Reader
 		io.Closer // HTTP/2 closes the body to stop reading it
 	}{io.MultiReader(bytes.NewReader(append(line, '\n')), r), r}
-	response, err := relay.call(ctx, "start", request)
+	response, err := relay.Call(ctx, "start", request)
 	if err != nil {
 		w.Close()
 		return nil, s.tunnelError(err)

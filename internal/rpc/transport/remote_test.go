@@ -73,7 +73,7 @@ func serve(s *transport.Server, pipes io.ReadWriteCloser) {
 }
 
 func call(ctx context.Context, s *transport.Session, name, arg string) (string, error) {
-	r, err := s.Call(ctx, name, []byte(arg))
+	r, err := s.Call(ctx, name, strings.NewReader(arg))
 	if err != nil {
 		return "", err
 	}

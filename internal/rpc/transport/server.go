@@ -179,10 +179,7 @@ func (s *Server) serveCall(handle Handler, w http.ResponseWriter, r *http.Reques
 	// Without the trailer, the caller takes the link for cut.
 	trailer, encodeErr := json.Marshal(outcome{Error: encodeError(err), Notes: s.takeNotes()})
 	_, writeErr := flusher{w}.Write(nil) // sends the header, also if there was no output
-	if encodeErr != nil || writeErr != nil {
-		return
-	}
-	if err := out.Flush(); err != nil {
+	if encodeErr != nil || writeErr != nil || out.Flush() != nil {
 		return
 	}
 	w.Header().Set(http.TrailerPrefix+trailerOutcome, base64.StdEncoding.EncodeToString(trailer))

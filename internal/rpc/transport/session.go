@@ -2,7 +2,6 @@ package transport
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -246,19 +245,11 @@ func (s *Session) LinkError() error {
 	return nil
 }
 
-// Call sends a request. The reader returns the error of the handler in place of io.EOF, and the
-// caller must close it. The end of ctx cancels the context of the handler, and the response is
-// still awaited: only the handler knows how far it has come.
-func (s *Session) Call(ctx context.Context, name string, request []byte) (io.ReadCloser, error) {
-	a, err := s.call(ctx, name, bytes.NewReader(request))
-	if err != nil {
-		return nil, err
-	}
-	return a, nil
-}
-
-// call is Call for a request that may go on while the response arrives.
-func (s *Session) call(ctx context.Context, name string, request io.Reader) (_ *answer, err error) {
+// Call sends a request, which may go on while the response arrives. The reader returns the error of
+// the handler in place of io.EOF, and the caller must close it. The end of ctx cancels the context
+// of the handler, and the response is still awaited: only the handler knows how far it has come.
+func (s *Session) Call(ctx context.Context, name string, request io.Reader) (_ io.ReadCloser,
+	err error) {
 	a := &answer{s: s, name: name}
 	id := strconv.FormatInt(s.calls.Add(1), 10)
 	if s.options.Trace != nil {
@@ -314,10 +305,7 @@ func (a *answer) readOutcome() error {
 	}
 	var o outcome
 	b, err := base64.StdEncoding.DecodeString(a.resp.Trailer.Get(trailerOutcome))
-	if err != nil {
-		return a.s.closeWithError()
-	}
-	if err := json.Unmarshal(b, &o); err != nil {
+	if err != nil || json.Unmarshal(b, &o) != nil {
 		return a.s.closeWithError()
 	}
 	a.s.passNote(o.Notes)
