@@ -64,16 +64,6 @@ func (c *Cluster) chooseMembers(ctx context.Context) (deploy.Nodes, error) {
 // wantsStoppedPD tells whether the command has no --pd and can do without it, but makes use of a
 // member that happens to be stopped.
 func (r Request) wantsStoppedPD() bool {
-	if r.HasPD {
-		return false
-	}
-	switch r.Command {
-	case "compare", "mend":
-		return true
-	case "check":
-		return r.HasFor
-	case "inspect":
-		return r.Space
-	}
-	return false
+	return !r.HasPD && (r.Command == "compare" || r.Command == "mend" ||
+		r.Command == "check" && r.HasFor || r.Command == "inspect" && r.Space)
 }

@@ -60,8 +60,7 @@ func (c *Cluster) failedNonNodes() []string {
 // failedIDs returns the store ids in --failed-stores, and those of the addresses that only PD
 // knows. The command itself reports a value that means no store.
 func (c *Cluster) failedIDs() (ids []uint64) {
-	pd := new(report.PDReport)
-	pd.Stores = c.facts.PD.Stores
+	pd := &report.PDReport{Stores: c.facts.PD.Stores}
 	for _, name := range c.failedNonNodes() {
 		found, _ := plan.FindStores([]string{name}, []*report.PDReport{pd})
 		ids = append(ids, found...)
@@ -76,17 +75,14 @@ func (c *Cluster) acceptsLivingStores() bool {
 // refuseLivingStores fails if a store of --failed-stores is not lost, unless --force accepts that.
 func (c *Cluster) refuseLivingStores() error {
 	var living []problem.Problem
+	var reasons []string
 	for _, v := range c.States {
 		if v.Living != nil {
-			living = append(living, v.Living)
+			living, reasons = append(living, v.Living), append(reasons, problem.What(v.Living))
 		}
 	}
 	if len(living) == 0 || c.acceptsLivingStores() {
 		return nil
-	}
-	var reasons []string
-	for _, p := range living {
-		reasons = append(reasons, problem.What(p))
 	}
 	return &errs.Error{Class: errs.ErrProblems, Op: c.request.Command,
 		Reason: living[0].Name() + ": " + strings.Join(reasons, "; ") + "; nothing was written",

@@ -10,9 +10,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
-	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -50,11 +51,11 @@ func (d Dir) look(_ context.Context, how depth) (s nodestate.Sight, _ error) {
 		return s, nil
 	}
 	s.Empty = !slices.ContainsFunc(names, func(name string) bool {
-		return slices.Contains([]string{"db", "tablets", "member", resume.StagedMember}, name)
+		return slices.Contains([]string{"db", "tablets", "member", pd.StagedMember}, name)
 	})
 	s.HasJoinFile = slices.Contains(names, "join")
 	s.BeforeRevivals = slices.DeleteFunc(names,
-		func(name string) bool { return !strings.HasPrefix(name, resume.KeptPrefix) })
+		func(name string) bool { return !strings.HasPrefix(name, steps.KeptPrefix) })
 	if s.Empty || how == listDir {
 		return s, nil
 	}

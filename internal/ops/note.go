@@ -74,21 +74,14 @@ func (c *Cluster) writeNote(last steps.LastRepair) {
 	if file == "" || len(lost)+len(c.notedLost) == 0 {
 		return
 	}
-	note := lostNote{topology, last, c.Source, lost}
-	if err := note.save(c.env.FS, file); err != nil {
+	b, _ := json.Marshal(lostNote{topology, last, c.Source, lost}) // plain data
+	err := c.env.FS.MkdirAll(path.Dir(file), 0o700)
+	if err == nil {
+		err = fsys.ReplacePrivate(c.env.FS, file, ".tmp", b)
+	}
+	if err != nil {
 		c.env.LogError("lost nodes not noted", err)
 	}
-}
-
-func (n lostNote) save(fs fsys.FS, file string) error {
-	b, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	if err := fs.MkdirAll(path.Dir(file), 0o700); err != nil {
-		return err
-	}
-	return fsys.ReplacePrivate(fs, file, ".tmp", b)
 }
 
 // RouteTo returns the way to a host. If a repair has given up all stores and members on that host,

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -158,12 +159,8 @@ func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.ClusterState {
 // address of an old member. Without any member, it returns the zero Node.
 func (c *Cluster) FirstMember() deploy.Node {
 	remaining := c.Remaining(deploy.PD)
-	bestFirst := slices.Concat(remaining.Among(deploy.Nodes{c.liveMember}),
-		remaining.Among(c.State().Running), remaining, c.Nodes.Of(deploy.PD))
-	if len(bestFirst) == 0 {
-		return deploy.Node{}
-	}
-	return bestFirst[0]
+	return cmp.Or(slices.Concat(remaining.Among(deploy.Nodes{c.liveMember}),
+		remaining.Among(c.State().Running), remaining, c.Nodes.Of(deploy.PD))...)
 }
 
 // UseRunningPD is for a check of the entire cluster. It takes the running members out of the

@@ -113,11 +113,8 @@ func (p *PDStart) ReadStoppedMembers() (*pdstate.ClusterState, error) {
 	if err != nil || e == nil { // e is nil if no member remains
 		return nil, err
 	}
-	if !e.Majority() {
-		readmitted := p.readmitMembers()
-		if readmitted {
-			return p.ReadStoppedMembers()
-		}
+	if !e.Majority() && p.readmitMembers() {
+		return p.ReadStoppedMembers()
 	}
 	p.moved = p.cluster.CompareMembers(&e.ClusterState, nil).Moved
 	return &e.ClusterState, nil

@@ -65,7 +65,7 @@ type Node struct {
 	// Offline: a scale-in has begun to remove the node. New: a scale-out has yet to start it.
 	Offline, New bool
 	// Deploy is the directory in which tiup has installed the server, and SSHPort is that of its
-	// host. A pod has neither. Other programs read them through tiup.Node.
+	// host. A pod has neither.
 	Deploy  string
 	SSHPort int
 }

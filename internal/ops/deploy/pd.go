@@ -20,15 +20,20 @@ const pdPatience = 10 * time.Second
 
 // AskRunningPD returns what a running member of PD knows of its cluster.
 func AskRunningPD(ctx context.Context, fs fsys.FS, d Deployment,
-	member Node) (*pdstate.ClusterState,
-	error) {
+	member Node) (*pdstate.ClusterState, error) {
+	return askWithin(ctx, pdPatience, fs, d, member, (*pdclient.Client).State)
+}
+
+// askWithin asks a member one question, and limits the wait for its answer.
+func askWithin[T any](ctx context.Context, limit time.Duration, fs fsys.FS, d Deployment,
+	member Node, ask func(*pdclient.Client, context.Context) (T, error)) (answer T, _ error) {
 	client, err := connect(ctx, fs, d, member)
 	if err != nil {
-		return nil, err
+		return answer, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, pdPatience)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return client.State(ctx)
+	return ask(client, ctx)
 }
 
 func connect(ctx context.Context, fs fsys.FS, d Deployment, member Node) (*pdclient.Client, error) {
@@ -66,25 +71,13 @@ func AskRegions(ctx context.Context, fs fsys.FS, d Deployment, member Node) (all
 
 // HasLeader is a quick test before AskRunningPD, for a member that probably has no majority.
 func HasLeader(ctx context.Context, fs fsys.FS, d Deployment, member Node) bool {
-	client, err := connect(ctx, fs, d, member)
-	if err != nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, pdPatience/2)
-	defer cancel()
-	hasLeader, _ := client.Ready(ctx)
+	hasLeader, _ := askWithin(ctx, pdPatience/2, fs, d, member, (*pdclient.Client).Ready)
 	return hasLeader
 }
 
 // HasTiDB tells whether a TiDB has a lease in PD.
 func HasTiDB(ctx context.Context, fs fsys.FS, d Deployment, member Node) bool {
-	client, err := connect(ctx, fs, d, member)
-	if err != nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, pdPatience)
-	defer cancel()
-	clients, _ := client.Registered(ctx)
+	clients, _ := askWithin(ctx, pdPatience, fs, d, member, (*pdclient.Client).Registered)
 	return slices.ContainsFunc(clients,
 		func(c pdclient.Registered) bool { return c.Program == "TiDB" })
 }

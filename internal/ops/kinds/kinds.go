@@ -30,14 +30,9 @@ type Kind struct {
 // package.
 var All = []Kind{
 	{Flag: "tiup", Value: "CLUSTER", Help: "find all directories in this TiUP `cluster`",
-		Open: openTiup},
+		Open: tiup.Open},
 	{Flag: "kube", Value: "NAMESPACE/CLUSTER", Help: "find all pods of this TidbCluster: `ns/name`",
 		Transport: "reaches the pods with kubectl", Open: kube.Open},
-}
-
-func openTiup(_ context.Context, fs fsys.FS, name string, console deploy.Console) (
-	deploy.Deployment, error) {
-	return tiup.Open(fs, name, console)
 }
 
 // Flags returns the names of the flags of all kinds.

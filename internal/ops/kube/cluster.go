@@ -125,13 +125,13 @@ func (c *cluster) read(ctx context.Context) error {
 // reads its servers. An error of one lookup counts only if neither finds the cluster: the user may
 // have the rights for only one operator.
 func (c *cluster) readServers(ctx context.Context) error {
-	first, err1 := get[tidbCluster](ctx, c.kubectl, tidbClusters, c.name)
-	if len(first) > 0 {
-		return c.readOperator1(ctx, &first[0])
+	ofV1, err1 := get[tidbCluster](ctx, c.kubectl, tidbClusters, c.name)
+	if len(ofV1) > 0 {
+		return c.readOperator1(ctx, &ofV1[0])
 	}
-	second, err2 := get[cluster2](ctx, c.kubectl, clustersV2, c.name)
-	if len(second) > 0 {
-		return c.readOperator2(ctx, &second[0])
+	ofV2, err2 := get[cluster2](ctx, c.kubectl, clustersV2, c.name)
+	if len(ofV2) > 0 {
+		return c.readOperator2(ctx, &ofV2[0])
 	}
 	for _, err := range []error{err2, err1} {
 		if err != nil && !says(err, "doesn't have a resource type") {
@@ -226,12 +226,7 @@ func (c *cluster) runs(s *server) bool {
 
 // serverOf returns the server with a pod of this name; nil if there is none.
 func (c *cluster) serverOf(pod string) *server {
-	for _, s := range c.servers {
-		if s.Host == pod {
-			return s
-		}
-	}
-	return nil
+	return first(c.servers, func(s *server) bool { return s.Host == pod })
 }
 
 func (c *cluster) allNodes() (nodes deploy.Nodes) {

@@ -61,8 +61,7 @@ func (c *cluster) endHold(ctx context.Context, held deploy.Nodes) error {
 
 // serversToRestore returns the held servers that must get a pod when the hold ends.
 func (r record) serversToRestore(held deploy.Nodes) deploy.Nodes {
-	leftOut := held.Named(r.Out...)
-	kept := held.Without(leftOut)
+	kept := held.Without(held.Named(r.Out...))
 	if len(r.Started) == 0 {
 		// resume has started nothing. Restore only the pods that existed before the hold, so that a
 		// cluster that was down stays down.

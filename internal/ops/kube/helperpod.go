@@ -39,23 +39,18 @@ func (h *helpers) readTemplates(fs fsys.FS) error {
 		if err != nil {
 			return err
 		}
-		if h.templates[role], err = podTemplateOf(text); err != nil {
+		var job struct {
+			Spec struct{ Template map[string]any }
+		}
+		if err = yaml.Unmarshal(text, &job); err == nil {
+			h.templates[role], err = json.Marshal(job.Spec.Template)
+		}
+		if err != nil {
 			return &errs.Error{Class: errs.ErrUsage, Op: "read", Path: file,
 				Err: fsys.WithHidden(text, err)}
 		}
 	}
 	return nil
-}
-
-// podTemplateOf returns spec.template of a Job, as JSON.
-func podTemplateOf(jobYAML []byte) (json.RawMessage, error) {
-	var job struct {
-		Spec struct{ Template map[string]any }
-	}
-	if err := yaml.Unmarshal(jobYAML, &job); err != nil {
-		return nil, err
-	}
-	return json.Marshal(job.Spec.Template)
 }
 
 // smallRequests satisfy most LimitRanges.

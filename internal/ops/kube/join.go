@@ -54,13 +54,7 @@ func (c *cluster) replaceDiscovery(ctx context.Context) error {
 func (c *cluster) blocksAny(member deploy.Node, others deploy.Nodes) bool {
 	ordinal := c.serverOf(member.Host).ordinal
 	comesLater := func(other deploy.Node) bool { return c.serverOf(other.Host).ordinal > ordinal }
-	return c.hasPlaceholder(member) && slices.ContainsFunc(others, comesLater)
-}
-
-// hasPlaceholder tells whether our dummy pod occupies the name of a server.
-func (c *cluster) hasPlaceholder(n deploy.Node) bool {
-	p := c.pods[n.Host]
-	return p != nil && p.isPlaceholder()
+	return c.pods[member.Host].isPlaceholder() && slices.ContainsFunc(others, comesLater)
 }
 
 // letJoin starts the joiners one after the other. It reaches PD through a member that runs already.
@@ -111,7 +105,7 @@ func (c *cluster) startJoiner(ctx context.Context, joiner deploy.Node) error {
 	// again. So scale it down to just below this pod. startPods scales it up, and it then tries at
 	// once.
 	s := c.serverOf(joiner.Host)
-	if c.sets[s.set] != nil && c.hasPlaceholder(joiner) {
+	if c.sets[s.set] != nil && c.pods[joiner.Host].isPlaceholder() {
 		if err := c.scale(ctx, s.ordinal, s.set); err != nil {
 			return err
 		}

@@ -147,17 +147,11 @@ func decodeNext[T any](d *json.Decoder) ([]T, error) {
 		return nil, err
 	}
 	var list struct{ Items []T }
-	if err := json.Unmarshal(raw, &list); err != nil {
-		return nil, err
+	if err := json.Unmarshal(raw, &list); err != nil || list.Items != nil {
+		return list.Items, err
 	}
-	if list.Items != nil {
-		return list.Items, nil
-	}
-	var single T
-	if err := json.Unmarshal(raw, &single); err != nil {
-		return nil, err
-	}
-	return []T{single}, nil
+	single := make([]T, 1)
+	return single, json.Unmarshal(raw, &single[0])
 }
 
 // encode returns the JSON of a type of this package. None has a value that JSON cannot hold.

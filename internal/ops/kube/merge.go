@@ -20,9 +20,7 @@ func fieldOf(value json.RawMessage, path ...string) json.RawMessage {
 
 // stringOf returns a JSON string; "" for any other value.
 func stringOf(value json.RawMessage) (s string) {
-	if json.Unmarshal(value, &s) != nil {
-		return ""
-	}
+	_ = json.Unmarshal(value, &s) // s stays empty
 	return s
 }
 
@@ -33,10 +31,8 @@ func overlay(under, over json.RawMessage) json.RawMessage {
 		return under
 	}
 	var fields, overFields map[string]json.RawMessage
-	underErr := json.Unmarshal(under, &fields)
-	overErr := json.Unmarshal(over, &overFields)
-	bothObjects := underErr == nil && overErr == nil && fields != nil
-	if bothObjects {
+	if json.Unmarshal(under, &fields) == nil && fields != nil &&
+		json.Unmarshal(over, &overFields) == nil {
 		for name, value := range overFields {
 			fields[name] = overlay(fields[name], value)
 		}
@@ -49,10 +45,7 @@ func overlay(under, over json.RawMessage) json.RawMessage {
 // list, or if an item of over has no key.
 func overlayList(under, over json.RawMessage) json.RawMessage {
 	var items, overItems []json.RawMessage
-	if err := json.Unmarshal(under, &items); err != nil {
-		return over
-	}
-	if err := json.Unmarshal(over, &overItems); err != nil {
+	if json.Unmarshal(under, &items) != nil || json.Unmarshal(over, &overItems) != nil {
 		return over
 	}
 	for _, item := range overItems {

@@ -2,6 +2,7 @@ package kube
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -33,6 +34,14 @@ type object struct {
 }
 
 func (o object) name() string { return o.Name }
+
+// first returns the first element that matches; the zero value if there is none.
+func first[T any](all []T, matches func(T) bool) (found T) {
+	if i := slices.IndexFunc(all, matches); i >= 0 {
+		return all[i]
+	}
+	return found
+}
 
 // byName returns objects by their names.
 func byName[T interface{ name() string }](objects []T) map[string]*T {
@@ -171,12 +180,7 @@ type conditions []condition
 
 // find returns the condition of a type; it is zero if there is none.
 func (all conditions) find(kind string) condition {
-	for _, c := range all {
-		if c.Type == kind {
-			return c
-		}
-	}
-	return condition{}
+	return first(all, func(c condition) bool { return c.Type == kind })
 }
 
 type podStatus struct {
@@ -195,13 +199,8 @@ type containerStatus struct {
 }
 
 // statusOf returns the status of a container; it is zero until a kubelet has seen the pod.
-func (p *pod) statusOf(container string) containerStatus {
-	for _, s := range p.Status.ContainerStatuses {
-		if s.Name == container {
-			return s
-		}
-	}
-	return containerStatus{}
+func (p *pod) statusOf(name string) containerStatus {
+	return first(p.Status.ContainerStatuses, func(s containerStatus) bool { return s.Name == name })
 }
 
 // hasEnded tells whether no container of the pod runs, or ever will.

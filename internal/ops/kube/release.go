@@ -33,14 +33,27 @@ func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) er
 		s := c.serverOf(n.Host)
 		return !s.hasData() || c.claims[s.dataClaim()].hasVolume()
 	})
-	blocking := c.findBlockingPods(released, surviving)
+	// These pods keep servers from getting new ones. The leftovers occupy the names until they are
+	// deleted by force, and the others until our finalizer is removed.
+	var leftovers, withFinalizer, survivors []string
+	for _, n := range released {
+		p := c.pods[n.Host]
+		if p.hasFinalizer() && !p.isPlaceholder() && slices.Contains(surviving, n) {
+			survivors = append(survivors, n.Host)
+		} else if p.hasFinalizer() {
+			withFinalizer = append(withFinalizer, n.Host)
+		}
+		if c.isStuckAndGivenUp(p, c.serverOf(n.Host)) || p.isPlaceholder() && p.Deleted == "" {
+			leftovers = append(leftovers, n.Host)
+		}
+	}
 	if err := c.removeHelpers(ctx, c.helpersOf(released.Without(surviving))); err != nil {
 		return err
 	}
-	if err := c.deletePods(ctx, blocking.leftovers, "--force"); err != nil {
+	if err := c.deletePods(ctx, leftovers, "--force"); err != nil {
 		return err
 	}
-	if err := c.patchFinalizers(ctx, blocking.withFinalizer, removeFinalizer); err != nil {
+	if err := c.patchFinalizers(ctx, withFinalizer, removeFinalizer); err != nil {
 		return err
 	}
 	replicas := c.planReplicas(released, wanted)
@@ -51,30 +64,7 @@ func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) er
 	}
 	// Kubernetes counts a StatefulSet without replicas and pods as upgraded. All pods would then
 	// get an image or a configuration that its partition has held back. So these pods go last.
-	return c.patchFinalizers(ctx, blocking.survivors, removeFinalizer)
-}
-
-// blockingPods has the names of the pods that keep servers from getting new ones.
-type blockingPods struct {
-	leftovers     []string // they occupy the names of the servers until they are deleted by force
-	withFinalizer []string // they occupy the names until our finalizer is removed
-	survivors     []string // the same, for the old pods of the servers that go on
-}
-
-func (c *cluster) findBlockingPods(released, surviving deploy.Nodes) (blocking blockingPods) {
-	for _, n := range released {
-		p := c.pods[n.Host]
-		if p.hasFinalizer() && !p.isPlaceholder() && slices.Contains(surviving, n) {
-			blocking.survivors = append(blocking.survivors, n.Host)
-		} else if p.hasFinalizer() {
-			blocking.withFinalizer = append(blocking.withFinalizer, n.Host)
-		}
-		isUndeletedPlaceholder := p != nil && p.isPlaceholder() && p.Deleted == ""
-		if c.isStuckAndGivenUp(p, c.serverOf(n.Host)) || isUndeletedPlaceholder {
-			blocking.leftovers = append(blocking.leftovers, n.Host)
-		}
-	}
-	return blocking
+	return c.patchFinalizers(ctx, survivors, removeFinalizer)
 }
 
 // isStuckAndGivenUp tells whether the pod of a server may be deleted by force. A deleted pod on a

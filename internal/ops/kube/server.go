@@ -76,12 +76,7 @@ func (s *server) advertise(domain string, p ports, tls bool) {
 // container returns the main container of the pod, which is named after the role, such as "tikv".
 // It returns the zero value if there is none.
 func (s *server) container() container {
-	for _, c := range s.spec.Containers {
-		if c.Name == string(s.Role) {
-			return c
-		}
-	}
-	return container{}
+	return first(s.spec.Containers, func(c container) bool { return c.Name == string(s.Role) })
 }
 
 // attach adds a volume to a spec that has only the container of the server.
@@ -132,12 +127,8 @@ func (s *server) dataClaim() string {
 			nearest = m
 		}
 	}
-	for _, v := range s.spec.Volumes {
-		if v.name() == nearest.Name {
-			return v.objectOf(fromClaim)
-		}
-	}
-	return ""
+	isNearest := func(v volume) bool { return v.name() == nearest.Name }
+	return first(s.spec.Volumes, isNearest).objectOf(fromClaim)
 }
 
 // readConfig takes the data directory and the settings from the ConfigMap of the pod. They differ

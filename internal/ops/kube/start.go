@@ -45,8 +45,11 @@ func (c *cluster) Start(wanted deploy.Nodes) deploy.Change {
 		if err := c.recordStart(ctx, roles, released, wanted); err != nil {
 			return err
 		}
-		if err := c.endSuspension(ctx); err != nil {
-			return err
+		if c.mustEndSuspension() {
+			if err := c.patchSpec(ctx, c.wakePatch); err != nil {
+				return err
+			}
+			c.wakePatch = ""
 		}
 		if err := c.replaceDiscovery(ctx); err != nil {
 			return err
@@ -71,17 +74,6 @@ func (c *cluster) recordStart(ctx context.Context, roles []deploy.Role,
 func (c *cluster) mustEndSuspension() bool {
 	isSuspended := c.wakePatch != ""
 	return isSuspended && c.record.Whole
-}
-
-func (c *cluster) endSuspension(ctx context.Context) error {
-	if !c.mustEndSuspension() {
-		return nil
-	}
-	if err := c.patchSpec(ctx, c.wakePatch); err != nil {
-		return err
-	}
-	c.wakePatch = ""
-	return nil
 }
 
 // startInOrder first starts the wanted servers, so that no empty pod can take their nodes. The
@@ -116,19 +108,14 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 	if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 		return err
 	}
-	if err := c.renewHoldIfUnpaused(ctx); err != nil {
-		return err
+	// A running tidb-operator may have made the StatefulSets of the remaining servers, so hold these
+	// again. That also renews its pause, if the hold has one.
+	if !c.paused {
+		if err := c.hold(ctx); err != nil {
+			return err
+		}
 	}
 	return c.handOverNodes(ctx, wanted)
-}
-
-// renewHoldIfUnpaused holds the remaining servers again, because a running tidb-operator may have
-// made their StatefulSets. It also renews the pause of tidb-operator, if the hold has one.
-func (c *cluster) renewHoldIfUnpaused(ctx context.Context) error {
-	if c.paused {
-		return nil
-	}
-	return c.hold(ctx)
 }
 
 func (c *cluster) CheckStart() error { return nil }

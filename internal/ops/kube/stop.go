@@ -130,16 +130,11 @@ func (c *cluster) extendToNamedPods(r record, scope deploy.Scope) (record, error
 }
 
 // podsToRestore returns the pods that exist now, and must exist again after the hold.
-func (c *cluster) podsToRestore() (names []string) {
+func (c *cluster) podsToRestore() []string {
 	if suspended := c.wakePatch != ""; suspended { // by suspendAction of tidb-operator
 		return nil
 	}
-	for _, s := range c.servers {
-		if c.hasUndeletedPod(s.Host) {
-			names = append(names, s.Host)
-		}
-	}
-	return names
+	return c.allNodes().Where(func(n deploy.Node) bool { return c.hasUndeletedPod(n.Host) }).IDs()
 }
 
 // isDown tells whether all pods of TiKV and PD are missing or deleted.
@@ -316,7 +311,8 @@ func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, err
 	return "the end of " + listOf(waiting), err
 }
 
-func (p *pod) isPlaceholder() bool { return p.Spec.SchedulerName == noScheduler }
+// isPlaceholder tells whether p is our dummy pod, which occupies the name of a server.
+func (p *pod) isPlaceholder() bool { return p != nil && p.Spec.SchedulerName == noScheduler }
 
 func (p *pod) hasFinalizer() bool { return p != nil && slices.Contains(p.Finalizers, finalizer) }
 

@@ -24,8 +24,7 @@ type Registered struct {
 func (c *Client) Registered(ctx context.Context) (out []Registered, err error) {
 	for _, p := range []struct{ program, dir string }{{"TiDB", "/topology/tidb"},
 		{"TiCDC", "/tidb/cdc"}, {"TiKV-CDC", "/tikv/cdc/capture"}} {
-		// "0" follows "/" in ASCII, so this range has all keys below p.dir.
-		keys, err := c.readKeys(ctx, p.dir+"/", p.dir+"0")
+		keys, err := c.readKeys(ctx, below(p.dir))
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +53,7 @@ func (c *Client) withoutStoppedTiDB(ctx context.Context, all []Registered) ([]Re
 	if !slices.ContainsFunc(all, isTiDB) {
 		return all, nil
 	}
-	keys, err := c.readKeys(ctx, "/tidb/server/info/", "/tidb/server/info0")
+	keys, err := c.readKeys(ctx, below("/tidb/server/info"))
 	if err != nil {
 		return nil, err
 	}

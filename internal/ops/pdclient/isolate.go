@@ -11,13 +11,13 @@ import (
 
 // Isolate makes the changes of pd.Isolate in a running PD. Only its next leader reads them.
 func (c *Client) Isolate(ctx context.Context, clusterID uint64) error {
-	var keys []etcd.KV
+	var ranges []keyRange
 	for _, dir := range pd.IsolatedDirs(clusterID) {
-		more, err := c.readKeys(ctx, dir+"/", dir+"0")
-		if err != nil {
-			return err
-		}
-		keys = append(keys, more...)
+		ranges = append(ranges, below(dir))
+	}
+	keys, err := c.readKeys(ctx, ranges...)
+	if err != nil {
+		return err
 	}
 	changes, err := pd.Isolate(keys)
 	if err != nil {
@@ -28,13 +28,9 @@ func (c *Client) Isolate(ctx context.Context, clusterID uint64) error {
 
 // PauseFeeds makes the changes of pd.PauseFeeds in a running PD.
 func (c *Client) PauseFeeds(ctx context.Context, feeds []pdstate.ReplicationTask) error {
-	var keys []etcd.KV
-	for _, r := range listFeedRanges() {
-		more, err := c.readKeys(ctx, r.start, r.end)
-		if err != nil {
-			return err
-		}
-		keys = append(keys, more...)
+	keys, err := c.readKeys(ctx, listFeedRanges()...)
+	if err != nil {
+		return err
 	}
 	changes, err := pd.PauseFeeds(keys, feeds)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -20,11 +21,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
-// keyRange is the keys of etcd in [start, end).
+// keyRange is the keys of etcd in [start, end). Without an end, it is only the key at its start.
 type keyRange struct{ start, end string }
 
-// singleKey, as the end of a range, selects only the key at its start.
-const singleKey = ""
+// below returns the keys that begin with dir and a slash. "0" follows "/" in ASCII.
+func below(dir string) keyRange { return keyRange{dir + "/", dir + "0"} }
 
 // members is PD's list of its members.
 type members struct {
@@ -82,7 +83,7 @@ func (c *Client) Lease(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	leader, err := c.readKeys(ctx, fmt.Sprintf("/pd/%d/leader", id), singleKey)
+	leader, err := c.readKeys(ctx, keyRange{start: fmt.Sprintf("/pd/%d/leader", id)})
 	if err != nil || len(leader) == 0 {
 		return 0, err
 	}
@@ -98,7 +99,7 @@ func (c *Client) Revoke(ctx context.Context, lease int64) error {
 
 // ClusterID returns the id of PD's cluster.
 func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
-	keys, err := c.readKeys(ctx, "/pd/cluster_id", singleKey)
+	keys, err := c.readKeys(ctx, keyRange{start: "/pd/cluster_id"})
 	if err != nil {
 		return 0, err
 	}
@@ -121,12 +122,11 @@ func (c *Client) State(ctx context.Context) (*pdstate.ClusterState, error) {
 // Settings is State with only the configuration, the markers, the resource groups and the feeds.
 // It takes the same time for any number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.ClusterState, error) {
-	return c.readState(ctx, []keyRange{{"/cluster/markers/", "/cluster/markers0"}})
+	return c.readState(ctx, []keyRange{below("/cluster/markers")})
 }
 
-// readState builds a Summary from ranges of etcd's keys, PD's configuration and its members. The
-// ranges are relative to /pd/<cluster id>. "0" follows "/" in ASCII, so "x0" ends the keys below
-// "x/".
+// readState builds the state from ranges of etcd's keys, PD's configuration and its members. The
+// ranges are relative to /pd/<cluster id>.
 func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.ClusterState, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
@@ -136,30 +136,19 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 	for i, r := range ranges {
 		ranges[i] = keyRange{root + r.start, root + r.end}
 	}
-	ranges = append(ranges, keyRange{root + "/raft", singleKey},
-		keyRange{"/pd/cluster_id", singleKey},
-		keyRange{"resource_group/settings/", "resource_group/settings0"})
-	ranges = append(ranges, listFeedRanges()...)
-	var keys []etcd.KV
-	for _, r := range ranges {
-		more, err := c.readKeys(ctx, r.start, r.end)
-		if err != nil {
-			return nil, err
-		}
-		keys = append(keys, more...)
+	ranges = append(ranges, keyRange{start: root + "/raft"}, keyRange{start: "/pd/cluster_id"},
+		below("resource_group/settings"))
+	keys, err := c.readKeys(ctx, append(ranges, listFeedRanges()...)...)
+	if err != nil {
+		return nil, err
 	}
 	// The persisted configuration lacks values that PD takes from its file.
 	var config json.RawMessage
 	if err := c.get(ctx, "config", &config); err != nil {
 		return nil, err
 	}
-	kept := keys[:0]
-	for _, kv := range keys {
-		if string(kv.Key) != root+"/config" {
-			kept = append(kept, kv)
-		}
-	}
-	e, err := pd.Live(c.url, append(kept, etcd.KV{Key: []byte(root + "/config"), Value: config}))
+	keys = slices.DeleteFunc(keys, func(kv etcd.KV) bool { return string(kv.Key) == root+"/config" })
+	e, err := pd.Live(c.url, append(keys, etcd.KV{Key: []byte(root + "/config"), Value: config}))
 	if err != nil {
 		return nil, err
 	}
@@ -183,31 +172,31 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 // keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.
 const keysPerPage = 1000
 
-// readKeys reads keys from start to end, or only the key start if end is empty.
-func (c *Client) readKeys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
-	for {
-		page, more, err := c.readKeyPage(ctx, start, end)
-		if err != nil {
-			return out, err
+// readKeys reads the keys of some ranges, in their order.
+func (c *Client) readKeys(ctx context.Context, ranges ...keyRange) (out []etcd.KV, err error) {
+	for _, r := range ranges {
+		for {
+			page, more, err := c.readKeyPage(ctx, r.start, r.end)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, page...)
+			if !more || len(page) == 0 {
+				break
+			}
+			r.start = string(page[len(page)-1].Key) + "\x00"
 		}
-		out = append(out, page...)
-		if !more || len(page) == 0 {
-			return out, nil
-		}
-		start = string(page[len(page)-1].Key) + "\x00"
 	}
+	return out, nil
 }
 
 func (c *Client) readKeyPage(ctx context.Context, start, end string) (out []etcd.KV, more bool,
 	err error) {
-	body, err := json.Marshal(struct {
+	body, _ := json.Marshal(struct {
 		Key   []byte `json:"key"`
 		End   []byte `json:"range_end,omitempty"`
 		Limit int    `json:"limit"`
-	}{[]byte(start), []byte(end), keysPerPage})
-	if err != nil {
-		return nil, false, err
-	}
+	}{[]byte(start), []byte(end), keysPerPage}) // bytes always encode
 	b, err := c.read(ctx, "POST", "/v3/kv/range", string(body), wholeAnswer)
 	if refusal, ok := err.(*Refusal); ok {
 		return nil, false, &errs.Error{Class: errs.ErrUnsupported, Op: "read PD's records",

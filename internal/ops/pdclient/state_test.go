@@ -38,7 +38,7 @@ func TestKeysInPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys, err := c.readKeys(t.Context(), "k", "l")
+	keys, err := c.readKeys(t.Context(), keyRange{"k", "l"})
 	if err != nil || len(keys) != len(all) || string(keys[len(all)-1].Key) != all[len(all)-1] {
 		t.Errorf("%d keys of %d, %v", len(keys), len(all), err)
 	}

@@ -23,16 +23,8 @@ func (c *recommender) adjust(r *recoverRehearsal) (changed bool) {
 		r.raftLost = true
 		return true
 	}
-	if dropped := c.dropPresentStores(r.Err); dropped {
-		return true
-	}
-	if added := c.addMissingIDs(r.MissingStores); added {
-		return true
-	}
-	if !r.Fails() {
-		return false
-	}
-	return c.adjustForBadStore(r)
+	return c.dropPresentStores(r.Err) || c.addMissingIDs(r.MissingStores) ||
+		r.Fails() && c.adjustForBadStore(r)
 }
 
 // dropPresentStores takes the stores off c.missing that the rehearsal has found after all, and
@@ -59,22 +51,15 @@ func (c *recommender) dropPresentStores(err error) bool {
 
 // addMissingIDs adds the stores that a rehearsal calls missing to c.missing.
 func (c *recommender) addMissingIDs(ids []uint64) (added bool) {
+	unseen := c.findUnseen() // they have the addresses that PD knows
 	for _, id := range ids {
-		if isNew := c.addMissing(c.missingStoreOf(id)); isNew {
-			added = true
+		store := MissingStore{ID: id}
+		if i := slices.IndexFunc(unseen, func(m MissingStore) bool { return m.ID == id }); i >= 0 {
+			store = unseen[i]
 		}
+		added = c.addMissing(store) || added
 	}
 	return added
-}
-
-// missingStoreOf returns a missing store with the address that PD knows.
-func (c *recommender) missingStoreOf(id uint64) MissingStore {
-	for _, m := range c.findUnseen() {
-		if m.ID == id {
-			return m
-		}
-	}
-	return MissingStore{ID: id}
 }
 
 // adjustForBadStore is adjust for a rehearsal that has failed. It can help only if the cause is one
@@ -90,32 +75,29 @@ func (c *recommender) adjustForBadStore(r *recoverRehearsal) (changed bool) {
 		return false
 	case isEmpty:
 		return c.giveUpUnlessLast(r, i, hasNoData)
-	}
-	return c.adjustForDamagedStore(r, i)
-}
-
-// adjustForDamagedStore is adjust for a rehearsal that cannot read c.usable[i].
-func (c *recommender) adjustForDamagedStore(r *recoverRehearsal, i int) (changed bool) {
-	// Giving up the store does not help if the operator must supply the id of the cluster.
-	if c.lacksClusterID() {
+	case c.lacksClusterID(): // the operator must supply it, so giving up the store does not help
 		return false
 	}
-	if store := c.usable[i]; store.StoreID == 0 && r.dirWithoutID == "" {
-		if guessed := c.guessIdentity(r, store.Dir); guessed {
-			return true
-		}
-	}
-	return c.giveUpUnlessLast(r, i, cannotBeRead)
+	store := c.usable[i]
+	return store.StoreID == 0 && r.dirWithoutID == "" && c.guessIdentity(r, store.Dir) ||
+		c.giveUpUnlessLast(r, i, cannotBeRead)
 }
 
-// giveUpUnlessLast gives up c.usable[i]. The last store cannot be given up, and gets one more try
-// with its ids as flags.
+// giveUpUnlessLast moves c.usable[i] to the unusable directories, and updates c.missing. The last
+// store cannot be given up, and gets one more try with its ids as flags.
 func (c *recommender) giveUpUnlessLast(r *recoverRehearsal, i int,
 	why unusableCause) (changed bool) {
 	if len(c.usable) == 1 {
 		return r.setIDFlags(c.usable[i])
 	}
-	c.giveUpStore(r, i, why)
+	dir := c.usable[i].Dir
+	if dir == r.dirWithoutID { // the guess of its id has not helped
+		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)
+		r.dirWithoutID, r.possibleIdentities = "", nil
+	}
+	c.unusable = append(c.unusable, unusableDir{dir: dir, why: why})
+	c.usable = slices.Delete(c.usable, i, i+1)
+	c.findMissing()
 	return true
 }
 
@@ -126,18 +108,6 @@ func (r *recoverRehearsal) setIDFlags(store *check.CheckResult) (areNew bool) {
 	areNew = r.storeID == 0 && store.StoreID != 0
 	r.storeID, r.clusterID = store.StoreID, store.ClusterID
 	return areNew
-}
-
-// giveUpStore moves c.usable[i] to the unusable directories, and updates c.missing.
-func (c *recommender) giveUpStore(r *recoverRehearsal, i int, why unusableCause) {
-	dir := c.usable[i].Dir
-	if dir == r.dirWithoutID { // the guess of its id has not helped
-		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)
-		r.dirWithoutID, r.possibleIdentities = "", nil
-	}
-	c.unusable = append(c.unusable, unusableDir{dir: dir, why: why})
-	c.usable = slices.Delete(c.usable, i, i+1)
-	c.findMissing()
 }
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.

@@ -1,7 +1,6 @@
 package recommend
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -110,9 +109,6 @@ func (c *recommender) deletionOf(m MissingStore) string {
 // spellRequest returns the command that sends a request to PD's API.
 func (c *recommender) spellRequest(method, path string) string {
 	curl, url := "curl", ""
-	if live := c.Nodes.Live; live != nil {
-		curl = cmp.Or(live.Curl, curl)
-	}
 	if t := c.Nodes.Cluster; t != nil {
 		curl, url = t.Curl(t.FirstMember()), t.FirstMember().Advertised
 	} else if c.pdSummary != nil {

@@ -40,20 +40,11 @@ func (c *recommender) chooseNext() NextAction {
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
 		return NextAction{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
 	}
-	if next := c.nextWithoutData(); next.Text != nil {
-		return next
-	}
-	if next := c.nextForPending(); next.Text != nil {
-		return next
-	}
-	if next := c.nextForAdmission(); next.Text != nil {
-		return next
-	}
-	if next := c.nextForPD(); next.Text != nil {
-		return next
-	}
-	if next := c.nextWhileRunning(); next.Text != nil {
-		return next
+	for _, rule := range []func() NextAction{c.nextWithoutData, c.nextForPending,
+		c.nextForAdmission, c.nextForPD, c.nextWhileRunning} {
+		if next := rule(); next.Text != nil {
+			return next
+		}
 	}
 	if c.needsRecover() {
 		c.weighUnrehearsed()
@@ -62,7 +53,7 @@ func (c *recommender) chooseNext() NextAction {
 		}
 		return NextAction{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(),
 			c.adviseRecover()),
-			covers: isCuredByRecover, Choices: c.describeChoices()}
+			covers: isCuredByRecover, Choices: choice.Describe(c.recovery.choices(), c.commandOf)}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.nextStart(isAboutMissing); start.Text != nil {

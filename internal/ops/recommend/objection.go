@@ -47,14 +47,11 @@ func (c *recommender) findObjection(next NextAction) (o Objection) {
 	if c.awaitsResume() && c.hasRecoverPlan() && !c.needsRecover() {
 		return o
 	}
-	for _, p := range c.errorsOfStores() {
-		if !isAboutMissing(p) {
-			add(&o.Names, p)
-		}
+	errors := slices.DeleteFunc(c.errorsOfStores(), isAboutMissing)
+	for _, p := range errors {
+		add(&o.Names, p)
 	}
 	unfit := new(problem.StoresUnfit)
-	hasErrors := slices.ContainsFunc(c.errorsOfStores(),
-		func(p problem.Problem) bool { return !isAboutMissing(p) })
 	isUnproven := c.joined && !c.awaitsResume() && !c.hasRecoverPlan()
 	switch {
 	case c.hasUncheckedData(), c.needsRecover() && c.LastRepair.Next.Suggests("recover"):
@@ -63,7 +60,7 @@ func (c *recommender) findObjection(next NextAction) (o Objection) {
 		add(&o.OfEntireCluster, new(problem.StoreAbsent))
 	case c.needsRecover() && c.recovery.rewinds() && !c.LastRepair.HasClusterRepair:
 		add(&o.Names, unfit) // other errors must not hide this
-	case !hasErrors && (c.needsRecover() || isUnproven):
+	case len(errors) == 0 && (c.needsRecover() || isUnproven):
 		add(&o.OfEntireCluster, unfit)
 	}
 	return o

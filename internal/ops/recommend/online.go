@@ -106,9 +106,12 @@ func (c *recommender) warnOfOnlineBlocker() hint.Message {
 		", which can block it in TiKV " + c.Nodes.Live.PD.ClusterVersion + " (" + b.issue + ")")
 }
 
+// listMissingIDs returns the ids of the missing stores, as far as they are known.
 func (c *recommender) listMissingIDs() (ids []uint64) {
 	for _, m := range c.missing {
-		ids = append(ids, m.ID)
+		if m.ID != 0 {
+			ids = append(ids, m.ID)
+		}
 	}
 	return ids
 }
@@ -117,7 +120,7 @@ func (c *recommender) listMissingIDs() (ids []uint64) {
 func (c *recommender) nextOnlineRecovery() NextAction {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
-	fallbacks := c.describeChoices()
+	fallbacks := choice.Describe(r.choices(), c.commandOf)
 	fallbacks[len(fallbacks)-1].Advised = false
 	stopFeeds, renewCopies := c.listOnlineFeedSteps()
 	return NextAction{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,

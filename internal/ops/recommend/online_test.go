@@ -25,7 +25,7 @@ func newServingWorld() *world {
 		LastServed: end, Newest: end}
 	w.stores, w.pds = w.stores[:1], nil
 	w.stores[0].Result.Running, w.Location.Kind = true, relocation.Same
-	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true, Curl: "curl",
+	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true,
 		PD: &pdstate.ClusterState{ClusterID: testCluster, ClusterVersion: "6.1.0", Given: 1,
 			Voters: 1,
 			Newest: pdstate.Member{ClientURLs: []string{"http://pd"}},

@@ -69,9 +69,7 @@ func (c *recommender) adviseQuick() hint.Message {
 // listRereads returns the steps after a repair with --quick that this check has done.
 func (c *recommender) listRereads() []restart.RereadCommand {
 	switch {
-	case c.Checksums:
-		return []restart.RereadCommand{restart.RereadChecksums}
-	case c.Quick || c.HasRunningStore():
+	case !c.Checksums && (c.Quick || c.HasRunningStore()):
 		return nil
 	case c.ComparesReplicas() && len(c.Replicas.NotChecked) == 0:
 		return []restart.RereadCommand{restart.RereadChecksums, restart.RereadReplicas}

@@ -176,11 +176,6 @@ func (c *recommender) nodesToLeaveOut(gone []string) []string {
 	return names
 }
 
-// describeChoices returns the choices for --json.
-func (c *recommender) describeChoices() []choice.JSON {
-	return choice.Describe(c.recovery.choices(), c.commandOf)
-}
-
 // commandOf returns the command line of a choice; nil if it depends on the lost id of a store.
 func (c *recommender) commandOf(way choice.Choice) hint.Message {
 	if c.recovery.possibleIdentities != nil {

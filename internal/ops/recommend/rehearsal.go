@@ -101,11 +101,7 @@ func (c *recommender) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) Re
 		RaftLost: r.raftLost,
 		StoreID:  r.storeID, ClusterID: r.clusterID, Quick: c.rehearsesQuickly(),
 		OnlyPlan: r.onlyPlan}
-	for _, m := range c.missing {
-		if m.ID != 0 {
-			args.FailedStores = append(args.FailedStores, m.ID)
-		}
-	}
+	args.FailedStores = c.listMissingIDs()
 	return args
 }
 

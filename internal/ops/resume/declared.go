@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -57,10 +58,7 @@ func (r *run) settleIfIsolatedBefore(stopped *pdstate.ClusterState) bool {
 	if !r.isDeclaredCopy() || stopped == nil || stopped.IsIsolated() {
 		return false
 	}
-	file := r.State
-	if file == "" {
-		file = defaultStateFile(stopped.ClusterID)
-	}
+	file := cmp.Or(r.State, defaultStateFile(stopped.ClusterID))
 	own, _ := readState(r.fs, file) // Run reports the error
 	states := []*savedState{own, readCopy(r.fs, r.Cache, r.Cluster, r.Dirs)}
 	if r.Launcher != nil {

@@ -17,80 +17,32 @@ import (
 // overlapping region of the repair.
 func (r *run) countPDRegions(ctx context.Context, outline *undo.Outline) (known, newer int,
 	err error) {
-	repaired := regionCursor{outline: outline}
-	defer repaired.close()
+	// The plan is opened at the first call of next: as a rule, PD knows no regions.
+	next, stop := iter.Pull2(outline.NewRegions())
+	defer stop()
+	var repaired raftstate.Region
+	var more bool
 	for inPD, err := range r.pd.Regions(ctx, "") {
+		if err == nil && known == 0 {
+			repaired, err, more = next()
+		}
+		pdSpan, isNewer := hexSpan{inPD.Start, inPD.End}, false
+		for ; err == nil && more; repaired, err, more = next() {
+			span := hexSpan{repaired.StartKey.String(), repaired.EndKey.String()}
+			isNewer = isNewer || span.overlaps(pdSpan) && wouldReject(inPD, repaired)
+			if span.reachesEndOf(pdSpan) {
+				break // stay on this region: it may overlap PD's next region, too
+			}
+		}
 		if err != nil {
 			return 0, 0, err
 		}
 		known++
-		rejected, err := repaired.advanceThrough(inPD)
-		if err != nil {
-			return 0, 0, err
-		}
-		if rejected > 0 {
+		if isNewer {
 			newer++
 		}
 	}
 	return known, newer, nil
-}
-
-// regionCursor reads the repaired regions of a plan in key order. It opens the plan at its first
-// use, because as a rule PD knows no regions.
-type regionCursor struct {
-	outline *undo.Outline
-	next    func() (raftstate.Region, error, bool) // nil until the plan is open
-	stop    func()
-
-	valid  bool // false after the last region
-	region raftstate.Region
-	span   hexSpan // of region
-}
-
-// advanceThrough moves the cursor through the repaired regions that overlap inPD, and counts those
-// that PD would reject.
-func (c *regionCursor) advanceThrough(inPD pdclient.Region) (rejected int, err error) {
-	if err := c.openOnce(); err != nil {
-		return 0, err
-	}
-	pdSpan := hexSpan{inPD.Start, inPD.End}
-	for c.valid {
-		if c.span.overlaps(pdSpan) && wouldReject(inPD, c.region) {
-			rejected++
-		}
-		if c.span.reachesEndOf(pdSpan) {
-			break // stay on this region: it may overlap PD's next region, too
-		}
-		if err := c.advance(); err != nil {
-			return 0, err
-		}
-	}
-	return rejected, nil
-}
-
-// openOnce puts a new cursor on the first region.
-func (c *regionCursor) openOnce() error {
-	if c.next != nil {
-		return nil
-	}
-	c.next, c.stop = iter.Pull2(c.outline.NewRegions())
-	return c.advance()
-}
-
-func (c *regionCursor) advance() error {
-	region, err, valid := c.next()
-	if err != nil {
-		return err
-	}
-	c.region, c.valid = region, valid
-	c.span = hexSpan{region.StartKey.String(), region.EndKey.String()}
-	return nil
-}
-
-func (c *regionCursor) close() {
-	if c.stop != nil {
-		c.stop()
-	}
 }
 
 // wouldReject tells whether PD would reject a repaired region that overlaps inPD

@@ -19,14 +19,13 @@ func (r *run) checkTiKVStopped(ctx context.Context, steps []restart.Step) error 
 	if err != nil {
 		return err
 	}
-	kept := steps[indexOfStart(steps)].Stores // the step that starts TiKV lists them
-	startedEarly := filterStores(stores, kept, hasReported)
+	startedEarly := filterStores(stores, storesOf(steps, restart.KindStart), hasReported)
 	// During a hold, the tool itself keeps these stores stopped. Their heartbeats are then from
 	// before the hold.
 	if len(startedEarly) > 0 && !r.Launcher.holds() {
 		return r.refuseOriginal("TiKV runs on " + humanize.Stores(startedEarly))
 	}
-	lostButRunning := filterStores(stores, lostStores(steps), hasReported)
+	lostButRunning := filterStores(stores, storesOf(steps, restart.KindTombstone), hasReported)
 	if len(lostButRunning) > 0 {
 		return r.refuseOriginal("TiKV runs on " + humanize.Stores(lostButRunning) +
 			", which the repair has declared lost")

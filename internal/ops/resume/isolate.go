@@ -26,9 +26,6 @@ import (
 // This file isolates the PD of a cluster that has moved, or is a copy. With a Launcher, that is a
 // kind of revival. Without one, resume rewrites the given directories, and the operator starts PD.
 
-// StagedMember is the directory that isolateMember renames to member/ in its last step.
-const StagedMember = pd.StagedMember
-
 // isolateMember replaces etcd's files in dir by those of a cluster with this member alone, which
 // knows no old address. It returns the directory with the old files. It can be repeated: if the
 // member is isolated already, it changes nothing, and returns "".

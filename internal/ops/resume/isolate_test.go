@@ -138,13 +138,13 @@ func TestRunbookRevertsAnIsolation(t *testing.T) {
 		t.Fatal("the runbook has no such lines:", err)
 	}
 	revert := func(dir string) error {
-		kept, _ := filepath.Glob(filepath.Join(dir, KeptPrefix+"*"))
+		kept, _ := filepath.Glob(filepath.Join(dir, steps.KeptPrefix+"*"))
 		if len(kept) != 1 {
 			t.Fatalf("the old files are in %q", kept)
 		}
 		sh := exec.Command("sh", "-c", string(found[1]))
 		sh.Env = append(os.Environ(), "PD_DIR="+dir,
-			"TIME="+strings.TrimPrefix(filepath.Base(kept[0]), KeptPrefix))
+			"TIME="+strings.TrimPrefix(filepath.Base(kept[0]), steps.KeptPrefix))
 		return sh.Run()
 	}
 	var before []map[string]string

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -105,7 +104,13 @@ func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Resu
 	if err := r.clearStart(ctx); err != nil {
 		return nil, err
 	}
-	steps := r.stepsWhilePDIsStopped(input)
+	// If only single stores were edited, without a plan for the cluster, fewer steps are needed.
+	// Package restart derives those only from the state of a running PD (Live). After such edits PD
+	// keeps its regions and settings, so its stopped state can stand in for the running one.
+	if input.Edited {
+		input.Live = input.PD
+	}
+	steps := r.steps(input)
 	if err := r.preview(ctx, steps); err != nil {
 		return nil, err
 	}
@@ -129,18 +134,26 @@ func (r *run) prepareLaunch(ctx context.Context) (restart.Input, error) {
 	}
 	revival := input.Revival()
 	if onlyPDIsBroken := revival != nil && input.Repair == nil; onlyPDIsBroken {
-		keepRegionMeta(input.PD) // PD's regions still match the stores
+		if input.PD != nil {
+			// PD's regions still match the stores, so no step must set region-meta aside.
+			input.PD.HasMeta = false
+		}
 		r.onlyPD = r.newEmptyPlan(input)
 		input, outline = r.withOnlyPD(input)
 	}
 	if outline == nil {
 		return input, r.refuseNoRepair(ctx)
 	}
-	if isOfOtherCluster(input.PD, outline.ClusterID) {
+	// A lost PD (nil) has no cluster, and neither has a new one.
+	if pd := input.PD; pd != nil && !pd.New && pd.ClusterID != outline.ClusterID {
 		return input, r.otherClusterError(input.PD.ClusterID, "the plan", outline.ClusterID)
 	}
-	if revival != nil {
-		if input.ReviveAt, err = r.chooseMemberToRevive(*revival); err != nil {
+	if revival != nil { // from now on, r.pd talks to the member that the Launcher chooses
+		var url string
+		if input.ReviveAt, url, err = r.Launcher.Choose(*revival); err != nil {
+			return input, err
+		}
+		if r.pd, err = r.newClient(r.fs, url); err != nil {
 			return input, err
 		}
 	}
@@ -171,22 +184,6 @@ func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *undo.Outl
 	return input, outline, nil
 }
 
-// isOfOtherCluster is false for a lost PD (nil), and for a new one, which has no cluster yet.
-func isOfOtherCluster(pd *pdstate.ClusterState, clusterID uint64) bool {
-	return pd != nil && !pd.New && pd.ClusterID != clusterID
-}
-
-// chooseMemberToRevive returns the directory of the member that the Launcher chooses. From then on,
-// r.pd talks to that member.
-func (r *run) chooseMemberToRevive(revival restart.Revival) (string, error) {
-	dir, url, err := r.Launcher.Choose(revival)
-	if err != nil {
-		return "", err
-	}
-	r.pd, err = r.newClient(r.fs, url)
-	return dir, err
-}
-
 // refuseIfManualSteps refuses if the operator has to do something by hand before PD can start, and
 // shows those steps.
 func (r *run) refuseIfManualSteps(input restart.Input) error {
@@ -198,18 +195,6 @@ func (r *run) refuseIfManualSteps(input restart.Input) error {
 	return &errs.Error{Class: errs.ErrProblems, Op: "resume",
 		Reason: "a normal start is not enough; nothing was started",
 		Advice: hint.Words("do the steps above, and run the same command again")}
-}
-
-// stepsWhilePDIsStopped predicts the steps of this run.
-//
-// If only single stores were edited, without a plan for the cluster, fewer steps are needed.
-// Package restart derives those only from the state of a running PD (Live). After such edits PD
-// keeps its regions and settings, so its stopped state can stand in for the running one.
-func (r *run) stepsWhilePDIsStopped(input restart.Input) []restart.Step {
-	if input.Edited {
-		input.Live = input.PD
-	}
-	return r.steps(input)
 }
 
 // steps returns the steps of this run. A repair of only PD leaves no backup to discard.

@@ -86,11 +86,10 @@ type Server struct {
 // reviveFor bounds the run of pd-server. A member with a large database needs minutes.
 const reviveFor = 15 * time.Minute
 
-// KeptPrefix begins the name of the directory with the old files of a member.
-const KeptPrefix = steps.KeptPrefix
-
-// KeptName returns that name for a revival at some time. Later names sort after earlier ones.
-func KeptName(at time.Time) string { return KeptPrefix + at.UTC().Format("20060102T150405.000Z") }
+// KeptName names the directory with the old files of a member. Later names sort after earlier ones.
+func KeptName(at time.Time) string {
+	return steps.KeptPrefix + at.UTC().Format("20060102T150405.000Z")
+}
 
 // makeKeptDir makes the directory for the old files of a member.
 func makeKeptDir(fs fsys.FS, dir string, now time.Time) (string, error) {

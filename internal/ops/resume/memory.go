@@ -87,17 +87,12 @@ func (m *savedState) oldSettings() *pdstate.ClusterState {
 }
 
 // keptStores returns the stores on which TiKV starts.
-func (m *savedState) keptStores() []uint64 {
-	if i := indexOfStart(m.Steps); i >= 0 {
-		return m.Steps[i].Stores
-	}
-	return nil
-}
+func (m *savedState) keptStores() []uint64 { return storesOf(m.Steps, restart.KindStart) }
 
-// lostStores returns the stores that become tombstones.
-func lostStores(steps []restart.Step) []uint64 {
+// storesOf returns the stores of the first step of a kind.
+func storesOf(steps []restart.Step, kind restart.Kind) []uint64 {
 	for _, s := range steps {
-		if s.Kind == restart.KindTombstone {
+		if s.Kind == kind {
 			return s.Stores
 		}
 	}

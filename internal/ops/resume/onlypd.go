@@ -1,7 +1,6 @@
 package resume
 
 import (
-	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -24,12 +23,4 @@ func (r *run) withOnlyPD(input restart.Input) (restart.Input, *undo.Outline) {
 		input.Repair.Replicas = r.Launcher.Stores
 	}
 	return input, &undo.Outline{Plan: r.onlyPD}
-}
-
-// keepRegionMeta hides region-meta, PD's database of regions, from package restart. That package
-// would otherwise add a step that sets the database aside. pd is nil if PD is lost.
-func keepRegionMeta(pd *pdstate.ClusterState) {
-	if pd != nil {
-		pd.HasMeta = false
-	}
 }

@@ -76,25 +76,14 @@ func (p *peerRemoval) updateGone(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	fillInPeerID(destroyed, region.Peers)
-	p.gone[i] = !slices.ContainsFunc(region.Peers, func(listed pdclient.Peer) bool {
-		return listed.ID == destroyed.Peer && listed.Store == destroyed.Store
-	})
+	// A region has at most one peer on a store.
+	at := slices.IndexFunc(region.Peers,
+		func(listed pdclient.Peer) bool { return listed.Store == destroyed.Store })
+	if at >= 0 && destroyed.Peer == 0 { // the store has lost its record, and with it the id
+		destroyed.Peer = region.Peers[at].ID
+	}
+	p.gone[i] = at < 0 || region.Peers[at].ID != destroyed.Peer
 	return nil
-}
-
-// fillInPeerID takes the id of a destroyed peer from the peers that PD lists for its region, if the
-// id is unknown. That is so if the store has lost its record.
-func fillInPeerID(destroyed *restart.DestroyedPeer, listed []pdclient.Peer) {
-	if destroyed.Peer != 0 {
-		return
-	}
-	for _, p := range listed {
-		if p.Store == destroyed.Store {
-			destroyed.Peer = p.ID
-			return
-		}
-	}
 }
 
 // requestRemoval asks PD to remove step.Peers[i]. A refusal is no error.

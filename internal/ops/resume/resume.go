@@ -188,9 +188,7 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	r.pdStores = live.Stores
-	if o.State == "" {
-		r.State = defaultStateFile(live.ClusterID)
-	}
+	r.State = cmp.Or(o.State, defaultStateFile(live.ClusterID))
 	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
 		Left: []restart.Step{}}
 	// Load the progress of an earlier run. A run in another directory or on another machine may
@@ -369,11 +367,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 		r.saved.IsolatedMember = live.MemberIDs[0]
 	}
 	r.saved.noteRuns(list)
-	for _, s := range live.Stores {
-		if s.TiFlash() {
-			r.saved.TiFlash = append(r.saved.TiFlash, s.ID)
-		}
-	}
+	r.saved.TiFlash = pdstate.TiFlashIDs(live.Stores)
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -22,8 +23,10 @@ import (
 // that the repair has left out.
 func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
 	if d.ScaleOut != "" {
+		// The first line takes Unlock back.
+		lock := "mv " + hint.Quote(d.ScaleOut+asideSuffix) + " " + hint.Quote(d.ScaleOut)
 		steps = append(steps, restart.Step{What: "Finish the scale-out",
-			Commands: d.FinishScaleOut()})
+			Commands: []string{lock, Command{"cluster", "scale-out", d.Name, "--stage2"}.String()}})
 	}
 	// A node is New if an unfinished scale-out has yet to start it.
 	old := d.Nodes.Where(func(n deploy.Node) bool { return !n.New })

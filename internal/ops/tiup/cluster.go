@@ -55,12 +55,6 @@ func (c *Cluster) Unlock() string {
 	return "mv " + hint.Quote(c.ScaleOut) + " " + hint.Quote(c.ScaleOut+asideSuffix)
 }
 
-// FinishScaleOut returns the lines that take Unlock back, and start the new nodes.
-func (c *Cluster) FinishScaleOut() []string {
-	return []string{"mv " + hint.Quote(c.ScaleOut+asideSuffix) + " " + hint.Quote(c.ScaleOut),
-		Command{"cluster", "scale-out", c.Name, "--stage2"}.String()}
-}
-
 // SSHFlags returns the arguments with which ssh reaches a host of the cluster. They leave the rest
 // of the user's configuration in force, and so the check of host keys.
 func (c *Cluster) SSHFlags(at transport.Address) (flags []string) {

@@ -1,6 +1,7 @@
 package tiup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os/exec"
@@ -38,9 +39,6 @@ func (c Command) String() string {
 // Run runs the command. tiup keeps its entire output in its audit log, so an error has only the
 // end.
 func (c Command) Run(ctx context.Context) error {
-	if c == nil {
-		return nil
-	}
 	program, err := exec.LookPath("tiup")
 	if err != nil {
 		program = path.Join(Home(), "bin/tiup")
@@ -70,8 +68,5 @@ func lastError(out []byte) string {
 			lastLine = line
 		}
 	}
-	if errorLine != "" {
-		return errorLine
-	}
-	return lastLine
+	return cmp.Or(errorLine, lastLine)
 }

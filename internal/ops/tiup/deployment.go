@@ -26,7 +26,8 @@ type deployment struct {
 }
 
 // Open returns the cluster with this name.
-func Open(fs fsys.FS, name string, console deploy.Console) (deploy.Deployment, error) {
+func Open(_ context.Context, fs fsys.FS, name string, console deploy.Console) (deploy.Deployment,
+	error) {
 	c, err := Load(fs, Home(), name)
 	if err != nil {
 		return nil, err

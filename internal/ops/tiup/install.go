@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -134,10 +135,8 @@ func (d deployment) findInstance(n deploy.Node) instance {
 	if n.Role == deploy.PD {
 		instances = d.topology.PD
 	}
-	for i, other := range d.Nodes.Of(n.Role) { // they have the same order
-		if other == n {
-			return instances[i]
-		}
+	if i := slices.Index(d.Nodes.Of(n.Role), n); i >= 0 { // they have the same order
+		return instances[i]
 	}
 	return instance{}
 }

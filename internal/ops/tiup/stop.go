@@ -19,7 +19,7 @@ import (
 
 var (
 	askUnit = rpc.New("tiup/unit",
-		func(_ *rpc.Local, ctx context.Context, u Unit) (deploy.Unit, error) {
+		func(_ *rpc.Local, ctx context.Context, u unit) (deploy.Unit, error) {
 			return u.readState(ctx), nil
 		})
 	askKill = rpc.New("tiup/kill",
@@ -36,7 +36,7 @@ func (d deployment) askUnits(ctx context.Context, nodes deploy.Nodes) error {
 	var all sync.WaitGroup
 	for i, dir := range d.console.Reach(nodes) {
 		all.Go(func() {
-			states[i], failures[i] = askUnit.Of(ctx, dir, Unit{nodes[i].Unit(), d.UserUnits})
+			states[i], failures[i] = askUnit.Of(ctx, dir, unit{nodes[i].Unit(), d.UserUnits})
 		})
 	}
 	all.Wait()

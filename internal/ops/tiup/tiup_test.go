@@ -13,6 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 )
 
 const dir = "/t/storage/cluster/clusters/prod"
@@ -117,8 +118,8 @@ func TestRefused(t *testing.T) {
 func TestPrograms(t *testing.T) {
 	bin := t.TempDir()
 	t.Setenv("PATH", bin)
-	unit := Unit{Name: "tikv-20160.service", User: true}
-	if s := unit.State(t.Context()); s != (UnitState{}) {
+	u := unit{Name: "tikv-20160.service", User: true}
+	if s := u.readState(t.Context()); s != (deploy.Unit{}) {
 		t.Errorf("without systemd: %+v", s)
 	}
 	for name, script := range map[string]string{
@@ -130,7 +131,7 @@ func TestPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if s := unit.State(t.Context()); s != (UnitState{Active: true}) {
+	if s := u.readState(t.Context()); !s.Active || s.Enabled {
 		t.Errorf("between two crashes: %+v", s)
 	}
 	const want = "run tiup cluster start: Error: no route: exit status 1"

@@ -14,27 +14,14 @@ import (
 
 // This file talks to systemd. It runs on the host of a server.
 
-// Unit names a server in systemd.
-type Unit struct {
+// unit names a server in systemd.
+type unit struct {
 	Name string
 	User bool // of systemctl --user
 }
 
-// UnitState says whether systemd would start a server.
-type UnitState struct {
-	// Active: the server runs, or it has crashed and systemd starts it again.
-	Active bool
-	// Enabled: it starts at the next boot.
-	Enabled bool
-}
-
-// State asks the systemd of this machine. If there is none, nothing is active or enabled.
-func (u Unit) State(ctx context.Context) (s UnitState) {
-	state := u.readState(ctx)
-	return UnitState{Active: state.Active, Enabled: state.Enabled}
-}
-
-func (u Unit) readState(ctx context.Context) (s deploy.Unit) {
+// readState asks the systemd of this machine. If there is none, nothing is active or enabled.
+func (u unit) readState(ctx context.Context) (s deploy.Unit) {
 	args := []string{"show", "--property=ActiveState,UnitFileState", u.Name}
 	if u.User {
 		args = append(args, "--user")

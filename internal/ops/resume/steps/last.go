@@ -62,7 +62,8 @@ func Last(fs fsys.FS, dir string) (last LastRepair, err error) {
 		if !ok {
 			continue
 		}
-		if isInEffect(tx, fence) {
+		// After an undo, the store may still have the fence of the repair.
+		if tx.InPlace() || fence != nil && fence.Ours && fence.PlanID == tx.J.PlanID {
 			repair.InPlace = !runs.tikvHasRun
 			repair.ForbidsTiDB = repair.ForbidsTiDB || anyForbidsTiDB(fs, edits[:i])
 			return repair, nil
@@ -85,13 +86,6 @@ func anyForbidsTiDB(fs fsys.FS, edits []*journal.Tx) bool {
 		repair, _ := readClusterRepair(fs, tx, nil)
 		return repair.ForbidsTiDB
 	})
-}
-
-// isInEffect tells whether the store has the changes of a repair, or still has its fence after an
-// undo.
-func isInEffect(tx *journal.Tx, fence *engine.Fence) bool {
-	fenced := fence != nil && fence.Ours && fence.PlanID == tx.J.PlanID
-	return tx.InPlace() || fenced
 }
 
 // readClusterRepair reads the plan in the backup of an edit. It returns false if there is no

@@ -38,8 +38,7 @@ func Attach(l *rpc.Local, fs fsys.FS, o scan.Options) {
 
 var (
 	readFacts = rpc.New("steps/read", local.collectFacts)
-	// The control host writes this output to a file. NewOutput, unlike NewStream, limits how many
-	// bytes the other host can send.
+	// The control host writes this output to a file, up to limitPlan.
 	readPlan = rpc.NewStream("steps/plan", local.writePlan)
 )
 

@@ -24,17 +24,12 @@ func (d *runDetector) stepBackTo(tx *journal.Tx) {
 		return
 	}
 	if d.reached == nil {
-		d.tikvHasRun = hasRunAfterNewest(tx)
+		// CheckUndo fails once TiKV has changed the files.
+		d.tikvHasRun = tx.J.State == journal.Done && tx.CheckUndo() != nil
 	} else if !d.tikvHasRun {
 		d.tikvHasRun = hasRunBetween(d.fs, tx, d.reached)
 	}
 	d.reached = tx
-}
-
-// hasRunAfterNewest tells whether the newest edit is finished, and can no longer be undone.
-// CheckUndo fails once TiKV has changed the files.
-func hasRunAfterNewest(tx *journal.Tx) bool {
-	return tx.J.State == journal.Done && tx.CheckUndo() != nil
 }
 
 // hasRunBetween is false only if the newer edit began with the fingerprint with which the older
