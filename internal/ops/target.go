@@ -111,7 +111,7 @@ type Cluster struct {
 // selection is the result of Select.
 type selection struct {
 	facts nodestate.Facts
-	// States has the verdict on each node.
+	// States has the status of each node.
 	States nodestate.Statuses
 	// LeftOut follows from States. Only PDStart changes it later.
 	LeftOut deploy.Nodes

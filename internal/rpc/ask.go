@@ -6,7 +6,7 @@
 //
 //	n, err := count.Of(ctx, store, span)
 //
-// The question does not know how it travels. That is up to the Store:
+// The question does not know how it travels. That is up to the Client:
 //
 //	Local     a call in this process
 //	Remote    JSON over ssh, to a Local on the host
@@ -33,7 +33,7 @@ type Client interface {
 	Ask(context.Context, Call) error
 }
 
-// Call is one question on its way to a Store.
+// Call is one question on its way to a Client.
 type Call struct {
 	Name   string
 	Arg    any
@@ -45,7 +45,7 @@ type Call struct {
 	unlimited bool
 	// maxAnswer takes the place of MaxAnswer; 0: it does not.
 	maxAnswer int64
-	// fits runs the test of Question.Checked on Answer, after a Store has decoded it.
+	// fits runs the test of Question.Checked on Answer, after a Client has decoded it.
 	fits func() bool
 	// direct runs the question in this process, without JSON, and fills Answer.
 	direct func(context.Context, *Local, io.Writer) error

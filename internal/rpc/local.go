@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// Local is the Store for a data directory on this machine. It answers a question by calling the
+// Local is the Client for a data directory on this machine. It answers a question by calling the
 // function that New has registered.
 //
 // The first parameter of that function is its state, such as an opened store. Local keeps the
@@ -28,16 +28,16 @@ type Local struct {
 	deferred []func() error
 }
 
-// NewLocal returns the Store for dir, with its initial states.
+// NewLocal returns the Client for dir, with its initial states.
 func NewLocal(dir string, states ...any) *Local { return &Local{dir: dir, states: states} }
 
-// Dir implements Store.
+// Dir implements Client.
 func (l *Local) Dir() string { return l.dir }
 
-// Host implements Store.
+// Host implements Client.
 func (l *Local) Host() string { return "" }
 
-// Ask implements Store.
+// Ask implements Client.
 func (l *Local) Ask(ctx context.Context, c Call) error { return c.direct(ctx, l, c.Out) }
 
 // Attach adds a state. It replaces one of the same type.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// Recorded is a Store that this process cannot reach. The operator carries the questions to its
+// Recorded is a Client that this process cannot reach. The operator carries the questions to its
 // host in a file, and brings back the results of Local.Answer.
 type Recorded struct {
 	Name string
@@ -36,13 +36,13 @@ func (q Question[A, R]) Reply(f func(A) (R, error)) Reply {
 // Always returns a Reply that does not depend on the argument.
 func (q Question[A, R]) Always(r R) Reply { return q.Reply(func(A) (R, error) { return r, nil }) }
 
-// Dir implements Store.
+// Dir implements Client.
 func (r *Recorded) Dir() string { return r.Name }
 
-// Host implements Store.
+// Host implements Client.
 func (r *Recorded) Host() string { return "" }
 
-// Ask implements Store. It tries Implied first, and then Find.
+// Ask implements Client. It tries Implied first, and then Find.
 func (r *Recorded) Ask(_ context.Context, c Call) error {
 	for _, reply := range r.Implied {
 		if reply.name == c.Name {

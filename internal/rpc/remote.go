@@ -51,11 +51,11 @@ func HostOf(s Client) Host {
 // Located is an answer that has paths. Remote calls Locate.
 type Located interface{ Locate(Host) }
 
-// Remote returns the Store that sends its questions through a session. On the host, Serve answers
+// Remote returns the Client that sends its questions through a session. On the host, Serve answers
 // them.
 func Remote(s *transport.Session) Client { return remoteStore{s, Host{s.Address, s.Namer()}} }
 
-// remoteStore is a Store on another host. It does not trust the answers, and checks their size and
+// remoteStore is a Client on another host. It does not trust the answers, and checks their size and
 // form.
 type remoteStore struct {
 	session *transport.Session

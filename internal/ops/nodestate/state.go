@@ -64,7 +64,7 @@ type Status struct {
 // Statuses has each node that is not Usable, in the order of the rules that have decided.
 type Statuses []Status
 
-// Of returns the verdict on a node.
+// Of returns the status of a node.
 func (all Statuses) Of(n deploy.Node) Status {
 	for _, v := range all {
 		if v.Node == n {

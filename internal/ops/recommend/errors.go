@@ -14,7 +14,7 @@ import (
 // the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
 // A refused recover that would change nothing ends here, too.
 //
-// Each error has its own advice. Step.covers selects the errors whose advice the chosen step
+// Each error has its own advice. NextAction.covers selects the errors whose advice the chosen step
 // replaces.
 
 // nextWithoutRecover returns the next step for at least one error.

@@ -10,7 +10,7 @@ import (
 )
 
 // This file lists the missing stores, which the suggested recover names in --failed-stores. check
-// learns of them in two ways, and merges both into decision.missing:
+// learns of them in two ways, and merges both into recommender.missing:
 //   - The deployment of --tiup or --kube reports a node as gone.
 //   - PD or a region lists a store id that no usable directory has. That store is "unseen".
 

@@ -8,7 +8,7 @@ import (
 )
 
 // This file selects among the problems that check has found. Most predicates serve as
-// Step.covers: they tell which problems a suggested command deals with.
+// NextAction.covers: they tell which problems a suggested command deals with.
 
 // allProblems returns the problems of all directories.
 func (c *recommender) allProblems() (all []problem.Problem) {

@@ -1,5 +1,5 @@
 // Package recommend decides what the operator of some stopped directories should do next. Facts go
-// in; a Verdict with one Step comes out. The package reads no file, and prints nothing.
+// in; a Verdict with one NextAction comes out. The package reads no file, and prints nothing.
 //
 //	facts.go      the input
 //	cluster.go    which stores a repair can use, and which are missing
@@ -77,7 +77,7 @@ const (
 	Broken
 )
 
-// Kind says what a Step asks of the operator.
+// Kind says what a NextAction asks of the operator.
 type Kind string
 
 // The kinds of steps.
@@ -93,7 +93,7 @@ const (
 	Resume      Kind = "resume"
 	Recover     Kind = "recover"
 	RepairStore Kind = "repair-store"
-	// RecoverOnline is PD's online recovery. The Choices of its Step are the fallback.
+	// RecoverOnline is PD's online recovery. The Choices of its NextAction are the fallback.
 	RecoverOnline Kind = "recover-online"
 	// FinishRepair: an earlier repair must be finished, or undone.
 	FinishRepair Kind = "finish-repair"

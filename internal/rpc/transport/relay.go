@@ -133,7 +133,7 @@ func (s *Session) openTunnel(ctx context.Context) (io.ReadWriteCloser, error) {
 	return t, nil
 }
 
-// tunnelError returns the error for a far end that has not started. A errs.Error stays as it is,
+// tunnelError returns the error for a far end that has not started. An errs.Error stays as it is,
 // unless it is an error of the link. All other errors count as a cut link: the relay has answered.
 func (s *Session) tunnelError(err error) error {
 	if errors.As(err, new(*errs.Error)) && !Unreachable(err) {

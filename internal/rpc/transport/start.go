@@ -55,8 +55,8 @@ var machineKind = regexp.MustCompile(`^(linux|darwin|[a-z]+bsd)-[a-z0-9]+$`)
 // shell. It returns the child process when tikv-repair is ready for calls. It calls loggedIn as
 // soon as the login has succeeded.
 //
-// A failure to start the program is a errs.Error. A failed login is a plain error, usually with the
-// last output of rsh.
+// A failure to start the program is an errs.Error. A failed login is a plain error, usually with
+// the last output of rsh.
 func (s *Session) launch(ctx context.Context, rsh string, args []string,
 	loggedIn func()) (*child, error) {
 	if ctx.Err() != nil {

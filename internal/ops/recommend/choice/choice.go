@@ -60,7 +60,7 @@ func (t RecoverFlags) ToTS() string {
 	return ""
 }
 
-// Flags returns the words that a trial adds to the command line.
+// Flags returns the words that these flags add to the command line.
 func (t RecoverFlags) Flags() (flags []string) {
 	if to := t.ToTS(); to != "" {
 		flags = []string{"--to-ts", to}
