@@ -107,7 +107,7 @@ func (d *decision) isNewlyGivenUp(v Status) bool {
 	n, id, last := v.Node, d.Seen[v.Node].Store, d.Last
 	wasGivenUp := slices.Contains(last.FailedStores, id) ||
 		last.InPlace && slices.Contains(LostAt(last.LastRepair, d.Nodes), n)
-	if !v.State.IsLeftOut() || wasGivenUp && !last.Undone {
+	if !v.State.isLeftOut() || wasGivenUp && !last.Undone {
 		return false
 	}
 	isItsID := func(failed uint64) bool {

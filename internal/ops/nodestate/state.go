@@ -48,8 +48,8 @@ var Gone = []State{Silent, Unmountable, Empty}
 // IsGone tells whether s is among Gone.
 func (s State) IsGone() bool { return slices.Contains(Gone, s) }
 
-// IsLeftOut tells whether every command goes on without a node in this state.
-func (s State) IsLeftOut() bool { return s >= Excluded && s <= OnLostHost }
+// isLeftOut tells whether every command goes on without a node in this state.
+func (s State) isLeftOut() bool { return s >= Excluded && s <= OnLostHost }
 
 // Status is the state of one node.
 type Status struct {
@@ -80,7 +80,7 @@ func (all Statuses) In(states ...State) deploy.Nodes {
 }
 
 // LeftOut returns the nodes that every command goes on without.
-func (all Statuses) LeftOut() deploy.Nodes { return all.where(State.IsLeftOut) }
+func (all Statuses) LeftOut() deploy.Nodes { return all.where(State.isLeftOut) }
 
 func (all Statuses) where(f func(State) bool) (nodes deploy.Nodes) {
 	for _, v := range all {

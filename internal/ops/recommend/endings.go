@@ -27,8 +27,8 @@ func (v *Verdict) AllowsStartAsItIs() bool {
 	return v == nil || !v.NeedsPreparation() && len(v.Objection.Names) == 0
 }
 
-// StartNoServer begins the advice against a start.
-const StartNoServer = "do not start any server yet"
+// startNoServer begins the advice against a start.
+const startNoServer = "do not start any server yet"
 
 // Obstacles returns the problems that speak against a start.
 func (v *Verdict) Obstacles() (found []problem.Problem) {
@@ -84,6 +84,6 @@ func (v *Verdict) warnAgainstStart() string {
 		}
 	}
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
-	return StartNoServer + ", because a quick check reports: " + why +
+	return startNoServer + ", because a quick check reports: " + why +
 		". Find out what the cluster needs"
 }

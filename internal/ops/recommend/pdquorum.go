@@ -96,5 +96,5 @@ func (c *recommender) adviseOneHistory() hint.Message {
 		how, command = "resume starts the cluster, and keeps", c.resumeCommand()
 	}
 	return hint.Say("%s, but PD does; %s. %s only the member in %s, which has served last: %s",
-		c.describeSoundStores(), StartNoServer, how, c.pdSummary.Newest.Dir, command)
+		c.describeSoundStores(), startNoServer, how, c.pdSummary.Newest.Dir, command)
 }

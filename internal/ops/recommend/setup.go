@@ -178,7 +178,7 @@ func (c *recommender) nextForSetup() NextAction {
 	case len(full) > 0:
 		next.Steps, next.Text = nil, hint.Say("%s, because a disk is full: %s; free space, or "+
 			"enlarge the disk. This lists the files that you can delete: %s; then check again: %s",
-			StartNoServer, SomeDirs(full), c.command("inspect", literal("--space"), full),
+			startNoServer, SomeDirs(full), c.command("inspect", literal("--space"), full),
 			c.stepThatChecksAgain().Run)
 	case c.hasSetupErrorWithOwnStep():
 		next.Text = hint.Words(sound + ": follow the next step of each error, and check again")

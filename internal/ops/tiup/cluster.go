@@ -77,8 +77,8 @@ func (c *Cluster) SSHFlags(at transport.Address) (flags []string) {
 	return flags
 }
 
-// Home returns the directory of tiup's files.
-func Home() string {
+// homeDir returns the directory of tiup's files.
+func homeDir() string {
 	home, _ := os.UserHomeDir() // Load names the path that is missing
 	return cmp.Or(os.Getenv("TIUP_HOME"), path.Join(home, ".tiup"))
 }

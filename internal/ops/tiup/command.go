@@ -41,7 +41,7 @@ func (c Command) String() string {
 func (c Command) Run(ctx context.Context) error {
 	program, err := exec.LookPath("tiup")
 	if err != nil {
-		program = path.Join(Home(), "bin/tiup")
+		program = path.Join(homeDir(), "bin/tiup")
 	}
 	cmd := exec.CommandContext(ctx, program, c...)
 	cmd.WaitDelay = time.Second

@@ -28,7 +28,7 @@ type deployment struct {
 // Open returns the cluster with this name.
 func Open(_ context.Context, fs fsys.FS, name string, console deploy.Console) (deploy.Deployment,
 	error) {
-	c, err := Load(fs, Home(), name)
+	c, err := Load(fs, homeDir(), name)
 	if err != nil {
 		return nil, err
 	}

@@ -62,7 +62,7 @@ func (d deployment) installServer(n deploy.Node) []string {
 	version = cmp.Or(version, d.Version)
 	dirs := append(listDeployDirs(n.Deploy), d.findLogDir(n), n.Data.Dir)
 	program := hint.Quote(path.Join(n.Deploy, "bin", role+"-server"))
-	downloaded := path.Join(Home(), "components", role, version, role+"-server")
+	downloaded := path.Join(homeDir(), "components", role, version, role+"-server")
 	commands := []string{Command{"install", role + ":" + version}.String(),
 		d.makeDirs(n, dirs),
 		d.onHost(n, "cat > "+program+" && chmod +x "+program) + " < " + hint.Quote(downloaded)}

@@ -135,16 +135,16 @@ func Decide(f Facts, rehearse func(RecoverFlags) DryRun) []Choice {
 	if keep.Plan == nil {
 		return []Choice{keep}
 	}
-	if f.Repaired && !keep.ChangesStores() {
+	if f.Repaired && !keep.changesStores() {
 		// Do not repair again just for torn transactions. If TiKV has run since, a rewind would
 		// delete all new commits. If resume is still to come, the operator has just chosen a time.
 		return []Choice{keep}
 	}
-	if f.OnlyPlanned && keep.ChangesStores() {
+	if f.OnlyPlanned && keep.changesStores() {
 		keep.DryRun = rehearse(keep.RecoverFlags)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
-	if keep.ChangesStores() {
+	if keep.changesStores() {
 		keep = acceptHarmless(keep, rehearse)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
@@ -317,7 +317,7 @@ func (r DryRun) IsNeeded(s Signs) bool {
 		return s.NoQuorum || s.Planned || s.Curable
 	case r.Fails():
 		return false
-	case r.ChangesStores(), s.Unfinished:
+	case r.changesStores(), s.Unfinished:
 		return true
 	}
 	// If the operator must settle a problem first, the changes are unknown, and the signs decide.

@@ -41,11 +41,11 @@ func UnknownOutcome() DryRun { return DryRun{Err: repair.ErrTooLong} }
 // IsOutcomeUnknown tells whether the rehearsal was given up, or never made.
 func (r DryRun) IsOutcomeUnknown() bool { return errors.Is(r.Err, repair.ErrTooLong) }
 
-// ChangesStores tells whether the plan of the command has something to do.
-func (r DryRun) ChangesStores() bool { return r.Plan != nil && r.Plan.Busy() > 0 }
+// changesStores tells whether the plan of the command has something to do.
+func (r DryRun) changesStores() bool { return r.Plan != nil && r.Plan.Busy() > 0 }
 
 // isRefusedBeforeFullPlan tells whether the command is refused before it has a complete plan. Then
-// it may have work to do, although ChangesStores is false. A plan is incomplete if it has open
+// it may have work to do, although changesStores is false. A plan is incomplete if it has open
 // questions (it is not Final), or a problem that --force cannot accept.
 func (r DryRun) isRefusedBeforeFullPlan() bool {
 	return len(r.Refusals) > 0 &&

@@ -50,7 +50,7 @@ func Describe(choices []Choice, command func(Choice) hint.Message) (out []JSON) 
 }
 
 func (c Choice) isNoRepair() bool {
-	return c.Kind == KeepAll && c.Plan != nil && !c.ChangesStores()
+	return c.Kind == KeepAll && c.Plan != nil && !c.changesStores()
 }
 
 func (p *Price) String() string {
