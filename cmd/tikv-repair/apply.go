@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -158,9 +159,9 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	}
 	// Gather the results of apply from all paths. Each store checks all of them before it removes
 	// its fence, and names the stores whose result is missing.
-	request := releaseArgs{Plan: newSentPlan(p, planFile)}
+	request := datadir.ReleaseArgs{Plan: datadir.NewSentPlan(p, planFile)}
 	var dirs []term.Store
-	results, err := askResults.All(ctx, a.AtAll(stores), request.Plan, nil)
+	results, err := datadir.AskResults.All(ctx, a.AtAll(stores), request.Plan, nil)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 func (a *app) cleanCmd() *cobra.Command {
 	var dryRun, yes, space bool
 	checkCount := func(dirs int) error {
-		if dirs > 1 && (a.Keys.Config != "" || a.Overridden()) {
+		if dirs > 1 && (a.Opener.Keys.Config != "" || a.Opener.Overridden()) {
 			return term.Usagef("--config and the flags for directories are for one store: " +
 				"clean one store at a time")
 		}
@@ -19,12 +19,12 @@ func (a *app) cleanCmd() *cobra.Command {
 	}
 	cmd := term.Command("clean", func(cmd *cobra.Command, args []string) error {
 		if space {
-			if a.Keys.Config != "" {
+			if a.Opener.Keys.Config != "" {
 				return term.Usagef("--space and --config cannot be combined")
 			}
 			return a.cleanSpace(cmd.Context(), args, dryRun, yes)
 		}
-		o := cleanOptions(a.App, dryRun)
+		o := a.Opener.CleanOptions(dryRun)
 		if err := checkCount(len(args)); err != nil {
 			return err
 		}

@@ -2,69 +2,18 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
-
-// cleanArgs are the arguments of askClean and askSpace.
-//
-// Another host cannot prompt the operator, so with remote directories clean takes two rounds. In
-// the first, Yes is false, and each directory only returns its preview. After the operator has
-// confirmed, the second round cleans.
-type cleanArgs struct {
-	// Seen has the answers of all directories to askSee, if there are several.
-	Seen                     []clean.Seen
-	DryRun, Yes, OnlyDamaged bool
-}
-
-func cleanOptions(a *readcmd.App, dryRun bool) clean.Options {
-	return clean.Options{Overrides: a.ScanOptions().Overrides, Config: a.Keys.Config,
-		DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
-}
-
-var (
-	askSee   = rpc.New("clean/see", surveyForClean)
-	askClean = rpc.New("clean", cleanOne).Checked(rpc.NotNil)
-	askSpace = rpc.New("clean/space", cleanSpace).Checked(rpc.NotNil)
-)
-
-func surveyForClean(j readcmd.Job, _ context.Context, _ rpc.Empty) (clean.Seen, error) {
-	const dryRun = false
-	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, dryRun))
-	s.Dir = j.Name
-	return s, err
-}
-
-func cleanOne(j readcmd.Job, _ context.Context, c cleanArgs) (res *clean.Result, err error) {
-	o := cleanOptions(j.App, c.DryRun)
-	o.OnlyDamaged = c.OnlyDamaged
-	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
-		func(s clean.Seen) bool { return s.Dir == j.Name })
-	// Take the result from the preview, because the first round ends with ErrDeclined.
-	o.Preview = func(r *clean.Result) { res = r }
-	o.Confirm = func() (bool, error) { return c.Yes, nil }
-	_, err = clean.Run(j.FS, []string{j.Dir}, o)
-	if err != nil && !errors.Is(err, errs.ErrDeclined) {
-		return nil, err
-	}
-	res.Dirs[0].Dir = j.Name
-	return res, nil
-}
-
-func cleanSpace(j readcmd.Job, _ context.Context, c cleanArgs) (*clean.SpaceResult, error) {
-	return clean.Space(j.FS, []string{j.Dir},
-		clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
-}
 
 // cleanAll is clean.Run for directories on any hosts.
 func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*clean.Result, error) {
@@ -81,9 +30,9 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 		return clean.Run(a.FS, dirs, o)
 	}
 	// Each host cleans alone, so it first learns about the other directories.
-	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
+	args := datadir.CleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
-		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), rpc.Empty{}, nil); err != nil {
+		if args.Seen, err = datadir.AskSee.All(ctx, a.AtAll(stores), rpc.Empty{}, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -91,7 +40,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	res := new(clean.Result)
 	round := func() error {
 		*res = clean.Result{State: commit.StateUnchanged}
-		return askAll(ctx, a, askClean, stores, args, func(r *clean.Result) {
+		return askAll(ctx, a, datadir.AskClean, stores, args, func(r *clean.Result) {
 			res.Dirs = append(res.Dirs, r.Dirs...)
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
@@ -124,10 +73,10 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 		return clean.Space(a.FS, dirs, o)
 	}
 	res := new(clean.SpaceResult)
-	var args cleanArgs
+	var args datadir.CleanArgs
 	round := func() error {
 		*res = clean.SpaceResult{State: commit.StateUnchanged}
-		return askAll(ctx, a, askSpace, stores, args, func(r *clean.SpaceResult) {
+		return askAll(ctx, a, datadir.AskCleanSpace, stores, args, func(r *clean.SpaceResult) {
 			res.Stores, res.Bytes = append(res.Stores, r.Stores...), res.Bytes+r.Bytes
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
@@ -166,8 +115,8 @@ func (a *app) reachOnce(dirs []string) ([]term.Store, error) {
 
 // askAll asks all stores, even if some fail, and passes each answer to add. It returns the first
 // error.
-func askAll[R any](ctx context.Context, a *app, q rpc.Question[cleanArgs, R],
-	stores []term.Store, args cleanArgs, add func(R)) error {
+func askAll[R any](ctx context.Context, a *app, q rpc.Question[datadir.CleanArgs, R],
+	stores []term.Store, args datadir.CleanArgs, add func(R)) error {
 	var errs []error
 	for _, o := range q.Try(ctx, a.AtAll(stores), args) {
 		errs = append(errs, o.Err)

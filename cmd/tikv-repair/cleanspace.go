@@ -15,7 +15,7 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	o := clean.SpaceOptions{Open: a.ScanOptions(), DryRun: dryRun,
+	o := clean.SpaceOptions{Open: a.Opener.ScanOptions(), DryRun: dryRun,
 		Preview: func(r *clean.SpaceResult) {
 			for _, s := range r.Stores {
 				a.ShowDoc(readcmd.SpaceDoc(s))

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,25 +14,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
-	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // collect is the first step of a repair through files: collect, plan, apply. It reads stores and
 // PD, and writes their reports into one file. If plan needs more facts, it puts questions into the
 // plan file, and collect --answer writes the answers.
 //
-// app.collect runs on the control host, and sends collectArgs to each store. collectStore runs
-// beside the data, and streams the report back. In suggested commands, %F stands for a file.
+// app.collect runs on the control host. Each store streams its report back. In suggested commands,
+// %F stands for a file.
 
 type collectOptions struct {
 	out, toTS, safePoint, answer string
@@ -76,10 +70,10 @@ func dirsOrPD(pd *[]string) cobra.PositionalArgs {
 
 // collectResult is the JSON form of the result.
 type collectResult struct {
-	File   string           `json:"file"`
-	Format int              `json:"format"`
-	Stores []collectedStore `json:"stores"`
-	PD     []collectedPD    `json:"pd"`
+	File   string                   `json:"file"`
+	Format int                      `json:"format"`
+	Stores []datadir.CollectedStore `json:"stores"`
+	PD     []collectedPD            `json:"pd"`
 
 	tablets bool // a store has partitioned-raft-kv
 }
@@ -89,12 +83,6 @@ type collectedPD struct {
 	ClusterID uint64   `json:"cluster_id"`
 	Stores    int      `json:"stores"`
 	Regions   int      `json:"regions"`
-}
-
-type collectedStore struct {
-	Dir     string `json:"dir"`
-	StoreID uint64 `json:"store_id"`
-	Regions int    `json:"regions"`
 }
 
 func (o *collectOptions) check(dirs []string) error {
@@ -121,7 +109,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err := cmp.Or(dirsErr, flagsErr, outErr); err != nil {
 		return err
 	}
-	// Connect to the hosts of the stores and of PD at once. Only the stores get askCollect.
+	// Connect to the hosts of the stores and of PD at once. Only the stores get datadir.AskCollect.
 	stores, err := a.Reach(slices.Concat(dirs, o.pd))
 	if err != nil {
 		return err
@@ -131,7 +119,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err != nil {
 		return err
 	}
-	args, err := a.collectArgs(o, evidence)
+	args, err := a.newCollectArgs(o, evidence)
 	if err != nil {
 		return err
 	}
@@ -166,8 +154,8 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 
 // writeReport writes the report of PD, and those of all stores.
 func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
-	args collectArgs) (*collectResult, error) {
-	c := &collectResult{File: file, Format: report.ReportFormat, Stores: []collectedStore{},
+	args datadir.CollectArgs) (*collectResult, error) {
+	c := &collectResult{File: file, Format: report.ReportFormat, Stores: []datadir.CollectedStore{},
 		PD: []collectedPD{}}
 	err := collect.WriteFile(a.FS, file, func(w io.Writer) error {
 		for _, p := range args.PD {
@@ -177,7 +165,7 @@ func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
 			c.PD = append(c.PD, collectedPD{args.PDDirs, p.ClusterID, len(p.Stores),
 				len(p.Regions)})
 		}
-		all, err := askCollect.All(ctx, a.AtAll(stores), args, w)
+		all, err := datadir.AskCollect.All(ctx, a.AtAll(stores), args, w)
 		for _, s := range all {
 			c.Stores, c.tablets = append(c.Stores, s.Store), c.tablets || s.Tablets
 		}
@@ -186,17 +174,7 @@ func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
 	return c, err
 }
 
-// collectArgs say what each store reports.
-type collectArgs struct {
-	Now                         time.Time
-	ToTS, SafePoint             mvcc.TS
-	Consistent, Quick, RaftLost bool
-	Answer                      *sentPlan
-	PD                          []*report.PDReport
-	PDDirs                      []string
-}
-
-func (a *app) collectArgs(o *collectOptions, evidence *describe.PDEvidence) (c collectArgs,
+func (a *app) newCollectArgs(o *collectOptions, evidence *describe.PDEvidence) (c datadir.CollectArgs,
 	err error) {
 	// --answer implies --raft-lost, so that the operator need not repeat the flag of the report.
 	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
@@ -222,92 +200,9 @@ func (a *app) collectArgs(o *collectOptions, evidence *describe.PDEvidence) (c c
 		if err != nil {
 			return c, err
 		}
-		c.Answer = new(newSentPlan(p, o.answer))
+		c.Answer = new(datadir.NewSentPlan(p, o.answer))
 	}
 	return c, nil
-}
-
-// options returns the options with which one store writes its report. With --answer, the store
-// answers the questions of a plan instead, and must be read as that plan expects.
-func (c collectArgs) options(a *readcmd.App) (ro agent.CollectOptions, err error) {
-	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
-	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
-	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
-	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
-	if c.Answer == nil {
-		return ro, nil
-	}
-	p := c.Answer.File.Plan
-	ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
-	// Strict makes damage an error: a rewind that heals no store expects sound files.
-	ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
-	ro.Healed = func(store uint64) bool {
-		part := p.Store(store)
-		return part != nil && part.Heal
-	}
-	return ro, nil
-}
-
-type collectAnswer struct {
-	Store   collectedStore
-	Tablets bool
-}
-
-var askCollect = rpc.NewOutput("collect", collectStore)
-
-// collectStore writes the report of one store.
-func collectStore(a readcmd.Job, ctx context.Context, c collectArgs,
-	out io.Writer) (r collectAnswer,
-	err error) {
-	// Damage does not fail collect (Known), because the report passes all of it to the planner.
-	a.Known = func(problem.Problem) bool { return true }
-	o, err := c.options(a.App)
-	if err != nil {
-		return r, err
-	}
-	if a.Name != a.Dir { // this is a far end, and Name is HOST:DIR
-		o.Name = a.Name
-	}
-	openOptions := a.ReadOptions()
-	// A plain report, which has no PlanID, reads the regions from disk one by one (NoRegions). For
-	// answers, they are loaded into memory.
-	openOptions.NoRegions, openOptions.Overrides.RaftLost = o.PlanID == "", o.RaftLost
-	regions := uint64(0)
-	o.Regions = &regions // receives the number of regions
-	s, err := agent.Collect(ctx, out, openOptions, o,
-		func(openOptions scan.Options) (*scan.Store, error) {
-			s, err := scan.Open(a.FS, a.Dir, openOptions)
-			if err != nil {
-				return s, err
-			}
-			if err := repair.RefuseFutureTOn(s, c.ToTS, c.Now, c.PD); err != nil {
-				return nil, errors.Join(err, s.Close())
-			}
-			if c.PD == nil {
-				return s, nil
-			}
-			// PD is given. Refuse a store of another cluster, and one of TiFlash.
-			pd := c.PD[0]
-			if !s.IdentLost && s.Ident.ClusterID != pd.ClusterID {
-				err := term.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
-					a.Name, s.Ident.ClusterID, c.PDDirs[0], pd.ClusterID)
-				return s, errors.Join(err, s.Close())
-			}
-			err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(pd.Stores))
-			if err != nil {
-				return nil, errors.Join(err, s.Close())
-			}
-			return s, nil
-		})
-	// Collect may return the store beside an error. Its warnings are printed then, too.
-	if s == nil {
-		return r, err
-	}
-	defer s.Close()
-	a.TellOpened(s)
-	r.Store, r.Tablets = collectedStore{a.Name, s.Ident.StoreID, int(regions)}, s.Layout.Tablets
-	// The planner would take the effects of a transient error for damage.
-	return r, cmp.Or(err, fsys.TransientError(a.FS))
 }
 
 // doc returns the text of the result, with the next command. answers is true for --answer.

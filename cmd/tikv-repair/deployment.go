@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/kinds"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
@@ -268,8 +269,8 @@ func (c targetConsole) ReadRepairState(ctx context.Context, dirs []string) undo.
 
 func (c targetConsole) WriteReports(ctx context.Context, dirs []string, quick bool,
 	out io.Writer) error {
-	args := collectArgs{Now: c.Now(), Quick: quick, RaftLost: isSet(c.cmd, "raft-lost")}
-	_, err := askCollect.All(ctx, c.AtAll(c.TryReach(dirs)), args, out)
+	args := datadir.CollectArgs{Now: c.Now(), Quick: quick, RaftLost: isSet(c.cmd, "raft-lost")}
+	_, err := datadir.AskCollect.All(ctx, c.AtAll(c.TryReach(dirs)), args, out)
 	return err
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 func (a *app) recoverCmd() *cobra.Command {
@@ -208,4 +209,20 @@ func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*repo
 		return nil
 	}
 	return a.keepPlan(res, o.out)
+}
+
+// runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already
+// connected to the stores in dirs. runCluster connects to pdDirs, each a DIR or HOST:DIR of PD.
+func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string,
+	o repair.ClusterOptions) (*repair.ClusterResult, error) {
+	pdMembers, err := a.Reach(pdDirs)
+	if err != nil {
+		return nil, err
+	}
+	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
+	// backup keeps them, so that status can repeat them in its advice.
+	o.PDDirs, o.Typed = a.AtAll(pdMembers), undo.Repeatable(a.Typed())
+	a.Track(dirs) // the progress display sums up the work on these stores
+	defer a.WarnOfMemory()
+	return repair.Cluster(ctx, a.AtAll(dirs), o)
 }

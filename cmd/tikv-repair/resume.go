@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
@@ -114,7 +115,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		if err != nil {
 			return nil, err
 		}
-		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
+		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), datadir.NewSentPlan(p, o.Plan))
 	}
 	o.Clear = a.newClear(*listFlag(cmd, "force"))
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(readcmd.ResumeDoc(steps)) }

@@ -98,7 +98,7 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 // configuration, but ClearStart has refused if anything but the path differs.
 func (l *launch) cleanStores(ctx context.Context, dirs []string, dryRun bool) error {
 	if !dryRun {
-		o := cleanOptions(l.App, dryRun)
+		o := l.Opener.CleanOptions(dryRun)
 		o.Preview, o.Confirm = func(*clean.Result) {}, func() (bool, error) { return true, nil }
 		_, err := l.cleanAll(ctx, dirs, o)
 		return err

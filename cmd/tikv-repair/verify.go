@@ -3,24 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/repair"
-	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
-	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 )
 
 type verifyOptions struct {
@@ -56,100 +46,8 @@ func (a *app) verifyCmd() *cobra.Command {
 	return cmd
 }
 
-type verifyResult struct {
-	Dir      string             `json:"dir"`
-	ToTS     string             `json:"to_ts"`
-	ToTime   string             `json:"to_time"`
-	Full     bool               `json:"full"`
-	Holds    bool               `json:"holds"`
-	Findings []verify.Violation `json:"findings"`
-}
-
-// verifyAnswer is the answer of a store to verify --to-ts.
-type verifyAnswer struct {
-	verifyResult
-	// Unread: a part of the store cannot be read.
-	Unread bool
-	Next   hint.Message
-}
-
-// Locate implements rpc.Located.
-func (v *verifyAnswer) Locate(h rpc.Host) {
-	v.Dir, v.Next = h.String(), h.Advice(v.Next)
-	verify.Locate(v.Findings, h)
-}
-
-type verifyArgs struct {
-	T    mvcc.TS // 0: that of the newest rewind
-	Full bool
-	Now  time.Time // of the control host
-}
-
-var askVerify = rpc.New("verify", verifyStore)
-
-// verifyStore verifies that one store is at T, as a rewind to T leaves it. The result holds only if
-// there is no violation, and all of the store could be read.
-func verifyStore(j readcmd.Job, ctx context.Context, o verifyArgs) (v verifyAnswer, err error) {
-	t := o.T
-	if t == 0 {
-		if t, err = newestRewind(j.FS, j.Dir); err != nil {
-			return v, err
-		}
-	}
-	s, err := j.OpenStore(j.Dir, j.ScanOptions().PastDamage())
-	if err != nil {
-		return v, err
-	}
-	defer s.Close()
-	if err := repair.RefuseFutureTOn(s, o.T, o.Now, nil); err != nil {
-		return v, err
-	}
-	if err := j.EchoT(s, t); err != nil {
-		return v, err
-	}
-	found, err := verify.Rewind(ctx, s, verify.Options{T: t, Threads: j.Threads, Full: o.Full})
-	if err != nil {
-		return v, err
-	}
-	// After an earlier rewind to a time before t, the store has nothing newer than t either. But it
-	// lacks versions of t, and reset cannot bring them back. before is that problem, or nil.
-	before, err := agent.RewoundBefore(s, t)
-	// That test reads the backups of earlier repairs. If it meets damage, the result is still
-	// printed, and FailWith fails the run at its end.
-	unread := errs.Unreadable(err)
-	if unread {
-		j.FailWith(err)
-	} else if err != nil {
-		return v, err
-	}
-	v.Next = hint.Say("`reset --to-ts %s %D`", t, j.Dir)
-	if p := before; p != nil {
-		found = append(found, verify.Violation{Truth: p.Name(), What: problem.What(p)})
-		v.Next = problem.Advice(p)
-	}
-	j.TellDamage(s)
-	v.Unread = unread || len(s.Damage()) > 0
-	v.verifyResult = verifyResult{Dir: j.Dir, ToTS: t.String(), ToTime: t.RFC3339(), Full: o.Full,
-		Holds: len(found) == 0 && !v.Unread, Findings: append([]verify.Violation{}, found...)}
-	return v, nil
-}
-
-// newestRewind returns the T of the newest rewind that is done.
-func newestRewind(fs fsys.FS, dir string) (mvcc.TS, error) {
-	backups, err := undo.Status(fs, dir)
-	if err != nil {
-		return 0, err
-	}
-	for _, b := range slices.Backward(backups) {
-		if b.State == "done" && b.ToTS != 0 {
-			return b.ToTS, nil
-		}
-	}
-	return 0, readcmd.MissingTime("to-ts")
-}
-
 func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err error) {
-	args := verifyArgs{Full: !o.quick, Now: a.Now()}
+	args := datadir.VerifyArgs{Full: !o.quick, Now: a.Now()}
 	if o.toTS != "" {
 		if args.T, err = readcmd.ParseT("to-ts", o.toTS); err != nil {
 			return err
@@ -159,7 +57,7 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	if err != nil {
 		return err
 	}
-	v, err := askVerify.Of(ctx, a.At(places[0]), args)
+	v, err := datadir.AskVerify.Of(ctx, a.At(places[0]), args)
 	if err != nil {
 		return err
 	}
@@ -178,7 +76,7 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	default:
 		d.Verdict(term.Unmarked, "%s is at %s: all checks passed.", v.Dir, v.ToTime)
 	}
-	if err := a.OutputDoc(v.verifyResult, &d); err != nil {
+	if err := a.OutputDoc(v.VerifyResult, &d); err != nil {
 		return err
 	}
 	if len(v.Findings) == 0 {

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -12,13 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // verifiedPlan is the JSON form of the result of verify --plan.
@@ -62,9 +58,9 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	v := verifiedPlan{PlanID: p.PlanID, Differ: []verify.Violation{}, Consistency: p.Consistency}
 	problems := 0
 	a.Track(stores)
-	// Run verifyPart on the host of each argument. It streams no output, so the writer is nil.
-	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores),
-		proofArgs{newSentPlan(p, o.plan), o.hash}, nil)
+	// The question runs on the host of each argument. It streams no output, so the writer is nil.
+	v.Stores, err = datadir.AskProof.All(cmd.Context(), a.AtAll(stores),
+		datadir.ProofArgs{Plan: datadir.NewSentPlan(p, o.plan), Hash: o.hash}, nil)
 	if err != nil {
 		return err
 	}
@@ -98,48 +94,6 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		Reason: fmt.Sprintf("%s: plan %s is not done",
 			humanize.Plural(problems+len(v.Differ), "problem", "problems"), p.PlanID),
 		Advice: hint.Say("`apply --plan %s DIR`; or `undo DIR` on each store", o.plan)}
-}
-
-type proofArgs struct {
-	Plan sentPlan
-	Hash bool
-}
-
-var askProof = rpc.New("verify/plan", verifyPart).Checked(rpc.NotNil)
-
-// verifyPart returns the proof for one argument. If job.Dir is a directory, it verifies that store.
-// Otherwise job.Dir is a proof file, which must belong to the same plan.
-func verifyPart(job readcmd.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
-	p := o.Plan.File.Plan
-	// Damage that the plan has accepted does not fail the run.
-	job.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
-	arg := job.Dir
-	st, err := job.FS.Stat(arg)
-	if err != nil {
-		return nil, errs.IO("open", arg, err)
-	}
-	if !st.IsDir() {
-		proof, err := verify.ReadProof(job.FS, arg)
-		if err != nil {
-			return proof, err
-		}
-		if proof.PlanHash != p.Hash {
-			return proof, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read proof", Path: arg,
-				Reason: "it belongs to another plan, " + proof.PlanID,
-				Advice: hint.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
-		}
-		return proof, nil
-	}
-	s, err := job.OpenStore(arg, job.ScanOptions())
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	m := new(scan.Meter)
-	stop := term.Watch(s.FS, "verify", m)
-	defer stop()
-	return verify.Prove(ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
-		Threads: job.Threads, Meter: m})
 }
 
 // verifiedDoc renders the result as text: the violations, the finished stores, and the comparison

@@ -13,14 +13,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 // This file has the command check, which changes no store. It gathers the facts, lets package
-// verdict decide, and prints the result.
+// recommend decide, and prints the result.
 
 func (a *App) checkCmd() *cobra.Command {
 	var quick, checksums bool
@@ -30,7 +33,7 @@ func (a *App) checkCmd() *cobra.Command {
 			return term.Usagef("--quick does not read the data, and --checksums reads nothing " +
 				"else: pass only one of them")
 		}
-		o := checkArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
+		o := datadir.CheckArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
 		switch {
 		case release != "" && checksums:
 			return term.Usagef("--checksums does not look at formats: omit --for")
@@ -57,7 +60,7 @@ func (a *App) checkCmd() *cobra.Command {
 // checkRun has the facts of one run of check, and how they are gathered.
 type checkRun struct {
 	recommend.Facts
-	options        checkArgs
+	options        datadir.CheckArgs
 	stores         []rpc.Client     // of StoreDirs
 	compareOptions compare.Options  // for replicas; they depend on PD
 	coverage       compare.Coverage // counts the compared regions
@@ -67,7 +70,7 @@ type checkRun struct {
 
 // check checks the directories of stores and of PD. It prints their problems, and one next
 // step.
-func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint string) (err error) {
+func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs, safePoint string) (err error) {
 	if safePoint != "" {
 		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
 			return err
@@ -81,7 +84,7 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 		return err
 	}
 	// For check, an unreadable sector has the exit status of a problem that it has found.
-	a.badSectorClass = errs.ErrProblems
+	a.Opener.BadSectorClass = errs.ErrProblems
 	a.estimateReading(ctx, c)
 	if err := a.adviseEarly(ctx, *c); err != nil {
 		return err
@@ -113,9 +116,9 @@ func (a *App) check(ctx context.Context, dirs []string, o checkArgs, safePoint s
 }
 
 // prepareCheck returns a run whose stores the caller must close.
-func (a *App) prepareCheck(dirs []string, o checkArgs) *checkRun {
+func (a *App) prepareCheck(dirs []string, o datadir.CheckArgs) *checkRun {
 	r := recommend.Request{GivenDirs: a.names(dirs), Nodes: a.Nodes, Quick: o.Quick,
-		Checksums: o.Checksums, Release: o.Release, HasLookIn: len(a.lookIn) > 0,
+		Checksums: o.Checksums, Release: o.Release, HasLookIn: len(a.Opener.LookIn) > 0,
 		FlagsSharedWith: a.TypedFor}
 	r.StoreDirs, r.PDDirs = a.splitPD(dirs)
 	o.Joined, o.Installed = r.IsCluster(), r.Nodes.Installed()
@@ -206,12 +209,12 @@ func (a *App) checkStores(ctx context.Context, c *checkRun) error {
 		c.options.Sums = new(c.compareOptions.Rule())
 	}
 	a.Track(a.TryReach(c.StoreDirs))
-	for _, o := range askCheck.Try(ctx, c.stores, c.options) {
+	for _, o := range datadir.AskCheck.Try(ctx, c.stores, c.options) {
 		if o.Err == nil {
 			c.HasBadSectors = c.HasBadSectors || o.Answer.Holes
 			// This refuses a store of TiFlash. In any other result it notes the ids of TiFlash, so
 			// that they do not count as missing stores.
-			o.Err = o.Answer.result.KnowTiFlash(c.PD)
+			o.Err = o.Answer.Result.KnowTiFlash(c.PD)
 		}
 		switch {
 		case errors.Is(o.Err, errs.ErrInterrupted):
@@ -219,8 +222,31 @@ func (a *App) checkStores(ctx context.Context, c *checkRun) error {
 		case o.Err != nil:
 			a.noteFailure(c, o.Dir(), o.Err)
 		default:
-			c.Stores = append(c.Stores, o.Answer.result)
+			c.Stores = append(c.Stores, o.Answer.Result)
 		}
 	}
 	return nil
+}
+
+// prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It
+// refuses a wrong release or configuration before any store is read. If pd names a directory, it
+// fills o.PD from that member.
+func (a *App) prepareReleaseCheck(o *datadir.CheckArgs, dirs []string, pd string) error {
+	config := a.Opener.Keys.Config
+	if slices.ContainsFunc(dirs, func(dir string) bool { return transport.Parse(dir).Remote() }) {
+		config = "" // it is on the hosts
+	}
+	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil {
+		return err
+	}
+	if pd == "" {
+		return nil
+	}
+	place := a.TryReach([]string{pd})[0]
+	member, err := describe.AskPDMember(a.Root.Context(), a.At(place))
+	if err != nil {
+		return err
+	}
+	o.PD, err = check.ReadTargetPD(member)
+	return err
 }

@@ -6,19 +6,14 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file has the silent, quick checks: before a long one, and at the end of other commands.
-
-var askLoad = rpc.New("check/load", func(j Job, _ context.Context, _ rpc.Empty) (agent.Load,
-	error) {
-	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
-})
 
 // estimateReading sets ReadTime and LongRead for a check that reads all data of a cluster.
 func (a *App) estimateReading(ctx context.Context, c *checkRun) {
@@ -26,7 +21,7 @@ func (a *App) estimateReading(ctx context.Context, c *checkRun) {
 		return
 	}
 	hosts := map[string][]agent.Load{}
-	for _, load := range askLoad.Try(ctx, c.stores, rpc.Empty{}) {
+	for _, load := range datadir.AskLoad.Try(ctx, c.stores, rpc.Empty{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
 	c.ReadTime, c.LongRead = repair.ForecastOf(hosts).All, 5*a.patience()
@@ -58,7 +53,7 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 // JudgeQuickly returns the verdict of a silent check --quick, for the ending of another command. It
 // is nil if the check is interrupted.
 func (a *App) JudgeQuickly(ctx context.Context, dirs []string) *recommend.Verdict {
-	c := a.prepareCheck(dirs, checkArgs{Quick: true})
+	c := a.prepareCheck(dirs, datadir.CheckArgs{Quick: true})
 	defer closeLocal(c.stores)
 	c.silent = true
 	v, err := a.judge(ctx, c)

@@ -9,28 +9,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-var askIsPD = rpc.New("is-pd", func(j Job, _ context.Context, _ rpc.Empty) (bool, error) {
-	return describe.IsPD(j.FS, j.Dir), nil
-})
-
-// askDisksOfPD works while PD runs, too.
-var askDisksOfPD = rpc.New("pd/disks",
-	func(j Job, _ context.Context, _ rpc.Empty) ([]check.Disk, error) {
-		disks := check.FindDisksOfPD(j.FS, j.Dir)
-		for i := range disks {
-			disks[i].Dir = j.Locate(disks[i].Dir)
-		}
-		return disks, nil
-	})
-
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached
 // counts as a store, and fails when it is read.
 func (a *App) splitPD(dirs []string) (stores, pds []string) {
-	for _, o := range askIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+	for _, o := range datadir.AskIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
 		if o.Answer {
 			pds = append(pds, o.Dir())
 		} else {
@@ -48,7 +35,7 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 		r, err := check.OfPD(dir.Name, member, readErr)
 		var disks []check.Disk
 		if err == nil && !c.Checksums {
-			disks, err = askDisksOfPD.Of(ctx, a.At(dir), rpc.Empty{})
+			disks, err = datadir.AskDisksOfPD.Of(ctx, a.At(dir), rpc.Empty{})
 		}
 		switch {
 		case errors.Is(err, errs.ErrInterrupted):

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -103,7 +104,7 @@ func (r rehearser) FindStoppedOthers() []string {
 func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 	stores := r.AtAll(r.TryReach(dirs))
 	defer closeLocal(stores)
-	return retryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
+	return datadir.RetryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
 }
 
 // newOptions returns the options of a rehearsal that writes its preview into out. forced are the

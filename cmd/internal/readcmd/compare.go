@@ -18,6 +18,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -38,9 +40,9 @@ func (a *App) compareCmd() *cobra.Command {
 		if o.Rows < 0 {
 			return term.Usagef("--rows must not be negative")
 		}
-		o.Threads, o.Now = a.threads(), a.Now()
+		o.Threads, o.Now = a.Threads, a.Now()
 		// Open the replicas as they are, without their unapplied entries.
-		how := openMode{Options: cluster.Options{Applied: true}}
+		how := datadir.OpenMode{Options: cluster.Options{Applied: true}}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
 			if err := a.setSafePoint(&o, c, safePoint, pd); err != nil {
 				return err
@@ -316,7 +318,7 @@ func addRow(d *term.Doc, r *compare.Row) {
 }
 
 // sharedStart returns how many leading hex digits to leave out of the replicas' values of one key.
-// The output shows only valueShown digits of a value. Without this, long values that differ near
+// The output shows only recordtext.ValueShown digits of a value. Without this, long values that differ near
 // their end would look equal.
 func sharedStart(copies []compare.Copy) int {
 	const shown = 16 // in front of the difference
@@ -331,8 +333,8 @@ func sharedStart(copies []compare.Copy) int {
 			n = at
 		}
 	}
-	omit := n - n%2 - shown      // two digits are one byte
-	if omit < valueShown-shown { // the shared digits do not fill the column
+	omit := n - n%2 - shown                 // two digits are one byte
+	if omit < recordtext.ValueShown-shown { // the shared digits do not fill the column
 		return 0
 	}
 	return omit
@@ -345,23 +347,23 @@ func recordCells(c *compare.Copy, omit int) []any {
 	if omit > 0 && omit < len(value) {
 		value = "…" + value[omit:]
 	}
-	value = shortenHex(value)
+	value = recordtext.ShortenHex(value)
 	switch {
 	case len(c.Lock) > 0:
 		l := c.Lock[0]
-		return []any{l.StartTS, l.StartTime, "lock: " + l.Type, detailsOfLock(l)}
+		return []any{l.StartTS, l.StartTime, "lock: " + l.Type, recordtext.DetailsOfLock(l)}
 	case c.Version != nil:
 		w := *c.Version
 		if value == "" {
-			value = valueOfWrite(w)
+			value = recordtext.ValueOfWrite(w)
 		}
-		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value), detailsOfWrite(w)}
+		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value), recordtext.DetailsOfWrite(w)}
 	case c.Value != nil:
 		ts := "-"
 		if c.Value.StartTS != nil {
 			ts = c.Value.StartTS.String()
 		}
-		return []any{ts, c.Value.StartTime, "raw", value, detailsOfValue(*c.Value)}
+		return []any{ts, c.Value.StartTime, "raw", value, recordtext.DetailsOfValue(*c.Value)}
 	}
 	return []any{"nothing"}
 }

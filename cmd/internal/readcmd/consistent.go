@@ -2,17 +2,17 @@ package readcmd
 
 import (
 	"context"
-	"io"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
-	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // readT returns the request with the time at which a command reads rows. text is the value of --at.
@@ -46,59 +46,6 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (r rowReque
 	return r, nil
 }
 
-// reporter writes the reports of a store, from which the planner finds the consistent time. It
-// opens the store itself. It cannot share the store with package cluster, which applies log entries
-// in memory: the planner must see them as unapplied.
-type reporter struct {
-	Job                    // the flags of the run, and the data directory
-	s    *scan.Store       // nil: not open
-	logs *collect.LogCache // may be nil
-}
-
-// init gives each data directory a reporter, in the process that runs beside the data. That
-// reporter answers askReport, and is closed together with the directory.
-func init() {
-	Attach(func(_ *App, l *rpc.Local) {
-		j, _ := rpc.State[Job](l)
-		r := &reporter{Job: j}
-		l.Attach(r)
-		l.Defer(r.close)
-	})
-}
-
-var askReport = rpc.NewOutput("read/report", rpc.Writes((*reporter).report))
-
-// askCloseReporter frees a store for other steps, also on another host.
-var askCloseReporter = rpc.New("read/close-report",
-	func(r *reporter, _ context.Context, none rpc.Empty) (rpc.Empty, error) {
-		return none, r.close()
-	})
-
-// report writes the report of the store to w. The store stays open for further calls.
-func (r *reporter) report(ctx context.Context, o collect.Options, w io.Writer) error {
-	if err := r.open(r.tolerantOptions()); err != nil {
-		return err
-	}
-	o.Logs = r.logs
-	return collect.Collect(ctx, r.s, w, o)
-}
-
-func (r *reporter) open(o scan.Options) (err error) {
-	if r.s == nil {
-		r.s, err = scan.Open(r.FS, r.Dir, o)
-	}
-	return err
-}
-
-func (r *reporter) close() error {
-	if r.s != nil {
-		// Ignore the error: the command reports the damage of the store when it reads the rows.
-		r.s.Close()
-	}
-	r.s = nil
-	return nil
-}
-
 // findConsistent lets the planner find the consistent time of the stores in dirs.
 func (a *App) findConsistent(ctx context.Context, dirs []string) (*report.Consistency, error) {
 	dirs = a.WithoutLinks(dirs)
@@ -108,21 +55,30 @@ func (a *App) findConsistent(ctx context.Context, dirs []string) (*report.Consis
 	}
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
-	return repair.FindConsistent(reportsOf(ctx, stores))
-}
-
-func reportsOf(ctx context.Context, stores []rpc.Client) repair.Reports {
-	return func(o collect.Options, w io.Writer) error {
-		_, err := askReport.All(ctx, stores, o, w)
-		return err
-	}
+	return repair.FindConsistent(datadir.ReportsOf(ctx, stores))
 }
 
 // OpenReports returns the source of the reports of some stores, on which TiKV may run.
 func (a *App) OpenReports(ctx context.Context, dirs []string) (_ repair.Reports, closeAll func()) {
 	stores := a.AtAll(a.TryReach(dirs))
-	return reportsOf(ctx, stores), func() {
-		askCloseReporter.Try(ctx, stores, rpc.Empty{})
+	return datadir.ReportsOf(ctx, stores), func() {
+		datadir.AskCloseReporter.Try(ctx, stores, rpc.Empty{})
 		closeLocal(stores)
 	}
+}
+
+// FindEarlierRewinds returns a problem for each store on which an earlier rewind has deleted the
+// commits at t. TiKV may run. It skips a store that fails to answer.
+func (a *App) FindEarlierRewinds(ctx context.Context, dirs []string, t mvcc.TS) []problem.Record {
+	stores := a.AtAll(a.TryReach(dirs))
+	defer closeLocal(stores)
+	defer datadir.AskCloseReporter.Try(ctx, stores, rpc.Empty{})
+	var found []problem.Problem
+	for i, o := range datadir.AskRewoundBefore.Try(ctx, stores, t) {
+		if o.Err == nil && o.Answer != nil {
+			o.Answer.Dir = stores[i].Dir()
+			found = append(found, o.Answer)
+		}
+	}
+	return problem.Describe(found)
 }

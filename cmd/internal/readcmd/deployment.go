@@ -5,35 +5,15 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file describes the cluster of --tiup or --kube to the commands that look.
-
-// init makes each directory answer the questions of package ops.
-func init() {
-	Attach(func(a *App, l *rpc.Local) {
-		dir := l.Dir()
-		open := func(mayRun bool) (*scan.Store, error) {
-			o := a.ReadOptions().PastDamage()
-			o.NoRaft, o.Overrides.NoRaft, o.NoRegions = true, true, true
-			if mayRun {
-				o = a.allowRunning(o)
-			}
-			return scan.Open(a.StoreFS(dir), dir, o)
-		}
-		l.Attach(ops.Dir{FS: a.FS, Path: dir, Name: a.Locate(dir), Open: open,
-			ReadOptions: func() (fsys.FS, scan.Options) { return a.StoreFS(dir), a.ReadOptions() }})
-	})
-}
 
 // UseDeployment sets a.Nodes from the nodes that t has selected.
 func (a *App) UseDeployment(ctx context.Context, t *ops.Cluster) {

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -129,7 +130,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 		a.Say("raw data of API %s has no versions: the pairs are printed as they are, without "+
 			"those that had expired at %s", c.Raw, t.RFC3339())
 	case !hasT:
-		return MissingTime("at")
+		return datadir.MissingTime("at")
 	default:
 		a.announceReadTime(c, t)
 	}
@@ -139,7 +140,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 // dumpPairs prints all readable pairs. If they may be incomplete, JSONL ends with a line that has
 // the verdict.
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format) error {
-	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
+	o := export.Options{Format: f, Threads: a.Threads, Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
 	stop := term.Watch(a.FS, "dump", o.Meter)
 	done, err := c.PrintPairs(ctx, o, a.Stdout, func(err error) {

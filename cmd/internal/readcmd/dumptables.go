@@ -65,7 +65,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 // counts of each table.
 func (a *App) exportTables(ctx context.Context, c *export.Cluster, tables []*export.Table,
 	o *dumpOptions, meter *scan.Meter) ([]*export.Done, error) {
-	options := export.Options{Threads: a.threads(), Meter: meter, ChunkSize: chunkSize,
+	options := export.Options{Threads: a.Threads, Meter: meter, ChunkSize: chunkSize,
 		Format: export.Format(o.format), AllDatabases: len(o.tables) == 0}
 	if err := c.Where(o.handles); err != nil { // limits c to these rows
 		return nil, term.Usagef(

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -17,7 +18,7 @@ import (
 // --safe-point; 0: none.
 func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compare.Options {
 	const exampleRows = 3 // listed for each region that differs
-	o := compare.Options{Now: a.Now(), Threads: a.threads(), Rows: exampleRows, SkipDamaged: true}
+	o := compare.Options{Now: a.Now(), Threads: a.Threads, Rows: exampleRows, SkipDamaged: true}
 	o.SafePoint, o.Clock = check.SafePoint(members, stated)
 	return o
 }
@@ -35,7 +36,7 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 		// Read the rows of no region, and compare only the region records.
 		o.Unread = func(region uint64) bool { return true }
 	}
-	quietly := openMode{Checked: true} // check has reported the damage of each store already
+	quietly := datadir.OpenMode{Checked: true} // check has reported the damage of each store already
 	err := a.withStores(ctx, dirs, quietly, func(stores []rpc.Client) error {
 		r, err := compare.ExamineStores(ctx, stores, o)
 		if err != nil {

@@ -23,7 +23,7 @@ func addSchemaFlags(cmd *cobra.Command) {
 	markAsList(cmd, "table-id")
 }
 
-// markAsList lets the console join the values of a flag that the shell has split at spaces.
+// markAsList lets package term join the values of a flag that the shell has split at spaces.
 func markAsList(cmd *cobra.Command, flag string) {
 	cmd.Flag(flag).Annotations = map[string][]string{term.TakesList: nil}
 }

@@ -4,20 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/htmlreport"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // WithHTML gives a command the flag --html, which also writes its result as a web page. The page
@@ -79,7 +75,7 @@ func (a *App) ShowReport(file string) error {
 func (a *App) mapStores(ctx context.Context, dirs []string) {
 	var in report.Input
 	for i, s := range a.TryReach(dirs) {
-		if err := askMap.Copy(ctx, a.At(s), a.Now(), &report.LineWriter{Add: in.Add}); err != nil {
+		if err := datadir.AskMap.Copy(ctx, a.At(s), a.Now(), &report.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
 				fmt.Sprintf("The map is missing %s: %v", s.Name, err))
 			// A part of its report may be in the input, so start again without this store.
@@ -90,22 +86,4 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 	if err := in.Close(); err == nil {
 		a.Page.Reports(&in)
 	}
-}
-
-// askMap runs writeMap on the host of a data directory, and streams its output back.
-var askMap = rpc.NewOutput("map", rpc.Writes(Job.writeMap))
-
-// writeMap writes what collect reports of a store, and nothing for a file or for PD.
-func (j Job) writeMap(ctx context.Context, now time.Time, out io.Writer) (err error) {
-	if st, err := j.FS.Stat(j.Dir); err != nil || !st.IsDir() || describe.IsPD(j.FS, j.Dir) {
-		return nil
-	}
-	o := j.ScanOptions()
-	o.NoRegions = true // read the regions one by one, instead of keeping all in memory
-	s, err := scan.Open(j.FS, j.Dir, o)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	return collect.Collect(ctx, s, out, collect.Options{Now: now, Tool: j.Version})
 }

@@ -2,7 +2,6 @@ package readcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -11,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 func (a *App) inspectCmd() *cobra.Command {
@@ -56,7 +55,7 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	out := &inspectResult{Stores: []*describe.Inspection{},
 		failures: failures{Failed: []failedDir{}}}
 	var members []*describe.PDMember
-	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+	for _, o := range datadir.AskInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
 		in, err := o.Answer, o.Err
 		var m *describe.PDMember
 		if in == nil && err == nil { // the directory is one of PD
@@ -87,35 +86,4 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 			Reason: fmt.Sprintf("not all of %d directories could be read", len(dirs))}
 	}
 	return out.firstErr
-}
-
-var askInspect = rpc.New("inspect", inspectOne)
-
-// inspectOne shows one store, and returns nil for PD. If only the raft store is damaged, it shows
-// the rest.
-func inspectOne(a Job, _ context.Context, _ rpc.Empty) (*describe.Inspection, error) {
-	if describe.IsPD(a.FS, a.Dir) {
-		return nil, nil
-	}
-	o, dir := a.tolerantOptions(), a.Dir
-	s, err := scan.Open(a.FS, dir, o)
-	var raftErr error
-	if errors.Is(err, errs.ErrCorrupt) || errors.Is(err, errs.ErrUnsupported) {
-		raftErr = err
-		o.NoRaft, o.Overrides.NoRaft = true, true
-		if s, err = scan.Open(a.FS, dir, o); err != nil {
-			return nil, raftErr
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer a.closeStore(s)
-	a.sayRunning(s)
-	a.TellDamage(s)
-	in := describe.Inspect(s)
-	if raftErr != nil {
-		in.Unreadable = append(in.Unreadable, "raft store: "+raftErr.Error())
-	}
-	return in, nil
 }

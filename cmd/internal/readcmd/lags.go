@@ -3,12 +3,12 @@ package readcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
@@ -30,23 +30,6 @@ type lagSurvey struct {
 // close must be called after the rows have been read.
 func (s lagSurvey) close() { closeLocal(s.stores) }
 
-// askBeginSurvey opens the store of a reporter, and tells whether TiKV runs on it. The reader of
-// rows will share what the opening has read. The argument is the number of stores on the control
-// host, which share its memory.
-var askBeginSurvey = rpc.New("read/begin-survey",
-	func(r *reporter, _ context.Context, localStores int) (isRunning bool, _ error) {
-		o, cache := r.tolerantOptions(), r.cacheOf(r.Dir)
-		if r.Name == r.Dir { // a far end has only its share of the memory anyway
-			o.Memory /= int64(max(1, localStores))
-		}
-		cache.shared.Enable()
-		r.local.Defer(func() error { return errors.Join(r.close(), cache.shared.Close()) })
-		cache.logs.Enable(o.Memory)
-		o.Shared, r.logs = &cache.shared, &cache.logs
-		err := r.open(o)
-		return err == nil && !r.s.AsOf.IsZero(), err
-	})
-
 // surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
 // is in memory twice.
 func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
@@ -58,12 +41,12 @@ func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 	for _, p := range places {
 		localStores += replicastate.Btoi(p.Session == nil)
 	}
-	defer askCloseReporter.Try(ctx, stores, rpc.Empty{})
-	running, err := askBeginSurvey.All(ctx, stores, localStores, nil)
+	defer datadir.AskCloseReporter.Try(ctx, stores, rpc.Empty{})
+	running, err := datadir.AskBeginSurvey.All(ctx, stores, localStores, nil)
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
 	}
-	p, err := repair.Survey(reportsOf(ctx, stores), nil,
+	p, err := repair.Survey(datadir.ReportsOf(ctx, stores), nil,
 		plan.Options{Running: slices.Contains(running, true), MayOutline: true})
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}

@@ -2,12 +2,12 @@ package readcmd
 
 import (
 	"context"
-	"errors"
 	"io"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -38,7 +38,7 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	// Open each store on its host. The method All of a question calls all stores.
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
-	if _, err := askOpenFor.All(ctx, stores, forLimits, nil); err != nil {
+	if _, err := datadir.AskOpenFor.All(ctx, stores, datadir.ForLimits, nil); err != nil {
 		return err
 	}
 	limits, err := tsbounds.Find(ctx, stores, pd, tsbounds.Options{Memory: int64(a.Memory),
@@ -46,7 +46,7 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	hasTiDB, err := askHasTiDB.All(ctx, stores, rpc.Empty{}, nil)
+	hasTiDB, err := datadir.AskHasTiDB.All(ctx, stores, rpc.Empty{}, nil)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 		// FindJobs works on the reports of the stores. It calls this function to get them, and
 		// again for each round of further questions.
 		limits.Jobs, err = repair.FindJobs(func(o collect.Options, w io.Writer) error {
-			_, err := askOpenReport.All(ctx, stores, o, w)
+			_, err := datadir.AskOpenReport.All(ctx, stores, o, w)
 			return err
 		})
 		if err != nil && ctx.Err() != nil {
@@ -68,21 +68,3 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	}
 	return a.OutputDoc(limits, render.TimeBounds(limits))
 }
-
-// askOpenReport streams the report of a store that is already open.
-var askOpenReport = rpc.NewOutput("limits/report",
-	rpc.Writes(func(o openedStore, ctx context.Context, r collect.Options, w io.Writer) error {
-		return collect.Collect(ctx, o.s, w, r)
-	}))
-
-// askHasTiDB tells whether a store has the schema of a table.
-var askHasTiDB = rpc.New("limits/has-tidb",
-	func(o openedStore, ctx context.Context, _ rpc.Empty) (bool, error) {
-		found := errors.New("found") // stops ReadSchema at the first table
-		_, _, err := collect.ReadSchema(ctx, o.s, o.s.RegionFinder(),
-			func(report.TableName) error { return found })
-		if errors.Is(err, found) {
-			return true, nil
-		}
-		return false, err
-	})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
-	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -29,7 +29,7 @@ func (a *App) mvccCmd() *cobra.Command {
 		if err := k.check(); err != nil {
 			return err
 		}
-		how := openMode{LogOptional: true}
+		how := datadir.OpenMode{LogOptional: true}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
 			return a.printMVCC(cmd.Context(), c, &k)
 		})
@@ -195,17 +195,17 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 	}
 	t := table("lock column family", len(r.Locks), "type", "start_ts", "started", "primary", "more")
 	for _, l := range r.Locks {
-		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, detailsOfLock(l))
+		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, recordtext.DetailsOfLock(l))
 	}
 	t = table("write column family, newest first", len(r.Writes),
 		"commit_ts", "committed", "type", "start_ts", "value", "more")
 	for _, w := range r.Writes {
-		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, valueOfWrite(w), detailsOfWrite(w))
+		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, recordtext.ValueOfWrite(w), recordtext.DetailsOfWrite(w))
 	}
 	t = table("default column family, newest first", len(r.Values),
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
-		t.Add(*v.StartTS, v.StartTime, v.Bytes, shortenHex(v.Value), v.Owner, detailsOfValue(v))
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner, recordtext.DetailsOfValue(v))
 	}
 	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
@@ -213,7 +213,7 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 		if v.StartTS != nil {
 			ts = v.StartTS.String()
 		}
-		t.Add(ts, v.StartTime, v.Bytes, shortenHex(v.Value), detailsOfValue(v))
+		t.Add(ts, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), recordtext.DetailsOfValue(v))
 	}
 }
 
@@ -222,96 +222,4 @@ func regionText(id uint64) string {
 		return "none here"
 	}
 	return fmt.Sprint(id)
-}
-
-// valueShown is how many digits of a value fit into a table.
-const valueShown = 128
-
-// shortenHex shortens a value in hex for a table.
-func shortenHex(hex string) string {
-	if len(hex) <= valueShown {
-		return hex
-	}
-	return hex[:valueShown] + "…"
-}
-
-func valueOfWrite(w describe.WriteView) string {
-	switch {
-	case w.ShortValue != nil:
-		return shortenHex(*w.ShortValue)
-	case w.ValueMissing:
-		return "MISSING"
-	case w.Type == "put":
-		return "(default)"
-	}
-	return ""
-}
-
-// words collects the parts of a line.
-type words []string
-
-func (w *words) add(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
-
-func (w *words) addIf(ok bool, format string, args ...any) {
-	if ok {
-		w.add(format, args...)
-	}
-}
-
-// addKey adds a decoded key, which may be nil, and the name of its table.
-func (w *words) addKey(k *mvcc.KeyInfo) {
-	if k != nil {
-		w.add("(%s)", k)
-		w.addIf(k.Table != "", "%s", k.SQLName())
-	}
-}
-
-// detailsOfWrite lists the optional fields of a write record, for the column "more".
-func detailsOfWrite(w describe.WriteView) string {
-	var m words
-	m.addIf(w.Error != "", "DOES NOT DECODE: %s: %s", w.Error, w.Raw)
-	m.addIf(w.Protected, "protected")
-	m.addIf(w.OverlappedRollback, "overlapped rollback")
-	if w.GCFence != nil {
-		m.add("gc_fence %s %s", *w.GCFence, w.GCFenceTime)
-	}
-	if w.LastChangeTS != nil {
-		m.add("last change %s", lastChange(*w.LastChangeTS))
-	}
-	m.addIf(w.TxnSource != 0, "txn source %d", w.TxnSource)
-	m.addIf(w.Unknown != "", "unknown fields %s", w.Unknown)
-	return strings.Join(m, ", ")
-}
-
-func lastChange(ts mvcc.TS) string {
-	if ts == 0 {
-		return "none"
-	}
-	return ts.String()
-}
-
-func detailsOfLock(l describe.LockView) string {
-	var m words
-	m.addIf(l.Error != "", "DOES NOT DECODE: %s: %s", l.Error, l.Raw)
-	m.addIf(l.Shared, "shared")
-	m.addIf(l.IsPrimary, "primary")
-	m.addIf(l.ForUpdateTS != 0, "for_update_ts %s", l.ForUpdateTS)
-	m.addIf(l.MinCommitTS != 0, "min_commit_ts %s", l.MinCommitTS)
-	m.addIf(l.AsyncCommit, "async commit")
-	m.addIf(len(l.Secondaries) > 0, "%d secondaries", len(l.Secondaries))
-	m.addIf(l.ValueMissing, "value MISSING")
-	if l.ShortValue != nil {
-		m.add("value %s", shortenHex(*l.ShortValue))
-	}
-	m.addIf(l.Unknown != "", "unknown fields %s", l.Unknown)
-	return strings.Join(m, ", ")
-}
-
-func detailsOfValue(v describe.ValueView) string {
-	var m words
-	m.addIf(v.Error != "", "CANNOT BE READ: %s", v.Error)
-	m.addIf(v.InTitan, "in Titan")
-	m.addIf(v.Deleted, "deleted")
-	m.addIf(v.ExpireUnix != 0, "expires at %d", v.ExpireUnix)
-	return strings.Join(m, ", ")
 }

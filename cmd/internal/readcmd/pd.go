@@ -1,6 +1,7 @@
 package readcmd
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -89,4 +91,23 @@ func (a *App) storesAndPD(dirs []string, flag string) (stores, pdDirs []string, 
 			"missing argument: %s needs the data directory of a stopped TiKV store", flag)
 	}
 	return stores, pdDirs, a.OneStore(stores)
+}
+
+// readPD reads the data directories of PD members, each given as DIR or HOST:DIR, and joins the
+// results. It reads local directories one after the other, and remote ones in parallel.
+func (a *App) readPD(dirs []string) (*describe.PD, error) {
+	places, err := a.Reach(dirs)
+	if err != nil {
+		return nil, err
+	}
+	members := make([]*describe.PDMember, len(dirs))
+	readMember := func(ctx context.Context, i int, pdDir rpc.Client) (err error) {
+		members[i], err = describe.AskPDMember(ctx, pdDir)
+		return err
+	}
+	pdDirs := a.AtAll(places) // an rpc.Client stands for any data directory, also one of PD
+	if err := rpc.Each(a.Root.Context(), pdDirs, rpc.HereInTurn, readMember); err != nil {
+		return nil, err
+	}
+	return describe.JoinPD(members)
 }

@@ -6,10 +6,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // This file prints the numbered steps that bring a stopped cluster back to service, such as
@@ -17,11 +15,6 @@ import (
 //
 // A term.Doc lowers its level of detail, the "room", from term.Roomy to 0 until it fits the
 // screen. A part made with IfRoom(n) appears only while the room is at least n.
-
-// init makes each directory answer the questions of resume.
-func init() {
-	Attach(func(a *App, l *rpc.Local) { resume.Attach(l, a.FS, a.ReadOptions()) })
-}
 
 // StepsDirs reaches the directories from which the steps are computed.
 func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {

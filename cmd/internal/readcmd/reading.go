@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -36,7 +37,7 @@ type rowRequest struct {
 func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	do func(export.Stores) error) error {
 	dirs, pdDirs := a.splitReadDirs(dirs)
-	mode := openMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
+	mode := datadir.OpenMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
 	lags := a.surveyLags(ctx, dirs)
 	defer lags.close()
 	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {

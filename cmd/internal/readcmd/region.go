@@ -3,7 +3,6 @@ package readcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -13,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -90,7 +90,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return err
 	}
 	all, err := collectRegions(ctx, a.AtAll(stores),
-		regionQuery{q, a.Verbose && len(q.IDs)+keys == 1})
+		datadir.RegionQuery{RegionQuery: q, CountVersions: a.Verbose && len(q.IDs)+keys == 1})
 	if err != nil {
 		return err
 	}
@@ -139,19 +139,6 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	return nil
 }
 
-type regionsRead struct {
-	ClusterID, StoreID uint64
-	Regions            []*describe.RegionInfo
-	RaftErr            *errs.Portable
-}
-
-type regionQuery struct {
-	describe.RegionQuery
-	CountVersions bool
-}
-
-var askRegions = rpc.New("region", readRegions)
-
 func describeKeyOf(q describe.RegionQuery) string {
 	switch {
 	case q.Key != nil:
@@ -163,10 +150,10 @@ func describeKeyOf(q describe.RegionQuery) string {
 }
 
 // collectRegions reads the regions of all stores, and names their tables.
-func collectRegions(ctx context.Context, stores []rpc.Client, q regionQuery) ([]regionsRead,
+func collectRegions(ctx context.Context, stores []rpc.Client, q datadir.RegionQuery) ([]datadir.RegionsRead,
 	error) {
 	defer closeLocal(stores)
-	all, err := askRegions.All(ctx, stores, q, nil)
+	all, err := datadir.AskRegions.All(ctx, stores, q, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -175,33 +162,4 @@ func collectRegions(ctx context.Context, stores []rpc.Client, q regionQuery) ([]
 		regions = append(regions, r.Regions...)
 	}
 	return all, explain.NameRegions(ctx, stores, regions)
-}
-
-// readRegions reads the regions of one store. If the raft store is damaged, it sets RaftErr and
-// reads only the key-value database.
-func readRegions(a Job, ctx context.Context, q regionQuery) (r regionsRead, err error) {
-	s, err := a.OpenStore(a.Dir, a.tolerantOptions())
-	if errors.Is(err, errs.ErrCorrupt) {
-		first := err
-		if s, err = a.OpenStore(a.Dir, a.optionsWithoutRaft()); err != nil {
-			return r, first
-		}
-		r.RaftErr = errs.Pack(first)
-	}
-	if err != nil {
-		return r, err
-	}
-	defer a.TellDamage(s)
-	a.local.Defer(s.Close) // it stays open for the names
-	store := explain.Attach(a.local, s)
-	r.ClusterID, r.StoreID = s.Ident.ClusterID, s.Ident.StoreID
-	if r.Regions, err = describe.Regions(s, q.RegionQuery); err != nil {
-		return r, err
-	}
-	if q.CountVersions && len(r.Regions) == 1 {
-		if err := store.CountVersions(ctx, r.Regions[0]); err != nil {
-			return r, err
-		}
-	}
-	return r, store.EstimateSizes(r.Regions)
 }

@@ -1,24 +1,14 @@
 package readcmd
 
 import (
-	"context"
-
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
-	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
-
-// askSpace lists the deletable files of a store, on its host. A safe point of 0 means unknown.
-var askSpace = rpc.New("space", Job.findSpace).Checked(rpc.NotNil)
-
-func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*diskusage.Report, error) {
-	return clean.FindSpace(j.FS, j.Dir,
-		diskusage.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
-}
 
 // printSpace shows how to get disk space back, and deletes nothing. For each store it lists the
 // files that can be deleted now, the backups of repairs, and estimates of what TiKV frees later.
@@ -38,7 +28,7 @@ func (a *App) printSpace(dirs []string) error {
 	if pdReport != nil && pdReport.SafePointKnown {
 		safePoint = pdReport.SafePoint.TS
 	}
-	reports, err := askSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
+	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
 	if err != nil {
 		return err
 	}
@@ -102,7 +92,7 @@ func (a *App) findSpaceOfPD(dirs []string) (reports []*diskusage.Report) {
 	if t := a.Nodes.Cluster; t != nil && t.IsEntire() {
 		dirs = a.Nodes.PDs
 	}
-	for _, o := range askDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+	for _, o := range datadir.AskDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
 		if o.Err != nil {
 			a.Warn("the free space of %s is unknown: %v", o.Dir(), o.Err)
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -19,7 +20,7 @@ import (
 // forced are the problems that the operator accepts. It leaves no directory locked.
 func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (resume.Clearance,
 	error) {
-	c := a.prepareCheck(s.Dirs, checkArgs{})
+	c := a.prepareCheck(s.Dirs, datadir.CheckArgs{})
 	a.estimateReading(ctx, c)
 	// A repair has examined the stores itself. Hours of reading would cost more than they can find.
 	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > c.LongRead

@@ -81,7 +81,7 @@ func (a *App) compareOptionsFor(r rowRequest) compare.Options {
 		Stale:        r.since == 0,
 		NoStrayPairs: true, // ignore raw pairs beside transactional data
 		Now:          a.Now(),
-		Threads:      a.threads(),
+		Threads:      a.Threads,
 	}
 	if r.at != mvcc.MaxTS {
 		o.At = r.at

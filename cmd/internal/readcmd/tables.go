@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -113,7 +114,7 @@ func tablesDoc(lines []tableLine) *term.Doc {
 		}
 		ids := fmt.Sprint(l.ID)
 		if l.PartitionIDs != nil {
-			ids += " (partitions " + rangesText(findRuns(l.PartitionIDs)) + ")"
+			ids += " (partitions " + recordtext.Ranges(findRuns(l.PartitionIDs)) + ")"
 		}
 		t.Add(l.Database+"."+l.Table, l.Rows, term.Bytes(uint64(l.Bytes)), l.Newest, ids,
 			missing)

@@ -10,16 +10,16 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 // The control host is the machine on which the operator types the command. For each HOST:DIR it
-// starts this program on HOST: that process is the far end. Their session consists of askBegin, the
-// questions of the command, and askEnd.
+// starts this program on HOST: that process is the far end. Their session consists of datadir.AskBegin, the
+// questions of the command, and datadir.AskEnd.
 
-// FarStores is what the console needs to know of stores to reach them.
+// FarStores is what this package needs to know of stores to reach them.
 type FarStores interface {
 	// AddFlags defines the store flags at the far end.
 	AddFlags(*pflag.FlagSet)
@@ -27,25 +27,11 @@ type FarStores interface {
 	Local(dir string) *rpc.Local
 }
 
-// beginRequest tells a far end how the control host reaches it, and gives it its flags.
-type beginRequest struct {
-	At      transport.Address // the HOST:DIR of the store
-	Carried []hint.Arg        // see Hosts.carriedFlags
-	Flags   []string
-	WorkDir string // see Hosts.WorkDir
-}
-
-// The first and the last question of a session.
-var (
-	askBegin = rpc.New("begin", (*farEnd).begin)
-	askEnd   = rpc.New("end", (*farEnd).end)
-)
-
 // farEnd is the state of this program when it serves a store on another host.
 type farEnd struct {
 	server *transport.Server
 	app    *App
-	// answerer answers the questions. It knows only the farEnd until begin replaces it with the
+	// answerer answers the questions. It knows only the farEnd until Begin replaces it with the
 	// store.
 	answerer atomic.Pointer[rpc.Local]
 }
@@ -64,12 +50,12 @@ func ServeFar(ctx context.Context, e Env, setUp func(*App), pipes io.ReadWriteCl
 	rpc.Serve(s, pipes, f.answerer.Load)
 }
 
-// begin prepares the store, and returns as soon as it can answer questions.
+// Begin prepares the store, and returns as soon as it can answer questions.
 //
 // Questions need an App in the middle of App.Run, which parses the flags, sets the limits, and
-// cleans up afterwards. So begin runs a command in the background that lasts as long as the
+// cleans up afterwards. So Begin runs a command in the background that lasts as long as the
 // session.
-func (f *farEnd) begin(_ context.Context, request beginRequest) (rpc.Empty, error) {
+func (f *farEnd) Begin(_ context.Context, request datadir.BeginRequest) (rpc.Empty, error) {
 	a := f.app
 	a.progress = "none" // the control host shows it
 	a.Hosts.notes, a.Hosts.origin = f.server.Notes(), &request
@@ -118,13 +104,13 @@ func (f *farEnd) deferEndOfRun(runResult <-chan error) <-chan struct{} {
 func (f *farEnd) serveStore(dir string) {
 	store := f.app.Hosts.Stores.Local(dir)
 	f.server.Defer(store.Close)
-	store.Attach(f) // for askEnd
+	store.Attach(f) // for datadir.AskEnd
 	f.answerer.Store(store)
 }
 
-// end closes the store, which frees its locks, and ends the run. Its error is that of these two
+// End closes the store, which frees its locks, and ends the run. Its error is that of these two
 // steps. Its answer is a replacement for commandErr, the error of the control host, or nil.
-func (f *farEnd) end(_ context.Context, commandErr *errs.Portable) (*errs.Portable, error) {
+func (f *farEnd) End(_ context.Context, commandErr *errs.Portable) (*errs.Portable, error) {
 	replacement := f.explainFailure(commandErr.Unpack())
 	return replacement, f.server.End()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
@@ -52,9 +53,9 @@ type controlHostState struct {
 
 // farEndState connects a far end to its control host. It is zero on the control host.
 type farEndState struct {
-	origin *beginRequest // the request that has started this far end
-	notes  io.Writer     // carries messages to the control host
-	runErr *error        // receives the error of Run, for the control host to print
+	origin *datadir.BeginRequest // the request that has started this far end
+	notes  io.Writer             // carries messages to the control host
+	runErr *error                // receives the error of Run, for the control host to print
 }
 
 // link is the session with one remote store.

@@ -1,7 +1,6 @@
 package term
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"io"
@@ -63,24 +62,6 @@ func (a *App) PrintJSON(v any) error {
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
 	return errs.IO("write", "the output", e.Encode(v))
-}
-
-// JSONEach prints the elements of a JSON array one at a time, because all of them may not fit in
-// memory. open is written before the first element: the bracket, and what encloses the array.
-func JSONEach[T any](out *bufio.Writer, open string) func(*T) error {
-	sep := open
-	return func(e *T) error {
-		b, err := json.Marshal(e)
-		if err != nil {
-			return err
-		}
-		if _, err := out.WriteString(sep); err != nil {
-			return err
-		}
-		sep = ",\n"
-		_, err = out.Write(b)
-		return err
-	}
 }
 
 // LinesShown bounds a long list in the text of a command; --json has all of it.

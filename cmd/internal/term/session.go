@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
@@ -24,17 +25,17 @@ func (a *App) beginFar(s *transport.Session, storesOnHost int) error {
 		a.Warn("%s belongs to another user (%s): if its files cannot be opened, log in as their "+
 			"owner or as root, or allow sudo without a password", s, s.NoSudo)
 	}
-	return askBegin.Do(a.ctx, rpc.Remote(s), a.newBeginRequest(s, storesOnHost))
+	return datadir.AskBegin.Do(a.ctx, rpc.Remote(s), a.newBeginRequest(s, storesOnHost))
 }
 
 // storeFlags are the flags that a far end gets, besides those that name a path on its host.
 var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "master-key-command"}
 
 // newBeginRequest returns the first request to a far end. The stores of a host share --memory.
-func (a *App) newBeginRequest(s *transport.Session, storesOnHost int) beginRequest {
+func (a *App) newBeginRequest(s *transport.Session, storesOnHost int) datadir.BeginRequest {
 	// Each store gets an equal share, but at least 128 MiB, or all of --memory if that is less.
 	memory := max(uint64(a.Memory)/uint64(storesOnHost), min(uint64(a.Memory), 128<<20))
-	b := beginRequest{At: s.Address, Carried: a.Hosts.carriedFlags(),
+	b := datadir.BeginRequest{At: s.Address, Carried: a.Hosts.carriedFlags(),
 		Flags: []string{fmt.Sprint("--memory=", memory)}}
 	if a.Hosts.WorkDir != nil {
 		b.WorkDir = a.Hosts.WorkDir(s.Address)
@@ -91,7 +92,7 @@ func (a *App) endSessions(err error) error {
 			defer s.Close()
 			if s.err == nil {
 				var p *errs.Portable
-				p, failures[i] = askEnd.Of(context.Background(), rpc.Remote(s.Session),
+				p, failures[i] = datadir.AskEnd.Of(context.Background(), rpc.Remote(s.Session),
 					errs.Pack(err))
 				betterErrs[i] = s.Unpack(p)
 			}

@@ -1,4 +1,4 @@
-package readcmd
+package datadir
 
 import (
 	"context"
@@ -6,28 +6,25 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file checks one store alone, on its host.
-
-// checkArgs say how each store is checked.
-type checkArgs struct {
+// CheckArgs say how each store is checked.
+type CheckArgs struct {
 	// Quick and Checksums select what is read. Joined: the result will be compared with those of
 	// the other directories of the cluster.
 	Quick, Checksums, Joined bool
 	SafePoint                mvcc.TS
 	Sums                     *scan.SumRule // nil: nobody compares the replicas
-	// Release is the value of --for, and PD what prepareReleaseCheck has read for it.
+	// Release is the value of --for, and PD what the control host has read for it.
 	Release string
 	PD      check.TargetPD
 	// Installed has what a deployment starts on each store, by its directory.
@@ -39,34 +36,11 @@ type checkArgs struct {
 	LocalStores int
 }
 
-// prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It
-// refuses a wrong release or configuration before any store is read. If pd names a directory, it
-// fills o.PD from that member.
-func (a *App) prepareReleaseCheck(o *checkArgs, dirs []string, pd string) error {
-	config := a.Keys.Config
-	if slices.ContainsFunc(dirs, func(dir string) bool { return transport.Parse(dir).Remote() }) {
-		config = "" // it is on the hosts
-	}
-	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil {
-		return err
-	}
-	if pd == "" {
-		return nil
-	}
-	place := a.TryReach([]string{pd})[0]
-	member, err := describe.AskPDMember(a.Root.Context(), a.At(place))
-	if err != nil {
-		return err
-	}
-	o.PD, err = check.ReadTargetPD(member)
-	return err
-}
-
-// checkAnswer is the answer of one store to askCheck.
+// checkAnswer is the answer of one store to AskCheck.
 type checkAnswer struct {
-	// result is set by checkStore. It does not travel between hosts: a remote store sends Packed,
-	// from which Locate restores result.
-	result *check.CheckResult
+	// Result is set by checkStore. It does not travel between hosts: a remote store sends Packed,
+	// from which Locate restores Result.
+	Result *check.CheckResult `json:"-"`
 	Packed *check.Portable
 	// Holes: the disk cannot read some sectors.
 	Holes bool
@@ -75,21 +49,21 @@ type checkAnswer struct {
 // Locate implements rpc.Located.
 func (c *checkAnswer) Locate(h rpc.Host) {
 	if c.isPacked() {
-		c.result = c.Packed.Unpack(h.Locate)
-		c.result.Dir = h.String() // check goes there again, so the host must not choose it
+		c.Result = c.Packed.Unpack(h.Locate)
+		c.Result.Dir = h.String() // check goes there again, so the host must not choose it
 	}
 }
 
 func (c *checkAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Result != nil }
 
-var askCheck = rpc.New("check", checkStore).Checked(
-	func(_ checkArgs, c checkAnswer) bool { return c.isPacked() })
+var AskCheck = rpc.New("check", checkStore).Checked(
+	func(_ CheckArgs, c checkAnswer) bool { return c.isPacked() })
 
 // checkStore checks one store alone. It runs on the host that has the directory.
-func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err error) {
-	a.badSectorClass = errs.ErrProblems
+func checkStore(a job, ctx context.Context, args CheckArgs) (c checkAnswer, err error) {
+	a.BadSectorClass = errs.ErrProblems
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
-		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
+		SafePoint: args.SafePoint, Open: a.readOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
 	if args.Checksums || slices.Contains(args.Running, a.Name) {
 		o.Open = a.allowRunning(o.Open)
@@ -119,33 +93,33 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err 
 		o.Installed.ConfigPath, o.Installed.Config = a.Keys.Config, ""
 	}
 	fs := a.StoreFS(a.Dir)
-	defer term.Watch(fs, "check", o.Meter)()
+	defer progress.Watch(fs, "check", o.Meter).End()
 	// A TiKV in a crash loop locks the store only until its next crash, so retry for a while.
-	err = retryBetweenCrashes(ctx, args.MayRun, func() (err error) {
-		c.result, err = check.Check(ctx, fs, a.Dir, o)
+	err = RetryBetweenCrashes(ctx, args.MayRun, func() (err error) {
+		c.Result, err = check.Check(ctx, fs, a.Dir, o)
 		return err
 	})
 	// TiKV has kept its lock, so it has not crashed this time. Read it as a running store.
 	if args.MayRun && errors.Is(err, errs.ErrInUse) {
 		o.Open = a.allowRunning(o.Open)
-		c.result, err = check.Check(ctx, fs, a.Dir, o)
+		c.Result, err = check.Check(ctx, fs, a.Dir, o)
 	}
 	if err != nil {
 		return c, err
 	}
-	c.result.Problems = a.withFailingDiskAdvice(c.result.Problems)
-	c.Holes = len(a.rescue.Holes()) > 0
+	c.Result.Problems = a.withFailingDiskAdvice(c.Result.Problems)
+	c.Holes = len(a.Rescue.Holes()) > 0
 	// At a far end, Name is HOST:DIR. The result must then be packed for the control host.
 	if a.Name != a.Dir {
-		c.Packed = new(c.result.Pack())
+		c.Packed = new(c.Result.Pack())
 	}
 	return c, nil
 }
 
-// retryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
+// RetryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
 // store until it crashes. So read is then repeated for a while, as long as it finds the store in
 // use.
-func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
+func RetryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
 	const pause, attempts = 500 * time.Millisecond, 40
 	err := read()
 	for i := 1; restarts && i < attempts; i++ {
@@ -159,3 +133,24 @@ func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) 
 	}
 	return err
 }
+
+// AskLoad tells how much a check of all data has to read.
+var AskLoad = rpc.New("check/load", func(j job, _ context.Context, _ rpc.Empty) (agent.Load,
+	error) {
+	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
+})
+
+// AskIsPD tells whether the directory belongs to PD.
+var AskIsPD = rpc.New("is-pd", func(j job, _ context.Context, _ rpc.Empty) (bool, error) {
+	return describe.IsPD(j.FS, j.Dir), nil
+})
+
+// AskDisksOfPD works while PD runs, too.
+var AskDisksOfPD = rpc.New("pd/disks",
+	func(j job, _ context.Context, _ rpc.Empty) ([]check.Disk, error) {
+		disks := check.FindDisksOfPD(j.FS, j.Dir)
+		for i := range disks {
+			disks[i].Dir = j.Locate(disks[i].Dir)
+		}
+		return disks, nil
+	})
