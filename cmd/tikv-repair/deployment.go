@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -161,7 +161,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 			"is:\n    " + strings.Join(steps[0].Commands, " && "))
 	case len(steps) > 0:
 		var d term.Doc
-		d.Section("systemd").Append(readcmd.RestartDoc(steps))
+		d.Section("systemd").Append(render.RestartDoc(steps))
 		a.ShowDoc(&d)
 	}
 	switch {
@@ -276,7 +276,7 @@ func (c targetConsole) WriteReports(ctx context.Context, dirs []string, quick bo
 
 func (c targetConsole) LogError(what string, err error) { c.Log.Info(what, "error", err.Error()) }
 
-func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(readcmd.RestartDoc(steps)) }
+func (c targetConsole) ShowSteps(steps []restart.Step) { c.ShowDoc(render.RestartDoc(steps)) }
 
 func (c targetConsole) ConfirmStop(stop deploy.Change, question string) error {
 	c.showChanges(c.cmd.Name()+" first makes these changes. No data changes yet:", stop)

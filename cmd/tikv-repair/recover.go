@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -172,7 +171,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			d = warnOfMove(a.findLocationOrWarn(slices.Concat(o.pd, dirs)), d)
 		}
 		if beforeStart != nil {
-			readcmd.Steps(d.Section("Next"), beforeStart)
+			render.Steps(d.Section("Next"), beforeStart)
 			d.Result(term.Warning, "The stores need no repair, but the cluster would not serve.")
 		}
 		return d

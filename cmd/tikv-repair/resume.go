@@ -118,7 +118,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), datadir.NewSentPlan(p, o.Plan))
 	}
 	o.Clear = a.newClear(*listFlag(cmd, "force"))
-	o.Preview = func(steps []restart.Step) { a.ShowDoc(readcmd.ResumeDoc(steps)) }
+	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
 	}
@@ -166,7 +166,7 @@ func resumeDoc(r *resume.Result) *term.Doc {
 	}
 	if len(r.Left) > 0 {
 		d.Title("Left for you:")
-		d.Append(readcmd.RestartDoc(r.Left))
+		d.Append(render.RestartDoc(r.Left))
 	}
 	isLeft := func(command string) bool {
 		return slices.ContainsFunc(r.Left,

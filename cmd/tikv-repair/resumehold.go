@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
@@ -104,5 +104,5 @@ func (a *app) prepareHoldEnding() holdEnding {
 
 func (a *app) showManualSteps(steps []restart.Step) {
 	a.SpellSteps(steps)
-	a.ShowDoc(readcmd.RestartDoc(steps))
+	a.ShowDoc(render.RestartDoc(steps))
 }

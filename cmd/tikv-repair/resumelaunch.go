@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -159,7 +159,7 @@ func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 
 // showPreview shows the steps of resume, and the changes of the deployment among them.
 func (l *launch) showPreview(steps []restart.Step) {
-	t, d := l.deployed, readcmd.ResumeDoc(steps)
+	t, d := l.deployed, render.ResumeDoc(steps)
 	defer l.ShowDoc(d)
 	startTiDB := t.Restart(l.tidb)
 	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {

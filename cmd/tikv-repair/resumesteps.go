@@ -1,7 +1,7 @@
 package main
 
 import (
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
@@ -22,7 +22,7 @@ func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string
 		in.URL = a.deployed.FirstMember().Advertised
 	}
 	if t := a.deployed; t == nil || !t.HasAllStores() {
-		return readcmd.ShortDoc(in, repaired...)
+		return render.ShortDoc(in, repaired...)
 	}
 	// Here resume does most steps itself, and BeforeStart must list only those for the operator. So
 	// adjust the input in three ways. First, the repair has already moved PD's region cache,
@@ -49,7 +49,7 @@ func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string
 		what = "first isolates it. It then " + what
 	}
 	steps := append(in.Warning(), restart.BeforeStart(in)...)
-	return readcmd.RestartDoc(append(steps, restart.Step{
+	return render.RestartDoc(append(steps, restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
 		Run:  hint.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
 }

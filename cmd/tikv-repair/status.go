@@ -143,7 +143,7 @@ func statusDoc(all []*undo.DirStatus, state undo.State, open ...restart.Step) *t
 			lines = append(lines, s.Dir+": "+s.Mark)
 		}
 	}
-	readcmd.SomeLines(d, reasonsShown, lines)
+	render.SomeLines(d, reasonsShown, lines)
 	d.Gap()
 	addRepairTable(d, all)
 	for _, s := range all {
@@ -192,10 +192,10 @@ func addState(d *term.Doc, s undo.State, open ...restart.Step) {
 	if len(open) > 0 {
 		d.Gap()
 		d.Title("Still open:")
-		d.Append(readcmd.RestartDoc(open))
+		d.Append(render.RestartDoc(open))
 		title = "After that"
 	}
-	readcmd.Steps(d.Section("%s", title), s.Steps)
+	render.Steps(d.Section("%s", title), s.Steps)
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	if len(open) > 0 && mark == term.OK {

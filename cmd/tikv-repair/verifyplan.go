@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -117,8 +117,8 @@ func verifiedDoc(v *verifiedPlan, o *verifyOptions) *term.Doc {
 		wrong = append(wrong, fmt.Sprint(f))
 	}
 	d := new(term.Doc)
-	readcmd.SomeLines(d, 2*term.LinesShown, wrong)
-	readcmd.SomeLines(d, term.LinesShown, done)
+	render.SomeLines(d, 2*term.LinesShown, wrong)
+	render.SomeLines(d, term.LinesShown, done)
 	if o.hash {
 		d.Line("replicas: %s", v.describeReplicas())
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -109,7 +110,7 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs, saf
 	if len(out.Choices) > 1 && !out.OnlineRecovery {
 		a.Page.Offer(a.Spell(v.Next.Text))
 	}
-	if err := a.OutputDoc(out, c.doc(v)); err != nil {
+	if err := a.OutputDoc(out, render.CheckDoc(c.Facts, v, c.coverage)); err != nil {
 		return err
 	}
 	return a.exitErrorOfCheck(c, v)

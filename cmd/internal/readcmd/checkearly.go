@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -43,7 +44,7 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 		return nil // check reads no rows of running stores, so its own advice comes as soon
 	}
 	var d term.Doc
-	Steps(d.Section("The cluster needs recover, which does its own checks. To save time, press "+
+	render.Steps(d.Section("The cluster needs recover, which does its own checks. To save time, press "+
 		"Ctrl-C, and continue with these steps:"), v.Next.Text)
 	d.Gap()
 	a.SayDoc(&d)

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 )
@@ -42,7 +42,7 @@ func (a *App) historyCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := historyOutput{History: h}
+			out := render.HistoryOutput{History: h}
 			if a.Verbose {
 				out.Period, err = explain.ListPeriod(cmd.Context(), c, t1, t2, tables)
 				if err != nil {
@@ -53,7 +53,7 @@ func (a *App) historyCmd() *cobra.Command {
 			if out.Completeness, err = c.Judge(cmd.Context(), tables); err != nil {
 				return err
 			}
-			printErr := a.OutputDoc(out, historyDoc(out, tables, cmd.Flags(), args))
+			printErr := a.OutputDoc(out, render.HistoryDoc(out, tables, cmd.Flags(), args))
 			a.sayUncounted(scope, len(h.Largest) == 0)
 			return errors.Join(printErr, a.reportVerdict(out.Completeness))
 		})
@@ -66,13 +66,6 @@ func (a *App) historyCmd() *cobra.Command {
 	keys = addKeyRangeFlags(cmd)
 	a.addReadFlags(f)
 	return cmd
-}
-
-// historyOutput is the result of history, and its form in JSON.
-type historyOutput struct {
-	*cluster.History
-	*explain.Period // nil without --verbose
-	export.Completeness
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
@@ -78,7 +79,7 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	if out.PD, err = describe.GroupPD(members); err != nil {
 		return err
 	}
-	if err := a.OutputDoc(out, out.doc()); err != nil {
+	if err := a.OutputDoc(out, render.InspectDoc(out.Stores, out.PD)); err != nil {
 		return err
 	}
 	if out.firstErr != nil && len(dirs) > 1 {

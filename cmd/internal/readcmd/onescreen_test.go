@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -71,7 +72,7 @@ func decidedDoc(t *testing.T, c *checkRun) *term.Doc {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c.doc(v)
+	return render.CheckDoc(c.Facts, v, c.coverage)
 }
 
 func TestCheckOf30DamagedStores(t *testing.T) {
@@ -135,14 +136,14 @@ func TestInspectOf30Stores(t *testing.T) {
 			Warnings: []string{strings.Repeat("a long warning, ", 9)}})
 	}
 	in.Stores[29].PanicMark = &describe.PanicMarkInfo{PlanID: "reset-1"}
-	has(t, screen(t, in.doc()), 1, `\A30 stores of cluster 7\n\nstore 30, fenced: `)
-	has(t, verbose(in.doc()), 30, `^cluster, store `)
+	has(t, screen(t, render.InspectDoc(in.Stores, in.PD)), 1, `\A30 stores of cluster 7\n\nstore 30, fenced: `)
+	has(t, verbose(render.InspectDoc(in.Stores, in.PD)), 30, `^cluster, store `)
 }
 
 func TestRegionsOf30Stores(t *testing.T) {
-	var stores []storeRegions
+	var stores []render.StoreRegions
 	for id := uint64(1); id <= 30; id++ {
-		s := storeRegions{Dir: dirOf(id), StoreID: id}
+		s := render.StoreRegions{Dir: dirOf(id), StoreID: id}
 		for region := range uint64(50) {
 			r := &describe.RegionInfo{RegionID: region + 2, Local: new(raftstate.RegionLocalState),
 				Verdict: describe.StartVerdict{Starts: describe.StartsYes}}
@@ -154,10 +155,10 @@ func TestRegionsOf30Stores(t *testing.T) {
 		}
 		stores = append(stores, s)
 	}
-	text := screen(t, regionsDoc(stores, false, false))
-	has(t, text, regionsShown, `^51 .* does-not-start$`)
+	text := screen(t, render.RegionsDoc(stores, false, false))
+	has(t, text, 20, `^51 .* does-not-start$`)
 	has(t, text, 1, `^Result: TiKV would not start because of 30 of 1500 replicas.\n\z`)
-	has(t, regionsDoc(stores, true, false).String(), 1500, `^\d+ `)
+	has(t, render.RegionsDoc(stores, true, false).String(), 1500, `^\d+ `)
 }
 
 func TestHistoryText(t *testing.T) {
@@ -173,7 +174,7 @@ func TestHistoryText(t *testing.T) {
 		t.Fatal(err)
 	}
 	doc := func() *term.Doc {
-		return historyDoc(historyOutput{History: h}, []*export.Table{}, flags, []string{"/d"})
+		return render.HistoryDoc(render.HistoryOutput{History: h}, []*export.Table{}, flags, []string{"/d"})
 	}
 	has(t, screen(t, doc()), 1,
 		`\AResult: your tables and the keys of other applications have no commit of this time.\n\z`)

@@ -1,20 +1,11 @@
 package readcmd
 
 import (
-	"strings"
-
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
-
-// This file prints the numbered steps that bring a stopped cluster back to service, such as
-// starting PD and removing the lost stores. Package restart computes them.
-//
-// A term.Doc lowers its level of detail, the "room", from term.Roomy to 0 until it fits the
-// screen. A part made with IfRoom(n) appears only while the room is at least n.
 
 // StepsDirs reaches the directories from which the steps are computed.
 func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
@@ -69,17 +60,8 @@ func (a *App) printPDSteps(dirs []string) error {
 		}
 	})
 	d.Gap()
-	d.Append(RestartDoc(s.Steps))
+	d.Append(render.RestartDoc(s.Steps))
 	return a.OutputDoc(s, &d)
-}
-
-// ShortDoc has the steps after a repair for an operator who uses resume: the first manual steps,
-// and then the command resume. resume finds the repair by the arguments in repaired.
-func ShortDoc(in restart.Input, repaired ...string) *term.Doc {
-	d := RestartDoc(restart.Short(in, repaired...))
-	d.IfRoom(1).Gap()
-	d.IfRoom(1).Line("To do the steps of resume by hand: `inspect --pd-steps PD-DIR… DIR…`")
-	return d
 }
 
 // SpellSteps prepares steps for --json. It adds the flags for reaching the hosts to each command.
@@ -89,65 +71,4 @@ func (a *App) SpellSteps(steps []restart.Step) {
 			steps[i].Commands = []string{a.Spell(s.Run).String()}
 		}
 	}
-}
-
-// RestartDoc has the steps after a repair, or before a restart, for people who type them.
-func RestartDoc(steps []restart.Step) *term.Doc { return stepsDoc(steps, false) }
-
-// ResumeDoc has the steps that resume is about to do. It leaves out their commands if the screen is
-// full. resume sends the requests itself, and prints the other commands again when they are due.
-func ResumeDoc(steps []restart.Step) *term.Doc {
-	d := stepsDoc(steps, true)
-	d.Fit(func(d *term.Doc, room int) {
-		if room < term.Roomy {
-			d.Line("--verbose adds the commands, and the requests to PD.")
-		}
-	})
-	return d
-}
-
-// stepsDoc prints numbered steps. On a full screen, it leaves out their reasons. If byResume is
-// set, it first leaves out the commands of the steps that resume does.
-func stepsDoc(steps []restart.Step, byResume bool) *term.Doc {
-	d := new(term.Doc)
-	for i, p := range steps {
-		if i > 0 {
-			d.IfRoom(term.Roomy).Gap()
-		}
-		step := d.Step(i+1, "%s", p.What)
-		const tablesShown = 20
-		render.AddTables(step, p.Tables, tablesShown)
-		if p.Why != "" {
-			step.IfRoom(term.Roomy-2).Line("why: %s", p.Why)
-		}
-		how := step
-		// resume sends the requests of an Automatic step, and recognizes other steps by their Kind.
-		// The operator does the remaining steps, before TiKV starts.
-		isForPeople := !p.Automatic() && p.Kind == ""
-		if byResume && !isForPeople {
-			how = step.IfRoom(term.Roomy)
-		}
-		if p.Run != nil {
-			how.Line("$ %s", p.Run)
-		} else {
-			for _, c := range p.Commands {
-				how.Verbatim("$ " + c)
-			}
-		}
-		if p.EnablesUnits {
-			how.NoteCommand(deploy.Enable)
-		}
-		if p.Done != "" {
-			how.Line("done when: %s", p.Done)
-		}
-		for _, w := range p.Warnings {
-			warning, commands, _ := strings.Cut(w, "\n")
-			step.Line("careful: %s", warning)
-			step.Verbatim(commands)
-		}
-		if p.Later != "" {
-			how.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
-		}
-	}
-	return d
 }

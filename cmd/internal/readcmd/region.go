@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -42,14 +43,6 @@ func (a *App) regionCmd() *cobra.Command {
 	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "omit tombstones")
 	a.addReadFlags(f)
 	return cmd
-}
-
-// storeRegions is the JSON form of one store.
-type storeRegions struct {
-	Dir       string               `json:"dir"`
-	ClusterID uint64               `json:"cluster_id"`
-	StoreID   uint64               `json:"store_id"`
-	Regions   describe.RegionInfos `json:"region_infos"`
 }
 
 func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions) error {
@@ -94,11 +87,12 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	if err != nil {
 		return err
 	}
-	var out []storeRegions
+	var out []render.StoreRegions
 	var raftErr error
 	found, blockingStart := 0, 0
 	for i, r := range all {
-		one := storeRegions{stores[i].Name, r.ClusterID, r.StoreID, r.Regions}
+		one := render.StoreRegions{Dir: stores[i].Name, ClusterID: r.ClusterID, StoreID: r.StoreID,
+			Regions: r.Regions}
 		raftErr = cmp.Or(raftErr, stores[i].Unpack(r.RaftErr))
 		found += len(one.Regions)
 		for _, r := range one.Regions {
@@ -113,12 +107,12 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	switch {
 	case !a.JSON && missing: // the error below says it all
 	case !a.JSON:
-		err = a.OutputDoc(nil, regionsDoc(out, o.all || chosen, a.Verbose))
+		err = a.OutputDoc(nil, render.RegionsDoc(out, o.all || chosen, a.Verbose))
 	case len(out) == 1:
 		err = a.PrintJSON(out[0])
 	default:
 		err = a.PrintJSON(struct {
-			Stores []storeRegions `json:"stores"`
+			Stores []render.StoreRegions `json:"stores"`
 		}{out})
 	}
 	switch {
@@ -134,7 +128,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return a.Told(&errs.Error{Class: errs.ErrProblems, Op: "region",
 			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", blockingStart,
 				found),
-			Advice: checkCommandFor(out)})
+			Advice: render.CheckCommandFor(out)})
 	}
 	return nil
 }

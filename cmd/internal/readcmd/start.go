@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -93,7 +94,7 @@ func listObjections(o recommend.Objection, s resume.Start) []string {
 // declares stores lost: the screen has the condition for such a command.
 func (a *App) refuseStart(c *checkRun, v *recommend.Verdict, names []string) error {
 	a.SpellSteps(v.Next.Steps)
-	a.ShowDoc(c.doc(v))
+	a.ShowDoc(render.CheckDoc(c.Facts, v, c.coverage))
 	next := hint.Say("follow the steps above, or print them again: `check %D`", c.GivenDirs)
 	if n := len(v.Next.Choices); n > 0 {
 		if repair := v.Next.Choices[n-1].Advice; repair != nil && !repair.HasFlag("failed-stores") {

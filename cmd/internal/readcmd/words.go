@@ -2,54 +2,15 @@ package readcmd
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 )
-
-// Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
-// gets a line of its own, so that it can be copied.
-func Steps(d *term.Doc, next hint.Message) {
-	for len(next) > 0 {
-		n := slices.IndexFunc(next, func(p hint.Part) bool { return p.Words == hint.Or })
-		if n < 0 {
-			n = len(next)
-		}
-		switch step := next[:n]; {
-		case n > 1 && step[n-1].Command != nil && strings.HasSuffix(step[n-2].Words, ": "):
-			d.Line("%s", step[:n-1])
-			d.Command("%s", step[n-1:])
-		case n > 0:
-			d.Line("%s", step)
-		}
-		next = next[min(n+1, len(next)):]
-	}
-}
 
 // Stores names n of the stores that a command was given.
 func Stores(n, of int) string { return recommend.Share(n, of, "this store", "stores") }
 
 // SomeDirs names the first directories of a list.
 func SomeDirs(dirs []string) string { return recommend.SomeDirs(dirs) }
-
-// formatCounts returns "3 a, 1 b", sorted by name.
-func formatCounts[N int | uint64](m map[string]N) string {
-	var parts []string
-	for _, k := range slices.Sorted(maps.Keys(m)) {
-		parts = append(parts, fmt.Sprintf("%d %s", m[k], k))
-	}
-	return strings.Join(parts, ", ")
-}
-
-// SomeLines prints the first lines of a list, and all of them with --verbose.
-func SomeLines(d *term.Doc, limit int, lines []string) {
-	d.List(len(lines), limit, func(d *term.Doc, i int) { d.Line("%s", lines[i]) })
-}
 
 // failedDir is a directory that a command could not read.
 type failedDir struct {

@@ -1,8 +1,9 @@
-package readcmd
+package render
 
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,25 +15,25 @@ import (
 
 // Without --verbose, inspect prints this much about several stores.
 const (
-	storesShown     = 16
+	inspectedShown  = 16
 	exceptionsShown = 4
 )
 
-// doc returns the output of inspect. It has all details of a single store, or of PD alone. For
+// InspectDoc is the output of inspect. It has all details of a single store, or of PD alone. For
 // several stores, or a store with PD, it has an overview, which --verbose replaces by the details.
-func (in *inspectResult) doc() *term.Doc {
+func InspectDoc(stores []*describe.Inspection, pds []*describe.PD) *term.Doc {
 	d := new(term.Doc)
 	full := d
-	hasStoreAndPD := len(in.Stores) > 0 && len(in.PD) > 0
-	if len(in.Stores) > 1 || hasStoreAndPD {
-		in.addOverview(d.Brief())
+	hasStoreAndPD := len(stores) > 0 && len(pds) > 0
+	if len(stores) > 1 || hasStoreAndPD {
+		addOverview(d.Brief(), stores, pds)
 		full = d.Verbose()
 	}
-	for _, s := range in.Stores {
+	for _, s := range stores {
 		full.Gap()
 		addStoreFields(full, s)
 	}
-	for _, p := range in.PD {
+	for _, p := range pds {
 		for _, facts := range p.Facts() {
 			full.Gap()
 			full.Fit(func(d *term.Doc, room int) { addPDFields(d, facts, room) })
@@ -90,10 +91,10 @@ const countWALProblems, listWALProblems = false, true
 
 // addOverview adds the first problems and warnings of all directories, and a table with one row for
 // each store.
-func (in *inspectResult) addOverview(d *term.Doc) {
+func addOverview(d *term.Doc, stores []*describe.Inspection, pds []*describe.PD) {
 	var clusters []uint64
 	var urgent, warnings []string
-	for _, s := range in.Stores {
+	for _, s := range stores {
 		clusters = append(clusters, s.ClusterID)
 		for _, f := range exceptions(s, countWALProblems) {
 			urgent = append(urgent, fmt.Sprintf("store %d, %s: %s", s.StoreID, f.Name, f.Value))
@@ -102,7 +103,7 @@ func (in *inspectResult) addOverview(d *term.Doc) {
 			warnings = append(warnings, "warning: "+w)
 		}
 	}
-	for _, p := range in.PD {
+	for _, p := range pds {
 		clusters = append(clusters, p.Evidence.ClusterID)
 		for _, w := range p.Warnings() {
 			urgent = append(urgent, "PD, warning: "+w)
@@ -113,15 +114,15 @@ func (in *inspectResult) addOverview(d *term.Doc) {
 	if len(clusters) > 1 {
 		of = "different clusters:"
 	}
-	d.Title("%s of %s %s", humanize.Plural(len(in.Stores), "store", "stores"), of,
+	d.Title("%s of %s %s", humanize.Plural(len(stores), "store", "stores"), of,
 		humanize.IDs(clusters))
 	d.Gap()
 	SomeLines(d, exceptionsShown, append(urgent, warnings...))
 	d.Gap()
 	t := d.Table("directory", "store", "regions", "SSTs", "size", "locks", "newest commit").
 		Right(1, 2, 3, 4, 5)
-	t.Limit = storesShown
-	for _, s := range in.Stores {
+	t.Limit = inspectedShown
+	for _, s := range stores {
 		files, size := 0, uint64(s.KV.WAL.Bytes)
 		for _, cf := range s.KV.CFs {
 			files, size = files+cf.Files, size+cf.Bytes
@@ -133,7 +134,7 @@ func (in *inspectResult) addOverview(d *term.Doc) {
 			bytesText(size), s.Locks.Keys, cmp.Or(s.NewestTime, "none"))
 	}
 	d.Gap()
-	for _, p := range in.PD {
+	for _, p := range pds {
 		// Backticks mark a suggested command, and %D its data directories.
 		d.Line("PD knows %s. For its details: `inspect %D`",
 			humanize.Plural(len(p.Evidence.Stores), "store", "stores"), p.Evidence.Dirs)
@@ -285,4 +286,13 @@ func addLockFields(d *term.Doc, l describe.LockSummary) {
 		async)
 	d.Field("  oldest start", "%s = %s", l.Oldest, l.OldestTime)
 	d.Field("  newest start", "%s = %s", l.Newest, l.NewestTime)
+}
+
+// formatCounts returns "3 a, 1 b", sorted by name.
+func formatCounts[N int | uint64](m map[string]N) string {
+	var parts []string
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		parts = append(parts, fmt.Sprintf("%d %s", m[k], k))
+	}
+	return strings.Join(parts, ", ")
 }

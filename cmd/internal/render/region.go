@@ -1,4 +1,4 @@
-package readcmd
+package render
 
 import (
 	"cmp"
@@ -50,8 +50,8 @@ func (r replica) notes() string {
 	return strings.Join(notes, " ")
 }
 
-// regionsDoc lists the regions of all stores in one table. all: print each row.
-func regionsDoc(stores []storeRegions, all, verbose bool) *term.Doc {
+// RegionsDoc lists the regions of all stores in one table. all: print each row.
+func RegionsDoc(stores []StoreRegions, all, verbose bool) *term.Doc {
 	var rows []replica
 	for _, s := range stores {
 		for _, r := range s.Regions {
@@ -149,7 +149,7 @@ func addVersions(d *term.Doc, r replica) {
 	}
 }
 
-func addRegionsVerdict(d *term.Doc, stores []storeRegions, rows []replica) *term.Doc {
+func addRegionsVerdict(d *term.Doc, stores []StoreRegions, rows []replica) *term.Doc {
 	starts := map[string]int{}
 	for _, r := range rows {
 		starts[r.Verdict.Starts]++
@@ -164,7 +164,7 @@ func addRegionsVerdict(d *term.Doc, stores []storeRegions, rows []replica) *term
 	}
 	switch {
 	case starts[describe.StartsNo] > 0:
-		Steps(d.Section("Next"), checkCommandFor(stores))
+		Steps(d.Section("Next"), CheckCommandFor(stores))
 		d.Gap()
 		d.Verdict(term.Failed, "Result: TiKV would not start because of %s.", of(describe.StartsNo))
 	case starts[describe.StartsUnknown] > 0:
@@ -181,10 +181,18 @@ func addRegionsVerdict(d *term.Doc, stores []storeRegions, rows []replica) *term
 	return d
 }
 
-func checkCommandFor(stores []storeRegions) hint.Message {
+func CheckCommandFor(stores []StoreRegions) hint.Message {
 	var dirs []string
 	for _, s := range stores {
 		dirs = append(dirs, s.Dir)
 	}
 	return hint.Say("`check %D`", dirs)
+}
+
+// StoreRegions is the JSON form of one store.
+type StoreRegions struct {
+	Dir       string               `json:"dir"`
+	ClusterID uint64               `json:"cluster_id"`
+	StoreID   uint64               `json:"store_id"`
+	Regions   describe.RegionInfos `json:"region_infos"`
 }

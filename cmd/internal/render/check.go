@@ -1,4 +1,4 @@
-package readcmd
+package render
 
 import (
 	"fmt"
@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 )
 
@@ -36,8 +36,8 @@ const (
 var markOfGrade = map[recommend.Grade]term.Mark{recommend.Sound: term.OK,
 	recommend.Doubtful: term.Warning, recommend.Broken: term.Failed}
 
-// doc returns a verdict for people.
-func (c *checkRun) doc(v *recommend.Verdict) *term.Doc {
+// CheckDoc returns a verdict for people.
+func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage) *term.Doc {
 	// Build the part below the problems first, because the problems get only the remaining lines.
 	d, dirs := new(term.Doc), v.Dirs
 	if len(dirs) > 1 {
@@ -49,14 +49,14 @@ func (c *checkRun) doc(v *recommend.Verdict) *term.Doc {
 	d.Gap()
 	d.List(len(v.NotChecked), skippedShown,
 		func(d *term.Doc, i int) { d.Line("Not checked: %s", v.NotChecked[i]) })
-	c.addReadCounts(d)
+	addReadCounts(d, c, coverage)
 	d.Gap()
 	if v.Loss.Summary != nil {
-		heading := render.LossHeading + " of the recommended repair"
+		heading := LossHeading + " of the recommended repair"
 		if v.Loss.IsPast {
-			heading = render.LossHeading + " of the last repair"
+			heading = LossHeading + " of the last repair"
 		}
-		render.AddLoss(d, heading, v.Loss.Summary)
+		AddLoss(d, heading, v.Loss.Summary)
 	}
 	if v.Next.Text != nil {
 		section := d.Section("Next")
@@ -68,7 +68,7 @@ func (c *checkRun) doc(v *recommend.Verdict) *term.Doc {
 	// The title, two empty lines and the count of the hidden problems also need room.
 	const reservedLines = 5
 	screen := new(term.Doc)
-	c.addTitle(screen, dirs)
+	addCheckTitle(screen, c, dirs)
 	screen.Gap()
 	lines := min(problemLines, term.Lines-lineCount(d)-reservedLines)
 	// If the output is still too long, the renderer calls this function again with less room, from
@@ -82,7 +82,7 @@ func (c *checkRun) doc(v *recommend.Verdict) *term.Doc {
 
 func lineCount(d *term.Doc) int { return strings.Count(d.String(), "\n") }
 
-func (c *checkRun) addTitle(d *term.Doc, dirs []recommend.Dir) {
+func addCheckTitle(d *term.Doc, c recommend.Facts, dirs []recommend.Dir) {
 	clusters := map[uint64]bool{}
 	for _, s := range c.Stores {
 		clusters[s.ClusterID] = true
@@ -248,7 +248,7 @@ func addDirTable(d *term.Doc, dirs []recommend.Dir, all bool) {
 }
 
 // addReadCounts says how much was read, of all stores together.
-func (c *checkRun) addReadCounts(d *term.Doc) {
+func addReadCounts(d *term.Doc, c recommend.Facts, coverage compare.Coverage) {
 	var n check.CheckCounts
 	var verified check.Verified
 	var dropped []string
@@ -287,9 +287,9 @@ func (c *checkRun) addReadCounts(d *term.Doc) {
 	add(n.Values, "value", "values")
 	add(n.Locks, "lock", "locks")
 	add(n.LogEntries, "log entry", "log entries")
-	if c.options.Checksums && c.HasRunningStore() {
+	if c.Checksums && c.HasRunningStore() {
 		parts = append(parts, "the write-ahead logs")
-	} else if c.options.Checksums && len(c.Stores) > 0 {
+	} else if c.Checksums && len(c.Stores) > 0 {
 		parts = append(parts, "the write-ahead logs and the raft logs")
 	}
 	if len(c.PD) > 0 {
@@ -298,7 +298,7 @@ func (c *checkRun) addReadCounts(d *term.Doc) {
 	if len(parts) > 0 {
 		d.Verbose().Line("Read %s.", strings.Join(parts, ", "))
 	}
-	if n := c.coverage.Compared; n > 0 {
+	if n := coverage.Compared; n > 0 {
 		d.Line("The replicas of %s hold the same data.", humanize.Plural(n, "region", "regions"))
 	}
 	if v := verified; v.Bytes > 0 {

@@ -1,4 +1,4 @@
-package readcmd
+package render
 
 import (
 	"cmp"
@@ -24,9 +24,9 @@ const (
 	whereWidth   = 80
 )
 
-// historyDoc prints when rows were written, and the largest transactions. tables is nil if the
+// HistoryDoc prints when rows were written, and the largest transactions. tables is nil if the
 // stores have no schema. flags and dirs are those of the command.
-func historyDoc(h historyOutput, tables []*export.Table, flags *pflag.FlagSet,
+func HistoryDoc(h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
 	dirs []string) *term.Doc {
 	d := new(term.Doc)
 	if w := h.Wave(); w != nil {
@@ -222,4 +222,11 @@ func describeKey(key string, tables ...*export.Table) string {
 // withFlags puts flags after the name of a command. The text has that command only.
 func withFlags(command hint.Message, flags []hint.Arg) hint.Message {
 	return hint.Message{{Command: slices.Insert(command[0].Command, 1, flags...)}}
+}
+
+// HistoryOutput is the result of history, and its form in JSON.
+type HistoryOutput struct {
+	*cluster.History
+	*explain.Period // nil without --verbose
+	export.Completeness
 }
