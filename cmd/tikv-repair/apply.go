@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -159,7 +162,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	}
 	// Gather the results of apply from all paths. Each store checks all of them before it removes
 	// its fence, and names the stores whose result is missing.
-	request := datadir.ReleaseArgs{Plan: datadir.NewSentPlan(p, planFile)}
+	request := datadir.ReleaseArgs{Plan: agent.PlanFile{Plan: p}}
 	var dirs []term.Store
 	results, err := datadir.AskResults.All(ctx, a.AtAll(stores), request.Plan, nil)
 	if err != nil {
@@ -229,4 +232,30 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 type releasedStores struct {
 	*undo.Released
 	Stores []*undo.Released `json:"stores"`
+}
+
+// isDir tells whether an argument is a data directory, and not a file with results.
+func (a *app) isDir(s term.Store) bool {
+	if s.Session != nil {
+		return true
+	}
+	st, err := a.FS.Stat(s.Dir)
+	return err == nil && st.IsDir()
+}
+
+// releaseOne removes the fence of a store. Another host cannot prompt the operator, so without
+// --yes it declines. releaseOne then prompts here, and sends the request again.
+func (a *app) releaseOne(ctx context.Context, s term.Store, o datadir.ReleaseArgs,
+	yes bool) (*undo.Released, error) {
+	o.Yes, o.Ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
+	r, releaseErr := datadir.AskRelease.Of(ctx, a.At(s), o)
+	needsPrompt := s.Session != nil && errors.Is(releaseErr, errs.ErrDeclined)
+	if !needsPrompt {
+		return r, releaseErr
+	}
+	if confirmed, err := o.Ask(); err != nil || !confirmed {
+		return nil, cmp.Or(err, releaseErr)
+	}
+	o.Yes = true
+	return datadir.AskRelease.Of(ctx, a.At(s), o)
 }

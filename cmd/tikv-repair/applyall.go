@@ -85,12 +85,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 			shown = render.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
 		}}
-	if !o.yes {
-		options.Confirm = func(s *repair.Overview) (bool, error) {
-			return a.Ask(render.Question(s), o.yes)
-		}
-	}
-	res, err := a.runCluster(ctx, stores, o.pd, options)
+	res, err := a.runCluster(ctx, stores, o.pd, o.yes, options)
 	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, isWritten) {
 		writeErr := a.writeResults(o.out, res.Stores) // also if the repair has failed
 		err = cmp.Or(err, writeErr)

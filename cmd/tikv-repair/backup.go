@@ -19,18 +19,29 @@ import (
 // A repair keeps the old files of each directory in a backup. The command undo puts them back, and
 // discard deletes them. Both choose the repair with the same flags.
 
-func (a *app) undoCmd() *cobra.Command    { return a.backupCmd("undo", a.runUndo) }
-func (a *app) discardCmd() *cobra.Command { return a.backupCmd("discard", a.runDiscard) }
+func (a *app) undoCmd() *cobra.Command { return a.backupCmd("undo", "Undo this repair?", a.runUndo) }
 
-func (a *app) backupCmd(name string,
-	run func(context.Context, []string, backupOptions) error) *cobra.Command {
+func (a *app) discardCmd() *cobra.Command {
+	return a.backupCmd("discard", "Delete these undo files permanently?", a.runDiscard)
+}
+
+func (a *app) backupCmd(name, question string,
+	run func(context.Context, []term.Store, undo.Options) error) *cobra.Command {
 	var flags backupOptions
 	cmd := term.Command(name, func(cmd *cobra.Command, args []string) error {
 		// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		return run(cmd.Context(), args, flags)
+		options, err := a.resolveBackupFlags(args, flags, question)
+		if err != nil {
+			return err
+		}
+		stores, err := a.reachOnce(args)
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), stores, options)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if flags.until != "" && undoneUntil[undo.UndoStep(flags.until)] == "" {
@@ -48,15 +59,7 @@ func (a *app) backupCmd(name string,
 	return cmd
 }
 
-func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) error {
-	options, err := a.resolveBackupFlags(args, flags, "Undo this repair?")
-	if err != nil {
-		return err
-	}
-	stores, err := a.reachOnce(args)
-	if err != nil {
-		return err
-	}
+func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Options) error {
 	dirs := a.AtAll(stores)
 	backups, err := undo.UndoAll(ctx, dirs, options)
 	if err != nil {
@@ -64,7 +67,7 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 	}
 	results := pairWithDirs(backups, dirs)
 	anyChanged := slices.ContainsFunc(results, func(u render.Undone) bool { return !u.Unchanged })
-	if flags.until != "" && anyChanged { // say only how far the undo has come
+	if options.Until != "" && anyChanged { // say only how far the undo has come
 		d := new(term.Doc)
 		d.Line("%s", undoneUntil[options.Until])
 		return a.outputBackups(backups, dirs, d)
@@ -78,16 +81,8 @@ func (a *app) runUndo(ctx context.Context, args []string, flags backupOptions) e
 	return a.outputBackups(backups, dirs, d)
 }
 
-func (a *app) runDiscard(ctx context.Context, args []string, flags backupOptions) error {
-	options, err := a.resolveBackupFlags(args, flags, "Delete these undo files permanently?")
-	if err != nil {
-		return err
-	}
-	stores, err := a.reachOnce(args)
-	if err != nil {
-		return err
-	}
-	if state := a.StateOnAllHosts(ctx, stores); forbidsDiscard(state, flags.planID) {
+func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.Options) error {
+	if state := a.StateOnAllHosts(ctx, stores); forbidsDiscard(state, options.RepairID) {
 		return state.Refusal("discard")
 	}
 	dirs := a.AtAll(stores)

@@ -135,3 +135,7 @@ func markPartial(err error) error {
 	}
 	return &errs.Error{Class: errs.ErrPartial, Op: "stopped half-way", Err: err}
 }
+
+func anyRemote(stores []term.Store) bool {
+	return slices.ContainsFunc(stores, func(s term.Store) bool { return s.Session != nil })
+}

@@ -123,7 +123,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err != nil {
 		return err
 	}
-	if o.answer != "" && len(args.Answer.File.AllQuestions()) == 0 {
+	if o.answer != "" && len(args.Answer.AllQuestions()) == 0 {
 		// Write an empty file, so that a script can take the same steps for every plan.
 		if err := fsys.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
@@ -200,7 +200,7 @@ func (a *app) newCollectArgs(o *collectOptions, evidence *describe.PDEvidence) (
 		if err != nil {
 			return c, err
 		}
-		c.Answer = new(datadir.NewSentPlan(p, o.answer))
+		c.Answer = &agent.PlanFile{Plan: p}
 	}
 	return c, nil
 }

@@ -54,14 +54,14 @@ func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !term.NamesDeployment(cmd) {
-			return run(cmd, args)
+			return adviseOnTablets(cmd.Name(), run(cmd, args))
 		}
 		err := a.runDeployed(cmd, args, func(dirs []string) error {
 			// check has a verdict even if PD runs, and no store is left to read.
 			if err := checkArgs(cmd, dirs); err != nil && !a.deployed.IsPlainCheck() {
 				return err
 			}
-			return run(cmd, dirs)
+			return adviseOnTablets(cmd.Name(), run(cmd, dirs))
 		})
 		return a.adviseOnNodes(cmd.Context(), err)
 	}

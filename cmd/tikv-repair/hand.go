@@ -60,9 +60,7 @@ func (o *writeFlags) addCommon(a *app, f *pflag.FlagSet) {
 
 // ids returns the regions in order, each once.
 func (o *editOptions) ids() []uint64 {
-	ids := slices.Clone(o.regions)
-	slices.Sort(ids)
-	return slices.Compact(ids)
+	return slices.Compact(slices.Sorted(slices.Values(o.regions)))
 }
 
 // editRegions runs a command that edits single regions of one store.

@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"os"
 	"runtime/debug"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -55,16 +54,9 @@ type app struct {
 func addCommands(c *term.App) {
 	a := &app{App: readcmd.New(c)}
 	addDeploymentFlags(a.Root.PersistentFlags())
-	looks := a.Commands()
-	// take moves a reading command out of looks, so that the help lists it in another group.
-	take := func(name string) *cobra.Command {
-		i := slices.IndexFunc(looks, func(cmd *cobra.Command) bool { return cmd.Name() == name })
-		cmd := looks[i]
-		looks = slices.Delete(looks, i, i+1)
-		return cmd
-	}
-	outage := []*cobra.Command{take("check"), a.WithHTML(a.recoverCmd()), a.resumeCmd(),
-		a.undoCmd(), a.discardCmd(), take("dump")}
+	check, dump, looks := a.Commands()
+	outage := []*cobra.Command{check, a.WithHTML(a.recoverCmd()), a.resumeCmd(), a.undoCmd(),
+		a.discardCmd(), dump}
 	a.AddGroups(
 		term.Group{Title: "In an outage", Commands: outage},
 		term.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},
@@ -79,7 +71,6 @@ func addCommands(c *term.App) {
 		}},
 	)
 	for _, cmd := range a.Root.Commands() {
-		addTabletsAdvice(cmd) // adds advice to the error about a store of partitioned-raft-kv
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.

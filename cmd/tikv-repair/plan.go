@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -121,14 +122,8 @@ func (o *planOptions) parse() (out plan.Options, err error) {
 		out.Tombstones = append(out.Tombstones, report.RegionStore{Region: region, Store: store})
 	}
 	force, err := parseForce(o.force)
-	if err != nil {
-		return out, err
-	}
-	for n := range force {
-		out.Forced = append(out.Forced, n)
-	}
-	slices.Sort(out.Forced)
-	return out, nil
+	out.Forced = slices.Sorted(maps.Keys(force))
+	return out, err
 }
 
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the

@@ -13,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
-	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -23,10 +22,6 @@ import (
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
 	cmd := term.Command("recover", func(cmd *cobra.Command, args []string) error {
-		// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
-		if err := a.OneStore(args); err != nil {
-			return err
-		}
 		return a.repairCluster(cmd, "recover", args, &o)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -76,6 +71,10 @@ func (a *app) receiptOptions(o *planOptions) (r deletedrows.Options, err error) 
 // repair, and prints its result.
 func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	o *planOptions) error {
+	// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
+	if err := a.OneStore(dirs); err != nil {
+		return err
+	}
 	deletedRows, err := a.receiptOptions(o)
 	if err != nil {
 		return err
@@ -141,15 +140,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		a.addToPage(s)
 		a.ShowDoc(screen.Cluster(s))
 	}
-	if !o.yes {
-		options.Confirm = func(s *repair.Overview) (bool, error) {
-			return a.Ask(render.Question(s), o.yes)
-		}
-	}
-	res, err := a.runCluster(cmd.Context(), stores, o.pd, options)
+	res, err := a.runCluster(cmd.Context(), stores, o.pd, o.yes, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
-	if err == nil {
-		err = a.finishRepair(command, res, pdReports, dirs, o)
+	if err == nil && res != nil {
+		err = a.finishPD(command, res, pdReports, dirs, o)
+	}
+	if err == nil && o.out != "" {
+		err = a.keepPlan(res, o.out)
 	}
 	if res != nil { // a repair that was done before has shown no preview
 		a.Page.SetLossSummary(res.LossSummary)
@@ -195,28 +192,16 @@ func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResul
 	return v.AdviseCheck(dirs)
 }
 
-// finishRepair runs after the driver has succeeded. finishPD moves PD's damaged LevelDBs into a
-// backup, and adds PD's other faults to res. With -o, finishRepair then writes the plan file.
-func (a *app) finishRepair(command string, res *repair.ClusterResult, pd []*report.PDReport,
-	dirs []string, o *planOptions) error {
-	if res != nil {
-		if err := a.finishPD(command, res, pd, dirs, o); err != nil {
-			return err
-		}
-	}
-	if o.out == "" {
-		return nil
-	}
-	return a.keepPlan(res, o.out)
-}
-
 // runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already
 // connected to the stores in dirs. runCluster connects to pdDirs, each a DIR or HOST:DIR of PD.
-func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string,
+func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string, yes bool,
 	o repair.ClusterOptions) (*repair.ClusterResult, error) {
 	pdMembers, err := a.Reach(pdDirs)
 	if err != nil {
 		return nil, err
+	}
+	if !yes {
+		o.Confirm = func(s *repair.Overview) (bool, error) { return a.Ask(render.Question(s), yes) }
 	}
 	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
 	// backup keeps them, so that status can repeat them in its advice.

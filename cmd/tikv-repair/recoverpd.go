@@ -4,13 +4,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -52,7 +52,7 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*report.PD
 	}
 	r.PDProblems, r.Restart = problem.Describe(problems), plan.RestartOf(&shown)
 	// next is the cure for the problems; nil if they need none.
-	next := readcmd.PDNext(problems, slices.Concat(found.Dirs, dirs))
+	next := recommend.PDNext(problems, slices.Concat(found.Dirs, dirs))
 	// A missing majority is only a warning: the operator may just not have named all members.
 	if unchanged && next == nil && !found.Majority() {
 		a.Warn("PD has no majority without its members %s. If they are permanently lost: %s",

@@ -73,7 +73,7 @@ func reference(root *cobra.Command) string {
 				}
 			})
 			parts := []string{"tikv-repair " + cmd.Use, strings.TrimPrefix(cmd.Long, readsOnly),
-				cmd.Example, strings.TrimSuffix(term.FlagsText(own, 100), "\n")}
+				cmd.Example, strings.TrimSuffix(own.FlagUsagesWrapped(100), "\n")}
 			fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", cmd.Name(), cmd.Short,
 				strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }),
 					"\n\n"))
@@ -84,9 +84,9 @@ func reference(root *cobra.Command) string {
 		fmt.Fprintf(&b, "- %s: %s\n", g.Title, strings.Join(links, ", "))
 	}
 	fmt.Fprintf(&b, "%s\n## Shared flags\n\n```text\n%s```\n", &sections,
-		term.FlagsText(shared, 100))
+		shared.FlagUsagesWrapped(100))
 	fmt.Fprintf(&b, "\n## Flags of all commands\n\n```text\n%s```\n",
-		term.FlagsText(root.PersistentFlags(), 100))
+		root.PersistentFlags().FlagUsagesWrapped(100))
 	fmt.Fprintf(&b, "\n## Exit status\n\n```text\n%s```\n",
 		strings.TrimPrefix(term.ExitHelp, "Exit status:\n"))
 	return b.String()

@@ -115,7 +115,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		if err != nil {
 			return nil, err
 		}
-		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), datadir.NewSentPlan(p, o.Plan))
+		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p})
 	}
 	o.Clear = a.newClear(*listFlag(cmd, "force"))
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }

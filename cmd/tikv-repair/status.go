@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -230,19 +230,19 @@ func verdictOf(s undo.State) (term.Mark, string) {
 	}
 	if len(s.Busy) > 0 {
 		return term.Warning, fmt.Sprintf("another tikv-repair process is working on %s. Do "+
-			"not start TiKV", readcmd.SomeDirs(s.Busy))
+			"not start TiKV", recommend.SomeDirs(s.Busy))
 	}
 	// NotGiven counts stores of the repair that were not asked. NotReached were asked in vain.
 	if s.NotGiven > 0 {
 		mark, verdict = term.Warning, verdict+". Not specified: "+s.Missing()
 	}
 	if len(s.NotReached) > 0 {
-		verdict += ". Not reached: " + readcmd.SomeDirs(s.NotReached)
+		verdict += ". Not reached: " + recommend.SomeDirs(s.NotReached)
 	}
 	// Marked are the stores with a panic_mark_file that is no fence of a repair.
 	if len(s.Marked) > 0 {
 		marked := "panic_mark_file prevents TiKV from starting on " +
-			readcmd.Stores(len(s.Marked), s.Stores)
+			recommend.Share(len(s.Marked), s.Stores, "this store", "stores")
 		mark, verdict = term.Failed, verdict+". "+marked
 		if s.Phase == undo.Untouched {
 			verdict = marked
@@ -287,7 +287,7 @@ func addRepairTable(d *term.Doc, all []*undo.DirStatus) {
 	for _, k := range order {
 		r := rows[k]
 		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, term.Bytes(uint64(r.bytes)),
-			readcmd.SomeDirs(r.dirs))
+			recommend.SomeDirs(r.dirs))
 	}
 }
 

@@ -3,8 +3,6 @@ package main
 import (
 	"errors"
 
-	"github.com/spf13/cobra"
-
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -33,20 +31,13 @@ var insteadOf = map[string]hint.Message{
 	"inspect": hint.Say("omit --space: `inspect DIR`"),
 }
 
-// addTabletsAdvice makes a command say what to do instead if it refuses a store of
-// partitioned-raft-kv.
-func addTabletsAdvice(cmd *cobra.Command) {
-	run := cmd.RunE
-	if run == nil {
-		return
+// adviseOnTablets says what to do instead if a command has refused a store of partitioned-raft-kv.
+// It returns other errors unchanged.
+func adviseOnTablets(command string, err error) error {
+	var e *errs.Error
+	if !errors.Is(err, scan.ErrTablets) || !errors.As(err, &e) {
+		return err
 	}
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		err := run(cmd, args)
-		var e *errs.Error
-		if !errors.Is(err, scan.ErrTablets) || !errors.As(err, &e) {
-			return err
-		}
-		return &errs.Error{Class: errs.ErrUnsupported, Op: cmd.Name(), Path: e.Path,
-			Err: scan.ErrTablets, Advice: insteadOf[cmd.Name()].In(e.Path)}
-	}
+	return &errs.Error{Class: errs.ErrUnsupported, Op: command, Path: e.Path,
+		Err: scan.ErrTablets, Advice: insteadOf[command].In(e.Path)}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
@@ -60,7 +61,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	a.Track(stores)
 	// The question runs on the host of each argument. It streams no output, so the writer is nil.
 	v.Stores, err = datadir.AskProof.All(cmd.Context(), a.AtAll(stores),
-		datadir.ProofArgs{Plan: datadir.NewSentPlan(p, o.plan), Hash: o.hash}, nil)
+		datadir.ProofArgs{Plan: agent.PlanFile{Plan: p}, Path: o.plan, Hash: o.hash}, nil)
 	if err != nil {
 		return err
 	}

@@ -5,12 +5,9 @@ import (
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
-	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
@@ -48,10 +45,4 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 		}
 	}
 	return nil
-}
-
-// PDNext returns the advice for the errors of PD among problems; nil if there are none. dirs are
-// all directories of PD and of the stores.
-func PDNext(problems []problem.Problem, dirs []string) hint.Message {
-	return recommend.PDNext(problems, dirs)
 }

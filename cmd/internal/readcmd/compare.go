@@ -322,16 +322,15 @@ func addRow(d *term.Doc, r *compare.Row) {
 // their end would look equal.
 func sharedStart(copies []compare.Copy) int {
 	const shown = 16 // in front of the difference
-	first, n := copies[0].Hex(), 0
+	first := copies[0].Hex()
+	n := len(first)
 	for i := range copies {
 		v := copies[i].Hex()
 		at := 0
 		for at < len(first) && at < len(v) && first[at] == v[at] {
 			at++
 		}
-		if i == 0 || at < n {
-			n = at
-		}
+		n = min(n, at)
 	}
 	omit := n - n%2 - shown                 // two digits are one byte
 	if omit < recordtext.ValueShown-shown { // the shared digits do not fill the column

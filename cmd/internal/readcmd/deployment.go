@@ -103,11 +103,3 @@ func (a *App) FindLocation(ctx context.Context, dirs []string) (relocation.Statu
 	}
 	return place, nil
 }
-
-// deployedURL returns the client URL of PD in the deployment; "" without one.
-func (a *App) deployedURL() string {
-	if t := a.Nodes.Cluster; t != nil {
-		return t.FirstMember().Advertised
-	}
-	return ""
-}

@@ -197,7 +197,11 @@ func (a *App) diff(cmd *cobra.Command, stores export.Stores, o *diffOptions) err
 		return err
 	}
 	a.sayChanges(scope, changes)
-	return a.conclude(ctx, later, tables)
+	verdict, err := later.Judge(ctx, tables)
+	if err != nil {
+		return err
+	}
+	return a.reportVerdict(verdict)
 }
 
 // printChanges prints the changed rows of the tables, and then the changed plain keys of the scope.

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -88,7 +89,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.parseBounds(a)
+	lower, upper, err := parseBounds(a.parseUserKey, "from", o.from, "to", o.to)
 	if err != nil {
 		return err
 	}
@@ -116,10 +117,6 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	})
 }
 
-func (o *dumpOptions) parseBounds(a *App) (lower, upper []byte, err error) {
-	return parseBounds(a.parseUserKey, "from", o.from, "to", o.to)
-}
-
 // checkDump tells the operator which state of the data the dump shows. Data with versions need
 // --at, so it fails for them unless hasT is set. RawKV data of API V1 need no time.
 func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
@@ -142,7 +139,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format) error {
 	o := export.Options{Format: f, Threads: a.Threads, Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
-	stop := term.Watch(a.FS, "dump", o.Meter)
+	stop := progress.Watch(a.FS, "dump", o.Meter).End
 	done, err := c.PrintPairs(ctx, o, a.Stdout, func(err error) {
 		a.PrintError(err)
 		a.Log.Error(err.Error(), "next", a.NextStep(err).String())

@@ -1,14 +1,15 @@
 package readcmd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -24,7 +25,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.parseBounds(a)
+	lower, upper, err := parseBounds(a.parseUserKey, "from", o.from, "to", o.to)
 	if err != nil {
 		return err
 	}
@@ -41,7 +42,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return err
 		}
 		meter := new(scan.Meter)
-		stopProgress := term.Watch(a.FS, cmd.Name(), meter)
+		stopProgress := progress.Watch(a.FS, cmd.Name(), meter).End
 		counts, err := a.exportTables(cmd.Context(), c, tables, o, meter)
 		stopProgress()
 		if err != nil {
@@ -96,7 +97,10 @@ func (a *App) printOnlyTable(ctx context.Context, c *export.Cluster, tables []*e
 		return nil, term.Usagef("%s match: name a folder with -o, or one table with --table",
 			humanize.Plural(len(tables), "table", "tables"))
 	}
-	unfit := &lineWriter{func(line string) { a.Warn("a row does not match its table: %s", line) }}
+	unfit := term.WriterFunc(func(line []byte) error {
+		a.Warn("a row does not match its table: %s", bytes.TrimSpace(line))
+		return nil
+	})
 	counts, err := c.Print(ctx, tables[0], options, a.Stdout, unfit)
 	return []*export.Done{counts}, err
 }
@@ -113,12 +117,4 @@ func describeWritten(done []*export.Done, dir string) string {
 		s += fmt.Sprintf("; %s there already", humanize.Plural(kept, "file was", "files were"))
 	}
 	return s
-}
-
-// lineWriter passes each write on as a line.
-type lineWriter struct{ say func(line string) }
-
-func (l *lineWriter) Write(p []byte) (int, error) {
-	l.say(strings.TrimSpace(string(p)))
-	return len(p), nil
 }

@@ -3,6 +3,7 @@ package readcmd
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -136,14 +137,8 @@ func (k *oneKey) addFlags(f *pflag.FlagSet) {
 }
 
 func (k *oneKey) check() error {
-	given := 0
-	for _, form := range []bool{k.user != "", k.db != "", k.flags.Changed("table") ||
-		k.flags.Changed("handle")} {
-		if form {
-			given++
-		}
-	}
-	if given != 1 {
+	if countGiven(k.user != "", k.db != "",
+		k.flags.Changed("table") || k.flags.Changed("handle")) != 1 {
 		return term.Usagef("missing flag: pass one of --key, --db-key, or --table with --handle")
 	}
 	if k.flags.Changed("table") != k.flags.Changed("handle") {
@@ -233,4 +228,9 @@ func (a *App) warnOfBoundsWithoutKeyspace(cmd *cobra.Command, bounds ...[]byte) 
 func inKeyspace(id uint32, key []byte) string {
 	return fmt.Sprintf("In keyspace %[1]d, it is 72%06[1]X%[2]X for RawKV, and 78%06[1]X%[2]X for "+
 		"transactions", id, key)
+}
+
+// countGiven counts the forms of a key that the operator has given.
+func countGiven(forms ...bool) int {
+	return len(slices.DeleteFunc(forms, func(given bool) bool { return !given }))
 }

@@ -100,19 +100,11 @@ func checkReplicasAgree(replicas []explain.Replica) error {
 
 // hasUnreadableRecord tells whether any record of the key does not decode or lacks its value.
 func hasUnreadableRecord(r *describe.KeyReport) bool {
-	bad := false
-	for _, l := range r.Locks {
-		bad = bad || l.Error != "" || l.ValueMissing
-	}
-	for _, w := range r.Writes {
-		bad = bad || w.Error != "" || w.ValueMissing
-	}
-	for _, vs := range [][]describe.ValueView{r.Values, r.Raw} {
-		for _, v := range vs {
-			bad = bad || v.Error != ""
-		}
-	}
-	return bad
+	badLock := func(l describe.LockView) bool { return l.Error != "" || l.ValueMissing }
+	badWrite := func(w describe.WriteView) bool { return w.Error != "" || w.ValueMissing }
+	badValue := func(v describe.ValueView) bool { return v.Error != "" }
+	return slices.ContainsFunc(r.Locks, badLock) || slices.ContainsFunc(r.Writes, badWrite) ||
+		slices.ContainsFunc(slices.Concat(r.Values, r.Raw), badValue)
 }
 
 // keyDoc formats a key. isStored says that any replica has records of it.

@@ -28,7 +28,9 @@ func (a *App) printPDSteps(dirs []string) error {
 	if from.Location, err = a.FindLocation(a.Root.Context(), dirs); err != nil {
 		return err
 	}
-	from.URL = a.deployedURL()
+	if t := a.Nodes.Cluster; t != nil {
+		from.URL = t.FirstMember().Advertised
+	}
 	given := a.TryReach(dirs)
 	from.Loss = a.State(a.Root.Context(), given).LossSummary
 	if err := term.FindMalformedAnswer(given); err != nil {

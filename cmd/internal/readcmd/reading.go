@@ -96,15 +96,6 @@ func (a *App) askPDForSafePoint(ctx context.Context, c *cluster.Cluster,
 	return export.SafePointOfPD(pd.Evidence.ClusterState, c), nil
 }
 
-// conclude ends a command that has printed the rows of some tables, or plain keys if tables is nil.
-func (a *App) conclude(ctx context.Context, c *export.Cluster, tables []*export.Table) error {
-	verdict, err := c.Judge(ctx, tables)
-	if err != nil {
-		return err
-	}
-	return a.reportVerdict(verdict)
-}
-
 // reportVerdict warns of each doubt, and returns an error if there is any.
 func (a *App) reportVerdict(verdict export.Completeness) error {
 	for _, line := range verdict.Lines() {

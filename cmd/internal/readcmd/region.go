@@ -49,12 +49,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	keys := 0
-	for _, k := range []string{o.key, o.encoded, o.db} {
-		if k != "" {
-			keys++
-		}
-	}
+	keys := countGiven(o.key != "", o.encoded != "", o.db != "")
 	switch {
 	case o.all && (len(o.ids) > 0 || keys > 0):
 		return term.Usagef("--all goes with neither --region nor a key")

@@ -60,10 +60,11 @@ func New(a *term.App) *App {
 	return l
 }
 
-// Commands returns the commands that only read, in the order of the help.
-func (a *App) Commands() []*cobra.Command {
-	return []*cobra.Command{a.WithHTML(a.inspectCmd()), a.WithHTML(a.checkCmd()), a.regionCmd(),
-		a.raftLogCmd(), a.mvccCmd(), a.scanCmd(), a.compareCmd(), a.dumpCmd(), a.tablesCmd(),
+// Commands returns the commands that only read. The help lists check and dump among those for an
+// outage, and the others in this order.
+func (a *App) Commands() (check, dump *cobra.Command, others []*cobra.Command) {
+	return a.WithHTML(a.checkCmd()), a.dumpCmd(), []*cobra.Command{a.WithHTML(a.inspectCmd()),
+		a.regionCmd(), a.raftLogCmd(), a.mvccCmd(), a.scanCmd(), a.compareCmd(), a.tablesCmd(),
 		a.historyCmd(), a.diffCmd()}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -50,7 +51,7 @@ func (a *App) listTables(cmd *cobra.Command, stores export.Stores, query tableQu
 	if err != nil {
 		return err
 	}
-	stopProgress := term.Watch(a.FS, cmd.Name(), new(scan.Meter))
+	stopProgress := progress.Watch(a.FS, cmd.Name(), new(scan.Meter)).End
 	counts, err := c.Count(cmd.Context(), tables)
 	stopProgress()
 	if err != nil {

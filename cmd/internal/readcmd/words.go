@@ -1,16 +1,6 @@
 package readcmd
 
-import (
-	"cmp"
-
-	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
-)
-
-// Stores names n of the stores that a command was given.
-func Stores(n, of int) string { return recommend.Share(n, of, "this store", "stores") }
-
-// SomeDirs names the first directories of a list.
-func SomeDirs(dirs []string) string { return recommend.SomeDirs(dirs) }
+import "cmp"
 
 // failedDir is a directory that a command could not read.
 type failedDir struct {

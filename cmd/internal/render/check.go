@@ -43,7 +43,7 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 	if len(dirs) > 1 {
 		d.Gap()
 		const onlyTroubled, all = false, true
-		addDirTable(d.Brief(), omitHarmless(dirs), onlyTroubled)
+		addDirTable(d.Brief(), mapSlice(dirs, recommend.Dir.WithoutHarmless), onlyTroubled)
 		addDirTable(d.Verbose(), dirs, all)
 	}
 	d.Gap()
@@ -100,13 +100,6 @@ func addCheckTitle(d *term.Doc, c recommend.Facts, dirs []recommend.Dir) {
 	} else {
 		d.Title("Check %d directories%s", len(dirs), of)
 	}
-}
-
-func omitHarmless(dirs []recommend.Dir) (out []recommend.Dir) {
-	for _, dir := range dirs {
-		out = append(out, dir.WithoutHarmless())
-	}
-	return out
 }
 
 // addCheckProblems prints the problems of all directories as one list, the worst first.

@@ -94,10 +94,7 @@ func hasOnlyOtherKeys(t cluster.Transaction) bool {
 // addPeriod lists all transactions. tables includes the related ones.
 func addPeriod(d *term.Doc, p *explain.Period, tables []*export.Table) {
 	if len(p.Related) > 0 {
-		var names []string
-		for _, t := range p.Related {
-			names = append(names, t.Name())
-		}
+		names := mapSlice(p.Related, (*export.Table).Name)
 		d.Line("The list includes the tables that share transactions with those of --table: %s",
 			strings.Join(names, ", "))
 	}
@@ -167,10 +164,7 @@ func addTransactionTable(d *term.Doc, txns []cluster.Transaction, tables []*expo
 	full := d.Verbose().Table("time", "start", "commit", "written", "deleted", "size", of).
 		Right(3, 4, 5)
 	for _, t := range txns {
-		var in []string
-		for _, id := range t.Tables {
-			in = append(in, names[id])
-		}
+		in := mapSlice(t.Tables, func(id int64) string { return names[id] })
 		where := strings.Join(slices.Compact(in), ", ")
 		if tables == nil || hasOnlyOtherKeys(t) {
 			ends := []string{describeKey(t.FirstKey), describeKey(t.LastKey)}

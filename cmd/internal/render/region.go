@@ -182,11 +182,7 @@ func addRegionsVerdict(d *term.Doc, stores []StoreRegions, rows []replica) *term
 }
 
 func CheckCommandFor(stores []StoreRegions) hint.Message {
-	var dirs []string
-	for _, s := range stores {
-		dirs = append(dirs, s.Dir)
-	}
-	return hint.Say("`check %D`", dirs)
+	return hint.Say("`check %D`", mapSlice(stores, func(s StoreRegions) string { return s.Dir }))
 }
 
 // StoreRegions is the JSON form of one store.

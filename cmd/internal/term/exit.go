@@ -55,9 +55,7 @@ func exitStatus(err error) int {
 }
 
 func isOSError(err error) bool {
-	var path *fs.PathError
-	var no syscall.Errno
-	return errors.As(err, &path) || errors.As(err, &no)
+	return errors.As(err, new(*fs.PathError)) || errors.As(err, new(syscall.Errno))
 }
 
 // ExitHelp is the last section of each verbose help text.

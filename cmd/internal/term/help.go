@@ -143,19 +143,9 @@ func writeCommands(b *strings.Builder, cmd *cobra.Command, all bool) {
 	}
 }
 
-// FlagsText returns the lines of a help that list flags.
-func FlagsText(flags *pflag.FlagSet, columns int) string {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Value.Type() == "uintSlice" {
-			f.DefValue = "" // pflag would print an empty list as a default
-		}
-	})
-	return flags.FlagUsagesWrapped(columns)
-}
-
 func writeFlags(b *strings.Builder, title string, flags *pflag.FlagSet) {
 	if flags.HasAvailableFlags() {
-		fmt.Fprintf(b, "\n%s:\n%s", title, FlagsText(flags, helpWidth))
+		fmt.Fprintf(b, "\n%s:\n%s", title, flags.FlagUsagesWrapped(helpWidth))
 	}
 }
 

@@ -68,24 +68,16 @@ func (a *App) PrintJSON(v any) error {
 const LinesShown = 10
 
 const (
-	// plainWidth is the width of the text in the HTML page, and if the terminal's is unknown.
+	// plainWidth is the width of the text in the HTML page.
 	plainWidth         = 100
 	minWidth, maxWidth = 60, Columns
 )
-
-// Width is the number of columns for a text on standard output.
-func (a *App) Width() int {
-	if a.OutColumns == nil || a.OutColumns() == 0 {
-		return plainWidth
-	}
-	return min(max(a.OutColumns(), minWidth), maxWidth)
-}
 
 // Format returns the format of standard output.
 func (a *App) Format() Format {
 	terminal, width := a.OutColumns != nil && a.OutColumns() > 0, a.PipeColumns
 	if terminal {
-		width = a.Width()
+		width = min(max(a.OutColumns(), minWidth), maxWidth)
 	}
 	return Format{Width: width, Terminal: terminal, Colors: terminal && a.Colors,
 		Verbose: a.Verbose, Fit: a.Fit, Spell: a.Spell}

@@ -59,11 +59,6 @@ func (a *App) startProgress(command string) (stop func()) {
 	return func() { stopTicker(); a.screen.clear(); endPhase() }
 }
 
-// Watch shows the progress of m as that of the entire work on fs, until stop is called.
-func Watch(fs fsys.FS, what string, m *progress.Meter) (stop func()) {
-	return progress.Watch(fs, what, m).End
-}
-
 // Compute runs a function that reads no file. Only file operations notice Ctrl-C, so Compute
 // returns then and leaves the function running.
 func (a *App) Compute(name string, do func() error) error {
@@ -211,8 +206,7 @@ func signJSON(r reading, s storeSign) signLine {
 		l.Unit = s.Unit
 	}
 	if left, ok := s.Left(); ok {
-		sec := left.Seconds()
-		l.Left = &sec
+		l.Left = new(left.Seconds())
 	}
 	return l
 }

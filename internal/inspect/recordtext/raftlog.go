@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -97,11 +98,7 @@ func LogSummary(res *describe.RaftLogResult) string {
 	addField("unapplied", "%s, %d of them committed",
 		humanize.Plural(t.Entries(), "entry", "entries"), t.CommittedPart.Entries)
 	kinds, requests := map[string]int{}, map[string]int{}
-	for i := range 2 {
-		part := t.CommittedPart
-		if i == 1 {
-			part = t.UncommittedPart
-		}
+	for _, part := range []raftlog.PartSummary{t.CommittedPart, t.UncommittedPart} {
 		for kind, n := range map[string]int{"empty": part.Empty, "write": part.Writes,
 			"admin": part.Admin, "conf-change": part.ConfChange, "other": part.Other} {
 			kinds[kind] += n

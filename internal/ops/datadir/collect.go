@@ -26,22 +26,22 @@ type CollectArgs struct {
 	Now                         time.Time
 	ToTS, SafePoint             mvcc.TS
 	Consistent, Quick, RaftLost bool
-	Answer                      *SentPlan
+	Answer                      *agent.PlanFile
 	PD                          []*report.PDReport
 	PDDirs                      []string
 }
 
 // options returns the options with which one store writes its report. With --answer, the store
 // answers the questions of a plan instead, and must be read as that plan expects.
-func (c CollectArgs) options(a *Opener) (ro agent.CollectOptions, err error) {
+func (c CollectArgs) options(a *Opener) (ro agent.CollectOptions) {
 	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
 	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
 	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
 	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
 	if c.Answer == nil {
-		return ro, nil
+		return ro
 	}
-	p := c.Answer.File.Plan
+	p := c.Answer.Plan
 	ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
 	// Strict makes damage an error: a rewind that heals no store expects sound files.
 	ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
@@ -49,7 +49,7 @@ func (c CollectArgs) options(a *Opener) (ro agent.CollectOptions, err error) {
 		part := p.Store(store)
 		return part != nil && part.Heal
 	}
-	return ro, nil
+	return ro
 }
 
 type CollectedStore struct {
@@ -71,10 +71,7 @@ func collectStore(a job, ctx context.Context, c CollectArgs,
 	err error) {
 	// Damage does not fail collect (known), because the report passes all of it to the planner.
 	a.known = func(problem.Problem) bool { return true }
-	o, err := c.options(a.Opener)
-	if err != nil {
-		return r, err
-	}
+	o := c.options(a.Opener)
 	if a.Name != a.Dir { // this is a far end, and Name is HOST:DIR
 		o.Name = a.Name
 	}

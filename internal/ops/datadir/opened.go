@@ -152,14 +152,8 @@ func (a openedStore) printRaftLog(ctx context.Context, o *RaftLogArgs, w io.Writ
 	case "json":
 		emit = jsonEach[describe.LogEntry](out, "{\"entries\":[\n")
 	case "jsonl":
-		emit = func(e *describe.LogEntry) error {
-			b, err := json.Marshal(e)
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(out, "%s\n", b)
-			return err
-		}
+		lines := json.NewEncoder(out)
+		emit = func(e *describe.LogEntry) error { return lines.Encode(e) }
 	}
 	readErr := describe.RaftLog(ctx, a.s, res, o.RaftLogOptions, func(e *describe.LogEntry) error {
 		for _, r := range e.Requests {
@@ -181,8 +175,7 @@ func (a openedStore) printRaftLog(ctx context.Context, o *RaftLogArgs, w io.Writ
 
 // finishRaftLog closes the output and adds the summary.
 func finishRaftLog(ctx context.Context, out *bufio.Writer, res *describe.RaftLogResult,
-	format string,
-	failed error) error {
+	format string, failed error) error {
 	switch {
 	case format == "json":
 		b, err := json.Marshal(res)
@@ -193,22 +186,17 @@ func finishRaftLog(ctx context.Context, out *bufio.Writer, res *describe.RaftLog
 		if res.Shown > 0 {
 			opening = ""
 		}
-		if _, err := fmt.Fprintf(out, "%s],\n\"log\":%s}\n", opening, b); err != nil {
-			return err
-		}
+		fmt.Fprintf(out, "%s],\n\"log\":%s}\n", opening, b)
 	case failed != nil: // no summary after an error
 	case format == "jsonl":
 		rpc.Say(ctx, "%s", strings.TrimSuffix(recordtext.LogSummary(res), "\n"))
 	default:
-		sep := ""
 		if res.Shown > 0 {
-			sep = "\n"
+			fmt.Fprintln(out)
 		}
-		if _, err := io.WriteString(out, sep+recordtext.LogSummary(res)); err != nil {
-			return err
-		}
+		fmt.Fprint(out, recordtext.LogSummary(res))
 	}
-	return out.Flush()
+	return out.Flush() // it returns the error of any write
 }
 
 // jsonEach prints the elements of a JSON array one at a time, because all of them may not fit in

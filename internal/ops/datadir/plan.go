@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
@@ -16,25 +15,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// SentPlan is a plan on its way to the stores, with the name of its file.
-type SentPlan struct {
-	Path string
-	File agent.PlanFile
-}
-
-func NewSentPlan(p *plan.Plan, file string) SentPlan {
-	return SentPlan{file, agent.PlanFile{Plan: p}}
-}
-
 var AskResults = rpc.New("results", readResults)
 
-func readResults(j job, _ context.Context, s SentPlan) ([]*agent.Result, error) {
-	return undo.ReadResults(j.FS, j.Dir, s.File.Plan)
+func readResults(j job, _ context.Context, s agent.PlanFile) ([]*agent.Result, error) {
+	return undo.ReadResults(j.FS, j.Dir, s.Plan)
 }
 
 // ReleaseArgs are the arguments of AskRelease, which removes the fence of one store.
 type ReleaseArgs struct {
-	Plan    SentPlan
+	Plan    agent.PlanFile
 	Results []*agent.Result
 	Yes     bool
 	// Ask prompts the operator. It is not sent to another host, where Yes is the answer.
@@ -47,7 +36,7 @@ func releaseStore(j job, _ context.Context, o ReleaseArgs) (*undo.Released, erro
 	if o.Ask == nil {
 		o.Ask = func() (bool, error) { return o.Yes, nil }
 	}
-	r, err := undo.Release(j.FS, j.Dir, undo.ReleaseOptions{Plan: o.Plan.File.Plan,
+	r, err := undo.Release(j.FS, j.Dir, undo.ReleaseOptions{Plan: o.Plan.Plan,
 		Results: o.Results, Overrides: j.ScanOptions().Overrides, Memory: j.Memory,
 		Confirm: o.Ask})
 	if r != nil {
@@ -57,7 +46,8 @@ func releaseStore(j job, _ context.Context, o ReleaseArgs) (*undo.Released, erro
 }
 
 type ProofArgs struct {
-	Plan SentPlan
+	Plan agent.PlanFile
+	Path string // of the plan, on the control host
 	Hash bool
 }
 
@@ -66,7 +56,7 @@ var AskProof = rpc.New("verify/plan", verifyPart).Checked(rpc.NotNil)
 // verifyPart returns the proof for one argument. If j.Dir is a directory, it verifies that store.
 // Otherwise j.Dir is a proof file, which must belong to the same plan.
 func verifyPart(j job, ctx context.Context, o ProofArgs) (*verify.Proof, error) {
-	p := o.Plan.File.Plan
+	p := o.Plan.Plan
 	// Damage that the plan has accepted does not fail the run.
 	j.known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
 	arg := j.Dir
@@ -82,7 +72,7 @@ func verifyPart(j job, ctx context.Context, o ProofArgs) (*verify.Proof, error) 
 		if proof.PlanHash != p.Hash {
 			return proof, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read proof", Path: arg,
 				Reason: "it belongs to another plan, " + proof.PlanID,
-				Advice: hint.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
+				Advice: hint.Say("`verify --plan %s DIR -o %s`", o.Path, arg)}
 		}
 		return proof, nil
 	}
