@@ -3,6 +3,7 @@ package main
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,10 +15,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file has the common code of the commands with which the operator edits regions by hand,
-// without the planner. It also has the flags of all commands that write.
+// This file has the commands with which the operator edits regions by hand, without the planner.
+// It also has the flags of all commands that write.
 
 // writeFlags are --force, --dry-run and --yes.
 type writeFlags struct {
@@ -114,4 +116,120 @@ func parseForce(list []string) (map[string]bool, error) {
 		force[n] = true
 	}
 	return force, nil
+}
+
+// applyTailCmd returns the command apply-tail. It applies the committed, unapplied raft log entries
+// of one store to its data. With --from, it also takes entries from the logs of other stores.
+func (a *app) applyTailCmd() *cobra.Command {
+	var o editOptions
+	var to uint64
+	cmd := term.Command("apply-tail", func(cmd *cobra.Command, args []string) error {
+		stores, err := a.Reach(args)
+		if err != nil {
+			return err
+		}
+		// PlacesBeside reads --from from the command line, so the flag needs no variable. A path
+		// without HOST: is on the store's host, unless it exists on this machine.
+		from, err := a.PlacesBeside(stores[0], "from")
+		if err != nil {
+			return err
+		}
+		if o.sources, err = a.Reach(from); err != nil {
+			return err
+		}
+		ra := regionedit.Args{Regions: o.ids(), To: to}
+		for _, s := range o.sources {
+			ra.From = append(ra.From, s.Name)
+		}
+		return a.editRegions(cmd, args[0], regionedit.ApplyTail, ra, &o)
+	})
+	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
+	cmd.Flags().Var(new(term.Places), "from",
+		"data `directory` of a more complete store; repeat for more")
+	cmd.Flags().Uint64Var(&to, "to-index", 0, "apply entries up to this `index`")
+	return cmd
+}
+
+func (a *app) cutTailCmd() *cobra.Command {
+	var o editOptions
+	var keep bool
+	cmd := term.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.CutTail,
+			regionedit.Args{Regions: o.ids(), KeepHistory: keep}, &o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if o.all == (len(o.regions) > 0) { // both flags, or neither
+			return term.Usagef("missing flag: --regions IDS, or --all")
+		}
+		return nil
+	}
+	o.add(a, cmd, "`ids` of the regions")
+	cmd.Flags().BoolVar(&o.all, "all", false, "all regions with unapplied entries")
+	cmd.Flags().BoolVar(&keep, "keep-history", false, "keep applied entries for other replicas")
+	return cmd
+}
+
+func (a *app) tombstoneCmd() *cobra.Command {
+	var o editOptions
+	cmd := term.Command("tombstone", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.Tombstone, regionedit.Args{Regions: o.ids()},
+			&o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if len(o.regions) == 0 {
+			return term.Usagef("missing flag: --regions IDS")
+		}
+		return nil
+	}
+	o.add(a, cmd, "`ids` of the regions")
+	return cmd
+}
+
+func (a *app) setPeersCmd() *cobra.Command {
+	var o editOptions
+	var list []string
+	var peers []raftstate.Peer
+	cmd := term.Command("set-peers", func(cmd *cobra.Command, args []string) error {
+		return a.editRegions(cmd, args[0], regionedit.SetPeers,
+			regionedit.Args{Regions: o.ids(), Peers: peers}, &o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if len(o.regions) != 1 {
+			return term.Usagef("missing flag: --regions ID, the id of one region")
+		}
+		peers, err = parsePeers(list)
+		return err
+	}
+	o.add(a, cmd, "`id` of the region")
+	cmd.Flags().Var((*term.List)(&list), "peer",
+		"a `peer`, as PEER@STORE or PEER@STORE:learner; repeat for each")
+	return cmd
+}
+
+func parsePeers(list []string) ([]raftstate.Peer, error) {
+	if len(list) == 0 {
+		return nil, term.Usagef("missing flag: --peer PEER@STORE, once for each peer")
+	}
+	var out []raftstate.Peer
+	for _, text := range list {
+		ids, role, _ := strings.Cut(text, ":")
+		id, store, ok := strings.Cut(ids, "@")
+		p := raftstate.Peer{}
+		var err1, err2 error
+		p.ID, err1 = strconv.ParseUint(id, 10, 64)
+		p.StoreID, err2 = strconv.ParseUint(store, 10, 64)
+		switch role {
+		case "", "voter":
+		case "learner":
+			p.Role = raftstate.Learner
+		default:
+			ok = false
+		}
+		if !ok || err1 != nil || err2 != nil {
+			return nil, term.Usagef("--peer %q is not PEER_ID@STORE_ID or "+
+				"PEER_ID@STORE_ID:learner", text)
+		}
+		out = append(out, p)
+	}
+	return out, nil
 }

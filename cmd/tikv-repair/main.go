@@ -1,8 +1,8 @@
 // Command tikv-repair repairs stopped TiKV stores.
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
-// and discard in backup.go. deployment.go wraps them for --tiup and --kube, state.go refuses
-// commands during an unfinished repair.
+// reset in recover.go, discard in backup.go, and the edits of one region in hand.go. deployment.go
+// wraps them for --tiup and --kube, state.go refuses commands during an unfinished repair.
 // Package readcmd has the commands that read.
 package main
 

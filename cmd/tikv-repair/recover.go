@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
+	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -209,4 +210,30 @@ func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string
 	a.Track(dirs) // the progress display sums up the work on these stores
 	defer a.WarnOfMemory()
 	return repair.Cluster(ctx, a.AtAll(dirs), o)
+}
+
+// resetCmd returns the command reset, which rewinds the given stores to the time of --to-ts. It
+// only checks the flags; repairCluster does the work.
+func (a *app) resetCmd() *cobra.Command {
+	var o planOptions
+	cmd := term.Command("reset", func(cmd *cobra.Command, args []string) error {
+		return a.repairCluster(cmd, "reset", args, &o)
+	})
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if o.toTS == "" {
+			return datadir.MissingTime("to-ts")
+		}
+		return a.checkRepairFlags(cmd, &o)
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.toTS, "to-ts", "", "delete all commits after time `T`, or: consistent")
+	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
+	f.Var((*term.Places)(&o.pd), "pd",
+		"data `directory` of the stopped PD; repeat for more members")
+	o.addForce(f)
+	f.BoolVar(&o.quick, "quick", false, term.QuickHelp)
+	o.addDeletedRows(f)
+	o.addAsk(f)
+	a.StoreFlags(f)
+	return cmd
 }

@@ -3,6 +3,7 @@ package readcmd
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -11,7 +12,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
@@ -87,4 +94,127 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 			Reason: fmt.Sprintf("not all of %d directories could be read", len(dirs))}
 	}
 	return out.firstErr
+}
+
+// printLimits implements --limits, which helps the operator to choose the time T of a rewind. It
+// prints the newest commits, unfinished transactions, differences between replicas, and the
+// timestamps of PD. For a TiDB cluster, it adds the periods of DDL jobs and imports, in which a
+// rewind refuses T. dirs are the directories of stores, and optionally of PD.
+func (a *App) printLimits(ctx context.Context, dirs []string) error {
+	names, pdDirs, err := a.storesAndPD(dirs, "--limits")
+	if err != nil {
+		return err
+	}
+	places, err := a.Reach(names)
+	if err != nil {
+		return err
+	}
+	pdReports, _, err := a.PDReports(pdDirs)
+	if err != nil {
+		return err
+	}
+	var pd *report.PDReport
+	if len(pdReports) > 0 {
+		pd = pdReports[0]
+	}
+	// Open each store on its host. The method All of a question calls all stores.
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	if _, err := datadir.AskOpenFor.All(ctx, stores, datadir.ForLimits, nil); err != nil {
+		return err
+	}
+	limits, err := tsbounds.Find(ctx, stores, pd, tsbounds.Options{Memory: int64(a.Memory),
+		PerHost: rpc.HereInTurn})
+	if err != nil {
+		return err
+	}
+	hasTiDB, err := datadir.AskHasTiDB.All(ctx, stores, rpc.Empty{}, nil)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(hasTiDB, true) {
+		// FindJobs works on the reports of the stores. It calls this function to get them, and
+		// again for each round of further questions.
+		limits.Jobs, err = repair.FindJobs(func(o collect.Options, w io.Writer) error {
+			_, err := datadir.AskOpenReport.All(ctx, stores, o, w)
+			return err
+		})
+		if err != nil && ctx.Err() != nil {
+			return err
+		} else if err != nil {
+			// A report reads more of a store than Find does, and so can fail alone. Still print the
+			// other evidence, with a sentence about the failure.
+			limits.Words = append(limits.Words,
+				"DDL jobs and imports could not be looked at: "+err.Error())
+		}
+	}
+	return a.OutputDoc(limits, render.TimeBounds(limits))
+}
+
+// StepsDirs reaches the directories from which the steps are computed.
+func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
+	places, err := a.Reach(dirs)
+	return steps.Dirs{FS: a.FS, Temp: a.Temp, Stores: a.AtAll(places)}, err
+}
+
+// printPDSteps is inspect --pd-steps. It prints the steps for the given directories of PD and TiKV,
+// and the numbers from which they are computed.
+func (a *App) printPDSteps(dirs []string) error {
+	// Refuse flags such as --raft-dir if they would apply to several stores of a host.
+	if err := a.OneStore(dirs); err != nil {
+		return err
+	}
+	from, err := a.StepsDirs(dirs)
+	if err != nil {
+		return err
+	}
+	from.Tablets = true // accept stores of partitioned-raft-kv
+	if from.Location, err = a.FindLocation(a.Root.Context(), dirs); err != nil {
+		return err
+	}
+	if t := a.Nodes.Cluster; t != nil {
+		from.URL = t.FirstMember().Advertised
+	}
+	given := a.TryReach(dirs)
+	from.Loss = a.State(a.Root.Context(), given).LossSummary
+	if err := term.FindMalformedAnswer(given); err != nil {
+		return err
+	}
+	s, err := from.ForPD(a.Root.Context())
+	if err != nil {
+		return err
+	}
+	s.Steps = a.withoutRejectedStart(a.Root.Context(), s.Steps, dirs)
+	for _, dir := range given { // a check goes on without a host whose link has failed
+		if dir.Session != nil && dir.Session.LinkError() != nil {
+			return dir.Session.LinkError()
+		}
+	}
+	a.SpellSteps(s.Steps)
+	var d term.Doc
+	t := d.IfRoom(term.Roomy - 1).Table()
+	for _, n := range s.Numbers {
+		value := n.Value
+		if n.Time != "" {
+			value += " = " + n.Time
+		}
+		t.Add(n.Name, value, n.Source)
+	}
+	d.Fit(func(d *term.Doc, room int) {
+		if room < term.Roomy-1 {
+			d.Line("--verbose adds the numbers from which the steps are computed.")
+		}
+	})
+	d.Gap()
+	d.Append(render.RestartDoc(s.Steps))
+	return a.OutputDoc(s, &d)
+}
+
+// SpellSteps prepares steps for --json. It adds the flags for reaching the hosts to each command.
+func (a *App) SpellSteps(steps []restart.Step) {
+	for i, s := range steps {
+		if s.Run != nil {
+			steps[i].Commands = []string{a.Spell(s.Run).String()}
+		}
+	}
 }
