@@ -19,7 +19,9 @@ import (
 // A repair keeps the old files of each directory in a backup. The command undo puts them back, and
 // discard deletes them. Both choose the repair with the same flags.
 
-func (a *app) undoCmd() *cobra.Command { return a.backupCmd("undo", "Undo this repair?", a.runUndo) }
+func (a *app) undoCmd() *cobra.Command {
+	return a.backupCmd("undo", "Undo this repair?", a.runUndo)
+}
 
 func (a *app) discardCmd() *cobra.Command {
 	return a.backupCmd("discard", "Delete these undo files permanently?", a.runDiscard)

@@ -34,7 +34,8 @@ func (a *App) checkCmd() *cobra.Command {
 			return term.Usagef("--quick does not read the data, and --checksums reads nothing " +
 				"else: pass only one of them")
 		}
-		o := datadir.CheckArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
+		o := datadir.CheckArgs{Quick: quick || release != "", Checksums: checksums,
+			Release: release}
 		switch {
 		case release != "" && checksums:
 			return term.Usagef("--checksums does not look at formats: omit --for")
@@ -71,7 +72,8 @@ type checkRun struct {
 
 // check checks the directories of stores and of PD. It prints their problems, and one next
 // step.
-func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs, safePoint string) (err error) {
+func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
+	safePoint string) (err error) {
 	if safePoint != "" {
 		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
 			return err

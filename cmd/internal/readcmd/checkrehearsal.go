@@ -104,7 +104,8 @@ func (r rehearser) FindStoppedOthers() []string {
 func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 	stores := r.AtAll(r.TryReach(dirs))
 	defer closeLocal(stores)
-	return datadir.RetryBetweenCrashes(r.ctx, r.run.options.MayRun, func() error { return dryRun(stores) })
+	return datadir.RetryBetweenCrashes(r.ctx, r.run.options.MayRun,
+		func() error { return dryRun(stores) })
 }
 
 // newOptions returns the options of a rehearsal that writes its preview into out. forced are the

@@ -318,7 +318,7 @@ func addRow(d *term.Doc, r *compare.Row) {
 }
 
 // sharedStart returns how many leading hex digits to leave out of the replicas' values of one key.
-// The output shows only recordtext.ValueShown digits of a value. Without this, long values that differ near
+// The output shows only the first digits of a value. Without this, long values that differ near
 // their end would look equal.
 func sharedStart(copies []compare.Copy) int {
 	const shown = 16 // in front of the difference
@@ -356,7 +356,8 @@ func recordCells(c *compare.Copy, omit int) []any {
 		if value == "" {
 			value = recordtext.ValueOfWrite(w)
 		}
-		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value), recordtext.DetailsOfWrite(w)}
+		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value),
+			recordtext.DetailsOfWrite(w)}
 	case c.Value != nil:
 		ts := "-"
 		if c.Value.StartTS != nil {

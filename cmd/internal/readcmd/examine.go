@@ -36,7 +36,8 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 		// Read the rows of no region, and compare only the region records.
 		o.Unread = func(region uint64) bool { return true }
 	}
-	quietly := datadir.OpenMode{Checked: true} // check has reported the damage of each store already
+	// check has reported the damage of each store already.
+	quietly := datadir.OpenMode{Checked: true}
 	err := a.withStores(ctx, dirs, quietly, func(stores []rpc.Client) error {
 		r, err := compare.ExamineStores(ctx, stores, o)
 		if err != nil {

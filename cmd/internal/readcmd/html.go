@@ -75,7 +75,8 @@ func (a *App) ShowReport(file string) error {
 func (a *App) mapStores(ctx context.Context, dirs []string) {
 	var in report.Input
 	for i, s := range a.TryReach(dirs) {
-		if err := datadir.AskMap.Copy(ctx, a.At(s), a.Now(), &report.LineWriter{Add: in.Add}); err != nil {
+		if err := datadir.AskMap.Copy(ctx, a.At(s), a.Now(),
+			&report.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
 				fmt.Sprintf("The map is missing %s: %v", s.Name, err))
 			// A part of its report may be in the input, so start again without this store.

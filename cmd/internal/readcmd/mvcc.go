@@ -192,12 +192,14 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 	t = table("write column family, newest first", len(r.Writes),
 		"commit_ts", "committed", "type", "start_ts", "value", "more")
 	for _, w := range r.Writes {
-		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, recordtext.ValueOfWrite(w), recordtext.DetailsOfWrite(w))
+		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, recordtext.ValueOfWrite(w),
+			recordtext.DetailsOfWrite(w))
 	}
 	t = table("default column family, newest first", len(r.Values),
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
-		t.Add(*v.StartTS, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner, recordtext.DetailsOfValue(v))
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner,
+			recordtext.DetailsOfValue(v))
 	}
 	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
@@ -205,7 +207,8 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 		if v.StartTS != nil {
 			ts = v.StartTS.String()
 		}
-		t.Add(ts, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), recordtext.DetailsOfValue(v))
+		t.Add(ts, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value),
+			recordtext.DetailsOfValue(v))
 	}
 }
 

@@ -174,7 +174,8 @@ func TestHistoryText(t *testing.T) {
 		t.Fatal(err)
 	}
 	doc := func() *term.Doc {
-		return render.HistoryDoc(render.HistoryOutput{History: h}, []*export.Table{}, flags, []string{"/d"})
+		return render.HistoryDoc(render.HistoryOutput{History: h}, []*export.Table{}, flags,
+			[]string{"/d"})
 	}
 	has(t, screen(t, doc()), 1,
 		`\AResult: your tables and the keys of other applications have no commit of this time.\n\z`)

@@ -118,7 +118,8 @@ func (a *App) readPD(dirs []string) (*describe.PD, error) {
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached
 // counts as a store, and fails when it is read.
 func (a *App) splitPD(dirs []string) (stores, pds []string) {
-	for _, o := range datadir.AskIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+	for _, o := range datadir.AskIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)),
+		rpc.Empty{}) {
 		if o.Answer {
 			pds = append(pds, o.Dir())
 		} else {

@@ -28,7 +28,8 @@ func (a *App) printSpace(dirs []string) error {
 	if pdReport != nil && pdReport.SafePointKnown {
 		safePoint = pdReport.SafePoint.TS
 	}
-	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
+	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint,
+		nil)
 	if err != nil {
 		return err
 	}
@@ -92,7 +93,8 @@ func (a *App) findSpaceOfPD(dirs []string) (reports []*diskusage.Report) {
 	if t := a.Nodes.Cluster; t != nil && t.IsEntire() {
 		dirs = a.Nodes.PDs
 	}
-	for _, o := range datadir.AskDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
+	for _, o := range datadir.AskDisksOfPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)),
+		rpc.Empty{}) {
 		if o.Err != nil {
 			a.Warn("the free space of %s is unknown: %v", o.Dir(), o.Err)
 			continue

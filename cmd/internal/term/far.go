@@ -16,8 +16,8 @@ import (
 )
 
 // The control host is the machine on which the operator types the command. For each HOST:DIR it
-// starts this program on HOST: that process is the far end. Their session consists of datadir.AskBegin, the
-// questions of the command, and datadir.AskEnd.
+// starts this program on HOST: that process is the far end. Their session consists of
+// datadir.AskBegin, the questions of the command, and datadir.AskEnd.
 
 // FarStores is what this package needs to know of stores to reach them.
 type FarStores interface {
