@@ -41,9 +41,8 @@ func (v *View) SliceOfChanges(ctx context.Context, other *View, lower, upper []b
 			return Slice{}, err
 		}
 		for _, span := range rows.Spans() {
-			from, to := Bounds(span)
-			changed.segments = append(changed.segments,
-				segment{Span: Span{MaxKey(from, seg.Start), MinKey(to, seg.End)}})
+			keys := SpanOf(span.Start, span.End).Within(seg.Span)
+			changed.segments = append(changed.segments, segment{Span: keys})
 		}
 	}
 	return changed, nil

@@ -211,7 +211,7 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		lower, upper := r.Bounds()
 		_, commit, hasTS := mvcc.SplitKey(key)
 		putsVersion := q.Op == raftstate.OpPut && q.CF == CFWrite && hasTS
-		inRegion := Span{lower, upper}.Has(key)
+		inRegion := Span{Start: lower, End: upper}.Has(key)
 		if !putsVersion || commit <= flushed || !inRegion {
 			return false, nil
 		}

@@ -30,12 +30,12 @@ func (r Region) Live() bool {
 // Bounds returns the region's range as database keys; upper is exclusive. The range of the last
 // region ends at 'z'+1.
 func (r Region) Bounds() (lower, upper []byte) {
-	lower = append([]byte{'z'}, r.State.Region.StartKey...)
-	if len(r.State.Region.EndKey) == 0 {
-		return lower, []byte{'z' + 1}
-	}
-	return lower, append([]byte{'z'}, r.State.Region.EndKey...)
+	s := r.Span()
+	return s.Start, s.End
 }
+
+// Span is Bounds as one value.
+func (r Region) Span() Span { return SpanOf(r.State.Region.StartKey, r.State.Region.EndKey) }
 
 // loadRegions fills Regions, unless the store was opened with NoRegions.
 func (s *Store) loadRegions() error {

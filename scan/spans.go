@@ -2,49 +2,34 @@ package scan
 
 import (
 	"bytes"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Span is a half-open range of database keys.
-type Span struct{ Start, End []byte }
+// Span is a keyrange.Span of database keys. That of data keys always has an End: see SpanOf.
+type Span = keyrange.Span
 
-// Empty tells whether the span has no keys.
-func (s Span) Empty() bool { return bytes.Compare(s.Start, s.End) >= 0 }
-
-// Has tells whether the span has a key.
-func (s Span) Has(key []byte) bool {
-	return bytes.Compare(s.Start, key) <= 0 && bytes.Compare(key, s.End) < 0
-}
-
-// Within returns the keys that both spans have.
-func (s Span) Within(o Span) Span {
-	return Span{MaxKey(s.Start, o.Start), MinKey(s.End, o.End)}
-}
-
-// Keys returns s. It lets generic code reach the span of any type that embeds one.
-func (s Span) Keys() Span { return s }
-
-// AppendSpan appends a span that begins at or after all others. If it overlaps or touches the last
-// one, the two become one.
-func AppendSpan(spans []Span, s Span) []Span {
-	if last := len(spans) - 1; last >= 0 && bytes.Compare(s.Start, spans[last].End) <= 0 {
-		spans[last].End = MaxKey(spans[last].End, s.End)
-		return spans
+// SpanOf returns the database keys between two borders of regions.
+func SpanOf(start, end []byte) Span {
+	s := Span{Start: append([]byte{mvcc.DataPrefix}, start...),
+		End: append([]byte{mvcc.DataPrefix}, end...)}
+	if len(end) == 0 {
+		s.End[0]++ // an empty end is no bound: take the first key after all data keys
 	}
-	return append(spans, s)
+	return s
 }
+
+// RawV2Keys has the raw keys of API V2: they all begin with 'r', and so do their encoded forms. All
+// other keys are transactional.
+var RawV2Keys = Span{Start: []byte{mvcc.DataPrefix, 'r'}, End: []byte{mvcc.DataPrefix, 'r' + 1}}
 
 // liveSpans returns the ranges of the live regions in key order, with adjacent ranges joined.
 // Clients can read no other keys.
 func (s *Store) liveSpans() []Span {
 	var out []Span
 	for r := range s.RegionFinder().Regions() {
-		lower, upper := r.Bounds()
-		out = AppendSpan(out, Span{lower, upper})
+		out = keyrange.Append(out, r.Span())
 	}
 	return out
 }
@@ -59,28 +44,17 @@ type segment struct {
 // meet.
 func (v *View) segments(lower, upper []byte) []segment {
 	var out []segment
-	first := sort.Search(len(v.spans), func(i int) bool {
-		return bytes.Compare(v.spans[i].End, lower) > 0
-	})
-	for _, s := range v.spans[first:] {
+	for _, s := range keyrange.From(v.spans, lower) {
 		if upper != nil && bytes.Compare(s.Start, upper) >= 0 {
 			break
 		}
-		if lower != nil && bytes.Compare(s.Start, lower) < 0 {
-			s.Start = lower
-		}
-		if upper != nil && bytes.Compare(s.End, upper) > 0 {
-			s.End = upper
-		}
+		s = s.Within(Span{Start: lower, End: upper})
 		cuts := []segment{{s, v.Raw}}
 		if v.Raw == RawV2 {
-			// All API V2 raw keys begin with 'r', and so do their encoded forms. All other keys are
-			// transactional.
-			from, to := []byte{mvcc.DataPrefix, 'r'}, []byte{mvcc.DataPrefix, 'r' + 1}
 			cuts = []segment{
-				{Span{s.Start, MinKey(s.End, from)}, RawNone},
-				{Span{MaxKey(s.Start, from), MinKey(s.End, to)}, RawV2},
-				{Span{MaxKey(s.Start, to), s.End}, RawNone},
+				{s.Within(Span{End: RawV2Keys.Start}), RawNone},
+				{s.Within(RawV2Keys), RawV2},
+				{s.Within(Span{Start: RawV2Keys.End}), RawNone},
 			}
 		}
 		for _, c := range cuts {
@@ -94,8 +68,8 @@ func (v *View) segments(lower, upper []byte) []segment {
 
 // Bounds returns a span as database keys.
 func Bounds(s keyrange.Span) (lower, upper []byte) {
-	return Region{State: raftstate.RegionLocalState{
-		Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
+	s = SpanOf(s.Start, s.End)
+	return s.Start, s.End
 }
 
 // MinKey returns the smaller of two keys.

@@ -28,10 +28,10 @@ func (s *Store) addStrays() error {
 	at := []byte{mvcc.DataPrefix}
 	var free []Span // the ranges before, between and after the live regions
 	for _, r := range s.liveSpans() {
-		free = append(free, Span{at, r.Start})
+		free = append(free, Span{Start: at, End: r.Start})
 		at = r.End
 	}
-	free = append(free, Span{at, []byte{mvcc.DataPrefix + 1}})
+	free = append(free, Span{Start: at, End: []byte{mvcc.DataPrefix + 1}})
 	for _, f := range free {
 		there, err := s.HasRecords(f.Start, f.End)
 		if err != nil {

@@ -2,7 +2,6 @@ package scan
 
 import (
 	"maps"
-	"sort"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -106,10 +105,7 @@ func (m *Sums) forgetIn(spans []keyrange.Span) {
 	}
 	m.forget(func(at replicaAt) bool {
 		// Find the first span that ends after the start of the replica.
-		i := sort.Search(len(spans), func(i int) bool {
-			return keyrange.StartBeforeEnd([]byte(at.start), spans[i].End)
-		})
-		return i < len(spans) && keyrange.StartBeforeEnd(spans[i].Start, []byte(at.end))
+		return keyrange.Touches(spans, keyrange.Span{Start: []byte(at.start), End: []byte(at.end)})
 	})
 }
 

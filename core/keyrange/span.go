@@ -1,4 +1,4 @@
-// Package keyrange has ranges of encoded keys, sets of them, and the ranges of TiDB's tables.
+// Package keyrange has ranges of keys, sets of them, and the ranges of TiDB's tables.
 package keyrange
 
 import (
@@ -7,10 +7,34 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Span is a part of the key space, as encoded keys.
+// Span has the keys from Start up to End, without End. An empty End is no bound, so the zero value
+// has all keys. The keys are encoded ones, as in a region's range, except where the type is spelled
+// scan.Span or cluster.Span.
 type Span struct {
 	Start raftstate.Key `json:"start_key"`
 	End   raftstate.Key `json:"end_key"` // "": the end of the key space
+}
+
+// Empty tells whether the span has no keys.
+func (s Span) Empty() bool { return !StartBeforeEnd(s.Start, s.End) }
+
+// Has tells whether the span has a key.
+func (s Span) Has(key []byte) bool {
+	return bytes.Compare(s.Start, key) <= 0 && StartBeforeEnd(key, s.End)
+}
+
+// bounds returns s. It lets generic code reach the span of any type that embeds one.
+func (s Span) bounds() Span { return s }
+
+// Within returns the keys that both spans have. The result may be Empty.
+func (s Span) Within(o Span) Span {
+	if bytes.Compare(o.Start, s.Start) > 0 {
+		s.Start = o.Start
+	}
+	if CompareEnds(o.End, s.End) < 0 {
+		s.End = o.End
+	}
+	return s
 }
 
 // Cut returns the part of a span inside a range; false if they do not overlap.
@@ -18,13 +42,7 @@ func (s Span) Cut(start, end raftstate.Key) (Span, bool) {
 	if !Overlaps(s.Start, s.End, start, end) {
 		return Span{}, false
 	}
-	if string(start) > string(s.Start) {
-		s.Start = start
-	}
-	if CompareEnds(end, s.End) < 0 {
-		s.End = end
-	}
-	return s, true
+	return s.Within(Span{Start: start, End: end}), true
 }
 
 // Hull returns the smallest span that covers two spans.

@@ -13,28 +13,60 @@ import (
 func Union(spans []Span) (out []Span) {
 	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
 	for _, s := range spans {
-		last := len(out) - 1
-		touchesLast := last >= 0 &&
-			(len(out[last].End) == 0 || bytes.Compare(s.Start, out[last].End) <= 0)
-		if !touchesLast {
-			out = append(out, s)
-		} else if CompareEnds(s.End, out[last].End) > 0 {
-			out[last].End = s.End
-		}
+		out = Append(out, s)
 	}
 	return out
 }
 
-// HasKey tells whether a result of Union has a key.
-func HasKey(spans []Span, key []byte) bool {
-	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(key, spans[i].End) })
-	return i < len(spans) && bytes.Compare(spans[i].Start, key) <= 0
+// NonEmptyUnion is the Union of the spans that have keys. It leaves its argument as it is.
+func NonEmptyUnion(spans []Span) []Span {
+	return Union(slices.DeleteFunc(slices.Clone(spans), Span.Empty))
 }
+
+// Append appends a span that begins at or after all others. If it overlaps or touches the last one,
+// the two become one.
+func Append(spans []Span, s Span) []Span {
+	last := len(spans) - 1
+	if last < 0 || len(spans[last].End) > 0 && bytes.Compare(s.Start, spans[last].End) > 0 {
+		return append(spans, s)
+	}
+	if CompareEnds(s.End, spans[last].End) > 0 {
+		spans[last].End = s.End
+	}
+	return spans
+}
+
+// From returns the elements that end after a key. They must be sorted and disjoint.
+func From[E interface{ bounds() Span }](all []E, key []byte) []E {
+	endsAfter := func(i int) bool { return StartBeforeEnd(key, all[i].bounds().End) }
+	return all[sort.Search(len(all), endsAfter):]
+}
+
+// At returns the element that has a key; nil if none has. They must be sorted and disjoint.
+func At[E interface{ bounds() Span }](all []E, key []byte) *E {
+	if all = From(all, key); len(all) > 0 && all[0].bounds().Has(key) {
+		return &all[0]
+	}
+	return nil
+}
+
+// Overlapping returns the elements that share keys with s. They must be sorted and disjoint.
+func Overlapping[E interface{ bounds() Span }](all []E, s Span) []E {
+	if s.Empty() {
+		return nil
+	}
+	all = From(all, s.Start)
+	isBeyond := func(i int) bool { return !StartBeforeEnd(all[i].bounds().Start, s.End) }
+	return all[:sort.Search(len(all), isBeyond)]
+}
+
+// HasKey tells whether a result of Union has a key.
+func HasKey(spans []Span, key []byte) bool { return At(spans, key) != nil }
 
 // HasSpan tells whether a result of Union has all keys of a range.
 func HasSpan(spans []Span, start, end []byte) bool {
-	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(start, spans[i].End) })
-	return i < len(spans) && Covers(spans[i].Start, spans[i].End, start, end)
+	spans = From(spans, start)
+	return len(spans) > 0 && Covers(spans[0].Start, spans[0].End, start, end)
 }
 
 // SpanOfRows returns the span from one raw user key to another, with all versions of both.
@@ -50,8 +82,8 @@ func SpanOfUserKeys(lower, upper []byte) Span {
 
 // Touches tells whether a result of Union has some key of a span.
 func Touches(spans []Span, s Span) bool {
-	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(s.Start, spans[i].End) })
-	return i < len(spans) && StartBeforeEnd(spans[i].Start, s.End)
+	spans = From(spans, s.Start)
+	return len(spans) > 0 && StartBeforeEnd(spans[0].Start, s.End)
 }
 
 // Outside returns the parts of some spans that are outside of others, in the order of spans.
@@ -60,8 +92,7 @@ func Outside(spans, others []Span) (out []Span) {
 		return spans
 	}
 	// A damaged region record can end before it starts. Such a span would break the order of ends.
-	hasNoKeys := func(s Span) bool { return !StartBeforeEnd(s.Start, s.End) }
-	others = Union(slices.DeleteFunc(slices.Clone(others), hasNoKeys))
+	others = NonEmptyUnion(others)
 	for _, s := range spans {
 		out = appendOutside(out, s, others)
 	}
@@ -70,9 +101,7 @@ func Outside(spans, others []Span) (out []Span) {
 
 // appendOutside appends the parts of s that are outside of others, a result of Union.
 func appendOutside(out []Span, s Span, others []Span) []Span {
-	first := sort.Search(len(others),
-		func(i int) bool { return StartBeforeEnd(s.Start, others[i].End) })
-	for _, o := range others[first:] {
+	for _, o := range From(others, s.Start) {
 		if !StartBeforeEnd(o.Start, s.End) {
 			break
 		}

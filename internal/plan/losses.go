@@ -1,10 +1,8 @@
 package plan
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
@@ -116,13 +114,7 @@ func (l *Losses) Complete() bool {
 
 // At returns the range that has an encoded key; nil if there is none.
 func (l *Losses) At(key []byte) *LossRange {
-	i := sort.Search(len(l.Ranges), func(i int) bool {
-		return keyrange.StartBeforeEnd(key, l.Ranges[i].End)
-	})
-	if i == len(l.Ranges) || bytes.Compare(l.Ranges[i].Start, key) > 0 {
-		return nil
-	}
-	return &l.Ranges[i]
+	return keyrange.At(l.Ranges, key)
 }
 
 // Loss returns the loss statement of a plan, with the rows that the guard has found since. It is

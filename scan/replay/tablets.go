@@ -80,13 +80,12 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 // clipTo drops the point records outside of spans, shortens range deletions, and returns "". It
 // does not cut an SST to ingest. If such a file does not lie within one span, the result is the
 // reason why the command cannot be applied.
-func (w *writes) clipTo(spans []tablets.Span) string {
+func (w *writes) clipTo(spans []scan.Span) string {
 	var kept []record
 	for _, rec := range w.records {
 		for _, span := range spans {
 			if rec.kind != ikey.KindRangeDelete {
-				if bytes.Compare(rec.user, span.Start) >= 0 &&
-					bytes.Compare(rec.user, span.End) < 0 {
+				if span.Has(rec.user) {
 					kept = append(kept, rec)
 				}
 				continue

@@ -47,16 +47,13 @@ type Tablet struct {
 	Flushed map[string]uint64
 	// Spans are the keys that the region has after the last entry. Writes to other keys belong to
 	// other tablets, which have them.
-	Spans []Span
+	Spans []scan.Span
 
 	// finalState is the region state that readers get: the newest stored one, or that after Steps.
 	// openTablets makes it a tombstone if other regions have taken all its keys.
 	finalState raftstate.RegionLocalState
 	dir        string // empty if the tablet is missing
 }
-
-// Span is a half-open range of database keys.
-type Span = scan.Span
 
 // opener is the state of one Open.
 type opener struct {

@@ -5,14 +5,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
-
-// Range is a range of memcomparable keys; an empty End is the end of the key space.
-type Range struct {
-	Start raftstate.Key `json:"start_key"`
-	End   raftstate.Key `json:"end_key"`
-}
 
 // Tiling is the map of regions that PD has in memory after it has loaded region-meta. It has the
 // records of one Family: the form of keys that this version of PD reads.
@@ -23,7 +18,7 @@ type Tiling struct {
 	// Superseded lost against a descriptor of an overlapping range.
 	Superseded []raftstate.Region `json:"superseded,omitempty"`
 	// Holes are the ranges that no live descriptor covers.
-	Holes []Range `json:"holes,omitempty"`
+	Holes []keyrange.Span `json:"holes,omitempty"`
 }
 
 // Families lists the families that have records.
@@ -53,8 +48,8 @@ func (m *Meta) Tile(f Family) Tiling {
 	for from := 0; from < len(all); {
 		// end is the highest end key of the group so far. An empty end key means no limit.
 		to, end := from+1, all[from].EndKey
-		for ; to < len(all) && isBeforeEnd(all[to].StartKey, end); to++ {
-			if len(end) > 0 && isBeforeEnd(end, all[to].EndKey) {
+		for ; to < len(all) && keyrange.StartBeforeEnd(all[to].StartKey, end); to++ {
+			if keyrange.CompareEnds(end, all[to].EndKey) < 0 {
 				end = all[to].EndKey
 			}
 		}
@@ -106,25 +101,22 @@ func isRecreated(r raftstate.Region) bool {
 }
 
 func overlap(a, b raftstate.Region) bool {
-	return isBeforeEnd(b.StartKey, a.EndKey) && isBeforeEnd(a.StartKey, b.EndKey)
+	return keyrange.Overlaps(a.StartKey, a.EndKey, b.StartKey, b.EndKey)
 }
-
-// isBeforeEnd tells whether key is below the end key of a range. An empty end means no limit.
-func isBeforeEnd(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
 // holes returns the ranges that no region of live covers; none if live is empty. live is sorted,
 // and has no overlaps.
-func holes(live []raftstate.Region) []Range {
-	var out []Range
+func holes(live []raftstate.Region) []keyrange.Span {
+	var out []keyrange.Span
 	coveredTo, reachedEnd := raftstate.Key{}, false
 	for _, r := range live {
 		if !bytes.Equal(coveredTo, r.StartKey) {
-			out = append(out, Range{coveredTo, r.StartKey})
+			out = append(out, keyrange.Span{Start: coveredTo, End: r.StartKey})
 		}
 		coveredTo, reachedEnd = r.EndKey, len(r.EndKey) == 0
 	}
 	if len(live) > 0 && !reachedEnd {
-		out = append(out, Range{Start: coveredTo})
+		out = append(out, keyrange.Span{Start: coveredTo})
 	}
 	return out
 }

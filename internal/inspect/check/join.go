@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -296,7 +297,7 @@ func (t *sstRead) verifyMetadata(r *sst.Reader) bool {
 func (w *shard) overlapsAny(bad []scan.Span) bool {
 	for _, p := range w.spans {
 		for _, b := range bad {
-			if bytes.Compare(b.Start, p.End) < 0 && bytes.Compare(b.End, p.Start) > 0 {
+			if keyrange.Overlaps(b.Start, b.End, p.Start, p.End) {
 				return true
 			}
 		}

@@ -150,14 +150,14 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 		}
 	}
 	for _, r := range live {
-		lower, upper := r.Bounds()
-		outside(lower)
-		at = scan.MaxKey(at, upper)
+		keys := r.Span()
+		outside(keys.Start)
+		at = scan.MaxKey(at, keys.End)
 		if st := r.State.State; st == raftstate.Applying || st == raftstate.Unavailable {
 			absent = append(absent, r)
 			continue
 		}
-		held = scan.AppendSpan(held, scan.Span{Start: lower, End: upper})
+		held = keyrange.Append(held, keys)
 	}
 	outside([]byte{'z' + 1})
 	for _, l := range held {
@@ -203,25 +203,13 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	if len(c.damagedRanges) > 0 {
 		c.noteUnchecked("MVCC invariants of the keys in damaged files")
 	}
-	for _, damaged := range c.damagedRanges {
-		var next []checkSpan
-		for _, s := range spans {
-			if bytes.Compare(damaged.End, s.Start) <= 0 ||
-				bytes.Compare(damaged.Start, s.End) >= 0 {
-				next = append(next, s)
-				continue
-			}
-			before := scan.Span{Start: s.Start, End: damaged.Start}
-			after := scan.Span{Start: damaged.End, End: s.End}
-			for _, cut := range []scan.Span{before, after} {
-				if !cut.Empty() {
-					next = append(next, checkSpan{cut, s.live})
-				}
-			}
+	var rest []checkSpan
+	for _, s := range spans {
+		for _, part := range keyrange.Outside([]scan.Span{s.Span}, c.damagedRanges) {
+			rest = append(rest, checkSpan{part, s.live})
 		}
-		spans = next
 	}
-	return spans
+	return rest
 }
 
 // checkStartRules checks whether TiKV accepts the region when it starts. It reports one problem for

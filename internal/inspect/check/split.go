@@ -33,7 +33,7 @@ func (c *checker) groupSpans(spans []checkSpan, cuts [][]byte) [][]checkSpan {
 	for _, span := range spans {
 		ownCuts := keysBelow(cuts, span.End)
 		cuts = cuts[len(ownCuts):]
-		if bytes.Compare(span.Start, span.End) >= 0 {
+		if span.Empty() {
 			continue
 		}
 		// If a cut cannot split the span, the new shard begins at the start of the span.

@@ -1,14 +1,13 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file saves Newer.Each from reading the same versions on all replicas. Each store first makes
@@ -47,7 +46,7 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 	for _, r := range compared {
 		own := sums[:len(r.holders)]
 		if slices.Min(own) == slices.Max(own) {
-			a.spans = scan.AppendSpan(a.spans, r.Span)
+			a.spans = keyrange.Append(a.spans, r.Span)
 		}
 		sums = sums[len(own):]
 	}
@@ -59,7 +58,7 @@ func (n Newer) FindAgreement(ctx context.Context, o NewerOptions) (*Agreement, e
 func (n Newer) FindDisputed(ctx context.Context, spans []Span) (out []Span, _ error) {
 	a, err := n.FindAgreement(ctx, NewerOptions{Rows: true, Previous: true})
 	for _, s := range spans {
-		for _, r := range overlapping(n.ranges, s) {
+		for _, r := range keyrange.Overlapping(n.ranges, s) {
 			if len(r.holders) > 1 && !a.covers(r) {
 				out = append(out, r.Within(s))
 			}
@@ -80,9 +79,8 @@ func (a *Agreement) covers(r rankedRange) bool {
 	if a == nil || !r.mayAgree() {
 		return false
 	}
-	agreed := overlapping(a.spans, r.Span)
-	return len(agreed) == 1 && agreed[0].Has(r.Start) &&
-		bytes.Compare(r.End, agreed[0].End) <= 0
+	agreed := keyrange.Overlapping(a.spans, r.Span)
+	return len(agreed) == 1 && keyrange.Covers(agreed[0].Start, agreed[0].End, r.Start, r.End)
 }
 
 // sumNewer answers askNewerSums. It returns a checksum of the versions in each span of the query,

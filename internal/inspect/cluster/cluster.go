@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -287,7 +288,7 @@ func (c *Cluster) rankReplicas() {
 	depth, spans := 1, report.RankSpans(ranks)
 	c.ranges = make([]rankedRange, 0, len(spans))
 	for _, s := range spans {
-		r := rankedRange{Span: spanOf(s.Start, s.End)}
+		r := rankedRange{Span: scan.SpanOf(s.Start, s.End)}
 		usable := 0
 		for n, i := range s.Replicas {
 			onSameStore := func(o storeReplica) bool { return o.on == replicas[i].on }
@@ -334,7 +335,7 @@ type Chunk struct {
 // leaves out the keys for which the layer has no replica.
 func (c *Cluster) chunks(layer int, spans ...Span) (out []Chunk) {
 	for i, s := range spans {
-		for _, p := range overlapping(c.layers[layer], s) {
+		for _, p := range keyrange.Overlapping(c.layers[layer], s) {
 			if p.on != nil {
 				out = append(out, Chunk{Span: p.Within(s), Of: i, on: p.on})
 			}
@@ -399,8 +400,8 @@ func (c *Cluster) Newest() (t mvcc.TS, ok bool) {
 // Source returns a hash of the files from which the ranges are read.
 func (c *Cluster) Source() uint64 {
 	h := fnv.New64a()
-	for _, k := range c.chunks(bestLayer, spanOf(nil, nil)) {
-		fmt.Fprintf(h, "%x %x %d %d\n", k.Start, k.End, k.on.StoreID, k.on.Files)
+	for _, k := range c.chunks(bestLayer, scan.SpanOf(nil, nil)) {
+		fmt.Fprintf(h, "%x %x %d %d\n", []byte(k.Start), []byte(k.End), k.on.StoreID, k.on.Files)
 	}
 	for _, m := range c.Members {
 		fmt.Fprintln(h, m.StoreID, m.Files)

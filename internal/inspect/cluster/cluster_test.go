@@ -155,7 +155,7 @@ func TestStoresOfTwoClusters(t *testing.T) {
 func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
 	lags := &plan.Losses{Ranges: []plan.LossRange{{MissingWrites: plan.MissingWrites{Since: 50},
 		Span: keyrange.Span{Start: []byte("c"), End: []byte("f")}}}}
-	all := spanOf(nil, nil)
+	all := scan.SpanOf(nil, nil)
 	for name, c := range map[string]struct {
 		lags        *plan.Losses
 		at, rewound mvcc.TS
@@ -165,8 +165,8 @@ func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
 		"before the lag":       {lags, 50, 0, all, ""},
 		"after the lag":        {lags, 51, 0, all, "c-f since 50"},
 		"after the store":      {lags, 101, 0, all, "c-f since 50"},
-		"a part of the range":  {lags, 51, 0, spanOf([]byte("e"), nil), "e-f since 50"},
-		"other keys":           {lags, 51, 0, spanOf([]byte("f"), nil), ""},
+		"a part of the range":  {lags, 51, 0, scan.SpanOf([]byte("e"), nil), "e-f since 50"},
+		"other keys":           {lags, 51, 0, scan.SpanOf([]byte("f"), nil), ""},
 		"the newest rows":      {lags, mvcc.MaxTS, 0, all, "c-f since 50"},
 		"the time of a rewind": {lags, 60, 60, all, ""},
 		"nothing is suspected": {new(plan.Losses), 101, 0, all, ""},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -48,7 +49,7 @@ func (c *Cluster) Faults(ctx context.Context, spans ...Span) ([]Faults, error) {
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
 		f, err := askFaults.Of(ctx, m, rpc.Empty{})
 		own, _ := spansOn(m, served)
-		damaged := Union(f.Damaged)
+		damaged := keyrange.NonEmptyUnion(f.Damaged)
 		isDamaged := func(s Span) bool { return Overlap(damaged, s) }
 		if len(c.Members) > 1 && !slices.ContainsFunc(own, isDamaged) {
 			f.Files = slices.DeleteFunc(f.Files, func(f FileFault) bool { return f.InRows })

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Flaw is a range whose rows may not be those that clients had.
@@ -63,8 +65,8 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	met := slices.Concat(s.foundFlaws, s.unconfirmed)
 	s.mu.Unlock()
 	var all []Flaw
-	for _, span := range Union(spans) {
-		for _, r := range overlapping(s.ranges, span) {
+	for _, span := range keyrange.NonEmptyUnion(spans) {
+		for _, r := range keyrange.Overlapping(s.ranges, span) {
 			if f, ok := s.knownFlaw(r); ok {
 				f.Span = r.Within(span)
 				all = append(all, f)
@@ -87,7 +89,7 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	for _, f := range all {
 		if len(out) > 0 && out[len(out)-1].isContinuedBy(f) {
 			last := &out[len(out)-1]
-			last.End = slices.MaxFunc([][]byte{last.End, f.End}, bytes.Compare)
+			last.Span = last.Hull(f.Span)
 			last.Reached = min(last.Reached, f.Reached)
 		} else {
 			out = append(out, f)
@@ -104,7 +106,7 @@ func (s *Snapshot) MayHideRows(spans ...Span) bool {
 		case Absent, Stray, Unreadable:
 			return true
 		case Gaps:
-			for _, r := range overlapping(s.ranges, f.Span) {
+			for _, r := range keyrange.Overlapping(s.ranges, f.Span) {
 				if gaps := r.replicas[0].GapSpans; gaps == nil || Overlap(gaps, f.Span) {
 					return true
 				}
@@ -168,7 +170,7 @@ func flawsOfLags(lags *plan.Losses, kind FlawKind) (flaws []Flaw) {
 		return nil
 	}
 	for _, r := range lags.Ranges {
-		flaws = append(flaws, Flaw{Span: spanOf(r.Start, r.End), Kind: kind, Reached: r.Since})
+		flaws = append(flaws, Flaw{Span: scan.SpanOf(r.Start, r.End), Kind: kind, Reached: r.Since})
 	}
 	return flaws
 }
@@ -189,9 +191,9 @@ func (s *Snapshot) lagFlaws(r rankedRange, part Span) (flaws []Flaw) {
 	}
 	for _, candidates := range [][]Flaw{suspected, unproven} {
 		worse := flaws
-		for _, f := range overlapping(candidates, part) {
+		for _, f := range keyrange.Overlapping(candidates, part) {
 			f.Span, f.Reached = f.Within(part), max(f.Reached, r.lastRewind())
-			if f.Reached < s.T && len(overlapping(worse, f.Span)) == 0 {
+			if f.Reached < s.T && len(keyrange.Overlapping(worse, f.Span)) == 0 {
 				flaws = append(flaws, f)
 			}
 		}
@@ -246,7 +248,7 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 		found, err := askDestroyed.Of(ctx, m, s.T)
 		spans, _ := spansOn(m, served)
 		for _, d := range found {
-			for _, span := range overlapping(spans, d) {
+			for _, span := range keyrange.Overlapping(spans, d) {
 				s.noteFlaw(Flaw{Span: d.Within(span), Kind: Destroyed, Store: m.StoreID})
 			}
 		}
@@ -261,7 +263,7 @@ func (l *Local) findDestroyed(_ context.Context, t mvcc.TS) (out []Span, _ error
 	for _, d := range c.Destroyed {
 		// Early deletions precede the store's first record after t. They count as older than t.
 		if !d.Early {
-			out = append(out, spanOf(d.Start, d.End))
+			out = append(out, scan.SpanOf(d.Start, d.End))
 		}
 	}
 	return out, err

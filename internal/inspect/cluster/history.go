@@ -280,7 +280,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 }
 
 // rawV2Keys has all pairs of RawKV in a cluster with API V2.
-var rawV2Keys = spanOf([]byte{'r'}, []byte{'r' + 1})
+var rawV2Keys = scan.SpanOf([]byte{'r'}, []byte{'r' + 1})
 
 // eachRawVersion is eachVersion for the pairs of RawKV with API V2, which are only in the default
 // column family. A write has one timestamp, which serves as its start and as its commit.

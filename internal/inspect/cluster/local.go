@@ -230,14 +230,14 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 				p.WholeFrom = l.WholeFrom(r)
 			}
 			for _, k := range keyrange.Union(keys) {
-				p.GapSpans = append(p.GapSpans, spanOf(k.Start, k.End))
+				p.GapSpans = append(p.GapSpans, scan.SpanOf(k.Start, k.End))
 			}
 		case s.DB.Log.Err() != nil:
 			p.Gaps = "the write-ahead log is damaged"
 		case Overlap(damaged, p.Span()):
 			p.Gaps = "an SST is damaged or missing"
 			if mendGaps == "" {
-				p.GapSpans = overlapping(damaged, p.Span())
+				p.GapSpans = keyrange.Overlapping(damaged, p.Span())
 			}
 		}
 		// A recovery may have created an empty region in place of a lost one. If it is still empty,
@@ -304,13 +304,13 @@ func (l *Local) Damaged(families ...string) []Span {
 			spans = append(spans, l.rowsBetween(g.First, g.Last))
 		}
 	}
-	return Union(spans)
+	return keyrange.NonEmptyUnion(spans)
 }
 
 // rowsBetween returns the span of the rows that have a database key from first to last. It does not
 // divide the versions of a row.
 func (l *Local) rowsBetween(first, last []byte) Span {
-	all := spanOf(nil, nil)
+	all := scan.SpanOf(nil, nil)
 	if row, ok := l.raw.RowBorder(first); ok {
 		first = row
 	}

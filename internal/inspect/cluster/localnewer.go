@@ -67,7 +67,7 @@ func (l *Local) eachNewer(ctx context.Context, q newerQuery,
 	if err != nil {
 		return err
 	}
-	all := spanOf(nil, nil)
+	all := scan.SpanOf(nil, nil)
 	r := &newerReader{newerQuery: q, visit: fn, local: l,
 		values:  versionValues{store: l.store, keys: all},
 		rowsAtT: l.store.NewRowProbe(q.After)}
@@ -108,7 +108,7 @@ func (l *Local) openRecentWrites(q newerQuery) (*rocks.Pass, error) {
 			skipped[f.Number] = true
 		}
 	}
-	keys := spanOf(nil, nil)
+	keys := scan.SpanOf(nil, nil)
 	if q.OnlyPending && l.store.DB.LastSeq == l.appliedSeq {
 		keys.Start = keys.End // no log entry has written anything
 	}

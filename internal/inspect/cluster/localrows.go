@@ -9,6 +9,7 @@ import (
 	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -160,7 +161,7 @@ func (d *damageWatch) report(s Span, to rowSink) error {
 		return nil
 	}
 	d.told = true
-	for _, damaged := range overlapping(d.spans, s) {
+	for _, damaged := range keyrange.Overlapping(d.spans, s) {
 		if err := to.addDamage(damaged.Within(s)); err != nil {
 			return err
 		}
@@ -175,14 +176,14 @@ func (l *Local) spansWithHiddenRows() []Span {
 		return spans
 	}
 	// Raw pairs are only in the default column family. With API V2, their keys begin with r.
-	rawKeys := spanOf(nil, nil)
+	rawKeys := scan.SpanOf(nil, nil)
 	if l.raw == scan.RawV2 {
 		rawKeys = rawV2Keys
 	}
 	for _, damaged := range l.Damaged(scan.CFDefault) {
 		spans = append(spans, damaged.Within(rawKeys))
 	}
-	return Union(spans)
+	return keyrange.NonEmptyUnion(spans)
 }
 
 // writeRows writes the rows of each span.

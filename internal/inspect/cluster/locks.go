@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -37,7 +38,8 @@ type Locked struct {
 	Txn mvcc.TxnKey
 	// ForUpdateTS and MinCommitTS are the largest ones of its locks.
 	ForUpdateTS, MinCommitTS mvcc.TS
-	// Keys counts its locks in the spans of the query. All of them are in Span.
+	// Keys counts its locks in the spans of the query. All of them are in Span, which means
+	// nothing if there are none.
 	Keys int
 	Span Span
 }
@@ -73,7 +75,7 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 	s := &Snapshot{Cluster: c, T: t, commitsAfter: after}
 	// Each store lists its locks. Locked.Keys counts only those in the ranges that the store
 	// serves, that is, of which it has the best replica.
-	served, locked := c.chunks(bestLayer, spanOf(nil, nil)), make([][]Locked, len(c.Members))
+	served, locked := c.chunks(bestLayer, scan.SpanOf(nil, nil)), make([][]Locked, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		spans, _ := spansOn(m, served)
 		locked[i], err = askLocks.Of(ctx, m, Query{t, spans})
@@ -121,7 +123,7 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 // Their rows are read as if the transactions had not committed.
 func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
 	const listed = 1 << 16
-	p, spans := &problem.UnresolvedLocks{}, Union(spans)
+	p, spans := &problem.UnresolvedLocks{}, keyrange.NonEmptyUnion(spans)
 	for _, l := range s.undecided {
 		if Overlap(spans, l.Span) {
 			p.Keys, p.Txns = p.Keys+l.Keys, append(p.Txns, l.Txn)
@@ -227,7 +229,7 @@ type evidence struct {
 
 // bestStore returns the store with the best replica of a key; nil if there is none.
 func (e *evidence) bestStore(user []byte) *Member {
-	return overlapping(e.c.layers[bestLayer], keySpan(mvcc.LockKey(user)))[0].on
+	return keyrange.Overlapping(e.c.layers[bestLayer], keySpan(mvcc.LockKey(user)))[0].on
 }
 
 // lookupsFor returns the lookups of the store with the best replica of a key.

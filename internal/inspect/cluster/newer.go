@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -76,7 +77,7 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 	// A replica that stands for others can still meet damage, in a record that the checksums do not
 	// cover. Another replica may have that record, so all of them vote from there on.
 	var damaged *Row
-	err := n.merge(ctx, o, spanOf(nil, nil), func(v *NewerVersion, isVoted bool) error {
+	err := n.merge(ctx, o, scan.SpanOf(nil, nil), func(v *NewerVersion, isVoted bool) error {
 		if v.Err != nil && !isVoted {
 			damaged = &Row{Key: bytes.Clone(v.Key), CommitTS: max(v.CommitTS, n.commitsAfter)}
 			return errEnough
@@ -87,7 +88,7 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 		return err
 	}
 	o.Agreement = nil
-	rest := Span{Start: mvcc.LockKey(damaged.Key), End: spanOf(nil, nil).End}
+	rest := Span{Start: mvcc.LockKey(damaged.Key), End: scan.SpanOf(nil, nil).End}
 	return n.merge(ctx, o, rest, func(v *NewerVersion, _ bool) error {
 		if v.CommitTS > damaged.CommitTS && bytes.Equal(v.Key, damaged.Key) {
 			return nil // fn has got it already
@@ -99,13 +100,13 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 // chooseSenders returns the keys for which each store sends its versions.
 func (n Newer) chooseSenders(keys Span, a *Agreement) map[*Member][]Span {
 	spans := map[*Member][]Span{}
-	for _, r := range overlapping(n.ranges, keys) {
+	for _, r := range keyrange.Overlapping(n.ranges, keys) {
 		senders := r.holders
 		if a.covers(r) {
 			senders = senders[:1]
 		}
 		for _, p := range senders {
-			spans[p.on] = scan.AppendSpan(spans[p.on], r.Within(keys))
+			spans[p.on] = keyrange.Append(spans[p.on], r.Within(keys))
 		}
 	}
 	return spans
@@ -158,7 +159,7 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		v := &advancing[0].head
 		rowKey = mvcc.EncodeBytes(append(rowKey[:0], mvcc.DataPrefix), v.Key)
 		if !current.Has(rowKey) {
-			current = overlapping(n.ranges, keySpan(rowKey))[0]
+			current = keyrange.Overlapping(n.ranges, keySpan(rowKey))[0]
 			isAgreed = o.Agreement.covers(current)
 		}
 		standsForAll := isAgreed && advancing[0].on == current.holders[0].on

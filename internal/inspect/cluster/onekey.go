@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -22,7 +23,7 @@ type KeyReplica struct {
 }
 
 func (c *Cluster) replicasOfKey(user []byte) []storeReplica {
-	return overlapping(c.ranges, keySpan(c.Key(user)))[0].replicas
+	return keyrange.Overlapping(c.ranges, keySpan(c.Key(user)))[0].replicas
 }
 
 // ReadReplicas is Records for each replica of a key. The best one comes first.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -232,7 +233,7 @@ func (p *patcher) nextLayerRanges(s Span) []servedRange {
 	if p.layer+1 == len(p.s.layers) {
 		return []servedRange{{Span: s}}
 	}
-	return overlapping(p.s.layers[p.layer+1], s)
+	return keyrange.Overlapping(p.s.layers[p.layer+1], s)
 }
 
 // addDamage notes a span with damaged blocks. The parts that the next layer has become holes. In
@@ -241,7 +242,7 @@ func (p *patcher) addDamage(s Span) {
 	for _, other := range p.nextLayerRanges(s) {
 		f := Flaw{Span: other.Within(s), Kind: Unreadable, Store: p.chunk.on.StoreID}
 		if other.on != nil {
-			p.holes = Union(append(p.holes, f.Span))
+			p.holes = keyrange.NonEmptyUnion(append(p.holes, f.Span))
 			f.Kind, f.Store = Spare, other.on.StoreID
 		}
 		// A deeper layer is also read outside of the holes, where its damage affects no result. So

@@ -1,56 +1,18 @@
 package cluster
 
 import (
-	"bytes"
 	"slices"
-	"sort"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Span is the range [Lower, Upper) of database keys. All of them begin with mvcc.DataPrefix.
+// Span is the range [Start, End) of database keys. All of them begin with mvcc.DataPrefix.
 type Span = scan.Span
 
-// spanOf returns the database keys between two borders of regions.
-func spanOf(start, end []byte) Span {
-	s := Span{Start: append([]byte{mvcc.DataPrefix}, start...),
-		End: append([]byte{mvcc.DataPrefix}, end...)}
-	if len(end) == 0 {
-		s.End[0]++ // an empty end is no bound: take the first key after all data keys
-	}
-	return s
-}
-
-// overlapping returns the elements that share keys with s. They must be sorted and disjoint.
-func overlapping[E interface{ Keys() Span }](all []E, s Span) []E {
-	if s.Empty() {
-		return nil
-	}
-	first := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Keys().End, s.Start) > 0
-	})
-	all = all[first:]
-	count := sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].Keys().Start, s.End) >= 0
-	})
-	return all[:count]
-}
-
-// Union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.
-func Union(spans []Span) (out []Span) {
-	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int {
-		return bytes.Compare(a.Start, b.Start)
-	}) {
-		if !s.Empty() {
-			out = scan.AppendSpan(out, s)
-		}
-	}
-	return out
-}
-
 // Overlap tells whether s shares keys with one of some spans, which are sorted and disjoint.
-func Overlap(spans []Span, s Span) bool { return len(overlapping(spans, s)) > 0 }
+func Overlap(spans []Span, s Span) bool { return len(keyrange.Overlapping(spans, s)) > 0 }
 
 // keySpan returns the span that has only one database key.
 func keySpan(key []byte) Span { return Span{Start: key, End: append(key[:len(key):len(key)], 0)} }
@@ -65,7 +27,7 @@ func (c *Cluster) Key(user []byte) []byte {
 
 // Span returns the span of the user keys [lower, upper). A nil key is no bound.
 func (c *Cluster) Span(lower, upper []byte) Span {
-	s := spanOf(nil, nil)
+	s := scan.SpanOf(nil, nil)
 	if lower != nil {
 		s.Start = c.Key(lower)
 	}
@@ -94,3 +56,6 @@ func (c *Cluster) UserKey(border []byte) []byte {
 	}
 	return user
 }
+
+// Union is keyrange.NonEmptyUnion.
+func Union(spans []Span) []Span { return keyrange.NonEmptyUnion(spans) }

@@ -138,7 +138,7 @@ type Replica struct {
 }
 
 // Span returns the keys of the replica.
-func (r *Replica) Span() Span { return spanOf(r.Region.StartKey, r.Region.EndKey) }
+func (r *Replica) Span() Span { return scan.SpanOf(r.Region.StartKey, r.Region.EndKey) }
 
 // Damage is the damage that a store has met.
 type Damage struct {

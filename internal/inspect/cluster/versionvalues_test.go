@@ -41,7 +41,7 @@ func TestLoggedValuesNeedNoSST(t *testing.T) {
 		_, err = s.DB.CF(scan.CFDefault).RangeDels(nil, nil) // any reader needs these
 		must(t, err)
 
-		values, got := versionValues{store: s, keys: spanOf(nil, nil)}, Row{Key: row}
+		values, got := versionValues{store: s, keys: scan.SpanOf(nil, nil)}, Row{Key: row}
 		fs.Bytes.Store(0)
 		must(t, values.fill(&got, write))
 		if string(got.Value) != want || (got.Err != nil) != (want == missing) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -90,8 +89,7 @@ func (t *regionDiff) splitByForm(area Area, sumsAgree bool) []Area {
 		return []Area{area.asPairs(scan.RawV1TTL)}
 	case scan.RawV2: // its pairs have a range of their own in the default column family
 		pairs := area.asPairs(scan.RawV2)
-		pairs.Span = pairs.Within(cluster.Span{Start: []byte{mvcc.DataPrefix, 'r'},
-			End: []byte{mvcc.DataPrefix, 'r' + 1}})
+		pairs.Span = pairs.Within(scan.RawV2Keys)
 		return []Area{pairs, area}
 	}
 	return t.splitForAPIV1(area, sumsAgree)

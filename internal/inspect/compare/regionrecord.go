@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -65,9 +64,8 @@ func rangeAnswers(compared []*replica) *dispute {
 // voteOnRegionRecords blames the replicas that lose the vote on d, and describes the difference.
 func (t *regionDiff) voteOnRegionRecords(compared []*replica, d *dispute) {
 	// A replica has no vote if its range is empty, or if damage may have changed its region record.
-	// Damage in a known span of rows cannot do that. With an empty span, isDamaged ignores such
-	// damage, and reports only damage that may be at any key.
-	intact := func(i int) bool { return !t.isDamaged(compared[i], cluster.Span{}) }
+	// Damage in a known span of rows cannot do that.
+	intact := func(i int) bool { return compared[i].Gaps == "" || compared[i].GapSpans != nil }
 	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !compared[i].Span().Empty() })
 	for _, i := range odd {
 		o := t.blame(compared[i], !intact(i))

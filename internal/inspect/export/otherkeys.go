@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 )
 
@@ -22,17 +23,11 @@ var tidbKeys = [][2]string{{"mA", "m["}, {"mmetadata\xFFLock", "mmetadata\xFFLoc
 // AddOtherKeys makes History and Find read the other keys beside their tables. Calls without
 // tables, such as PrintKeys, then read only the other keys. It tells whether there are any.
 func (c *Cluster) AddOtherKeys(ctx context.Context) (exist bool, err error) {
-	c.otherKeys = nil
-	for _, rest := range c.PairSpans() {
-		for _, keys := range tidbKeys {
-			skipped := c.span([]byte(keys[0]), []byte(keys[1]))
-			before := rest.Within(cluster.Span{Start: rest.Start, End: skipped.Start})
-			c.otherKeys = append(c.otherKeys, before)
-			rest = rest.Within(cluster.Span{Start: skipped.End, End: rest.End})
-		}
-		c.otherKeys = append(c.otherKeys, rest)
+	var skipped []cluster.Span
+	for _, keys := range tidbKeys {
+		skipped = append(skipped, c.span([]byte(keys[0]), []byte(keys[1])))
 	}
-	c.otherKeys = slices.DeleteFunc(c.otherKeys, cluster.Span.Empty)
+	c.otherKeys = slices.DeleteFunc(keyrange.Outside(c.PairSpans(), skipped), cluster.Span.Empty)
 	for _, s := range c.otherKeys {
 		if exist, err = c.findAnyRow(ctx, s); err != nil || exist {
 			break

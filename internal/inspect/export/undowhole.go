@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -56,7 +57,7 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 	c, reverted := u.To, rowIDs(slices.Values(u.Tables))
 	spans := []cluster.Span{c.tableKeys()}
 	if u.Selected {
-		spans = cluster.Union(c.omitted)
+		spans = keyrange.NonEmptyUnion(c.omitted)
 	}
 	names := map[int64]string{}
 	for _, t := range slices.Concat(u.From.All(), c.All()) {

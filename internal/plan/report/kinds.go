@@ -1,9 +1,6 @@
 package report
 
 import (
-	"bytes"
-	"sort"
-
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/core/txn"
@@ -92,10 +89,8 @@ type RangeEnd struct {
 
 // Selects tells whether the query asks for an encoded key of a transaction with a commit_ts.
 func (q LateKeysQuery) Selects(key []byte, commit mvcc.TS) bool {
-	i := sort.Search(len(q.Ranges),
-		func(i int) bool { return keyrange.StartBeforeEnd(key, q.Ranges[i].End) })
-	return i < len(q.Ranges) && bytes.Compare(q.Ranges[i].Start, key) <= 0 &&
-		q.Ranges[i].TS < commit && commit <= q.Until
+	r := keyrange.At(q.Ranges, key)
+	return r != nil && r.TS < commit && commit <= q.Until
 }
 
 // LateKeys answers AskLateKeys. Sampled: even these keys are too many, and Txns has a sample.

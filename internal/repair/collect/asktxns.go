@@ -1,7 +1,6 @@
 package collect
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -131,18 +130,17 @@ func (c *collector) sampleNewerTxns(_ context.Context, q report.TimeQuery) (repo
 
 // regionCursor finds the regions of keys that mostly come in order, without a search for each.
 type regionCursor struct {
-	finder     scan.RegionFinder
-	id         uint64
-	start, end []byte
+	finder scan.RegionFinder
+	id     uint64
+	keys   keyrange.Span
 }
 
 // find returns the region that holds a data key, or 0.
 func (r *regionCursor) find(key []byte) uint64 {
-	if r.id == 0 || bytes.Compare(key[1:], r.start) < 0 ||
-		!keyrange.StartBeforeEnd(key[1:], r.end) {
+	if r.id == 0 || !r.keys.Has(key[1:]) {
 		r.id = 0
 		r.finder.EachTouching(ikey.Key{User: key}, ikey.Key{User: key},
-			func(id uint64, start, end []byte) { r.id, r.start, r.end = id, start, end })
+			func(id uint64, start, end []byte) { r.id, r.keys.Start, r.keys.End = id, start, end })
 	}
 	return r.id
 }

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -43,7 +44,7 @@ func findSchemaChanges(ctx context.Context, newer cluster.Newer,
 	if err != nil || len(changed) == 0 {
 		return nil, err
 	}
-	changed = cluster.Union(append(changed, databases))
+	changed = keyrange.NonEmptyUnion(append(changed, databases))
 	old, oldErr := readDefinitions(ctx, newer, changed, t)
 	newest, err := readDefinitions(ctx, newer, changed, mvcc.MaxTS)
 	if err := cmp.Or(oldErr, err); err != nil {

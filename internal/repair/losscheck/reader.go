@@ -91,10 +91,9 @@ func (r *reader) selection() scan.Selection {
 		keys.Raw, keys.OnlyStray = scan.RawV1, form == report.RawStray
 		return keys
 	}
-	// The raw keys of API V2 begin with 'r'.
 	keys.Raw = scan.RawV2
-	keys.Lower = scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
-	keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
+	keys.Lower = scan.MaxKey(keys.Lower, scan.RawV2Keys.Start)
+	keys.Upper = scan.MinKey(keys.Upper, scan.RawV2Keys.End)
 	return keys
 }
 

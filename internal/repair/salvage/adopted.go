@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // FindBrokenIn searches the database keys [lower, upper) for versions whose value is lost, and for
@@ -21,7 +22,8 @@ func (h *Plan) FindBrokenIn(lower, upper []byte) error {
 			h.broken = append(h.broken, b)
 		}
 	}
-	if err := h.findLostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
+	keys := keyRange{Span: scan.Span{Start: lower, End: upper}}
+	if err := h.findLostValues(keys, add); err != nil {
 		return err
 	}
 	// Keep a lock if this store cannot tell whether its transaction has committed. Another store

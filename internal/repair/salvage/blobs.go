@@ -39,7 +39,7 @@ func (h *Plan) EmptyBlobs() error {
 	if err != nil || len(h.blobRanges) == 0 {
 		return err
 	}
-	for from := allData.lower; from != nil; {
+	for from := allData.Start; from != nil; {
 		if from, err = h.moveValues(from); err != nil {
 			return err
 		}

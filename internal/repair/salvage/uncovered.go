@@ -57,7 +57,7 @@ type versionWalk struct {
 // addUncoveredRegions checks each row with a tombstone in the write-ahead logs after the damage.
 func (w *versionWalk) addUncoveredRegions(s *scan.Store, regions map[uint64]bool) (err error) {
 	cf := s.DB.CF(w.cf)
-	if w.pass, err = cf.NewPass(allData.lower, allData.upper); err != nil {
+	if w.pass, err = cf.NewPass(allData.Start, allData.End); err != nil {
 		return err
 	}
 	// Tombstones in SSTs do not matter: their flush has saved the earlier batches, too.

@@ -21,23 +21,20 @@ import (
 
 // keyRange is a half-open range of database keys.
 type keyRange struct {
-	// lower is the first key of the range, and upper the first key after it.
-	lower, upper []byte
+	scan.Span
 	// single means that the range is one database key, and not all versions of a row.
 	single bool
 }
 
-var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPrefix + 1}}
+var allData = keyRange{Span: scan.SpanOf(nil, nil)}
 
 // uncheckedRanges returns the parts of in that may have broken records. It leaves out the rows that
 // an earlier pass has found sound, if they have not changed since.
 func (h *Plan) uncheckedRanges(in keyRange) (out []keyRange) {
 	for _, s := range h.Store.Unchecked() {
-		// s has keys as in a region's range. Bounds turns them into database keys.
-		lower, upper := scan.Bounds(s)
-		lower, upper = scan.MaxKey(lower, in.lower), scan.MinKey(upper, in.upper)
-		if bytes.Compare(lower, upper) < 0 {
-			out = append(out, keyRange{lower: lower, upper: upper})
+		// s has keys as in a region's range. SpanOf turns them into database keys.
+		if part := scan.SpanOf(s.Start, s.End).Within(in.Span); !part.Empty() {
+			out = append(out, keyRange{Span: part})
 		}
 	}
 	return out
@@ -51,7 +48,7 @@ type rangeStream struct {
 
 // recordsIn opens the records at or after a key. There must be at least one range.
 func (h *Plan) recordsIn(cf string, in []keyRange, from []byte) (*rangeStream, error) {
-	v, err := h.Store.DB.CF(cf).NewStream(scan.MaxKey(from, in[0].lower), in[len(in)-1].upper, nil)
+	v, err := h.Store.DB.CF(cf).NewStream(scan.MaxKey(from, in[0].Start), in[len(in)-1].End, nil)
 	return &rangeStream{v, in}, err
 }
 
@@ -62,13 +59,13 @@ func (r *rangeStream) Next() bool  { return r.Stream.Next() && r.skipToRange() }
 func (r *rangeStream) skipToRange() bool {
 	for {
 		// The stream ends with the last range, so r.in never becomes empty.
-		for bytes.Compare(r.User(), r.in[0].upper) >= 0 {
+		for bytes.Compare(r.User(), r.in[0].End) >= 0 {
 			r.in = r.in[1:]
 		}
-		if bytes.Compare(r.User(), r.in[0].lower) >= 0 {
+		if bytes.Compare(r.User(), r.in[0].Start) >= 0 {
 			return true
 		}
-		if !r.SeekGE(r.in[0].lower) {
+		if !r.SeekGE(r.in[0].Start) {
 			return false
 		}
 	}
@@ -88,14 +85,14 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 		}
 		// The key of a lock is the encoded user key, with which all versions of the row begin.
 		// Raising its last byte gives a bound after them.
-		row := keyRange{lower: mvcc.LockKey(key), upper: mvcc.LockKey(key)}
-		row.upper[len(row.upper)-1]++ // no overflow: an encoded key never ends with 0xFF
+		row := keyRange{Span: scan.Span{Start: mvcc.LockKey(key), End: mvcc.LockKey(key)}}
+		row.End[len(row.End)-1]++ // no overflow: an encoded key never ends with 0xFF
 		out = append(out, row)
 		// A database key may be given with or without its leading 'z'.
 		for _, db := range [][]byte{key, append([]byte{mvcc.DataPrefix}, key...)} {
 			if len(db) > 0 && db[0] == mvcc.DataPrefix {
 				next := append(bytes.Clone(db), 0)
-				out = append(out, keyRange{lower: db, upper: next, single: true})
+				out = append(out, keyRange{Span: scan.Span{Start: db, End: next}, single: true})
 			}
 		}
 	}
@@ -109,7 +106,7 @@ func (h *Plan) deleteWhere(cf string, in []keyRange,
 	const batch = 1 << 16 // keys in memory
 	// Each round collects a batch of keys, closes the stream, and then deletes the keys. from is
 	// the start of the next round; nil after the last one.
-	for from := allData.lower; from != nil && len(in) > 0; {
+	for from := allData.Start; from != nil && len(in) > 0; {
 		v, err := h.recordsIn(cf, in, from)
 		if err != nil {
 			return err

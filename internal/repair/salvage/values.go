@@ -193,10 +193,10 @@ func (h *Plan) findLostValues(r keyRange, found func(brokenRecord)) error {
 		return nil
 	}
 	c := h.Store.NewCursor(context.Background(),
-		scan.Selection{Lower: unchecked[0].lower, Upper: unchecked[len(unchecked)-1].upper,
+		scan.Selection{Lower: unchecked[0].Start, Upper: unchecked[len(unchecked)-1].End,
 			NoLocks: true})
 	for _, part := range unchecked {
-		for range c.Rows(part.lower, part.upper) {
+		for range c.Rows(part.Start, part.End) {
 			if err := h.findLostValuesInRow(c, found); err != nil {
 				return cmp.Or(err, c.Close())
 			}
