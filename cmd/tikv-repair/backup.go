@@ -215,7 +215,7 @@ func (a *app) sayChosen(chosen []*undo.Repair) {
 		}
 		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID, command, b.Started,
 			strings.Join(slices.Compact(states), " or "), humanize.Plural(files, "file", "files"),
-			term.Bytes(uint64(bytes)), where)
+			humanize.Bytes(uint64(bytes)), where)
 	}
 }
 

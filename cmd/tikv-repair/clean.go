@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
@@ -74,7 +75,7 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	if err != nil {
 		return err
 	}
-	size := term.Bytes(uint64(res.Bytes))
+	size := humanize.Bytes(uint64(res.Bytes))
 	var d term.Doc
 	switch res.State {
 	case commit.StateUnchanged:

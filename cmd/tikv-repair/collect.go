@@ -174,9 +174,8 @@ func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
 	return c, err
 }
 
-func (a *app) newCollectArgs(o *collectOptions, evidence *describe.PDEvidence) (
-	c datadir.CollectArgs,
-	err error) {
+func (a *app) newCollectArgs(o *collectOptions,
+	evidence *describe.PDEvidence) (c datadir.CollectArgs, err error) {
 	// --answer implies --raft-lost, so that the operator need not repeat the flag of the report.
 	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
 	if evidence != nil {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/compat"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
@@ -58,7 +58,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Cert, "cert", "", "certificate `file` of this client")
 	f.StringVar(&o.Key, "key", "", "key `file` of this client")
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
-	f.Var((*readcmd.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
+	f.Var((*releaseFlag)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
 	f.Bool(relocation.Flag, false, "treat the cluster as a copy, and isolate it")
 	f.Var(new(term.List), "force", "accept this `problem`, and start anyway")
@@ -204,3 +204,19 @@ func (a *app) newClear(forced []string) func(context.Context, resume.Start) (res
 		return cleared, err
 	}
 }
+
+// releaseFlag is a flag with a release of TiKV. It holds the bare number; empty means none.
+type releaseFlag string
+
+func (r *releaseFlag) Set(text string) error {
+	*r = ""
+	if text == "" {
+		return nil
+	}
+	v, err := compat.Parse(text)
+	*r = releaseFlag(v.String())
+	return err
+}
+
+func (r *releaseFlag) Type() string   { return "string" }
+func (r *releaseFlag) String() string { return string(*r) }

@@ -286,7 +286,7 @@ func addRepairTable(d *term.Doc, all []*undo.DirStatus) {
 	t.Limit = repairsShown
 	for _, k := range order {
 		r := rows[k]
-		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, term.Bytes(uint64(r.bytes)),
+		t.Add(k.id, cmp.Or(toTimes[k.id], "-"), k.state, humanize.Bytes(uint64(r.bytes)),
 			recommend.SomeDirs(r.dirs))
 	}
 }

@@ -29,9 +29,16 @@ func (m *mapper) nameBoundaries(bounds []string) {
 	starts := make([]boundary, len(bounds))
 	for part, bound := range bounds {
 		starts[part] = decodeBoundary(reports, bound)
+		key, name := starts[part].key, starts[part].bandName
+		if len(bounds) > maxBoundsWithFullKeys {
+			key = shorten(key)
+		}
+		m.Keys = append(m.Keys, key)
+		// Each run of parts that begin in the same table or kind of keys has one label.
+		if n := len(m.Bands); n == 0 || m.Bands[n-1].Name != name {
+			m.Bands = append(m.Bands, band{name, part})
+		}
 	}
-	m.addKeys(starts)
-	m.addBands(starts)
 	m.addTables(reports, starts)
 }
 
@@ -67,26 +74,6 @@ func decodeBoundary(reports report.Input, bound string) boundary {
 		b.tableID, b.maxTableBelow = math.MaxInt64, math.MaxInt64
 	}
 	return b
-}
-
-// addKeys lists the start key of each part.
-func (m *mapper) addKeys(starts []boundary) {
-	for _, start := range starts {
-		key := start.key
-		if len(starts) > maxBoundsWithFullKeys {
-			key = shorten(key)
-		}
-		m.Keys = append(m.Keys, key)
-	}
-}
-
-// addBands adds one label for each run of parts that begin in the same table or kind of keys.
-func (m *mapper) addBands(starts []boundary) {
-	for part, start := range starts {
-		if n := len(m.Bands); n == 0 || m.Bands[n-1].Name != start.bandName {
-			m.Bands = append(m.Bands, band{start.bandName, part})
-		}
-	}
 }
 
 // addTables lists each table with the parts [First, End) that can hold its rows.

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -157,7 +158,7 @@ var (
 	pageJS string
 
 	layout = template.Must(template.New("page").Funcs(template.FuncMap{
-		"bytes":   func(n int64) string { return term.Bytes(uint64(n)) },
+		"bytes":   func(n int64) string { return humanize.Bytes(uint64(n)) },
 		"phrases": phrases,
 	}).Parse(pageHTML))
 )

@@ -188,17 +188,13 @@ func (p *Page) buildMap() *regionMap {
 		areas: map[string]*area{}, storeIndex: map[uint64]int{}, textIndex: map[string]int{}}
 	m.internText("") // index 0 means no text
 	m.addStores()
-	planned := map[uint64]*plan.RegionPlan{}
-	if p.plan != nil {
-		for i := range p.plan.Regions {
-			planned[p.plan.Regions[i].ID] = &p.plan.Regions[i]
-		}
+	regions, planned := cmp.Or(p.plan, new(plan.Plan)).Regions, map[uint64]*plan.RegionPlan{}
+	for i := range regions {
+		planned[regions[i].ID] = &regions[i]
 	}
 	m.addReplicas(planned)
-	if p.plan != nil {
-		for i := range p.plan.Regions {
-			m.addDecision(&p.plan.Regions[i])
-		}
+	for i := range regions {
+		m.addDecision(&regions[i])
 	}
 	m.fillColumns()
 	return m.regionMap
@@ -369,8 +365,7 @@ func (m *mapper) internText(s string) int {
 
 // fillColumns sorts the areas by key, and writes them into the columns.
 func (m *mapper) fillColumns() {
-	all := slices.Collect(maps.Values(m.areas))
-	slices.SortFunc(all, func(a, b *area) int {
+	all := slices.SortedFunc(maps.Values(m.areas), func(a, b *area) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.id, b.id),
 			cmp.Compare(a.end, b.end))
 	})
@@ -404,17 +399,14 @@ func (m *mapper) fillColumns() {
 	m.nameBoundaries(bounds)
 }
 
-// pack returns the map as the script reads it: base64 of compressed Record.
+// pack returns the map as the script reads it: base64 of compressed JSON.
 func (m *regionMap) pack() (string, error) {
 	var b bytes.Buffer
 	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
 	if err != nil {
 		return "", err
 	}
-	if err := json.NewEncoder(z).Encode(m); err != nil {
-		return "", err
-	}
-	if err := z.Close(); err != nil {
+	if err := cmp.Or(json.NewEncoder(z).Encode(m), z.Close()); err != nil {
 		return "", err
 	}
 	return base64.RawURLEncoding.EncodeToString(b.Bytes()), nil

@@ -7,9 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -34,7 +32,7 @@ const maxDetails = 1000
 // tiles returns the figures of the plan.
 func (p *Page) tiles(m *regionMap, loss *loss.Summary) []tile {
 	made := p.plan
-	all := int64(len(m.Stores) + len(p.missingStores()))
+	all := int64(len(m.Stores) + len(render.MissingStores(p.problems)))
 	out := []tile{{Name: "Stores", Figure: humanize.Number(all)}}
 	if m.lostStores > 0 {
 		out[0] = tile{Name: "Lost stores", Figure: humanize.Number(int64(m.lostStores)),
@@ -200,16 +198,6 @@ func (p *Page) facts(loss *loss.Summary) (out []fact) {
 	return out
 }
 
-// missingStores returns the stores that are neither given nor declared lost.
-func (p *Page) missingStores() (ids []uint64) {
-	for _, j := range p.problems {
-		if j.Name == (*problem.MissingReport)(nil).Name() {
-			ids = append(ids, placeOf(j).Store)
-		}
-	}
-	return ids
-}
-
 // phrase is a part of a text, and the time that follows it, if any.
 type phrase struct{ Text, Time string }
 
@@ -224,17 +212,4 @@ func phrases(s string) (out []phrase) {
 		done = end
 	}
 	return append(out, phrase{Text: s[done:]})
-}
-
-// rangesOf returns the key ranges with one fate.
-func rangesOf(made *plan.Plan, fate plan.Fate) (out []plan.LossRange) {
-	if made.Loss() == nil {
-		return nil
-	}
-	for _, r := range made.Loss().Ranges {
-		if r.Fate == fate {
-			out = append(out, r)
-		}
-	}
-	return out
 }

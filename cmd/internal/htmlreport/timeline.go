@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -74,7 +75,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 		l.addStores(group, len(ends.known) == 1)
 	}
 	l.addUnknownEnds(ends.withoutCommit, "no commit is known")
-	l.addUnknownEnds(p.missingStores(), "not read, last commit unknown")
+	l.addUnknownEnds(render.MissingStores(p.problems), "not read, last commit unknown")
 	l.addUnknownEnds(ends.lostStores, "lost, end unknown")
 	l.addBars("deleted", loss.rewound, l.rewindTS.Physical(), loss.lastCommit.Physical())
 	l.addBars("lost log entries", loss.inLostLogs, 0, l.to)
@@ -221,8 +222,11 @@ func lostLogVersions(repairPlan *plan.Plan) rewrite.Histogram {
 // lossWindow returns the time that contains all missing writes of one fate. Its Fate is "" if no
 // keys have that fate. A Since or Until of 0 means that the window is open at that end.
 func lossWindow(repairPlan *plan.Plan, fate plan.Fate) (w plan.MissingWrites) {
-	for i, t := range rangesOf(repairPlan, fate) {
-		if i == 0 {
+	for _, t := range cmp.Or(repairPlan.Loss(), new(plan.Losses)).Ranges {
+		if t.Fate != fate {
+			continue
+		}
+		if w.Fate == "" {
 			w = t.MissingWrites
 		}
 		w.Since = min(w.Since, t.Since)

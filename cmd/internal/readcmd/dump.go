@@ -148,7 +148,7 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format)
 	if err != nil {
 		return err
 	}
-	a.Say("%s, %s", humanize.Plural(done.Rows, "row", "rows"), term.Bytes(uint64(done.Bytes)))
+	a.Say("%s, %s", humanize.Plural(done.Rows, "row", "rows"), humanize.Bytes(uint64(done.Bytes)))
 	verdict, err := c.Judge(ctx, nil)
 	if err == nil && f == export.JSONL && verdict.Err() != nil {
 		err = errs.IO("write", "the output", json.NewEncoder(a.Stdout).Encode(verdict))

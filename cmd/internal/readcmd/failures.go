@@ -54,10 +54,9 @@ func (a *App) reportFailingDisk(err error) error {
 	for _, h := range holes {
 		a.Warn("the disk cannot read %s", h)
 	}
-	out := &errs.Error{Class: cmp.Or(a.Opener.BadSectorClass, errs.ErrIO),
-		Op: "the disk cannot read " +
-			humanize.Plural(len(holes), "file completely", "files completely"), Err: err,
-		Advice: a.Opener.FailingDiskAdvice()}
+	files := humanize.Plural(len(holes), "file completely", "files completely")
+	out := &errs.Error{Class: cmp.Or(a.Opener.BadSectorClass, errs.ErrIO), Err: err,
+		Op: "the disk cannot read " + files, Advice: a.Opener.FailingDiskAdvice()}
 	if err == nil {
 		out.Reason = "the output has all the rest"
 	}

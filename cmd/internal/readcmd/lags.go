@@ -23,12 +23,9 @@ import (
 type lagSurvey struct {
 	lags, unproven *plan.Losses
 	err            error // why the planner cannot tell
-	// stores keep the logs that the survey has read, until close.
+	// stores keep the logs that the survey has read. Close them after the rows are read.
 	stores []rpc.Client
 }
-
-// close must be called after the rows have been read.
-func (s lagSurvey) close() { closeLocal(s.stores) }
 
 // surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
 // is in memory twice.

@@ -39,7 +39,7 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	dirs, pdDirs := a.splitReadDirs(dirs)
 	mode := datadir.OpenMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
 	lags := a.surveyLags(ctx, dirs)
-	defer lags.close()
+	defer closeLocal(lags.stores)
 	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
 		known := r.known
 		if len(stores) > 1 {

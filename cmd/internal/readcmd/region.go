@@ -140,8 +140,7 @@ func describeKeyOf(q describe.RegionQuery) string {
 
 // collectRegions reads the regions of all stores, and names their tables.
 func collectRegions(ctx context.Context, stores []rpc.Client,
-	q datadir.RegionQuery) ([]datadir.RegionsRead,
-	error) {
+	q datadir.RegionQuery) ([]datadir.RegionsRead, error) {
 	defer closeLocal(stores)
 	all, err := datadir.AskRegions.All(ctx, stores, q, nil)
 	if err != nil {

@@ -2,6 +2,7 @@ package readcmd
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
@@ -54,14 +55,14 @@ func (a *App) printSpace(dirs []string) error {
 				neededBy = "undo"
 			}
 			d.Line("%s: undo files that %s needs. To delete them: %s",
-				term.Bytes(uint64(backup.Bytes)),
+				humanize.Bytes(uint64(backup.Bytes)),
 				neededBy, backup.Advice)
 		}
 		// Deleted are the bytes of deletions, and Old those of superseded versions below the safe
 		// point. Kept are those of the other superseded versions.
 		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
 			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
-				term.Bytes(uint64(c.Deleted+c.Old)))
+				humanize.Bytes(uint64(c.Deleted+c.Old)))
 			d.Line("To start them: tikv-ctl --host HOST:PORT compact --bottommost force " +
 				"-c write, and then -c default.")
 		}
@@ -72,7 +73,7 @@ func (a *App) printSpace(dirs []string) error {
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
 			showStalledGC, r.GC = true, &stalled[0]
 			d.Line("Estimate: if the GC safe point advances, GC frees about %s more.",
-				term.Bytes(uint64(c.Kept)))
+				humanize.Bytes(uint64(c.Kept)))
 		}
 	}
 	for _, r := range a.findSpaceOfPD(pdDirs) {
@@ -83,7 +84,7 @@ func (a *App) printSpace(dirs []string) error {
 		d.Problems(stalled, nil)
 	}
 	d.Result(term.Unmarked, "Result: %s can be deleted without harm.",
-		term.Bytes(uint64(total)))
+		humanize.Bytes(uint64(total)))
 	return a.OutputDoc(diskusage.Reports(reports), &d)
 }
 
@@ -115,11 +116,11 @@ func SpaceDoc(r *diskusage.Report) *term.Doc {
 	d := new(term.Doc)
 	for _, disk := range r.Disks {
 		d.Line("file system of %s: %s free; %s can be deleted without harm", disk.Dir,
-			term.Bytes(disk.Free), term.Bytes(uint64(disk.Bytes)))
+			humanize.Bytes(disk.Free), humanize.Bytes(uint64(disk.Bytes)))
 	}
 	t := d.Indent().Table()
 	for _, g := range r.Groups {
-		t.Add(term.Bytes(uint64(g.Bytes)), g.What(), g.Where())
+		t.Add(humanize.Bytes(uint64(g.Bytes)), g.What(), g.Where())
 	}
 	if len(r.Kept) > 0 {
 		d.Line("Some files are kept, because of these problems:")

@@ -117,7 +117,7 @@ func tablesDoc(lines []tableLine) *term.Doc {
 		if l.PartitionIDs != nil {
 			ids += " (partitions " + recordtext.Ranges(findRuns(l.PartitionIDs)) + ")"
 		}
-		t.Add(l.Database+"."+l.Table, l.Rows, term.Bytes(uint64(l.Bytes)), l.Newest, ids,
+		t.Add(l.Database+"."+l.Table, l.Rows, humanize.Bytes(uint64(l.Bytes)), l.Newest, ids,
 			missing)
 	}
 	return d

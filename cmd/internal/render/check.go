@@ -296,6 +296,6 @@ func addReadCounts(d *term.Doc, c recommend.Facts, coverage compare.Coverage) {
 	}
 	if v := verified; v.Bytes > 0 {
 		d.Verbose().Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.",
-			term.Bytes(uint64(v.Bytes)), v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
+			humanize.Bytes(uint64(v.Bytes)), v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
 	}
 }

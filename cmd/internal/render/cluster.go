@@ -280,6 +280,6 @@ func Question(sum *repair.Overview) string {
 		return "Change " + storeCount(sum.Plan.Busy()) + "?"
 	}
 	c := logicalCounts(sum.Loss)
-	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no commit")
+	what := cmp.Or(describeRewound(sum.Plan, sum.Loss), "no commit")
 	return fmt.Sprintf("Delete %s, and keep %s?", what, countRows(c, c.RowsAtT, c.IndexAtT))
 }

@@ -2,17 +2,11 @@ package render
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
 // addCounterSteps says how to raise the counters of TiDB that are behind the data, or may be.
 func addCounterSteps(d *term.Doc, c *restart.Counters) { addSQLSteps(d, c.Steps()) }
-
-// addJobSteps says how to cancel and check the jobs that a plan leaves open.
-func addJobSteps(d *term.Doc, p *plan.Plan) {
-	addSQLSteps(d, mapSlice(p.OpenJobs, restart.OpenJob.Step))
-}
 
 func addSQLSteps(d *term.Doc, steps []restart.Step) {
 	for _, s := range steps {

@@ -14,8 +14,8 @@ func LossDetails(l *plan.Losses) []LabeledLine {
 	return listDetails(l, func(plan.TableLoss) bool { return true })
 }
 
-// certainDetails is Details for the certain losses that have more to say than the short form: they
-// have a number of rows, or affect only some keys of a table.
+// certainDetails is LossDetails for the certain losses that have more to say than the short form:
+// they have a number of rows, or affect only some keys of a table.
 func certainDetails(l *plan.Losses) []LabeledLine {
 	return listDetails(l, func(t plan.TableLoss) bool {
 		return t.Fate == plan.FateLost && (t.Rows > 0 || t.Name != "" && t.Keys != "")

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
@@ -36,12 +37,9 @@ func addDone(d *term.Doc, verified bool, seconds float64, what string) {
 // plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests, and
 // leave no record that is known to be wrong.
 func isVerified(p *plan.Plan) bool {
-	staysWrong := func(j problem.Record) bool {
-		return j.Name == new(
-			problem.TimestampOrder).Name()
-	}
+	isWrong := func(r problem.Record) bool { return r.Name == new(problem.TimestampOrder).Name() }
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&
-		!slices.ContainsFunc(p.Problems, staysWrong)
+		!slices.ContainsFunc(p.Problems, isWrong)
 }
 
 // givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
@@ -65,7 +63,7 @@ func (r CommandInfo) Transactions(p *plan.Plan) *term.Doc {
 	r.addHistory(d, p)
 	if r.mayUseSQL(p) {
 		addCheckSQL(d, p)
-		addJobSteps(d, p)
+		addSQLSteps(d, mapSlice(p.OpenJobs, restart.OpenJob.Step))
 		addCounterSteps(d, p.Counters)
 	}
 	return d

@@ -140,7 +140,7 @@ func addHistogram(d *term.Doc, buckets []cluster.Bucket) {
 			t.Add(buckets[last+1].From.RFC3339(), 0, 0, "-")
 		}
 		last = i
-		t.Add(b.From.RFC3339(), b.Puts, b.Deletes, bytesText(b.Bytes),
+		t.Add(b.From.RFC3339(), b.Puts, b.Deletes, size(b.Bytes),
 			strings.Repeat("#", int(max(rows*barSize/top, 1))))
 	}
 	if last < len(buckets)-1 { // says where the last bar ends
@@ -170,9 +170,9 @@ func addTransactionTable(d *term.Doc, txns []cluster.Transaction, tables []*expo
 			ends := []string{describeKey(t.FirstKey), describeKey(t.LastKey)}
 			where = strings.Join(slices.Compact(ends), " to ")
 		}
-		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
-		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, term.Shorten(where, whereWidth))
-		full.Add(at, t.Start, t.Commit, t.Puts, t.Deletes, size, where)
+		at, bytes := t.Commit.RFC3339(), size(t.Bytes)
+		brief.Add(at, t.Commit, t.Puts, t.Deletes, bytes, term.Shorten(where, whereWidth))
+		full.Add(at, t.Start, t.Commit, t.Puts, t.Deletes, bytes, where)
 	}
 }
 

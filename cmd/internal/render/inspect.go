@@ -123,15 +123,15 @@ func addOverview(d *term.Doc, stores []*describe.Inspection, pds []*describe.PD)
 		Right(1, 2, 3, 4, 5)
 	t.Limit = inspectedShown
 	for _, s := range stores {
-		files, size := 0, uint64(s.KV.WAL.Bytes)
+		files, bytes := 0, uint64(s.KV.WAL.Bytes)
 		for _, cf := range s.KV.CFs {
-			files, size = files+cf.Files, size+cf.Bytes
+			files, bytes = files+cf.Files, bytes+cf.Bytes
 		}
 		if s.Titan != nil {
-			size += s.Titan.Bytes
+			bytes += s.Titan.Bytes
 		}
 		t.Add(s.Dir, s.StoreID, s.Regions.Total-s.Regions.ByState["Tombstone"], files,
-			bytesText(size), s.Locks.Keys, cmp.Or(s.NewestTime, "none"))
+			size(bytes), s.Locks.Keys, cmp.Or(s.NewestTime, "none"))
 	}
 	d.Gap()
 	for _, p := range pds {
@@ -141,8 +141,6 @@ func addOverview(d *term.Doc, stores []*describe.Inspection, pds []*describe.PD)
 	}
 	d.Line("--verbose prints all about each directory.")
 }
-
-func bytesText[N int64 | uint64](n N) string { return term.Bytes(uint64(n)) }
 
 // exceptions returns the facts that keep a store from starting, or make the output incomplete.
 func exceptions(s *describe.Inspection, verbose bool) (out []describe.Fact) {
@@ -206,18 +204,14 @@ func addStoreFields(d *term.Doc, s *describe.Inspection) {
 	}
 	if t := s.Titan; t != nil {
 		d.Field("Titan", "%s, %s in %s", humanize.Plural(t.Files, "blob file", "blob files"),
-			bytesText(t.Bytes), t.Dir)
+			size(t.Bytes), t.Dir)
 	}
 	d.Field("regions", "%s", regionCounts(s.Regions))
-	if s.Newest == 0 {
-		d.Field("newest commit", "none")
-	} else {
-		d.Field("newest commit", "%s = %s", s.Newest, s.NewestTime)
-	}
+	d.Field("newest commit", "%s", stampText(s.Newest, s.NewestTime))
 	addLockFields(d, s.Locks)
 	for _, k := range s.Backups {
 		d.Field("repair", "%s, %s, begun %s, undo files of %s", k.PlanID, k.State, k.Started,
-			bytesText(k.Bytes))
+			size(k.Bytes))
 	}
 }
 
@@ -237,7 +231,7 @@ func addDatabaseFields(d *term.Doc, name string, db describe.Database) {
 				levels = append(levels, fmt.Sprintf("%d on L%d", l.Files, l.Level))
 			}
 			ssts = fmt.Sprintf("%s, %s (%s)", humanize.Plural(cf.Files, "SST", "SSTs"),
-				bytesText(cf.Bytes), strings.Join(levels, ", "))
+				size(cf.Bytes), strings.Join(levels, ", "))
 		}
 		d.Field("  "+cf.Name, "%s; %s in %s", ssts,
 			humanize.Plural(cf.LogRecords, "record", "records"), log)
@@ -253,7 +247,7 @@ func addDatabaseFields(d *term.Doc, name string, db describe.Database) {
 		more += ", incomplete end (normal after a kill)"
 	}
 	d.Field("  WAL", "%s, %s, %s to replay%s", humanize.Plural(w.Files, "file", "files"),
-		bytesText(w.Bytes), humanize.Plural(w.Records, "record", "records"), more)
+		size(w.Bytes), humanize.Plural(w.Records, "record", "records"), more)
 }
 
 // regionCounts returns the number of regions by state, and of those with unusual properties.

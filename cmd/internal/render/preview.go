@@ -1,4 +1,5 @@
-// Package render has the screens of the commands that write: before a repair, and after it.
+// Package render has the screens of check, inspect, region and history, and those of the commands
+// that write: before a repair, and after it.
 //
 // Each screen names the loss first, exceptions before details, and each fact once. The verdict is
 // last. Lists are shortened until the screen fits; --verbose and the page have all of them.
@@ -124,7 +125,7 @@ func someStores(ids []uint64) string {
 
 func regionCount[N int | int64](n N) string { return humanize.Count(n, "region", "regions") }
 func storeCount(n int) string               { return humanize.Count(n, "store", "stores") }
-func size[N int64 | uint64](n N) string     { return term.Bytes(uint64(n)) }
+func size[N int64 | uint64](n N) string     { return humanize.Bytes(uint64(n)) }
 
 // groupBy divides a list by a key. The groups are in the order of their first elements.
 func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {

@@ -149,7 +149,7 @@ func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 	l := &repair.Loss{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
 		Tables: []*rewrite.TableLoss{{Name: "meta", Versions: 9, Rows: 3},
 			{Name: "bank.notes", ID: 112, Versions: 6, Rows: 6, IndexEntries: 2}}}}
-	has(t, Rewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
+	has(t, describeRewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
 	tables := RewoundTables(&l.Logical)
 	if tables[0].Name != "bank.notes" || tables[1].Name != plan.SchemaName {
 		t.Errorf("%s, and then %s", tables[0].Name, tables[1].Name)

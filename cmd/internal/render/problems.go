@@ -20,7 +20,7 @@ import (
 // one entry for a group of similar problems. With --verbose, the form in Doc.Verbose replaces it,
 // and lists the problems one by one.
 
-// JSON.At converts a problem back from its JSON form, and takes the id of the reporting store.
+// Record.At converts a problem back from its JSON form, and takes the id of the reporting store.
 // noStore is for callers to which that store does not matter.
 const noStore = 0
 

@@ -124,7 +124,7 @@ func addRegionTable(d *term.Doc, rows []replica, verbose bool) {
 			[]any{g.Epoch.ConfVer, g.Epoch.Version})
 		size := "-"
 		if r.Bytes != nil {
-			size = term.Bytes(*r.Bytes)
+			size = humanize.Bytes(*r.Bytes)
 		}
 		t.Add(append(row[:len(header)], size, r.notes())...)
 	}

@@ -20,9 +20,9 @@ import (
 
 // This file describes the versions newer than T, which a rewind deletes on purpose.
 
-// Rewound says in one line what the rewind of a plan deletes; "" if nothing. l may be nil. It
-// counts only if the plan has no price.
-func Rewound(p *plan.Plan, l *repair.Loss) string {
+// describeRewound says in one line what the rewind of a plan deletes; "" if nothing. l may be
+// nil. It counts only if the plan has no price.
+func describeRewound(p *plan.Plan, l *repair.Loss) string {
 	deleted := summarize.Plan(p).Deleted
 	if p.Price == nil && l != nil {
 		deleted = summarize.Rewind(p.ToTS, l.Price(), l.Newest)

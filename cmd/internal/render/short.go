@@ -31,7 +31,7 @@ type LabeledLine struct {
 	Text  string
 }
 
-// Label says what a Line is about.
+// Label says what a line is about.
 type Label string
 
 // The labels, in the order of their lines.

@@ -29,13 +29,6 @@ func stampText(ts mvcc.TS, at string) string {
 	return fmt.Sprintf("%s = %s", ts, at)
 }
 
-func atMostText(atMost bool) string {
-	if atMost {
-		return "at most "
-	}
-	return ""
-}
-
 // TimeBounds returns a document with all evidence: the newest commits of each store and region,
 // replicas with different applied indexes, TiDB's open jobs, and the locks.
 func TimeBounds(l *tsbounds.Limits) *term.Doc {
@@ -100,8 +93,12 @@ func addRegions(t *term.Table, rs []tsbounds.RegionLimits) {
 				humanize.Plural(r.Waiting, "unapplied entry", "unapplied entries"),
 				stampText(r.NewestWaiting, r.NewestWaitingTime))
 		}
-		t.Add(fmt.Sprintf("region %d", r.RegionID), atMostText(r.AtMost)+
-			stampText(r.Newest, r.NewestTime), fmt.Sprintf("applied %d", r.Applied), unapplied)
+		newest := stampText(r.Newest, r.NewestTime)
+		if r.AtMost {
+			newest = "at most " + newest
+		}
+		t.Add(fmt.Sprintf("region %d", r.RegionID), newest, fmt.Sprintf("applied %d", r.Applied),
+			unapplied)
 	}
 }
 
@@ -124,34 +121,31 @@ func addReplicaGaps(t *term.Table, gs []tsbounds.ReplicaGap) {
 // lockEvidence adds the oldest lock, the unfinished transactions and the conclusions.
 func lockEvidence(d *term.Doc, l *tsbounds.Limits) {
 	const oldest = "oldest lock"
-	addField := d.Field
 	// LocksBelow is set if the memory was too small for all locks: only older ones were read.
 	if t := l.OldestLock; t == nil && l.LocksBelow != 0 {
-		addField(oldest, "none of a transaction that started before %s; there are later ones",
+		d.Field(oldest, "none of a transaction that started before %s; there are later ones",
 			stampText(l.LocksBelow, l.LocksBelow.RFC3339()))
 	} else if t == nil {
-		addField(oldest, "none")
+		d.Field(oldest, "none")
 	} else {
-		addField(oldest, "%s: %s, %s", stampText(t.Txn.StartTS, t.Txn.StartTS.RFC3339()),
+		d.Field(oldest, "%s: %s, %s", stampText(t.Txn.StartTS, t.Txn.StartTS.RFC3339()),
 			locksOf(t), t.State)
-		addField("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
+		d.Field("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
 	d.Fit(func(d *term.Doc, room int) {
 		// List fewer transactions if the screen is full.
-		addUnfinishedTxns(l, "transactions", txnsShown*room/term.Roomy, d.Field)
+		addUnfinishedTxns(d, l, txnsShown*room/term.Roomy)
 	})
 	name := "conclusion"
 	for _, w := range l.Words {
-		addField(name, "%s", w)
+		d.Field(name, "%s", w)
 		name = "" // further lines continue the field
 	}
 }
 
-// addUnfinishedTxns counts the transactions by state, in a field called name. It then lists at most
-// shown of them. line adds one field.
-func addUnfinishedTxns(l *tsbounds.Limits, name string, shown int,
-	line func(name, format string, args ...any)) {
+// addUnfinishedTxns counts the transactions by state, and lists at most shown of them.
+func addUnfinishedTxns(d *term.Doc, l *tsbounds.Limits, shown int) {
 	var counts []string
 	for _, s := range tsbounds.TxnStates() {
 		if n := l.ByState[s]; n > 0 {
@@ -159,17 +153,17 @@ func addUnfinishedTxns(l *tsbounds.Limits, name string, shown int,
 		}
 	}
 	if len(counts) == 0 {
-		line(name, "no transaction")
+		d.Field("transactions", "no transaction")
 		return
 	}
-	line(name, "%s", strings.Join(counts, ", "))
+	d.Field("transactions", "%s", strings.Join(counts, ", "))
 	for i := range l.Txns {
 		if i == shown {
-			line("", "  %d more; --json lists all", len(l.Txns)-i)
+			d.Field("", "  %d more; --json lists all", len(l.Txns)-i)
 			break
 		}
 		t := &l.Txns[i]
-		line("", "  %s %s: %s; %s", t.State, t.Txn.StartTS, locksOf(t), t.Reason)
+		d.Field("", "  %s %s: %s; %s", t.State, t.Txn.StartTS, locksOf(t), t.Reason)
 	}
 }
 

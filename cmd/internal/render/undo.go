@@ -35,18 +35,17 @@ func UndoEnd(all []Undone) *term.Doc {
 	for _, g := range groupBy(all, func(u Undone) outcome {
 		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.hasFailed()}
 	}) {
-		b, dirs := g[0], mapSlice(g, func(u Undone) string { return u.Dir })
+		b := g[0]
+		dirs := joinFirst(mapSlice(g, func(u Undone) string { return u.Dir }), maxDirsNamed)
 		switch {
 		case b.hasFailed():
-			d.Line("%s: %s", joinFirst(dirs, maxDirsNamed), b.Notes[0])
+			d.Line("%s: %s", dirs, b.Notes[0])
 			continue
 		case b.Unchanged && b.State == "": // the store has no backup of this repair
-			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID,
-				joinFirst(dirs, maxDirsNamed))
+			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, dirs)
 			continue
 		case b.Unchanged:
-			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID,
-				joinFirst(dirs, maxDirsNamed))
+			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, dirs)
 			for _, u := range g {
 				u.printNotes(d)
 			}
@@ -56,7 +55,7 @@ func UndoEnd(all []Undone) *term.Doc {
 				b.RepairID)
 		default:
 			d.Verdict(term.OK, "Undone and verified: %s are as they were before %s.",
-				joinFirst(dirs, maxDirsNamed), b.RepairID)
+				dirs, b.RepairID)
 		}
 		for _, u := range g {
 			for _, p := range u.WrittenAgain {
@@ -66,8 +65,7 @@ func UndoEnd(all []Undone) *term.Doc {
 			u.printNotes(d)
 		}
 		if b.Earlier != "" {
-			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier,
-				joinFirst(dirs, maxDirsNamed))
+			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, dirs)
 		}
 	}
 	for _, g := range groupBy(all, func(u Undone) string { return u.DeletedRows }) {
@@ -102,7 +100,7 @@ func DiscardEnd(all []Undone) *term.Doc {
 				g[0].RepairID)
 		} else {
 			d.Line("Deleted the undo files of %s: %s, %s.", g[0].RepairID,
-				humanize.Plural(files, "file", "files"), term.Bytes(uint64(bytes)))
+				humanize.Plural(files, "file", "files"), humanize.Bytes(uint64(bytes)))
 		}
 		for _, u := range g {
 			u.printNotes(d)

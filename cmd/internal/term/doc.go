@@ -198,7 +198,7 @@ type Table struct {
 	Limit  int
 	header []string
 	rows   [][]string
-	right  map[int]bool
+	right  []int
 }
 
 // Table adds a table. It may have no header. A table without rows is not shown.
@@ -210,10 +210,7 @@ func (d *Doc) Table(header ...string) *Table {
 
 // Right aligns these columns, counted from 0, at their right edge.
 func (t *Table) Right(columns ...int) *Table {
-	t.right = map[int]bool{}
-	for _, c := range columns {
-		t.right[c] = true
-	}
+	t.right = columns
 	return t
 }
 

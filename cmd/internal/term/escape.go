@@ -9,10 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 )
 
-// Escape makes control characters and bytes that are not UTF-8 visible: \x1b, \u009b.
-func Escape(s string) string { return escapeExcept(s, "") }
+// escape makes control characters and bytes that are not UTF-8 visible: \x1b, \u009b.
+func escape(s string) string { return escapeExcept(s, "") }
 
-// escapeExcept is Escape, but keeps the characters of kept. Above the C0 range it uses the
+// escapeExcept is escape, but keeps the characters of kept. Above the C0 range it uses the
 // notation of JSON, so that a JSON document keeps its meaning.
 func escapeExcept(s, kept string) string {
 	var b strings.Builder

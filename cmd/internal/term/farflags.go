@@ -146,13 +146,10 @@ func (a *App) PlacesBeside(s Store, flag string) (places []string, _ error) {
 		}
 		if s.Session != nil && !transport.Parse(place).Remote() {
 			if here, _ := fsys.Exists(a.FS, place); !here {
-				place = placeOnHost(s.Session, f.value)
+				place = s.Session.Path(s.Session.Abs(f.value))
 			}
 		}
 		places = append(places, place)
 	}
 	return places, nil
 }
-
-// placeOnHost returns HOST:DIR for a path on the host of s.
-func placeOnHost(s *transport.Session, path string) string { return s.Path(s.Abs(path)) }

@@ -138,16 +138,13 @@ func (s *ByteSize) Set(text string) error {
 		}
 	}
 	f, err := strconv.ParseFloat(v, 64)
-	if err != nil || f <= 0 || math.IsInf(f, 0) || math.IsNaN(f) ||
-		f*math.Pow(2, float64(shift)) >= 1<<63 {
+	f = math.Ldexp(f, shift)
+	if err != nil || f <= 0 || math.IsNaN(f) || f >= 1<<63 {
 		return fmt.Errorf("%q is not a size: write 512MiB, 2GiB or a number of bytes", text)
 	}
-	*s = ByteSize(f * math.Pow(2, float64(shift)))
+	*s = ByteSize(f)
 	return nil
 }
 
 func (s *ByteSize) Type() string   { return "size" }
-func (s *ByteSize) String() string { return Bytes(uint64(*s)) }
-
-// Bytes is humanize.Bytes.
-func Bytes(n uint64) string { return humanize.Bytes(n) }
+func (s *ByteSize) String() string { return humanize.Bytes(uint64(*s)) }

@@ -1,6 +1,7 @@
 package term
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,17 +39,16 @@ type logger struct {
 }
 
 func (l *logger) open(fs fsys.FS, path string) error {
+	l.path = path
 	st, err := fs.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		l.path = path
 		l.f, err = fsys.CreateOutput(fs, path)
 		return err
 	case err == nil:
 		l.off = st.Size()
 		l.f, err = fs.OpenReadWrite(path, fsys.DiskWriteCategory)
 	}
-	l.path = path
 	return errs.IO("open log", path, err)
 }
 
@@ -90,7 +90,7 @@ func logText(s string) string {
 	if err != nil {
 		return `"?"`
 	}
-	return Escape(string(b)) // JSON leaves some control characters as they are
+	return escape(string(b)) // JSON leaves some control characters as they are
 }
 
 func (l *logger) close() error {
@@ -99,10 +99,7 @@ func (l *logger) close() error {
 	if l.f == nil {
 		return nil
 	}
-	err := l.f.Close()
-	if l.err != nil {
-		err = l.err
-	}
+	err := cmp.Or(l.err, l.f.Close())
 	l.f = nil
 	return errs.IO("write log", l.path, err)
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
@@ -61,6 +62,6 @@ func memoryLimit() int64 { return debug.SetMemoryLimit(-1) } // a negative value
 func (a *App) WarnOfMemory() {
 	if a.Limit != nil && memoryLimit() > int64(a.Memory) {
 		a.Warn("the plan has needed about %s of memory, more than --memory",
-			Bytes(uint64(memoryLimit())))
+			humanize.Bytes(uint64(memoryLimit())))
 	}
 }

@@ -157,7 +157,7 @@ func reportBug(w io.Writer, version string, cause any, stack []byte) int {
 		"https://github.com/tikv-repair/tikv-repair/issues\n"+
 		"        if the command was repairing a store: run it again, or tikv-repair undo DIR\n\n"+
 		"%s\n",
-		Escape(fmt.Sprint(cause)), version, stack)
+		escape(fmt.Sprint(cause)), version, stack)
 	return exitBug
 }
 

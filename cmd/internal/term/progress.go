@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
@@ -122,7 +123,7 @@ func (r reading) storeLines() (lines []storeLine) {
 	for _, s := range r.stores {
 		parts := amounts(s.Sign)
 		if s.Phase != "" && s.Phase != r.command {
-			parts = slices.Insert(parts, 0, Escape(s.Phase))
+			parts = slices.Insert(parts, 0, escape(s.Phase))
 		}
 		// The estimate for one step shows only if there is none for the entire command.
 		if left, ok := s.Left(); ok && !r.known {
@@ -132,7 +133,7 @@ func (r reading) storeLines() (lines []storeLine) {
 			parts = []string{"working"}
 		}
 		if len(parts) > 0 {
-			lines = append(lines, storeLine{Escape(s.store) + s.nth, strings.Join(parts, ", ")})
+			lines = append(lines, storeLine{escape(s.store) + s.nth, strings.Join(parts, ", ")})
 		}
 	}
 	return lines
@@ -140,7 +141,7 @@ func (r reading) storeLines() (lines []storeLine) {
 
 // amounts says how far a phase has come, and at which speed.
 func amounts(s progress.Sign) (parts []string) {
-	amount := func(n int64) string { return Bytes(uint64(max(n, 0))) }
+	amount := func(n int64) string { return humanize.Bytes(uint64(max(n, 0))) }
 	if s.Counting == progress.Items {
 		amount = func(n int64) string { return fmt.Sprint(n) }
 	}
@@ -151,7 +152,7 @@ func amounts(s progress.Sign) (parts []string) {
 			p += " of " + amount(s.Total)
 		}
 		if s.Unit != "" {
-			p += " " + Escape(s.Unit)
+			p += " " + escape(s.Unit)
 		}
 		parts = append(parts, p)
 	}
@@ -161,13 +162,13 @@ func amounts(s progress.Sign) (parts []string) {
 	// A phase that counts bytes shows its speed. Any other phase shows its file traffic.
 	if !counts || s.Counting == progress.Items {
 		if s.Read > 0 {
-			parts = append(parts, Bytes(uint64(s.Read))+" read")
+			parts = append(parts, humanize.Bytes(uint64(s.Read))+" read")
 		}
 		if s.Written > 0 {
-			parts = append(parts, Bytes(uint64(s.Written))+" written")
+			parts = append(parts, humanize.Bytes(uint64(s.Written))+" written")
 		}
 	} else if rate := s.Rate(); rate > 0 {
-		parts = append(parts, Bytes(uint64(rate))+"/s")
+		parts = append(parts, humanize.Bytes(uint64(rate))+"/s")
 	}
 	return parts
 }

@@ -15,7 +15,7 @@ import (
 // This file renders a Doc, the output of a command, as text. A Doc is a list of blocks: lines,
 // labelled items, sections, tables, problems and so on. Each type of block has a render method
 // here, which writes to a renderer. The renderer indents, colors and wraps. It never wraps inside a
-// suggested command, so that the operator can copy it. Escape makes control characters visible.
+// suggested command, so that the operator can copy it. escape makes control characters visible.
 //
 // If the text is longer than Format.Lines, Doc.Text renders it again with less "room". Tables and
 // lists of problems then show fewer entries.
@@ -137,7 +137,7 @@ func leadingItems(blocks []block) (count, labelWidth int) {
 			break
 		}
 		count++
-		labelWidth = max(labelWidth, columnsOf(Escape(it.label)))
+		labelWidth = max(labelWidth, columnsOf(escape(it.label)))
 	}
 	return count, labelWidth
 }
@@ -189,7 +189,7 @@ func (r *renderer) splitWords(t hint.Message) []word {
 		}
 	}
 	for _, p := range r.spell(t) {
-		text := Escape(p.String())
+		text := escape(p.String())
 		if p.Words == "" { // a command, or flags
 			glue(text, cyan)
 		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil {
@@ -243,7 +243,7 @@ func (r *renderer) shortenWord(s string, margin int) string {
 func (r *renderer) writeLines(head string, width, hang int, text string) {
 	for l := range strings.SplitSeq(text, "\n") {
 		if r.Width == 0 || width+columnsOf(l) <= r.Width || strings.HasPrefix(l, " ") {
-			r.writeLine(head + Escape(l))
+			r.writeLine(head + escape(l))
 		} else {
 			r.writeWrapped(head, width, hang, hint.Words(l), unstyled)
 		}
@@ -262,13 +262,13 @@ func (n notedCommand) render(r *renderer) { r.commands = append(r.commands, stri
 
 func (v verbatim) render(r *renderer) {
 	for l := range strings.Lines(string(v)) {
-		r.writeLine(Escape(strings.TrimSuffix(l, "\n")))
+		r.writeLine(escape(strings.TrimSuffix(l, "\n")))
 	}
 }
 
 // render writes the label and then the text, aligned with the texts of the adjacent items.
 func (it item) render(r *renderer) {
-	label, width := Escape(it.label), r.labelWidth+2
+	label, width := escape(it.label), r.labelWidth+2
 	if r.labelWidth <= 1 {
 		width = len("+ ") // a label of one character gets only one space
 	}
@@ -322,7 +322,7 @@ func (ps problems) render(r *renderer) {
 		nextStep(next).render(r)
 	}
 	for _, name := range hidden {
-		r.writeLine(Escape(moreProblems(count[name]-limit, name)))
+		r.writeLine(escape(moreProblems(count[name]-limit, name)))
 	}
 }
 
@@ -369,7 +369,7 @@ func (t *Table) render(r *renderer) {
 				widths = append(widths, 0)
 			}
 			// The last cell of a short row may reach over the other columns.
-			if i < len(row)-1 || t.right[i] || len(row) == len(rows[0]) {
+			if i < len(row)-1 || slices.Contains(t.right, i) || len(row) == len(rows[0]) {
 				widths[i] = max(widths[i], columnsOf(r.cell(cell)))
 			}
 		}
@@ -403,7 +403,7 @@ func (t *Table) render(r *renderer) {
 			}
 			cell = r.cell(cell)
 			pad := strings.Repeat(" ", max(widths[i]-columnsOf(cell), 0))
-			if t.right[i] {
+			if slices.Contains(t.right, i) {
 				cell, pad = pad+cell, ""
 			}
 			b.WriteString(cell + pad + "  ")
@@ -415,4 +415,4 @@ func (t *Table) render(r *renderer) {
 	}
 }
 
-func (r *renderer) cell(s string) string { return r.shortenWord(Escape(s), cellMargin) }
+func (r *renderer) cell(s string) string { return r.shortenWord(escape(s), cellMargin) }

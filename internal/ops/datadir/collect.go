@@ -67,8 +67,7 @@ var AskCollect = rpc.NewOutput("collect", collectStore)
 
 // collectStore writes the report of one store.
 func collectStore(a job, ctx context.Context, c CollectArgs,
-	out io.Writer) (r collectAnswer,
-	err error) {
+	out io.Writer) (r collectAnswer, err error) {
 	// Damage does not fail collect (known), because the report passes all of it to the planner.
 	a.known = func(problem.Problem) bool { return true }
 	o := c.options(a.Opener)

@@ -109,17 +109,15 @@ func (a openedStore) printRecords(ctx context.Context, o *ScanArgs, w io.Writer)
 		}
 		return emit(r)
 	})
-	var closingErr error
 	if o.JSON {
 		// Close the document even after an error: programs can use the records before it.
 		closing := "]\n"
 		if n == 0 {
 			closing = "[]\n"
 		}
-		_, closingErr = out.WriteString(closing)
+		fmt.Fprint(out, closing)
 	}
-	flushErr := out.Flush()
-	if err := cmp.Or(scanErr, closingErr, flushErr); err != nil {
+	if err := cmp.Or(scanErr, out.Flush()); err != nil { // Flush has the error of any write
 		return err
 	}
 	rpc.Say(ctx, "%s", humanize.Plural(n, "record", "records"))
@@ -208,11 +206,8 @@ func jsonEach[T any](out *bufio.Writer, open string) func(*T) error {
 		if err != nil {
 			return err
 		}
-		if _, err := out.WriteString(sep); err != nil {
-			return err
-		}
+		_, err = fmt.Fprintf(out, "%s%s", sep, b)
 		sep = ",\n"
-		_, err = out.Write(b)
 		return err
 	}
 }
