@@ -18,10 +18,10 @@ import (
 // Titan keeps large values in blob files, and the SSTs point to them. This file replaces the
 // pointers into damaged blob files, in the view of the store.
 
-// EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the SSTs,
+// emptyBlobs takes Titan's damaged files out of use: values that can be read move into the SSTs,
 // and pointers to the others are deleted. Titan reads an entire file when it collects garbage, and
 // TiKV stops if that fails.
-func (h *Plan) EmptyBlobs() error {
+func (h *Plan) emptyBlobs() error {
 	if h.Store.Titan == nil {
 		return h.checkNoBlobPointers()
 	}
@@ -32,7 +32,7 @@ func (h *Plan) EmptyBlobs() error {
 	}
 	files, err := fsys.Existing(h.Store.FS, files)
 	h.Remove = append(h.Remove, files...)
-	if h.BlobsDamaged() {
+	if h.blobsDamaged() {
 		defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
 	}
 	// blobRanges are the rows that may point into blob files that are damaged or not live.

@@ -141,8 +141,8 @@ func (h *Plan) checkRaftFiles(threads int) error {
 
 func hasBadWALOrManifest(db *rocks.DB) bool { return len(db.Log.Problems) > 0 || db.Mended != nil }
 
-// BlobsDamaged tells whether values point to blob files that are damaged or missing.
-func (h *Plan) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
+// blobsDamaged tells whether values point to blob files that are damaged or missing.
+func (h *Plan) blobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
 // hasBadFiles tells whether the key-value database or Titan has a damaged file or record. Damaged
 // OPTIONS, encryption dictionaries and configuration count, too, and so does a lost identity.
@@ -155,7 +155,7 @@ func (h *Plan) hasBadFiles() bool {
 	badFiles := badSSTs || walReadPastDamage || hasBadWALOrManifest(db)
 	badRecords := len(h.badStates) > 0 || h.hasBadRecords || lostState || h.Store.IdentLost
 	badTitanManifest := h.Store.TitanMended != nil
-	badTitan := h.BlobsDamaged() || badTitanManifest
+	badTitan := h.blobsDamaged() || badTitanManifest
 	l := h.Store.Layout
 	badSettings := len(l.BadOptions) > 0 || l.BadKeys != nil || l.BadConfig != nil
 	return badFiles || badRecords || badTitan || badSettings

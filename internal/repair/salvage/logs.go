@@ -13,7 +13,7 @@ import (
 
 // restoreFromLogs restores lost records from the raft logs, in three steps. It applies compacted
 // entries again if the database has lost its newest writes. It fills a hole in the write-ahead
-// logs. And it fills the gaps of damaged SSTs and blob files. Call it before EmptyBlobs, which
+// logs. And it fills the gaps of damaged SSTs and blob files. Call it before emptyBlobs, which
 // deletes the pointers to lost values.
 func (h *Plan) restoreFromLogs() error {
 	raftLogs := &logrestore.Logs{Store: h.Store}
@@ -55,7 +55,7 @@ func (h *Plan) lostInFiles() (l rowrestore.Lost) {
 		}
 	}
 	// A lost blob file may have had any value, of any age.
-	if s.Titan != nil && (h.BlobsDamaged() || len(s.Titan.Missing) > 0 || s.TitanMended != nil) {
+	if s.Titan != nil && (h.blobsDamaged() || len(s.Titan.Missing) > 0 || s.TitanMended != nil) {
 		l.Add(scan.CFDefault, allKeys, 0, ikey.MaxSeq)
 	}
 	return l

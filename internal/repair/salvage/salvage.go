@@ -235,13 +235,13 @@ func (h *Plan) dropUnusable() error {
 	if err := cmp.Or(h.delete(scan.CFRaft, h.badStates), s.ReadRegions()); err != nil {
 		return err
 	}
-	if err := h.EmptyBlobs(); err != nil {
+	if err := h.emptyBlobs(); err != nil {
 		return err
 	}
 	// Look for versions without values, and for broken locks. A healthy store can have such
 	// versions, too, because GC deletes the value first. So search only if the operator has asked
 	// for it, or if damage may have taken values or rows.
-	if h.Collected || h.BlobsDamaged() || s.HidesRows() != nil {
+	if h.Collected || h.blobsDamaged() || s.HidesRows() != nil {
 		// Alone: a mend was given no other store. OthersLost: the operator has stated that all
 		// other replicas are lost.
 		h.planDecidesLocks = !h.mend.Alone && !h.Collected

@@ -255,7 +255,7 @@ func (h *Plan) DropRaw(keys []string, dropped func(scan.Region)) (*problem.Stray
 }
 
 // findBadStates finds the states in the raft column family that do not decode. It notes each as a
-// gap, like a record in a damaged block, and keeps its key for DropBadStates.
+// gap, like a record in a damaged block, and keeps its key for dropUnusable.
 func (h *Plan) findBadStates() error {
 	cf := h.Store.DB.CF(scan.CFRaft)
 	v, err := cf.NewStream(nil, nil, nil)

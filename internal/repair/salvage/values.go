@@ -269,7 +269,7 @@ func (h *Plan) hasTombstone(key []byte) (bool, error) {
 // hasValue tells whether the current row has a value. A value in a damaged blob file counts only if
 // it can be read.
 func (h *Plan) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
-	// If the blob files were checked, EmptyBlobs has deleted all pointers to unreadable values. So
+	// If the blob files were checked, emptyBlobs has deleted all pointers to unreadable values. So
 	// the value need not be read.
 	if h.damagedBlobs != nil {
 		return c.HasValue(start)
