@@ -1,4 +1,4 @@
-package mvcc
+package mvcc_test
 
 import (
 	"encoding/binary"
@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // propText prints properties: numbers in decimal, indexes as key:a/b points.
@@ -201,11 +204,11 @@ func TestRawMVCCCollector(t *testing.T) {
 	key := func(k string, ts TS) []byte { return DataKey([]byte("r\x00\x00\x00"+k), ts) }
 	got := collect(NewRawMVCCCollector(RawMVCCOptions{MVCCOptions: MVCCOptions{StaleTS: true},
 		Now: 100}), func(c Collector) {
-		c.Add(key("a", 30), KindPut, AppendRawV2(nil, []byte("v"), 0, false))
+		c.Add(key("a", 30), KindPut, records.AppendRawV2(nil, []byte("v"), 0, false))
 		// expired at this second
-		c.Add(key("a", 20), KindPut, AppendRawV2(nil, []byte("v"), 100, false))
-		c.Add(key("a", 10), KindPut, AppendRawV2(nil, nil, 0, true))
-		c.Add(key("b", 25), KindPut, AppendRawV2(nil, []byte("v"), 101, false))
+		c.Add(key("a", 20), KindPut, records.AppendRawV2(nil, []byte("v"), 100, false))
+		c.Add(key("a", 10), KindPut, records.AppendRawV2(nil, nil, 0, true))
+		c.Add(key("b", 25), KindPut, records.AppendRawV2(nil, []byte("v"), 101, false))
 		c.Add(key("c", 40), KindDelete, nil)
 		c.Add(key("d", 5), KindPut, []byte{0x80})
 		c.Add([]byte("\x01\x01"), KindPut, []byte("x"))
@@ -229,8 +232,8 @@ func TestCollectorNames(t *testing.T) {
 
 func TestPropTS(t *testing.T) {
 	good := func() map[string]string {
-		return map[string]string{PropMinTS: u64Prop(10), PropMaxTS: u64Prop(20),
-			PropNumErrors: u64Prop(0), PropNumDeletes: u64Prop(3)}
+		return map[string]string{PropMinTS: U64Prop(10), PropMaxTS: U64Prop(20),
+			PropNumErrors: U64Prop(0), PropNumDeletes: U64Prop(3)}
 	}
 	with := func(name, value string) map[string]string { p := good(); p[name] = value; return p }
 	without := func(name string) map[string]string { p := good(); delete(p, name); return p }
@@ -251,10 +254,10 @@ func TestPropTS(t *testing.T) {
 		{"no min_ts", without(PropMinTS), 0, false},
 		{"max_ts of 7 bytes", with(PropMaxTS, "1234567"), 0, false},
 		{"no num_errors", without(PropNumErrors), 0, false},
-		{"an error", with(PropNumErrors, u64Prop(1)), 0, false},
+		{"an error", with(PropNumErrors, U64Prop(1)), 0, false},
 		{"num_errors of 9 bytes", with(PropNumErrors, "123456789"), 0, false},
-		{"nothing was looked at", map[string]string{PropMinTS: u64Prop(uint64(MaxTS)),
-			PropMaxTS: u64Prop(0), PropNumErrors: u64Prop(0), PropNumDeletes: u64Prop(0)}, 0,
+		{"nothing was looked at", map[string]string{PropMinTS: U64Prop(uint64(MaxTS)),
+			PropMaxTS: U64Prop(0), PropNumErrors: U64Prop(0), PropNumDeletes: U64Prop(0)}, 0,
 			false},
 		{"blob indexes", with(PropBlobSize, "\x01\x07\x64"), 0, false},
 		{"Titan without blobs", with(PropBlobSize, "\x00"), 0, true},

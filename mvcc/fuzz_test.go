@@ -1,4 +1,4 @@
-package mvcc
+package mvcc_test
 
 import (
 	"bytes"
@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 func appendI64(dst []byte, v int64) []byte {
@@ -56,8 +59,8 @@ func FuzzParseLock(f *testing.F) {
 	for _, r := range realRecords(f, "testdata/lock_records.txt") {
 		f.Add(r.value)
 	}
-	inner := Lock{Type: LockLock, Primary: []byte("p"), StartTS: 10, TTL: 1}.Append(nil)
-	f.Add(appendCompact(appendCompact([]byte("Hi\x01h\x02"), inner), inner))
+	inner := records.Lock(Lock{Type: LockLock, Primary: []byte("p"), StartTS: 10, TTL: 1})
+	f.Add(AppendCompact(AppendCompact([]byte("Hi\x01h\x02"), inner), inner))
 	f.Add([]byte("Hh\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ls, shared, err := ParseLocks(b)
@@ -65,12 +68,12 @@ func FuzzParseLock(f *testing.F) {
 			return
 		}
 		for _, l := range ls {
-			enc := l.Append(nil)
+			enc := records.Lock(l)
 			again, err := ParseLock(enc)
 			if err != nil {
 				t.Fatalf("%X: encoded again %X: %v", b, enc, err)
 			}
-			if !bytes.Equal(again.Append(nil), enc) {
+			if !bytes.Equal(records.Lock(again), enc) {
 				t.Fatalf("%X: %X is not stable", b, enc)
 			}
 			if d := cmp.Diff(l, again, cmpEmpty); d != "" {
@@ -113,8 +116,8 @@ func FuzzDecodeBytes(f *testing.F) {
 		if err == nil && !bytes.Equal(EncodeBytes(nil, raw), b[:used]) {
 			t.Fatalf("%X decodes to %X, which encodes differently", b, raw)
 		}
-		if isEncoded(b) != (err == nil && len(rest) == 0) {
-			t.Fatalf("%X: isEncoded is %v, DecodeBytes says %v and %d bytes after", b, isEncoded(b),
+		if IsEncoded(b) != (err == nil && len(rest) == 0) {
+			t.Fatalf("%X: IsEncoded is %v, DecodeBytes says %v and %d bytes after", b, IsEncoded(b),
 				err, len(rest))
 		}
 		back, rest, err := DecodeBytes(append(EncodeBytes(nil, b), "tail"...))
@@ -195,13 +198,13 @@ func FuzzDescribeUserKey(f *testing.F) {
 // Raw values round-trip, and collectors take any entry without panicking.
 func FuzzRawValuesAndCollectors(f *testing.F) {
 	f.Add([]byte("zkey\x00\x00\x00\x00\x00\x00\x00\x01"), byte(1),
-		AppendRawV2(nil, []byte("v"), 77, false))
+		records.AppendRawV2(nil, []byte("v"), 77, false))
 	f.Add([]byte("z"), byte(0x11), []byte{1, 7, 0, 100})
 	f.Add([]byte(""), byte(0), []byte("P\x01"))
 	f.Fuzz(func(t *testing.T, key []byte, kind byte, value []byte) {
 		if val, expire, deleted, err := ParseRawV2(value); err == nil &&
-			(expire != 0 || value[len(value)-1]&rawFlagExpire == 0) {
-			if got := AppendRawV2(nil, val, expire, deleted); !bytes.Equal(got, value) {
+			(expire != 0 || value[len(value)-1]&RawFlagExpire == 0) {
+			if got := records.AppendRawV2(nil, val, expire, deleted); !bytes.Equal(got, value) {
 				t.Fatalf("%X: encoded again %X", value, got)
 			}
 		}

@@ -1,8 +1,10 @@
-package mvcc
+package mvcc_test
 
 import (
 	"encoding/binary"
 	"testing"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 func TestGarbageOf(t *testing.T) {

@@ -1,4 +1,4 @@
-package mvcc
+package mvcc_test
 
 import (
 	"bytes"
@@ -6,13 +6,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 func TestTS(t *testing.T) {
 	ts := TS(470610466230763527)
 	if got := ts.Time().Format(time.RFC3339Nano); ts.Physical() != 1795236458705 ||
-		ts.Logical() != 7 || got != "2026-11-21T04:47:38.705Z" {
-		t.Errorf("physical %d, logical %d, %s", ts.Physical(), ts.Logical(), got)
+		ts&LogicalMask != 7 || got != "2026-11-21T04:47:38.705Z" {
+		t.Errorf("physical %d, logical %d, %s", ts.Physical(), ts&LogicalMask, got)
 	}
 	if FromTime(ts.Time(), false) != ts-7 || FromTime(ts.Time(), true) != ts-7+1<<18-1 {
 		t.Error("FromTime is not the inverse of Time")
@@ -51,8 +54,8 @@ func TestEncodeBytes(t *testing.T) {
 		if err != nil || !bytes.Equal(got, raw) || string(rest) != "rest" {
 			t.Errorf("%s: decoded %X, rest %q, %v", c.enc, got, rest, err)
 		}
-		if !isEncoded(enc) {
-			t.Errorf("%s: isEncoded says no", c.enc)
+		if !IsEncoded(enc) {
+			t.Errorf("%s: IsEncoded says no", c.enc)
 		}
 	}
 	for enc, want := range map[string]string{
@@ -68,8 +71,8 @@ func TestEncodeBytes(t *testing.T) {
 		if _, _, err := DecodeBytes(b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", enc, err, want)
 		}
-		if isEncoded(b) {
-			t.Errorf("%s: isEncoded says yes", enc)
+		if IsEncoded(b) {
+			t.Errorf("%s: IsEncoded says yes", enc)
 		}
 	}
 }
@@ -169,7 +172,7 @@ func TestRawValues(t *testing.T) {
 		if err != nil || string(val) != c.val || expire != c.expire || deleted != c.deleted {
 			t.Errorf("%s: %q, %d, %v, %v", c.hex, val, expire, deleted, err)
 		}
-		if got := AppendRawV2(nil, val, expire, deleted); !bytes.Equal(got, b) {
+		if got := records.AppendRawV2(nil, val, expire, deleted); !bytes.Equal(got, b) {
 			t.Errorf("%s: encoded again %X", c.hex, got)
 		}
 	}

@@ -1,8 +1,10 @@
-package mvcc
+package mvcc_test
 
 import (
 	"reflect"
 	"testing"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Each key follows each other one. The keys are all beginnings of some rows and index entries.

@@ -1,7 +1,5 @@
 package mvcc
 
-import "encoding/binary"
-
 // Types of a lock record.
 const (
 	LockPut         byte = 'P'
@@ -128,51 +126,6 @@ func (l *Lock) readField(r *reader, tag byte) {
 		l.Tail = r.b[r.off-1:]
 		r.off = len(r.b)
 	}
-}
-
-// Append appends the record as TiKV writes it: the exact inverse of ParseLock for every record that
-// TiKV wrote.
-func (l Lock) Append(dst []byte) []byte {
-	dst = appendCompact(append(dst, l.Type), l.Primary)
-	dst = binary.AppendUvarint(dst, uint64(l.StartTS))
-	if l.NoTTL {
-		return dst
-	}
-	dst = binary.AppendUvarint(dst, l.TTL)
-	if l.HasShortValue {
-		dst = append(append(dst, 'v', byte(len(l.ShortValue))), l.ShortValue...)
-	}
-	dst = appendTagged(dst, 'f', uint64(l.ForUpdateTS))
-	dst = appendTagged(dst, 't', l.TxnSize)
-	dst = appendTagged(dst, 'c', uint64(l.MinCommitTS))
-	if l.AsyncCommit {
-		dst = binary.AppendUvarint(append(dst, 'a'), uint64(len(l.Secondaries)))
-		for _, k := range l.Secondaries {
-			dst = appendCompact(dst, k)
-		}
-	}
-	if len(l.RollbackTS) > 0 {
-		dst = binary.AppendUvarint(append(dst, 'r'), uint64(len(l.RollbackTS)))
-		for _, ts := range l.RollbackTS {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(ts))
-		}
-	}
-	dst = l.LastChange.append(dst)
-	if l.TxnSource != 0 {
-		dst = binary.AppendUvarint(append(dst, 's'), l.TxnSource)
-	}
-	if l.LockedWithConflict {
-		dst = append(dst, 'F')
-	}
-	dst = appendTagged(dst, 'g', l.Generation)
-	return append(dst, l.Tail...)
-}
-
-func appendTagged(dst []byte, tag byte, v uint64) []byte {
-	if v == 0 {
-		return dst
-	}
-	return binary.BigEndian.AppendUint64(append(dst, tag), v)
 }
 
 // CommitRecord returns the write record with which TiKV would replace this lock at commitTS. The

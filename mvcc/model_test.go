@@ -1,6 +1,10 @@
-package mvcc
+package mvcc_test
 
-import "testing"
+import (
+	"testing"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
+)
 
 // Every history of at most four records at commit_ts 1..4, every type, every fence that TiKV could
 // have written, every set of collected deletes, and every T: rewinding to T and then reading at the

@@ -1,15 +1,17 @@
-package mvcc
+package mvcc_test
 
 import (
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 func TestParseTS(t *testing.T) {
 	at := func(ms int) TS {
-		return TS(time.Date(2026, 11, 21, 5, 4, 0, ms*1e6, time.UTC).UnixMilli())<<18 | logicalMask
+		return TS(time.Date(2026, 11, 21, 5, 4, 0, ms*1e6, time.UTC).UnixMilli())<<18 | LogicalMask
 	}
 	for in, want := range map[string]TS{
 		"0":                                                       0,

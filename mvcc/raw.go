@@ -42,20 +42,6 @@ func ParseRawV2(b []byte) (val []byte, expire uint64, deleted bool, err error) {
 	return b[:n:n], expire, flags&rawFlagDelete != 0, nil
 }
 
-// AppendRawV2 is the inverse of ParseRawV2.
-func AppendRawV2(dst, val []byte, expire uint64, deleted bool) []byte {
-	dst = append(dst, val...)
-	var flags byte
-	if expire != 0 {
-		dst = binary.BigEndian.AppendUint64(dst, expire)
-		flags |= rawFlagExpire
-	}
-	if deleted {
-		flags |= rawFlagDelete
-	}
-	return append(dst, flags)
-}
-
 // ParseRawV1TTL takes a raw value of a V1 store with TTL apart. expire is in seconds since 1970, 0
 // means never.
 func ParseRawV1TTL(b []byte) (val []byte, expire uint64, err error) {

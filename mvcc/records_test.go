@@ -1,4 +1,4 @@
-package mvcc
+package mvcc_test
 
 import (
 	"bytes"
@@ -8,6 +8,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 type realRecord struct {
@@ -159,7 +162,7 @@ func TestRealLockRecords(t *testing.T) {
 		if got := wordsOfLock(l); got != r.decoded {
 			t.Errorf("%s %X\n got %s\nwant %s", r.source, r.value, got, r.decoded)
 		}
-		if got := l.Append(nil); !bytes.Equal(got, r.value) {
+		if got := records.Lock(l); !bytes.Equal(got, r.value) {
 			t.Errorf("%s: encoded again %X, want %X", r.source, got, r.value)
 		}
 		user, err := UserKey(r.key)
@@ -318,7 +321,7 @@ func TestLockFieldsByHand(t *testing.T) {
 		LockedWithConflict: true,
 		Generation:         9, Tail: []byte("Txyz"),
 	}
-	b := full.Append(nil)
+	b := records.Lock(full)
 	want :=
 		"53 04706B AC02 A09C01 7600 660000000000000136 740000000000000003 630000000000000137 6102026100" +
 			" 720200000000000001310000000000000140 6C00000000000000C802 7301 46 " +
@@ -330,7 +333,7 @@ func TestLockFieldsByHand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := l.Append(nil); !bytes.Equal(got, b) {
+	if got := records.Lock(l); !bytes.Equal(got, b) {
 		t.Errorf("encoded again %X, want %X", got, b)
 	}
 	if l.RollbackTS[1] != 320 || !l.LockedWithConflict || l.Generation != 9 ||
@@ -338,20 +341,20 @@ func TestLockFieldsByHand(t *testing.T) {
 		t.Errorf("decoded %+v", l)
 	}
 	old := unhex(t, "5002410A") // ends after start_ts, as very old records do
-	if l, err = ParseLock(old); err != nil || !l.NoTTL || !bytes.Equal(l.Append(nil), old) {
+	if l, err = ParseLock(old); err != nil || !l.NoTTL || !bytes.Equal(records.Lock(l), old) {
 		t.Errorf("record without ttl: %+v, %v", l, err)
 	}
 }
 
 func TestSharedLock(t *testing.T) {
-	a := Lock{Type: LockLock, Primary: []byte("p1"), StartTS: 10, TTL: 1,
-		Tail: []byte("?future")}.Append(nil)
-	b := Lock{Type: LockPessimistic, Primary: []byte("p2"), StartTS: 20, TTL: 1,
-		ForUpdateTS: 21}.Append(nil)
+	a := records.Lock(Lock{Type: LockLock, Primary: []byte("p1"), StartTS: 10, TTL: 1,
+		Tail: []byte("?future")})
+	b := records.Lock(Lock{Type: LockPessimistic, Primary: []byte("p2"), StartTS: 20, TTL: 1,
+		ForUpdateTS: 21})
 	for _, head := range []string{"48 68", "48 69 01 68"} {
 		rec := unhex(t, strings.ReplaceAll(head, " ", ""))
 		n := len(rec)
-		rec = appendCompact(appendCompact(append(rec, 2), a), b)
+		rec = AppendCompact(AppendCompact(append(rec, 2), a), b)
 		rec = append(rec, "*new"...)
 		ls, shared, err := ParseLocks(rec)
 		if err != nil || !shared || len(ls) != 2 || ls[0].StartTS != 10 || ls[1].StartTS != 20 {
@@ -362,7 +365,7 @@ func TestSharedLock(t *testing.T) {
 			t.Errorf("%s: keeping all gives %X, want %X", head, same, rec)
 		}
 		out, left, err := RemoveShared(rec, func(l Lock) bool { return l.StartTS == 10 })
-		want := append(appendCompact(append(append([]byte(nil), rec[:n]...), 1), b), "*new"...)
+		want := append(AppendCompact(append(append([]byte(nil), rec[:n]...), 1), b), "*new"...)
 		if err != nil || left != 1 || !bytes.Equal(out, want) {
 			t.Errorf("%s: without the first %X, want %X", head, out, want)
 		}
@@ -372,14 +375,14 @@ func TestSharedLock(t *testing.T) {
 			t.Errorf("%s: %d left, %v", head, left, err)
 		}
 	}
-	put := Lock{Type: LockPut, Primary: []byte("p"), StartTS: 1}.Append(nil)
+	put := records.Lock(Lock{Type: LockPut, Primary: []byte("p"), StartTS: 1})
 	for _, c := range []struct {
 		name string
 		b    []byte
 		want string
 	}{
 		{"unknown flag", unhex(t, "48690268"+"00"), "unknown flags 0x2"},
-		{"a Put inside", appendCompact(unhex(t, "486801"), put), "has type 'P'"},
+		{"a Put inside", AppendCompact(unhex(t, "486801"), put), "has type 'P'"},
 		{"count beyond the record", unhex(t, "4868FF01"), "number of locks is 255"},
 		{"no count", unhex(t, "48"), "tag is missing"},
 	} {
@@ -414,7 +417,7 @@ func TestCommitRecord(t *testing.T) {
 	}
 }
 
-// uvarintTS is binary.Uvarint, whatever the bytes are: each single bit of a number, its neighbours,
+// UvarintTS is binary.Uvarint, whatever the bytes are: each single bit of a number, its neighbours,
 // cut anywhere.
 func TestUvarintTS(t *testing.T) {
 	for bit := range 64 {
@@ -423,7 +426,7 @@ func TestUvarintTS(t *testing.T) {
 			b := append(binary.AppendUvarint(nil, v), 'v', 0x81)
 			for n := range len(b) + 1 {
 				want, wantN := binary.Uvarint(b[:n])
-				if got, gotN := uvarintTS(b[:n]); got != want || gotN != wantN {
+				if got, gotN := UvarintTS(b[:n]); got != want || gotN != wantN {
 					t.Fatalf("%X: %d, %d bytes; want %d, %d", b[:n], got, gotN, want, wantN)
 				}
 			}

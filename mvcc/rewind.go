@@ -12,9 +12,6 @@ const (
 	Drop
 	// ClearGCFence sets gc_fence to 0: the version at the gc_fence is above T and is dropped.
 	ClearGCFence
-
-	// ClearFence is the old name of ClearGCFence.
-	ClearFence = ClearGCFence
 )
 
 func (a Action) String() string {
@@ -29,16 +26,7 @@ func (a Action) String() string {
 	return "unknown action"
 }
 
-// Decision is the outcome of Rewind for one write record.
-type Decision struct {
-	Action     Action
-	Type       byte   // of the record
-	HasDefault bool   // with Drop: the default-CF row (same prefix, DefaultTS) is deleted, too
-	DefaultTS  TS     // start_ts of the record
-	Value      []byte // with ClearGCFence: the new value, freshly allocated
-}
-
-// Rewind decides one record of the write CF for a rewind to t.
+// Rewind returns what a rewind to t does to the record at commitTS.
 //
 // The action is Drop exactly if commit_ts > T. After the rewind, a reader at T or later must see
 // each remaining record as a reader at T saw it before. In detail:
@@ -52,22 +40,6 @@ type Decision struct {
 //
 // The gc_fence rule needs GC safe point ≤ T: with a higher one the version at the gc_fence may have
 // been collected already, and then the record must not come back.
-func Rewind(t TS, commitTS TS, value []byte) (Decision, error) {
-	p, err := PeekWrite(value)
-	if err != nil {
-		return Decision{}, err
-	}
-	d := Decision{Action: p.Rewind(t, commitTS), Type: p.Type, DefaultTS: p.StartTS}
-	switch d.Action {
-	case Drop:
-		d.HasDefault = p.NeedsDefault()
-	case ClearGCFence:
-		d.Value = p.WithoutGCFence(value)
-	}
-	return d, nil
-}
-
-// Rewind returns what a rewind to t does to the record at commitTS.
 func (p Peeked) Rewind(t, commitTS TS) Action {
 	switch {
 	case commitTS > t:

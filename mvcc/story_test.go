@@ -1,4 +1,4 @@
-package mvcc
+package mvcc_test
 
 import (
 	"encoding/hex"
@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	. "github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // version is one write record of a key at its commit_ts.

@@ -28,9 +28,6 @@ const (
 // Physical is the wall-clock part: milliseconds since 1970-01-01 UTC.
 func (t TS) Physical() int64 { return int64(t >> logicalBits) }
 
-// Logical is the counter inside the millisecond, 0..2^18-1.
-func (t TS) Logical() int64 { return int64(t & logicalMask) }
-
 // Time is the wall-clock part as a UTC time.
 func (t TS) Time() time.Time { return time.UnixMilli(t.Physical()).UTC() }
 

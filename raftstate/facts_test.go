@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 func TestFacts(t *testing.T) {
@@ -14,8 +15,8 @@ func TestFacts(t *testing.T) {
 		return Command{Requests: []Request{{Op: OpPut, CF: cf, Key: key, Value: value}}}
 	}
 	lock := func(kind byte, start, forUpdate, minCommit mvcc.TS) []byte {
-		return mvcc.Lock{Type: kind, Primary: []byte("k"), StartTS: start, ForUpdateTS: forUpdate,
-			MinCommitTS: minCommit}.Append(nil)
+		return records.Lock(mvcc.Lock{Type: kind, Primary: []byte("k"), StartTS: start, ForUpdateTS: forUpdate,
+			MinCommitTS: minCommit})
 	}
 	admin := func(a Admin) Command { return Command{Admin: &a} }
 	region := &Region{ID: 4, Peers: []Peer{{ID: 9, StoreID: 2}, {ID: 5, StoreID: 11}}}

@@ -2,7 +2,6 @@ package raftstate
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/pingcap/kvproto/pkg/kvrpcpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
@@ -187,42 +186,6 @@ func Derive(raft *RaftLocalState, apply *RaftApplyState) Derived {
 		d.Unpersisted = d.Applied - d.Last
 	}
 	return d
-}
-
-// Invariants returns the invariants above that do not hold, with their numbers.
-func (d Derived) Invariants() []string {
-	var broken []string
-	le := func(an string, a uint64, bn string, b uint64) {
-		if a > b {
-			broken = append(broken, fmt.Sprintf("%s %d ≤ %s %d", an, a, bn, b))
-		}
-	}
-	le("truncated", d.Truncated.Index, "applied", d.Applied)
-	le("applied", d.Applied, "commit", d.Commit)
-	le("commit", d.Commit, "last", d.Last)
-	if d.CommitTerm != 0 { // a region just split off has none yet
-		le("truncated.term", d.Truncated.Term, "commit_term", d.CommitTerm)
-	}
-	le("commit_term", d.CommitTerm, "hard_state.term", d.Term)
-	return broken
-}
-
-// Invariants tests hard_state.commit ≤ last_index.
-func (s RaftLocalState) Invariants() []string {
-	if s.HardState.Commit > s.LastIndex {
-		return []string{fmt.Sprintf("hard_state.commit %d ≤ last_index %d", s.HardState.Commit,
-			s.LastIndex)}
-	}
-	return nil
-}
-
-// Invariants tests truncated.index ≤ applied_index.
-func (s RaftApplyState) Invariants() []string {
-	if s.TruncatedState.Index > s.AppliedIndex {
-		return []string{fmt.Sprintf("truncated.index %d ≤ applied_index %d", s.TruncatedState.Index,
-			s.AppliedIndex)}
-	}
-	return nil
 }
 
 // TermOf returns the term at index as a starting server finds it. The term comes from the initial

@@ -171,37 +171,6 @@ func TestStartCheck(t *testing.T) {
 	}
 }
 
-func TestInvariants(t *testing.T) {
-	in := healthy()
-	if b := Derive(in.Raft, in.Apply).Invariants(); b != nil {
-		t.Fatal(b)
-	}
-	for _, c := range []struct {
-		change func(d *Derived)
-		want   string
-	}{
-		{func(d *Derived) { d.Truncated.Index = 21 }, "truncated 21 ≤ applied 20"},
-		{func(d *Derived) { d.Applied = 21 }, "applied 21 ≤ commit 20"},
-		{func(d *Derived) { d.Commit = 26 }, "commit 26 ≤ last 25"},
-		{func(d *Derived) { d.Truncated.Term = 8 }, "truncated.term 8 ≤ commit_term 7"},
-		{func(d *Derived) { d.CommitTerm = 8 }, "commit_term 8 ≤ hard_state.term 7"},
-	} {
-		d := Derive(in.Raft, in.Apply)
-		c.change(&d)
-		if got := d.Invariants(); len(got) != 1 || got[0] != c.want {
-			t.Errorf("got %v, expected %s", got, c.want)
-		}
-	}
-	if got := (RaftLocalState{HardState: HardState{Commit: 3}, LastIndex: 2}).Invariants(); len(
-		got) != 1 {
-		t.Errorf("raft state: %v", got)
-	}
-	if got := (RaftApplyState{AppliedIndex: 2,
-		TruncatedState: TruncatedState{3, 1}}).Invariants(); len(got) != 1 {
-		t.Errorf("apply state: %v", got)
-	}
-}
-
 func TestDerive(t *testing.T) {
 	raft := &RaftLocalState{HardState: HardState{Term: 7, Commit: 22}, LastIndex: 25}
 	apply := &RaftApplyState{AppliedIndex: 20, CommitIndex: 21, CommitTerm: 7,

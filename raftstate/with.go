@@ -65,24 +65,10 @@ func (s RaftLocalState) With(h HardState, last uint64) (RaftLocalState, error) {
 	return out, nil
 }
 
-// WithLast is With for the last index alone.
-func (s RaftLocalState) WithLast(last uint64) (RaftLocalState, error) {
-	return s.With(s.HardState, last)
-}
-
 // WithCommit is With for hard_state.commit alone.
 func (s RaftLocalState) WithCommit(commit uint64) (RaftLocalState, error) {
 	h := s.HardState
 	h.Commit = commit
-	return s.With(h, s.LastIndex)
-}
-
-// WithTerm is With for hard_state.term. A vote is valid for one term, so a new term clears it.
-func (s RaftLocalState) WithTerm(term uint64) (RaftLocalState, error) {
-	h := s.HardState
-	if h.Term != term {
-		h.Term, h.Vote = term, 0
-	}
 	return s.With(h, s.LastIndex)
 }
 

@@ -163,3 +163,17 @@ func TestWithRandomRecords(t *testing.T) {
 		}
 	}
 }
+
+// WithLast is With for the last index alone.
+func (s RaftLocalState) WithLast(last uint64) (RaftLocalState, error) {
+	return s.With(s.HardState, last)
+}
+
+// WithTerm is With for hard_state.term. A vote is valid for one term, so a new term clears it.
+func (s RaftLocalState) WithTerm(term uint64) (RaftLocalState, error) {
+	h := s.HardState
+	if h.Term != term {
+		h.Term, h.Vote = term, 0
+	}
+	return s.With(h, s.LastIndex)
+}

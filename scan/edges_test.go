@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 func TestEdgesAreThoseOfAScan(t *testing.T) {
@@ -58,7 +59,7 @@ func TestEdgesOfLocksAndDeletedRows(t *testing.T) {
 	key := func(handle int64) []byte { return mvcc.LockKey(recordKey(table, handle)) }
 	write := func(kind byte) []byte { return mvcc.Write{Type: kind, StartTS: 5}.Append(nil) }
 	lock := func(kind byte) []byte {
-		return mvcc.Lock{Type: kind, StartTS: 30, Primary: []byte("p")}.Append(nil)
+		return records.Lock(mvcc.Lock{Type: kind, StartTS: 30, Primary: []byte("p")})
 	}
 	o := s.DB.NewOverlay()
 	for _, r := range []struct {

@@ -27,20 +27,6 @@ type LockAt struct {
 	Raw    []byte
 }
 
-// Locks reads the entire lock column family into memory. There can be millions of locks: use
-// EachLock if you need only one at a time.
-func (s *Store) Locks() ([]LockAt, error) {
-	var out []LockAt
-	err := s.EachLock(func(l LockAt) (err error) {
-		l.Raw = bytes.Clone(l.Raw)
-		// Parse again, so that Locks refers to the copy.
-		l.Locks, l.Shared, err = mvcc.ParseLocks(l.Raw)
-		out = append(out, l)
-		return err
-	})
-	return out, err
-}
-
 // EachLock calls fn for the records of the lock column family, in key order. Raw and the slices in
 // Locks are valid until fn returns. EachLock returns errors of fn unchanged.
 func (s *Store) EachLock(fn func(LockAt) error) error {

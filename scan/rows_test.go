@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // A malformed key is a row with an error, both before and after a row that is only a committed
@@ -21,7 +22,7 @@ func TestMalformedKeyBesideCommittedLock(t *testing.T) {
 	}{
 		{CFWrite, mvcc.DataKey([]byte("q1"), 11), commit.Append(nil)},
 		{CFWrite, []byte("zq2"), commit.Append(nil)},
-		{CFLock, mvcc.LockKey([]byte("q3")), lock.Append(nil)},
+		{CFLock, mvcc.LockKey([]byte("q3")), records.Lock(lock)},
 		{CFWrite, []byte("zq4"), commit.Append(nil)},
 	} {
 		if err := o.Add(r.cf, ikey.KindPut, r.key, r.value); err != nil {

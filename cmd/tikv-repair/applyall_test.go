@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -134,7 +135,7 @@ func TestPlanShowsTearsThatLocksProve(t *testing.T) {
 			if err := errors.Join(err, write(keys[1], start+1, mvcc.WriteDelete),
 				write(keys[2], start, mvcc.WriteRollback),
 				ov.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(keys[0]),
-					lock.Append(nil))); err != nil {
+					records.Lock(lock))); err != nil {
 				t.Fatal(err)
 			}
 		})

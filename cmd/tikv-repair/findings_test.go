@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // A key has a lock beside the commit record of its transaction.
@@ -28,7 +29,7 @@ func TestStaleLock(t *testing.T) {
 		Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 8}.Append(nil)}
 	value := report.Record{CF: "default", Key: mvcc.DataKey(user, 8), Value: []byte("long")}
 	lock := func(kind byte, start mvcc.TS) []byte {
-		return mvcc.Lock{Type: kind, Primary: user, StartTS: start}.Append(nil)
+		return records.Lock(mvcc.Lock{Type: kind, Primary: user, StartTS: start})
 	}
 	shared := func(locks ...[]byte) []byte {
 		b := []byte{mvcc.LockShared, 'h', byte(len(locks))}

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // manyLocks appends a write-ahead log with locks, ten of a transaction, to a store: of transactions
@@ -44,7 +45,7 @@ func manyLocks(t *testing.T, dir string, ts mvcc.TS, locks int) (committed int64
 		case txn%3 == 2:
 			committed++
 		}
-		log.put(scan.CFLock, mvcc.LockKey(user(i)), l.Append(nil))
+		log.put(scan.CFLock, mvcc.LockKey(user(i)), records.Lock(l))
 	}
 	log.close()
 	return committed

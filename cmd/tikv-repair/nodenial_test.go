@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -44,7 +45,7 @@ func TestReadersDenyNoWrite(t *testing.T) {
 	}
 	putV2 := func(key []byte) report.Record {
 		return report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, at),
-			Value: mvcc.AppendRawV2(nil, value, 0, false)}
+			Value: records.AppendRawV2(nil, value, 0, false)}
 	}
 
 	// The kinds of stores.

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // oddT is a time in the middle of the fixture v857-levels.
@@ -122,7 +123,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 		{CF: "lock", Key: mvcc.LockKey(user), Value: []byte{'?'}},
 		{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}},
 		{CF: "lock", Key: mvcc.LockKey(user),
-			Value: mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: 8}.Append(nil)},
+			Value: records.Lock(mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: 8})},
 	}
 	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
 	for _, r := range fixtures.Some(1, all) {

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/tests/invariants"
 )
 
 func raftState(tb testing.TB, term, vote, commit, last uint64) *raftstate.RaftLocalState {
@@ -136,7 +137,7 @@ func TestDropUnapplied(t *testing.T) {
 			!d.History && c.apply.AppliedIndex != c.apply.TruncatedState.Index {
 			t.Errorf("%s: starts between the two writes", c.name)
 		}
-		if broken := raftstate.Derive(&d.Raft, &d.Apply).Invariants(); len(broken) > 0 {
+		if broken := invariants.Broken(raftstate.Derive(&d.Raft, &d.Apply)); len(broken) > 0 {
 			t.Errorf("%s: %v", c.name, broken)
 		}
 		must(t, tx.Finish(nil))

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/invariants"
 )
 
 // regionInfo is one region of "tikv-ctl raft region --all-regions".
@@ -122,7 +123,7 @@ func checkStore(t *testing.T, s Store, infos []regionInfo) (entries int) {
 			t.Errorf("region %d: applied %d, last %d, violations %v", r.RegionID,
 				r.Apply.AppliedIndex, r.Raft.LastIndex, violations)
 		}
-		if broken := raftstate.Derive(r.Raft, r.Apply).Invariants(); !unpersisted &&
+		if broken := invariants.Broken(raftstate.Derive(r.Raft, r.Apply)); !unpersisted &&
 			len(broken) > 0 {
 			t.Errorf("region %d: %v", r.RegionID, broken)
 		}

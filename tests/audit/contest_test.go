@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // The tests of this file write a row of table 114 at contestedAt. s1 and s2 then have the same
@@ -32,7 +33,7 @@ var forms = map[string]func(value string) command{
 			TTL:           3000,
 			HasShortValue: true, ShortValue: []byte(value)}
 		return command{valued(row(114, 6), contestedAt, "primary"),
-			{CF: scan.CFLock, Key: mvcc.LockKey(row(114, 7)), Value: l.Append(nil)}}
+			{CF: scan.CFLock, Key: mvcc.LockKey(row(114, 7)), Value: records.Lock(l)}}
 	},
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 var disk = fsys.NewOS()
@@ -111,7 +112,7 @@ func prewrite(start mvcc.TS, primary []byte, keys ...[]byte) (c command) {
 	l := mvcc.Lock{Type: 'P', Primary: primary, StartTS: start, TTL: 3000, HasShortValue: true,
 		ShortValue: []byte("v")}
 	for _, k := range keys {
-		c = append(c, report.Record{CF: scan.CFLock, Key: mvcc.LockKey(k), Value: l.Append(nil)})
+		c = append(c, report.Record{CF: scan.CFLock, Key: mvcc.LockKey(k), Value: records.Lock(l)})
 	}
 	return c
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // rewindThroughFiles rewinds s1 and s2 by collect, plan and apply. Store 3 is lost. It returns the
@@ -95,7 +96,7 @@ func TestReleaseOfPairsWithATTL(t *testing.T) {
 				if expiry != 0 {
 					put(t, stores[i:i+1], report.Record{CF: scan.CFDefault,
 						Key:   mvcc.DataKey([]byte("r\x00\x00\x00pair"), written),
-						Value: mvcc.AppendRawV2(nil, []byte("v"), expiry, false)})
+						Value: records.AppendRawV2(nil, []byte("v"), expiry, false)})
 				}
 			}
 			wantVerdict(t, dir, rewindThroughFiles(t, dir, written+1,

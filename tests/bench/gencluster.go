@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // The cluster has the proportions of one that go-ycsb has loaded into real TiKV: long values of
@@ -199,7 +200,7 @@ func (h *history) transaction(region, row int) (prewrite, commit []*raft_cmdpb.R
 	lock := mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: start, TTL: 3000}
 	write := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
 	return []*raft_cmdpb.Request{put(scan.CFDefault, mvcc.DataKey(user, start), value),
-			put(scan.CFLock, mvcc.LockKey(user), lock.Append(nil))},
+			put(scan.CFLock, mvcc.LockKey(user), records.Lock(lock))},
 		[]*raft_cmdpb.Request{put(scan.CFWrite, mvcc.DataKey(user, h.tick()), write.Append(nil)),
 			remove(scan.CFLock, mvcc.LockKey(user))}
 }

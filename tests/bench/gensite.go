@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // This file writes two survivors of five stores, at the size of a small production cluster. Each
@@ -72,7 +73,7 @@ func addRecentWrites(l layout, regions []*loggedRegion, bytes int) {
 		row := commitRow(key, at, asRow(value()))
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: key, StartTS: at - 1, TTL: 3000}
 		regions[1+region].append(at-1,
-			writes{row[0], put(scan.CFLock, mvcc.LockKey(key), lock.Append(nil))})
+			writes{row[0], put(scan.CFLock, mvcc.LockKey(key), records.Lock(lock))})
 		regions[1+region].append(at, writes{row[1], remove(scan.CFLock, mvcc.LockKey(key))})
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // This file has the keys and records of TiDB for genoutage.go.
@@ -40,7 +41,7 @@ func commitRow(key []byte, at mvcc.TS, value []byte) writes {
 func prewriteRow(key, primary []byte, start mvcc.TS) writes {
 	lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 20_000,
 		HasShortValue: true, ShortValue: shortValue()}
-	return writes{put(scan.CFLock, mvcc.LockKey(key), lock.Append(nil))}
+	return writes{put(scan.CFLock, mvcc.LockKey(key), records.Lock(lock))}
 }
 
 func shortValue() []byte { return []byte("value") }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // life is what happens to an origin before the outage. Nothing in it is a fault: TiKV starts on all
@@ -222,7 +223,7 @@ func (l *life) transact(writes []rowWrite) {
 	}
 	primary, _, err := mvcc.DecodeBytes([]byte(writes[0].row))
 	must(l.t, err)
-	records := make([]mvcc.Write, len(writes))
+	versions := make([]mvcc.Write, len(writes))
 	writes = l.encodeLedgerRows(writes)
 	for i, w := range writes {
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 3000}
@@ -238,13 +239,13 @@ func (l *life) transact(writes []rowWrite) {
 			lock.HasShortValue, lock.ShortValue = true, []byte(w.value)
 			record.HasShortValue, record.ShortValue = true, []byte(w.value)
 		}
-		prewrite = append(prewrite, change{scan.CFLock, []byte(w.row), lock.Append(nil)})
+		prewrite = append(prewrite, change{scan.CFLock, []byte(w.row), records.Lock(lock)})
 		l.logOf(w.row).write(start, prewrite...)
-		records[i] = record
+		versions[i] = record
 	}
 	for i, w := range writes {
 		l.logOf(w.row).write(commit,
-			change{scan.CFWrite, []byte(writeSlot(w.row, commit).key), records[i].Append(nil)},
+			change{scan.CFWrite, []byte(writeSlot(w.row, commit).key), versions[i].Append(nil)},
 			change{scan.CFLock, []byte(w.row), nil})
 		l.history.add(w.row, version{commit: commit, start: start, deleted: w.value == "",
 			value: w.value})

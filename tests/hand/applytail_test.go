@@ -20,6 +20,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/invariants"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
@@ -67,7 +69,7 @@ func TestApplyTailEqualsTheReplicaThatIsAhead(t *testing.T) {
 					r := regionOf(t, s, l.Region)
 					d, goal := derive(t, s, r), goals[l.Region]
 					if d.Applied != goal || d.Commit != goal ||
-						d.Last != b.derived[l.Region].Last || len(d.Invariants()) > 0 ||
+						d.Last != b.derived[l.Region].Last || len(invariants.Broken(d)) > 0 ||
 						l.Applied.To != goal {
 						t.Errorf("%s, region %d: %+v, want applied %d", what, l.Region, d, goal)
 					}
@@ -172,8 +174,8 @@ func TestApplyTailStory(t *testing.T) {
 			a.write(newer, version(user(2), "newer", 22, 23)...)
 			a.write(conf, version(user(3), long, 30, 31)...)
 			a.write(a.region.Epoch, put("lock", mvcc.LockKey([]byte(user(4))),
-				mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(user(4)), StartTS: 40,
-					ShortValue: []byte("four"), HasShortValue: true}.Append(nil)))
+				records.Lock(mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(user(4)), StartTS: 40,
+					ShortValue: []byte("four"), HasShortValue: true})))
 			a.write(a.region.Epoch, append(version(user(4), "four", 40, 41),
 				del("lock", mvcc.LockKey([]byte(user(4)))))...)
 			a.write(a.region.Epoch, version(user(5), "gone", 50, 51)...)

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/invariants"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
@@ -142,7 +143,7 @@ func (b *before) isCut(t *testing.T, fs vfs.FS, ids []uint64, keep bool) {
 		if d != want {
 			t.Errorf("region %d: %+v, want %+v", id, d, want)
 		}
-		if bad := append(d.Invariants(), broken(t, s, r)...); len(bad) > 0 {
+		if bad := append(invariants.Broken(d), broken(t, s, r)...); len(bad) > 0 {
 			t.Errorf("region %d: %v", id, bad)
 		}
 		// The log is empty, or what it was up to the applied index, dead entries at its beginning

@@ -16,7 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/invariants"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // replica is what a test knows of one peer before it catches up.
@@ -104,9 +106,9 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 						}
 						continue
 					}
-					if d.Applied != goal || len(d.Invariants()) > 0 && m.derived.Unpersisted == 0 {
+					if d.Applied != goal || len(invariants.Broken(d)) > 0 && m.derived.Unpersisted == 0 {
 						t.Errorf("%s, region %d: applied %d, want %d; %v", what, id, d.Applied,
-							goal, d.Invariants())
+							goal, invariants.Broken(d))
 					}
 					if !there || d.Applied != th.derived.Applied {
 						// beyond what the other one has applied: compared when that one has caught
@@ -242,7 +244,7 @@ func missingCommits(t *testing.T, s *scan.Store, history []fixtures.Commit,
 	but map[uint64]bool) int {
 	t.Helper()
 	locked := map[string]bool{}
-	locks, err := s.Locks()
+	locks, err := viewdump.Locks(s)
 	must(t, err)
 	for _, l := range locks {
 		for _, x := range l.Locks {

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // late is later than all timestamps of the fixtures. Those of the cases count from here.
@@ -44,7 +45,7 @@ func commits(key string, ts mvcc.TS, value string) requests {
 
 func locks(key string, ts mvcc.TS) requests {
 	l := mvcc.Lock{Type: mvcc.LockDelete, Primary: []byte(key), StartTS: late + ts, TTL: 3000}
-	return requests{putRecord(scan.CFLock, mvcc.LockKey([]byte(key)), l.Append(nil))}
+	return requests{putRecord(scan.CFLock, mvcc.LockKey([]byte(key)), records.Lock(l))}
 }
 
 func unlocks(key string) requests {
@@ -148,7 +149,7 @@ func (s *scene) collects(cf, key string, ts mvcc.TS) {
 // snapshot replaces the log by a snapshot that has the effect of one more command.
 func (s *scene) snapshot(list requests) {
 	var err error
-	s.raft, err = s.raft.WithLast(s.raft.LastIndex + 1)
+	s.raft, err = s.raft.With(s.raft.HardState, s.raft.LastIndex+1)
 	must(s.t, err)
 	s.writes(list)
 	s.passes()

@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // now is later than the commits of all fixtures: a repair refuses a T in the future.
@@ -118,7 +119,7 @@ func TestReportSaysWhatTheStoreHolds(t *testing.T) {
 						peers = peers[1:]
 					}
 				}
-				locks, err := s.Locks()
+				locks, err := viewdump.Locks(s)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -26,6 +26,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // guarded plans as the scripts of a fleet do: again and again, until no question is left.
@@ -321,8 +322,8 @@ func TestGuardKeepsCommittedLocks(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.behind = true
-	w.put("/old", scan.CFLock, mvcc.LockKey(rowOf(2)), mvcc.Lock{Type: mvcc.LockPut,
-		Primary: rowOf(1), StartTS: 10, HasShortValue: true, ShortValue: []byte("v")}.Append(nil))
+	w.put("/old", scan.CFLock, mvcc.LockKey(rowOf(2)), records.Lock(mvcc.Lock{Type: mvcc.LockPut,
+		Primary: rowOf(1), StartTS: 10, HasShortValue: true, ShortValue: []byte("v")}))
 	w.want("the transaction has not committed", 0)
 	w.commit("/new", rowOf(1), 10, 11)
 	w.want("its primary key has", 1)

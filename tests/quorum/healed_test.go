@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // shortBy cuts the last n bytes off a file.
@@ -359,7 +360,7 @@ func TestHalfCommittedTransactions(t *testing.T) {
 	}
 	seen := 0
 	for _, h := range leaders {
-		locks, err := r.stores[h.store].Locks()
+		locks, err := viewdump.Locks(r.stores[h.store])
 		must(t, err)
 		for _, at := range locks {
 			if !h.covers(string(at.User)) || len(at.Locks) != 1 || !at.Locks[0].AsyncCommit {

@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -46,7 +47,7 @@ func lockRecord(key string, kind byte, start mvcc.TS, primary, value string,
 			l.Secondaries = append(l.Secondaries, []byte(k))
 		}
 	}
-	return report.Record{CF: scan.CFLock, Key: mvcc.LockKey([]byte(key)), Value: l.Append(nil)}
+	return report.Record{CF: scan.CFLock, Key: mvcc.LockKey([]byte(key)), Value: records.Lock(l)}
 }
 
 // addedSST is an SST that a case adds. on has one letter for each store: the SST is readable (r),

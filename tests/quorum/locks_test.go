@@ -20,6 +20,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // written lets the leader of a region write one command behind its log on one store, committed
@@ -107,7 +109,7 @@ func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := a.survivors(here, there)
 			mem := s.copyOf(t)
-			written(t, mem, here, secondary, put("lock", mvcc.LockKey(secondary), lock.Append(nil)))
+			written(t, mem, here, secondary, put("lock", mvcc.LockKey(secondary), records.Lock(lock)))
 			if c.primary != nil {
 				written(t, mem, there, primary, c.primary...)
 			}
@@ -139,7 +141,7 @@ func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
 				if got := rowAt(t, st, row.key); got != row.want {
 					t.Errorf("%s reads %q, want %q", row.dir, got, row.want)
 				}
-				locks, err := st.Locks()
+				locks, err := viewdump.Locks(st)
 				must(t, err)
 				for _, l := range locks {
 					t.Errorf("%s has a lock at %X", row.dir, l.User)

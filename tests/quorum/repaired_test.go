@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // archive is one fixture with what each of its stores holds, read once.
@@ -379,7 +380,7 @@ func (r *repaired) differs(t testing.TB, key, what string) {
 }
 
 func (r *repaired) locksIn(t testing.TB, h *held) (n int) {
-	locks, err := r.stores[h.store].Locks()
+	locks, err := viewdump.Locks(r.stores[h.store])
 	must(t, err)
 	for _, l := range locks {
 		if h.covers(string(l.User)) {

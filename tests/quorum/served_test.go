@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // row is one key with a value, as the files of acknowledged rows have it.
@@ -86,7 +87,7 @@ func (r *repaired) served(t testing.TB) map[row]bool {
 		}
 		must(t, rows.Err())
 		must(t, rows.Close())
-		locks, err := s.Locks()
+		locks, err := viewdump.Locks(s)
 		must(t, err)
 		for _, at := range locks {
 			for _, l := range at.Locks {

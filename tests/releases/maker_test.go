@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // source is the store whose rows the older lines of RocksDB write again.
@@ -177,7 +178,7 @@ func lockOf(o oracle.Op) (oracle.Op, bool) {
 	user, err := mvcc.UserKey(row)
 	lock := mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: w.StartTS, TTL: 3000,
 		ShortValue: w.ShortValue, HasShortValue: w.HasShortValue}
-	return oracle.Op{Do: "put", CF: scan.CFLock, Key: row, Value: lock.Append(nil)}, err == nil
+	return oracle.Op{Do: "put", CF: scan.CFLock, Key: row, Value: records.Lock(lock)}, err == nil
 }
 
 // made are the stores of older releases, by the name of their archive. The raft log is in

@@ -131,17 +131,17 @@ func visible(tables []*table, only map[string]bool) map[string]physical {
 }
 
 // versions groups visible records by row, newest first.
-func versions(vis map[string]physical) map[string][]mvcc.GCEntry {
-	out := map[string][]mvcc.GCEntry{}
+func versions(vis map[string]physical) map[string][]GCEntry {
+	out := map[string][]GCEntry{}
 	for k, r := range vis {
 		prefix, ts, ok := split(k)
 		if ok {
-			out[prefix] = append(out[prefix], mvcc.GCEntry{Key: []byte(prefix), CommitTS: ts,
+			out[prefix] = append(out[prefix], GCEntry{Key: []byte(prefix), CommitTS: ts,
 				Value: r.value})
 		}
 	}
 	for _, vs := range out {
-		slices.SortFunc(vs, func(a, b mvcc.GCEntry) int {
+		slices.SortFunc(vs, func(a, b GCEntry) int {
 			if a.CommitTS > b.CommitTS {
 				return -1
 			}
@@ -152,7 +152,7 @@ func versions(vis map[string]physical) map[string][]mvcc.GCEntry {
 }
 
 // readRow is what a client finds at ts: commit, start and short value, or "" without a row.
-func readRow(t testing.TB, vs []mvcc.GCEntry, ts mvcc.TS, rows map[string]bool) string {
+func readRow(t testing.TB, vs []GCEntry, ts mvcc.TS, rows map[string]bool) string {
 	i := 0
 	w, commit, ok, err := mvcc.Visible(ts, func() (mvcc.TS, []byte, bool) {
 		if i == len(vs) {
@@ -205,7 +205,7 @@ func (l *lsm) compact(t testing.TB, chosen map[*table]bool, safePoint mvcc.TS,
 	type at struct{ key, value string }
 	seqs := map[string]uint64{}
 	had := map[string]at{}
-	var entries []mvcc.GCEntry
+	var entries []GCEntry
 	var recs []physical
 	for _, tab := range in {
 		recs = append(recs, tab.recs...)
@@ -225,13 +225,13 @@ func (l *lsm) compact(t testing.TB, chosen map[*table]bool, safePoint mvcc.TS,
 			seqs[string(r.key.User)] = r.key.Seq
 			had[string(r.key.User)] = at{string(prefix), string(r.value)}
 		}
-		entries = append(entries, mvcc.GCEntry{Key: bytes.Clone(prefix), CommitTS: ts,
+		entries = append(entries, GCEntry{Key: bytes.Clone(prefix), CommitTS: ts,
 			Kind: byte(r.key.Kind), Value: r.value})
 	}
 	if bottom {
 		out.dels = nil
 	}
-	res, err := mvcc.GCFilter(entries, safePoint, bottom)
+	res, err := GCFilter(entries, safePoint, bottom)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 // gcEntries reads lines like "a 20 P start=18 v=0A", "a 20 tombstone" or "a 20 blob".
-func gcEntries(t *testing.T, text string) []mvcc.GCEntry {
+func gcEntries(t *testing.T, text string) []GCEntry {
 	t.Helper()
-	var out []mvcc.GCEntry
+	var out []GCEntry
 	for line := range strings.Lines(text) {
 		var key, what, value string
 		var w mvcc.Write
-		e := mvcc.GCEntry{Kind: mvcc.KindPut}
+		e := GCEntry{Kind: mvcc.KindPut}
 		n, _ := fmt.Sscanf(line, "%s %d %s start=%d v=%s", &key, &e.CommitTS, &what, &w.StartTS,
 			&value)
 		switch e.Key = mvcc.LockKey([]byte(key)); {
@@ -41,7 +41,7 @@ func gcEntries(t *testing.T, text string) []mvcc.GCEntry {
 	return out
 }
 
-func gcText(t *testing.T, r mvcc.GCResult) string {
+func gcText(t *testing.T, r GCResult) string {
 	t.Helper()
 	user := func(key []byte) string {
 		u, err := mvcc.UserKey(key)
@@ -118,7 +118,7 @@ func TestGCFilter(t *testing.T) {
 			"a 40 blob\na 30 P start=28 v=0A\na 20 blob\na 10 P start=8 v=0B",
 			"a 40 blob\na 30 P start=28 v=0A\na 20 blob\n"},
 	} {
-		r, err := mvcc.GCFilter(gcEntries(t, c.in), c.safePoint, c.bottommost)
+		r, err := GCFilter(gcEntries(t, c.in), c.safePoint, c.bottommost)
 		if err != nil {
 			t.Errorf("%s: %v", c.name, err)
 			continue
@@ -127,8 +127,8 @@ func TestGCFilter(t *testing.T) {
 			t.Errorf("%s:\n%s", c.name, d)
 		}
 	}
-	empty := mvcc.GCEntry{Key: mvcc.LockKey([]byte("a")), CommitTS: 1, Kind: mvcc.KindPut}
-	if _, err := mvcc.GCFilter([]mvcc.GCEntry{empty}, 5, true); err == nil {
+	empty := GCEntry{Key: mvcc.LockKey([]byte("a")), CommitTS: 1, Kind: mvcc.KindPut}
+	if _, err := GCFilter([]GCEntry{empty}, 5, true); err == nil {
 		t.Error("an empty write record is accepted")
 	}
 }
@@ -140,11 +140,11 @@ func TestGCFilter(t *testing.T) {
 func TestGCFilterAndHiddenVersions(t *testing.T) {
 	older := gcEntries(t, "a 20 P start=18 v=0B\na 10 P start=8 v=0A")
 	newer := gcEntries(t, "a 20 tombstone")
-	after, err := mvcc.GCFilter(older, 100, false)
+	after, err := GCFilter(older, 100, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rest, err := mvcc.GCFilter(append(newer, after.Kept...), 100, true)
+	rest, err := GCFilter(append(newer, after.Kept...), 100, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestGCFilterAndHiddenVersions(t *testing.T) {
 		t.Errorf("the row survived: %s", got)
 	}
 	physically := gcEntries(t, "a 10 P start=8 v=0A")
-	kept, err := mvcc.GCFilter(physically, 100, true)
+	kept, err := GCFilter(physically, 100, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,8 +164,8 @@ func TestGCFilterAndHiddenVersions(t *testing.T) {
 // Every compaction of a whole history keeps what a read at or above the safe point sees.
 func TestGCFilterKeepsReads(t *testing.T) {
 	key, n := mvcc.LockKey([]byte("k")), 0
-	var build func(commit mvcc.TS, newestFirst []mvcc.GCEntry)
-	build = func(commit mvcc.TS, vs []mvcc.GCEntry) {
+	var build func(commit mvcc.TS, newestFirst []GCEntry)
+	build = func(commit mvcc.TS, vs []GCEntry) {
 		if commit > 4 {
 			for safePoint := mvcc.TS(0); safePoint <= 5; safePoint++ {
 				n++
@@ -175,9 +175,9 @@ func TestGCFilterKeepsReads(t *testing.T) {
 		}
 		build(commit+1, vs)
 		for _, typ := range []byte("PDLR") {
-			v := mvcc.GCEntry{Key: key, CommitTS: commit, Kind: mvcc.KindPut,
+			v := GCEntry{Key: key, CommitTS: commit, Kind: mvcc.KindPut,
 				Value: mvcc.Write{Type: typ, StartTS: commit - 1}.Append(nil)}
-			build(commit+1, append([]mvcc.GCEntry{v}, vs...))
+			build(commit+1, append([]GCEntry{v}, vs...))
 		}
 	}
 	build(1, nil)
@@ -186,10 +186,10 @@ func TestGCFilterKeepsReads(t *testing.T) {
 	}
 }
 
-func checkGC(t *testing.T, vs []mvcc.GCEntry, safePoint mvcc.TS) {
+func checkGC(t *testing.T, vs []GCEntry, safePoint mvcc.TS) {
 	t.Helper()
 	// seen returns the commit_ts of the version that a read at ts returns, 0 if there is no row.
-	seen := func(vs []mvcc.GCEntry, ts mvcc.TS) mvcc.TS {
+	seen := func(vs []GCEntry, ts mvcc.TS) mvcc.TS {
 		i := -1
 		_, commit, visible, err := mvcc.Visible(ts, func() (mvcc.TS, []byte, bool) {
 			for i++; i < len(vs); i++ {
@@ -208,7 +208,7 @@ func checkGC(t *testing.T, vs []mvcc.GCEntry, safePoint mvcc.TS) {
 		return commit
 	}
 	for _, bottommost := range []bool{false, true} {
-		r, err := mvcc.GCFilter(vs, safePoint, bottommost)
+		r, err := GCFilter(vs, safePoint, bottommost)
 		if err != nil {
 			t.Fatal(err)
 		}

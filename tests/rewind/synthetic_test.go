@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // plain is a shape of several levels without anything hidden.
@@ -75,7 +76,7 @@ func TestFenceInFileThatStays(t *testing.T) {
 func sharedLock(locks ...mvcc.Lock) string {
 	b := binary.AppendUvarint([]byte{'H', 'h'}, uint64(len(locks)))
 	for _, l := range locks {
-		rec := l.Append(nil)
+		rec := records.Lock(l)
 		b = append(binary.AppendVarint(b, int64(len(rec))), rec...)
 	}
 	return string(b)
@@ -176,7 +177,7 @@ func TestLockBesideItsOwnVersion(t *testing.T) {
 		l := mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: start, TTL: 3000,
 			ForUpdateTS: ts + 1}
 		c[scan.CFLock][string(mvcc.LockKey(user))] = rec{kind: ikey.KindPut,
-			value: string(l.Append(nil))}
+			value: string(records.Lock(l))}
 	}
 	mem := shapedMem(t, name, sh)
 	if user == nil {

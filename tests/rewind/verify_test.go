@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 func truths(t testing.TB, mem *vfs.MemFS, ts mvcc.TS, full bool) []string {
@@ -69,7 +70,7 @@ func TestVerifyFindsWhatIsWrong(t *testing.T) {
 		{"a lock", func(c content) {
 			l := mvcc.Lock{Type: mvcc.LockLock, Primary: []byte("k"), StartTS: 5, TTL: 1}
 			c[scan.CFLock][string(mvcc.LockKey([]byte("k")))] = rec{kind: ikey.KindPut,
-				value: string(l.Append(nil))}
+				value: string(records.Lock(l))}
 		}, []string{"no-locks"}, []string{"no-locks"}},
 		{"a version above T", func(c content) {
 			k, _ := first(c[scan.CFWrite], func(w mvcc.Write) bool { return w.HasShortValue })

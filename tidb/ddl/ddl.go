@@ -95,15 +95,6 @@ func (s *Schema) Read(text io.Reader, database string) error {
 	}
 }
 
-// parse returns the tables of one text.
-func parse(text string) ([]*Table, error) {
-	s := Schema{Memory: 1 << 30}
-	if err := s.Read(strings.NewReader(text), ""); err != nil {
-		return nil, err
-	}
-	return s.Tables()
-}
-
 // Tables returns the tables, in the order of their names.
 func (s *Schema) Tables() ([]*Table, error) {
 	var out []*Table

@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // state decodes a region state for a test to change, and gives its bytes.
@@ -133,7 +134,7 @@ var damages = []damage{
 	{"a lock has lost its value", "single-levels", func(p *patient) {
 		var o op
 		p.look(func(s *scan.Store) {
-			locks, err := s.Locks()
+			locks, err := viewdump.Locks(s)
 			p.must(err)
 			for _, l := range locks {
 				if l.Locks[0].NeedsDefault() {

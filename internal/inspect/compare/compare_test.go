@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -222,7 +223,7 @@ func TestDifferences(t *testing.T) {
 		}, "differs 1×2: Shop.orders [1 3] [2]put@T3"},
 		{"a lock", 0, 3, func(e edit) {
 			e.put(scan.CFLock, mvcc.LockKey(describe.TableRowKey(shop.Orders, 8)),
-				mvcc.Lock{Type: mvcc.LockDelete, StartTS: shop.T3}.Append(nil))
+				records.Lock(mvcc.Lock{Type: mvcc.LockDelete, StartTS: shop.T3}))
 		}, "differs 1×2: Shop.orders [1 3] [2]lock"},
 		{"an old version that was changed", 0, 3, func(e edit) {
 			e.put(scan.CFWrite, row(1, shop.T1), short("x", shop.T1-1))

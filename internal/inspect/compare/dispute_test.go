@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair. A value
@@ -19,7 +20,7 @@ func itemOf(text string) *keyRecords {
 			w, _ := mvcc.ParseWrite(put.data)
 			lock := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("k"), StartTS: w.StartTS,
 				HasShortValue: w.HasShortValue, ShortValue: w.ShortValue}
-			k.lock, k.values = lock.Append(nil), append(k.values, put.values...)
+			k.lock, k.values = records.Lock(lock), append(k.values, put.values...)
 			continue
 		}
 		var v version

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -201,7 +202,7 @@ func TestHistoryOfLocks(t *testing.T) {
 	shop.Write(t, fsys.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: key, StartTS: start, TTL: 3000,
 			HasShortValue: true, ShortValue: row(2, 1), AsyncCommit: true, MinCommitTS: start + 5}
-		must(t, ov.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key), lock.Append(nil)))
+		must(t, ov.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key), records.Lock(lock)))
 	})
 	s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
 	must(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // openAll opens all stores of an archive.
@@ -125,7 +126,7 @@ func TestLimitsNameWhatWasLeft(t *testing.T) {
 
 func hasLock(t *testing.T, s *scan.Store, start mvcc.TS) bool {
 	t.Helper()
-	locks, err := s.Locks()
+	locks, err := viewdump.Locks(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 			facts := fixtures.Facts(t, name)
 			locked := map[mvcc.TS]bool{} // on any store, inside its regions
 			for _, s := range stores {
-				locks, err := s.Locks()
+				locks, err := viewdump.Locks(s)
 				if err != nil {
 					t.Fatal(err)
 				}

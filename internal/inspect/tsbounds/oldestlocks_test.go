@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // What does not fit goes by whole transactions, the youngest first; where one transaction is too
@@ -28,7 +29,7 @@ func TestOldestLocks(t *testing.T) {
 		for i, start := range c.starts {
 			l := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("p"), StartTS: start}
 			if err := o.add(scan.LockAt{User: fmt.Appendf(nil, "k%d", i),
-				Raw: l.Append(nil)}); err != nil {
+				Raw: records.Lock(l)}); err != nil {
 				t.Fatal(err)
 			}
 		}

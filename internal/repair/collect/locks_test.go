@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // The lines of one transaction do not grow with its locks. They still count each lock, and have the
@@ -29,7 +30,7 @@ func TestLocksOfLargeTransaction(t *testing.T) {
 	for i := range locks {
 		l := mvcc.Lock{Type: mvcc.LockDelete, Primary: primary, StartTS: start,
 			MinCommitTS: mvcc.TS(start + 1 + i)}
-		err := o.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key(i)), l.Append(nil))
+		err := o.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key(i)), records.Lock(l))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // gcAt is the safe point of all histories. No lock from before it is open.
@@ -41,7 +42,7 @@ func lock(kind byte, start, minCommit mvcc.TS) step {
 		if kind == mvcc.LockPut && start%20 != 0 {
 			l.HasShortValue, l.ShortValue = true, valueOf(start)
 		}
-		h.now.lock = l.Append(nil)
+		h.now.lock = records.Lock(l)
 		h.locks = append(h.locks, h.now.lock)
 	}
 }
@@ -51,7 +52,7 @@ func shared(starts ...mvcc.TS) step {
 	return func(h *history) {
 		b := []byte{mvcc.LockShared, 'h', byte(len(starts))}
 		for _, start := range starts {
-			l := mvcc.Lock{Type: mvcc.LockLock, Primary: []byte("p"), StartTS: start}.Append(nil)
+			l := records.Lock(mvcc.Lock{Type: mvcc.LockLock, Primary: []byte("p"), StartTS: start})
 			b = append(append(b, byte(2*len(l))), l...)
 		}
 		h.now.lock, h.locks = b, append(h.locks, b)

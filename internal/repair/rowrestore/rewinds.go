@@ -35,8 +35,8 @@ func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 	if w, err := mvcc.ParseWrite(value); err == nil && isRewound(rewinds, w.GCFence) {
 		// A rewind to the record's own commit_ts keeps the record, and clears a later gc_fence. It
 		// cannot fail, because the value has just been parsed.
-		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
-			return d.Value
+		if p, _ := mvcc.PeekWrite(value); p.Rewind(ts, ts) == mvcc.ClearGCFence {
+			return p.WithoutGCFence(value)
 		}
 	}
 	return value

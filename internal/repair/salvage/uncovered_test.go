@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // A row has a Put and then a Delete. GC deletes the Put first, and the damage loses some of that.
@@ -79,9 +80,9 @@ func TestLostBatchOfGC(t *testing.T) {
 func TestLostBatchOfRawGC(t *testing.T) {
 	user := []byte("r\x00\x00\x00collected")
 	older, newest := mvcc.DataKey(user, 10), mvcc.DataKey(user, 20)
-	value := mvcc.AppendRawV2(nil, []byte("x"), 0, false)
-	expired := mvcc.AppendRawV2(nil, []byte("y"), 1, false)
-	deletion := mvcc.AppendRawV2(nil, nil, 0, true)
+	value := records.AppendRawV2(nil, []byte("x"), 0, false)
+	expired := records.AppendRawV2(nil, []byte("y"), 1, false)
+	deletion := records.AppendRawV2(nil, nil, 0, true)
 	for _, c := range []struct {
 		name                    string
 		olderValue, newestValue []byte

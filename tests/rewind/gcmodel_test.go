@@ -1,6 +1,10 @@
-package mvcc
+package rewind_test
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
 
 // GCEntry is one point entry of a write-CF compaction, in the order RocksDB merges them: ascending
 // keys, so one key's versions newest first, and for the same key and commit_ts the newest sequence
@@ -10,7 +14,7 @@ import "bytes"
 // the other write records: their type is in Value.
 type GCEntry struct {
 	Key      []byte // 'z'|enc(user key), without the timestamp
-	CommitTS TS
+	CommitTS mvcc.TS
 	Kind     byte // KindPut, KindDelete or KindBlobIndex
 	Value    []byte
 }
@@ -18,7 +22,7 @@ type GCEntry struct {
 // DefaultRow names a row of the default CF.
 type DefaultRow struct {
 	Key     []byte // 'z'|enc(user key)
-	StartTS TS
+	StartTS mvcc.TS
 }
 
 // GCResult is the output of one compaction, and the deletions that follow from it.
@@ -46,7 +50,7 @@ type GCResult struct {
 //
 // Source: tikv src/server/gc_worker/compaction_filter.rs (WriteCompactionFilter::do_filter),
 // rocksdb db/compaction/compaction_iterator.cc, master.
-func GCFilter(entries []GCEntry, safePoint TS, bottommost bool) (GCResult, error) {
+func GCFilter(entries []GCEntry, safePoint mvcc.TS, bottommost bool) (GCResult, error) {
 	var res GCResult
 	f := gcFilter{safePoint: safePoint, bottommost: bottommost, res: &res}
 	for i, e := range entries {
@@ -55,7 +59,7 @@ func GCFilter(entries []GCEntry, safePoint TS, bottommost bool) (GCResult, error
 			// it.
 			continue
 		}
-		if e.Kind == KindDelete {
+		if e.Kind == mvcc.KindDelete {
 			if !bottommost {
 				res.Kept = append(res.Kept, e)
 			}
@@ -71,7 +75,7 @@ func GCFilter(entries []GCEntry, safePoint TS, bottommost bool) (GCResult, error
 
 // gcFilter is the state of GCFilter between two entries.
 type gcFilter struct {
-	safePoint  TS
+	safePoint  mvcc.TS
 	bottommost bool
 	res        *GCResult
 
@@ -85,7 +89,7 @@ type gcFilter struct {
 
 // add keeps or drops one entry that is no tombstone, and records the outcome in f.res.
 func (f *gcFilter) add(e GCEntry) error {
-	if e.CommitTS > f.safePoint || e.Kind != KindPut {
+	if e.CommitTS > f.safePoint || e.Kind != mvcc.KindPut {
 		f.res.Kept = append(f.res.Kept, e)
 		return nil
 	}
@@ -95,7 +99,7 @@ func (f *gcFilter) add(e GCEntry) error {
 	} else if f.versionsBelowDelete >= 0 {
 		f.versionsBelowDelete++
 	}
-	w, err := PeekWrite(e.Value)
+	w, err := mvcc.PeekWrite(e.Value)
 	if err != nil {
 		return err
 	}
@@ -104,11 +108,11 @@ func (f *gcFilter) add(e GCEntry) error {
 	drop := older
 	if !older {
 		switch w.Type {
-		case WriteRollback, WriteLock:
+		case mvcc.WriteRollback, mvcc.WriteLock:
 			drop = true
-		case WritePut:
+		case mvcc.WritePut:
 			f.removeOlder = true
-		case WriteDelete:
+		case mvcc.WriteDelete:
 			f.removeOlder = true
 			if f.bottommost {
 				f.versionsBelowDelete = 0
@@ -119,7 +123,7 @@ func (f *gcFilter) add(e GCEntry) error {
 		f.res.Kept = append(f.res.Kept, e)
 		return nil
 	}
-	if w.Type == WritePut {
+	if w.Type == mvcc.WritePut {
 		f.res.FilteredPuts++
 	}
 	if w.NeedsDefault() {
@@ -127,7 +131,7 @@ func (f *gcFilter) add(e GCEntry) error {
 	}
 	// A dropped Rollback or Lock leaves a tombstone, unless no file below overlaps.
 	if !older && !f.bottommost {
-		f.res.Kept = append(f.res.Kept, GCEntry{Key: e.Key, CommitTS: e.CommitTS, Kind: KindDelete})
+		f.res.Kept = append(f.res.Kept, GCEntry{Key: e.Key, CommitTS: e.CommitTS, Kind: mvcc.KindDelete})
 	}
 	return nil
 }
