@@ -1,5 +1,9 @@
 package engine
 
+import (
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
+)
+
 // findInfoLogs sets the paths of the info logs in the layout of the store that is being
 // discovered. An info log is RocksDB's text log of its flushes and compactions. The key-value
 // database and the raft database each have one. It is in the configured info-log-dir if that
@@ -29,14 +33,7 @@ func (d *discovery) findInfoLogs() error {
 			}
 		}
 	}
-	d.layout.InfoLog = InfoLog{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
-	d.layout.RaftInfoLog = InfoLog{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
+	d.layout.InfoLog = infolog.Place{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
+	d.layout.RaftInfoLog = infolog.Place{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
 	return nil
-}
-
-// InfoLog is the place of a RocksDB's info log. The file may not exist.
-type InfoLog struct {
-	Path string
-	// Outside: the file is not in the data directory, so it may be the log of another store.
-	Outside bool
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/options"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -76,7 +77,7 @@ type Layout struct {
 	SnapDir   string // may not exist
 	ImportDir string // may not exist
 
-	InfoLog, RaftInfoLog InfoLog
+	InfoLog, RaftInfoLog infolog.Place
 
 	// the data directory according to last_tikv.toml; "" if it is still the same
 	MovedFrom string

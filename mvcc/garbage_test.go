@@ -9,18 +9,15 @@ import (
 
 func TestGarbageOf(t *testing.T) {
 	vi := func(n uint64) []byte { return binary.AppendUvarint(nil, n) }
-	be := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
-	table := [][]byte{vi(100), vi(10), be(90), be(60), be(500), be(0)}
-	for safe, want := range map[TS]Garbage{
-		500: {100, 10, 30},
-		499: {100, 10, 0}, // the table has a newer version
-		0:   {100, 10, 0},
+	for deleted, want := range map[uint64]Garbage{
+		10:  {Entries: 100, Deleted: 10},
+		101: {Entries: 100, Deleted: 100},
 	} {
-		if got := GarbageOf(table, safe); got != want {
-			t.Errorf("safe point %d: %+v, want %+v", safe, got, want)
+		if got := GarbageOf([][]byte{vi(100), vi(deleted)}); got != want {
+			t.Errorf("%d deletions: %+v, want %+v", deleted, got, want)
 		}
 	}
-	if got := GarbageOf(make([][]byte, len(GarbageProps)), MaxTS); got != (Garbage{}) {
+	if got := GarbageOf(make([][]byte, len(GarbageProps))); got != (Garbage{}) {
 		t.Errorf("without properties: %+v", got)
 	}
 }

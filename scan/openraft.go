@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 )
 
@@ -90,7 +89,7 @@ func (s *Store) openRaftDB() (err error) {
 	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.options.Stop,
 		SkipDamage: s.options.SkipDamage, Manifest: s.options.Manifest, Logged: true,
 		Rebuild: rebuild.Options{Families: []string{CFDefault},
-			InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}
+			InfoLog: s.Layout.RaftInfoLog}}
 	if sh := s.shared(); sh != nil {
 		o.Replay = s.prepareReplay(&sh.raftLogs, "raft")
 	}

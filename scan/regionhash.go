@@ -69,18 +69,12 @@ func (r *HashRule) leavesOut(rows *Rows) bool {
 	return rows.CommitTS() <= r.Collected && r.Tables.Dropped(rows.UserKey())
 }
 
-// RegionHashes returns the hash at t of each live region that wanted accepts. It covers the visible
-// rows (key, commit_ts, value) in key order, and the lock records as they are stored. Replicas may
-// differ in files, garbage collection and log positions, but not in this hash. A value that cannot
-// be read is an error.
+// RegionHashesBy returns the hash at t of each live region that wanted accepts. It covers the
+// visible rows (key, commit_ts, value) in key order, and the lock records as they are stored.
+// Replicas may differ in files, garbage collection and log positions, but not in this hash. A value
+// that cannot be read is an error. rule chooses the rows that count, and may be nil.
 //
 // Stored results have these hashes, so they must never change.
-func (s *Store) RegionHashes(ctx context.Context, t mvcc.TS, wanted func(uint64) bool,
-	m *Meter) (map[uint64]RegionHash, error) {
-	return s.RegionHashesBy(ctx, t, nil, wanted, m)
-}
-
-// RegionHashesBy is RegionHashes with a rule for the rows that count. rule may be nil.
 func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	wanted func(uint64) bool, m *Meter) (map[uint64]RegionHash, error) {
 	v, err := s.NewPlainView(t)

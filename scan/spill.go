@@ -22,17 +22,14 @@ var openedReaders atomic.Uint64
 //
 // The options with which the store was opened choose the directory. The first match counts:
 //
-//	SpillDir is set                SpillDir
 //	the store is open for writing  <data-dir>/tikv-repair-spill
 //	TempDir is set                 TempDir/store-N
 func (s *Store) Spill() rocks.Spill {
-	// tempRoot is the parent of TempDir, such as /tmp, and is set only in the third case. It tells
+	// tempRoot is the parent of TempDir, such as /tmp, and is set only in the second case. It tells
 	// package rocks that dir is private to this process, and need not be usable before the first
 	// write.
 	var dir, tempRoot string
 	switch {
-	case s.options.SpillDir != "":
-		dir = s.options.SpillDir
 	case s.options.Mode == fsys.LockExclusive: // only a writer may use the data directory
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
 	case s.options.TempDir != "":

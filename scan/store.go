@@ -30,7 +30,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -51,13 +50,10 @@ type Options struct {
 	// Mode of the file locks: shared for readers, exclusive for writers.
 	Mode fsys.LockMode
 	// Memory is how many bytes the records of the write-ahead logs may take. The other records go
-	// to SpillDir or TempDir. If there is no such directory, or Memory is 0, there is no limit.
+	// to the directory of Store.Spill. If there is none, or Memory is 0, there is no limit.
 	Memory int64
 	// Threads is how many threads may read the raft logs; 0 means 1.
 	Threads int
-	// SpillDir is the directory for records that do not fit into Memory. Empty: a writer uses a
-	// directory inside the data directory. A reader must not write there and uses TempDir.
-	SpillDir string
 	// TempDir is a directory that only this process uses. It is created when it is needed. Each
 	// store that is open for reading has its own subdirectory. Empty: readers keep everything in
 	// memory.
@@ -289,7 +285,7 @@ func (s *Store) open() error {
 // openDB opens the key-value database, or all tablets.
 func (s *Store) openDB(o rocks.Options) (err error) {
 	if !s.Layout.Tablets {
-		o.Logged, o.Rebuild.InfoLog = true, infolog.Place(s.Layout.InfoLog)
+		o.Logged, o.Rebuild.InfoLog = true, s.Layout.InfoLog
 		o.Repairs = func() ([]manifest.Replaced, error) {
 			return journal.Replaced(s.FS,
 				s.Layout.Dir)

@@ -85,7 +85,7 @@ func (s *Store) FindUnlisted() error {
 				// ask RocksDB's info log, once for each SST.
 				infoLogChecked = true
 				if log == nil {
-					log, err = db.InfoLog(infolog.Place(s.Layout.InfoLog))
+					log, err = db.InfoLog(s.Layout.InfoLog)
 				}
 				if log != nil && log.Replaced(u.Number) {
 					return false, errReplaced

@@ -3,7 +3,6 @@ package tidb
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -122,14 +121,6 @@ func asJSON(v Value) string {
 		return "(SELECT " + string(v.Data) + ")"
 	}
 	return "/*!80000 CAST(*/" + string(AppendSQL(nil, v)) + "/*!80000 AS JSON)*/"
-}
-
-// ComputedKey tells whether a generated column is in the primary key. Where then needs the values
-// of NewStoredRows.
-func (t *TableInfo) ComputedKey() bool {
-	return slices.ContainsFunc(t.Columns, func(c *Column) bool {
-		return c.State == Public && c.Generated != "" && c.Type.has(flagPrimary)
-	})
 }
 
 // OnUpdateNow tells whether UPDATE sets the column to the present time, unless it names the column.

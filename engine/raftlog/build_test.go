@@ -315,7 +315,7 @@ func TestReplayAgreesWithModel(t *testing.T) {
 	}
 }
 
-// OpenEngine is OpenEngineMode with TiKV's default recovery mode.
+// OpenEngine is Open with TiKV's default recovery mode.
 func OpenEngine(fs fsys.FS, dir, spillDir string) (*Engine, *Report, error) {
-	return OpenEngineMode(fs, dir, spillDir, TolerateTail)
+	return Open(fs, dir, Options{SpillDir: spillDir, Mode: TolerateTail})
 }

@@ -84,7 +84,7 @@ func OpenDB(db *rocks.DB) (Store, error) {
 	return &dbStore{rocksStore: rocksStore{&dbKV{cf: cf}}, db: db}, nil
 }
 
-// PlanEdit prepares a batch for a store and writes nothing. s comes from OpenEngineMode or OpenDB
+// PlanEdit prepares a batch for a store and writes nothing. s comes from Open or OpenDB
 // and must stay open while the edit is used. The error has class ErrUnsupported if this store does
 // not allow the change. It has class ErrCorrupt if the store has damage that an edit would make
 // worse.

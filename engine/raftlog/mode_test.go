@@ -25,7 +25,7 @@ func TestParseMode(t *testing.T) {
 }
 
 func (d testDir) openMode(m Mode) (*Engine, *Report, error) {
-	return OpenEngineMode(fsys.NewMem(d.fs), "/re", "", m)
+	return Open(fsys.NewMem(d.fs), "/re", Options{Mode: m})
 }
 
 // The table of the three modes: each damage in the last append file, and in one that another
@@ -186,7 +186,7 @@ func TestEditsUnderEachMode(t *testing.T) {
 				nb().put(2, "R", "z")), m == TolerateAny, false},
 		} {
 			fs := fsys.NewMem(dataDir(c.d))
-			e, rep, err := OpenEngineMode(fs, testData+"/raft-engine", "", m)
+			e, rep, err := Open(fs, testData+"/raft-engine", Options{Mode: m})
 			if (err == nil) != c.opens {
 				t.Fatalf("%s, %s: %v", c.name, m, err)
 			}
@@ -218,8 +218,7 @@ func TestEditsUnderEachMode(t *testing.T) {
 			must(t, err)
 			want := dump(t, s.(*Engine))
 			for _, again := range []Mode{Absolute, TolerateTail, TolerateAny} {
-				if e, _, err := OpenEngineMode(fs, testData+"/raft-engine", "",
-					again); err != nil || dump(t, e) != want {
+				if e, _, err := Open(fs, testData+"/raft-engine", Options{Mode: again}); err != nil || dump(t, e) != want {
 					t.Errorf("%s, %s, then %s: %v", c.name, m, again, err)
 				}
 			}

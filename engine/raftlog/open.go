@@ -36,11 +36,6 @@ type Options struct {
 	Before *Engine
 }
 
-// OpenEngineMode is Open with a recovery mode and no other option.
-func OpenEngineMode(fs fsys.FS, dir, spillDir string, mode Mode) (*Engine, *Report, error) {
-	return Open(fs, dir, Options{SpillDir: spillDir, Mode: mode})
-}
-
 // Open reads a raft-engine directory as TiKV does: the rewrite queue, then the append queue over
 // it. Errors: class ErrCorrupt where TiKV would refuse to open, ErrUnsupported for files that are
 // encrypted or of a newer format, ErrNotStore when there is no log file, ErrIO.

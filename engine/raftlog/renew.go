@@ -180,8 +180,7 @@ func (r *Renewal) Published() (Store, error) { return r.openAndVerify(r.fs) }
 
 // openAndVerify reads the new store, and compares its regions with the old ones and the batch.
 func (r *Renewal) openAndVerify(fs fsys.FS) (Store, error) {
-	const noSpillDir = ""
-	after, _, err := OpenEngineMode(fs, r.dir, noSpillDir, Absolute)
+	after, _, err := Open(fs, r.dir, Options{Mode: Absolute})
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package rocks
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -18,8 +17,6 @@ import (
 type Options struct {
 	// WALDir is where the *.log files are; empty means the database directory.
 	WALDir string
-	// MaxIdleTables bounds the SST readers kept open without a user; 0 means 256.
-	MaxIdleTables int
 	// State replaces the version that CURRENT and the MANIFEST describe. It is for an edited
 	// version that is staged and not yet published.
 	State *manifest.State
@@ -108,8 +105,8 @@ func Open(fs fsys.FS, dir string, o Options) (*DB, error) {
 }
 
 func (db *DB) initTableCache(o Options) {
-	const defaultMaxIdle = 256
-	db.tables = newTableCache(db.FS, cmp.Or(o.MaxIdleTables, defaultMaxIdle), db.pathToRead)
+	const maxIdle = 256 // SST readers that stay open without a user
+	db.tables = newTableCache(db.FS, maxIdle, db.pathToRead)
 	db.tables.clip = db.joinedPaths != nil // Join shows only a key range of each database
 	if o.SkipDamage {
 		db.tables.skip = db.gapRecorder

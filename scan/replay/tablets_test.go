@@ -37,7 +37,7 @@ type raftLog struct {
 
 func (l raftLog) write(t *testing.T, fs fsys.FS, dir string) {
 	t.Helper()
-	log, rep, err := raftlog.OpenEngineMode(fs, dir, "", "")
+	log, rep, err := raftlog.Open(fs, dir, raftlog.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -86,7 +86,8 @@ func (p pinned) store(s *scan.Store) {
 	held, err := losscheck.Held(ctx, s, keyrange.Span{})
 	p.add(p.held, held, err)
 	for _, at := range []mvcc.TS{middle, mvcc.MaxTS} {
-		hashes, err := s.RegionHashes(ctx, at, func(id uint64) bool { return id%7 != 0 }, nil)
+		hashes, err := s.RegionHashesBy(ctx, at, nil,
+			func(id uint64) bool { return id%7 != 0 }, nil)
 		p.add(p.hashes, hashes, err)
 	}
 }

@@ -25,7 +25,7 @@ func BuildRecords(s *State, edits []*Edit, walDeletion uint64) ([][]byte, error)
 	var records [][]byte
 	seen := map[uint32]bool{}
 	for i, e := range edits {
-		if err := checkNew(s, e); err != nil {
+		if err := checkNew(e); err != nil {
 			return nil, err
 		}
 		if seen[e.CF] {
@@ -53,7 +53,7 @@ func BuildRecords(s *State, edits []*Edit, walDeletion uint64) ([][]byte, error)
 }
 
 // checkNew returns an error if an edit has parts that this tool must not write.
-func checkNew(s *State, e *Edit) error {
+func checkNew(e *Edit) error {
 	switch {
 	case e.AddCF != nil || e.DropCF || e.Comparator != nil || e.DBID != nil ||
 		e.MaxColumnFamily != nil || len(e.CompactCursors) > 0:

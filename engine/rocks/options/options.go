@@ -22,8 +22,6 @@ type Options struct {
 	// WALDir is DBOptions.wal_dir as it was when the file was written, often on another host. Empty
 	// means the database directory.
 	WALDir string
-	// Collectors are the names of the table property collectors of the column family default.
-	Collectors []string
 	// API is the API version with which TiKV has opened the kv database: "V1", "V1TTL" or "V2". It
 	// is "" if TiKV has not written the file, but ldb or New has.
 	API string
@@ -145,7 +143,7 @@ func Parse(name string, b []byte) (*Options, error) {
 			if err := checkOption(key, value); err != nil {
 				return nil, errs.Corruptf(name, off, "%v", err)
 			}
-			o.set(section, cf, key, value)
+			o.set(section, key, value)
 			if section == "CFOptions" && key == "compaction_filter_factory" {
 				filters[cf] = value
 			}
@@ -178,7 +176,7 @@ func apiOf(filters map[string]string) string {
 }
 
 // set stores an option, if it is one that Options has.
-func (o *Options) set(section, cf, key, value string) {
+func (o *Options) set(section, key, value string) {
 	switch {
 	case section == "Version" && key == "rocksdb_version":
 		o.RocksDBVersion = value
@@ -186,8 +184,6 @@ func (o *Options) set(section, cf, key, value string) {
 		o.WALDir = value
 	case section == "DBOptions" && key == "enable_multi_thread_write":
 		o.MultiThreadWrite = value
-	case section == "CFOptions" && cf == "default" && key == "table_properties_collectors":
-		o.Collectors = strings.Split(value, ":")
 	}
 }
 

@@ -2,7 +2,6 @@ package options_test
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 
@@ -26,9 +25,7 @@ func load(t *testing.T, fixture, dir string) *options.Options {
 func TestRealOptions(t *testing.T) {
 	o := load(t, "single-titan", "/data/db")
 	if !strings.HasSuffix(o.Path, "/OPTIONS-000015") || o.RocksDBVersion != "8.10.2" ||
-		o.WALDir != "" ||
-		!slices.Equal(o.Collectors, []string{"tikv.range-properties-collector",
-			"BlobFileSizeCollector"}) {
+		o.WALDir != "" {
 		t.Errorf("%+v", o)
 	}
 }

@@ -78,10 +78,8 @@ type Properties struct {
 	OldestKeyTime    uint64
 	FileCreationTime uint64
 	Comparator       string
-	MergeOperator    string
 	PrefixExtractor  string
 	Collectors       string // "[a,b]"
-	FilterPolicy     string
 	Compression      string
 	WholeKeyFilter   bool
 	PrefixFilter     bool
@@ -174,10 +172,8 @@ func decodeProperties(path string, off int64, payload []byte) (*Properties, erro
 		}
 		p.GlobalSeqno = binary.LittleEndian.Uint64([]byte(v))
 	}
-	p.CFName, p.Comparator, p.MergeOperator = p.All[propCFName], p.All[propComparator],
-		p.All[propMergeOperator]
-	p.PrefixExtractor, p.Collectors, p.FilterPolicy = p.All[propPrefixExtractor],
-		p.All[propCollectors], p.All[propFilterPolicy]
+	p.CFName, p.Comparator = p.All[propCFName], p.All[propComparator]
+	p.PrefixExtractor, p.Collectors = p.All[propPrefixExtractor], p.All[propCollectors]
 	p.Compression = p.All[propCompression]
 	p.WholeKeyFilter, p.PrefixFilter = p.All[propWholeKey] == "1", p.All[propPrefixFiltering] == "1"
 	return p, nil

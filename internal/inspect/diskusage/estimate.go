@@ -60,7 +60,7 @@ func estimateDeletions(s *scan.Store, cf string) (size int64, _ error) {
 		if err != nil {
 			return 0, err
 		}
-		if g := mvcc.GarbageOf(head.Values, 0); g.Entries > 0 {
+		if g := mvcc.GarbageOf(head.Values); g.Entries > 0 {
 			size += int64(float64(f.Size) * float64(g.Deleted) / float64(g.Entries))
 		}
 	}

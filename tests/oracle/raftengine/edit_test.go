@@ -261,7 +261,7 @@ func everyMode(t *testing.T, dir, what, want string) {
 	t.Helper()
 	for _, m := range []raftlog.Mode{raftlog.TolerateAny, raftlog.Absolute} {
 		judge, err := TryDump(t, dir, "recovery-mode="+string(m))
-		e, _, ourErr := raftlog.OpenEngineMode(fsys.NewOS(), dir, "", m)
+		e, _, ourErr := raftlog.Open(fsys.NewOS(), dir, raftlog.Options{Mode: m})
 		if (err == nil) != (ourErr == nil) || err != nil && m == raftlog.TolerateAny {
 			t.Fatalf("%s, %s: ours %v, raft-engine %v", what, m, ourErr, err)
 		}

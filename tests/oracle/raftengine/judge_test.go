@@ -18,7 +18,7 @@ import (
 // open reads a directory on disk with our reader.
 func open(t *testing.T, dir string) *raftlog.Engine {
 	t.Helper()
-	e, _, err := raftlog.OpenEngineMode(fsys.NewOS(), dir, "", raftlog.TolerateTail)
+	e, _, err := raftlog.Open(fsys.NewOS(), dir, raftlog.Options{Mode: raftlog.TolerateTail})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestFixturesReadTheSame(t *testing.T) {
 				fixtures.IsEncrypted(archive) {
 				continue
 			}
-			e, _, err := raftlog.OpenEngineMode(mem, dir, "", raftlog.TolerateTail)
+			e, _, err := raftlog.Open(mem, dir, raftlog.Options{Mode: raftlog.TolerateTail})
 			if err != nil {
 				t.Fatalf("%s%s: %v", archive, store, err)
 			}

@@ -48,7 +48,7 @@ func oursAfter(t *testing.T, files map[string][]byte, try Trial) Outcome {
 		}
 		must(t, fsys.WriteFileSync(fs, "/re/"+name, b, ""))
 	}
-	e, _, err := raftlog.OpenEngineMode(fs, "/re", "", try.Mode)
+	e, _, err := raftlog.Open(fs, "/re", raftlog.Options{Mode: try.Mode})
 	if err != nil {
 		if !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Fatalf("%s: error of another class: %v", try, err)
@@ -193,7 +193,7 @@ func TestSpillDirAgrees(t *testing.T) {
 		for _, i := range c.spill {
 			must(t, os.WriteFile(filepath.Join(spill, logs[i]), files[logs[i]], 0o600))
 		}
-		e, rep, err := raftlog.OpenEngineMode(fsys.NewOS(), dir, spill, raftlog.TolerateTail)
+		e, rep, err := raftlog.Open(fsys.NewOS(), dir, raftlog.Options{SpillDir: spill, Mode: raftlog.TolerateTail})
 		must(t, err)
 		ours, err := Ours(e)
 		must(t, err)
