@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"encoding/binary"
 )
 
@@ -41,12 +42,8 @@ type rangeCollector struct {
 // NewRangeCollector collects what TiKV's tikv.range-properties-collector would over a file of any
 // data column family.
 func NewRangeCollector(o RangeOptions) Collector {
-	if o.SizeDistance == 0 {
-		o.SizeDistance = defaultSizeDistance
-	}
-	if o.KeysDistance == 0 {
-		o.KeysDistance = defaultKeysDistance
-	}
+	o.SizeDistance = cmp.Or(o.SizeDistance, defaultSizeDistance)
+	o.KeysDistance = cmp.Or(o.KeysDistance, defaultKeysDistance)
 	return &rangeCollector{opts: o}
 }
 

@@ -138,8 +138,7 @@ func describeTable(b []byte) (KeyInfo, bool) {
 	case len(b) > 2 && b[0] == '_' && b[1] == 'r':
 		k.Kind = KeyRow
 		if b = b[2:]; len(b) == 8 {
-			h := decodeI64(b)
-			k.Handle = &h
+			k.Handle = new(decodeI64(b))
 		} else {
 			k.CommonHandle = fmt.Sprintf("%X", b)
 		}

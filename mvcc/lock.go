@@ -1,5 +1,9 @@
 package mvcc
 
+import (
+	"slices"
+)
+
 // Types of a lock record.
 const (
 	LockPut         byte = 'P'
@@ -148,10 +152,6 @@ func (l Lock) CommitRecord(commitTS TS) Write {
 	if w.LastChange.TS >= commitTS {
 		w.LastChange = LastChange{}
 	}
-	for _, ts := range l.RollbackTS {
-		if ts == commitTS {
-			w.OverlappedRollback = true
-		}
-	}
+	w.OverlappedRollback = slices.Contains(l.RollbackTS, commitTS)
 	return w
 }

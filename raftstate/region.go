@@ -2,6 +2,7 @@ package raftstate
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
@@ -52,12 +53,9 @@ func (r Region) Initialized() bool { return len(r.Peers) > 0 }
 
 // IsJoint tells whether the region is between two configurations.
 func (r Region) IsJoint() bool {
-	for _, p := range r.Peers {
-		if p.Role == IncomingVoter || p.Role == DemotingVoter {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Peers, func(p Peer) bool {
+		return p.Role == IncomingVoter || p.Role == DemotingVoter
+	})
 }
 
 // UnknownPart names the state, or the role of a peer, if this package does not know it. It returns
@@ -153,8 +151,7 @@ func ParseRegionLocalState(b []byte) (RegionLocalState, error) {
 	if ms := m.MergeState; ms != nil {
 		s.MergeState = &MergeState{MinIndex: ms.MinIndex, Commit: ms.Commit}
 		if ms.Target != nil {
-			t := regionOf(ms.Target)
-			s.MergeState.Target = &t
+			s.MergeState.Target = new(regionOf(ms.Target))
 		}
 	}
 	for _, r := range m.MergedRecords {

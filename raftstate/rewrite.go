@@ -3,6 +3,7 @@ package raftstate
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -98,11 +99,7 @@ func setBytes(msg []byte, set map[protowire.Number][]byte) ([]byte, error) {
 		}
 		done[n] = true
 	}
-	numbers := make([]protowire.Number, 0, len(set))
-	for n := range set {
-		numbers = append(numbers, n)
-	}
-	slices.Sort(numbers)
+	numbers := slices.Sorted(maps.Keys(set))
 	err := eachField(msg, func(n protowire.Number, t protowire.Type, _ []byte, _ uint64,
 		raw []byte) error {
 		for _, k := range numbers {

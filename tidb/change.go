@@ -89,10 +89,7 @@ func (f *ForeignKey) Enforced() bool {
 // Changes tells whether an update or a deletion of a parent row changes its child rows.
 func (f *ForeignKey) Changes() bool {
 	const cascade, setNull, setDefault = 2, 3, 5 // indexes in referenceActions
-	for _, on := range []int{f.OnDelete, f.OnUpdate} {
-		if on == cascade || on == setNull || on == setDefault {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]int{f.OnDelete, f.OnUpdate}, func(on int) bool {
+		return on == cascade || on == setNull || on == setDefault
+	})
 }

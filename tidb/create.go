@@ -2,6 +2,7 @@ package tidb
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -314,12 +315,9 @@ func (t *TableInfo) optionsClause(nextAutoID int64) string {
 }
 
 func (t *TableInfo) hasAutoIncrement() bool {
-	for _, c := range t.Columns {
-		if c.State == Public && c.Type.has(flagAutoIncrement) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.Columns, func(c *Column) bool {
+		return c.State == Public && c.Type.has(flagAutoIncrement)
+	})
 }
 
 // The kinds of partitions.

@@ -2,6 +2,7 @@ package tidb
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -233,9 +234,7 @@ func roundDecimal(text string, frac int) string {
 	}
 	at := len(all) - frac
 	out := strings.TrimLeft(string(all[:at]), "0")
-	if out == "" {
-		out = "0"
-	}
+	out = cmp.Or(out, "0")
 	if frac > 0 {
 		out += "." + string(all[at:])
 	}

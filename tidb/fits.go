@@ -3,6 +3,7 @@ package tidb
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"unicode/utf8"
 )
@@ -54,10 +55,7 @@ func (t *TableInfo) Fits(key, value []byte) (columns int, err error) {
 // columns are the ids of all columns that the row has.
 func (r *storedRow) columns() (ids []int64) {
 	if r.old != nil { // the old row format
-		for id := range r.old {
-			ids = append(ids, id)
-		}
-		return ids
+		return slices.Collect(maps.Keys(r.old))
 	}
 	for i := range r.notNull + r.nulls {
 		ids = append(ids, r.id(i))

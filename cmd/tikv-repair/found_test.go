@@ -71,7 +71,7 @@ func (o *operator) says(text string, parts ...string) {
 func (o *operator) writeManifest(number uint64, st *manifest.State, changes ...*manifest.Edit) {
 	records := [][]byte{}
 	for _, cf := range st.CFs {
-		head := &manifest.Edit{CF: cf.ID, Comparator: manifest.Ptr(manifest.Comparator)}
+		head := &manifest.Edit{CF: cf.ID, Comparator: new(manifest.Comparator)}
 		if cf.ID != 0 {
 			head.AddCF = &cf.Name
 		}
@@ -85,7 +85,7 @@ func (o *operator) writeManifest(number uint64, st *manifest.State, changes ...*
 		records = append(records, head.Encode(), e.Encode())
 	}
 	for _, e := range changes {
-		e.NextFileNumber, e.LastSequence = manifest.Ptr(max(st.NextFile, number+1)), &st.LastSeq
+		e.NextFileNumber, e.LastSequence = new(max(st.NextFile, number+1)), &st.LastSeq
 		records = append(records, e.Encode())
 	}
 	name := manifest.ManifestName(number)

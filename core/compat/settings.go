@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"cmp"
 	"path"
 	"strconv"
 	"strings"
@@ -234,9 +235,7 @@ func (c *settingsCheck) checkAgainstLastConfig() {
 	}
 	if !c.s.APIV2 && !c.isAPIV2() {
 		ttl := last["storage.enable-ttl"]
-		if ttl == "" {
-			ttl = defaultEnableTTL
-		}
+		ttl = cmp.Or(ttl, defaultEnableTTL)
 		c.require("storage.enable-ttl", ttl, defaultEnableTTL, changedReason, failsToStart)
 	}
 }

@@ -55,12 +55,9 @@ func (r Rule) Matches(s Store) bool {
 			return false
 		}
 	}
-	for _, c := range r.LabelConstraints {
-		if !c.matches(s.Labels) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool {
+		return !c.matches(s.Labels)
+	})
 }
 
 // Leads tells whether a replica of the rule can become the leader.

@@ -1,6 +1,7 @@
 package problem
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -13,12 +14,7 @@ import (
 
 // joinPlace joins what is known of a place: "store 1, column family write, key 7A".
 func joinPlace(parts ...string) string {
-	var known []string
-	for _, p := range parts {
-		if p != "" {
-			known = append(known, p)
-		}
-	}
+	known := slices.DeleteFunc(parts, func(p string) bool { return p == "" })
 	return strings.Join(known, ", ")
 }
 

@@ -109,13 +109,7 @@ func naturalCompare(a, b string) int {
 	return len(a) - len(b)
 }
 
-func countLeadingDigits(s string) int {
-	n := 0
-	for n < len(s) && s[n] >= '0' && s[n] <= '9' {
-		n++
-	}
-	return n
-}
+func countLeadingDigits(s string) int { return len(s) - len(strings.TrimLeft(s, "0123456789")) }
 
 // Record is a problem as reports, plans and results hold it: what every problem has, and the facts
 // of its own type below "details".

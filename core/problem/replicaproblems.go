@@ -1,6 +1,7 @@
 package problem
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,9 +68,7 @@ type RowCopy struct {
 
 func (c RowCopy) String() string {
 	s := c.Type
-	if s == "" {
-		s = "nothing"
-	}
+	s = cmp.Or(s, "nothing")
 	if c.Value != "" {
 		s += " " + c.Value
 	}

@@ -1,6 +1,7 @@
 package crypt
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -147,10 +148,7 @@ func (s *store) findHome() string {
 			home = dir
 		}
 	}
-	if home == "" {
-		return s.dir
-	}
-	return home
+	return cmp.Or(home, s.dir)
 }
 
 // findOutsideDirs returns the directories of the dictionary that are not in the data directory.

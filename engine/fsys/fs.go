@@ -5,6 +5,7 @@
 package fsys
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -191,10 +192,7 @@ func Finish(f vfs.File, err error) error {
 		err = f.Sync()
 	}
 	closeErr := f.Close()
-	if err != nil {
-		return err
-	}
-	return closeErr
+	return cmp.Or(err, closeErr)
 }
 
 // SyncDir makes the entries of dir durable.

@@ -29,12 +29,10 @@ func NewOS() FS { return osFS{vfs.Default} }
 // stripStack returns the system's error without pebble's stack trace, so that os.IsNotExist
 // recognizes it.
 func stripStack(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*os.PathError](err); ok {
 		return p
 	}
-	var l *os.LinkError
-	if errors.As(err, &l) {
+	if l, ok := errors.AsType[*os.LinkError](err); ok {
 		return l
 	}
 	return err

@@ -227,12 +227,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 
 // isShownIn tells whether a found file was already accepted for one of the paths of g.
 func (g guess) isShownIn(v *fsys.View) bool {
-	for _, f := range g.files {
-		if v.Shows(f.Path) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.files, func(f placement) bool { return v.Shows(f.Path) })
 }
 
 // isWrongFile tells whether an error only means that a file is not the expected one.

@@ -136,8 +136,7 @@ func LockAs(fs fsys.FS, dir string, mode fsys.LockMode) (*fsys.Held, error) {
 	}
 	if there {
 		c, err := fs.LockFile(path, fsys.Flock, mode)
-		var lockErr *errs.Error
-		if errors.As(err, &lockErr) && lockErr.Class == errs.ErrInUse {
+		if lockErr, ok := errors.AsType[*errs.Error](err); ok && lockErr.Class == errs.ErrInUse {
 			lockErr.Advice = hint.Words(
 				"stop pd-server on this directory, then run the command again")
 		}

@@ -27,7 +27,7 @@ import (
 // (7.1 to 8.1), pkg/utils/keypath/key_path.go (8.5), absolute_key_path.go (master).
 type keyRule struct {
 	pattern string
-	what    string // describes a key without decode in Knowledge.Named; "": it is not listed
+	what    string // describes a key without decode in MemberState.Named; "": it is not listed
 	decode  func(d *decoder, kv etcd.KV, args []string) error
 }
 
@@ -140,7 +140,7 @@ func match(pattern, key, root, services string) (args []string, ok bool) {
 // clusterIDKey holds the id of the cluster. PD uses only the /pd/<id>/ keys with that id.
 const clusterIDKey = "/pd/cluster_id"
 
-// decoder fills a Knowledge from the keys of one etcd database.
+// decoder fills a MemberState from the keys of one etcd database.
 type decoder struct {
 	k *MemberState
 	// root is /pd/<cluster id>. decode sets it before the first key.
@@ -163,7 +163,7 @@ func (d *decoder) source(kv etcd.KV) Source {
 }
 
 // decode decodes every key of a database. It fails only if the cluster id does not decode. It lists
-// other undecodable keys in Knowledge.Bad.
+// other undecodable keys in MemberState.Bad.
 func decode(dir string, st *etcd.State) (*MemberState, error) {
 	k := &MemberState{Dir: dir, Members: []Member{}, Stores: []Store{}, Rules: []pdstate.Rule{},
 		RuleGroups: []pdstate.RuleGroup{}, LabelRules: []LabelRule{},
@@ -203,7 +203,7 @@ func decode(dir string, st *etcd.State) (*MemberState, error) {
 }
 
 // decodeKey decodes a key by the first of keyRules that matches. It records a key without a rule in
-// Knowledge.Unknown, or its cluster in OtherTrees. services is /ms/<cluster id>.
+// MemberState.Unknown, or its cluster in OtherTrees. services is /ms/<cluster id>.
 func (d *decoder) decodeKey(kv etcd.KV, services string) {
 	key := string(kv.Key)
 	info := KeyInfo{Key: key, Bytes: len(kv.Value), Revision: kv.Mod}

@@ -8,7 +8,7 @@ import (
 // Portable is the result of Read in a form that survives JSON, for another host.
 type Portable struct {
 	Knowledge *MemberState
-	// Tilings and Resolved are the fields of Knowledge that its JSON leaves out.
+	// Tilings and Resolved are the fields of MemberState that its JSON leaves out.
 	Tilings  []regionmeta.Tiling
 	Resolved []Timestamp
 	// Faults is set if Read has failed. It has the damage that FaultsOf finds in the error.

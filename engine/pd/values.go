@@ -24,7 +24,7 @@ import (
 
 // This file decodes the values of PD's keys in etcd. keyRules chooses the decode method for each
 // key. The method adds the value to d.k, and args has the parts of the key that the pattern's
-// wildcards have matched. Its error ends up in Knowledge.Bad, after the name of the key.
+// wildcards have matched. Its error ends up in MemberState.Bad, after the name of the key.
 
 // u64be is PD's number: exactly 8 bytes, big endian (tikv/pd pkg/utils/typeutil/conversion.go).
 func u64be(b []byte) (uint64, error) {
@@ -163,8 +163,7 @@ func (d *decoder) decodeMinResolved(kv etcd.KV, _ []string) error {
 	if err != nil {
 		return err
 	}
-	t := stamp(ts, d.source(kv))
-	d.k.MinResolvedTS = &t
+	d.k.MinResolvedTS = new(stamp(ts, d.source(kv)))
 	return nil
 }
 
@@ -173,8 +172,7 @@ func (d *decoder) decodeExternalTS(kv etcd.KV, _ []string) error {
 	if err != nil {
 		return err
 	}
-	t := stamp(ts, d.source(kv))
-	d.k.ExternalTimestamp = &t
+	d.k.ExternalTimestamp = new(stamp(ts, d.source(kv)))
 	return nil
 }
 
@@ -384,8 +382,7 @@ func (d *decoder) decodeServiceSafePoint(kv etcd.KV, _ []string) error {
 		return err
 	}
 	if n, err := strconv.ParseUint(v.SpaceID, 10, 32); v.SpaceID != "" && err == nil {
-		id := uint32(n)
-		v.KeyspaceID = &id
+		v.KeyspaceID = new(uint32(n))
 	}
 	d.addServiceSafePoint(kv, v.ServiceID, v.KeyspaceID, v.ExpiredAt, v.SafePoint)
 	return nil
@@ -422,7 +419,7 @@ func (d *decoder) decodeMarker(_ etcd.KV, args []string) error {
 	return nil
 }
 
-// finish moves the collected stores, weights and members into the Knowledge, sorted by id. It also
+// finish moves the collected stores, weights and members into the MemberState, sorted by id. It also
 // sorts the safe points, the highest first.
 func (d *decoder) finish() {
 	k := d.k

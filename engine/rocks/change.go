@@ -133,14 +133,14 @@ func (db *DB) Draft(c Change, manifestNumber uint64) (*manifest.State, [][]byte,
 		}
 		if c.FoldLogs {
 			// The records of the logs are in tables now, so declare all existing logs obsolete.
-			e.LogNumber = manifest.Ptr(logNumber)
+			e.LogNumber = new(logNumber)
 			if m.ID == 0 {
-				e.MinLogNumberToKeep = manifest.Ptr(logNumber)
+				e.MinLogNumberToKeep = new(logNumber)
 			}
 		}
-		e.PrevLogNumber = manifest.Ptr(uint64(0))
-		e.NextFileNumber = manifest.Ptr(next)
-		e.LastSequence = manifest.Ptr(max(c.LastSeq, db.LastSeq))
+		e.PrevLogNumber = new(uint64(0))
+		e.NextFileNumber = new(next)
+		e.LastSequence = new(max(c.LastSeq, db.LastSeq))
 		edits = append(edits, e)
 	}
 	var walDeletion uint64

@@ -1,6 +1,7 @@
 package rocks
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -90,9 +91,7 @@ func Open(fs fsys.FS, dir string, o Options) (*DB, error) {
 			return nil, err
 		}
 	}
-	if db.WALDir == "" {
-		db.WALDir = dir
-	}
+	db.WALDir = cmp.Or(db.WALDir, dir)
 	db.initTableCache(o)
 	if err := db.loadFamilies(o); err != nil {
 		return nil, errors.Join(err, db.Close())

@@ -1,5 +1,9 @@
 package rocks
 
+import (
+	"slices"
+)
+
 // The caller of a Pass can mark ("touch") records, to learn afterwards which files have them. Each
 // source counts the marks in its current file, and hands the count to the pass when it closes the
 // file.
@@ -10,12 +14,9 @@ func (p *Pass) Touch() { p.heap[0].touched++ }
 
 // LogTouched tells whether Touch was called on a record of the family's Log.
 func (p *Pass) LogTouched() bool {
-	for _, s := range p.sources {
-		if s.isLog() && s.touched > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.sources, func(s *passSource) bool {
+		return s.isLog() && s.touched > 0
+	})
 }
 
 // Touched counts the calls of Touch by file number. It is complete once the pass is closed.

@@ -134,11 +134,8 @@ func (u *Unlisted) findFamily() (name string, err error) {
 // hasRecordBetween tells whether the SST has a record between two sequence numbers.
 func (u *Unlisted) hasRecordBetween(after, before uint64) (found bool, err error) {
 	r, err := u.open()
-	if err != nil {
+	if err != nil || r == nil {
 		return false, err
-	}
-	if r == nil {
-		return false, nil
 	}
 	it := r.NewIter()
 	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()

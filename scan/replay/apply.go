@@ -335,10 +335,7 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 
 // OnlyPeerHere tells whether the region has all its peers on this store.
 func OnlyPeerHere(s *scan.Store, r scan.Region) bool {
-	for _, p := range r.State.Region.Peers {
-		if p.StoreID != s.Ident.StoreID {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.State.Region.Peers, func(p raftstate.Peer) bool {
+		return p.StoreID != s.Ident.StoreID
+	})
 }

@@ -192,7 +192,7 @@ func (g *grafter) log(cf string, r row) {
 func (g *grafter) edit(cf string) *manifest.Edit {
 	if g.edits[cf] == nil {
 		g.edits[cf] = &manifest.Edit{CF: g.db.CF(cf).Meta.ID,
-			PrevLogNumber: manifest.Ptr(uint64(0))}
+			PrevLogNumber: new(uint64(0))}
 	}
 	return g.edits[cf]
 }
@@ -246,7 +246,7 @@ func (g *grafter) finish() {
 	var edits []*manifest.Edit
 	for _, name := range g.db.Names() {
 		if e := g.edits[name]; e != nil {
-			e.NextFileNumber, e.LastSequence = manifest.Ptr(g.number+1), manifest.Ptr(g.seq)
+			e.NextFileNumber, e.LastSequence = new(g.number+1), new(g.seq)
 			edits = append(edits, e)
 		}
 	}

@@ -73,8 +73,8 @@ func derive(tb testing.TB) *vfs.MemFS {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	edit := &manifest.Edit{CF: cf.Meta.ID, PrevLogNumber: manifest.Ptr(uint64(0)),
-		LastSequence: manifest.Ptr(db.LastSeq),
+	edit := &manifest.Edit{CF: cf.Meta.ID, PrevLogNumber: new(uint64(0)),
+		LastSequence: new(db.LastSeq),
 		DeletedFiles: []manifest.DeletedFile{{Level: upper.Level, Number: upper.Number},
 			{Level: lower.Level, Number: lower.Number}}}
 	add := func(level int, like rocks.LevelFile, it ikey.Iter) {
@@ -96,7 +96,7 @@ func derive(tb testing.TB) *vfs.MemFS {
 	if err := done(); err != nil {
 		tb.Fatal(err)
 	}
-	edit.NextFileNumber = manifest.Ptr(next)
+	edit.NextFileNumber = new(next)
 	records, err := manifest.BuildRecords(db.State, []*manifest.Edit{edit}, 0)
 	if err != nil {
 		tb.Fatal(err)

@@ -203,7 +203,7 @@ func (w *Writer) flush(compact bool) {
 	var edits []*manifest.Edit
 	var gone []uint64
 	for _, cf := range w.state.CFs {
-		e := &manifest.Edit{CF: cf.ID, PrevLogNumber: manifest.Ptr(uint64(0)), LogNumber: &log}
+		e := &manifest.Edit{CF: cf.ID, PrevLogNumber: new(uint64(0)), LogNumber: &log}
 		if run := mem[cf.Name]; run != nil && !run.Empty() {
 			w.own[cf.Name] = append(w.own[cf.Name], run)
 			if compact {
@@ -227,7 +227,7 @@ func (w *Writer) flush(compact bool) {
 		edits = append(edits, e)
 	}
 	for _, e := range edits {
-		e.NextFileNumber, e.LastSequence = manifest.Ptr(w.number+1), &w.seq
+		e.NextFileNumber, e.LastSequence = new(w.number+1), &w.seq
 	}
 	records, err := manifest.BuildRecords(w.state, edits, 0)
 	must(w.tb, err)

@@ -22,8 +22,7 @@ func Lock(fs fsys.FS, memberDir string, mode fsys.LockMode) (*fsys.Held, error) 
 	take := func(path string, kind fsys.LockKind) error {
 		c, err := fs.LockFile(path, kind, mode)
 		if err != nil {
-			var e *errs.Error
-			if errors.As(err, &e) && e.Class == errs.ErrInUse {
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.Class == errs.ErrInUse {
 				e.Advice = hint.Words("stop pd-server (and any etcd tool) on this directory, " +
 					"then run the command again")
 			}

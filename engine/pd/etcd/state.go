@@ -8,6 +8,7 @@
 package etcd
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sort"
@@ -39,10 +40,7 @@ type Member struct {
 
 // String is the name, or the id when there is none.
 func (m Member) String() string {
-	if m.Name == "" {
-		return strconv.FormatUint(m.ID, 16)
-	}
-	return m.Name
+	return cmp.Or(m.Name, strconv.FormatUint(m.ID, 16))
 }
 
 // State is what one member's database holds. Everything in it was committed.

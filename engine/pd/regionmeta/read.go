@@ -97,8 +97,7 @@ func isCorrupted(err error) bool {
 }
 
 func damageText(err error) string {
-	var e *errs.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e.Error()
 	}
 	return "LevelDB: " + err.Error()

@@ -10,6 +10,7 @@ package ikey
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 )
@@ -103,14 +104,7 @@ func Compare(a, b Key) int {
 	if c := bytes.Compare(a.User, b.User); c != 0 {
 		return c
 	}
-	ta, tb := Pack(a.Seq, a.Kind), Pack(b.Seq, b.Kind)
-	switch {
-	case ta > tb:
-		return -1
-	case ta < tb:
-		return 1
-	}
-	return 0
+	return cmp.Compare(Pack(b.Seq, b.Kind), Pack(a.Seq, a.Kind))
 }
 
 // RangeDel is a range tombstone: it hides records of [Start, End) with a sequence below Seq.

@@ -292,9 +292,7 @@ func (l *Log) finishFlush(cf string, job int) {
 // addTable records a table that j has created. It forgets an earlier table of the same number:
 // RocksDB can use a number again after a repair was undone.
 func (l *Log) addTable(e event, j *job) {
-	if l.firstTable == 0 {
-		l.firstTable = e.Number
-	}
+	l.firstTable = cmp.Or(l.firstTable, e.Number)
 	j.out = append(j.out, e.Number)
 	l.createdBy[e.Number], l.seqs[e.Number] = j, Seqs{e.First, e.Last}
 	l.sizes[e.Number] = e.Size

@@ -109,7 +109,7 @@ func (d *decoder) lp(name string) []byte {
 	return s
 }
 
-func (d *decoder) str(name string) *string { return Ptr(string(d.lp(name))) }
+func (d *decoder) str(name string) *string { return new(string(d.lp(name))) }
 
 func (d *decoder) level() int {
 	l := d.v32("level")
@@ -146,11 +146,11 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 	case tagComparator:
 		e.Comparator = d.str("comparator")
 	case tagLogNumber:
-		e.LogNumber = Ptr(d.v64("log number"))
+		e.LogNumber = new(d.v64("log number"))
 	case tagNextFileNumber:
-		e.NextFileNumber = Ptr(d.v64("next file number"))
+		e.NextFileNumber = new(d.v64("next file number"))
 	case tagLastSequence:
-		e.LastSequence = Ptr(d.v64("last sequence"))
+		e.LastSequence = new(d.v64("last sequence"))
 	case tagCompactCursor:
 		e.CompactCursors = append(e.CompactCursors,
 			CompactCursor{Level: d.level(), Key: d.key("compact cursor")})
@@ -160,9 +160,9 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 	case tagNewFile, tagNewFile2, tagNewFile3, tagNewFile4:
 		d.decodeNewFile(e, tag)
 	case tagPrevLogNumber:
-		e.PrevLogNumber = Ptr(d.v64("previous log number"))
+		e.PrevLogNumber = new(d.v64("previous log number"))
 	case tagMinLogToKeep:
-		e.MinLogNumberToKeep = Ptr(d.v64("min log number to keep"))
+		e.MinLogNumberToKeep = new(d.v64("min log number to keep"))
 	case tagColumnFamily:
 		e.CF = d.v32("column family id")
 	case tagColumnFamilyAdd:
@@ -170,9 +170,9 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 	case tagColumnFamilyDrop:
 		e.DropCF = true
 	case tagMaxColumnFamily:
-		e.MaxColumnFamily = Ptr(d.v32("max column family"))
+		e.MaxColumnFamily = new(d.v32("max column family"))
 	case tagInAtomicGroup:
-		e.AtomicRemaining = Ptr(d.v32("atomic group"))
+		e.AtomicRemaining = new(d.v32("atomic group"))
 	case tagBlobFileAddition, tagBlobFileGarbage:
 		d.refuse("version edit: native blob file (tag %d)", tag)
 	case tagDBID:
@@ -184,10 +184,10 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 		e.WALAdditions = append(e.WALAdditions, sub.walAddition())
 		d.join(sub)
 	case tagWALDeletion:
-		e.WALDeletion = Ptr(d.v64("WAL deletion"))
+		e.WALDeletion = new(d.v64("WAL deletion"))
 	case tagWALDeletion2:
 		sub := d.nested("WAL deletion")
-		e.WALDeletion = Ptr(sub.v64("WAL deletion"))
+		e.WALDeletion = new(sub.v64("WAL deletion"))
 		d.join(sub)
 	case tagFullHistoryTsLow:
 		d.refuse("version edit: user-defined timestamps (full_history_ts_low)")
@@ -200,7 +200,7 @@ func (d *decoder) decodeField(e *Edit, tag uint32) {
 			d.fail("version edit: persist user timestamps of %d bytes", len(v))
 			return
 		}
-		e.PersistTimestamps = Ptr(v[0] == 1)
+		e.PersistTimestamps = new(v[0] == 1)
 	default:
 		if tag&tagSafeIgnoreMask == 0 {
 			d.failUnknown("version edit: unknown tag %d", tag)
@@ -284,7 +284,7 @@ func (d *decoder) decodeCustomField(e *Edit, f *FileMeta, tag uint32) {
 			sub.fail("version edit: min log number to keep of %d bytes", len(value))
 			return
 		}
-		e.MinLogNumberToKeep = Ptr(binary.LittleEndian.Uint64(value))
+		e.MinLogNumberToKeep = new(binary.LittleEndian.Uint64(value))
 	case customOldestBlobFile:
 		f.OldestBlobFile = sub.v64("oldest blob file")
 	case customOldestAncesterTime:

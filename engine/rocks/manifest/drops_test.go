@@ -11,14 +11,14 @@ func TestSince(t *testing.T) {
 	add := func(n, created uint64) *Edit {
 		f := table(n, "a", "c", n, n)
 		f.FileCreationTime, f.OldestAncesterTime = created, 1
-		return &Edit{LogNumber: Ptr(n), LastSequence: Ptr(n), NewFiles: []NewFile{{6, f}}}
+		return &Edit{LogNumber: new(n), LastSequence: new(n), NewFiles: []NewFile{{6, f}}}
 	}
 	drop := func(n uint64) *Edit { return &Edit{DeletedFiles: []DeletedFile{{6, n}}} }
 	replace := func(old, n, created uint64) *Edit {
 		return &Edit{DeletedFiles: drop(old).DeletedFiles, NewFiles: add(n, created).NewFiles}
 	}
 	repair := drop(5)
-	repair.LogNumber = Ptr(uint64(9))
+	repair.LogNumber = new(uint64(9))
 	for _, c := range []struct {
 		name  string
 		edits []*Edit
@@ -35,7 +35,7 @@ func TestSince(t *testing.T) {
 	} {
 		s := NewState()
 		for _, e := range c.edits {
-			e.NextFileNumber = Ptr(uint64(10))
+			e.NextFileNumber = new(uint64(10))
 		}
 		if err := s.Apply(append([]*Edit{add(5, 1)}, c.edits...)...); err != nil {
 			t.Fatal(err)

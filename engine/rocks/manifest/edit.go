@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -184,9 +185,6 @@ type Edit struct {
 	PersistTimestamps  *bool
 }
 
-// Ptr returns a pointer to v, for the optional fields of an Edit.
-func Ptr[T any](v T) *T { return &v }
-
 // Encode returns the encoded edit. The tags are in RocksDB's order: file tags before the column
 // family.
 func (e *Edit) Encode() []byte {
@@ -283,9 +281,7 @@ func (w *editWriter) newFile(n NewFile) {
 		w.customNum(customEpochNumber, f.Epoch)
 	}
 	name := f.ChecksumFunc
-	if name == "" {
-		name = ChecksumFuncNone
-	}
+	name = cmp.Or(name, ChecksumFuncNone)
 	w.custom(customFileChecksum, []byte(f.Checksum))
 	w.custom(customFileChecksumFunc, []byte(name))
 	if f.Temperature != 0 {

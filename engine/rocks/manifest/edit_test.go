@@ -23,8 +23,8 @@ func TestEditVector(t *testing.T) {
 	if !bytes.Equal(frame(t, raw), framed) {
 		t.Errorf("framed as %X", frame(t, raw))
 	}
-	want := &Edit{CF: 2, LogNumber: Ptr(uint64(31)), PrevLogNumber: Ptr(uint64(0)),
-		NextFileNumber: Ptr(uint64(40)), LastSequence: Ptr(uint64(1000)),
+	want := &Edit{CF: 2, LogNumber: new(uint64(31)), PrevLogNumber: new(uint64(0)),
+		NextFileNumber: new(uint64(40)), LastSequence: new(uint64(1000)),
 		NewFiles: []NewFile{{Level: 0, File: &FileMeta{Number: 30, Size: 1234,
 			Smallest: ikey.Key{User: []byte("a"), Seq: 5, Kind: ikey.KindPut},
 			Largest:  ikey.Key{User: []byte("z"), Seq: 9, Kind: ikey.KindDelete}, SmallestSeq: 5,
@@ -53,11 +53,11 @@ func TestEditRoundTrip(t *testing.T) {
 	full.Largest = ikey.Key{User: []byte("b"), Seq: ikey.MaxSeq, Kind: ikey.KindRangeDelete}
 	for _, e := range []*Edit{
 		{},
-		{DBID: Ptr("id"), Comparator: Ptr(Comparator), AddCF: Ptr("write"), CF: 300,
-			LogNumber: Ptr(uint64(1) << 40), PersistTimestamps: Ptr(true)},
-		{DropCF: true, CF: 4, MaxColumnFamily: Ptr(uint32(9)), MinLogNumberToKeep: Ptr(uint64(8))},
+		{DBID: new("id"), Comparator: new(Comparator), AddCF: new("write"), CF: 300,
+			LogNumber: new(uint64(1) << 40), PersistTimestamps: new(true)},
+		{DropCF: true, CF: 4, MaxColumnFamily: new(uint32(9)), MinLogNumberToKeep: new(uint64(8))},
 		{WALAdditions: []WALAddition{{4, wal.NoSyncedSize}, {5, 0}, {6, 1 << 33}}},
-		{WALDeletion: Ptr(uint64(12)), AtomicRemaining: Ptr(uint32(3))},
+		{WALDeletion: new(uint64(12)), AtomicRemaining: new(uint32(3))},
 		{NewFiles: []NewFile{{6, full}, {0, table(8, "", "", 0, 0)}},
 			DeletedFiles:   []DeletedFile{{0, 7}, {5, 1 << 30}},
 			CompactCursors: []CompactCursor{{2, full.Smallest}}},
@@ -88,12 +88,12 @@ func TestDecodeEdit(t *testing.T) {
 		{name: "unknown tag with bit 13 is skipped", hex: "8a 40 7f" + strings.Repeat("00", 127) +
 			"0405", want: nil},
 		{name: "deprecated blob tags are skipped", hex: "8240 02 0102 8340 00 0407",
-			want: &Edit{LastSequence: Ptr(uint64(7))}},
+			want: &Edit{LastSequence: new(uint64(7))}},
 		{name: "unknown tag without bit 13", hex: "0b 00", unknown: "unknown tag 11"},
 		{name: "WAL tags without length", hex: "8440 04 02 0a 01 8540 03",
-			want: &Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: Ptr(uint64(3))}},
+			want: &Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: new(uint64(3))}},
 		{name: "WAL tags with length", hex: "8740 04 04 02 0a 01 8840 01 03",
-			want: &Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: Ptr(uint64(3))}},
+			want: &Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: new(uint64(3))}},
 		{name: "min log number hidden in a file", hex: file + "03 08 2a00000000000000 01",
 			want: nil},
 		{name: "tag cut", hex: "c8", corrupt: "bad tag"},
@@ -161,8 +161,8 @@ func FuzzDecodeEdit(f *testing.F) {
 	f.Add(encode(&Edit{CF: 3, NewFiles: []NewFile{{2, table(9, "k", "l", 1, 4)}},
 		DeletedFiles: []DeletedFile{{0, 1}}})[0])
 	f.Add(counters(5, 6).Encode())
-	f.Add(encode(&Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: Ptr(uint64(3)),
-		AtomicRemaining: Ptr(uint32(1))})[0])
+	f.Add(encode(&Edit{WALAdditions: []WALAddition{{4, 10}}, WALDeletion: new(uint64(3)),
+		AtomicRemaining: new(uint32(1))})[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEdit(b)
 		if err != nil {

@@ -81,10 +81,7 @@ func ParseFileName(name string) (kind FileKind, number uint64, ok bool) {
 }
 
 func parseNumber(s string) (uint64, bool) {
-	if s == "" || s[0] < '0' || s[0] > '9' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(s, 10, 64)
+	n, err := strconv.ParseUint(s, 10, 64) // it accepts only digits, and no sign
 	return n, err == nil
 }
 
@@ -94,16 +91,7 @@ func ManifestName(n uint64) string { return fmt.Sprintf("MANIFEST-%06d", n) }
 // TableName is the base name of SST number n.
 func TableName(n uint64) string {
 	// This is a faster form of Sprintf("%06d.sst", n).
-	var b [24]byte
-	padding := "00000"[:max(0, 6-digitsOf(n))]
-	digits := strconv.AppendUint(append(b[:0], padding...), n, 10)
-	return string(append(digits, ".sst"...))
-}
-
-func digitsOf(n uint64) int {
-	d := 1
-	for ; n >= 10; n /= 10 {
-		d++
-	}
-	return d
+	var b [20]byte
+	digits := strconv.AppendUint(b[:0], n, 10)
+	return "00000"[:max(0, 6-len(digits))] + string(digits) + ".sst"
 }

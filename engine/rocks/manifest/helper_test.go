@@ -55,8 +55,8 @@ func table(n uint64, from, to string, lo, hi uint64) *FileMeta {
 
 // counters are what every MANIFEST must have.
 func counters(next, last uint64) *Edit {
-	return &Edit{LogNumber: Ptr(uint64(3)), PrevLogNumber: Ptr(uint64(0)),
-		NextFileNumber: Ptr(next), LastSequence: Ptr(last)}
+	return &Edit{LogNumber: new(uint64(3)), PrevLogNumber: new(uint64(0)),
+		NextFileNumber: new(next), LastSequence: new(last)}
 }
 
 func encode(edits ...*Edit) (records [][]byte) {

@@ -79,8 +79,7 @@ func read(r io.Reader, path string, number uint64) (*State, error) {
 	rd := wal.NewReader(r, path, 0)
 	for {
 		payload, off, err := rd.Next()
-		var d *wal.Damage
-		damaged := errors.As(err, &d)
+		d, damaged := errors.AsType[*wal.Damage](err)
 		switch {
 		case err == io.EOF:
 			s.TornTail = s.TornTail || len(group.edits) > 0

@@ -191,8 +191,8 @@ func TestOracle(t *testing.T) {
 	next := s.NextFile + 100
 	edits := func(f func(cf *CF, e *Edit)) (out []*Edit) {
 		for _, cf := range s.CFs {
-			e := &Edit{CF: cf.ID, PrevLogNumber: Ptr(uint64(0)), NextFileNumber: Ptr(next),
-				LastSequence: Ptr(rep.LastSequence)}
+			e := &Edit{CF: cf.ID, PrevLogNumber: new(uint64(0)), NextFileNumber: new(next),
+				LastSequence: new(rep.LastSequence)}
 			f(cf, e)
 			out = append(out, e)
 		}
@@ -226,7 +226,7 @@ func TestOracle(t *testing.T) {
 		{name: "WALs retired: what was only there is gone, the tracked ones may be missing",
 			retire: true, want: without("lock/c", "write/c"),
 			edits: edits(func(cf *CF, e *Edit) {
-				e.LogNumber = Ptr(rep.MaxLog + 1)
+				e.LogNumber = new(rep.MaxLog + 1)
 				if cf.ID == 0 {
 					e.MinLogNumberToKeep = e.LogNumber
 				}

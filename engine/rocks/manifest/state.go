@@ -173,9 +173,7 @@ func (s *State) Clone() *State {
 		c.CFs[i] = &n
 	}
 	c.WALs = make(map[uint64]uint64, len(s.WALs))
-	for k, v := range s.WALs {
-		c.WALs[k] = v
-	}
+	maps.Copy(c.WALs, s.WALs)
 	c.Records, c.trail = slices.Clone(s.Records), s.trail.clone()
 	return &c
 }
@@ -276,11 +274,7 @@ func (s *State) addWALs(additions []WALAddition) error {
 
 func (s *State) deleteWALs(below uint64) {
 	s.minWAL = max(s.minWAL, below)
-	for n := range s.WALs {
-		if n < s.minWAL {
-			delete(s.WALs, n)
-		}
-	}
+	maps.DeleteFunc(s.WALs, func(n, _ uint64) bool { return n < s.minWAL })
 }
 
 func (s *State) applyFiles(cf *CF, e *Edit) error {

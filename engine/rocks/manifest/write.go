@@ -38,7 +38,7 @@ func BuildRecords(s *State, edits []*Edit, walDeletion uint64) ([][]byte, error)
 		grouped := *e
 		grouped.AtomicRemaining = nil
 		if len(edits) > 1 {
-			grouped.AtomicRemaining = Ptr(uint32(len(edits) - 1 - i))
+			grouped.AtomicRemaining = new(uint32(len(edits) - 1 - i))
 		}
 		records = append(records, grouped.Encode())
 	}

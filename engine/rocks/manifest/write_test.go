@@ -21,8 +21,8 @@ import (
 func storeOf(t testing.TB) *State {
 	t.Helper()
 	s, err := Load(store(t, encode(
-		&Edit{Comparator: Ptr(Comparator)}, counters(10, 100),
-		&Edit{CF: 2, AddCF: Ptr("write"), LogNumber: Ptr(uint64(3)), Comparator: Ptr(Comparator)},
+		&Edit{Comparator: new(Comparator)}, counters(10, 100),
+		&Edit{CF: 2, AddCF: new("write"), LogNumber: new(uint64(3)), Comparator: new(Comparator)},
 		&Edit{NewFiles: []NewFile{{0, table(5, "a", "m", 10, 20)}}},
 		&Edit{CF: 2, NewFiles: []NewFile{{6, table(6, "b", "n", 1, 9)}}},
 		&Edit{WALAdditions: []WALAddition{{4, 77}}})...), "/db")
@@ -33,8 +33,8 @@ func storeOf(t testing.TB) *State {
 }
 
 func fold(cf uint32, files ...NewFile) *Edit {
-	return &Edit{CF: cf, LogNumber: Ptr(uint64(12)), PrevLogNumber: Ptr(uint64(0)),
-		NextFileNumber: Ptr(uint64(20)), LastSequence: Ptr(uint64(200)), NewFiles: files}
+	return &Edit{CF: cf, LogNumber: new(uint64(12)), PrevLogNumber: new(uint64(0)),
+		NextFileNumber: new(uint64(20)), LastSequence: new(uint64(200)), NewFiles: files}
 }
 
 // WALs are folded in and a file is replaced: the records, behind the old ones in a new MANIFEST,
@@ -45,7 +45,7 @@ func TestPublish(t *testing.T) {
 	write := fold(2, NewFile{6, table(15, "b", "n", 1, 9)})
 	write.DeletedFiles = []DeletedFile{{6, 6}}
 	def := fold(0, NewFile{0, table(14, "a", "z", 101, 200)})
-	def.MinLogNumberToKeep = Ptr(uint64(12))
+	def.MinLogNumberToKeep = new(uint64(12))
 	records, err := BuildRecords(s, []*Edit{def, write}, 12)
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := s.Clone()
-	if err := want.Apply(def, write, &Edit{WALDeletion: Ptr(uint64(12))}); err != nil {
+	if err := want.Apply(def, write, &Edit{WALDeletion: new(uint64(12))}); err != nil {
 		t.Fatal(err)
 	}
 	if equal, why := want.Equal(got); !equal {
@@ -112,13 +112,13 @@ func TestBuildRecordsRefuses(t *testing.T) {
 		want string
 		edit func(e *Edit)
 	}{
-		{"more than files", func(e *Edit) { e.Comparator = Ptr(Comparator) }},
+		{"more than files", func(e *Edit) { e.Comparator = new(Comparator) }},
 		{"more than files", func(e *Edit) { e.DropCF = true }},
-		{"changes WALs", func(e *Edit) { e.WALDeletion = Ptr(uint64(4)) }},
-		{"would go back", func(e *Edit) { e.LastSequence = Ptr(uint64(99)) }},
-		{"would go back", func(e *Edit) { e.NextFileNumber = Ptr(uint64(9)) }},
-		{"log number 21", func(e *Edit) { e.LogNumber = Ptr(uint64(21)) }},
-		{"min log number", func(e *Edit) { e.MinLogNumberToKeep = Ptr(uint64(21)) }},
+		{"changes WALs", func(e *Edit) { e.WALDeletion = new(uint64(4)) }},
+		{"would go back", func(e *Edit) { e.LastSequence = new(uint64(99)) }},
+		{"would go back", func(e *Edit) { e.NextFileNumber = new(uint64(9)) }},
+		{"log number 21", func(e *Edit) { e.LogNumber = new(uint64(21)) }},
+		{"min log number", func(e *Edit) { e.MinLogNumberToKeep = new(uint64(21)) }},
 		{"would delete it", func(e *Edit) {
 			e.NewFiles = []NewFile{
 				{0, table(21, "a", "b", 1, 1)}}

@@ -1,6 +1,7 @@
 package options
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -16,9 +17,7 @@ type Family struct {
 // writes a complete one when it has opened the database. version is that of RocksDB, "" if unknown.
 // Source: tikv/tikv v8.5.7 components/engine_rocks/src/util.rs (adjust_dynamic_level_bytes).
 func New(version string, families []Family) []byte {
-	if version == "" {
-		version = "0.0.0"
-	}
+	version = cmp.Or(version, "0.0.0")
 	var b strings.Builder
 	fmt.Fprintf(&b, "[Version]\n  rocksdb_version=%s\n  options_file_version=1.1\n[DBOptions]\n",
 		version)

@@ -44,11 +44,8 @@ func FileNumber(name string) (uint64, bool) {
 // Newest returns the name of the OPTIONS file with the highest number in dir, "" if there is none.
 func Newest(fs fsys.FS, dir string) (string, error) {
 	names, err := listNewestFirst(fs, dir)
-	if err != nil {
+	if err != nil || len(names) == 0 {
 		return "", err
-	}
-	if len(names) == 0 {
-		return "", nil
 	}
 	return names[0], nil
 }

@@ -148,12 +148,9 @@ func (c *choice) mustBeInstalled(t *table) bool {
 }
 
 func (c *choice) areAllReplaced(tables []*table) bool {
-	for _, t := range tables {
-		if c.replaced[t] == notReplaced {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(tables, func(t *table) bool {
+		return c.replaced[t] == notReplaced
+	})
 }
 
 // findOutputLackingRecord finds a finished compaction that mustBeInstalled misses. It returns the

@@ -131,9 +131,7 @@ func State(fs fsys.FS, dir string, o Options) (*manifest.State, *Report, error) 
 		return nil, nil, err
 	}
 	for id, name := range o.Families {
-		if h.CFs[uint32(id)] == "" {
-			h.CFs[uint32(id)] = name
-		}
+		h.CFs[uint32(id)] = cmp.Or(h.CFs[uint32(id)], name)
 	}
 	for _, n := range o.Replaced.Tables {
 		h.Gone[n] = true
@@ -161,7 +159,7 @@ func State(fs fsys.FS, dir string, o Options) (*manifest.State, *Report, error) 
 		if id != 0 {
 			name := h.CFs[id]
 			edits = append(edits, &manifest.Edit{CF: id, AddCF: &name,
-				Comparator: manifest.Ptr(manifest.Comparator)})
+				Comparator: new(manifest.Comparator)})
 		}
 		edits = append(edits, e)
 	}
@@ -419,7 +417,7 @@ func (b *builder) buildFamilyEdit(id uint32) (*manifest.Edit, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &manifest.Edit{CF: id, LogNumber: manifest.Ptr(b.firstNeededWAL(id))}
+	e := &manifest.Edit{CF: id, LogNumber: new(b.firstNeededWAL(id))}
 	for i, t := range tables {
 		f := *t.FileMeta
 		f.Epoch = 0 // it says nothing without those of all tables
@@ -449,9 +447,9 @@ func (b *builder) buildState(edits []*manifest.Edit) (*manifest.State, error) {
 	for n, f := range b.history.Files {
 		newest, b.maxFileNumber = max(newest, f.LargestSeq), max(b.maxFileNumber, n)
 	}
-	head := &manifest.Edit{Comparator: manifest.Ptr(manifest.Comparator),
-		LogNumber: manifest.Ptr(uint64(0)), PrevLogNumber: manifest.Ptr(uint64(0)),
-		NextFileNumber: manifest.Ptr(b.maxFileNumber + 1), LastSequence: manifest.Ptr(newest)}
+	head := &manifest.Edit{Comparator: new(manifest.Comparator),
+		LogNumber: new(uint64(0)), PrevLogNumber: new(uint64(0)),
+		NextFileNumber: new(b.maxFileNumber + 1), LastSequence: new(newest)}
 	if b.history.DBID != "" {
 		head.DBID = &b.history.DBID
 	}

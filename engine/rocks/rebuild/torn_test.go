@@ -87,7 +87,7 @@ func TestOutdatedManifest(t *testing.T) {
 	m, err := w.Finish()
 	must(t, err)
 	must(t, f.Close())
-	added := &manifest.Edit{LastSequence: &seq, NextFileNumber: manifest.Ptr(number + 2),
+	added := &manifest.Edit{LastSequence: &seq, NextFileNumber: new(number + 2),
 		NewFiles: []manifest.NewFile{{File: rocks.MetaOf(number, m, nil, time.Now())}}}
 	damaged := &manifest.Edit{LastSequence: &seq}
 	name := manifest.ManifestName(number + 1)

@@ -338,13 +338,7 @@ func (b *blockBuilder) sizeAfter(key, value int) int {
 	return e
 }
 
-func uvarintLen(v int) int {
-	n := 1
-	for ; v >= 0x80; v >>= 7 {
-		n++
-	}
-	return n
-}
+func uvarintLen(v int) int { return (bits.Len(uint(v)|1) + 6) / 7 }
 
 // finish returns the block, which is valid until the next reset or add.
 func (b *blockBuilder) finish() []byte {

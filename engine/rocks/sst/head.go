@@ -159,8 +159,7 @@ func (h *HeadReader) open(path string, o ReaderOptions) error {
 	readErr := h.readProps(r)
 	closeErr := r.Close()
 	if err := cmp.Or(readErr, closeErr); err != nil {
-		var e *errs.Error
-		if errors.As(err, &e) && e.CF == "" {
+		if e, ok := errors.AsType[*errs.Error](err); ok && e.CF == "" {
 			e.CF = o.CF
 		}
 		return err

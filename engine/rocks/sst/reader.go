@@ -138,8 +138,7 @@ func open(fs fsys.FS, path string, o ReaderOptions) (*Reader, error) {
 	r := &Reader{path: path, f: f, o: o}
 	if err := r.open(fs); err != nil {
 		f.Close()
-		var e *errs.Error
-		if errors.As(err, &e) && e.CF == "" {
+		if e, ok := errors.AsType[*errs.Error](err); ok && e.CF == "" {
 			e.CF = o.CF
 		}
 		return nil, err
@@ -237,8 +236,7 @@ func (r *Reader) decompressBlock(h handle, raw, dec []byte) (payload, dec2 []byt
 	code, stored := raw[h.size], raw[:h.size]
 	payload, err = decompress(code, r.foot.version, stored, dec)
 	if err != nil {
-		var u errCompression
-		if errors.As(err, &u) {
+		if u, ok := errors.AsType[errCompression](err); ok {
 			return nil, dec, r.unsupportedError("%v (block at offset %d)", u, h.off)
 		}
 		return nil, dec,

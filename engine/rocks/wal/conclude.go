@@ -3,6 +3,7 @@ package wal
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -136,7 +137,7 @@ func (in *ReplayInput) Ahead(log uint64) (ahead []uint32) {
 // familiesFlushedPast returns the column families that need only WALs after the given one, also the
 // families without SSTs.
 func (in *ReplayInput) familiesFlushedPast(log uint64) (families []uint32) {
-	for _, cf := range sortedKeys(in.MinLog) {
+	for _, cf := range slices.Sorted(maps.Keys(in.MinLog)) {
 		if in.MinLog[cf] > log {
 			families = append(families, cf)
 		}

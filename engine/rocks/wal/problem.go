@@ -1,10 +1,8 @@
 package wal
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 )
@@ -86,18 +84,8 @@ func (p *Problem) Unwrap() error {
 }
 
 func reasonOf(err error) string {
-	var e *errs.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e.Reason
 	}
 	return err.Error()
-}
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
-	keys := make([]K, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }

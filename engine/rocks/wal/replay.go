@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"maps"
 	"math"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -260,7 +262,7 @@ func (p *replayer) listLogs() error {
 // logNumber returns the number in the name of a WAL. Any count of digits is valid.
 func logNumber(name string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, ".log")
-	if !ok || digits == "" || digits[0] < '0' || digits[0] > '9' {
+	if !ok {
 		return 0, false
 	}
 	n, err := strconv.ParseUint(digits, 10, 64)
@@ -273,7 +275,7 @@ func (p *replayer) checkTracked() {
 	for _, l := range p.report.Logs {
 		onDisk[l.Number] = l
 	}
-	for _, n := range sortedKeys(p.input.Tracked) {
+	for _, n := range slices.Sorted(maps.Keys(p.input.Tracked)) {
 		size := p.input.Tracked[n]
 		if size == NoSyncedSize {
 			continue
@@ -315,8 +317,7 @@ func (p *replayer) replayLog(in *decoder) error {
 			return nil
 		}
 		// Only damage at which RocksDB ends the WAL reaches the code after this switch, as d.
-		var d *Damage
-		damaged := errors.As(err, &d)
+		d, damaged := errors.AsType[*Damage](err)
 		switch {
 		case damaged && d.Silent: // RocksDB reads on
 			l.Damage = append(l.Damage, d)

@@ -27,8 +27,7 @@ func ReadSpan(fs fsys.FS, path string) (s Span, ok bool, err error) {
 	hasRecords := false
 	for {
 		payload, _, err := rd.Next()
-		var d *Damage
-		damaged := errors.As(err, &d)
+		d, damaged := errors.AsType[*Damage](err)
 		switch {
 		case err == io.EOF, damaged && d.Torn():
 			return s, hasRecords, nil
