@@ -132,8 +132,8 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		defer s.Close()
 		advancing = append(advancing, &newerStream{decoder: decoder{Stream: s}, on: m})
 	}
-	var current rankedRange // that of the last version
-	var isAgreed bool       // in current
+	var current *rankedRange // that of the last version
+	var isAgreed bool        // in current
 	var rowKey []byte
 	var queue []*newerStream // the streams that have not ended, sorted by their next version
 	for {
@@ -158,9 +158,9 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		queue = slices.Delete(queue, 0, same)
 		v := &advancing[0].head
 		rowKey = mvcc.EncodeBytes(append(rowKey[:0], mvcc.DataPrefix), v.Key)
-		if !current.Has(rowKey) {
-			current = keyrange.Overlapping(n.ranges, keySpan(rowKey))[0]
-			isAgreed = o.Agreement.covers(current)
+		if current == nil || !current.Has(rowKey) {
+			current = keyrange.At(n.ranges, rowKey)
+			isAgreed = o.Agreement.covers(*current)
 		}
 		standsForAll := isAgreed && advancing[0].on == current.holders[0].on
 		if standsForAll {

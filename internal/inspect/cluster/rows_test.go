@@ -188,7 +188,7 @@ func TestIntactReplicaCatchesUp(t *testing.T) {
 	}})
 	for _, k := range s.chunks(0, s.Span(nil, nil)) {
 		if k.on.Dir() != behind {
-			t.Errorf("%X is read from %s", k.Start, k.on.Dir())
+			t.Errorf("%X is read from %s", []byte(k.Start), k.on.Dir())
 		}
 	}
 	if flaws := s.Flaws(s.Span(nil, nil)); rowsOf(t, s) != want || len(flaws) > 0 {
