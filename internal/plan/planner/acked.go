@@ -118,14 +118,9 @@ func findStoresThatLostEntries(reports report.Input) map[uint64]bool {
 // 18 has lost two entries. LacksMerge tests for such a short log.
 func addStoresWithShortSourceLog(stores map[uint64]bool, peers []*report.PeerReport,
 	merge *raftstate.Admin) {
-	i := firstPeer(peers, merge.Source.ID)
-	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
-		p := peers[i]
-		own, _ := p.Region.PeerOn(p.StoreID)
+	for _, p := range peersOfRegion(peers, merge.Source.ID) {
 		// The argument holds only for a peer that was a member at the time of the merge.
-		q, listed := merge.Source.PeerOn(p.StoreID)
-		wasMember := listed && q.ID == own.ID
-		if wasMember && p.Live() && p.LacksMerge(merge) {
+		if isListedIn(merge.Source, p) && p.Live() && p.LacksMerge(merge) {
 			stores[p.StoreID] = true
 		}
 	}

@@ -157,7 +157,7 @@ func (cp *changePlanner) reportBadReplicas(g *regionReplicas) {
 func (cp *changePlanner) removeHarmfulReplicas(g *regionReplicas, latest *raftstate.Region) {
 	// Unlisted replicas are dangerous if they can elect their own leader, also with the votes of
 	// empty peers that their messages create.
-	unlisted := replicasNotListedIn(latest, g.peers)
+	unlisted := filter(g.peers, func(p *report.PeerReport) bool { return !isListedIn(latest, p) })
 	unlistedCanElect := len(unlisted) > 0 &&
 		cp.replicas.canElect(unlisted, func(q raftstate.Peer) bool {
 			return cp.replicas.canBeCreated(g.id, q, unlisted[0].Region.Epoch)
@@ -182,16 +182,11 @@ func (cp *changePlanner) removeHarmfulReplicas(g *regionReplicas, latest *raftst
 	}
 }
 
-func replicasNotListedIn(region *raftstate.Region,
-	replicas []*report.PeerReport) []*report.PeerReport {
-	var unlisted []*report.PeerReport
-	for _, p := range replicas {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		if q, listed := region.PeerOn(p.StoreID); !listed || q.ID != own.ID {
-			unlisted = append(unlisted, p)
-		}
-	}
-	return unlisted
+// isListedIn tells whether a descriptor lists the replica p, with the same peer id.
+func isListedIn(region *raftstate.Region, p *report.PeerReport) bool {
+	own, _ := p.Region.PeerOn(p.StoreID)
+	q, listed := region.PeerOn(p.StoreID)
+	return listed && q.ID == own.ID
 }
 
 func needsOwnData(p *report.PeerReport) bool {

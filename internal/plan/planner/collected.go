@@ -14,7 +14,7 @@ import (
 )
 
 // This file checks whether GC has deleted versions that a rewind to T needs. Normally, the GC safe
-// point decides, and package cluster reports it if it is above T or unknown.
+// point decides, and package clusterinfo reports it if it is above T or unknown.
 //
 // But the safe point does not always tell. For example, the surviving stores lost contact with PD
 // at 10:00, and PD later raised the safe point to 11:00. A rewind to 9:59 may still be safe. So the
@@ -25,7 +25,11 @@ import (
 //
 // false is no proof of safety: the stores may have yet to answer. The plan then has the question.
 func (rv *lossAnalysis) checkGC() (mayHaveDeleted bool) {
-	rv.askSavedSafePoint()
+	// If a rewind has no safe point that is up to date, ask for the one in mysql.tidb. Package
+	// clusterinfo reads the answer in the next run of the planner.
+	if rv.needsSavedSafePoint() {
+		rv.askVariablesTable(answerNeeded)
+	}
 	tracesDecide := rv.CutOff(rv.opt.ToTS)
 	switch {
 	case tracesDecide:
@@ -39,7 +43,7 @@ func (rv *lossAnalysis) checkGC() (mayHaveDeleted bool) {
 		rv.addSafePointProblem(found)
 		return found.trace != problem.GCNone
 	case rv.rewindsWithUnsureSafePoint():
-		// Package cluster has reported the problem. The traces only add losses.
+		// Package clusterinfo has reported the problem. The traces only add losses.
 		found := rv.noteTracedLosses(answerOptional)
 		return found != nil && found.trace != problem.GCNone
 	case rv.filesRefuteSavedSafePoint():
@@ -50,14 +54,6 @@ func (rv *lossAnalysis) checkGC() (mayHaveDeleted bool) {
 		return slices.ContainsFunc(rv.reports.Stores, func(s *report.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
-	}
-}
-
-// askSavedSafePoint asks for the safe point in mysql.tidb, if a rewind has no other that is up to
-// date. Package cluster reads the answer in the next run of the planner.
-func (rv *lossAnalysis) askSavedSafePoint() {
-	if rv.needsSavedSafePoint() {
-		rv.askVariablesTable(answerNeeded)
 	}
 }
 
@@ -116,8 +112,7 @@ func (rv *lossAnalysis) rewindsWithUnsureSafePoint() bool {
 	// An old directory of PD may have missed later runs of GC.
 	onlyLowerBound := !exact || rv.HasOldPD()
 	// Stores whose reports have an older format are not asked for traces.
-	newReportFormat := rv.HasActivity()
-	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && newReportFormat
+	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && rv.HasActivity()
 }
 
 // gcFinding sums up the search of all stores for traces of GC.
@@ -133,8 +128,7 @@ func (rv *lossAnalysis) noteTracedLosses(needed bool) *gcFinding {
 	question := rv.gcTracesQuestion(rv.opt.ToTS)
 	// The schema at T tells which tables and indexes the affected keys belong to.
 	schema := rv.askSchema(rv.opt.ToTS, answerOptional)
-	if !rv.isAnswered(question) {
-		rv.notes.pose(question, needed)
+	if !rv.ask(question, needed) {
 		return nil
 	}
 	gc := rv.newGCCheck(rv.Answers(question.ID), schema)

@@ -29,7 +29,10 @@ import (
 // the replica with that counter has missed a write.
 func (rv *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
-	missing := mergedLags(rv.txns.lags, counterLags)
+	missing := maps.Clone(rv.txns.lags)
+	for x, written := range counterLags {
+		missing.add(x, written)
+	}
 	evidence, incomplete := rv.evidenceOfLags(missing)
 	times := recoverypoint.Find(evidence)
 	outage := rv.describeOutage(evidence, times, missing)
@@ -72,14 +75,6 @@ func (rv *lossAnalysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.
 		Stuck:      rv.txns.stuckCount,
 		Completed:  rv.txns.completedCount,
 	}
-}
-
-func mergedLags(a, b lags) lags {
-	merged := maps.Clone(a)
-	for x, written := range b {
-		merged.add(x, written)
-	}
-	return merged
 }
 
 // lastKeptTS returns the newest commit_ts that the repair keeps: T, or without a rewind the end of

@@ -123,10 +123,8 @@ func (c *counterCheck) checkIDs() (answered bool) {
 // seek returns the first and the last row of each span; nil if a store has not answered yet. A
 // deleted row of spans[i] counts, too, if it was deleted after written[i].
 func (c *counterCheck) seek(spans []keyrange.Span, written []mvcc.TS) []replicastate.Edges {
-	return c.review.askEdgesWithDeletions(replicastate.Seek{At: c.review.lastTS(), Deleted: true},
-		spans,
-		written,
-		"whether rows have ids above TiDB's counters", c.review.opt.Consistent)
+	return c.review.askEdges(replicastate.Seek{At: c.review.lastTS(), Deleted: true},
+		spans, written, "whether rows have ids above TiDB's counters", c.review.opt.Consistent)
 }
 
 // seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would

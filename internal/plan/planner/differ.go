@@ -174,10 +174,7 @@ func (vn *voteNotes) settleByChoice(d plan.Difference, peers []*report.PeerRepor
 // distrustSnapshots gives gaps to the replicas of a region that have yet to apply a snapshot. They
 // were not compared, so they may have any of the disputed records afterwards.
 func distrustSnapshots(peers []*report.PeerReport, region uint64) {
-	for _, p := range peers[firstPeer(peers, region):] {
-		if p.RegionID != region {
-			break
-		}
+	for _, p := range peersOfRegion(peers, region) {
 		if p.Live() && p.State == raftstate.Applying {
 			q := editPeer(peers, report.RegionStore{Region: region, Store: p.StoreID})
 			makeEntireRangeGap(q, "its snapshot may differ from the kept replica")
@@ -208,13 +205,8 @@ func problemOfChoice(d plan.Difference, chosen *report.PeerReport, winner uint64
 		Replaced: true, Winner: winner}
 }
 
-func losersTo(d plan.Difference, chosenStore uint64) (stores []uint64) {
-	for _, store := range d.Stores {
-		if store != chosenStore {
-			stores = append(stores, store)
-		}
-	}
-	return stores
+func losersTo(d plan.Difference, chosenStore uint64) []uint64 {
+	return filter(d.Stores, func(store uint64) bool { return store != chosenStore })
 }
 
 // markFaults gives gaps to the replica of each store in faults. If the region records differ, these
@@ -242,11 +234,11 @@ func trustedReplica(d plan.Difference, peers []*report.PeerReport,
 	winner uint64) *report.PeerReport {
 	var candidates []*report.PeerReport
 	for _, store := range d.Stores {
-		i := livePeer(peers, d.On(store))
+		p := livePeer(peers, d.On(store))
 		_, differs := d.Faults[store]
 		mayBeRight := winner == 0 && (d.NoMajority || !differs)
-		if i >= 0 && (store == winner || mayBeRight) {
-			candidates = append(candidates, peers[i])
+		if p != nil && (store == winner || mayBeRight) {
+			candidates = append(candidates, p)
 		}
 	}
 	if len(candidates) == 0 {

@@ -103,7 +103,7 @@ func (gc *gcCheck) markEmpty() {
 // askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
 // A result is Unsure if the span may have other rows, also if a part of it has no known replica.
 func (gc *gcCheck) askFirstRows(spans []keyrange.Span) []replicastate.Edges {
-	found := gc.askEdges(replicastate.Seek{At: gc.opt.ToTS, OnlyFirst: true}, spans,
+	found := gc.askEdges(replicastate.Seek{At: gc.opt.ToTS, OnlyFirst: true}, spans, nil,
 		"whether tables and indexes have rows at "+gc.opt.ToTS.String(), answerOptional)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(

@@ -22,17 +22,12 @@ import (
 //
 // If a store has not answered yet, askEdges adds the question to the plan, with reason as its
 // explanation, and returns nil. If needed is true, the plan is not final without the answer.
-func (rv *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span, reason string,
-	needed bool) []replicastate.Edges {
-	return rv.askEdgesWithDeletions(seek, spans, nil, reason, needed)
-}
-
-// askEdgesWithDeletions is askEdges with a separate seek.DeletedAfter for each span. With
-// seek.Deleted, a deleted row of spans[i] still counts if it was deleted after deletedAfter[i]. If
-// deletedAfter is nil, all spans use the time in seek.
-func (rv *lossAnalysis) askEdgesWithDeletions(seek replicastate.Seek, spans []keyrange.Span,
-	deletedAfter []mvcc.TS,
-	reason string, needed bool) []replicastate.Edges {
+//
+// deletedAfter has a separate seek.DeletedAfter for each span. With seek.Deleted, a deleted row of
+// spans[i] still counts if it was deleted after deletedAfter[i]. If deletedAfter is nil, all spans
+// use the time in seek.
+func (rv *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
+	deletedAfter []mvcc.TS, reason string, needed bool) []replicastate.Edges {
 	// A span can lie on several stores. Each store gets one question, with all its parts.
 	type part struct {
 		span  int // index in spans

@@ -22,12 +22,13 @@ import (
 
 // editPeer replaces a live replica in peers by a copy, and returns that; nil if there is none.
 func editPeer(peers []*report.PeerReport, replica report.RegionStore) *report.PeerReport {
-	i := livePeer(peers, replica)
-	if i < 0 {
+	p := livePeer(peers, replica)
+	if p == nil {
 		return nil
 	}
-	peers[i] = copyPeer(peers[i])
-	return peers[i]
+	peers, edited := peersOfRegion(peers, replica.Region), copyPeer(p)
+	peers[slices.Index(peers, p)] = edited
+	return edited
 }
 
 // copyPeer returns a copy of p with its own PeerRecords, so that the caller can set their fields.
@@ -37,22 +38,19 @@ func copyPeer(p *report.PeerReport) *report.PeerReport {
 	return &q
 }
 
-// livePeer returns the index of a replica in peers; -1: none.
-func livePeer(peers []*report.PeerReport, replica report.RegionStore) int {
-	first := firstPeer(peers, replica.Region)
-	for i := first; i < len(peers) && peers[i].RegionID == replica.Region; i++ {
-		if peers[i].StoreID == replica.Store && peers[i].Live() {
-			return i
+// livePeer returns a live replica among peers; nil if there is none.
+func livePeer(peers []*report.PeerReport, replica report.RegionStore) *report.PeerReport {
+	for _, p := range peersOfRegion(peers, replica.Region) {
+		if p.StoreID == replica.Store && p.Live() {
+			return p
 		}
 	}
-	return -1
+	return nil
 }
 
-// firstPeer returns the index at which the peers of a region begin. peers are sorted by region.
-func firstPeer(peers []*report.PeerReport, region uint64) int {
-	i, _ := slices.BinarySearchFunc(peers, region,
-		func(p *report.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) })
-	return i
+// peersOfRegion returns the part of peers that belongs to one region. peers are sorted by region.
+func peersOfRegion(peers []*report.PeerReport, region uint64) []*report.PeerReport {
+	return ofRegion(peers, region, func(p *report.PeerReport) uint64 { return p.RegionID })
 }
 
 // differsFromOthers is the reason of the gaps that a comparison has found.

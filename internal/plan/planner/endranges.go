@@ -95,11 +95,10 @@ func isLongBefore(mark, ts mvcc.TS) bool {
 // provenCompleteUntil returns the time up to which the other replicas prove a piece complete;
 // mvcc.MaxTS if it has all entries. They prove nothing if only an outdated replica is left.
 func (rv *lossAnalysis) provenCompleteUntil(x *assignedRange) mvcc.TS {
-	until := rv.ends.completeUntil(x)
 	if rv.effects.isStale(x) {
 		return 0
 	}
-	return until
+	return rv.ends.completeUntil(x)
 }
 
 // keptReplicaEnd describes the last write of the replica of a piece, with CutOff and Locked.

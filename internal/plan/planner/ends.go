@@ -88,11 +88,7 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 // alone is no damage: TiKV may apply entries before it has logged them. It is damage if TiKV cannot
 // run the replica.
 func hasLostLogEnd(p *report.PeerReport) bool {
-	if !p.Live() || p.State == raftstate.Applying || p.Commit <= p.Last {
-		return false
-	}
-	whyTiKVFails := p.Stops()
-	return whyTiKVFails != ""
+	return p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && stopsTiKV(p)
 }
 
 // completeUntil returns the time up to which a piece provably has all committed entries. It is

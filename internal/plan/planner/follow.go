@@ -93,7 +93,7 @@ func (rs *replicaSet) follow(p *report.PeerReport) outcome {
 				blocked, blockedWhy = first, cmp.Or(g.Blocked, "its effect is not known")
 			}
 		case g.Kind == report.GroupWrite:
-			mustApplyOffline = g.Write != nil && g.Write.Ingests > 0 && g.Epoch == cur.Epoch
+			mustApplyOffline = ingestsSST(g) && g.Epoch == cur.Epoch
 		case g.Admin != nil && g.Admin.Type == raftstate.AdminVerifyHash:
 			// The hash covers the region's record, which changes: TiKV would take the difference
 			// for corruption and stop.

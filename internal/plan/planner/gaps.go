@@ -40,12 +40,8 @@ func (rs *replicaSet) whyGaps(p *report.PeerReport, o outcome) string {
 	if p.Gaps != "" {
 		return p.Gaps
 	}
-	for _, change := range o.changes {
-		if change.admin == nil || change.admin.Type != raftstate.AdminCommitMerge {
-			continue
-		}
-		if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil &&
-			source.Gaps != "" {
+	for _, source := range rs.mergedSources(p, o) {
+		if source.Gaps != "" {
 			return fmt.Sprintf("it merges region %d in: %s", source.RegionID, source.Gaps)
 		}
 	}
@@ -68,12 +64,8 @@ func (rs *replicaSet) isAsReported(x *assignedRange) bool {
 // damageOf returns what damaged files have taken from a replica, and from those that it merges in.
 func (rs *replicaSet) damageOf(p *report.PeerReport, o outcome) []replicastate.Damage {
 	all := p.Damages()
-	for _, change := range o.changes {
-		if change.admin != nil && change.admin.Type == raftstate.AdminCommitMerge {
-			if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil {
-				all = slices.Concat(all, source.Damages())
-			}
-		}
+	for _, source := range rs.mergedSources(p, o) {
+		all = slices.Concat(all, source.Damages())
 	}
 	return all
 }
@@ -84,12 +76,8 @@ func (rs *replicaSet) gapSpans(kept *report.PeerReport, o outcome, bounds keyran
 	cf string) (out []keyrange.Span) {
 	// An unapplied merge brings in the gaps of its source on the same store.
 	all := kept.Holes(cf)
-	for _, s := range o.changes {
-		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
-			if source := rs.group(s.admin.Source.ID).peerOn(kept.StoreID); source != nil {
-				all = append(all, source.Holes(cf)...)
-			}
-		}
+	for _, source := range rs.mergedSources(kept, o) {
+		all = append(all, source.Holes(cf)...)
 	}
 	slices.SortFunc(all, func(a, b keyrange.Span) int {
 		return cmp.Compare(string(a.Start), string(b.Start))
@@ -105,6 +93,18 @@ func (rs *replicaSet) gapSpans(kept *report.PeerReport, o outcome, bounds keyran
 			out = append(out, s)
 		} else if keyrange.CompareEnds(s.End, out[last].End) > 0 {
 			out[last].End = s.End
+		}
+	}
+	return out
+}
+
+// mergedSources returns the replicas on the store of p that its unapplied entries merge into it.
+func (rs *replicaSet) mergedSources(p *report.PeerReport, o outcome) (out []*report.PeerReport) {
+	for _, change := range o.changes {
+		if change.admin != nil && change.admin.Type == raftstate.AdminCommitMerge {
+			if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil {
+				out = append(out, source)
+			}
 		}
 	}
 	return out

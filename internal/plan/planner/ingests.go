@@ -143,7 +143,7 @@ func (rv *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Spa
 func (rv *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
 	p, tables := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: shownByLog}, rv.Data()
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := rv.askEdges(replicastate.Seek{At: p.T}, spans,
+	edgesOfSpans := rv.askEdges(replicastate.Seek{At: p.T}, spans, nil,
 		"whether a rewind keeps ingested rows",
 		shownByLog)
 	var outermost replicastate.Edges

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -118,14 +119,27 @@ func (in *input) heals() bool {
 
 // tombstonesOf returns the tombstones of a region.
 func (in *input) tombstonesOf(id uint64) []report.Tombstone {
-	i, _ := slices.BinarySearchFunc(in.reports.Tombs, id, func(t report.Tombstone, id uint64) int {
-		return cmp.Compare(t.RegionID, id)
-	})
-	j := i
-	for j < len(in.reports.Tombs) && in.reports.Tombs[j].RegionID == id {
-		j++
+	return ofRegion(in.reports.Tombs, id, func(t report.Tombstone) uint64 { return t.RegionID })
+}
+
+// ofRegion returns the part of a list that is about one region. all is sorted by region id.
+func ofRegion[T any](all []T, id uint64, regionOf func(T) uint64) []T {
+	all = all[sort.Search(len(all), func(i int) bool { return regionOf(all[i]) >= id }):]
+	n := 0
+	for n < len(all) && regionOf(all[n]) == id {
+		n++
 	}
-	return in.reports.Tombs[i:j]
+	return all[:n]
+}
+
+// filter returns the elements for which keep is true; nil if there are none.
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, x := range all {
+		if keep(x) {
+			kept = append(kept, x)
+		}
+	}
+	return kept
 }
 
 // isGivenUp tells whether a replica is known to be old: an earlier repair counted its store as

@@ -109,7 +109,8 @@ func (pr *prover) correctedReport(p *report.PeerReport) *report.PeerReport {
 // replica with its own record.
 func (pr *prover) needsProof(p *report.PeerReport) bool {
 	hasOwnRecord := func(o *report.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed }
-	return p.Doubts().Borrowed && slices.ContainsFunc(pr.replicas(p.RegionID), hasOwnRecord)
+	return p.Doubts().Borrowed &&
+		slices.ContainsFunc(peersOfRegion(pr.peers, p.RegionID), hasOwnRecord)
 }
 
 func newProver(f *clusterinfo.Info, in report.Input, opt plan.Options) *prover {
@@ -192,7 +193,7 @@ func (pr *prover) doubtedKeys(p *report.PeerReport) []keyrange.Span {
 func (pr *prover) proveByIntactReplica(suspect *report.PeerReport) {
 	keys := pr.doubtedKeys(suspect)
 	for _, holder := range pr.mergeChain(suspect) {
-		for _, reference := range pr.replicas(holder.RegionID) {
+		for _, reference := range peersOfRegion(pr.peers, holder.RegionID) {
 			if reference == holder || !pr.isIntact(reference) {
 				continue
 			}

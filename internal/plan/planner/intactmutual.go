@@ -21,8 +21,7 @@ import (
 // index. It adds the intact ones to pr.proven. If all replicas are equally damaged, it may note
 // the region in pr.sharedDamage instead, so that the plan does not delete them for their gaps.
 func (pr *prover) proveByEachOther(peers []*report.PeerReport) {
-	suspects := slices.DeleteFunc(slices.Clone(peers),
-		func(p *report.PeerReport) bool { return !pr.isSuspect(p) })
+	suspects := filter(peers, pr.isSuspect)
 	if len(suspects) < 2 {
 		return
 	}
@@ -41,7 +40,7 @@ func (pr *prover) proveByEachOther(peers []*report.PeerReport) {
 		// sums agree.
 		damageOf := allGaps
 		if len(equals) == len(suspects) {
-			damageOf = unrestoredDamage
+			damageOf = (*report.PeerReport).Damages // only what is lost for good
 		}
 		shared := sharedDamage(equals, damageOf)
 		switch {
@@ -86,9 +85,6 @@ func (pr *prover) mayKeepAll(equals []*report.PeerReport, region *raftstate.Regi
 // cover a region state or an apply state that may be wrong. And if an earlier mend has kept p with
 // its gaps, this plan is meant to replace p.
 func needsMoreThanEqualRows(p *report.PeerReport) bool { return p.Doubts().States || p.Mended }
-
-// unrestoredDamage returns the spans in which p may have lost records for good.
-func unrestoredDamage(p *report.PeerReport) []replicastate.Damage { return p.Damages() }
 
 // allGaps returns the gaps of p, including those that its raft log has filled.
 func allGaps(p *report.PeerReport) []replicastate.Damage {

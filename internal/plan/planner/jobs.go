@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"time"
@@ -93,10 +94,7 @@ func (rv *lossAnalysis) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
 	if open == nil {
 		return
 	}
-	limit := mvcc.MaxTS
-	if consistentTS != 0 {
-		limit = consistentTS
-	}
+	limit := cmp.Or(consistentTS, mvcc.MaxTS)
 	before, after := rv.goodBefore(periods, min(t, limit)), goodAfter(open, limit)
 	jobs := open.At(t)
 	n := min(len(jobs), jobsNamed)
@@ -178,10 +176,7 @@ func (rv *lossAnalysis) addPrice(t problem.GoodTime) problem.GoodTime {
 	if !isUsableTime(t) || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
-	if !rv.HasActivity() {
-		return t
-	}
-	if answered := rv.ask(rv.priceQuestion(t.TS), answerOptional); answered {
+	if rv.askPrice(t.TS, answerOptional) {
 		p := rv.commitsAfter(t.TS)
 		t.Commits, t.Estimated = &p.Commits, p.Estimated
 	}
@@ -209,8 +204,7 @@ func (rv *lossAnalysis) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
 	// database mysql. Only a table with the name of a job table has Info.
 	spans := report.DefinitionKeys()
 	for _, r := range tidb.JobQueueRanges() {
-		lower, upper := r[0], r[1]
-		spans = append(spans, keyrange.SpanOfUserKeys(lower, upper))
+		spans = append(spans, keyrange.SpanOfUserKeys(r[0], r[1]))
 	}
 	var tables []json.RawMessage
 	for _, t := range schema.Tables {

@@ -300,8 +300,5 @@ func (dg *clusterHealth) isTakenOver(g *regionReplicas) bool {
 // see dropUnlisted.
 func isLeftByInterruptedRepair(g *regionReplicas, p *report.PeerReport) bool {
 	latest := clusterinfo.Newest(g.peers).Region
-	own, _ := p.Region.PeerOn(p.StoreID)
-	q, listed := latest.PeerOn(p.StoreID)
-	dropped := !listed || q.ID != own.ID
-	return dropped && p.SplitsOrMerges() && report.Outlived(p.Region, latest)
+	return !isListedIn(latest, p) && p.SplitsOrMerges() && report.Outlived(p.Region, latest)
 }

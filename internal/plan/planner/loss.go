@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
@@ -55,7 +56,9 @@ func (cp *changePlanner) noteUnknownWrites(g *regionReplicas) {
 func (cp *changePlanner) findLostEntries(g *regionReplicas) (lost []plan.LostEntries,
 	remarks []string) {
 	search := lossSearch{input: cp.input, group: g, kept: g.best, accounted: g.outcome.index}
-	search.addMissingFromBorrowedLog()
+	if log := cp.borrowed[g.best]; log != nil {
+		search.lost = slices.Clone(log.holes) // committed entries that no store could lend
+	}
 	search.addCommittedOnSurvivors()
 	if !cp.rewinds() {
 		search.addKnownOnlyByCommitIndex()
@@ -75,14 +78,6 @@ type lossSearch struct {
 
 	lost    []plan.LostEntries
 	remarks []string
-}
-
-// addMissingFromBorrowedLog handles a kept replica that continues its log with entries from other
-// stores. It adds the committed entries in that continuation that no store has.
-func (s *lossSearch) addMissingFromBorrowedLog() {
-	if log := s.borrowed[s.kept]; log != nil {
-		s.lost = append(s.lost, log.holes...)
-	}
 }
 
 // addCommittedOnSurvivors adds the committed entries that a survivor has, in its log or its data.

@@ -24,7 +24,8 @@ import (
 // judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
 func judgeForMend(replicas *replicaSet, keys *keyMap, n *diagnostics) *clusterHealth {
 	dg := newDiagnosis(replicas, keys)
-	if othersCanFinishMerges(dg.opt.Mend) {
+	// mend may leave a merge to other stores if they are given, or the operator calls them intact.
+	if m := dg.opt.Mend; !m.Alone || isVouched(m) {
 		dg.markDamagedMerges()
 	}
 	dg.judge()
@@ -35,13 +36,6 @@ func judgeForMend(replicas *replicaSet, keys *keyMap, n *diagnostics) *clusterHe
 		n.optional[id] = true
 	}
 	return dg
-}
-
-// othersCanFinishMerges tells whether mend may leave a merge to other stores. They must be given,
-// or the operator must call them intact.
-func othersCanFinishMerges(m *plan.Mend) bool {
-	othersAreGiven := !m.Alone
-	return othersAreGiven || isVouched(m)
 }
 
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.

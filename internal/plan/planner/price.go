@@ -29,9 +29,7 @@ func (rv *lossAnalysis) askAhead(at mvcc.TS) {
 			return
 		}
 	}
-	if newReportFormat := rv.HasActivity(); newReportFormat {
-		rv.ask(rv.priceQuestion(at), answerOptional)
-	}
+	rv.askPrice(at, answerOptional)
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
 	// decide whether the rewind is safe. Ask for these traces now, too.
 	if rv.opt.Consistent && rv.CutOff(at) {
@@ -47,12 +45,9 @@ func (rv *lossAnalysis) askAhead(at mvcc.TS) {
 // rewind, so the plan waits for it.
 func (rv *lossAnalysis) setPrice(c *report.Consistency) {
 	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
-	if oldReportFormat := !rv.HasActivity(); oldReportFormat {
-		return
-	}
 	plannerChoosesT := rv.opt.Consistent // --to-ts consistent
 	mustWait := plannerChoosesT && mayNeedNoRewind
-	if answered := rv.ask(rv.priceQuestion(c.TS), mustWait); !answered {
+	if !rv.askPrice(c.TS, mustWait) {
 		return
 	}
 	c.Price = rv.commitsAfter(c.TS)
@@ -78,4 +73,9 @@ func (rv *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
 		}
 	}
 	return &report.Price{Commits: all.Count(), Estimated: all.Count() > 0}
+}
+
+// askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
+func (rv *lossAnalysis) askPrice(at mvcc.TS, needed bool) bool {
+	return rv.HasActivity() && rv.ask(rv.priceQuestion(at), needed)
 }

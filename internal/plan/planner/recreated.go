@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -96,8 +95,7 @@ func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
 	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
 	newer, older := top.region.Epoch, old.region.Epoch
-	if newer.Version == older.Version+1 && bytes.Equal(top.region.StartKey, old.region.StartKey) &&
-		bytes.Equal(top.region.EndKey, old.region.EndKey) {
+	if newer.Version == older.Version+1 && sameRange(top.region, old.region) {
 		return true
 	}
 	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1

@@ -2,7 +2,6 @@ package planner
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"sort"
@@ -342,5 +341,3 @@ func (rs *replicaSet) applyOverrides(n *diagnostics) {
 		n.addProblem(&problem.BadOverride{Option: "winner", Region: id, Store: s, Reason: why})
 	}
 }
-
-func (g *regionReplicas) String() string { return fmt.Sprintf("region %d", g.id) }

@@ -219,11 +219,11 @@ func (r *borrowedLog) fillHole(receiver *report.PeerReport, peers []*report.Peer
 // applicableEnd returns the last entry that a replica can apply itself, without those that
 // contradict committed entries of another replica.
 func (in *input) applicableEnd(p *report.PeerReport, peers []*report.PeerReport) uint64 {
-	end, _ := p.CommittedEnd()
 	if p.HasSnapshot() {
-		return end
+		committed, _ := p.CommittedEnd()
+		return committed
 	}
-	end = p.Applied
+	end := p.Applied
 	for _, g := range p.EntriesAbove(end) {
 		if g.First > end+1 || g.Kind == report.GroupMissing || g.StopsTiKV {
 			break
@@ -270,8 +270,7 @@ func findDonor(receiver *report.PeerReport, peers []*report.PeerReport,
 func replayableEnd(p *report.PeerReport, index uint64) uint64 {
 	for _, g := range p.EntriesAbove(index) {
 		hole := g.First > index+1 || g.Kind == report.GroupMissing
-		ingests := g.Write != nil && g.Write.Ingests > 0
-		if hole || ingests || g.Blocked != "" || g.StopsTiKV {
+		if hole || ingestsSST(g) || g.Blocked != "" || g.StopsTiKV {
 			break
 		}
 		index = g.Last

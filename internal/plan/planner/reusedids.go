@@ -32,7 +32,7 @@ func (rv *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
 	}
 	spans, owners := rv.spansOfUnusedIDs(schema)
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := rv.askEdges(replicastate.Seek{At: rv.opt.ToTS}, spans,
+	edgesOfSpans := rv.askEdges(replicastate.Seek{At: rv.opt.ToTS}, spans, nil,
 		"whether rows are under ids that the schema at T has not allocated", mustWait)
 	var names []string
 	for i, edges := range edgesOfSpans {

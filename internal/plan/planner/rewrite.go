@@ -123,10 +123,9 @@ func (g *regionReplicas) regionAfterLog() (*raftstate.Region, raftstate.PeerStat
 // bestLogIsBroken tells whether the log of the best replica lacks entries, or cannot be applied.
 func (g *regionReplicas) bestLogIsBroken() bool {
 	hasInapplicableEntry := g.outcome.whyStopped != ""
-	whyTiKVWouldFail := g.best.Stops()
 	endsBeforeData := g.best.Applied > g.best.Last
 	isMissing := func(e report.LogGroup) bool { return e.Kind == report.GroupMissing }
-	return hasInapplicableEntry || whyTiKVWouldFail != "" || endsBeforeData ||
+	return hasInapplicableEntry || stopsTiKV(g.best) || endsBeforeData ||
 		slices.ContainsFunc(g.best.Log, isMissing)
 }
 

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -103,8 +102,7 @@ func (dg *clusterHealth) whyCannotStay(g *regionReplicas, p *report.PeerReport,
 		// The descriptors show a split brain. p may have other writes, which raft would never
 		// notice.
 		return ownHistory
-	case !bytes.Equal(p.Region.StartKey, leader.desc.StartKey) ||
-		!bytes.Equal(p.Region.EndKey, leader.desc.EndKey):
+	case !sameRange(p.Region, &leader.desc):
 		return "it has another range"
 	}
 	return ""
@@ -144,9 +142,7 @@ func hasCommittedEntriesOf(best, p *report.PeerReport) bool {
 // It returns "" if there is none.
 func whyLearnerSkipsEntry(best, p *report.PeerReport) string {
 	for _, e := range slices.Concat(p.EntriesAbove(p.Applied), best.EntriesAbove(p.Applied)) {
-		switch {
-		case e.Write != nil && e.Write.Ingests > 0,
-			e.Admin.Effect().Has(raftstate.NeedsOldDescriptor):
+		if ingestsSST(e) || e.Admin.Effect().Has(raftstate.NeedsOldDescriptor) {
 			return fmt.Sprintf("it would skip log entry %d", max(e.First, p.Applied+1))
 		}
 	}
@@ -176,12 +172,8 @@ func (cp *changePlanner) newPeerList(g *regionReplicas,
 // as a second group.
 func (cp *changePlanner) dropUnlisted(g *regionReplicas, members membership, newVersion uint64,
 	tombstone raftstate.Region) {
-	var dropped []*report.PeerReport
-	for _, p := range g.peers {
-		if !slices.Contains(members.kept, p) {
-			dropped = append(dropped, p)
-		}
-	}
+	dropped := filter(g.peers,
+		func(p *report.PeerReport) bool { return !slices.Contains(members.kept, p) })
 	// The dropped replicas are a danger if they can elect a leader without any other vote.
 	droppedCanElect := cp.replicas.canElect(dropped, func(raftstate.Peer) bool { return false })
 	for _, p := range dropped {

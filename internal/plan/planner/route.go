@@ -1,9 +1,6 @@
 package planner
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -105,22 +102,9 @@ func (pr *prover) addMergeSource(r *route, store uint64, merge *raftstate.Admin,
 	return true
 }
 
-// replicas returns the peers of a region.
-func (pr *prover) replicas(region uint64) []*report.PeerReport {
-	byRegion := func(p *report.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) }
-	from, _ := slices.BinarySearchFunc(pr.peers, region, byRegion)
-	to, _ := slices.BinarySearchFunc(pr.peers, region+1, byRegion)
-	return pr.peers[from:to]
-}
-
 // peer returns the live replica of a region on a store; nil if there is none.
 func (pr *prover) peer(region, store uint64) *report.PeerReport {
-	for _, p := range pr.replicas(region) {
-		if p.StoreID == store && p.Live() {
-			return p
-		}
-	}
-	return nil
+	return livePeer(pr.peers, report.RegionStore{Region: region, Store: store})
 }
 
 // hasOnlyPlainWrites tells whether log entries do no more than put and delete single records of a

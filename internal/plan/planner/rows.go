@@ -57,7 +57,7 @@ func (cp *changePlanner) findRowSources(kept *report.PeerReport, afterLog outcom
 	if needsTheirData {
 		join.sources = candidates
 	} else {
-		join.sources, join.onlyLogs = join.withUsefulLogs(candidates), true
+		join.sources, join.onlyLogs = filter(candidates, join.logAddsWrites), true
 	}
 	if len(join.sources) == 0 {
 		return nil
@@ -131,12 +131,6 @@ func (cp *changePlanner) givesUpMerge(keyRange keyrange.Span) bool {
 func mergesIn(e report.LogGroup, s keyrange.Span) bool {
 	return e.Admin != nil && e.Admin.Source != nil &&
 		keyrange.Overlaps(e.Admin.Source.StartKey, e.Admin.Source.EndKey, s.Start, s.End)
-}
-
-// withUsefulLogs returns the candidates whose logs add writes to the kept replica.
-func (join *rowJoin) withUsefulLogs(candidates []*report.PeerReport) []*report.PeerReport {
-	addsNothing := func(p *report.PeerReport) bool { return !join.logAddsWrites(p) }
-	return slices.DeleteFunc(candidates, addsNothing)
 }
 
 // logAddsWrites tells whether the unapplied entries of p have writes that the kept replica does not

@@ -88,8 +88,8 @@ func (s service) awaitsCount(verdict *report.Consistency) bool {
 	case s.isCounted(cmp.Or(verdict.TS, from)): // a job has moved the recovery point by seconds
 		return false
 	}
-	if s.HasActivity() && !verdict.Unanswered { // other answers can still move the time
-		s.ask(s.priceQuestion(from), answerOptional)
+	if !verdict.Unanswered { // other answers can still move the time
+		s.askPrice(from, answerOptional)
 	}
 	return !s.isCounted(from)
 }

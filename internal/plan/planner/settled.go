@@ -56,18 +56,13 @@ type settledTester struct {
 
 func newSettledTester(f *clusterinfo.Info, reports report.Input, opt plan.Options) *settledTester {
 	in := &input{Info: f, opt: opt, reports: reports}
-	in.noteStoresThatLostEntries()
+	if in.completesLogs() { // this input skips the step completeLogs, which sets the field
+		in.storeLostEntries = findStoresThatLostEntries(reports)
+	}
 	replicas := &replicaSet{input: in}
 	var noKeyMap *keyMap // the tests of a single region need none
 	return &settledTester{replicas: replicas, health: newDiagnosis(replicas, noKeyMap),
 		ends: newLogEnds(replicas, noKeyMap)}
-}
-
-// noteStoresThatLostEntries sets storeLostEntries for an input that skips the step completeLogs.
-func (in *input) noteStoresThatLostEntries() {
-	if in.completesLogs() {
-		in.storeLostEntries = findStoresThatLostEntries(in.reports)
-	}
 }
 
 // isSettled tells whether the region with the replicas g needs no change, and is proven to lack

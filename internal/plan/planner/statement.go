@@ -72,9 +72,8 @@ func (rv *lossAnalysis) whyEndUnproven(x *assignedRange) replicastate.LossCause 
 	storeLost := func(q raftstate.Peer) bool {
 		return rv.Store(q.StoreID) == nil || rv.Abandoned(q.StoreID)
 	}
-	_, onlyOldReplica := rv.effects.stale[string(x.start)]
 	switch {
-	case onlyOldReplica:
+	case rv.effects.isStale(x):
 		return replicastate.LossOldReplica
 	case slices.ContainsFunc(members, logDamaged):
 		return replicastate.LossRaftLog

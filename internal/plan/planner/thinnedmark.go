@@ -25,15 +25,9 @@ func markThinned(p *report.PeerReport) {
 		p.Restored = true
 	}
 	p.Differs = true
-	widenGapToRegion(p)
-}
-
-// widenGapToRegion extends the gaps of p to all its keys, but leaves its reported losses as they
-// are.
-func widenGapToRegion(p *report.PeerReport) {
-	lossesSoFar := p.Damages()
+	// Extend the gaps to all keys, but leave the reported losses as they are.
+	p.Damage = p.Damages() // without this list, the entire gap could count as a loss
 	p.GapKeys = nil        // a gap without keys covers the entire region
-	p.Damage = lossesSoFar // without this list, the entire gap could count as a loss
 }
 
 // isThinned tells whether the only gaps of a replica are those of markThinned.

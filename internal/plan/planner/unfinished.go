@@ -38,8 +38,7 @@ func (dg *clusterHealth) whyHalfRepaired(g *regionReplicas) string {
 // isAheadByRepair tells whether the newer replica still lists the older one as a peer, and leads in
 // conf_ver by more than the log entries between them explain.
 func isAheadByRepair(newer, older *report.PeerReport) bool {
-	own, _ := older.Region.PeerOn(older.StoreID)
-	if q, listed := newer.Region.PeerOn(older.StoreID); !listed || q.ID != own.ID {
+	if !isListedIn(newer.Region, older) {
 		return false
 	}
 	high, low := newer.Region.Epoch.ConfVer, older.Region.Epoch.ConfVer

@@ -196,16 +196,10 @@ func (dg *clusterHealth) whyLeftBehind(id uint64, latest *raftstate.Region,
 
 // rivalDifferences returns the differences that the examination has found between replicas of g
 // that do not have the same raft log (Rivals). The examination lists differences by region id.
-func (in *input) rivalDifferences(g *regionReplicas) (found []plan.Difference) {
-	all := in.opt.Examination.Differences
-	i, _ := slices.BinarySearchFunc(all, g.id,
-		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
-	for ; i < len(all) && all[i].Region == g.id; i++ {
-		if all[i].Rivals {
-			found = append(found, all[i])
-		}
-	}
-	return found
+func (in *input) rivalDifferences(g *regionReplicas) []plan.Difference {
+	all := ofRegion(in.opt.Examination.Differences, g.id,
+		func(d plan.Difference) uint64 { return d.Region })
+	return filter(all, func(d plan.Difference) bool { return d.Rivals })
 }
 
 // whyHistoriesDiffer returns a reason if the examination has found that the replicas of a region

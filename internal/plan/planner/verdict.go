@@ -56,7 +56,10 @@ func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recove
 	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
 	lagsMatter := someReplicaLags && newestKept > verdict.TS
 	var relevant, housekeeping []*doubt
-	for _, d := range doubtsBefore(doubts, newestKept) {
+	for _, d := range doubts {
+		if d.Since >= newestKept && !d.importing { // imported rows can have timestamps of any age
+			continue
+		}
 		if plan.OwnerOf(rv.reports.TableName(d.table)) == plan.OwnerHousekeeping {
 			housekeeping = append(housekeeping, d)
 		} else {
@@ -89,7 +92,8 @@ func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recove
 	if since := verdict.SilentSince; since != 0 && rv.ask(rv.priceQuestion(since), answerOptional) {
 		verdict.SilentPrice = rv.commitsAfter(since)
 	}
-	verdict.Written = rv.tablesOf(doubtsWithRecentWrites(doubts))
+	isSilent := func(d *doubt) bool { return !d.hasRecentWrites }
+	verdict.Written = rv.tablesOf(slices.DeleteFunc(doubts, isSilent))
 	rv.listDoubtfulTables(verdict, byClass)
 	rv.offerCautiousT(verdict, cautiousTime(relevant))
 }
@@ -107,26 +111,6 @@ func (rv *lossAnalysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time
 		}
 	}
 	return recoverypoint.Likeliest(slices.Collect(maps.Values(byPiece)))
-}
-
-// doubtsBefore returns the doubts whose missing writes can be older than ts. Imported rows can have
-// timestamps of any age.
-func doubtsBefore(doubts []*doubt, ts mvcc.TS) (out []*doubt) {
-	for _, d := range doubts {
-		if d.Since < ts || d.importing {
-			out = append(out, d)
-		}
-	}
-	return out
-}
-
-func doubtsWithRecentWrites(doubts []*doubt) (out []*doubt) {
-	for _, d := range doubts {
-		if d.hasRecentWrites {
-			out = append(out, d)
-		}
-	}
-	return out
 }
 
 // classOfDoubt classifies a doubt by the end of its replica.
@@ -214,11 +198,8 @@ func (rv *lossAnalysis) offerCautiousT(verdict *report.Consistency, cautiousT mv
 	if earlier := rv.opt.Found; earlier != nil && earlier.SafePrice != nil &&
 		earlier.SafeTS <= cautiousT {
 		verdict.SafeTS, verdict.SafePrice = earlier.SafeTS, earlier.SafePrice
-	} else if q := rv.priceQuestion(cautiousT); rv.isAnswered(q) {
-		verdict.SafeTS, verdict.SafePrice = cautiousT, rv.commitsAfter(cautiousT)
-	} else {
-		verdict.SafeTS = cautiousT
-		rv.notes.pose(q, answerOptional)
+	} else if verdict.SafeTS = cautiousT; rv.askPrice(cautiousT, answerOptional) {
+		verdict.SafePrice = rv.commitsAfter(cautiousT)
 	}
 	verdict.SafeTime = verdict.SafeTS.RFC3339()
 }

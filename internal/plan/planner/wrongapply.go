@@ -46,11 +46,9 @@ func replicaWithImpossibleIndex(in report.Input, opt plan.Options) *report.PeerR
 	}
 	// Lost stores cannot contradict the claim, so one intact replica must be enough.
 	canReplace := func(o *report.PeerReport) bool { return o != p && o.Usable && o.Gaps == "" }
-	for r := range in.Regions() {
-		if r.ID == p.RegionID && slices.ContainsFunc(r.Live, canReplace) &&
-			!slices.ContainsFunc(r.Live, supports) {
-			return p
-		}
+	live := filter(peersOfRegion(in.Peers, p.RegionID), (*report.PeerReport).Live)
+	if slices.ContainsFunc(live, canReplace) && !slices.ContainsFunc(live, supports) {
+		return p
 	}
 	return nil
 }
