@@ -11,15 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file turns the diagnosis of the regions into actions for each store.
-//
-// A group is the surviving replicas of one region. Their ranges can overlap those of other regions,
-// for example after a missed split. So the planner has cut the key space into pieces. A piece is a
-// range of keys, with the newest replica that has them, if any. A region keeps at most one piece
-// (keptPiece) as its range. Other pieces may need new regions.
+// This file turns the health of the regions into actions for each store. A region keeps at most one
+// assignedRange (keptRange). Its other ones may need new regions.
 
 // planChanges returns the actions, and their effects on the data. commits are the locks to commit
-// in each piece, by the start key of the piece.
+// in each range, by the start key of the range.
 func planChanges(replicas *replicaSet, keys *keyMap, health *clusterHealth,
 	commits map[string][]report.LockCommit, n *diagnostics) (*changes, *effects) {
 	cp := newChangePlanner(replicas, keys, health, commits, n)
@@ -37,8 +33,8 @@ func planChanges(replicas *replicaSet, keys *keyMap, health *clusterHealth,
 // Growing them step by step would need twice their memory.
 func (cp *changePlanner) reserveRegionPlans() {
 	toRepair, replicas := 0, map[uint64]int{}
-	for i := range cp.replicas.groups {
-		if g := &cp.replicas.groups[i]; cp.health.of(g).needsRepair {
+	for i := range cp.replicas.regions {
+		if g := &cp.replicas.regions[i]; cp.health.of(g).needsRepair {
 			toRepair++
 			for _, p := range g.peers {
 				replicas[p.StoreID]++
@@ -53,35 +49,35 @@ func (cp *changePlanner) reserveRegionPlans() {
 
 // rewriteRegions rebuilds regions from their best replicas.
 func (cp *changePlanner) rewriteRegions() {
-	for i := range cp.replicas.groups {
-		if g := &cp.replicas.groups[i]; cp.needsRewrite(g) {
+	for i := range cp.replicas.regions {
+		if g := &cp.replicas.regions[i]; cp.needsRewrite(g) {
 			cp.rewrite(g)
 		}
 	}
 }
 
 func (cp *changePlanner) needsRewrite(g *regionReplicas) bool {
-	return cp.health.of(g).needsRepair && cp.keys.shareOf(g).keptPiece != nil
+	return cp.health.of(g).needsRepair && cp.keys.shareOf(g).keptRange != nil
 }
 
 func (cp *changePlanner) retireOrKeepOtherRegions() {
-	for i := range cp.replicas.groups {
-		g := &cp.replicas.groups[i]
+	for i := range cp.replicas.regions {
+		g := &cp.replicas.regions[i]
 		if len(g.peers) == 0 || cp.needsRewrite(g) {
 			continue
 		}
 		if cp.health.of(g).needsRepair {
-			cp.retire(g) // it keeps no piece
+			cp.retire(g) // it keeps no range
 		} else {
 			cp.keepRegion(g)
 		}
 	}
 }
 
-// createRegions makes new regions for the pieces that no existing region serves.
+// createRegions makes new regions for the ranges that no existing region serves.
 func (cp *changePlanner) createRegions() {
-	for i := range cp.keys.pieces {
-		x := &cp.keys.pieces[i]
+	for i := range cp.keys.ranges {
+		x := &cp.keys.ranges[i]
 		if x.packed {
 			continue // healthy regions have these keys
 		}
@@ -93,20 +89,20 @@ func (cp *changePlanner) createRegions() {
 	}
 }
 
-// isHoleToFill tells whether no replica has the keys of a piece. If the plan is for one store
+// isHoleToFill tells whether no replica has the keys of a range. If the plan is for one store
 // alone, that is no hole: the other stores have these keys.
 func (cp *changePlanner) isHoleToFill(x *assignedRange) bool {
 	return !x.hasReplica() && !cp.Alone()
 }
 
-// hasRowsWithoutRegion tells whether the plan takes the rows of a piece away from their region. A
-// region that needs no repair keeps all its rows, unless the diagnosis has given the replica to a
+// hasRowsWithoutRegion tells whether the plan takes the rows of a range away from their region. A
+// region that needs no repair keeps all its rows, unless judgeRegions has given the replica to a
 // new region.
 func (cp *changePlanner) hasRowsWithoutRegion(x *assignedRange) bool {
-	if !x.hasReplica() || x == cp.keys.shareOf(x.group).keptPiece {
+	if !x.hasReplica() || x == cp.keys.shareOf(x.survivors).keptRange {
 		return false
 	}
-	return cp.health.of(x.group).needsRepair || cp.health.feedsNewRegion[x.replica]
+	return cp.health.of(x.survivors).needsRepair || cp.health.feedsNewRegion[x.replica]
 }
 
 func (cp *changePlanner) sortActions() {

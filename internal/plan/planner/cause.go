@@ -10,18 +10,18 @@ import (
 // causeOf returns why the plan changes a region, as a value and as a sentence. A fault of the
 // region itself comes first (whyUnhealthy). A healthy region changes for --winner, to commit locks,
 // for a rewind, or together with a neighbour.
-func (dg *clusterHealth) causeOf(g *regionReplicas) (plan.Cause, string) {
+func (ch *clusterHealth) causeOf(g *regionReplicas) (plan.Cause, string) {
 	switch {
-	case dg.of(g).whyUnhealthy != "" && dg.of(g).cause == plan.CauseNoQuorum:
-		return dg.causeWithCounts(g, dg.of(g).cause), dg.of(g).whyUnhealthy
-	case dg.of(g).whyUnhealthy != "":
-		return plan.Cause{Kind: dg.of(g).cause}, dg.of(g).whyUnhealthy
-	case dg.replicas.winners[g.id] != 0:
+	case ch.of(g).whyUnhealthy != "" && ch.of(g).cause == plan.CauseNoQuorum:
+		return ch.causeWithCounts(g, ch.of(g).cause), ch.of(g).whyUnhealthy
+	case ch.of(g).whyUnhealthy != "":
+		return plan.Cause{Kind: ch.of(g).cause}, ch.of(g).whyUnhealthy
+	case ch.replicas.winners[g.id] != 0:
 		return plan.Cause{Kind: plan.CauseByHand}, "--winner names the copy to keep"
-	case dg.of(g).commitsLocks:
+	case ch.of(g).commitsLocks:
 		return plan.Cause{Kind: plan.CauseCommit},
 			"it has the primary key of a transaction that clients could not finish"
-	case dg.rewinds():
+	case ch.rewinds():
 		return plan.Cause{Kind: plan.CauseRewind}, "the rewind needs equal replicas"
 	}
 	return plan.Cause{Kind: plan.CauseNeighbour},
@@ -36,23 +36,23 @@ func (dg *clusterHealth) causeOf(g *regionReplicas) (plan.Cause, string) {
 //   - Absent: any other reason. For example, the store has no replica of the region.
 //
 // If --tombstone or --recreate names a replica, the result is CauseByHand without counts.
-func (dg *clusterHealth) causeWithCounts(g *regionReplicas, kind plan.CauseKind) plan.Cause {
-	peers := dg.Latest(g.peers).Peers
+func (ch *clusterHealth) causeWithCounts(g *regionReplicas, kind plan.CauseKind) plan.Cause {
+	peers := ch.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}
 	for _, q := range peers {
 		p := g.peerOn(q.StoreID)
 		unusable := p != nil && !p.Usable && p.State != raftstate.Applying && !q.IsWitness
 		switch {
-		case dg.Store(q.StoreID) == nil || dg.Abandoned(q.StoreID):
+		case ch.Store(q.StoreID) == nil || ch.Abandoned(q.StoreID):
 			c.Lost++
-		case p != nil && dg.isNamedByHand(p):
+		case p != nil && ch.isNamedByHand(p):
 			return plan.Cause{Kind: plan.CauseByHand}
-		case p != nil && dg.feedsNewRegion[p]:
+		case p != nil && ch.feedsNewRegion[p]:
 			// A new region takes its data. mustDelete is true for it, too, but it is not damaged.
 			c.Absent++
-		case p != nil && dg.mustDelete(p), unusable:
+		case p != nil && ch.mustDelete(p), unusable:
 			c.Damaged++
-		case !dg.countsForQuorum(g, q):
+		case !ch.countsForQuorum(g, q):
 			c.Absent++
 		}
 	}
@@ -61,11 +61,11 @@ func (dg *clusterHealth) causeWithCounts(g *regionReplicas, kind plan.CauseKind)
 
 // regionPlan returns the plan for an existing region, with its survivors and without the result.
 // It sets LostQuorum for each unhealthy region, also if the cause is another one.
-func (dg *clusterHealth) regionPlan(g *regionReplicas, d plan.Decision) plan.RegionPlan {
-	old := *dg.Latest(g.peers)
-	rp := plan.RegionPlan{ID: g.id, Range: dg.rangeOf(old), Decision: d,
-		LostQuorum: dg.of(g).whyUnhealthy != "", Old: old}
-	rp.Cause, rp.Reason = dg.causeOf(g)
+func (ch *clusterHealth) regionPlan(g *regionReplicas, d plan.Decision) plan.RegionPlan {
+	old := *ch.Latest(g.peers)
+	rp := plan.RegionPlan{ID: g.id, Range: ch.rangeOf(old), Decision: d,
+		LostQuorum: ch.of(g).whyUnhealthy != "", Old: old}
+	rp.Cause, rp.Reason = ch.causeOf(g)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		rp.Survivors = append(rp.Survivors, plan.Survivor{StoreID: p.StoreID, PeerID: own.ID,

@@ -9,16 +9,8 @@ import (
 
 // This file has the state of the planner's stage that turns decisions into actions, such as
 // "rewrite region 7 on store 1, and delete its replica on store 2". The stage has two results.
-// changes is copied into the plan. effects is for the review, the later stage that tells the
+// changes is copied into the plan. effects is for package lossanalysis, which tells the
 // operator which data are lost.
-//
-// The types here use two units:
-//   - A group is the surviving replicas of one region.
-//   - A piece is a range of keys, with the newest surviving replica that has them, if any.
-//
-// For example, region 7 [a, z) has split into 8 [a, m) and 7 [m, z). Store 1 has missed the split,
-// and only region 8 survives elsewhere. The piece [a, m) then uses region 8. The piece [m, z) has
-// only the outdated replica on store 1.
 
 // changes is what the plan does to the stores. planChanges or planMend sets all fields.
 type changes struct {
@@ -59,25 +51,25 @@ type effects struct {
 	// outdatedRows are the rows that joins take, and that only outdated replicas have.
 	outdatedRows []outdatedRow
 
-	// The key of the next three maps is the start key of a piece.
+	// The key of the next three maps is the start key of a range.
 	//
-	// adopted is for pieces without a usable replica, for which the plan creates a region. It has
+	// adopted is for ranges without a usable replica, for which the plan creates a region. It has
 	// the leftover rows (orphans) that a store holds at these keys. The new region takes them over.
 	adopted map[string][]orphans
-	// gainsRows has the pieces that get rows in either way: by a join, or by adoption.
+	// gainsRows has the ranges that get rows in either way: by a join, or by adoption.
 	gainsRows map[string]bool
-	// stale holds two facts. A piece has an entry if only an outdated replica of it is left. The
+	// stale holds two facts. A range has an entry if only an outdated replica of it is left. The
 	// value tells whether the region had also removed that replica from its peers.
 	stale map[string]bool
 }
 
-// isStale tells whether only an outdated replica of a piece is left.
+// isStale tells whether only an outdated replica of a range is left.
 func (e *effects) isStale(x *assignedRange) bool {
 	_, stale := e.stale[string(x.start)]
 	return stale
 }
 
-// usesRemovedReplica tells whether a piece is stale, and its region has even removed that replica
+// usesRemovedReplica tells whether a range is stale, and its region has even removed that replica
 // from its peers.
 func (e *effects) usesRemovedReplica(x *assignedRange) bool { return e.stale[string(x.start)] }
 
@@ -87,10 +79,10 @@ type changePlanner struct {
 	*input
 	// The surviving replicas of each region, and the best one.
 	replicas *replicaSet
-	keys     *keyMap // the key space, divided into pieces
+	keys     *keyMap // the key space, divided into ranges
 	// Which regions to change, and which replicas to delete.
 	health *clusterHealth
-	// The locks to commit, by the start key of their piece.
+	// The locks to commit, by the start key of their range.
 	locksToCommit map[string][]report.LockCommit
 	notes         *diagnostics // collects problems and questions
 
@@ -101,8 +93,8 @@ type changePlanner struct {
 	// sourceMerges has the source replicas of the merges that the actions so far apply. The action
 	// that deletes such a replica must first apply its log up to the merge.
 	sourceMerges map[report.RegionStore]sourceMerge
-	// ranges finds the replicas of each store by key. The first call of peersAt builds it.
-	ranges map[uint64]*ranges
+	// peersByKey finds the replicas of each store by key. The first call of peersAt builds it.
+	peersByKey map[uint64]*peerIndex
 }
 
 func newChangePlanner(replicas *replicaSet, keys *keyMap, health *clusterHealth,

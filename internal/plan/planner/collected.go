@@ -24,69 +24,69 @@ import (
 // deleted. It returns true if there may be such rows.
 //
 // false is no proof of safety: the stores may have yet to answer. The plan then has the question.
-func (rv *lossAnalysis) checkGC() (mayHaveDeleted bool) {
+func (la *lossAnalysis) checkGC() (mayHaveDeleted bool) {
 	// If a rewind has no safe point that is up to date, ask for the one in mysql.tidb. Package
 	// clusterinfo reads the answer in the next run of the planner.
-	if rv.needsSavedSafePoint() {
-		rv.askVariablesTable(answerNeeded)
+	if la.needsSavedSafePoint() {
+		la.askVariablesTable(answerNeeded)
 	}
-	tracesDecide := rv.CutOff(rv.opt.ToTS)
+	tracesDecide := la.CutOff(la.opt.ToTS)
 	switch {
 	case tracesDecide:
 		// The safe point is above T or unknown, but GC may never have passed T on these stores.
 		// The plan waits for the traces. The severity of the problem depends on them, so the
 		// problem is reported here.
-		found := rv.noteTracedLosses(answerNeeded)
+		found := la.noteTracedLosses(answerNeeded)
 		if found == nil {
 			return false
 		}
-		rv.addSafePointProblem(found)
+		la.addSafePointProblem(found)
 		return found.trace != problem.GCNone
-	case rv.rewindsWithUnsureSafePoint():
+	case la.rewindsWithUnsureSafePoint():
 		// Package clusterinfo has reported the problem. The traces only add losses.
-		found := rv.noteTracedLosses(answerOptional)
+		found := la.noteTracedLosses(answerOptional)
 		return found != nil && found.trace != problem.GCNone
-	case rv.filesRefuteSavedSafePoint():
-		rv.notes.addProblem(&problem.UnknownSafePoint{})
+	case la.filesRefuteSavedSafePoint():
+		la.notes.addProblem(&problem.UnknownSafePoint{})
 		return true
 	default:
 		// If the last repair has found that GC may have deleted rows (Collected), that still holds.
-		return slices.ContainsFunc(rv.reports.Stores, func(s *report.StoreReport) bool {
+		return slices.ContainsFunc(la.reports.Stores, func(s *report.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
 }
 
-func (rv *lossAnalysis) needsSavedSafePoint() bool {
-	_, _, known := rv.StatedSafePoint()
-	return rv.rewinds() && (!known || rv.HasOldPD())
+func (la *lossAnalysis) needsSavedSafePoint() bool {
+	_, _, known := la.StatedSafePoint()
+	return la.rewinds() && (!known || la.HasOldPD())
 }
 
 // askSafePointForGarbage asks for the safe point in mysql.tidb, to tell which dropped tables are
 // garbage. PD does not suffice for that: TiDB destroys them before it tells PD the new safe point.
-func (rv *lossAnalysis) askSafePointForGarbage() {
-	if !rv.needsSavedSafePoint() {
-		rv.askVariablesTable(answerOptional)
+func (la *lossAnalysis) askSafePointForGarbage() {
+	if !la.needsSavedSafePoint() {
+		la.askVariablesTable(answerOptional)
 	}
 }
 
 // askVariablesTable asks for the safe point in mysql.tidb. The answer to an optional question is
 // only a lower bound.
-func (rv *lossAnalysis) askVariablesTable(needed bool) {
-	for id, t := range rv.reports.Tables {
+func (la *lossAnalysis) askVariablesTable(needed bool) {
+	for id, t := range la.reports.Tables {
 		if t.DB != "mysql" || t.Name != tidb.VariablesTable {
 			continue
 		}
 		spans := []keyrange.Span{keyrange.RowSpan(id)}
-		kept, current := rv.keptRows(spans)
+		kept, current := la.keptRows(spans)
 		current = current && needed
-		pieces := rv.keys.piecesOf(spans[0].Start, spans[0].End)
-		for i := range pieces {
-			current = current && rv.provenCompleteUntil(&pieces[i]) == mvcc.MaxTS
+		ranges := la.keys.rangesOf(spans[0].Start, spans[0].End)
+		for i := range ranges {
+			current = current && la.provenCompleteUntil(&ranges[i]) == mvcc.MaxTS
 		}
-		askKept(rv, report.AskSafePoint, spans, needed, "the GC safe point in mysql.tidb",
+		askKept(la, report.AskSafePoint, spans, needed, "the GC safe point in mysql.tidb",
 			func(rows report.KeptRows) report.SafePointQuery {
-				return report.SafePointQuery{At: rv.opt.ToTS, KeptRows: rows,
+				return report.SafePointQuery{At: la.opt.ToTS, KeptRows: rows,
 					Current: current && len(kept) == 1}
 			})
 	}
@@ -95,24 +95,24 @@ func (rv *lossAnalysis) askVariablesTable(needed bool) {
 // filesRefuteSavedSafePoint tells whether GC has destroyed rows of T, although mysql.tidb is the
 // only source of the safe point, and permits the rewind. Another client than TiDB may drive GC. The
 // function adds these rows to the loss statement.
-func (rv *lossAnalysis) filesRefuteSavedSafePoint() bool {
-	_, _, stated := rv.StatedSafePoint()
-	safePoint, _, _ := rv.SafePoint()
-	if stated || !rv.rewinds() || safePoint > rv.opt.ToTS || !rv.HasActivity() {
+func (la *lossAnalysis) filesRefuteSavedSafePoint() bool {
+	_, _, stated := la.StatedSafePoint()
+	safePoint, _, _ := la.SafePoint()
+	if stated || !la.rewinds() || safePoint > la.opt.ToTS || !la.HasActivity() {
 		return false
 	}
-	found := rv.noteTracedLosses(answerOptional)
+	found := la.noteTracedLosses(answerOptional)
 	return found != nil && found.lostData != ""
 }
 
 // rewindsWithUnsureSafePoint tells whether the safe point permits the rewind, but is only a lower
 // bound: GC may have gone further.
-func (rv *lossAnalysis) rewindsWithUnsureSafePoint() bool {
-	safePoint, _, exact := rv.SafePoint()
+func (la *lossAnalysis) rewindsWithUnsureSafePoint() bool {
+	safePoint, _, exact := la.SafePoint()
 	// An old directory of PD may have missed later runs of GC.
-	onlyLowerBound := !exact || rv.HasOldPD()
+	onlyLowerBound := !exact || la.HasOldPD()
 	// Stores whose reports have an older format are not asked for traces.
-	return onlyLowerBound && safePoint <= rv.opt.ToTS && rv.rewinds() && rv.HasActivity()
+	return onlyLowerBound && safePoint <= la.opt.ToTS && la.rewinds() && la.HasActivity()
 }
 
 // gcFinding sums up the search of all stores for traces of GC.
@@ -124,47 +124,47 @@ type gcFinding struct {
 
 // noteTracedLosses asks the stores for traces of GC, and adds the losses that follow from them. It
 // returns nil if the stores have yet to answer.
-func (rv *lossAnalysis) noteTracedLosses(needed bool) *gcFinding {
-	question := rv.gcTracesQuestion(rv.opt.ToTS)
+func (la *lossAnalysis) noteTracedLosses(needed bool) *gcFinding {
+	question := la.gcTracesQuestion(la.opt.ToTS)
 	// The schema at T tells which tables and indexes the affected keys belong to.
-	schema := rv.askSchema(rv.opt.ToTS, answerOptional)
-	if !rv.ask(question, needed) {
+	schema := la.askSchema(la.opt.ToTS, answerOptional)
+	if !la.ask(question, needed) {
 		return nil
 	}
-	gc := rv.newGCCheck(rv.Answers(question.ID), schema)
+	gc := la.newGCCheck(la.Answers(question.ID), schema)
 	lostData := gc.addLosses()
 	trace, stores := gc.worstTrace()
 	if trace != problem.GCNone {
-		rv.doubtRowsFromLagging()
+		la.doubtRowsFromLagging()
 	}
 	return &gcFinding{trace: trace, stores: stores, lostData: lostData}
 }
 
-func (rv *lossAnalysis) gcTracesQuestion(at mvcc.TS) *report.Request {
-	return report.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
+func (la *lossAnalysis) gcTracesQuestion(at mvcc.TS) *report.Request {
+	return report.AskCollected.Pose(fmt.Sprintf("collected-%s", at), la.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), report.TimeQuery{At: at})
 }
 
 // doubtRowsFromLagging adds a possible loss where the plan copies rows from a replica that lags.
 // Such a row may have been deleted before T, by a log entry that this replica has missed. GC may
 // have removed the deletion from all other replicas, so the row would come back unnoticed.
-func (rv *lossAnalysis) doubtRowsFromLagging() {
-	for _, keys := range rv.effects.fromLagging {
-		rv.notes.lose(keys, plan.FatePossible, replicastate.LossGaps)
+func (la *lossAnalysis) doubtRowsFromLagging() {
+	for _, keys := range la.effects.fromLagging {
+		la.notes.lose(keys, plan.FatePossible, replicastate.LossGaps)
 	}
 }
 
 // addSafePointProblem reports a safe point that is above T or unknown. An unknown one is a problem
 // only if the files show a trace of GC, or rows may be missing. SafePointAboveT has the severity
 // Error in just these cases, so its Severity serves as the test.
-func (rv *lossAnalysis) addSafePointProblem(found *gcFinding) {
-	safePoint, _, _ := rv.SafePoint()
-	aboveT := &problem.SafePointAboveT{T: rv.opt.ToTS, SafePoint: safePoint,
+func (la *lossAnalysis) addSafePointProblem(found *gcFinding) {
+	safePoint, _, _ := la.SafePoint()
+	aboveT := &problem.SafePointAboveT{T: la.opt.ToTS, SafePoint: safePoint,
 		Data: found.lostData, Trace: found.trace, Stores: found.stores}
-	if safePoint > rv.opt.ToTS {
-		rv.notes.addProblem(aboveT)
+	if safePoint > la.opt.ToTS {
+		la.notes.addProblem(aboveT)
 	} else if aboveT.Severity() == problem.Error {
-		rv.notes.addProblem(&problem.UnknownSafePoint{})
+		la.notes.addProblem(&problem.UnknownSafePoint{})
 	}
 }
 

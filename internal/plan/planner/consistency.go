@@ -27,32 +27,32 @@ import (
 //
 // counterLags are signs of a lag from TiDB's id counters. If the data use an id above its counter,
 // the replica with that counter has missed a write.
-func (rv *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
+func (la *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
-	missing := maps.Clone(rv.txns.lags)
+	missing := maps.Clone(la.txns.lags)
 	for x, written := range counterLags {
 		missing.add(x, written)
 	}
-	evidence, incomplete := rv.evidenceOfLags(missing)
+	evidence, incomplete := la.evidenceOfLags(missing)
 	times := recoverypoint.Find(evidence)
-	outage := rv.describeOutage(evidence, times, missing)
+	outage := la.describeOutage(evidence, times, missing)
 	backdateEnds(evidence, times, outage)
-	doubts := rv.findDoubts(times, counterLags)
-	verdict := rv.newVerdict(times, evidence.Newest, incomplete)
+	doubts := la.findDoubts(times, counterLags)
+	verdict := la.newVerdict(times, evidence.Newest, incomplete)
 	verdict.Outage = outage
-	verdict.Collected = rv.checkGC() // whether GC may have deleted versions of T
+	verdict.Collected = la.checkGC() // whether GC may have deleted versions of T
 
 	// Count the torn transactions: first those that show now, then those of a previous repair.
-	tears := rv.tearsAfterRepair()
-	rv.countTears(verdict, tears)
-	rv.addEarlierRepairDoubts(verdict)
+	tears := la.tearsAfterRepair()
+	la.countTears(verdict, tears)
+	la.addEarlierRepairDoubts(verdict)
 
 	// The count and the consistent time now include the previous repair. Explain them.
-	verdict.SetBy = rv.decidingLag(times, verdict.Torn)
-	rv.priceConsistentTime(verdict)
-	rv.classifyDoubts(verdict, times, doubts)
-	verdict.Refusals = rv.foreseeRefusals(verdict)
-	rv.reportCurableTears(verdict, olderNonZero(oldestCurableTS(tears), rv.inheritedCurableTS()))
+	verdict.SetBy = la.decidingLag(times, verdict.Torn)
+	la.priceConsistentTime(verdict)
+	la.classifyDoubts(verdict, times, doubts)
+	verdict.Refusals = la.foreseeRefusals(verdict)
+	la.reportCurableTears(verdict, olderNonZero(oldestCurableTS(tears), la.inheritedCurableTS()))
 
 	// Sum up, and write the timestamps for people.
 	verdict.State = wholenessOf(verdict)
@@ -62,33 +62,33 @@ func (rv *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency,
 }
 
 // newVerdict copies the results of the steps so far. incomplete may lack rows of any age.
-func (rv *lossAnalysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
+func (la *lossAnalysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
 	incomplete []keyrange.Span) *report.Consistency {
 	return &report.Consistency{
 		TS:         times.TS,
 		Newest:     newestCommit,
 		Proven:     times.Proven,
-		Incomplete: rv.Tables(incomplete),
-		GivenUp:    rv.Tables(rv.disputedKeys()),
-		Unanswered: rv.txns.evidence.unanswered,
-		OldVersion: rv.oldReportMayHideLag(),
-		Stuck:      rv.txns.stuckCount,
-		Completed:  rv.txns.completedCount,
+		Incomplete: la.Tables(incomplete),
+		GivenUp:    la.Tables(la.disputedKeys()),
+		Unanswered: la.txns.evidence.unanswered,
+		OldVersion: la.oldReportMayHideLag(),
+		Stuck:      la.txns.stuckCount,
+		Completed:  la.txns.completedCount,
 	}
 }
 
 // lastKeptTS returns the newest commit_ts that the repair keeps: T, or without a rewind the end of
 // time.
-func (rv *lossAnalysis) lastKeptTS() mvcc.TS { return cmp.Or(rv.opt.ToTS, mvcc.MaxTS-1) }
+func (la *lossAnalysis) lastKeptTS() mvcc.TS { return cmp.Or(la.opt.ToTS, mvcc.MaxTS-1) }
 
 // oldReportMayHideLag tells whether a replica may lag, while the report of an older release lacks
 // the evidence to tell.
-func (rv *lossAnalysis) oldReportMayHideLag() bool { return !rv.HasActivity() && rv.ends.mayLag() }
+func (la *lossAnalysis) oldReportMayHideLag() bool { return !la.HasActivity() && la.ends.mayLag() }
 
 // disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
 // one right. The plan keeps the rows of one replica there, and gives up those of the others.
-func (rv *lossAnalysis) disputedKeys() (keys []keyrange.Span) {
-	for _, f := range rv.notes.losses {
+func (la *lossAnalysis) disputedKeys() (keys []keyrange.Span) {
+	for _, f := range la.notes.losses {
 		switch f.Cause {
 		case replicastate.LossDisputed, replicastate.LossChosen, replicastate.LossUnconfirmed,
 			replicastate.LossDeleted:
@@ -100,14 +100,14 @@ func (rv *lossAnalysis) disputedKeys() (keys []keyrange.Span) {
 
 // tearsAfterRepair returns the tears that the plan leaves. A tear is one key that a committed
 // transaction has written, and that the cluster lacks.
-func (rv *lossAnalysis) tearsAfterRepair() []*tear {
-	left := make([]*tear, 0, len(rv.txns.tears))
-	for i := range rv.txns.tears {
-		tear := &rv.txns.tears[i]
-		if tear.commitTS > rv.lastKeptTS() {
+func (la *lossAnalysis) tearsAfterRepair() []*tear {
+	left := make([]*tear, 0, len(la.txns.tears))
+	for i := range la.txns.tears {
+		tear := &la.txns.tears[i]
+		if tear.commitTS > la.lastKeptTS() {
 			continue // the rewind deletes the transaction
 		}
-		if rv.effects.gainsRows[string(tear.piece.start)] {
+		if la.effects.gainsRows[string(tear.assigned.start)] {
 			continue // the repair adds rows to this range, and these may include the key
 		}
 		left = append(left, tear)
@@ -116,17 +116,17 @@ func (rv *lossAnalysis) tearsAfterRepair() []*tear {
 }
 
 // countTears sets which transactions are torn, since when, and in which tables.
-func (rv *lossAnalysis) countTears(verdict *report.Consistency, tears []*tear) {
+func (la *lossAnalysis) countTears(verdict *report.Consistency, tears []*tear) {
 	regions := map[*assignedRange]bool{}
 	var keys []keyrange.Span
 	for _, tear := range tears {
 		key := mvcc.EncodeBytes(nil, tear.key)
 		keys = append(keys, keyrange.Span{Start: key, End: append(key, 0)})
 		verdict.TornSince = min(cmp.Or(verdict.TornSince, tear.commitTS), tear.commitTS)
-		regions[tear.piece] = true
+		regions[tear.assigned] = true
 	}
-	verdict.Partial = rv.listPartial(tears)
-	verdict.Torn, verdict.TornIn = len(verdict.Partial), rv.Tables(keys)
+	verdict.Partial = la.listPartial(tears)
+	verdict.Torn, verdict.TornIn = len(verdict.Partial), la.Tables(keys)
 	verdict.TornIn.Regions = len(regions)
 }
 
@@ -134,7 +134,7 @@ func (rv *lossAnalysis) countTears(verdict *report.Consistency, tears []*tear) {
 // curable if its key has a replica: that replica only lags, so an older T helps.
 func oldestCurableTS(tears []*tear) (curableTS mvcc.TS) {
 	for _, tear := range tears {
-		if tear.piece.hasReplica() {
+		if tear.assigned.hasReplica() {
 			curableTS = min(cmp.Or(curableTS, tear.commitTS), tear.commitTS)
 		}
 	}
@@ -142,64 +142,64 @@ func oldestCurableTS(tears []*tear) (curableTS mvcc.TS) {
 }
 
 // decidingLag describes the lag that has determined the consistent time; nil if there is none.
-func (rv *lossAnalysis) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
+func (la *lossAnalysis) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
 	if times.TS == 0 {
 		return nil
 	}
 	lag := &report.Lag{Sign: times.Cause.Sign, Store: times.Cause.Store, Torn: torn}
 	if times.Cause.Keys != nil {
-		lag.In = rv.Tables([]keyrange.Span{*times.Cause.Keys})
+		lag.In = la.Tables([]keyrange.Span{*times.Cause.Keys})
 	}
 	return lag
 }
 
 // priceConsistentTime sets how many commits a rewind to the consistent time deletes.
-func (rv *lossAnalysis) priceConsistentTime(verdict *report.Consistency) {
+func (la *lossAnalysis) priceConsistentTime(verdict *report.Consistency) {
 	// Found is set if a first plan has found T, and this is the second one.
-	if firstVerdict := rv.opt.Found; firstVerdict != nil && rv.rewinds() {
-		rv.takeOverFirstVerdict(verdict, firstVerdict)
+	if firstVerdict := la.opt.Found; firstVerdict != nil && la.rewinds() {
+		la.takeOverFirstVerdict(verdict, firstVerdict)
 		return
 	}
-	if verdict.TS == 0 || verdict.TS >= rv.lastKeptTS() {
+	if verdict.TS == 0 || verdict.TS >= la.lastKeptTS() {
 		return // such a rewind would delete no more than this plan does
 	}
 	if verdict.Unanswered {
 		// Missing answers can still move the consistent time. Ask the stores for its price already:
 		// if the time stays, that saves a round of questions.
-		rv.askAhead(verdict.TS)
+		la.askAhead(verdict.TS)
 		return
 	}
-	rv.setPrice(verdict)
+	la.setPrice(verdict)
 }
 
 // takeOverFirstVerdict is for --to-ts consistent, which plans twice: first to find T, and then to
 // rewind. The second plan states T as its consistent time. It takes the numbers of the first plan,
 // which has also seen the locks after T.
-func (rv *lossAnalysis) takeOverFirstVerdict(verdict, first *report.Consistency) {
-	verdict.TS = rv.opt.ToTS
+func (la *lossAnalysis) takeOverFirstVerdict(verdict, first *report.Consistency) {
+	verdict.TS = la.opt.ToTS
 	verdict.Newest, verdict.Price, verdict.SetBy = first.Newest, first.Price, first.SetBy
 	if verdict.Price == nil {
-		rv.setPrice(verdict)
+		la.setPrice(verdict)
 	}
 }
 
 // foreseeRefusals returns the problems that would refuse the rewind which a verdict offers, as far
 // as this plan knows them.
-func (rv *lossAnalysis) foreseeRefusals(verdict *report.Consistency) (names []string) {
+func (la *lossAnalysis) foreseeRefusals(verdict *report.Consistency) (names []string) {
 	t := cmp.Or(verdict.SilentSince, verdict.SafeTS)
-	if verdict.TS != 0 && verdict.TS < rv.lastKeptTS() {
+	if verdict.TS != 0 && verdict.TS < la.lastKeptTS() {
 		t = verdict.TS
-		if step := rv.moveTBeforeJob(rv.jobs.periods, t); step != nil {
+		if step := la.moveTBeforeJob(la.jobs.periods, t); step != nil {
 			t = step.To
 		}
 	}
 	if t == 0 {
 		return nil
 	}
-	if periodAt(rv.jobs.periods, t) != nil {
+	if periodAt(la.jobs.periods, t) != nil {
 		names = append(names, new(problem.JobAtT).Name())
 	}
-	for _, s := range rv.reports.Stores {
+	for _, s := range la.reports.Stores {
 		if raw := clusterinfo.RawProblem(s); raw != nil && raw.Severity() > problem.Warning {
 			return append(names, raw.Name())
 		}
@@ -208,10 +208,10 @@ func (rv *lossAnalysis) foreseeRefusals(verdict *report.Consistency) (names []st
 }
 
 // reportCurableTears adds a problem if T leaves torn transactions that an older T would avoid.
-func (rv *lossAnalysis) reportCurableTears(verdict *report.Consistency, curableTS mvcc.TS) {
+func (la *lossAnalysis) reportCurableTears(verdict *report.Consistency, curableTS mvcc.TS) {
 	// The rewind of one store (Alone) cannot judge that: it does not see the keys of other stores.
-	if rv.rewinds() && curableTS != 0 && !rv.Alone() {
-		rv.notes.addProblem(&problem.TornTransactions{T: rv.opt.ToTS, Count: verdict.Torn,
+	if la.rewinds() && curableTS != 0 && !la.Alone() {
+		la.notes.addProblem(&problem.TornTransactions{T: la.opt.ToTS, Count: verdict.Torn,
 			Since: curableTS, Data: verdict.TornIn.Names})
 	}
 }

@@ -36,7 +36,7 @@ const maxCounterSeeks = 1 << 18
 type counterCheck struct {
 	// checkCounters sets these. schema has the counters. ingested are the keys of the SSTs that
 	// were ingested after T, or may have been.
-	review   *lossAnalysis
+	analysis *lossAnalysis
 	schema   *report.Schema
 	ingested []keyrange.Span
 
@@ -61,7 +61,7 @@ type tableCounter struct {
 	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
 	value    uint64
 	written  mvcc.TS        // when the counter got its value
-	piece    *assignedRange // has the key that stores the counter
+	assigned *assignedRange // has the key that stores the counter
 	from, to int            // counterCheck.spans[from:to] are the keys of the ids above value
 	skipped  bool           // not searched: no key begins with the id, or it needs too many spans
 	// hasMax: a row has the highest possible id. No statement raises a counter above it.
@@ -71,19 +71,19 @@ type tableCounter struct {
 // checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
 // are none. An id above its counter also shows that the replica of the counter lags: these are the
 // lags that it returns.
-func (rv *lossAnalysis) checkCounters(late lateKeys) (*restart.Counters, lags) {
+func (la *lossAnalysis) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	// The check needs a TiDB and all stores. A counter can be behind only if the schema may lack a
 	// write, or if a rewind keeps rows that came after T (late).
-	if len(rv.reports.Tables) == 0 || rv.Alone() {
+	if len(la.reports.Tables) == 0 || la.Alone() {
 		return nil, nil
 	}
-	mayBeBehind := !late.isEmpty() || rv.doubtsCountersIn(keyrange.SchemaSpan)
-	if !mayBeBehind && !rv.rewinds() { // any rewind can take a sequence back
+	mayBeBehind := !late.isEmpty() || la.doubtsCountersIn(keyrange.SchemaSpan)
+	if !mayBeBehind && !la.rewinds() { // any rewind can take a sequence back
 		return nil, nil
 	}
-	needsAnswer := rv.opt.Consistent && mayBeBehind // it can move the T of --to-ts consistent
-	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
-		schema: rv.askSchema(rv.lastTS(), needsAnswer)}
+	needsAnswer := la.opt.Consistent && mayBeBehind // it can move the T of --to-ts consistent
+	c := counterCheck{analysis: la, ingested: late.ingested, lags: lags{},
+		schema: la.askSchema(la.lastTS(), needsAnswer)}
 	if c.schema != nil {
 		c.checkSequences()
 	}
@@ -123,8 +123,8 @@ func (c *counterCheck) checkIDs() (answered bool) {
 // seek returns the first and the last row of each span; nil if a store has not answered yet. A
 // deleted row of spans[i] counts, too, if it was deleted after written[i].
 func (c *counterCheck) seek(spans []keyrange.Span, written []mvcc.TS) []replicastate.Edges {
-	return c.review.askEdges(replicastate.Seek{At: c.review.lastTS(), Deleted: true},
-		spans, written, "whether rows have ids above TiDB's counters", c.review.opt.Consistent)
+	return c.analysis.askEdges(replicastate.Seek{At: c.analysis.lastTS(), Deleted: true},
+		spans, written, "whether rows have ids above TiDB's counters", c.analysis.opt.Consistent)
 }
 
 // seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would
@@ -143,7 +143,7 @@ func (c *counterCheck) seekBelowMax(edges []replicastate.Edges) bool {
 				continue
 			}
 			counter.hasMax = true
-			c.noteLag(counter.piece, c.latestRaiseTS(edges[at]))
+			c.noteLag(counter.assigned, c.latestRaiseTS(edges[at]))
 			below := c.spans[at]
 			below.End = mvcc.EncodeBytes(nil, counter.FirstKey(last))
 			places = append(places, at)
@@ -162,32 +162,32 @@ func (c *counterCheck) seekBelowMax(edges []replicastate.Edges) bool {
 }
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
-func (rv *lossAnalysis) doubtsCountersIn(s keyrange.Span) bool {
-	pieces := piecesIn(rv.keys.pieces, s.Start, s.End)
-	for i := range pieces {
-		if !pieces[i].packed && rv.doubtsCountersOf(&pieces[i]) {
+func (la *lossAnalysis) doubtsCountersIn(s keyrange.Span) bool {
+	ranges := rangesIn(la.keys.ranges, s.Start, s.End)
+	for i := range ranges {
+		if !ranges[i].packed && la.doubtsCountersOf(&ranges[i]) {
 			return true
 		}
 	}
 	return false
 }
 
-// doubtsCountersOf tells whether the result may lack a write to a counter in a piece.
-func (rv *lossAnalysis) doubtsCountersOf(x *assignedRange) bool {
-	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
+// doubtsCountersOf tells whether the result may lack a write to a counter in a range.
+func (la *lossAnalysis) doubtsCountersOf(x *assignedRange) bool {
+	if m := la.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
 		if !x.hasReplica() || x.replica.StoreID != m.Store || hasOtherPeers(x.replica) {
 			return false
 		}
 		// The only replica has gaps, stops TiKV, or may lack the end of its log.
-		return x.replica.Gaps != "" || x.replica.Stops() != "" || rv.Store(m.Store).LogCut
+		return x.replica.Gaps != "" || x.replica.Stops() != "" || la.Store(m.Store).LogCut
 	}
 	if !x.hasReplica() {
 		return true
 	}
 	// The replica counts as complete up to the later of two times: the one that the surviving
 	// voters prove, and its own newest timestamp (Mark). lastTS is T, or MaxTS without a rewind.
-	mayEndEarly := max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS()
-	return mayEndEarly || rv.hasLogHoles(x.replica) || rv.replicas.hasGaps(x.replica)
+	mayEndEarly := max(la.ends.completeUntil(x), la.replicas.activity(x).Mark) < la.lastTS()
+	return mayEndEarly || la.hasLogHoles(x.replica) || la.replicas.hasGaps(x.replica)
 }
 
 // addTable adds the keys of a table that have ids above its counters.
@@ -206,9 +206,9 @@ func (c *counterCheck) addTable(t *report.SchemaTable) {
 					stored.DBID
 			}
 		}
-		// Without an import, a counter is right if the piece that stores it lacks no write.
-		counter.piece = c.review.keys.pieceOf(autoID.Key(db, t.ID))
-		if !imported && !c.review.doubtsCountersOf(counter.piece) {
+		// Without an import, a counter is right if the range that stores it lacks no write.
+		counter.assigned = c.analysis.keys.rangeAt(autoID.Key(db, t.ID))
+		if !imported && !c.analysis.doubtsCountersOf(counter.assigned) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
@@ -262,8 +262,8 @@ func (c *counterCheck) checkGlobalID(above replicastate.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.noteLag(c.review.keys.pieceOf(key), cmp.Or(c.latestRaiseTS(above), c.review.newestCommit()))
-	if c.lags[c.review.keys.pieceOf(key)] != 0 && c.latestRaiseTS(above) != 0 {
+	c.noteLag(c.analysis.keys.rangeAt(key), cmp.Or(c.latestRaiseTS(above), c.analysis.newestCommit()))
+	if c.lags[c.analysis.keys.rangeAt(key)] != 0 && c.latestRaiseTS(above) != 0 {
 		c.loseDefinitions(above)
 	}
 }
@@ -273,7 +273,7 @@ func (c *counterCheck) checkGlobalID(above replicastate.Edges) {
 func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 	first, last := tableOf(above.First.Key), tableOf(above.Last.Key)
 	lost := map[int64]bool{first: true, last: true}
-	for _, replica := range c.review.reports.Activity {
+	for _, replica := range c.analysis.reports.Activity {
 		for _, t := range replica.Tables {
 			if first < t.Table && t.Table < last {
 				lost[t.Table] = true
@@ -286,9 +286,9 @@ func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
-		c.review.notes.losses = append(c.review.notes.losses,
+		c.analysis.notes.losses = append(c.analysis.notes.losses,
 			lossranges.Finding{Span: keyrange.TableSpan(id),
-				Name: c.review.reports.TableName(id),
+				Name: c.analysis.reports.TableName(id),
 				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
 					Cause: replicastate.LossDefinition}})
 	}
@@ -306,7 +306,7 @@ func (c *counterCheck) checkTables(edges []replicastate.Edges) {
 		unsure := x.skipped
 		for _, e := range edges[x.from:x.to] {
 			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
-			c.noteLag(x.piece, c.latestRaiseTS(e))
+			c.noteLag(x.assigned, c.latestRaiseTS(e))
 		}
 		if unsure || x.hasMax {
 			c.Unchecked = append(c.Unchecked, found)
@@ -341,12 +341,12 @@ func (c *counterCheck) latestRaiseTS(e replicastate.Edges) (ts mvcc.TS) {
 	return ts
 }
 
-// noteLag notes that the piece x, which stores a counter, lacks a write from the time ts or
+// noteLag notes that the range x, which stores a counter, lacks a write from the time ts or
 // earlier. It notes nothing if ts is 0, or in a mend. Nor does it if the low counter has another
 // explanation: the schema is damaged (Partial), or x lacks no write, so that the rows were
 // ingested.
 func (c *counterCheck) noteLag(x *assignedRange, ts mvcc.TS) {
-	if ts != 0 && c.review.opt.Mend == nil && !c.schema.Partial && c.review.doubtsCountersOf(x) {
+	if ts != 0 && c.analysis.opt.Mend == nil && !c.schema.Partial && c.analysis.doubtsCountersOf(x) {
 		c.lags.add(x, ts)
 	}
 }

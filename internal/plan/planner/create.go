@@ -16,20 +16,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// After a repair, each key must belong to a region. The planner has divided the key space into
-// pieces (cp.keys.pieces). A piece has a claim, which names the newest usable replica with its
-// keys. A piece for which no store has such a replica is a hole.
+// After a repair, each key must belong to a region. A hole is an assignedRange for which no store
+// has a usable replica.
 //
-// This file plans new regions for the pieces that no existing region can keep. Each new region has
+// This file plans new regions for the ranges that no existing region can keep. Each new region has
 // a new id, one peer, and an empty raft log.
 
-// createFrom creates a region for the piece x, whose keys only a replica of another region has. The
+// createFrom creates a region for the range x, whose keys only a replica of another region has. The
 // rows stay on the store of that replica.
 //
 // For example, region 7 has split [a, z) at m, and kept [m, z). The region of [a, m) is lost, but a
 // lagging replica of region 7 still has these keys. They become a new region on its store.
 func (cp *changePlanner) createFrom(x assignedRange) {
-	replica, oldRegion := x.replica, x.group
+	replica, oldRegion := x.replica, x.survivors
 	r := cp.newRegion(x.start, x.end, replica.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", replica.StoreID,
 		oldRegion.id)
@@ -50,13 +49,13 @@ func (cp *changePlanner) createFrom(x assignedRange) {
 	cp.create(rp, plan.Action{Join: join})
 }
 
-// fillHole creates regions for the hole with the index at in cp.keys.pieces.
+// fillHole creates regions for the hole with the index at in cp.keys.ranges.
 //
 // Stores may still have rows in a hole, for example because a region record is lost. These rows are
 // orphans. findOrphans divides the hole among such stores, and each part becomes a region that
 // adopts the rows of its store. A hole without orphans becomes one empty region.
 func (cp *changePlanner) fillHole(at int) {
-	hole := cp.keys.pieces[at]
+	hole := cp.keys.ranges[at]
 	parts, answered := cp.findOrphans(hole)
 	cp.effects.adopted[string(hole.start)] = parts
 	if len(parts) == 0 {
@@ -96,13 +95,13 @@ func (cp *changePlanner) fillHole(at int) {
 func (cp *changePlanner) storeFor(at int) uint64 {
 	var stores []uint64
 	for _, i := range []int{at - 1, at + 1} {
-		if i >= 0 && i < len(cp.keys.pieces) && cp.keys.pieces[i].hasReplica() {
-			stores = append(stores, cp.keys.pieces[i].replica.StoreID)
+		if i >= 0 && i < len(cp.keys.ranges) && cp.keys.ranges[i].hasReplica() {
+			stores = append(stores, cp.keys.ranges[i].replica.StoreID)
 		}
 	}
 	stores = append(stores, cp.StoreIDs()...)
 	for _, s := range stores {
-		if len(cp.peersInTheWay(s, cp.keys.pieces[at])) == 0 {
+		if len(cp.peersInTheWay(s, cp.keys.ranges[at])) == 0 {
 			return s
 		}
 	}
@@ -144,31 +143,31 @@ func (cp *changePlanner) peersInTheWay(store uint64, x assignedRange) []*report.
 	})
 }
 
-// ranges is an index for peersAt. It has the live peers of one store, sorted by start key.
-type ranges struct {
+// peerIndex is an index for peersAt. It has the live peers of one store, sorted by start key.
+type peerIndex struct {
 	peers []*report.PeerReport
 	last  []int32 // last[i] is the index of the peer with the highest end key in peers[:i+1]
 }
 
 // end returns the highest end key in peers[:i+1].
-func (r *ranges) end(i int) raftstate.Key { return r.peers[r.last[i]].Region.EndKey }
+func (r *peerIndex) end(i int) raftstate.Key { return r.peers[r.last[i]].Region.EndKey }
 
 // peersAt returns the live peers of a store that overlap a range.
 func (cp *changePlanner) peersAt(store uint64, start,
 	end raftstate.Key) (out []*report.PeerReport) {
 	// The first call sorts the peers of each store by start key. Peers can overlap, so their end
 	// keys are not sorted. The search uses r.end(i) instead, the highest end key up to peer i.
-	if cp.ranges == nil {
-		cp.ranges = map[uint64]*ranges{}
+	if cp.peersByKey == nil {
+		cp.peersByKey = map[uint64]*peerIndex{}
 		for _, s := range cp.StoreIDs() {
-			cp.ranges[s] = &ranges{}
+			cp.peersByKey[s] = &peerIndex{}
 		}
-		for i := range cp.replicas.groups {
-			for _, p := range cp.replicas.groups[i].peers {
-				cp.ranges[p.StoreID].peers = append(cp.ranges[p.StoreID].peers, p)
+		for i := range cp.replicas.regions {
+			for _, p := range cp.replicas.regions[i].peers {
+				cp.peersByKey[p.StoreID].peers = append(cp.peersByKey[p.StoreID].peers, p)
 			}
 		}
-		for _, r := range cp.ranges {
+		for _, r := range cp.peersByKey {
 			slices.SortFunc(r.peers, func(a, b *report.PeerReport) int {
 				return bytes.Compare(a.Region.StartKey, b.Region.StartKey)
 			})
@@ -181,7 +180,7 @@ func (cp *changePlanner) peersAt(store uint64, start,
 			}
 		}
 	}
-	r := cp.ranges[store]
+	r := cp.peersByKey[store]
 	i := sort.Search(len(r.last), func(i int) bool {
 		return keyrange.StartBeforeEnd(start,
 			r.end(i))

@@ -121,7 +121,7 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *report.PeerReport, 
 	sources *rowJoin) *report.JoinRows {
 	j, l := cp.joinRows(rp.ID, sources), &rp.Loss
 	if j != nil {
-		cp.effects.joins[cp.replicas.group(p.RegionID)] = true
+		cp.effects.joins[cp.replicas.survivorsOf(p.RegionID)] = true
 	}
 	stillLacks := cp.noteDamage(p, o, keys, sources, j)
 	if stillLacks {

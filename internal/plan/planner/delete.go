@@ -55,21 +55,21 @@ func (cp *changePlanner) addTombstones(g *regionReplicas, record raftstate.Regio
 // For example, a split has created g on store 1, and an earlier repair has made that replica the
 // only voter. Stores 2 and 3 have yet to apply the split. They would create g with its three old
 // peers, and elect a leader without store 1.
-func (dg *clusterHealth) findUnbornRivals(g *regionReplicas) []uint64 {
-	latest := dg.Latest(g.peers)
+func (ch *clusterHealth) findUnbornRivals(g *regionReplicas) []uint64 {
+	latest := ch.Latest(g.peers)
 	// An unborn rival is a peer that the newest descriptor no longer lists, and that a split has
 	// yet to create. pendingReplicas has, by region, the stores on which such a split waits.
 	isUnbornRival := func(q raftstate.Peer) bool {
 		member, _ := latest.PeerOn(q.StoreID)
-		return member.ID != q.ID && dg.pendingReplicas[g.id][q.StoreID] &&
+		return member.ID != q.ID && ch.pendingReplicas[g.id][q.StoreID] &&
 			g.peerOn(q.StoreID) == nil
 	}
 	// Find that split among the unapplied entries of the parent regions.
-	for _, parent := range dg.replicas.splittingOrMerging {
-		if !dg.pendingReplicas[g.id][parent.StoreID] {
+	for _, parent := range ch.replicas.splittingOrMerging {
+		if !ch.pendingReplicas[g.id][parent.StoreID] {
 			continue
 		}
-		for _, change := range dg.replicas.follow(parent).changes {
+		for _, change := range ch.replicas.follow(parent).changes {
 			for _, child := range change.children {
 				if child.ID != g.id {
 					continue

@@ -32,8 +32,8 @@ type destroyedPart struct {
 
 // newGCCheck takes the traces of GC and the destroyed ranges from the answers of the stores. schema
 // is the schema at T, and may be nil.
-func (rv *lossAnalysis) newGCCheck(answers []*report.Answer, schema *report.Schema) *gcCheck {
-	gc := &gcCheck{lossAnalysis: rv, schema: schema, objects: objectsOf(schema),
+func (la *lossAnalysis) newGCCheck(answers []*report.Answer, schema *report.Schema) *gcCheck {
+	gc := &gcCheck{lossAnalysis: la, schema: schema, objects: objectsOf(schema),
 		traces: map[uint64]problem.GCTrace{}, gcMayHaveRun: map[uint64]bool{},
 		mayHaveKeys: map[int64]bool{}}
 	// The traces of all stores come first: they tell whether the schema can be trusted.
@@ -93,9 +93,9 @@ func (gc *gcCheck) wasDestroyedBeforeT(d replicastate.Destroyed) bool {
 // keptParts returns the parts of a destroyed range in the replicas that the store keeps.
 func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []destroyedPart) {
 	isDeleted := func(x assignedRange) bool {
-		return x.hasReplica() && gc.planDeletes(x.group.peerOn(store))
+		return x.hasReplica() && gc.planDeletes(x.survivors.peerOn(store))
 	}
-	if slices.ContainsFunc(gc.keys.piecesOf(d.Start, d.End), isDeleted) {
+	if slices.ContainsFunc(gc.keys.rangesOf(d.Start, d.End), isDeleted) {
 		d.Rows = 0 // they may all be in that replica, and another store may still have them
 	}
 	for _, kept := range gc.keptOn(store, d.Span) {
@@ -108,12 +108,12 @@ func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []de
 
 // keptOn returns the parts of a span that a store still has after the plan.
 func (gc *gcCheck) keptOn(store uint64, s keyrange.Span) (parts []keyrange.Span) {
-	for _, x := range gc.keys.piecesOf(s.Start, s.End) {
+	for _, x := range gc.keys.rangesOf(s.Start, s.End) {
 		part, ok := s.Cut(x.start, x.end)
 		if !ok || !x.hasReplica() {
 			continue
 		}
-		p := x.group.peerOn(store)
+		p := x.survivors.peerOn(store)
 		replicaStays := p != nil && !gc.planDeletes(p)
 		if x.replica.StoreID == store || replicaStays {
 			parts = append(parts, part)

@@ -20,6 +20,6 @@
 // answer. The caller asks the stores, and plans again.
 //
 // Throughout the package, g is a group: the replicas of one region. p, o and w are reports of
-// replicas, and w is the one that is kept. q is a member in a region's list of peers. x is a piece
+// replicas, and w is the one that is kept. q is a member in a region's list of peers. x is a range
 // of the key space. The descriptor of a region is its range, its epoch and its peers.
 package planner

@@ -16,18 +16,16 @@ import (
 // more. A table that was being written then is possibly lost (FatePossible). A silent table gets
 // the milder FateIdle: see doubtsidle.go.
 //
-// A piece is a range of keys, with the replica that serves it after the repair.
-//
 // All times are inclusive: a doubt since 100 says that the writes up to 100 are there. So if a
 // commit at 100 may be missing, the doubt is since 99.
 
-// doubt is a part of a piece that may lack the writes after Finding.Since. The loss statement and
+// doubt is a part of a range that may lack the writes after Finding.Since. The loss statement and
 // the verdict on transactions are made from the same doubts, so they cannot contradict each other.
 type doubt struct {
 	lossranges.Finding
-	piece       *assignedRange
-	table       int64 // 0 if the keys are in no table, or if coversPiece is set
-	coversPiece bool  // the part is the entire piece, with all its tables
+	assigned    *assignedRange
+	table       int64 // 0 if the keys are in no table, or if coversRange is set
+	coversRange bool  // the part is the entire range, with all its tables
 	// hasRecentWrites: the keys themselves show recent writes, not only other regions of their
 	// table.
 	hasRecentWrites bool
@@ -39,11 +37,11 @@ type doubt struct {
 // every doubt has to end up here.
 type doubtFinder struct {
 	*lossAnalysis
-	// historyEnds has, besides the consistent time, the end of each piece. Use endOf to read it.
+	// historyEnds has, besides the consistent time, the end of each range. Use endOf to read it.
 	historyEnds *recoverypoint.Time
-	// counterLags has the pieces whose keys of the schema are known to lack a write.
+	// counterLags has the ranges whose keys of the schema are known to lack a write.
 	counterLags lags
-	// catalog cuts a piece into its tables.
+	// catalog cuts a range into its tables.
 	catalog *lossranges.Catalog
 	doubts  []*doubt
 }
@@ -53,16 +51,16 @@ type doubtFinder struct {
 //
 // A doubt can begin after T. The writes that it may be missing are then lost like those that the
 // rewind deletes, but no file has them.
-func (rv *lossAnalysis) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) []*doubt {
-	df := &doubtFinder{lossAnalysis: rv, historyEnds: historyEnds, catalog: rv.Catalog(),
+func (la *lossAnalysis) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) []*doubt {
+	df := &doubtFinder{lossAnalysis: la, historyEnds: historyEnds, catalog: la.Catalog(),
 		counterLags: counterLags}
-	for i := range rv.keys.pieces {
-		if x := &rv.keys.pieces[i]; x.hasReplica() {
+	for i := range la.keys.ranges {
+		if x := &la.keys.ranges[i]; x.hasReplica() {
 			df.addUnprovenLogEnd(x)
 			df.addLostEntries(x)
 		}
 	}
-	if len(df.doubts)+len(rv.notes.losses) == 0 {
+	if len(df.doubts)+len(la.notes.losses) == 0 {
 		return nil // nothing is missing, so no lock can have lost its commit record
 	}
 	df.addOpenLocks()
@@ -70,7 +68,7 @@ func (rv *lossAnalysis) findDoubts(historyEnds *recoverypoint.Time, counterLags 
 	return df.doubts
 }
 
-// endOf tells up to which time a piece has its writes; nil if it has the last ones.
+// endOf tells up to which time a range has its writes; nil if it has the last ones.
 func (df *doubtFinder) endOf(x *assignedRange) *recoverypoint.End {
 	return df.historyEnds.At(x.start)
 }
@@ -79,7 +77,7 @@ func (df *doubtFinder) endOf(x *assignedRange) *recoverypoint.End {
 // whether some of them are missing. lastTS is T, or mvcc.MaxTS without a rewind.
 func (df *doubtFinder) keepsWritesAfter(ts mvcc.TS) bool { return ts < df.lastTS() }
 
-// addUnprovenLogEnd adds doubts for a piece if its region may have committed more entries than the
+// addUnprovenLogEnd adds doubts for a range if its region may have committed more entries than the
 // kept replica has received.
 func (df *doubtFinder) addUnprovenLogEnd(x *assignedRange) {
 	end := df.endOf(x)
@@ -89,23 +87,23 @@ func (df *doubtFinder) addUnprovenLogEnd(x *assignedRange) {
 	missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: df.whyEndUnproven(x),
 		Since: end.Proven}
 	// A replica that its region has removed gets no more writes. Its silence does not show that a
-	// table was idle, so the entire piece is possibly lost.
+	// table was idle, so the entire range is possibly lost.
 	if df.effects.usesRemovedReplica(x) {
-		df.addEntirePiece(x, lossranges.Finding{Span: x.span(), MissingWrites: missing})
+		df.addEntireRange(x, lossranges.Finding{Span: x.span(), MissingWrites: missing})
 	} else {
 		df.addByTable(x, missing)
 	}
 }
 
-// addEntirePiece adds one doubt for all tables of a piece, and counts them as being written.
-func (df *doubtFinder) addEntirePiece(x *assignedRange, f lossranges.Finding) {
+// addEntireRange adds one doubt for all tables of a range, and counts them as being written.
+func (df *doubtFinder) addEntireRange(x *assignedRange, f lossranges.Finding) {
 	df.doubts = append(df.doubts,
-		&doubt{Finding: f, piece: x, coversPiece: true, hasRecentWrites: true})
+		&doubt{Finding: f, assigned: x, coversRange: true, hasRecentWrites: true})
 }
 
-// addLostEntries adds the committed log entries that the region of a piece lacks.
+// addLostEntries adds the committed log entries that the region of a range lacks.
 func (df *doubtFinder) addLostEntries(x *assignedRange) {
-	for _, lost := range df.effects.lostEntries[x.group] {
+	for _, lost := range df.effects.lostEntries[x.survivors] {
 		missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: replicastate.LossEntries,
 			Since: df.timeBeforeEntries(x, lost)}
 		if lost.StoreID == 0 {
@@ -114,13 +112,13 @@ func (df *doubtFinder) addLostEntries(x *assignedRange) {
 			continue
 		}
 		f := lossranges.Finding{Span: x.span(), MissingWrites: missing}
-		// A region can have several pieces. Count its lost rows once, at the piece that it keeps.
-		if df.isCertainLoss(x.group, lost) && x == df.keys.shareOf(x.group).keptPiece &&
+		// A region can have several ranges. Count its lost rows once, at the range that it keeps.
+		if df.isCertainLoss(x.survivors, lost) && x == df.keys.shareOf(x.survivors).keptRange &&
 			!df.beginsInDroppedTable(x) {
 			f.Fate, f.Rows = plan.FateLost, int64(lost.Versions)
 			f.Shared = true // the table of these rows is unknown, so all share one count
 		}
-		df.addEntirePiece(x, f)
+		df.addEntireRange(x, f)
 	}
 }
 
@@ -130,7 +128,7 @@ func (df *doubtFinder) isCertainLoss(g *regionReplicas, lost plan.LostEntries) b
 	return lost.Versions > 0 && !df.effects.joins[g] && !df.rewinds()
 }
 
-// beginsInDroppedTable tells whether the lost writes of a piece may all be beyond any reader's
+// beginsInDroppedTable tells whether the lost writes of a range may all be beyond any reader's
 // reach. Their loss is then only possible, although the operator must still accept it.
 func (df *doubtFinder) beginsInDroppedTable(x *assignedRange) bool {
 	table := keyrange.TableOf(x.start)
@@ -143,7 +141,7 @@ func (df *doubtFinder) beginsInDroppedTable(x *assignedRange) bool {
 // For example, the kept replica has all commits until 100, so the doubt is since 100. In a rewind
 // to 90 with a lost commit at 80, it is since 79.
 func (df *doubtFinder) timeBeforeEntries(x *assignedRange, lost plan.LostEntries) mvcc.TS {
-	if lastKeptEntry := x.group.outcome.index; lost.First <= lastKeptEntry {
+	if lastKeptEntry := x.survivors.outcome.index; lost.First <= lastKeptEntry {
 		return 0 // the mark dates only entries after the kept log, and these begin within it
 	}
 	// A commit record can arrive a few seconds after its commit_ts. Decided subtracts that delay.
@@ -174,7 +172,7 @@ func (df *doubtFinder) addOpenLocks() {
 		impossibleUntil := txn.earliest() - 1
 		since := max(wouldShowUntil, impossibleUntil)
 		for _, lock := range txn.locks {
-			x := df.keys.pieceOf(lock.Key)
+			x := df.keys.rangeAt(lock.Key)
 			if df.keepsWritesAfter(since) && df.txns.evidence.isKept(lock) && x.hasReplica() {
 				oldestDoubt[x] = min(cmp.Or(oldestDoubt[x], mvcc.MaxTS), since)
 				df.addLockedTable(x, tableOf(lock.Key), since)
@@ -182,7 +180,7 @@ func (df *doubtFinder) addOpenLocks() {
 		}
 	}
 	// A report may list just one lock of a transaction for each region. So the other tables of
-	// these pieces are in doubt, too.
+	// these ranges are in doubt, too.
 	for x, since := range oldestDoubt {
 		df.addByTable(x, missingOutcome(since))
 	}
@@ -204,7 +202,7 @@ func (df *doubtFinder) commitWouldShowUntil(primary string, keys []string) mvcc.
 }
 
 func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
-	x := df.keys.pieceOf([]byte(key))
+	x := df.keys.rangeAt([]byte(key))
 	if !x.hasReplica() {
 		return 0
 	}
@@ -212,20 +210,20 @@ func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
 	case end == nil:
 		return mvcc.MaxTS
 	case isPrimary:
-		return end.Decided // up to here, the piece has each commit record
+		return end.Decided // up to here, the range has each commit record
 	default:
 		return end.Proven // up to here, it has at least each lock: enough for a secondary
 	}
 }
 
-// addLockedTable adds a doubt for the keys of one table in a piece. If the lock is in no table (0),
-// the doubt has all keys of the piece.
+// addLockedTable adds a doubt for the keys of one table in a range. If the lock is in no table (0),
+// the doubt has all keys of the range.
 func (df *doubtFinder) addLockedTable(x *assignedRange, table int64, since mvcc.TS) {
 	f := lossranges.Finding{Span: x.span(), MissingWrites: missingOutcome(since)}
 	if table != 0 {
 		f.Span, _ = keyrange.TableSpan(table).Cut(x.start, x.end)
 	}
-	df.doubts = append(df.doubts, &doubt{Finding: f, piece: x, table: table, hasRecentWrites: true})
+	df.doubts = append(df.doubts, &doubt{Finding: f, assigned: x, table: table, hasRecentWrites: true})
 }
 
 func missingOutcome(since mvcc.TS) plan.MissingWrites {

@@ -30,11 +30,11 @@ func (df *doubtFinder) addByTable(x *assignedRange, missing plan.MissingWrites) 
 		writes, found := activityOfPart(activity, part, table)
 		writes = df.jobs.withoutEnded(writes)
 		active := found && df.isActive(writes, receivedUntil)
-		lacksKnownWrite := df.txns.tableLacksWrite[pieceTable{x, table}] ||
+		lacksKnownWrite := df.txns.tableLacksWrite[rangeTable{x, table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := &doubt{
 			Finding:         lossranges.Finding{Span: part, MissingWrites: missing},
-			piece:           x,
+			assigned:        x,
 			table:           table,
 			importing:       activity.Importing || writes.Importing,
 			hasRecentWrites: anyMayBeActive || active || lacksKnownWrite,
@@ -114,7 +114,7 @@ func (df *doubtFinder) worsenIdlePartsOfActiveTables() {
 		d.Fate = plan.FatePossible
 		// The replica is believed to have the earlier writes. So the doubt begins at most one
 		// minute (Window) before it stopped receiving entries.
-		d.Since = max(d.Since, recoverypoint.Before(df.receivedUntil(d.piece),
+		d.Since = max(d.Since, recoverypoint.Before(df.receivedUntil(d.assigned),
 			recoverypoint.Window))
 	}
 }

@@ -18,16 +18,16 @@ import (
 //   - Unproven, Behind, Incomplete and GivenUp list tables. A list with 0 Regions is empty.
 
 // addEarlierRepairDoubts adds the doubts of the previous repair to the verdict.
-func (rv *lossAnalysis) addEarlierRepairDoubts(verdict *report.Consistency) {
-	for _, s := range rv.reports.Stores {
+func (la *lossAnalysis) addEarlierRepairDoubts(verdict *report.Consistency) {
+	for _, s := range la.reports.Stores {
 		if s.Earlier != nil {
-			rv.inheritDoubts(verdict, s.Earlier)
+			la.inheritDoubts(verdict, s.Earlier)
 		}
 	}
 }
 
-func (rv *lossAnalysis) inheritDoubts(verdict, previous *report.Consistency) {
-	rv.inheritUnproven(verdict, previous)
+func (la *lossAnalysis) inheritDoubts(verdict, previous *report.Consistency) {
+	la.inheritUnproven(verdict, previous)
 	if previous.Sampled.Regions > verdict.Sampled.Regions {
 		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
 	}
@@ -35,20 +35,20 @@ func (rv *lossAnalysis) inheritDoubts(verdict, previous *report.Consistency) {
 		return // that repair has found no torn transaction, no lag and no missing rows
 	}
 	inheritMissingRows(verdict, previous)
-	if previous.Silent.Regions > 0 && rv.lastKeptTS() > previous.SilentSince {
+	if previous.Silent.Regions > 0 && la.lastKeptTS() > previous.SilentSince {
 		verdict.Silent, verdict.SilentSince = previous.Silent, previous.SilentSince
 	}
 	if previous.TS != 0 {
-		rv.inheritLag(verdict, previous)
+		la.inheritLag(verdict, previous)
 	}
-	if rv.keepsCurableTears(previous) {
-		rv.inheritTears(verdict, previous)
+	if la.keepsCurableTears(previous) {
+		la.inheritTears(verdict, previous)
 	}
 }
 
 // inheritOutage takes over the facts whose evidence the previous repair has removed.
-func (rv *lossAnalysis) inheritOutage(o *report.Outage) {
-	for _, s := range rv.reports.Stores {
+func (la *lossAnalysis) inheritOutage(o *report.Outage) {
+	for _, s := range la.reports.Stores {
 		if s.Earlier == nil {
 			continue
 		}
@@ -63,9 +63,9 @@ func (rv *lossAnalysis) inheritOutage(o *report.Outage) {
 
 // inheritedCurableTS returns the oldest commit_ts of the transactions that the previous repair has
 // left torn, if an older T would delete them. Otherwise it returns 0.
-func (rv *lossAnalysis) inheritedCurableTS() (curableTS mvcc.TS) {
-	for _, s := range rv.reports.Stores {
-		if s.Earlier != nil && rv.keepsCurableTears(s.Earlier) {
+func (la *lossAnalysis) inheritedCurableTS() (curableTS mvcc.TS) {
+	for _, s := range la.reports.Stores {
+		if s.Earlier != nil && la.keepsCurableTears(s.Earlier) {
 			curableTS = s.Earlier.TornSince
 		}
 	}
@@ -74,8 +74,8 @@ func (rv *lossAnalysis) inheritedCurableTS() (curableTS mvcc.TS) {
 
 // inheritUnproven takes over the tables that were being written, and may lag without a sign. They
 // are proven complete up to SafeTS, so a rewind to that time ends the doubt.
-func (rv *lossAnalysis) inheritUnproven(verdict, previous *report.Consistency) {
-	if rv.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
+func (la *lossAnalysis) inheritUnproven(verdict, previous *report.Consistency) {
+	if la.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
 		verdict.Unproven = previous.Unproven
 	}
 }
@@ -92,28 +92,28 @@ func inheritMissingRows(verdict, previous *report.Consistency) {
 
 // inheritLag takes over the consistent time. If this repair keeps later commits, the tables
 // that lagged then still do.
-func (rv *lossAnalysis) inheritLag(verdict, previous *report.Consistency) {
+func (la *lossAnalysis) inheritLag(verdict, previous *report.Consistency) {
 	verdict.TS = olderNonZero(verdict.TS, previous.TS)
-	if rv.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
+	if la.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
 		verdict.Behind = previous.Behind
 	}
 }
 
 // keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous
 // one, although a rewind to the previous consistent time would delete it.
-func (rv *lossAnalysis) keepsCurableTears(previous *report.Consistency) bool {
+func (la *lossAnalysis) keepsCurableTears(previous *report.Consistency) bool {
 	if previous.Torn == 0 || previous.TS == 0 {
 		return false
 	}
 	oldestCommit := previous.TornSince
-	return previous.TS < oldestCommit && oldestCommit <= rv.lastKeptTS()
+	return previous.TS < oldestCommit && oldestCommit <= la.lastKeptTS()
 }
 
 // inheritTears takes over the torn transactions. A rewind may delete some of them. Then only the
 // oldest one is certain.
-func (rv *lossAnalysis) inheritTears(verdict, previous *report.Consistency) {
+func (la *lossAnalysis) inheritTears(verdict, previous *report.Consistency) {
 	verdict.TornSince = olderNonZero(verdict.TornSince, previous.TornSince)
-	if !rv.rewinds() && previous.Torn > verdict.Torn {
+	if !la.rewinds() && previous.Torn > verdict.Torn {
 		verdict.Torn, verdict.TornIn = previous.Torn, previous.TornIn
 	}
 	verdict.Torn = max(verdict.Torn, 1)

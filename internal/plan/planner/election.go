@@ -11,33 +11,33 @@ import (
 // This file predicts whether a region can elect a leader if TiKV starts without a repair.
 // electionstale.go predicts whether that leader may lack entries.
 //
-// A group has the surviving replicas of one region. A member is only an entry in a peer list, so
+// A member is only an entry in a peer list, so
 // its store may have no replica. A replica applies its committed entries after the start, and these
 // may change its peer list. So a candidate counts its votes by committedDescriptor.
 
 // whyNoLeader returns a reason if no replica with data can win an election.
-func (dg *clusterHealth) whyNoLeader(g *regionReplicas) string {
-	if len(dg.pendingReplicas[g.id]) > 0 {
+func (ch *clusterHealth) whyNoLeader(g *regionReplicas) string {
+	if len(ch.pendingReplicas[g.id]) > 0 {
 		return "" // unapplied splits will create more replicas
 	}
 	for _, p := range g.peers {
-		if dg.isCandidateWithData(p) && dg.canWinElection(g, p) {
+		if ch.isCandidateWithData(p) && ch.canWinElection(g, p) {
 			return ""
 		}
 	}
 	return "no replica with data can be elected: others have longer logs"
 }
 
-func (dg *clusterHealth) isCandidateWithData(p *report.PeerReport) bool {
+func (ch *clusterHealth) isCandidateWithData(p *report.PeerReport) bool {
 	own, _ := p.Region.PeerOn(p.StoreID)
-	return own.Role != raftstate.Learner && dg.replicas.isUsable(p) &&
-		dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
+	return own.Role != raftstate.Learner && ch.replicas.isUsable(p) &&
+		ch.takesPartInElections(p) && !ch.replicas.knowsRemoval(p)
 }
 
 // canWinElection tells whether a majority of the candidate's own peer list would vote for it.
-func (dg *clusterHealth) canWinElection(g *regionReplicas, candidate *report.PeerReport) bool {
+func (ch *clusterHealth) canWinElection(g *regionReplicas, candidate *report.PeerReport) bool {
 	grantsVote := func(member raftstate.Peer) bool {
-		if !dg.countsForQuorum(g, member) {
+		if !ch.countsForQuorum(g, member) {
 			return false
 		}
 		voter := g.peerOn(member.StoreID)
@@ -47,41 +47,41 @@ func (dg *clusterHealth) canWinElection(g *regionReplicas, candidate *report.Pee
 		// A voter does not listen to a candidate with an older epoch that is not in its peer list.
 		return voter.ListensTo(candidate) && compareEnd(voter, candidate) <= 0
 	}
-	return replicastate.Quorum(dg.replicas.committedDescriptor(candidate), grantsVote)
+	return replicastate.Quorum(ch.replicas.committedDescriptor(candidate), grantsVote)
 }
 
 // countsForQuorum tells whether the plan may count on the vote of a member.
-func (dg *clusterHealth) countsForQuorum(g *regionReplicas, member raftstate.Peer) bool {
+func (ch *clusterHealth) countsForQuorum(g *regionReplicas, member raftstate.Peer) bool {
 	p := g.peerOn(member.StoreID)
 	if p == nil {
-		return dg.countsOnceCreated(g, member)
+		return ch.countsOnceCreated(g, member)
 	}
 	own, _ := p.Region.PeerOn(p.StoreID)
-	return own.ID == member.ID && dg.takesPartInElections(p) && !dg.replicas.knowsRemoval(p)
+	return own.ID == member.ID && ch.takesPartInElections(p) && !ch.replicas.knowsRemoval(p)
 }
 
 // countsOnceCreated is countsForQuorum for a member without a replica. TiKV can create one in two
 // ways. An unapplied split creates a replica with data. A raft message creates an empty replica.
-func (dg *clusterHealth) countsOnceCreated(g *regionReplicas, member raftstate.Peer) bool {
+func (ch *clusterHealth) countsOnceCreated(g *regionReplicas, member raftstate.Peer) bool {
 	// If the plan deletes a replica of the region, an empty one does not count. Too few replicas
 	// with data would be left.
-	if slices.ContainsFunc(g.peers, dg.mustDelete) {
-		createdBySplit := dg.pendingReplicas[g.id]
+	if slices.ContainsFunc(g.peers, ch.mustDelete) {
+		createdBySplit := ch.pendingReplicas[g.id]
 		return createdBySplit[member.StoreID]
 	}
-	newestDescriptor := dg.Latest(g.peers)
-	createdEitherWay := dg.willExist(newestDescriptor)
+	newestDescriptor := ch.Latest(g.peers)
+	createdEitherWay := ch.willExist(newestDescriptor)
 	return createdEitherWay(member)
 }
 
 // takesPartInElections tells whether the replica p votes after TiKV has started.
-func (dg *clusterHealth) takesPartInElections(p *report.PeerReport) bool {
+func (ch *clusterHealth) takesPartInElections(p *report.PeerReport) bool {
 	own, listed := p.Region.PeerOn(p.StoreID)
-	if !listed || dg.mustDelete(p) {
+	if !listed || ch.mustDelete(p) {
 		return false
 	}
 	// A replica on an abandoned store counts only if its region has none on other stores.
-	if dg.Abandoned(p.StoreID) && !dg.isAmongCurrent(p) {
+	if ch.Abandoned(p.StoreID) && !ch.isAmongCurrent(p) {
 		return false
 	}
 	if p.State == raftstate.Applying {
@@ -93,8 +93,8 @@ func (dg *clusterHealth) takesPartInElections(p *report.PeerReport) bool {
 
 // isAmongCurrent tells whether p is a current replica of its region. These are the replicas on
 // stores that are not abandoned. If there are none, all replicas are current.
-func (dg *clusterHealth) isAmongCurrent(p *report.PeerReport) bool {
-	return slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p)
+func (ch *clusterHealth) isAmongCurrent(p *report.PeerReport) bool {
+	return slices.Contains(ch.Current(ch.replicas.survivorsOf(p.RegionID).peers), p)
 }
 
 // knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
@@ -109,7 +109,7 @@ func (rs *replicaSet) knowsRemoval(p *report.PeerReport) bool {
 // was merged away, or if it is the tombstone of this member or of a newer one.
 func (rs *replicaSet) canBeCreated(region uint64, member raftstate.Peer,
 	sender raftstate.Epoch) bool {
-	if rs.Store(member.StoreID) == nil || rs.group(region).peerOn(member.StoreID) != nil {
+	if rs.Store(member.StoreID) == nil || rs.survivorsOf(region).peerOn(member.StoreID) != nil {
 		return false
 	}
 	prevents := func(t report.Tombstone) bool {

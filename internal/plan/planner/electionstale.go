@@ -16,17 +16,17 @@ import (
 // synced writes, or if the stores are copies from different times. Such a stale leader would
 // overwrite the last good replica. This file predicts whether one can be elected without a repair.
 //
-// A group has the surviving replicas of one region. Its acked entry is the last one that a client
+// The acked entry of a region is the last one that a client
 // may have been told about. A member is an entry in a peer list, and may have no replica.
 
 // whyStaleLeader returns a reason if a majority can elect a leader that lacks the acked entry.
-func (dg *clusterHealth) whyStaleLeader(g *regionReplicas) string {
-	if dg.hasEmptyMajority(g) {
+func (ch *clusterHealth) whyStaleLeader(g *regionReplicas) string {
+	if ch.hasEmptyMajority(g) {
 		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
 			clusterinfo.Newest(g.peers).StoreID, g.ackedIndex)
 	}
 	for _, candidate := range g.peers {
-		if why := dg.whyStaleCandidateWins(g, candidate); why != "" {
+		if why := ch.whyStaleCandidateWins(g, candidate); why != "" {
 			return why
 		}
 	}
@@ -34,23 +34,23 @@ func (dg *clusterHealth) whyStaleLeader(g *regionReplicas) string {
 }
 
 // hasEmptyMajority tells whether the replicas that TiKV would create empty are a majority.
-func (dg *clusterHealth) hasEmptyMajority(g *regionReplicas) bool {
-	descriptor := dg.Latest(g.peers)
+func (ch *clusterHealth) hasEmptyMajority(g *regionReplicas) bool {
+	descriptor := ch.Latest(g.peers)
 	return replicastate.Quorum(descriptor, func(member raftstate.Peer) bool {
-		return g.peerOn(member.StoreID) == nil && dg.startsEmpty(g, member, descriptor.Epoch)
+		return g.peerOn(member.StoreID) == nil && ch.startsEmpty(g, member, descriptor.Epoch)
 	})
 }
 
 // whyStaleCandidateWins returns a reason if the candidate lacks the acked entry, and can still win.
-func (dg *clusterHealth) whyStaleCandidateWins(g *regionReplicas,
+func (ch *clusterHealth) whyStaleCandidateWins(g *regionReplicas,
 	candidate *report.PeerReport) string {
 	// A candidate counts votes by its own peer list, as it is after its committed entries.
-	descriptor := dg.replicas.committedDescriptor(candidate)
+	descriptor := ch.replicas.committedDescriptor(candidate)
 	own, _ := descriptor.PeerOn(candidate.StoreID)
-	if own.Role == raftstate.Learner || !dg.isStaleVoter(g, own, candidate.Region.Epoch) {
+	if own.Role == raftstate.Learner || !ch.isStaleVoter(g, own, candidate.Region.Epoch) {
 		return ""
 	}
-	grantsVote := func(member raftstate.Peer) bool { return dg.mayVoteFor(g, member, candidate) }
+	grantsVote := func(member raftstate.Peer) bool { return ch.mayVoteFor(g, member, candidate) }
 	if !replicastate.Quorum(descriptor, grantsVote) {
 		return ""
 	}
@@ -61,13 +61,13 @@ func (dg *clusterHealth) whyStaleCandidateWins(g *regionReplicas,
 }
 
 // isStaleVoter tells whether a member may vote, and lacks the acked entry.
-func (dg *clusterHealth) isStaleVoter(g *regionReplicas, member raftstate.Peer,
+func (ch *clusterHealth) isStaleVoter(g *regionReplicas, member raftstate.Peer,
 	epoch raftstate.Epoch) bool {
 	p := g.peerOn(member.StoreID)
 	if p == nil {
-		return dg.startsEmpty(g, member, epoch)
+		return ch.startsEmpty(g, member, epoch)
 	}
-	return dg.replicaMayVote(g, member) && lacksAckedEntry(g, p)
+	return ch.replicaMayVote(g, member) && lacksAckedEntry(g, p)
 }
 
 func lacksAckedEntry(g *regionReplicas, p *report.PeerReport) bool {
@@ -76,34 +76,34 @@ func lacksAckedEntry(g *regionReplicas, p *report.PeerReport) bool {
 	return p.Last < g.ackedIndex || hasOtherEntry
 }
 
-func (dg *clusterHealth) mayVoteFor(g *regionReplicas, member raftstate.Peer,
+func (ch *clusterHealth) mayVoteFor(g *regionReplicas, member raftstate.Peer,
 	candidate *report.PeerReport) bool {
 	voter := g.peerOn(member.StoreID)
 	if voter == nil {
 		// An empty replica votes for every candidate.
-		return dg.startsEmpty(g, member, candidate.Region.Epoch)
+		return ch.startsEmpty(g, member, candidate.Region.Epoch)
 	}
 	// A voter does not listen to a candidate with an older epoch that is not in its peer list.
-	return dg.replicaMayVote(g, member) && voter.ListensTo(candidate) &&
+	return ch.replicaMayVote(g, member) && voter.ListensTo(candidate) &&
 		compareLogs(voter, candidate) <= 0
 }
 
 // startsEmpty tells whether TiKV can create the missing replica of a member without the acked
 // entry. An unapplied split does that, or a message from a replica with the sender's epoch.
-func (dg *clusterHealth) startsEmpty(g *regionReplicas, member raftstate.Peer,
+func (ch *clusterHealth) startsEmpty(g *regionReplicas, member raftstate.Peer,
 	sender raftstate.Epoch) bool {
-	return dg.replicas.canBeCreated(g.id, member, sender) && g.ackedIndex > raftstate.InitLogIndex
+	return ch.replicas.canBeCreated(g.id, member, sender) && g.ackedIndex > raftstate.InitLogIndex
 }
 
 // replicaMayVote tells whether the existing replica of a member may vote at all.
-func (dg *clusterHealth) replicaMayVote(g *regionReplicas, member raftstate.Peer) bool {
-	if dg.countsForQuorum(g, member) {
+func (ch *clusterHealth) replicaMayVote(g *regionReplicas, member raftstate.Peer) bool {
+	if ch.countsForQuorum(g, member) {
 		return true
 	}
 	// The plan does not count on a replica without a raft state and an apply state. But that
 	// replica starts like a new one, and votes for any candidate.
 	p := g.peerOn(member.StoreID)
-	return p.NoRaft && p.NoApply && !dg.mustDelete(p)
+	return p.NoRaft && p.NoApply && !ch.mustDelete(p)
 }
 
 // compareLogs orders two logs as raft does in an election. Entries that a replica has applied, and

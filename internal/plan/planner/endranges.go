@@ -10,8 +10,7 @@ import (
 )
 
 // recoverypoint.Find computes the newest time that all kept replicas have reached. This file builds
-// its input: one recoverypoint.Range, with the signs of a lag, for each piece that may lack writes.
-// A piece is a range of keys, with the replica that serves it after the repair.
+// its input: one recoverypoint.Range, with the signs of a lag, for each range that may lack writes.
 //
 // A recoverypoint.Replica has four signs of a lag:
 //   - CutOff (bool): its log ends amid writes, so it is suspected to lack later ones.
@@ -21,18 +20,18 @@ import (
 
 // evidenceOfLags returns the input of recoverypoint.Find. incomplete are the spans that may lack
 // rows of any age, so that no choice of T helps them.
-func (rv *lossAnalysis) evidenceOfLags(oldestMissing lags) (
+func (la *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 	evidence *recoverypoint.Evidence, incomplete []keyrange.Span) {
-	evidence = &recoverypoint.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
-		Behind: rv.ends.laggingReplicas, Undecided: rv.txns.undecided}
-	evidence.Ranges = slices.Grow(evidence.Ranges, len(rv.keys.pieces))
+	evidence = &recoverypoint.Evidence{Newest: la.newestCommit(), Stores: la.ends.stores,
+		Behind: la.ends.laggingReplicas, Undecided: la.txns.undecided}
+	evidence.Ranges = slices.Grow(evidence.Ranges, len(la.keys.ranges))
 	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
 	// complete. That time is a lower bound (Floor) for the ends of the replicas.
-	if rv.ends.site != nil {
-		evidence.Floor = rv.ends.site.ConsistentTS
+	if la.ends.site != nil {
+		evidence.Floor = la.ends.site.ConsistentTS
 	}
-	for i := range rv.keys.pieces {
-		x := &rv.keys.pieces[i]
+	for i := range la.keys.ranges {
+		x := &la.keys.ranges[i]
 		if x.packed { // its regions need no decision
 			continue
 		}
@@ -40,10 +39,10 @@ func (rv *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 			incomplete = append(incomplete, x.span())
 			continue
 		}
-		if rv.lacksRowsOfAnyAge(x.replica) {
+		if la.lacksRowsOfAnyAge(x.replica) {
 			incomplete = append(incomplete, x.span())
 		}
-		if r, mayLag := rv.laggingRange(x, oldestMissing[x], evidence.Newest); mayLag {
+		if r, mayLag := la.laggingRange(x, oldestMissing[x], evidence.Newest); mayLag {
 			evidence.Ranges = append(evidence.Ranges, r)
 		}
 	}
@@ -55,28 +54,28 @@ func (rv *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 
 // lacksRowsOfAnyAge tells whether a kept replica has gaps on a store with records that are lost for
 // good, or a log in which empty entries replace lost ones.
-func (rv *lossAnalysis) lacksRowsOfAnyAge(p *report.PeerReport) bool {
-	lacksRecords := rv.effects.storeLacksRecords[p.StoreID] && rv.replicas.hasGaps(p)
-	return lacksRecords || rv.hasLogHoles(p)
+func (la *lossAnalysis) lacksRowsOfAnyAge(p *report.PeerReport) bool {
+	lacksRecords := la.effects.storeLacksRecords[p.StoreID] && la.replicas.hasGaps(p)
+	return lacksRecords || la.hasLogHoles(p)
 }
 
-// laggingRange describes where the replica of a piece ends. It returns false if the replica is
+// laggingRange describes where the replica of a range ends. It returns false if the replica is
 // proven to lack nothing. oldestMissing is the time of the oldest write that the replica is known
 // to lack; 0: none. newestCommit is that of the cluster.
-func (rv *lossAnalysis) laggingRange(x *assignedRange, oldestMissing, newestCommit mvcc.TS) (
+func (la *lossAnalysis) laggingRange(x *assignedRange, oldestMissing, newestCommit mvcc.TS) (
 	r recoverypoint.Range, mayLag bool) {
-	completeUntil := rv.provenCompleteUntil(x)
+	completeUntil := la.provenCompleteUntil(x)
 	if completeUntil == mvcc.MaxTS && oldestMissing == 0 {
 		return recoverypoint.Range{}, false
 	}
-	end := rv.keptReplicaEnd(x)
-	knownToLackEntries := rv.ends.lacksCommitted(x)
+	end := la.keptReplicaEnd(x)
+	knownToLackEntries := la.ends.lacksCommitted(x)
 	// If the region was in use, the first missing write may have come right after the mark.
 	end.Short = knownToLackEntries && !isLongBefore(end.Mark, newestCommit)
 	end.Lacks = oldestMissing
 
 	lagIsUndated := !end.Short && oldestMissing == 0
-	if lagIsUndated && (knownToLackEntries || rv.otherSiteMayBeAhead(x.replica)) {
+	if lagIsUndated && (knownToLackEntries || la.otherSiteMayBeAhead(x.replica)) {
 		// Lacks says when the replica has stopped at the latest. Only the newest commit of the
 		// cluster limits that time.
 		end.Lacks = newestCommit
@@ -92,41 +91,41 @@ func isLongBefore(mark, ts mvcc.TS) bool {
 	return mark < oldestRecentTS
 }
 
-// provenCompleteUntil returns the time up to which the other replicas prove a piece complete;
+// provenCompleteUntil returns the time up to which the other replicas prove a range complete;
 // mvcc.MaxTS if it has all entries. They prove nothing if only an outdated replica is left.
-func (rv *lossAnalysis) provenCompleteUntil(x *assignedRange) mvcc.TS {
-	if rv.effects.isStale(x) {
+func (la *lossAnalysis) provenCompleteUntil(x *assignedRange) mvcc.TS {
+	if la.effects.isStale(x) {
 		return 0
 	}
-	return rv.ends.completeUntil(x)
+	return la.ends.completeUntil(x)
 }
 
-// keptReplicaEnd describes the last write of the replica of a piece, with CutOff and Locked.
-func (rv *lossAnalysis) keptReplicaEnd(x *assignedRange) recoverypoint.Replica {
-	activity := rv.replicas.activity(x)
+// keptReplicaEnd describes the last write of the replica of a range, with CutOff and Locked.
+func (la *lossAnalysis) keptReplicaEnd(x *assignedRange) recoverypoint.Replica {
+	activity := la.replicas.activity(x)
 	end := replicaEnd(x.replica, activity)
 	// If an unapplied split gives these keys to a child region, their later writes are in the log
 	// of the child. This replica lacks that log. If it was busy, such writes are likely.
 	if activity.Busy && x.isSplitChild {
 		end.CutOff, end.Quiet = true, false
 	}
-	end.Sporadic = rv.ends.endsAmidSporadicWrites(x.replica, activity)
-	end.Locked = rv.txns.oldestLockOnlyCommit[x]
-	newest := rv.txns.newestLockOnly[x]
+	end.Sporadic = la.ends.endsAmidSporadicWrites(x.replica, activity)
+	end.Locked = la.txns.oldestLockOnlyCommit[x]
+	newest := la.txns.newestLockOnly[x]
 	end.LastStarted, end.LastLocked = newest.start, newest.commit
 	return end
 }
 
 // otherSiteMayBeAhead tells whether one site of DR Auto-Sync is left, and the other one may have
 // committed without p. The sites were not in sync then, and the log of p ends amid writes.
-func (rv *lossAnalysis) otherSiteMayBeAhead(p *report.PeerReport) bool {
-	site := rv.ends.site
+func (la *lossAnalysis) otherSiteMayBeAhead(p *report.PeerReport) bool {
+	site := la.ends.site
 	return site != nil && site.DRState != "sync" && !p.Quiet()
 }
 
-// otherStores returns the stores of the region's replicas, without the one that serves the piece.
+// otherStores returns the stores of the region's replicas, without the one that serves the range.
 func (x *assignedRange) otherStores() (stores []uint64) {
-	for _, p := range x.group.peers {
+	for _, p := range x.survivors.peers {
 		if p != x.replica {
 			stores = append(stores, p.StoreID)
 		}

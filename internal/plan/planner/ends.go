@@ -17,7 +17,7 @@ import (
 // seen. Without a proof, the planner must estimate where a replica ends: see endsigns.go.
 //
 // For a region g, g.best is the replica to keep, and g.outcome is its state after its unapplied
-// entries. A piece is a range of keys, with the replica that serves it after the repair.
+// entries.
 
 // logEnds is the evidence for how far the kept replicas reach in time. A replica may lack the last
 // entries that lost stores have committed without it. findEnds sets all fields.
@@ -55,8 +55,8 @@ func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le.sporadicTables = le.findSporadicTables()
 	if !le.opt.Running { // running stores differ, because they were read at different moments
 		le.laggingReplicas = le.replicasBehind()
-		for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
-			le.skewed = le.hasMinorityCommit(&replicas.groups[i])
+		for i := 0; i < len(replicas.regions) && !le.skewed; i++ {
+			le.skewed = le.hasMinorityCommit(&replicas.regions[i])
 		}
 	}
 	le.findEarlyTears()
@@ -91,8 +91,8 @@ func hasLostLogEnd(p *report.PeerReport) bool {
 	return p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && stopsTiKV(p)
 }
 
-// completeUntil returns the time up to which a piece provably has all committed entries. It is
-// mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven. It tries two proofs:
+// completeUntil returns the time up to which a range provably has all committed entries. It is
+// mvcc.MaxTS if the range lacks nothing, and 0 if nothing is proven. It tries two proofs:
 //  1. With DR Auto-Sync, each commit has reached the surviving site.
 //  2. Each majority includes a survivor.
 func (le *logEnds) completeUntil(x *assignedRange) mvcc.TS {
@@ -103,7 +103,7 @@ func (le *logEnds) completeUntil(x *assignedRange) mvcc.TS {
 		return 0
 	}
 	// Each proof must hold for the peer lists before and after the unapplied entries.
-	g, beforeLog := x.group, x.replica.Region
+	g, beforeLog := x.survivors, x.replica.Region
 	afterLog, _ := g.outcome.region(x.replica, g.outcome.index)
 	if !le.skewed && le.siteProvesComplete(g, afterLog) && le.siteProvesComplete(g, beforeLog) {
 		return mvcc.MaxTS
@@ -122,7 +122,7 @@ func (le *logEnds) hasQuorum(r *raftstate.Region) bool {
 	})
 }
 
-// isServing tells whether TiKV runs, and the region of a piece has a quorum without damaged logs.
+// isServing tells whether TiKV runs, and the region of a range has a quorum without damaged logs.
 // A write that seems to be missing there has arrived after its store was read.
 func (le *logEnds) isServing(x *assignedRange) bool {
 	hasDamagedLog := func(q raftstate.Peer) bool { return le.logDamaged[q.StoreID] }
@@ -157,18 +157,18 @@ func isMajorityByItself(store uint64, region *raftstate.Region) bool {
 	return replicastate.Quorum(region, func(q raftstate.Peer) bool { return q.StoreID == store })
 }
 
-// lacksCommitted tells whether a piece is known to lack committed log entries. Three signs show
+// lacksCommitted tells whether a range is known to lack committed log entries. Three signs show
 // that:
 //   - Its replica is not the best one of its region.
 //   - Another replica has won a part of its range, so it has missed a split or a merge.
 //   - A survivor knows of a committed entry after the last one that the plan keeps.
 func (le *logEnds) lacksCommitted(x *assignedRange) bool {
-	if x.replica != x.group.best || !x.isEntireClaim() {
+	if x.replica != x.survivors.best || !x.isEntireCandidate() {
 		return true
 	}
-	survivors := le.Current(x.group.peers) // without those on abandoned stores, if others exist
+	survivors := le.Current(x.survivors.peers) // without those on abandoned stores, if others exist
 	return slices.ContainsFunc(survivors, func(p *report.PeerReport) bool {
-		return max(p.Applied, p.Commit) > x.group.outcome.index
+		return max(p.Applied, p.Commit) > x.survivors.outcome.index
 	})
 }
 
@@ -254,8 +254,8 @@ func (le *logEnds) hasMinorityCommit(g *regionReplicas) bool {
 
 // mayLag tells whether any kept replica may lack committed entries or rows.
 func (le *logEnds) mayLag() bool {
-	for i := range le.keys.pieces {
-		if x := &le.keys.pieces[i]; !x.packed &&
+	for i := range le.keys.ranges {
+		if x := &le.keys.ranges[i]; !x.packed &&
 			(le.completeUntil(x) != mvcc.MaxTS || !le.replicas.isAsReported(x)) {
 			return true
 		}

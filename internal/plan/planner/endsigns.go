@@ -89,8 +89,8 @@ func (w *storeWrites) wasStreaming() bool {
 
 // replicasBehind returns the replicas that lack writes which the best one of their region has.
 func (le *logEnds) replicasBehind() (lagging []recoverypoint.Replica) {
-	for i := range le.replicas.groups {
-		g := &le.replicas.groups[i]
+	for i := range le.replicas.regions {
+		g := &le.replicas.regions[i]
 		if g.best == nil {
 			continue
 		}
@@ -143,8 +143,7 @@ func oldestWriteAfter(p *report.PeerReport, index uint64, ts mvcc.TS) mvcc.TS {
 	return oldest
 }
 
-// activity returns when the replica of a piece was last written; zero if it has no recent writes.
-// A piece is a range of keys, with the replica that serves it after the repair.
+// activity returns when the replica of a range was last written; zero if it has no recent writes.
 //
 // The reported mark includes all committed entries. If the repair cannot apply some of them,
 // activity lowers the mark to their oldest timestamp.

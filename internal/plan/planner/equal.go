@@ -23,7 +23,7 @@ import (
 // For example, the best replica has applied entry 100. Entry 90 commits before T, and 91 to 100
 // write only after T. A replica that has applied 80 is kept if its log goes up to 90, but not if
 // the log ends at 85.
-func (dg *clusterHealth) chooseEqualReplicas(g *regionReplicas) (logStart uint64,
+func (ch *clusterHealth) chooseEqualReplicas(g *regionReplicas) (logStart uint64,
 	kept []*report.PeerReport,
 	whyNotKept map[uint64]string) {
 	best := g.best
@@ -40,27 +40,27 @@ func (dg *clusterHealth) chooseEqualReplicas(g *regionReplicas) (logStart uint64
 		switch {
 		case p == best:
 			continue
-		case !dg.replicas.isUsable(p):
-			why = dg.replicas.whyUnusable(p)
-		case dg.Abandoned(p.StoreID) && !dg.Abandoned(best.StoreID):
+		case !ch.replicas.isUsable(p):
+			why = ch.replicas.whyUnusable(p)
+		case ch.Abandoned(p.StoreID) && !ch.Abandoned(best.StoreID):
 			why = "an earlier repair counted its store as failed"
 		case p.HasSnapshot():
 			why = "it waits for a snapshot"
-		case dg.replicas.whyGaps(p, dg.replicas.follow(p)) != "":
-			why = dg.replicas.whyGaps(p, dg.replicas.follow(p))
-		case dg.replicas.whyGaps(best, g.outcome) != "":
+		case ch.replicas.whyGaps(p, ch.replicas.follow(p)) != "":
+			why = ch.replicas.whyGaps(p, ch.replicas.follow(p))
+		case ch.replicas.whyGaps(best, g.outcome) != "":
 			why = keptMayLackRecords
 		case wentOwnWay(best, p): // p may have other writes, which raft would never notice
 			why = ownHistory
-		case dg.whyHistoriesDiffer(g) != "":
+		case ch.whyHistoriesDiffer(g) != "":
 			why = differsFromOthers
-		case dg.feedsNewRegion[p]:
+		case ch.feedsNewRegion[p]:
 			why = "its data are used for another region"
 		case end < best.Truncated.Index:
 			why = "it lags behind the start of the kept log"
 		case p.Applied > bestEnd || !logsMayAgree(best, p, p.Applied):
 			why = "it has applied entries that the kept log is missing"
-		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(best):
+		case ch.replicas.isComparedInPart(p) || ch.replicas.isComparedInPart(best):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
 		whyNotKept[p.StoreID] = why
@@ -72,11 +72,11 @@ func (dg *clusterHealth) chooseEqualReplicas(g *regionReplicas) (logStart uint64
 	// Then keep each candidate that can apply its own log up to logStart. There it must have
 	// the same entry and the same epoch version as the best replica.
 	logStart = max(minApplied,
-		report.LastAtOrBelow(g.peers, best, minApplied, g.outcome.index, dg.opt.ToTS))
+		report.LastAtOrBelow(g.peers, best, minApplied, g.outcome.index, ch.opt.ToTS))
 	kept = append(kept, best)
 	bestRegion, _ := g.outcome.region(best, logStart)
 	for _, p := range candidates {
-		reached := dg.replicas.follow(p)
+		reached := ch.replicas.follow(p)
 		ownRegion, _ := reached.region(p, logStart)
 		if reached.index < logStart || !logsMayAgree(best, p, logStart) ||
 			ownRegion.Epoch.Version != bestRegion.Epoch.Version {
@@ -114,7 +114,7 @@ func logsMayAgree(a, b *report.PeerReport, index uint64) bool {
 // its replicas must be here and healthy, with the same descriptor and the same last entry. Their
 // unapplied entries must have no effect (Inert). Otherwise TiKV could write a version again that
 // the rewind has deleted.
-func (dg *clusterHealth) isReadyForRewind(g *regionReplicas) bool {
+func (ch *clusterHealth) isReadyForRewind(g *regionReplicas) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
 	// A replica may break only those start rules that concern old releases of TiKV alone.
@@ -129,7 +129,7 @@ func (dg *clusterHealth) isReadyForRewind(g *regionReplicas) bool {
 		if ownEnd != end || ownTerm != term || !p.Region.Equal(*first.Region) {
 			return false
 		}
-		healthy := !dg.mustDelete(p) && p.State == raftstate.Normal && !p.Region.IsInFlashback
+		healthy := !ch.mustDelete(p) && p.State == raftstate.Normal && !p.Region.IsInFlashback
 		if !healthy || !p.Inert() || slices.ContainsFunc(p.StartRules, matters) {
 			return false
 		}

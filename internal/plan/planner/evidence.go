@@ -79,7 +79,7 @@ func (e *txnEvidence) ask(q *report.Request, needed bool) bool {
 // replicaOf returns the kept replica of a raw user key: the one that serves the key after the
 // repair. It returns nil if there is none.
 func (e *txnEvidence) replicaOf(user []byte) *report.PeerReport {
-	if x := e.keys.pieceOf(user); x.hasReplica() {
+	if x := e.keys.rangeAt(user); x.hasReplica() {
 		return x.replica
 	}
 	return nil
@@ -98,7 +98,7 @@ func (e *txnEvidence) isInResult(store, region, index uint64) bool {
 	if index == 0 {
 		return true
 	}
-	g := e.replicas.group(region)
+	g := e.replicas.survivorsOf(region)
 	p := g.peerOn(store)
 	// g.best is the kept replica. Its log agrees with that of p up to CommonEnd, and it applies
 	// entries up to g.outcome.index.
@@ -133,7 +133,7 @@ const (
 
 // state returns what the kept replica has of a transaction at a key.
 func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
-	x := e.keys.pieceOf(user)
+	x := e.keys.rangeAt(user)
 	if !x.hasReplica() {
 		return keyMissing // no replica has the key
 	}
@@ -203,7 +203,7 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 			continue
 		}
 		// A lock with an Index comes from an unapplied entry. Skip it if the plan drops that entry.
-		g := e.replicas.group(l.RegionID)
+		g := e.replicas.survivorsOf(l.RegionID)
 		entryKept := g != nil && g.best != nil && l.Index <= g.outcome.index
 		if l.Index > 0 && !entryKept {
 			continue

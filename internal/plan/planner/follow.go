@@ -143,7 +143,7 @@ func (rs *replicaSet) whyNotApplicable(p *report.PeerReport, g report.LogGroup) 
 		return "the merge names no source region"
 	}
 	id, epoch := g.Admin.Source.ID, g.Admin.Source.Epoch
-	source := rs.group(id)
+	source := rs.survivorsOf(id)
 	sourceReplica := source.peerOn(p.StoreID)
 	switch {
 	case sourceReplica == nil || !rs.isUsable(sourceReplica):

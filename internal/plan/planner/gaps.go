@@ -54,7 +54,7 @@ func missedRepairOf(left, kept *report.PeerReport) bool {
 	return report.Outlived(left.Region, kept.Region)
 }
 
-// isAsReported tells whether the report and the answers of a store completely describe the piece x.
+// isAsReported tells whether the report and the answers of a store completely describe the range x.
 // They do not if its replica takes log entries from other stores (borrowed), has yet to apply a
 // snapshot, or has gaps.
 func (rs *replicaSet) isAsReported(x *assignedRange) bool {
@@ -102,7 +102,7 @@ func (rs *replicaSet) gapSpans(kept *report.PeerReport, o outcome, bounds keyran
 func (rs *replicaSet) mergedSources(p *report.PeerReport, o outcome) (out []*report.PeerReport) {
 	for _, change := range o.changes {
 		if change.admin != nil && change.admin.Type == raftstate.AdminCommitMerge {
-			if source := rs.group(change.admin.Source.ID).peerOn(p.StoreID); source != nil {
+			if source := rs.survivorsOf(change.admin.Source.ID).peerOn(p.StoreID); source != nil {
 				out = append(out, source)
 			}
 		}

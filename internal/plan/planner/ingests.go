@@ -30,25 +30,25 @@ func (l lateKeys) isEmpty() bool { return len(l.reused)+len(l.ingested) == 0 }
 
 // checkLateRows reports the rows that came after T, and that a rewind keeps, and returns their
 // keys. Imports and restores ingest rows with older timestamps.
-func (rv *lossAnalysis) checkLateRows() (late lateKeys) {
-	if !rv.rewinds() {
+func (la *lossAnalysis) checkLateRows() (late lateKeys) {
+	if !la.rewinds() {
 		return late
 	}
-	answers := rv.askIngests()
-	logged, unsure := rv.ingestsShownByLogs(answers), rv.ingestsSuggestedBySSTs(answers)
-	late.reused = rv.checkReusedIDs()
+	answers := la.askIngests()
+	logged, unsure := la.ingestsShownByLogs(answers), la.ingestsSuggestedBySSTs(answers)
+	late.reused = la.checkReusedIDs()
 	late.ingested = keyrange.Union(slices.Concat(logged, unsure))
 	// Report each key only once, by its strongest evidence: an open job or a reused id, then a log
 	// entry, then an SST.
-	reported := keyrange.Union(slices.Concat(late.reused, rv.jobs.ingesting))
+	reported := keyrange.Union(slices.Concat(late.reused, la.jobs.ingesting))
 	logged, unsure = keyrange.Outside(logged, reported), keyrange.Outside(unsure, reported)
 	unsure = slices.DeleteFunc(unsure, func(s keyrange.Span) bool {
 		return keyrange.Touches(logged,
 			s)
 	})
 	const shownByLog, shownBySST = true, false
-	rv.reportKeptIngests(logged, shownByLog)
-	rv.reportKeptIngests(unsure, shownBySST)
+	la.reportKeptIngests(logged, shownByLog)
+	la.reportKeptIngests(unsure, shownBySST)
 	return late
 }
 
@@ -56,16 +56,16 @@ func (rv *lossAnalysis) checkLateRows() (late lateKeys) {
 type ingestsByStore map[uint64]*report.Ingests
 
 // askIngests asks each store for its ingests after T. A store that has yet to answer has none.
-func (rv *lossAnalysis) askIngests() ingestsByStore {
+func (la *lossAnalysis) askIngests() ingestsByStore {
 	regionsByStore := map[uint64][]uint64{}
-	for _, p := range rv.reports.Peers {
+	for _, p := range la.reports.Peers {
 		if slices.ContainsFunc(p.Log, ingestsSST) {
 			regionsByStore[p.StoreID] = append(regionsByStore[p.StoreID], p.RegionID)
 		}
 	}
 	answers := ingestsByStore{}
-	for _, store := range rv.StoreIDs() {
-		answers[store] = rv.askStoreForIngests(store, regionsByStore[store])
+	for _, store := range la.StoreIDs() {
+		answers[store] = la.askStoreForIngests(store, regionsByStore[store])
 	}
 	return answers
 }
@@ -76,30 +76,30 @@ func ingestsSST(entries report.LogGroup) bool {
 
 // askStoreForIngests asks one store. ingestingRegions are the regions whose logs on that store have
 // an ingest. The plan waits for the answer only if there is such a region.
-func (rv *lossAnalysis) askStoreForIngests(store uint64,
+func (la *lossAnalysis) askStoreForIngests(store uint64,
 	ingestingRegions []uint64) *report.Ingests {
-	q := report.AskIngests.Pose(fmt.Sprintf("ingests-%s", rv.opt.ToTS), []uint64{store},
+	q := report.AskIngests.Pose(fmt.Sprintf("ingests-%s", la.opt.ToTS), []uint64{store},
 		"which SSTs were ingested after T",
-		report.IngestsQuery{At: rv.opt.ToTS, Regions: ingestingRegions})
+		report.IngestsQuery{At: la.opt.ToTS, Regions: ingestingRegions})
 	needed := answerOptional
 	if len(ingestingRegions) > 0 {
 		needed = answerNeeded
 		// Questions with the same id become one, but this list of regions is for one store.
 		q.ID += fmt.Sprintf("-%d", store)
 	}
-	if answer := report.AskIngests.Value(rv.Answer(q.ID, store)); answer != nil {
+	if answer := report.AskIngests.Value(la.Answer(q.ID, store)); answer != nil {
 		return answer
 	}
-	rv.notes.pose(q, needed)
+	la.notes.pose(q, needed)
 	return &report.Ingests{}
 }
 
 // ingestsShownByLogs returns the keys of the late ingests whose raft log entries the repair keeps.
-func (rv *lossAnalysis) ingestsShownByLogs(answers ingestsByStore) []keyrange.Span {
+func (la *lossAnalysis) ingestsShownByLogs(answers ingestsByStore) []keyrange.Span {
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, ingest := range answer.Logged {
-			if rv.txns.evidence.isInResult(store, ingest.RegionID, ingest.Index) {
+			if la.txns.evidence.isInResult(store, ingest.RegionID, ingest.Index) {
 				spans = append(spans, ingest.Span)
 			}
 		}
@@ -108,14 +108,14 @@ func (rv *lossAnalysis) ingestsShownByLogs(answers ingestsByStore) []keyrange.Sp
 }
 
 // ingestsSuggestedBySSTs returns the keys at which the time of an SST suggests a late ingest.
-func (rv *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrange.Span {
+func (la *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrange.Span {
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, sstKeys := range answer.SSTs {
-			for _, piece := range rv.keys.piecesOf(sstKeys.Start, sstKeys.End) {
-				keys, overlaps := sstKeys.Cut(piece.start, piece.end)
-				keptFromStore := piece.hasReplica() && piece.replica.StoreID == store
-				if overlaps && keptFromStore && rv.allReplicasHaveSST(piece, keys, answers) {
+			for _, assigned := range la.keys.rangesOf(sstKeys.Start, sstKeys.End) {
+				keys, overlaps := sstKeys.Cut(assigned.start, assigned.end)
+				keptFromStore := assigned.hasReplica() && assigned.replica.StoreID == store
+				if overlaps && keptFromStore && la.allReplicasHaveSST(assigned, keys, answers) {
 					spans = append(spans, keys)
 				}
 			}
@@ -127,10 +127,10 @@ func (rv *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrang
 // allReplicasHaveSST tells an import from a raft snapshot. TiKV ingests the SSTs of both, but a
 // snapshot reaches only one replica. After an import, each usable replica that has applied as much
 // as the kept one has an SST at the keys.
-func (rv *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Span,
+func (la *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Span,
 	answers ingestsByStore) bool {
-	for _, p := range kept.group.peers {
-		upToDate := rv.replicas.isUsable(p) && p.Applied >= kept.replica.Applied
+	for _, p := range kept.survivors.peers {
+		upToDate := la.replicas.isUsable(p) && p.Applied >= kept.replica.Applied
 		if upToDate && !keyrange.Touches(answers[p.StoreID].SSTs, keys) {
 			return false
 		}
@@ -140,10 +140,10 @@ func (rv *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Spa
 
 // reportKeptIngests adds a problem if a reader at T finds rows in ingested spans: the rewind keeps
 // these rows. The plan waits for the answers of the stores only if a raft log shows the ingests.
-func (rv *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
-	p, tables := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: shownByLog}, rv.Data()
+func (la *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
+	p, tables := &problem.IngestedAfterT{T: la.opt.ToTS, Logged: shownByLog}, la.Data()
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := rv.askEdges(replicastate.Seek{At: p.T}, spans, nil,
+	edgesOfSpans := la.askEdges(replicastate.Seek{At: p.T}, spans, nil,
 		"whether a rewind keeps ingested rows",
 		shownByLog)
 	var outermost replicastate.Edges
@@ -156,8 +156,8 @@ func (rv *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool
 	}
 	if outermost.Found() {
 		s := spanOfRows(outermost)
-		p.Data, p.Tables = cmp.Or(tables.String(), rv.DataIn(s.Start, s.End)), tables.Tables()
-		rv.notes.addProblem(p)
+		p.Data, p.Tables = cmp.Or(tables.String(), la.DataIn(s.Start, s.End)), tables.Tables()
+		la.notes.addProblem(p)
 	}
 }
 

@@ -84,7 +84,7 @@ func prepareInput(reports report.Input, opt plan.Options, dropped []keyrange.Spa
 	for _, at := range opt.Examination.InPart {
 		inPart[at] = true
 	}
-	n := newNotes()
+	n := newDiagnostics()
 	n.problems = slices.Concat(clusterProblems, differences.problems, disputes.problems)
 	n.losses = slices.Concat(differences.undecidedKeys, disputes.undecidedKeys)
 	// Ask the stores for the checksums and proofs that are still missing. These questions are

@@ -92,7 +92,7 @@ func (cp *changePlanner) otherRegionMayBeNewer(join *rowJoin) bool {
 //   - the last write that a source has in the same region.
 func (cp *changePlanner) requiredIndex(join *rowJoin) uint64 {
 	region := join.kept.RegionID
-	index := max(join.afterLog.index, cp.replicas.group(region).ackedIndex)
+	index := max(join.afterLog.index, cp.replicas.survivorsOf(region).ackedIndex)
 	for _, source := range join.sources {
 		if source.RegionID == region {
 			index = max(index, cp.replicas.lastWrite(source))

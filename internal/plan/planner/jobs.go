@@ -29,8 +29,8 @@ const jobsNamed = 3
 // If Jobs returns questions, the periods are incomplete. The caller must get the answers from the
 // stores, and call it again.
 func Jobs(in report.Input) (periods []report.JobPeriod, questions []report.Request) {
-	return readKept(in, func(rv *lossAnalysis) []report.JobPeriod {
-		return report.JobPeriods(slices.DeleteFunc(rv.askJobs(mvcc.MaxTS).Jobs,
+	return readKept(in, func(la *lossAnalysis) []report.JobPeriod {
+		return report.JobPeriods(slices.DeleteFunc(la.askJobs(mvcc.MaxTS).Jobs,
 			report.Job.MayBeLeftover))
 	})
 }
@@ -41,14 +41,14 @@ func Jobs(in report.Input) (periods []report.JobPeriod, questions []report.Reque
 // With --to-ts consistent, the planner runs twice. The first plan only proposes T, and may move it
 // before a job. The second plan rewinds. In both, checkJobs returns that move; nil if there is
 // none.
-func (rv *lossAnalysis) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.JobStep {
-	if rv.onlyProposesT() {
-		return rv.moveTBeforeJob(rv.periodsToAvoid(consistentTS, late), consistentTS)
+func (la *lossAnalysis) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.JobStep {
+	if la.onlyProposesT() {
+		return la.moveTBeforeJob(la.periodsToAvoid(consistentTS, late), consistentTS)
 	}
-	if rv.rewinds() {
-		rv.refuseTInJob(late, consistentTS)
+	if la.rewinds() {
+		la.refuseTInJob(late, consistentTS)
 	}
-	if firstPlan := rv.opt.Found; firstPlan != nil {
+	if firstPlan := la.opt.Found; firstPlan != nil {
 		return firstPlan.Step
 	}
 	return nil
@@ -56,25 +56,25 @@ func (rv *lossAnalysis) checkJobs(late lateKeys, consistentTS mvcc.TS) *report.J
 
 // onlyProposesT tells whether this plan looks for a T, and leaves the rewind to a second plan. The
 // operator asks for that with --to-ts consistent, and a caller with FindsT.
-func (rv *lossAnalysis) onlyProposesT() bool {
-	return !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT)
+func (la *lossAnalysis) onlyProposesT() bool {
+	return !la.rewinds() && (la.opt.Consistent || la.opt.FindsT)
 }
 
 // moveTBeforeJob moves the proposed T back by at most cheapStep, if that avoids a job. Otherwise it
 // returns nil. For example, T is 12:00:05, and a job began at 12:00:02. T then moves to just before
 // 12:00:02.
-func (rv *lossAnalysis) moveTBeforeJob(periods []report.JobPeriod,
+func (la *lossAnalysis) moveTBeforeJob(periods []report.JobPeriod,
 	proposed mvcc.TS) *report.JobStep {
 	open := periodAt(periods, proposed)
 	if open == nil {
 		return nil
 	}
-	before := rv.goodBefore(periods, proposed)
+	before := la.goodBefore(periods, proposed)
 	if !isUsableTime(before) || proposed.Time().Sub(before.TS.Time()) > cheapStep {
 		return nil
 	}
 	// Without a lag, the entire rewind must stay cheap.
-	lastSeconds := recoverypoint.Before(rv.newestCommit(), recoverypoint.SuspicionPrice)
+	lastSeconds := recoverypoint.Before(la.newestCommit(), recoverypoint.SuspicionPrice)
 	if before.TS < lastSeconds && lastSeconds <= proposed && allResume(open.At(proposed)) {
 		return nil
 	}
@@ -87,29 +87,29 @@ func allResume(jobs []tidb.Job) bool {
 
 // refuseTInJob adds the problem JobAtT if a job is open at the T of the rewind. The problem
 // suggests the nearest times before and after the job. Neither may be later than consistentTS.
-func (rv *lossAnalysis) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
-	t := rv.opt.ToTS
-	periods := rv.periodsToAvoid(t, late)
+func (la *lossAnalysis) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
+	t := la.opt.ToTS
+	periods := la.periodsToAvoid(t, late)
 	open := periodAt(periods, t)
 	if open == nil {
 		return
 	}
 	limit := cmp.Or(consistentTS, mvcc.MaxTS)
-	before, after := rv.goodBefore(periods, min(t, limit)), goodAfter(open, limit)
+	before, after := la.goodBefore(periods, min(t, limit)), goodAfter(open, limit)
 	jobs := open.At(t)
 	n := min(len(jobs), jobsNamed)
-	rv.notes.addProblem(&problem.JobAtT{T: t, Jobs: jobs[:n], More: len(jobs) - n,
-		Before: rv.addPrice(before), After: rv.addPrice(after), Resumes: allResume(jobs)})
+	la.notes.addProblem(&problem.JobAtT{T: t, Jobs: jobs[:n], More: len(jobs) - n,
+		Before: la.addPrice(before), After: la.addPrice(after), Resumes: allResume(jobs)})
 }
 
 // periodsToAvoid asks the stores for the jobs, and returns the periods in which t must not lie.
-func (rv *lossAnalysis) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPeriod {
+func (la *lossAnalysis) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPeriod {
 	// There is no T, or no commit after T. To TiDB, the result then looks like a crash, after which
 	// it continues its jobs.
-	if t == 0 || t >= rv.newestCommit() {
+	if t == 0 || t >= la.newestCommit() {
 		return nil
 	}
-	return report.JobPeriods(rv.dropLeftovers(rv.askJobs(t).Jobs, t, late))
+	return report.JobPeriods(la.dropLeftovers(la.askJobs(t).Jobs, t, late))
 }
 
 // dropLeftovers removes the leftovers from jobs. A leftover is a restore that has never ended, most
@@ -118,7 +118,7 @@ func (rv *lossAnalysis) periodsToAvoid(t mvcc.TS, late lateKeys) []report.JobPer
 //
 // There is one exception. If rows were ingested after T (late), that restore may really have been
 // running. dropLeftovers then removes nothing.
-func (rv *lossAnalysis) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKeys) []report.Job {
+func (la *lossAnalysis) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKeys) []report.Job {
 	var open []tidb.Job
 	for _, j := range jobs {
 		if j.MayBeLeftover() && j.Has(at) {
@@ -126,13 +126,13 @@ func (rv *lossAnalysis) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKe
 		}
 	}
 	// A plan that only proposes T has no list of ingests. It leaves this check to the second plan.
-	if len(open) > 0 && rv.rewinds() {
+	if len(open) > 0 && la.rewinds() {
 		if !late.isEmpty() {
 			return jobs
 		}
-		rv.notes.needIngests() // late may be empty only because a store has yet to answer
+		la.notes.needIngests() // late may be empty only because a store has yet to answer
 		n := min(len(open), jobsNamed)
-		rv.notes.addProblem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n,
+		la.notes.addProblem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n,
 			Leftover: true})
 	}
 	return slices.DeleteFunc(jobs, report.Job.MayBeLeftover)
@@ -141,7 +141,7 @@ func (rv *lossAnalysis) dropLeftovers(jobs []report.Job, at mvcc.TS, late lateKe
 // goodBefore returns the newest time up to ts at which no job is open. If no such time is usable,
 // None says why. A rewind to before a restore would keep the restored rows, and a time below the GC
 // safe point may lack versions.
-func (rv *lossAnalysis) goodBefore(periods []report.JobPeriod, ts mvcc.TS) problem.GoodTime {
+func (la *lossAnalysis) goodBefore(periods []report.JobPeriod, ts mvcc.TS) problem.GoodTime {
 	if p := periodAt(periods, ts); p != nil {
 		if slices.ContainsFunc(p.Jobs,
 			func(j report.Job) bool { return j.Kind == tidb.JobRestore }) {
@@ -149,7 +149,7 @@ func (rv *lossAnalysis) goodBefore(periods []report.JobPeriod, ts mvcc.TS) probl
 		}
 		ts = p.Begin - 1
 	}
-	if safePoint, _, _ := rv.SafePoint(); ts < safePoint {
+	if safePoint, _, _ := la.SafePoint(); ts < safePoint {
 		return problem.GoodTime{None: problem.BelowSafePoint}
 	}
 	return problem.GoodTime{TS: ts}
@@ -172,12 +172,12 @@ func isUsableTime(t problem.GoodTime) bool { return t.None == "" }
 // addPrice adds the number of commits that a rewind to the suggested time t would delete. It skips
 // the count if the operator has accepted JobAtT, and so needs no other time. The question is
 // optional.
-func (rv *lossAnalysis) addPrice(t problem.GoodTime) problem.GoodTime {
-	if !isUsableTime(t) || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
+func (la *lossAnalysis) addPrice(t problem.GoodTime) problem.GoodTime {
+	if !isUsableTime(t) || slices.Contains(la.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
-	if rv.askPrice(t.TS, answerOptional) {
-		p := rv.commitsAfter(t.TS)
+	if la.askPrice(t.TS, answerOptional) {
+		p := la.commitsAfter(t.TS)
 		t.Commits, t.Estimated = &p.Commits, p.Estimated
 	}
 	return t
@@ -193,10 +193,10 @@ func periodAt(periods []report.JobPeriod, ts mvcc.TS) *report.JobPeriod {
 // askJobs asks the stores for the jobs of all times. It returns none if the cluster has no TiDB, or
 // if a store has yet to answer. schemaTS selects the schema with which the stores decode TiDB's job
 // tables.
-func (rv *lossAnalysis) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
+func (la *lossAnalysis) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
 	// If needed is true, the plan is not final without the answers.
-	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
-	schema := rv.askSchema(schemaTS, needed)
+	needed := (la.rewinds() || la.opt.Consistent) && la.hasSystemTables()
+	schema := la.askSchema(schemaTS, needed)
 	if schema == nil {
 		return all
 	}
@@ -213,7 +213,7 @@ func (rv *lossAnalysis) askJobs(schemaTS mvcc.TS) (all report.Jobs) {
 			tables = append(tables, t.Info)
 		}
 	}
-	answers, _, answered := askKept(rv, report.AskJobs, spans, needed,
+	answers, _, answered := askKept(la, report.AskJobs, spans, needed,
 		"when DDL jobs, imports and restores were open",
 		func(rows report.KeptRows) report.JobsQuery {
 			return report.JobsQuery{KeptRows: rows, Tables: tables}

@@ -24,15 +24,15 @@ func TestDropLeftovers(t *testing.T) {
 		"began after T":   {job: restore(report.Period{Begin: 30})},
 		"no restore":      {job: report.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
 	} {
-		n, late := newNotes(), lateKeys{}
-		rv := &lossAnalysis{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
+		n, late := newDiagnostics(), lateKeys{}
+		la := &lossAnalysis{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
 		unanswered := report.AskIngests.Pose("ingests", []uint64{1}, "",
 			report.IngestsQuery{At: at})
 		n.pose(unanswered, false)
 		if c.ingested {
 			late.ingested = []keyrange.Span{keyrange.TableSpan(7)}
 		}
-		kept := len(rv.dropLeftovers([]report.Job{c.job}, at, late)) > 0
+		kept := len(la.dropLeftovers([]report.Job{c.job}, at, late)) > 0
 		warns, needsAnswer := len(n.problems) > 0, !n.optional[unanswered.ID]
 		if kept != c.kept || warns != c.warns || needsAnswer != c.warns {
 			t.Errorf("%s: kept %t, warns %t, needs the answer %t", name, kept, warns, needsAnswer)

@@ -32,13 +32,13 @@ type jobsLeft struct {
 
 // findJobsLeft asks the stores for the jobs, if the repair can have cut one. definitions has the
 // history of DDL jobs, and may be nil.
-func (rv *lossAnalysis) findJobsLeft(definitions *placement.Schema) (left jobsLeft) {
-	if !rv.hasSystemTables() || !rv.rewinds() && !rv.ends.mayLag() {
+func (la *lossAnalysis) findJobsLeft(definitions *placement.Schema) (left jobsLeft) {
+	if !la.hasSystemTables() || !la.rewinds() && !la.ends.mayLag() {
 		return left
 	}
-	at := rv.lastTS()
-	jobs := rv.askJobs(at)
-	schema := rv.schemas[at]
+	at := la.lastTS()
+	jobs := la.askJobs(at)
+	schema := la.schemas[at]
 	if schema == nil {
 		return left
 	}

@@ -24,7 +24,7 @@ type clusterHealth struct {
 	replicas *replicaSet
 	keys     *keyMap
 
-	// regions has the health of each group, in the order of the groups.
+	// regions has the health of each region, in the order of replicas.regions.
 	regions []regionHealth
 	// pendingReplicas has, for a region, the stores on which TiKV will create it by a split.
 	pendingReplicas map[uint64]map[uint64]bool
@@ -35,7 +35,7 @@ type clusterHealth struct {
 	inDamagedMerge map[*report.PeerReport]bool
 }
 
-// regionHealth is the diagnosis of one region.
+// regionHealth says whether one region needs a repair, and why.
 type regionHealth struct {
 	// judgeRegion sets these. whyUnhealthy says why TiKV would not serve the region, or would lose
 	// writes of it; "": it needs no repair. cause is the kind of that reason.
@@ -51,13 +51,13 @@ type regionHealth struct {
 	needsRepair bool
 }
 
-func newDiagnosis(replicas *replicaSet, keys *keyMap) *clusterHealth {
+func newClusterHealth(replicas *replicaSet, keys *keyMap) *clusterHealth {
 	return &clusterHealth{input: replicas.input, replicas: replicas, keys: keys,
-		regions:        make([]regionHealth, len(replicas.groups)),
+		regions:        make([]regionHealth, len(replicas.regions)),
 		feedsNewRegion: map[*report.PeerReport]bool{}}
 }
 
-func (dg *clusterHealth) of(g *regionReplicas) *regionHealth { return &dg.regions[g.position] }
+func (ch *clusterHealth) of(g *regionReplicas) *regionHealth { return &ch.regions[g.position] }
 
 // judgeRegions decides which regions the plan changes. committing are those in which it commits
 // locks.
@@ -66,12 +66,12 @@ func (dg *clusterHealth) of(g *regionReplicas) *regionHealth { return &dg.region
 // majority that can elect a leader has all entries that any survivor has applied. No newer region
 // has any of its keys.
 func judgeRegions(replicas *replicaSet, keys *keyMap, committing []*regionReplicas) *clusterHealth {
-	dg := newDiagnosis(replicas, keys)
+	ch := newClusterHealth(replicas, keys)
 	for _, g := range committing {
-		dg.of(g).commitsLocks = true
+		ch.of(g).commitsLocks = true
 	}
-	dg.judge()
-	return dg
+	ch.judge()
+	return ch
 }
 
 // teamHealth sums up the regions of one team. Outside of a merge, that is a single region.
@@ -82,52 +82,52 @@ type teamHealth struct {
 	hasCurrentRegion, needsRepair bool
 }
 
-// judge fills the diagnosis. It repeats its work until no more regions change, because the repair
+// judge fills ch.regions. It repeats its work until no more regions change, because the repair
 // of one region can make another one unhealthy.
 //
 // For example, store 1 has split region 8 off region 5, and store 2 has yet to apply that split.
 // Store 3 is lost. Region 8 gets its quorum when store 2 applies the split. But if the plan changes
 // region 5, TiKV never applies that entry, and region 8 must be judged again.
-func (dg *clusterHealth) judge() {
-	dg.findPendingReplicas()
-	dg.findFeedersOfNewRegions()
-	teams := dg.newTeams()
-	dg.judgeRound(func(*regionHealth) bool { return true })
+func (ch *clusterHealth) judge() {
+	ch.findPendingReplicas()
+	ch.findFeedersOfNewRegions()
+	teams := ch.newTeams()
+	ch.judgeRound(func(*regionHealth) bool { return true })
 	for {
-		if marked := dg.markTeamsToRepair(teams); marked == 0 {
+		if marked := ch.markTeamsToRepair(teams); marked == 0 {
 			return
 		}
-		dg.judgeRound((*regionHealth).reliesOnSplit)
+		ch.judgeRound((*regionHealth).reliesOnSplit)
 	}
 }
 
 // reliesOnSplit tells whether the repair of another region can still make this one unhealthy.
 func (h *regionHealth) reliesOnSplit() bool { return h.awaitsSplit && !h.needsRepair }
 
-// findFeedersOfNewRegions fills dg.feedsNewRegion. A region continues only with its best replica.
+// findFeedersOfNewRegions fills ch.feedsNewRegion. A region continues only with its best replica.
 // If the keyMap takes keys from another replica, the plan must create a region for them, unless
 // TiKV does so.
-func (dg *clusterHealth) findFeedersOfNewRegions() {
-	for _, piece := range dg.keys.pieces {
-		if piece.hasReplica() && piece.replica != piece.group.best {
-			dg.feedsNewRegion[piece.replica] = !dg.willSplitOffByItself(piece)
+func (ch *clusterHealth) findFeedersOfNewRegions() {
+	for _, assigned := range ch.keys.ranges {
+		if assigned.hasReplica() && assigned.replica != assigned.survivors.best {
+			ch.feedsNewRegion[assigned.replica] = !ch.willSplitOffByItself(assigned)
 		}
 	}
 }
 
-// willSplitOffByItself tells whether a piece is the child of an unapplied split, and TiKV will
+// willSplitOffByItself tells whether a range is the child of an unapplied split, and TiKV will
 // create a majority of that child. The split does not count if an earlier repair should have
 // deleted the replica that has it.
-func (dg *clusterHealth) willSplitOffByItself(child assignedRange) bool {
-	return child.isSplitChild && !isLeftByInterruptedRepair(child.group, child.replica) &&
-		replicastate.Quorum(child.region, dg.willExist(child.region))
+func (ch *clusterHealth) willSplitOffByItself(child assignedRange) bool {
+	return child.isSplitChild && !isLeftByInterruptedRepair(child.survivors, child.replica) &&
+		replicastate.Quorum(child.region, ch.willExist(child.region))
 }
 
 // newTeams returns the teams by their numbers. That number is the index of one of their regions.
-func (dg *clusterHealth) newTeams() []teamHealth {
-	teams := make([]teamHealth, len(dg.regions))
+func (ch *clusterHealth) newTeams() []teamHealth {
+	teams := make([]teamHealth, len(ch.regions))
 	for i := range teams {
-		if team := dg.replicas.mergeTeams.of(i); team != i {
+		if team := ch.replicas.mergeTeams.of(i); team != i {
 			teams[team].merging = true
 		}
 	}
@@ -135,52 +135,52 @@ func (dg *clusterHealth) newTeams() []teamHealth {
 }
 
 // judgeRound judges the selected regions.
-func (dg *clusterHealth) judgeRound(selected func(*regionHealth) bool) {
+func (ch *clusterHealth) judgeRound(selected func(*regionHealth) bool) {
 	// The splits in a log no longer count once the plan deletes its replica or changes its region.
-	dg.findPendingReplicas()
-	dg.replicas.eachGroup(func(g *regionReplicas) {
-		if len(g.peers) > 0 && selected(dg.of(g)) && dg.canJudge(g) {
-			dg.judgeRegion(g)
+	ch.findPendingReplicas()
+	ch.replicas.eachRegion(func(g *regionReplicas) {
+		if len(g.peers) > 0 && selected(ch.of(g)) && ch.canJudge(g) {
+			ch.judgeRegion(g)
 		}
 	})
 }
 
 // canJudge is false if the plan rewinds one store alone, and lacks the other replicas of g.
-func (dg *clusterHealth) canJudge(g *regionReplicas) bool { return !dg.Shared(g.peers) }
+func (ch *clusterHealth) canJudge(g *regionReplicas) bool { return !ch.Shared(g.peers) }
 
 // judgeRegion finds out whether one region is obsolete or unhealthy.
-func (dg *clusterHealth) judgeRegion(g *regionReplicas) {
-	h := dg.of(g)
-	h.awaitsSplit = len(dg.pendingReplicas[g.id]) > 0
-	h.obsolete = dg.keys.shareOf(g).piecesWon == 0 && dg.isTakenOver(g)
+func (ch *clusterHealth) judgeRegion(g *regionReplicas) {
+	h := ch.of(g)
+	h.awaitsSplit = len(ch.pendingReplicas[g.id]) > 0
+	h.obsolete = ch.keys.shareOf(g).rangesWon == 0 && ch.isTakenOver(g)
 	if !h.obsolete {
-		h.cause, h.whyUnhealthy = dg.findWhyUnhealthy(g)
+		h.cause, h.whyUnhealthy = ch.findWhyUnhealthy(g)
 		return
 	}
 	// An obsolete region can still be unhealthy: the source of a merge elects leaders until the
 	// merge is done.
 	h.cause = plan.CauseSuperseded
-	h.whyUnhealthy = cmp.Or(dg.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
-		dg.replicas.whyObsoleteCanElect(g))
+	h.whyUnhealthy = cmp.Or(ch.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
+		ch.replicas.whyObsoleteCanElect(g))
 }
 
 // markTeamsToRepair marks the regions that the plan changes, and returns how many of them are
 // new. TiKV can finish a merge only if both regions are as their logs expect them. So the plan
 // changes all regions of a team, or none.
-func (dg *clusterHealth) markTeamsToRepair(teams []teamHealth) (marked int) {
-	for i, h := range dg.regions {
-		g, team := &dg.replicas.groups[i], &teams[dg.replicas.mergeTeams.of(i)]
+func (ch *clusterHealth) markTeamsToRepair(teams []teamHealth) (marked int) {
+	for i, h := range ch.regions {
+		g, team := &ch.replicas.regions[i], &teams[ch.replicas.mergeTeams.of(i)]
 		if len(g.peers) == 0 {
 			continue
 		}
 		team.hasCurrentRegion = team.hasCurrentRegion || !h.obsolete
-		if dg.canJudge(g) && dg.hasReasonForRepair(g, team) {
+		if ch.canJudge(g) && ch.hasReasonForRepair(g, team) {
 			team.needsRepair = true
 		}
 	}
 	// A team also changes if all its regions are obsolete: newer regions have their keys.
-	for i := range dg.regions {
-		h, team := &dg.regions[i], teams[dg.replicas.mergeTeams.of(i)]
+	for i := range ch.regions {
+		h, team := &ch.regions[i], teams[ch.replicas.mergeTeams.of(i)]
 		if !h.needsRepair && (team.needsRepair || !team.hasCurrentRegion) {
 			h.needsRepair = true
 			marked++
@@ -190,29 +190,29 @@ func (dg *clusterHealth) markTeamsToRepair(teams []teamHealth) (marked int) {
 }
 
 // hasReasonForRepair tells whether the region g makes the plan change its team.
-func (dg *clusterHealth) hasReasonForRepair(g *regionReplicas, team *teamHealth) bool {
-	h := dg.of(g)
-	operatorChoseReplica := dg.replicas.winners[g.id] != 0 // with --winner
+func (ch *clusterHealth) hasReasonForRepair(g *regionReplicas, team *teamHealth) bool {
+	h := ch.of(g)
+	operatorChoseReplica := ch.replicas.winners[g.id] != 0 // with --winner
 	if operatorChoseReplica || h.whyUnhealthy != "" || h.commitsLocks {
 		return true
 	}
-	if dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)) {
+	if ch.rewinds() && (h.obsolete || !ch.isReadyForRewind(g)) {
 		return true // left alone, the region could bring back versions that the rewind deletes
 	}
 	// A merge may need a deleted peer.
 	isDeleted := func(p *report.PeerReport) bool {
-		return dg.mustDelete(p) &&
-			!dg.inDamagedMerge[p]
+		return ch.mustDelete(p) &&
+			!ch.inDamagedMerge[p]
 	}
 	return team.merging && slices.ContainsFunc(g.peers, isDeleted)
 }
 
 // findPendingReplicas finds the replicas that TiKV will create when it applies splits from the
 // logs.
-func (dg *clusterHealth) findPendingReplicas() {
-	dg.pendingReplicas = map[uint64]map[uint64]bool{}
-	for _, p := range dg.replicas.splittingOrMerging {
-		if dg.of(dg.replicas.group(p.RegionID)).needsRepair || dg.mustDelete(p) {
+func (ch *clusterHealth) findPendingReplicas() {
+	ch.pendingReplicas = map[uint64]map[uint64]bool{}
+	for _, p := range ch.replicas.splittingOrMerging {
+		if ch.of(ch.replicas.survivorsOf(p.RegionID)).needsRepair || ch.mustDelete(p) {
 			continue
 		}
 		for _, e := range p.EntriesAbove(p.Applied) {
@@ -220,55 +220,55 @@ func (dg *clusterHealth) findPendingReplicas() {
 				continue
 			}
 			for _, s := range e.Admin.Splits {
-				dg.addPendingReplica(s.NewRegionID, p.StoreID)
+				ch.addPendingReplica(s.NewRegionID, p.StoreID)
 			}
 		}
 	}
 }
 
-func (dg *clusterHealth) addPendingReplica(region, store uint64) {
+func (ch *clusterHealth) addPendingReplica(region, store uint64) {
 	onStore := func(t report.Tombstone) bool { return t.StoreID == store }
-	if slices.ContainsFunc(dg.tombstonesOf(region), onStore) {
+	if slices.ContainsFunc(ch.tombstonesOf(region), onStore) {
 		return // a split creates no replica where a tombstone exists
 	}
-	if dg.pendingReplicas[region] == nil {
-		dg.pendingReplicas[region] = map[uint64]bool{}
+	if ch.pendingReplicas[region] == nil {
+		ch.pendingReplicas[region] = map[uint64]bool{}
 	}
-	dg.pendingReplicas[region][store] = true
+	ch.pendingReplicas[region][store] = true
 }
 
 // willExist returns a function that tells whether TiKV will create a replica of r by itself: from a
 // split, or for a message of the leader.
-func (dg *clusterHealth) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
+func (ch *clusterHealth) willExist(r *raftstate.Region) func(raftstate.Peer) bool {
 	return func(q raftstate.Peer) bool {
-		return dg.pendingReplicas[r.ID][q.StoreID] || dg.replicas.canBeCreated(r.ID, q, r.Epoch)
+		return ch.pendingReplicas[r.ID][q.StoreID] || ch.replicas.canBeCreated(r.ID, q, r.Epoch)
 	}
 }
 
 // mustDelete tells whether the plan has to delete a peer in any case, even if its region needs no
 // change.
-func (dg *clusterHealth) mustDelete(p *report.PeerReport) bool { return dg.whyDelete(p) != "" }
+func (ch *clusterHealth) mustDelete(p *report.PeerReport) bool { return ch.whyDelete(p) != "" }
 
 // whyDelete returns why the replica p cannot stay as it is; "" if it can. The first two reasons are
 // that the operator or the audit has refused p, and that TiKV would fail on it (Stops). The last
 // one is that p has gaps, which raft would never fill: p.Gaps is a sentence, or "".
-func (dg *clusterHealth) whyDelete(p *report.PeerReport) string {
-	why := cmp.Or(dg.replicas.refused[report.RegionStore{Region: p.RegionID, Store: p.StoreID}],
+func (ch *clusterHealth) whyDelete(p *report.PeerReport) string {
+	why := cmp.Or(ch.replicas.refused[report.RegionStore{Region: p.RegionID, Store: p.StoreID}],
 		p.Stops())
 	switch {
 	case why != "":
 		return why
 	case p.Snapshot != nil && !p.Snapshot.Complete:
 		return "it cannot finish its snapshot: " + p.Snapshot.Reason
-	case dg.feedsNewRegion[p]:
+	case ch.feedsNewRegion[p]:
 		return "its data are used for keys that no other replica has"
 	case p.Overlaps != 0:
 		return fmt.Sprintf("it overlaps region %d, which is newer", p.Overlaps)
-	case dg.mayHaveForgotten(p):
+	case ch.mayHaveForgotten(p):
 		return "its raft state may be older than its last vote"
-	case dg.inDamagedMerge[p]:
+	case ch.inDamagedMerge[p]:
 		return cmp.Or(p.Gaps, mergePartnerDeleted)
-	case dg.sharedDamage[p.RegionID] != nil:
+	case ch.sharedDamage[p.RegionID] != nil:
 		// All replicas have gaps, and the same rows. A new replica would be no better.
 		return ""
 	}
@@ -276,9 +276,9 @@ func (dg *clusterHealth) whyDelete(p *report.PeerReport) string {
 }
 
 // isTakenOver tells whether newer regions have all keys of a region, and no log can undo that.
-func (dg *clusterHealth) isTakenOver(g *regionReplicas) bool {
-	r := dg.Latest(g.peers)
-	for _, winner := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
+func (ch *clusterHealth) isTakenOver(g *regionReplicas) bool {
+	r := ch.Latest(g.peers)
+	for _, winner := range ch.keys.rangesOf(r.StartKey, r.EndKey) {
 		if !winner.hasReplica() {
 			return false
 		}
@@ -286,7 +286,7 @@ func (dg *clusterHealth) isTakenOver(g *regionReplicas) bool {
 			continue
 		}
 		// Take the winner's range at the last log entry that no leader may lack.
-		committed, _ := winner.group.outcome.region(winner.replica, winner.group.ackedIndex)
+		committed, _ := winner.survivors.outcome.region(winner.replica, winner.survivors.ackedIndex)
 		if !keyrange.Covers(committed.StartKey, committed.EndKey, winner.start, winner.end) {
 			return false // a merge that is not known to be committed
 		}

@@ -39,11 +39,11 @@ func (cp *changePlanner) keepEquallyDamaged(g *regionReplicas) {
 // term, and one of two things must hold:
 //   - p has applied the longest log to its end. Then it forgets no entry that matters.
 //   - All other voters have the longest log. Then each of them is a safe leader.
-func (dg *clusterHealth) mayDropLog(g *regionReplicas, p *report.PeerReport) bool {
-	if !dg.canKeepRowsWithoutLog(g, p) {
+func (ch *clusterHealth) mayDropLog(g *regionReplicas, p *report.PeerReport) bool {
+	if !ch.canKeepRowsWithoutLog(g, p) {
 		return false
 	}
-	voters, allAlive := dg.votersBesides(g, p)
+	voters, allAlive := ch.votersBesides(g, p)
 	if !allAlive || len(voters) < 2 { // it takes two for a majority without p
 		return false
 	}
@@ -53,30 +53,30 @@ func (dg *clusterHealth) mayDropLog(g *regionReplicas, p *report.PeerReport) boo
 }
 
 // canKeepRowsWithoutLog has the conditions of mayDropLog that do not compare the logs of voters.
-func (dg *clusterHealth) canKeepRowsWithoutLog(g *regionReplicas, p *report.PeerReport) bool {
+func (ch *clusterHealth) canKeepRowsWithoutLog(g *regionReplicas, p *report.PeerReport) bool {
 	// p must be intact except for its log. The reports must also show the state in which the other
 	// voters will start. The command mend lets other stores run, so Sees checks that these voters
 	// are stopped. Sees is true for all other commands.
-	onlyLogWrong := p.OnlyLog && p.Gaps == "" && dg.replicas.isUsable(p) &&
+	onlyLogWrong := p.OnlyLog && p.Gaps == "" && ch.replicas.isUsable(p) &&
 		p.State == raftstate.Normal
-	if !onlyLogWrong || !dg.opt.Mend.Sees(p.Region) {
+	if !onlyLogWrong || !ch.opt.Mend.Sees(p.Region) {
 		return false
 	}
 	// Its keys must stay in its region.
-	if dg.feedsNewRegion[p] || p.SplitsOrMerges() || dg.of(g).obsolete {
+	if ch.feedsNewRegion[p] || p.SplitsOrMerges() || ch.of(g).obsolete {
 		return false
 	}
 	// A comparison with the majority must be able to confirm the rows of p. It cannot if the
 	// replicas have conflicting raft logs, or if p could not reach the index of the others.
-	return len(dg.rivalDifferences(g)) == 0 && !dg.replicas.isComparedInPart(p)
+	return len(ch.rivalDifferences(g)) == 0 && !ch.replicas.isComparedInPart(p)
 }
 
 // votersBesides returns the other voters of the region of p, if they are all alive.
-func (dg *clusterHealth) votersBesides(g *regionReplicas,
+func (ch *clusterHealth) votersBesides(g *regionReplicas,
 	p *report.PeerReport) (voters []*report.PeerReport, allAlive bool) {
 	for _, peer := range p.Region.Peers {
 		if voter := g.peerOn(peer.StoreID); voter != p && peer.Role != raftstate.Learner {
-			if voter == nil || !dg.countsForQuorum(g, peer) {
+			if voter == nil || !ch.countsForQuorum(g, peer) {
 				return nil, false
 			}
 			voters = append(voters, voter)

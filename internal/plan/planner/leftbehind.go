@@ -13,17 +13,14 @@ import (
 
 // The cluster may have gone on without a replica, for example after a split or an earlier repair.
 // Each side may then have writes that the other lacks. This file reports both losses:
-//   - A stale piece may lack the later writes of the cluster. A piece is a key range with the
-//     replica that serves it after the repair. Here, no newer replica of these keys survives.
+//   - A stale range may lack the later writes of the cluster. No newer replica of these keys
+//     survives.
 //   - An old replica may have rows of its own, which the rest of the cluster lacks.
-//
-// A group g has the surviving replicas of one region, and g.best is the one to keep. The share of a
-// group sums up which pieces its replicas serve.
 //
 // One case is left out, because keyMap.giveKeysBack reports it: a region was created empty over the
 // keys of an older one. The new region then gives the keys back, or one of the two loses its rows.
 
-// noteStale adds the problem StaleCopy if the replica that serves the piece x is out of date. Newer
+// noteStale adds the problem StaleCopy if the replica that serves the range x is out of date. Newer
 // regions, a tombstone or PD can show that the keys went on without it. Their later writes may be
 // lost. noteStale also updates the decision and the loss in rp.
 //
@@ -34,9 +31,9 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *regionReplicas, x *as
 	if cp.keys.shareOf(g).givesKeysBack && x.replica == g.best {
 		return // reported already
 	}
-	if why := cp.whyPieceIsStale(g, x); why != "" {
+	if why := cp.whyRangeIsStale(g, x); why != "" {
 		rp.Decision = plan.DecisionStale
-		cp.reportStalePiece(rp, g, x, why, problem.Error)
+		cp.reportStaleRange(rp, g, x, why, problem.Error)
 		return
 	}
 	if x.isSplitChild {
@@ -45,14 +42,14 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *regionReplicas, x *as
 		return
 	}
 	if why := cp.whyOlderThanPD(g, x); why != "" {
-		cp.reportStalePiece(rp, g, x, why, problem.Warning)
+		cp.reportStaleRange(rp, g, x, why, problem.Warning)
 	}
 }
 
-// whyPieceIsStale returns the evidence that the keys of x went on without its replica, or "".
-func (cp *changePlanner) whyPieceIsStale(g *regionReplicas, x *assignedRange) string {
+// whyRangeIsStale returns the evidence that the keys of x went on without its replica, or "".
+func (cp *changePlanner) whyRangeIsStale(g *regionReplicas, x *assignedRange) string {
 	switch {
-	case x.replica != g.best || !x.isEntireClaim(): // x is only a remnant of its replica's range
+	case x.replica != g.best || !x.isEntireCandidate(): // x is only a remnant of its replica's range
 		return "newer regions hold the rest of its keys, and nobody else has these"
 	case x.isSplitChild:
 		return cp.health.whyLeftBehind(x.region.ID, x.region, nil)
@@ -77,11 +74,11 @@ func (cp *changePlanner) whyOlderThanPD(g *regionReplicas, x *assignedRange) str
 		pdVersion, x.version)
 }
 
-// reportStalePiece records x as stale, gives its region a possible loss, and adds the problem.
-func (cp *changePlanner) reportStalePiece(rp *plan.RegionPlan, g *regionReplicas, x *assignedRange,
+// reportStaleRange records x as stale, gives its region a possible loss, and adds the problem.
+func (cp *changePlanner) reportStaleRange(rp *plan.RegionPlan, g *regionReplicas, x *assignedRange,
 	why string,
 	severity problem.Severity) {
-	// Each stale piece gets an entry. Later steps also need to know whether its replica was
+	// Each stale range gets an entry. Later steps also need to know whether its replica was
 	// removed: such a replica gets no writes, so its silence does not show that a table was idle.
 	wasRemoved := cp.whySurvivorsWereRemoved(g) != ""
 	cp.effects.stale[string(x.start)] = wasRemoved
@@ -123,14 +120,14 @@ func (cp *changePlanner) isOldReplica(g *regionReplicas, p *report.PeerReport,
 	own, _ := p.Region.PeerOn(p.StoreID)
 	listed, _ := latest.PeerOn(p.StoreID)
 	peerWasRemoved := own.ID != listed.ID
-	regionServesNoKeys := cp.keys.shareOf(g).piecesWon == 0
+	regionServesNoKeys := cp.keys.shareOf(g).rangesWon == 0
 	return (peerWasRemoved || regionServesNoKeys) && cp.isRepairedSince(p)
 }
 
 // lostKeysWithoutMerge tells whether another replica serves keys of p, and no merge explains that.
 // A merge raises the version. Only a repair raises conf_ver by as much as EpochMargin.
 func (cp *changePlanner) lostKeysWithoutMerge(p *report.PeerReport) bool {
-	for _, x := range cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+	for _, x := range cp.keys.rangesOf(p.Region.StartKey, p.Region.EndKey) {
 		if !x.hasReplica() || x.replica == p {
 			continue
 		}
@@ -146,7 +143,7 @@ func (cp *changePlanner) lostKeysWithoutMerge(p *report.PeerReport) bool {
 // isRepairedSince tells whether an earlier repair separates p from an owner: a region that has keys
 // of p now.
 func (cp *changePlanner) isRepairedSince(p *report.PeerReport) bool {
-	for _, owner := range cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
+	for _, owner := range cp.keys.rangesOf(p.Region.StartKey, p.Region.EndKey) {
 		if !owner.hasReplica() {
 			continue
 		}
@@ -165,14 +162,14 @@ func (cp *changePlanner) isRepairedSince(p *report.PeerReport) bool {
 // (tookWritesAlone). If the best replica of g loses keys to that side, noteKeysLostToRival lists it
 // as old, for the problem ReturnedStore. g must keep some of its keys.
 func (cp *changePlanner) noteKeysLostToRival(g *regionReplicas) {
-	if cp.keys.shareOf(g).keptPiece.tookWritesAlone {
+	if cp.keys.shareOf(g).keptRange.tookWritesAlone {
 		return
 	}
 	store := g.best.StoreID
 	wonByOtherSide := func(x assignedRange) bool {
 		return x.hasReplica() && x.tookWritesAlone && x.replica.StoreID != store
 	}
-	if slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)), wonByOtherSide) {
+	if slices.ContainsFunc(cp.keys.rangesOf(g.outcome.span(g.best)), wonByOtherSide) {
 		cp.changes.oldReplicas[store] = append(cp.changes.oldReplicas[store], g.id)
 	}
 }

@@ -55,7 +55,7 @@ func (cp *changePlanner) noteUnknownWrites(g *regionReplicas) {
 // dropped entries that are not known to be committed.
 func (cp *changePlanner) findLostEntries(g *regionReplicas) (lost []plan.LostEntries,
 	remarks []string) {
-	search := lossSearch{input: cp.input, group: g, kept: g.best, accounted: g.outcome.index}
+	search := lossSearch{input: cp.input, survivors: g, kept: g.best, accounted: g.outcome.index}
 	if log := cp.borrowed[g.best]; log != nil {
 		search.lost = slices.Clone(log.holes) // committed entries that no store could lend
 	}
@@ -71,8 +71,8 @@ func (cp *changePlanner) findLostEntries(g *regionReplicas) (lost []plan.LostEnt
 // lossSearch collects the lost entries of one region.
 type lossSearch struct {
 	*input
-	group *regionReplicas
-	kept  *report.PeerReport
+	survivors *regionReplicas
+	kept      *report.PeerReport
 	// accounted is the index up to which each entry is either kept, or listed as lost.
 	accounted uint64
 
@@ -82,7 +82,7 @@ type lossSearch struct {
 
 // addCommittedOnSurvivors adds the committed entries that a survivor has, in its log or its data.
 func (s *lossSearch) addCommittedOnSurvivors() {
-	for _, p := range s.group.peers {
+	for _, p := range s.survivors.peers {
 		lastCommitted, _ := p.CommittedEnd()
 		lastKept, why := s.lastKeptEntry(p, lastCommitted)
 		entries := lostRange(p, lastKept, lastCommitted, why)
@@ -96,7 +96,7 @@ func (s *lossSearch) addCommittedOnSurvivors() {
 // lastKeptEntry returns the index up to which the repaired region has the entries of p, and why it
 // lacks later ones.
 func (s *lossSearch) lastKeptEntry(p *report.PeerReport, lastCommitted uint64) (uint64, string) {
-	result := s.group.outcome
+	result := s.survivors.outcome
 	if p == s.kept {
 		return result.index, result.whyStopped
 	}
@@ -108,7 +108,7 @@ func (s *lossSearch) lastKeptEntry(p *report.PeerReport, lastCommitted uint64) (
 
 // addKnownOnlyByCommitIndex adds the entries that no survivor has, up to the highest commit index.
 func (s *lossSearch) addKnownOnlyByCommitIndex() {
-	for _, p := range s.group.peers {
+	for _, p := range s.survivors.peers {
 		if p.Commit > s.accounted {
 			s.lost = append(s.lost, plan.LostEntries{First: s.accounted + 1, Last: p.Commit,
 				Why: "a survivor knows them to be committed, and no survivor has them"})
@@ -124,8 +124,8 @@ func (s *lossSearch) addRestOfKeptLog() {
 	if logEnd <= s.accounted {
 		return
 	}
-	why := s.group.outcome.whyStopped
-	if !s.isOnMajority(s.group, logEnd) {
+	why := s.survivors.outcome.whyStopped
+	if !s.isOnMajority(s.survivors, logEnd) {
 		s.remarks = append(s.remarks, fmt.Sprintf(
 			"log entries %d to %d, which may have been committed, are dropped: %s",
 			s.accounted+1, logEnd, why))
@@ -154,7 +154,7 @@ func (s *lossSearch) addSkippedForOldEpoch() {
 // countsAsLoss tells whether dropping the entries (from, to] of p is a loss. In a rewind, it is
 // only if they change something at or below T.
 func (s *lossSearch) countsAsLoss(p *report.PeerReport, from, to uint64) bool {
-	return !s.rewinds() || report.LastAtOrBelow(s.group.peers, p, from, to, s.opt.ToTS) > from
+	return !s.rewinds() || report.LastAtOrBelow(s.survivors.peers, p, from, to, s.opt.ToTS) > from
 }
 
 // certainLossProblem sums up the lost entries of a region.

@@ -39,8 +39,8 @@ func planMend(replicas *replicaSet, keys *keyMap, health *clusterHealth,
 	store := cp.opt.Mend.Store
 	logEndMayBeLost := cp.mayLackNewestRaftFiles(store)
 	var undecided []*report.PeerReport
-	for i := range replicas.groups {
-		g := &replicas.groups[i]
+	for i := range replicas.regions {
+		g := &replicas.regions[i]
 		p := g.peerOn(store)
 		if p == nil {
 			continue
@@ -107,27 +107,27 @@ func (cp *changePlanner) blockForgottenPeers() {
 }
 
 // chooseMend decides on one replica of the mended store.
-func (dg *clusterHealth) chooseMend(p *report.PeerReport) mendChoice {
-	if dg.isServedWithoutRepair(p) {
+func (ch *clusterHealth) chooseMend(p *report.PeerReport) mendChoice {
+	if ch.isServedWithoutRepair(p) {
 		return mendRelyOnRaft
 	}
-	damaged := dg.hasUnmendedDamage(p)
+	damaged := ch.hasUnmendedDamage(p)
 	if !hasOtherPeers(p) {
 		if damaged {
 			return mendKeepDamaged
 		}
 		return mendLeave
 	}
-	unfit := dg.mustDelete(p) // also for gaps that an earlier mend has kept
-	othersGiven := !dg.opt.Mend.Alone
+	unfit := ch.mustDelete(p) // also for gaps that an earlier mend has kept
+	othersGiven := !ch.opt.Mend.Alone
 	switch {
-	case isVouched(dg.opt.Mend) && (damaged || dg.inDamagedMerge[p]):
+	case isVouched(ch.opt.Mend) && (damaged || ch.inDamagedMerge[p]):
 		return mendDeleteVouched
-	case unfit && !dg.mayKeep(p):
+	case unfit && !ch.mayKeep(p):
 		return mendUndecided
 	case damaged:
 		return mendKeepDamaged
-	case othersGiven && dg.storeLostEntries[p.StoreID] && dg.areOtherVotersStopped(p):
+	case othersGiven && ch.storeLostEntries[p.StoreID] && ch.areOtherVotersStopped(p):
 		// The replica looks intact, but may lack log entries. A plan for all stores can decide.
 		return mendUndecided
 	}
@@ -164,7 +164,7 @@ func hasOtherPeers(p *report.PeerReport) bool { return len(p.Region.OtherStores(
 func (cp *changePlanner) reportLostRecords() {
 	m, s := cp.opt.Mend, cp.Store(cp.opt.Mend.Store)
 	lost := slices.DeleteFunc(slices.Clone(s.LostRecords), func(id uint64) bool {
-		g := cp.replicas.group(id)
+		g := cp.replicas.survivorsOf(id)
 		return g != nil && g.best != nil && cp.health.isServedWithoutRepair(g.best)
 	})
 	if len(lost) > 0 {

@@ -23,19 +23,19 @@ import (
 
 // judgeForMend finds the regions that need a repair, and the replicas that must be deleted.
 func judgeForMend(replicas *replicaSet, keys *keyMap, n *diagnostics) *clusterHealth {
-	dg := newDiagnosis(replicas, keys)
+	ch := newClusterHealth(replicas, keys)
 	// mend may leave a merge to other stores if they are given, or the operator calls them intact.
-	if m := dg.opt.Mend; !m.Alone || isVouched(m) {
-		dg.markDamagedMerges()
+	if m := ch.opt.Mend; !m.Alone || isVouched(m) {
+		ch.markDamagedMerges()
 	}
-	dg.judge()
-	dg.markRegionsAwaitingLogs(n)
-	dg.markRegionsWithLostLogs()
+	ch.judge()
+	ch.markRegionsAwaitingLogs(n)
+	ch.markRegionsWithLostLogs()
 	// The other stores may be given as report files, which cannot answer.
 	for id := range n.questions {
 		n.optional[id] = true
 	}
-	return dg
+	return ch
 }
 
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.
@@ -43,72 +43,71 @@ func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWho
 
 // areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
 // Only then does mend "see" the state in which they will start.
-func (dg *clusterHealth) areOtherVotersStopped(p *report.PeerReport) bool {
-	return dg.opt.Mend.Sees(p.Region)
+func (ch *clusterHealth) areOtherVotersStopped(p *report.PeerReport) bool {
+	return ch.opt.Mend.Sees(p.Region)
 }
 
-// mergePartnerDeleted is whyDelete's reason for an otherwise intact replica in dg.inDamagedMerge.
+// mergePartnerDeleted is whyDelete's reason for an otherwise intact replica in ch.inDamagedMerge.
 const mergePartnerDeleted = "it cannot finish a merge without a replica that is deleted"
 
-// markDamagedMerges fills dg.inDamagedMerge with the replicas that mend must delete together. For
+// markDamagedMerges fills ch.inDamagedMerge with the replicas that mend must delete together. For
 // example, region 5 is merging into region 6, and the mended store's replica of 5 is damaged.
 // Without that replica, the store cannot apply the CommitMerge in region 6. So mend deletes both
 // replicas, and the other stores finish the merge.
 //
 // The regions of one unfinished merge form a team. Any other region is a team by itself.
-func (dg *clusterHealth) markDamagedMerges() {
-	store, teams := dg.opt.Mend.Store, dg.replicas.mergeTeams
+func (ch *clusterHealth) markDamagedMerges() {
+	store, teams := ch.opt.Mend.Store, ch.replicas.mergeTeams
 	damagedTeams := map[int]bool{}
-	for i := range dg.replicas.groups {
-		p := dg.replicas.groups[i].peerOn(store)
+	for i := range ch.replicas.regions {
+		p := ch.replicas.regions[i].peerOn(store)
 		// If the other voters are stopped, a plan for all stores can handle the merge instead.
-		if p != nil && dg.hasUnmendedDamage(p) && !dg.areOtherVotersStopped(p) {
+		if p != nil && ch.hasUnmendedDamage(p) && !ch.areOtherVotersStopped(p) {
 			damagedTeams[teams.of(i)] = true
 		}
 	}
-	dg.inDamagedMerge = map[*report.PeerReport]bool{}
-	for i := range dg.replicas.groups {
-		if p := dg.replicas.groups[i].peerOn(store); p != nil && damagedTeams[teams.of(i)] {
-			dg.inDamagedMerge[p] = true
+	ch.inDamagedMerge = map[*report.PeerReport]bool{}
+	for i := range ch.replicas.regions {
+		if p := ch.replicas.regions[i].peerOn(store); p != nil && damagedTeams[teams.of(i)] {
+			ch.inDamagedMerge[p] = true
 		}
 	}
 }
 
 // markRegionsAwaitingLogs keeps mend from relying on a region if a store has not sent the log
 // entries that the planner has asked for. Nobody knows where the log of that region ends.
-func (dg *clusterHealth) markRegionsAwaitingLogs(n *diagnostics) {
+func (ch *clusterHealth) markRegionsAwaitingLogs(n *diagnostics) {
 	for _, q := range n.questions {
 		if report.AskLog.Is(*q) {
 			log, _ := report.AskLog.Argument(*q) // the planner has encoded it itself, so it decodes
-			dg.markUnreliable(dg.replicas.group(log.RegionID))
+			ch.markUnreliable(ch.replicas.survivorsOf(log.RegionID))
 		}
 	}
 }
 
 // markRegionsWithLostLogs does the same if a majority is on stores that have lost log entries.
-func (dg *clusterHealth) markRegionsWithLostLogs() {
-	lostEntries := func(q raftstate.Peer) bool { return dg.storeLostEntries[q.StoreID] }
-	for i := range dg.replicas.groups {
-		g := &dg.replicas.groups[i]
-		if len(g.peers) > 0 && replicastate.Quorum(dg.Latest(g.peers), lostEntries) {
-			dg.markUnreliable(g)
+func (ch *clusterHealth) markRegionsWithLostLogs() {
+	lostEntries := func(q raftstate.Peer) bool { return ch.storeLostEntries[q.StoreID] }
+	for i := range ch.replicas.regions {
+		g := &ch.replicas.regions[i]
+		if len(g.peers) > 0 && replicastate.Quorum(ch.Latest(g.peers), lostEntries) {
+			ch.markUnreliable(g)
 		}
 	}
 }
 
 // markUnreliable keeps mend from relying on a region, by counting it as one that needs a repair.
-func (dg *clusterHealth) markUnreliable(g *regionReplicas) { dg.of(g).needsRepair = true }
+func (ch *clusterHealth) markUnreliable(g *regionReplicas) { ch.of(g).needsRepair = true }
 
 // isServedWithoutRepair tells whether healthy regions serve all keys of the replica p.
-func (dg *clusterHealth) isServedWithoutRepair(p *report.PeerReport) bool {
-	for _, piece := range dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey) {
-		// A piece is a key range with its newest replica.
-		if !piece.hasReplica() || dg.of(piece.group).needsRepair {
+func (ch *clusterHealth) isServedWithoutRepair(p *report.PeerReport) bool {
+	for _, assigned := range ch.keys.rangesOf(p.Region.StartKey, p.Region.EndKey) {
+		if !assigned.hasReplica() || ch.of(assigned.survivors).needsRepair {
 			return false
 		}
 		// Only an outdated replica has these keys. A repair would have to make a new region of
 		// them.
-		if dg.feedsNewRegion[piece.replica] {
+		if ch.feedsNewRegion[assigned.replica] {
 			return false
 		}
 	}
@@ -116,8 +115,8 @@ func (dg *clusterHealth) isServedWithoutRepair(p *report.PeerReport) bool {
 }
 
 // hasUnmendedDamage tells whether the replica p has damage that no earlier mend has handled.
-func (dg *clusterHealth) hasUnmendedDamage(p *report.PeerReport) bool {
-	why := dg.whyDelete(p)
+func (ch *clusterHealth) hasUnmendedDamage(p *report.PeerReport) bool {
+	why := ch.whyDelete(p)
 	hasOwnDamage := why != "" && why != mergePartnerDeleted
 	// p.Gaps describes the gaps. whyDelete returns that text only if p has no other damage.
 	hasOnlyGaps := why == p.Gaps
@@ -128,28 +127,28 @@ func (dg *clusterHealth) hasUnmendedDamage(p *report.PeerReport) bool {
 // mayHaveForgotten tells whether a replica of the mended store may have lost a vote or log entries
 // unnoticed. LogCut says that each raft log of the store may lack its end. Only a comparison with
 // the other voters would show that, and they must be stopped for it.
-func (dg *clusterHealth) mayHaveForgotten(p *report.PeerReport) bool {
-	m := dg.opt.Mend
-	if m == nil || p.StoreID != m.Store || !dg.Store(m.Store).LogCut {
+func (ch *clusterHealth) mayHaveForgotten(p *report.PeerReport) bool {
+	m := ch.opt.Mend
+	if m == nil || p.StoreID != m.Store || !ch.Store(m.Store).LogCut {
 		return false
 	}
-	canCompare := hasOtherPeers(p) && dg.areOtherVotersStopped(p)
+	canCompare := hasOtherPeers(p) && ch.areOtherVotersStopped(p)
 	return !canCompare
 }
 
 // mayKeep tells whether mend may keep p, although there is a reason to delete it. The region of p
 // has other peers.
-func (dg *clusterHealth) mayKeep(p *report.PeerReport) bool {
-	m := dg.opt.Mend
+func (ch *clusterHealth) mayKeep(p *report.PeerReport) bool {
+	m := ch.opt.Mend
 	switch {
 	case m.Alone && m.Others == plan.OthersLost:
 		return true // no store could send the replica back
 	case m.Alone:
 		// p may stay if an earlier mend has kept it, or if only its merge partner is damaged.
-		return !dg.hasUnmendedDamage(p)
+		return !ch.hasUnmendedDamage(p)
 	}
 	// To keep a replica with a damaged raft log, mend may have to change that log. But a later
 	// plan for all stores needs the log as evidence. hasIntactLog rules out that TiKV fails on p,
 	// and that the logs of the store may be cut. storeLostEntries adds other signs of a loss.
-	return dg.hasIntactLog(p) && !dg.storeLostEntries[m.Store]
+	return ch.hasIntactLog(p) && !ch.storeLostEntries[m.Store]
 }

@@ -17,17 +17,17 @@ import (
 
 // whyMergeIsStuck returns a reason if a store cannot finish a merge of the region g; otherwise "".
 // That store has no replica of the source, or one whose log is too short.
-func (dg *clusterHealth) whyMergeIsStuck(g *regionReplicas) string {
-	latest := dg.Latest(g.peers)
-	if why := dg.whyTargetIsStuck(g, latest); why != "" {
+func (ch *clusterHealth) whyMergeIsStuck(g *regionReplicas) string {
+	latest := ch.Latest(g.peers)
+	if why := ch.whyTargetIsStuck(g, latest); why != "" {
 		return why
 	}
-	return dg.whySourceIsStuck(g, latest)
+	return ch.whySourceIsStuck(g, latest)
 }
 
 // whyTargetIsStuck looks at each CommitMerge in any log of a region. Each store that has yet to
 // apply that entry needs the source. latest is the newest descriptor of the region.
-func (dg *clusterHealth) whyTargetIsStuck(target *regionReplicas, latest *raftstate.Region) string {
+func (ch *clusterHealth) whyTargetIsStuck(target *regionReplicas, latest *raftstate.Region) string {
 	for _, holder := range target.peers {
 		for _, entry := range holder.Log {
 			if !isLastingCommitMerge(holder, entry) {
@@ -35,11 +35,11 @@ func (dg *clusterHealth) whyTargetIsStuck(target *regionReplicas, latest *raftst
 			}
 			// An admin entry is a LogGroup of its own.
 			index, sourceID := entry.First, entry.Admin.Source.ID
-			source := dg.replicas.group(sourceID)
+			source := ch.replicas.survivorsOf(sourceID)
 			for _, p := range target.peers {
 				_, isMember := latest.PeerOn(p.StoreID)
 				if isMember && willApplyFromLog(p, holder, index) &&
-					dg.lacksSource(p, source, entry) {
+					ch.lacksSource(p, source, entry) {
 					return fmt.Sprintf(
 						"store %d cannot finish the merge of region %d at log entry %d",
 						p.StoreID, sourceID, index)
@@ -71,16 +71,16 @@ func willApplyFromLog(p, holder *report.PeerReport, index uint64) bool {
 
 // whySourceIsStuck looks at each merge that a replica of a region prepares. Each peer needs all
 // entries before the first one that the CommitMerge will carry.
-func (dg *clusterHealth) whySourceIsStuck(source *regionReplicas, latest *raftstate.Region) string {
+func (ch *clusterHealth) whySourceIsStuck(source *regionReplicas, latest *raftstate.Region) string {
 	for _, p := range source.peers {
 		// A repair raises the epoch by EpochMargin.
 		missedRepair := p.Region.Epoch.Version+raftstate.EpochMargin <= latest.Epoch.Version
 		if missedRepair {
 			continue // that repair has ended the merge, and p gets a snapshot
 		}
-		firstCarried, peers := dg.preparedMerge(p)
+		firstCarried, peers := ch.preparedMerge(p)
 		for _, peer := range peers {
-			logEnd, known := dg.sourceLogEnd(source, peer.StoreID)
+			logEnd, known := ch.sourceLogEnd(source, peer.StoreID)
 			if known && logEnd+1 < firstCarried {
 				return fmt.Sprintf("store %d is missing log entries that its merge counts on",
 					peer.StoreID)
@@ -91,10 +91,10 @@ func (dg *clusterHealth) whySourceIsStuck(source *regionReplicas, latest *raftst
 }
 
 // sourceLogEnd returns the last log entry that a store has of the source of a merge.
-func (dg *clusterHealth) sourceLogEnd(source *regionReplicas, store uint64) (index uint64,
+func (ch *clusterHealth) sourceLogEnd(source *regionReplicas, store uint64) (index uint64,
 	known bool) {
 	switch p := source.peerOn(store); {
-	case p == nil && dg.Store(store) == nil: // the store has no report
+	case p == nil && ch.Store(store) == nil: // the store has no report
 		return 0, false
 	case p == nil: // a replica that a split will create begins without a log
 		return raftstate.InitLogIndex, true
@@ -108,7 +108,7 @@ func (dg *clusterHealth) sourceLogEnd(source *regionReplicas, store uint64) (ind
 
 // lacksSource tells whether the store of target lacks the source of a CommitMerge entry, or log
 // entries of that source. source has the replicas of the source on all stores; nil: there are none.
-func (dg *clusterHealth) lacksSource(target *report.PeerReport, source *regionReplicas,
+func (ch *clusterHealth) lacksSource(target *report.PeerReport, source *regionReplicas,
 	merge report.LogGroup) bool {
 	store, sourceID := target.StoreID, merge.Admin.Source.ID
 	if s := source.peerOn(store); s != nil {
@@ -117,27 +117,27 @@ func (dg *clusterHealth) lacksSource(target *report.PeerReport, source *regionRe
 	if source != nil {
 		return true // only other stores have the source
 	}
-	if dg.pendingReplicas[sourceID][store] {
+	if ch.pendingReplicas[sourceID][store] {
 		// A split will create the source. Logs has the end of its log, if the store has one.
-		logEnd := max(raftstate.InitLogIndex, dg.Store(store).Logs[sourceID])
+		logEnd := max(raftstate.InitLogIndex, ch.Store(store).Logs[sourceID])
 		carried, lastNeeded := uint64(merge.Admin.SourceEntries), merge.Admin.Commit
 		return logEnd+carried < lastNeeded
 	}
 	// A damaged store may have lost the record of the source. That does not matter if the entry is
 	// for an older version of the target.
-	return dg.Store(store).Damaged && merge.Epoch.Version >= target.Region.Epoch.Version
+	return ch.Store(store).Damaged && merge.Epoch.Version >= target.Region.Epoch.Version
 }
 
 // preparedMerge returns the MinIndex of the merge that a replica has begun, or will begin by its
 // log, and the peers that the region then has; 0: there is no merge.
-func (dg *clusterHealth) preparedMerge(p *report.PeerReport) (minIndex uint64,
+func (ch *clusterHealth) preparedMerge(p *report.PeerReport) (minIndex uint64,
 	peers []raftstate.Peer) {
 	if m := p.MergeState; p.State == raftstate.Merging && m != nil {
 		minIndex, peers = m.MinIndex, p.Region.Peers
 	}
 	for _, e := range p.EntriesAbove(p.Applied) {
 		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge {
-			regionAtEntry, _ := dg.replicas.follow(p).region(p, e.First)
+			regionAtEntry, _ := ch.replicas.follow(p).region(p, e.First)
 			minIndex, peers = e.Admin.MinIndex, regionAtEntry.Peers
 		}
 	}

@@ -17,28 +17,28 @@ import (
 
 // describeOutage returns nil if no region can be missing writes. It also does so for the reports of
 // old releases, which show no lag, unless commits may be lost. missing has the oldest write that
-// each piece is known to be missing.
-func (rv *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoint.Time,
+// each range is known to be missing.
+func (la *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoint.Time,
 	missing lags) *report.Outage {
-	if rv.Alone() {
-		return rv.opt.Outage
+	if la.Alone() {
+		return la.opt.Outage
 	}
-	workedUntil := rv.findWorkedUntil(e.Newest)
-	if first := rv.opt.Outage; first != nil {
+	workedUntil := la.findWorkedUntil(e.Newest)
+	if first := la.opt.Outage; first != nil {
 		o := *first // the audit of this plan may have refused a replica that the first plan kept
 		raiseWorkedUntil(&o, workedUntil)
 		return &o
 	}
-	if workedUntil == 0 && (len(e.Ranges) == 0 || !rv.HasActivity()) {
+	if workedUntil == 0 && (len(e.Ranges) == 0 || !la.HasActivity()) {
 		return nil
 	}
-	site := rv.ends.site
+	site := la.ends.site
 	o := &report.Outage{Newest: e.Newest, Partial: map[mvcc.TS]bool{},
-		Unsynced:    rv.ends.skewed || site != nil && site.DRState != "sync",
-		LagIsProven: len(rv.txns.tears) > 0 || provesLag(e, times)}
+		Unsynced:    la.ends.skewed || site != nil && site.DRState != "sync",
+		LagIsProven: len(la.txns.tears) > 0 || provesLag(e, times)}
 	raiseWorkedUntil(o, workedUntil)
-	o.Stopped, o.LastServed = service{rv}.findLastWrites()
-	if !rv.HasActivity() {
+	o.Stopped, o.LastServed = service{la}.findLastWrites()
+	if !la.HasActivity() {
 		o.Stopped = e.Newest // nothing shows that some regions stopped before the others
 	}
 	for i := range e.Ranges {
@@ -47,11 +47,11 @@ func (rv *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recover
 	for _, written := range missing {
 		o.Stopped = max(o.Stopped, written)
 	}
-	for _, t := range rv.txns.tears {
+	for _, t := range la.txns.tears {
 		o.Stopped, o.Partial[t.startTS] = max(o.Stopped, t.commitTS), true
 	}
-	o.OnlyIndexesMissing = rv.findIndexOnlyTears()
-	rv.inheritOutage(o)
+	o.OnlyIndexesMissing = la.findIndexOnlyTears()
+	la.inheritOutage(o)
 	if times.TS != 0 && !o.IsRecent(times.TS) && !o.LagIsProven {
 		o.ShortTS = findShortRewind(*e, o)
 	}
@@ -59,11 +59,11 @@ func (rv *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recover
 }
 
 // findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
-func (rv *lossAnalysis) findIndexOnlyTears() map[mvcc.TS]bool {
+func (la *lossAnalysis) findIndexOnlyTears() map[mvcc.TS]bool {
 	onlyIndexes := map[mvcc.TS]bool{}
-	for _, t := range rv.txns.tears {
+	for _, t := range la.txns.tears {
 		if soFar, isKnown := onlyIndexes[t.startTS]; soFar || !isKnown {
-			kind := mvcc.DescribeKey(t.key, rv.Layout.Keyspaces).Kind
+			kind := mvcc.DescribeKey(t.key, la.Layout.Keyspaces).Kind
 			onlyIndexes[t.startTS] = kind == mvcc.KeyIndex
 		}
 	}
@@ -80,18 +80,18 @@ func raiseWorkedUntil(o *report.Outage, ts mvcc.TS) {
 }
 
 // findWorkedUntil returns report.Outage.WorkedUntil. newest is the newest surviving commit.
-func (rv *lossAnalysis) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
-	for _, s := range rv.reports.Stores {
+func (la *lossAnalysis) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
+	for _, s := range la.reports.Stores {
 		if s.Earlier != nil && s.Earlier.Outage != nil { // that repair has removed the lost peers
 			ts = max(ts, s.Earlier.Outage.WorkedUntil)
 		}
 	}
-	if !rv.hasLostMajority() {
+	if !la.hasLostMajority() {
 		return ts
 	}
 	// The min-resolved-ts and the checkpoints advance only while the regions have leaders, whereas
 	// PD's own timestamps also advance after all stores have failed.
-	for _, pd := range rv.reports.PD {
+	for _, pd := range la.reports.PD {
 		ts = max(ts, min(max(pd.MinResolvedTS, pd.Left.LastCheckpoint()), pd.TSO))
 	}
 	return max(ts, newest, unknownTime)
@@ -102,28 +102,28 @@ func (rv *lossAnalysis) findWorkedUntil(newest mvcc.TS) (ts mvcc.TS) {
 // The operator need not declare a store lost if PD has made it a tombstone, or if an earlier repair
 // has given it up. But PD also keeps the tombstones of stores that it has emptied. So such a store
 // counts only for the regions that list it, and for keys without any replica.
-func (rv *lossAnalysis) hasLostMajority() bool {
+func (la *lossAnalysis) hasLostMajority() bool {
 	gone := map[uint64]bool{}
-	for _, pd := range rv.reports.PD {
+	for _, pd := range la.reports.PD {
 		for _, s := range pd.Stores {
 			if s.State == pdstate.StoreTombstone && !s.TiFlash() {
 				gone[s.ID] = true
 			}
 		}
 	}
-	for _, s := range rv.reports.Stores {
+	for _, s := range la.reports.Stores {
 		for _, id := range s.FailedBefore {
 			gone[id] = true
 		}
 	}
 	isGone := func(q raftstate.Peer) bool { return gone[q.StoreID] }
 	mayHaveLostPeer := func(x *assignedRange) bool {
-		return len(rv.opt.FailedStores) > 0 || len(gone) > 0 &&
+		return len(la.opt.FailedStores) > 0 || len(gone) > 0 &&
 			(!x.hasReplica() || slices.ContainsFunc(x.replica.Region.Peers, isGone))
 	}
-	for i := range rv.keys.pieces {
-		x := &rv.keys.pieces[i]
-		if !x.packed && mayHaveLostPeer(x) && rv.provenCompleteUntil(x) != mvcc.MaxTS {
+	for i := range la.keys.ranges {
+		x := &la.keys.ranges[i]
+		if !x.packed && mayHaveLostPeer(x) && la.provenCompleteUntil(x) != mvcc.MaxTS {
 			return true
 		}
 	}
@@ -175,15 +175,15 @@ func backdateEnds(e *recoverypoint.Evidence, times *recoverypoint.Time, o *repor
 }
 
 // noteRecoveryPoint completes the outage of a verdict, unless a first plan has done so.
-func (rv *lossAnalysis) noteRecoveryPoint(verdict *report.Consistency) {
-	if verdict.Outage != nil && rv.opt.Outage == nil {
-		verdict.Outage.ConsistentTS = rv.opt.At(verdict).ToTS
-		verdict.Outage.Uncounted = service{rv}.awaitsCount(verdict)
+func (la *lossAnalysis) noteRecoveryPoint(verdict *report.Consistency) {
+	if verdict.Outage != nil && la.opt.Outage == nil {
+		verdict.Outage.ConsistentTS = la.opt.At(verdict).ToTS
+		verdict.Outage.Uncounted = service{la}.awaitsCount(verdict)
 	}
 }
 
 // listPartial groups tears by their transactions, the oldest first.
-func (rv *lossAnalysis) listPartial(tears []*tear) (txns []report.PartialTxn) {
+func (la *lossAnalysis) listPartial(tears []*tear) (txns []report.PartialTxn) {
 	compare := func(a, b *tear) int {
 		return cmp.Or(cmp.Compare(a.commitTS, b.commitTS), cmp.Compare(a.startTS, b.startTS),
 			bytes.Compare(a.key, b.key))
@@ -196,10 +196,10 @@ func (rv *lossAnalysis) listPartial(tears []*tear) (txns []report.PartialTxn) {
 			txns = append(txns, report.PartialTxn{StartTS: t.startTS, CommitTS: t.commitTS,
 				CommitTime: t.commitTS.RFC3339()})
 		}
-		key := report.MissingKey{Key: t.key, Decoded: mvcc.DescribeKey(t.key, rv.Layout.Keyspaces)}
+		key := report.MissingKey{Key: t.key, Decoded: mvcc.DescribeKey(t.key, la.Layout.Keyspaces)}
 		if table := tableOf(t.key); table != 0 {
-			key.Table = rv.reports.TableName(table)
-			if rv.reports.Tables[table].UnsignedHandle {
+			key.Table = la.reports.TableName(table)
+			if la.reports.Tables[table].UnsignedHandle {
 				key.Decoded = key.Decoded.AsUnsigned()
 			}
 		}

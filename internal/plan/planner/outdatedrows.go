@@ -125,13 +125,13 @@ func eachNewestVersion(rows report.Rows, until mvcc.TS, fn func(key []byte, isPu
 }
 
 // reportOutdatedRows adds one problem for the outdated rows of all regions.
-func (rv *lossAnalysis) reportOutdatedRows() {
-	rows := rv.effects.outdatedRows
+func (la *lossAnalysis) reportOutdatedRows() {
+	rows := la.effects.outdatedRows
 	if len(rows) == 0 {
 		return
 	}
 	slices.SortFunc(rows, func(a, b outdatedRow) int { return bytes.Compare(a.key, b.key) })
-	p, data := &problem.OutdatedRows{Rows: len(rows)}, rv.Data()
+	p, data := &problem.OutdatedRows{Rows: len(rows)}, la.Data()
 	for i, r := range rows {
 		p.Stores = append(p.Stores, r.store)
 		if table := keyrange.TableOf(r.key); i == 0 || table != keyrange.TableOf(rows[i-1].key) {
@@ -141,7 +141,7 @@ func (rv *lossAnalysis) reportOutdatedRows() {
 	slices.Sort(p.Stores)
 	p.Stores, p.Data, p.TableIDs = slices.Compact(p.Stores), data.String(), data.Tables()
 	p.First, p.Last = describeRow(rows[0].key), describeRow(rows[len(rows)-1].key)
-	rv.notes.addProblem(p)
+	la.notes.addProblem(p)
 }
 
 func describeRow(key []byte) string {

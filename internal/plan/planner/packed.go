@@ -14,16 +14,14 @@ import (
 // them as healthy. settled.go finds the regions that are not settled. This file has the other
 // reasons to unpack a region.
 //
-// An unpacked region has a group: its surviving replicas. The planner also divides the key space
-// into pieces, each with the claim of the replica that will serve it. A packed region has no group,
-// and adjacent packed regions share one piece without a claim.
+// A packed region has no regionReplicas. Adjacent ones share one assignedRange without a candidate.
 //
 // The plan must be the same as if all regions were unpacked. So if a step looks up a packed region
 // by id or by key, the planner notes it in toUnpack, and starts again with that region unpacked.
 
 // unpackRequests are the packed regions that the planner has looked for.
 type unpackRequests struct {
-	// mu guards regions, because eachGroup runs in parallel.
+	// mu guards regions, because eachRegion runs in parallel.
 	mu      sync.Mutex
 	regions []uint64
 }
@@ -58,14 +56,14 @@ func unpackNamed(in report.Input, opt plan.Options) report.Input {
 	return in.Unpack(ids)
 }
 
-// markPacked sets packed on each piece that exactly matches a run of adjacent packed regions.
-// Without that flag, such a piece would look like a hole: keys that no replica has.
+// markPacked sets packed on each range that exactly matches a run of adjacent packed regions.
+// Without that flag, such a range would look like a hole: keys that no replica has.
 //
-// If a run borders on a hole, both lie in one larger piece. markPacked then asks to unpack the
-// first and the last region of the run, whose claims will separate the two.
+// If a run borders on a hole, both lie in one larger range. markPacked then asks to unpack the
+// first and the last region of the run, whose candidates will separate the two.
 func (km *keyMap) markPacked() {
 	for _, run := range km.reports.Packed.Runs() {
-		x := &piecesIn(km.pieces, run.Start, run.End)[0]
+		x := &rangesIn(km.ranges, run.Start, run.End)[0]
 		x.packed = !x.hasReplica() && bytes.Equal(x.start, run.Start) && bytes.Equal(x.end, run.End)
 		if !x.packed {
 			km.replicas.toUnpack.add(run.First, run.Last)

@@ -16,10 +16,10 @@ import (
 // PDSchema returns these definitions for stores that have no plan; nil without a TiDB. If it
 // returns questions, the caller must get the answers from the stores, and call it again.
 func PDSchema(in report.Input) (*placement.Schema, []report.Request) {
-	return readKept(in, func(rv *lossAnalysis) *placement.Schema {
-		s := rv.askPDSchema()
+	return readKept(in, func(la *lossAnalysis) *placement.Schema {
+		s := la.askPDSchema()
 		// A store that was not given may have a newer schema, and may start with these.
-		if s != nil && rv.doubtsCountersIn(keyrange.SchemaSpan) {
+		if s != nil && la.doubtsCountersIn(keyrange.SchemaSpan) {
 			s.Partial = true
 		}
 		return s
@@ -28,18 +28,18 @@ func PDSchema(in report.Input) (*placement.Schema, []report.Request) {
 
 // askPDSchema returns the definitions as the repair leaves them; nil without a TiDB. They are
 // Partial until all stores have answered.
-func (rv *lossAnalysis) askPDSchema() *placement.Schema {
-	if !rv.hasSystemTables() || rv.Alone() {
+func (la *lossAnalysis) askPDSchema() *placement.Schema {
+	if !la.hasSystemTables() || la.Alone() {
 		return nil
 	}
 	var spans []keyrange.Span
 	for _, bounds := range placement.Ranges() {
 		spans = append(spans, keyrange.SpanOfUserKeys(bounds()))
 	}
-	parts, complete, answered := askKept(rv, report.AskPDSchema, spans, answerOptional,
+	parts, complete, answered := askKept(la, report.AskPDSchema, spans, answerOptional,
 		"the placement, the attributes and the resource groups that PD must have",
 		func(rows report.KeptRows) report.SchemaQuery {
-			return report.SchemaQuery{At: rv.lastTS(), KeptRows: rows}
+			return report.SchemaQuery{At: la.lastTS(), KeptRows: rows}
 		})
 	s := placement.Join(parts)
 	s.Partial = s.Partial || !complete || !answered
@@ -47,13 +47,13 @@ func (rv *lossAnalysis) askPDSchema() *placement.Schema {
 }
 
 // comparePD adds a problem if the given directories of PD do not fit the definitions.
-func (rv *lossAnalysis) comparePD(s *placement.Schema) {
-	pd := plan.JoinPDSummaries(rv.reports.PD)
+func (la *lossAnalysis) comparePD(s *placement.Schema) {
+	pd := plan.JoinPDSummaries(la.reports.PD)
 	if s == nil || pd == nil {
 		return
 	}
-	c := s.Compare(pd, len(rv.opt.FailedStores) > 0)
+	c := s.Compare(pd, len(la.opt.FailedStores) > 0)
 	if all := slices.Concat(c.ByAPI, c.BySQL); len(all) > 0 {
-		rv.notes.addProblem(&problem.PDSchema{Differences: all})
+		la.notes.addProblem(&problem.PDSchema{Differences: all})
 	}
 }

@@ -12,28 +12,28 @@ import (
 // transactions that have only locked keys, and log entries that TiKV would refuse. For the T of a
 // plan, the preview replaces it by the exact price.
 //
-// Only the stores can count, so the planner needs two runs. In the first, rv.ask adds the question
-// to the plan, and returns false. In the second, the answers are there, and rv.ask returns true.
+// Only the stores can count, so the planner needs two runs. In the first, la.ask adds the question
+// to the plan, and returns false. In the second, the answers are there, and la.ask returns true.
 
-func (rv *lossAnalysis) priceQuestion(at mvcc.TS) *report.Request {
-	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
+func (la *lossAnalysis) priceQuestion(at mvcc.TS) *report.Request {
+	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), la.StoreIDs(),
 		"how many transactions committed after "+at.String(), report.TimeQuery{At: at})
 }
 
 // askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
 // a round of questions. It asks only if all open questions are about transactions, whose answers
 // rarely move the time.
-func (rv *lossAnalysis) askAhead(at mvcc.TS) {
-	for _, q := range rv.notes.questions {
+func (la *lossAnalysis) askAhead(at mvcc.TS) {
+	for _, q := range la.notes.questions {
 		if !report.AskKey.Is(*q) && !report.AskCommits.Is(*q) {
 			return
 		}
 	}
-	rv.askPrice(at, answerOptional)
+	la.askPrice(at, answerOptional)
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
 	// decide whether the rewind is safe. Ask for these traces now, too.
-	if rv.opt.Consistent && rv.CutOff(at) {
-		rv.ask(rv.gcTracesQuestion(at), answerOptional)
+	if la.opt.Consistent && la.CutOff(at) {
+		la.ask(la.gcTracesQuestion(at), answerOptional)
 	}
 }
 
@@ -43,31 +43,31 @@ func (rv *lossAnalysis) askAhead(at mvcc.TS) {
 // If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
 // nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
 // rewind, so the plan waits for it.
-func (rv *lossAnalysis) setPrice(c *report.Consistency) {
-	mayNeedNoRewind := c.Torn == 0 && !rv.rewinds()
-	plannerChoosesT := rv.opt.Consistent // --to-ts consistent
+func (la *lossAnalysis) setPrice(c *report.Consistency) {
+	mayNeedNoRewind := c.Torn == 0 && !la.rewinds()
+	plannerChoosesT := la.opt.Consistent // --to-ts consistent
 	mustWait := plannerChoosesT && mayNeedNoRewind
-	if !rv.askPrice(c.TS, mustWait) {
+	if !la.askPrice(c.TS, mustWait) {
 		return
 	}
-	c.Price = rv.commitsAfter(c.TS)
+	c.Price = la.commitsAfter(c.TS)
 	if c.Price.Commits == 0 && mayNeedNoRewind {
 		c.TS, c.Price = 0, nil // only rollbacks are later
 	}
 }
 
 // commitsAfter estimates the commits after a time, from the answers to its priceQuestion.
-func (rv *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
+func (la *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
 	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
 	// keeps only one of 2^Level transactions.
 	var all txn.Sample
-	for _, a := range rv.Answers(rv.priceQuestion(at).ID) {
+	for _, a := range la.Answers(la.priceQuestion(at).ID) {
 		if newer := report.AskNewer.Value(a).Sample; newer != nil {
 			all.Join(newer)
 		}
 	}
 	// Add the committed transactions that still have locks: they may have no commit record yet.
-	for start, commit := range rv.txns.commitTSByStart {
+	for start, commit := range la.txns.commitTSByStart {
 		if commit > at {
 			all.Add(start)
 		}
@@ -76,6 +76,6 @@ func (rv *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
 }
 
 // askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
-func (rv *lossAnalysis) askPrice(at mvcc.TS, needed bool) bool {
-	return rv.HasActivity() && rv.ask(rv.priceQuestion(at), needed)
+func (la *lossAnalysis) askPrice(at mvcc.TS, needed bool) bool {
+	return la.HasActivity() && la.ask(la.priceQuestion(at), needed)
 }

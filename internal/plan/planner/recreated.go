@@ -20,42 +20,41 @@ import (
 // its range. Now a store of region 7 is back. If region 90 has taken no writes, region 7 gets the
 // keys back. Otherwise region 90 keeps them. --winner overrides both.
 //
-// A claim is the range that one replica could serve, and a piece is a range with the claim that has
-// won it. Throughout, top is a winning claim (region 90), and old has lost keys to it (region 7).
+// Throughout, top is a winning candidate (region 90), and old has lost keys to it (region 7).
 
 // giveKeysBack gives keys back to older replicas if the region that has won them began empty, and
 // has taken no writes there. If it has, the operator chooses.
-func (km *keyMap) giveKeysBack(claims []candidateRange, n *diagnostics) {
+func (km *keyMap) giveKeysBack(candidates []candidateRange, n *diagnostics) {
 	// A replica that gets keys back may have begun empty itself, so this can take several rounds.
 	// Each region is challenged in at most one of them.
 	setAside := map[*regionReplicas]bool{}
 	for {
-		challenged := km.challengedClaims(claims, setAside)
+		challenged := km.challengedCandidates(candidates, setAside)
 		if len(challenged) == 0 {
 			return
 		}
 		for top := range challenged {
-			setAside[top.group] = true
+			setAside[top.survivors] = true
 		}
 		// See who would win without the regions that were challenged so far.
-		runnersUp := divide(claims, func(c *candidateRange) bool { return !setAside[c.group] })
-		contests := km.reassignPieces(challenged, runnersUp, n)
+		runnersUp := divide(candidates, func(c *candidateRange) bool { return !setAside[c.survivors] })
+		contests := km.reassignRanges(challenged, runnersUp, n)
 		km.reportContests(contests, n)
 	}
 }
 
-// challengedClaims returns the winning claims from which an older claim may take keys back. It
-// ignores the regions in setAside.
-func (km *keyMap) challengedClaims(claims []candidateRange,
+// challengedCandidates returns the winning candidates from which an older candidate may take keys
+// back. It ignores the regions in setAside.
+func (km *keyMap) challengedCandidates(candidates []candidateRange,
 	setAside map[*regionReplicas]bool) map[*candidateRange]bool {
 	challenged := map[*candidateRange]bool{}
-	for i := range claims {
-		old := &claims[i]
-		if old.wonEntireRange || setAside[old.group] {
+	for i := range candidates {
+		old := &candidates[i]
+		if old.wonEntireRange || setAside[old.survivors] {
 			continue
 		}
-		for _, won := range km.piecesOf(old.region.StartKey, old.region.EndKey) {
-			if won.hasReplica() && !setAside[won.group] &&
+		for _, won := range km.rangesOf(old.region.StartKey, old.region.EndKey) {
+			if won.hasReplica() && !setAside[won.survivors] &&
 				km.mayTakeKeysBack(old, won.candidateRange) {
 				challenged[won.candidateRange] = true
 			}
@@ -64,33 +63,33 @@ func (km *keyMap) challengedClaims(claims []candidateRange,
 	return challenged
 }
 
-// mayTakeKeysBack tells whether the claim old may take keys back from top, which has won them. It
-// may if top began empty. It also may if --winner names the replica of old, and its region has won
-// no keys at all. That second rule does not hold between the regions of a merge, or for the child
-// of an unapplied split.
+// mayTakeKeysBack tells whether the candidate old may take keys back from top, which has won them.
+// It may if top began empty. It also may if --winner names the replica of old, and its region has
+// won no keys at all. That second rule does not hold between the regions of a merge, or for the
+// child of an unapplied split.
 func (km *keyMap) mayTakeKeysBack(old, top *candidateRange) bool {
 	if km.beganEmpty(top, old) {
 		return true
 	}
-	namedAsWinner := km.replicas.winners[old.group.id] != 0 && old.isBest
-	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.group, old.group) {
+	namedAsWinner := km.replicas.winners[old.survivors.id] != 0 && old.isBest
+	if !namedAsWinner || old.isSplitChild || km.replicas.inOneMergeTeam(top.survivors, old.survivors) {
 		return false
 	}
-	wonByOld := func(x assignedRange) bool { return x.hasReplica() && x.group == old.group }
-	return !slices.ContainsFunc(km.piecesOf(old.region.StartKey, old.region.EndKey), wonByOld)
+	wonByOld := func(x assignedRange) bool { return x.hasReplica() && x.survivors == old.survivors }
+	return !slices.ContainsFunc(km.rangesOf(old.region.StartKey, old.region.EndKey), wonByOld)
 }
 
 // beganEmpty tells whether the region of top began empty, and so has not inherited the rows of old.
 func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 	// top has inherited the rows if it is the child of an unapplied split, is the same region as
 	// old, or is tied to old by an unfinished merge (inOneMergeTeam).
-	if top.isSplitChild || top.group == old.group ||
-		km.replicas.inOneMergeTeam(top.group, old.group) {
+	if top.isSplitChild || top.survivors == old.survivors ||
+		km.replicas.inOneMergeTeam(top.survivors, old.survivors) {
 		return false
 	}
 	// Recreated marks a region that a recovery has created. Of two such, the higher id is later.
 	if top.version == report.Recreated {
-		return old.version != report.Recreated || top.group.id > old.group.id
+		return old.version != report.Recreated || top.survivors.id > old.survivors.id
 	}
 	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
 	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
@@ -100,31 +99,31 @@ func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 	}
 	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1
 	merged := func(t report.Tombstone) bool { return t.Merged }
-	return confVerReset && top.group.id > old.group.id &&
-		!slices.ContainsFunc(km.tombstonesOf(old.group.id), merged)
+	return confVerReset && top.survivors.id > old.survivors.id &&
+		!slices.ContainsFunc(km.tombstonesOf(old.survivors.id), merged)
 }
 
-// reassignPieces chooses between each challenged claim and the runners-up for its keys. It updates
-// km.pieces, and returns the choices.
-func (km *keyMap) reassignPieces(challenged map[*candidateRange]bool, runnersUp []assignedRange,
+// reassignRanges chooses between each challenged candidate and the runners-up for its keys. It
+// updates km.ranges, and returns the choices.
+func (km *keyMap) reassignRanges(challenged map[*candidateRange]bool, runnersUp []assignedRange,
 	n *diagnostics) (contests []*contest) {
-	var pieces []assignedRange
-	for _, won := range km.pieces {
+	var ranges []assignedRange
+	for _, won := range km.ranges {
 		if !challenged[won.candidateRange] {
-			pieces = appendPiece(pieces, won)
+			ranges = appendRange(ranges, won)
 			continue
 		}
-		for _, runnerUp := range piecesIn(runnersUp, won.start, won.end) {
+		for _, runnerUp := range rangesIn(runnersUp, won.start, won.end) {
 			overlap, _ := won.span().Cut(runnerUp.start, runnerUp.end)
 			winner, c := km.decideContest(won.candidateRange, runnerUp.candidateRange, overlap, n)
 			if c != nil {
 				contests = c.addTo(contests)
 			}
-			pieces = appendPiece(pieces,
+			ranges = appendRange(ranges,
 				assignedRange{start: overlap.Start, end: overlap.End, candidateRange: winner})
 		}
 	}
-	km.pieces = pieces
+	km.ranges = ranges
 	return contests
 }
 
@@ -151,8 +150,8 @@ func (km *keyMap) decideContest(top, old *candidateRange, keys keyrange.Span,
 		if c.Written {
 			km.noteContestLost(top, keys, c.recreatedRows, n)
 		}
-		km.shareOf(old.group).getsKeysBack = true
-		km.shareOf(top.group).givesKeysBack = true
+		km.shareOf(old.survivors).getsKeysBack = true
+		km.shareOf(top.survivors).givesKeysBack = true
 		return old, c
 	case len(c.olderRows) == 0 && !hasUnappliedWrites(old.replica): // old has nothing to lose
 		return top, nil
@@ -162,33 +161,33 @@ func (km *keyMap) decideContest(top, old *candidateRange, keys keyrange.Span,
 	}
 }
 
-// prepareContest asks the stores of both claims to count their rows at keys. It returns nil until
-// they have answered.
+// prepareContest asks the stores of both candidates to count their rows at keys. It returns nil
+// until they have answered.
 func (km *keyMap) prepareContest(top, old *candidateRange, keys keyrange.Span,
 	n *diagnostics) *contest {
 	stores := []uint64{top.replica.StoreID, old.replica.StoreID}
 	slices.Sort(stores)
 	held, ok := km.askHeldRows(n, keys, slices.Compact(stores), answerNeeded,
 		fmt.Sprintf("whether region %d has the rows of the older region %d",
-			top.group.id, old.group.id))
+			top.survivors.id, old.survivors.id))
 	if !ok {
 		return nil
 	}
 	c := &contest{recreatedRows: held[top.replica.StoreID], olderRows: held[old.replica.StoreID]}
-	c.Region, c.Store, c.Old = top.group.id, top.replica.StoreID, []uint64{old.group.id}
+	c.Region, c.Store, c.Old = top.survivors.id, top.replica.StoreID, []uint64{old.survivors.id}
 	// Winners has the value of --winner, REGION=STORE, that would keep the old replica.
-	c.Winners = []string{fmt.Sprintf("%d=%d", old.group.id, old.group.best.StoreID)}
+	c.Winners = []string{fmt.Sprintf("%d=%d", old.survivors.id, old.survivors.best.StoreID)}
 	c.Written = len(c.recreatedRows) > 0 || hasUnappliedWrites(top.replica)
-	c.KeepOld = km.oldClaimWins(top, old, c.Written)
+	c.KeepOld = km.oldCandidateWins(top, old, c.Written)
 	return c
 }
 
-// oldClaimWins lets --winner decide. Without that flag, old wins if top has taken no writes.
-func (km *keyMap) oldClaimWins(top, old *candidateRange, topTookWrites bool) bool {
+// oldCandidateWins lets --winner decide. Without that flag, old wins if top has taken no writes.
+func (km *keyMap) oldCandidateWins(top, old *candidateRange, topTookWrites bool) bool {
 	switch {
-	case km.replicas.winners[old.group.id] != 0:
+	case km.replicas.winners[old.survivors.id] != 0:
 		return true
-	case km.replicas.winners[top.group.id] != 0:
+	case km.replicas.winners[top.survivors.id] != 0:
 		return false
 	}
 	return !topTookWrites
@@ -197,7 +196,7 @@ func (km *keyMap) oldClaimWins(top, old *candidateRange, topTookWrites bool) boo
 // noteContestLost adds the rows that the loser has at keys to the loss statement.
 func (km *keyMap) noteContestLost(loser *candidateRange, keys keyrange.Span, rows []report.Held,
 	n *diagnostics) {
-	km.shareOf(loser.group).losesRows = true
+	km.shareOf(loser.survivors).losesRows = true
 	n.lose(keys, plan.FatePossible, replicastate.LossRecreated)
 	n.loseRows(rows, replicastate.LossRecreated)
 }

@@ -17,8 +17,8 @@ import (
 // chooseReplicas sets all its fields.
 type replicaSet struct {
 	*input
-	// groups has each region that is not packed, sorted by id.
-	groups []regionReplicas
+	// regions has each region that is not packed, sorted by id.
+	regions []regionReplicas
 	// bare has the peers that have records and no range, by region.
 	bare map[uint64][]*report.PeerReport
 	// splittingOrMerging are the replicas that have yet to apply a split or a merge.
@@ -29,8 +29,8 @@ type replicaSet struct {
 	refused refusals
 	// winners has the store that --winner names for a region, if its replica is usable.
 	winners map[uint64]uint64
-	// toUnpack collects the packed regions that a step has looked up. They have no group, so the
-	// planner unpacks them and starts again.
+	// toUnpack collects the packed regions that a step has looked up. They are not in rs.regions,
+	// so the planner unpacks them and starts again.
 	toUnpack unpackRequests
 }
 
@@ -39,9 +39,9 @@ type refusals map[report.RegionStore]string
 
 // regionReplicas holds the surviving replicas of one region id.
 type regionReplicas struct {
-	// groupByRegion sets these. position is the place of the group in replicaSet.groups, and in the
-	// lists that later steps keep for each group. peers are live, have a range, and are sorted by
-	// store.
+	// groupByRegion sets these. position is the place of the region in replicaSet.regions, and in
+	// the lists that later steps keep for each region. peers are live, have a range, and are sorted
+	// by store.
 	id       uint64
 	position int32
 	peers    []*report.PeerReport
@@ -62,23 +62,23 @@ func chooseReplicas(in *input, refused refusals, n *diagnostics) *replicaSet {
 	maps.Copy(rs.refused, refused)
 	rs.groupByRegion()
 	rs.applyOverrides(n)
-	rs.eachGroup(rs.chooseBest)
-	for i := range rs.groups {
+	rs.eachRegion(rs.chooseBest)
+	for i := range rs.regions {
 		rs.joinMergeTeam(i)
 	}
 	return rs
 }
 
-// groupByRegion sorts the peers into groups by region id.
+// groupByRegion sorts the peers by region id.
 func (rs *replicaSet) groupByRegion() {
 	n := 0
 	for range rs.reports.Regions() {
 		n++
 	}
-	rs.groups = make([]regionReplicas, 0, n)
+	rs.regions = make([]regionReplicas, 0, n)
 	for r := range rs.reports.Regions() {
-		rs.groups = append(rs.groups,
-			regionReplicas{id: r.ID, position: int32(len(rs.groups)), peers: r.Live})
+		rs.regions = append(rs.regions,
+			regionReplicas{id: r.ID, position: int32(len(rs.regions)), peers: r.Live})
 		if len(r.Bare) > 0 {
 			rs.bare[r.ID] = r.Bare
 		}
@@ -86,11 +86,11 @@ func (rs *replicaSet) groupByRegion() {
 	rs.mergeTeams = newTeams(n)
 }
 
-// indexOf returns the index of a region in rs.groups; -1 if no survivor has the region, or if it is
-// packed. It adds a packed region to rs.toUnpack.
+// indexOf returns the index of a region in rs.regions; -1 if no survivor has the region, or if it
+// is packed. It adds a packed region to rs.toUnpack.
 func (rs *replicaSet) indexOf(id uint64) int {
-	i := sort.Search(len(rs.groups), func(i int) bool { return rs.groups[i].id >= id })
-	if i < len(rs.groups) && rs.groups[i].id == id {
+	i := sort.Search(len(rs.regions), func(i int) bool { return rs.regions[i].id >= id })
+	if i < len(rs.regions) && rs.regions[i].id == id {
 		return i
 	}
 	if rs.reports.Packed.Has(id) {
@@ -99,10 +99,10 @@ func (rs *replicaSet) indexOf(id uint64) int {
 	return -1
 }
 
-// group returns the survivors of a region; nil if there are none.
-func (rs *replicaSet) group(id uint64) *regionReplicas {
+// survivorsOf returns the survivors of a region; nil if there are none.
+func (rs *replicaSet) survivorsOf(id uint64) *regionReplicas {
 	if i := rs.indexOf(id); i >= 0 {
-		return &rs.groups[i]
+		return &rs.regions[i]
 	}
 	return nil
 }
@@ -141,8 +141,9 @@ func (rs *replicaSet) whyUnusable(p *report.PeerReport) string {
 		"it has no data")
 }
 
-// eachGroup calls f for all groups, several at the same time. f must change nothing but its group.
-func (rs *replicaSet) eachGroup(f func(*regionReplicas)) {
+// eachRegion calls f for all regions, several at the same time. f must change nothing but its
+// argument.
+func (rs *replicaSet) eachRegion(f func(*regionReplicas)) {
 	const threads, part = 8, 1024
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -150,11 +151,11 @@ func (rs *replicaSet) eachGroup(f func(*regionReplicas)) {
 		workers.Go(func() {
 			for {
 				end := int(next.Add(part))
-				if end-part >= len(rs.groups) {
+				if end-part >= len(rs.regions) {
 					return
 				}
-				for i := end - part; i < min(end, len(rs.groups)); i++ {
-					f(&rs.groups[i])
+				for i := end - part; i < min(end, len(rs.regions)); i++ {
+					f(&rs.regions[i])
 				}
 			}
 		})
@@ -230,7 +231,7 @@ func isContradicted(g *regionReplicas, p *report.PeerReport) bool {
 // joinMergeTeam joins the regions of an unfinished merge into one team. It also adds the replicas
 // with an unapplied split or merge to rs.splittingOrMerging.
 func (rs *replicaSet) joinMergeTeam(i int) {
-	g := &rs.groups[i]
+	g := &rs.regions[i]
 	join := func(r *raftstate.Region) {
 		if r == nil {
 			return
@@ -265,13 +266,13 @@ func (rs *replicaSet) joinMergeTeam(i int) {
 
 // hasLiveReplica tells whether a region has live replicas on stores that are not abandoned.
 func (rs *replicaSet) hasLiveReplica(id uint64) bool {
-	g := rs.group(id)
+	g := rs.survivorsOf(id)
 	return g != nil && slices.ContainsFunc(g.peers, func(p *report.PeerReport) bool {
 		return !rs.Abandoned(p.StoreID)
 	})
 }
 
-// teams is a union-find structure over rs.groups: it joins regions that the plan must change
+// teams is a union-find structure over rs.regions: it joins regions that the plan must change
 // together.
 type teams []int32
 
@@ -288,7 +289,7 @@ func (rs *replicaSet) inOneMergeTeam(a, b *regionReplicas) bool {
 	return rs.mergeTeams.of(int(a.position)) == rs.mergeTeams.of(int(b.position))
 }
 
-// of returns the number of the team that has the group with the index i.
+// of returns the number of the team that has the region with the index i.
 func (t teams) of(i int) int {
 	for t[i] != int32(i) {
 		i = int(t[i])
@@ -307,7 +308,7 @@ func (rs *replicaSet) applyOverrides(n *diagnostics) {
 		rs.refused[t] = "it cannot apply its log entries"
 	}
 	for _, t := range rs.opt.Tombstones {
-		if rs.group(t.Region).peerOn(t.Store) == nil {
+		if rs.survivorsOf(t.Region).peerOn(t.Store) == nil {
 			n.addProblem(&problem.BadOverride{Option: "tombstone", Region: t.Region, Store: t.Store,
 				Reason: "there is no live peer of this region on this store"})
 			continue
@@ -315,7 +316,7 @@ func (rs *replicaSet) applyOverrides(n *diagnostics) {
 		rs.refused[t] = "--tombstone names it"
 	}
 	for _, id := range rs.opt.Recreate {
-		g := rs.group(id)
+		g := rs.survivorsOf(id)
 		if g == nil || len(g.peers) == 0 {
 			n.addProblem(&problem.BadOverride{Option: "recreate", Region: id,
 				Reason: "no store has a live peer of this region"})
@@ -328,7 +329,7 @@ func (rs *replicaSet) applyOverrides(n *diagnostics) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(rs.opt.Winners)) {
 		s := rs.opt.Winners[id]
-		p, why := rs.group(id).peerOn(s), ""
+		p, why := rs.survivorsOf(id).peerOn(s), ""
 		switch {
 		case p == nil:
 			why = "there is no live peer of this region on this store"

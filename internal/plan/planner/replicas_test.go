@@ -72,10 +72,10 @@ func TestSiteInSync(t *testing.T) {
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}
 		facts, _ := clusterinfo.New(in, opt)
-		replicas := chooseReplicas(&input{Info: facts, reports: in, opt: opt}, nil, newNotes())
-		keys := divideKeys(replicas, newNotes())
+		replicas := chooseReplicas(&input{Info: facts, reports: in, opt: opt}, nil, newDiagnostics())
+		keys := divideKeys(replicas, newDiagnostics())
 		if got := findEnds(replicas,
-			keys).completeUntil(&keys.pieces[0]) == mvcc.MaxTS; got != c.complete {
+			keys).completeUntil(&keys.ranges[0]) == mvcc.MaxTS; got != c.complete {
 			t.Errorf("%s: complete: %t, want %t", c.what, got, c.complete)
 		}
 	}

@@ -23,26 +23,26 @@ import (
 
 // checkReusedIDs adds a problem if there are rows at T under ids that are unused at T. It returns
 // their keys. It finds nothing until the stores have answered its questions.
-func (rv *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
+func (la *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
 	// The plan waits for the answers only if a TiDB has bootstrapped the cluster.
-	mustWait := rv.hasSystemTables()
-	schema := rv.askSchema(rv.opt.ToTS, mustWait)
+	mustWait := la.hasSystemTables()
+	schema := la.askSchema(la.opt.ToTS, mustWait)
 	if schema == nil || schema.NextGlobalID == 0 {
 		return nil
 	}
-	spans, owners := rv.spansOfUnusedIDs(schema)
+	spans, owners := la.spansOfUnusedIDs(schema)
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := rv.askEdges(replicastate.Seek{At: rv.opt.ToTS}, spans, nil,
+	edgesOfSpans := la.askEdges(replicastate.Seek{At: la.opt.ToTS}, spans, nil,
 		"whether rows are under ids that the schema at T has not allocated", mustWait)
 	var names []string
 	for i, edges := range edgesOfSpans {
 		if edges.Found() {
 			found = append(found, spans[i])
-			names = append(names, rv.nameReusedID(edges, owners[i]))
+			names = append(names, la.nameReusedID(edges, owners[i]))
 		}
 	}
 	if len(names) > 0 {
-		rv.notes.addProblem(&problem.ReusedIDs{T: rv.opt.ToTS, NextGlobalID: schema.NextGlobalID,
+		la.notes.addProblem(&problem.ReusedIDs{T: la.opt.ToTS, NextGlobalID: schema.NextGlobalID,
 			Data: listReusedIDs(names)})
 	}
 	return found
@@ -50,17 +50,17 @@ func (rv *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
 
 // spansOfUnusedIDs returns the keys of the ids that are unused at T. The first span has the table
 // ids, and a nil owner. Each later span has index ids of the table owners[i].
-func (rv *lossAnalysis) spansOfUnusedIDs(schema *report.Schema) (spans []keyrange.Span,
+func (la *lossAnalysis) spansOfUnusedIDs(schema *report.Schema) (spans []keyrange.Span,
 	owners []*report.SchemaTable) {
 	spans = []keyrange.Span{keyrange.SpanOfUserKeys(tidb.TablesAbove(schema.NextGlobalID))}
 	owners = []*report.SchemaTable{nil}
-	replicasMayLag := rv.ends.mayLag()
+	replicasMayLag := la.ends.mayLag()
 	for i := range schema.Tables {
 		table := &schema.Tables[i]
 		// Only a change of the table after T can have given out another index id. If replicas may
 		// lag, the reports may not show that change.
-		latest, exists := rv.reports.Tables[table.ID]
-		unchangedSinceT := exists && latest.CommitTS <= rv.opt.ToTS && !replicasMayLag
+		latest, exists := la.reports.Tables[table.ID]
+		unchangedSinceT := exists && latest.CommitTS <= la.opt.ToTS && !replicasMayLag
 		if table.NoRows || unchangedSinceT {
 			continue
 		}
@@ -77,12 +77,12 @@ func (rv *lossAnalysis) spansOfUnusedIDs(schema *report.Schema) (spans []keyrang
 }
 
 // nameReusedID names the index of owner in which rows lie. Without an owner, it names their tables.
-func (rv *lossAnalysis) nameReusedID(rows replicastate.Edges, owner *report.SchemaTable) string {
+func (la *lossAnalysis) nameReusedID(rows replicastate.Edges, owner *report.SchemaTable) string {
 	if owner != nil {
 		return fmt.Sprintf("index %d of %s", mvcc.DescribeUserKey(rows.First.Key).IndexID,
 			owner.FullName())
 	}
-	tables := rv.Data()
+	tables := la.Data()
 	tables.AddRows(spanOfRows(rows))
 	return tables.String()
 }

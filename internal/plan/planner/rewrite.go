@@ -46,7 +46,7 @@ func (cp *changePlanner) rewrite(g *regionReplicas) {
 // decideRewrite chooses the data, the descriptor and the members of the region. rp describes the
 // result to the operator.
 func (cp *changePlanner) decideRewrite(g *regionReplicas) (rw regionRewrite, rp plan.RegionPlan) {
-	rw.keptKeys = cp.keys.shareOf(g).keptPiece
+	rw.keptKeys = cp.keys.shareOf(g).keptRange
 	loss := cp.noteLostEntries(g)
 	rowSources := cp.findRowSources(g.best, g.outcome, rw.keptKeys.span())
 	rw.emptiesLog = cp.needsEmptyLog(g, rw.keptKeys, rowSources)
@@ -106,8 +106,8 @@ func (cp *changePlanner) needsEmptyLog(g *regionReplicas, keptKeys *assignedRang
 	// The repair changes data if it rewinds, commits locks, or applies entries that it has borrowed
 	// from the log of another store.
 	changesData := cp.rewinds() || cp.health.of(g).commitsLocks || cp.borrowed[best] != nil
-	// A replica claims the range that it has after its log.
-	changesRange := !keptKeys.isEntireClaim()
+	// Its candidateRange is the range that a replica has after its log.
+	changesRange := !keptKeys.isEntireCandidate()
 	// TiKV creates no replica on a store that has a tombstone with a newer version.
 	needsNewVersion := slices.ContainsFunc(cp.tombstonesOf(g.id),
 		func(t report.Tombstone) bool { return t.Epoch.Version > afterLog.Epoch.Version })

@@ -53,7 +53,7 @@ func (cp *changePlanner) chooseMembers(g *regionReplicas, desc raftstate.Region,
 
 // chooseLearners returns the best replica, and those that can follow it as learners. whyDropped has
 // the reason for each other store.
-func (dg *clusterHealth) chooseLearners(g *regionReplicas,
+func (ch *clusterHealth) chooseLearners(g *regionReplicas,
 	leader newLeader) (kept []*report.PeerReport,
 	whyDropped map[uint64]string) {
 	kept, whyDropped = []*report.PeerReport{g.best}, map[uint64]string{}
@@ -61,7 +61,7 @@ func (dg *clusterHealth) chooseLearners(g *regionReplicas,
 		if p == g.best {
 			continue
 		}
-		if why := dg.whyNoLearner(g, p, leader); why != "" {
+		if why := ch.whyNoLearner(g, p, leader); why != "" {
 			whyDropped[p.StoreID] = why
 		} else {
 			kept = append(kept, p)
@@ -72,31 +72,31 @@ func (dg *clusterHealth) chooseLearners(g *regionReplicas,
 
 // whyNoLearner returns why the survivor p cannot be a learner of the region. It returns "" if raft
 // can bring p up to date, by a snapshot or from the log of the leader.
-func (dg *clusterHealth) whyNoLearner(g *regionReplicas, p *report.PeerReport,
+func (ch *clusterHealth) whyNoLearner(g *regionReplicas, p *report.PeerReport,
 	leader newLeader) string {
-	if why := dg.whyCannotStay(g, p, leader); why != "" {
+	if why := ch.whyCannotStay(g, p, leader); why != "" {
 		return why
 	}
 	if p.Last < leader.truncated {
 		return "" // it gets a snapshot, which replaces its data and its log
 	}
-	return dg.whyCannotFollowLog(g, p, leader)
+	return ch.whyCannotFollowLog(g, p, leader)
 }
 
 // whyCannotStay returns a reason against p that holds even if p would get a snapshot, or "".
-func (dg *clusterHealth) whyCannotStay(g *regionReplicas, p *report.PeerReport,
+func (ch *clusterHealth) whyCannotStay(g *regionReplicas, p *report.PeerReport,
 	leader newLeader) string {
 	switch {
-	case !dg.replicas.isUsable(p):
-		return dg.replicas.whyUnusable(p)
-	case dg.mustDelete(p):
-		return dg.whyDelete(p)
+	case !ch.replicas.isUsable(p):
+		return ch.replicas.whyUnusable(p)
+	case ch.mustDelete(p):
+		return ch.whyDelete(p)
 	case p.Applied > p.Last,
-		dg.borrowed[p] != nil: // the plan counts on entries for p that only other logs have
+		ch.borrowed[p] != nil: // the plan counts on entries for p that only other logs have
 		return "its log ends before its data"
 	case p.State != raftstate.Normal:
 		return "its state is " + p.State.String()
-	case dg.Abandoned(p.StoreID):
+	case ch.Abandoned(p.StoreID):
 		return "an earlier repair counted its store as failed"
 	case wentOwnWay(g.best, p):
 		// The descriptors show a split brain. p may have other writes, which raft would never
@@ -109,12 +109,12 @@ func (dg *clusterHealth) whyCannotStay(g *regionReplicas, p *report.PeerReport,
 }
 
 // whyCannotFollowLog returns why log entries alone would not make p equal to the leader, or "".
-func (dg *clusterHealth) whyCannotFollowLog(g *regionReplicas, p *report.PeerReport,
+func (ch *clusterHealth) whyCannotFollowLog(g *regionReplicas, p *report.PeerReport,
 	leader newLeader) string {
 	switch {
-	case dg.replicas.whyGaps(g.best, g.outcome) != "":
+	case ch.replicas.whyGaps(g.best, g.outcome) != "":
 		return keptMayLackRecords
-	case dg.whyHistoriesDiffer(g) != "": // the examination has found different data
+	case ch.whyHistoriesDiffer(g) != "": // the examination has found different data
 		return differsFromOthers
 	case leader.logEmptied:
 		return "the repair empties the log of the region"

@@ -20,9 +20,8 @@ import (
 // have the same term. So equal terms at an index do not show that the logs of rivals are equal, and
 // the planner must compare their writes, too.
 //
-// A report sums up the log in plan.LogGroups: each is one admin entry, or a run of
-// entries with the count and the timestamp range of their writes. The type group is unrelated. It
-// has all replicas of a region in peers, and the one that a repair would keep in best.
+// A report sums up the log in report.LogGroups: each is one admin entry, or a run of entries with
+// the count and the timestamp range of their writes.
 
 func areRivals(a, b *report.PeerReport) bool { return conflict(a, b) != report.NoConflict }
 
@@ -167,13 +166,13 @@ func compareLastUse(a, b *report.PeerReport) int {
 	return cmp.Compare(a.NewestCommit(), b.NewestCommit())
 }
 
-// markWritesAlone sets tookWritesAlone in the claims of a side that has dropped its rivals from the
-// peers, and has accepted writes since.
+// markWritesAlone sets tookWritesAlone in the candidates of a side that has dropped its rivals from
+// the peers, and has accepted writes since.
 //
-// A claim is the offer of a replica to serve a key range. Where claims overlap, the higher epoch
+// Where candidates overlap, the higher epoch
 // version usually wins. But both sides may have split their regions, so their versions do not tell
 // which side has the newer data. tookWritesAlone outranks the version.
-func (rs *replicaSet) markWritesAlone(claims []candidateRange) {
+func (rs *replicaSet) markWritesAlone(candidates []candidateRange) {
 	type parting struct{ wentOn, leftBehind uint64 } // two stores
 	parted := map[parting]bool{}
 	storeWentOn := map[uint64]bool{} // the stores that have gone on without another
@@ -181,8 +180,8 @@ func (rs *replicaSet) markWritesAlone(claims []candidateRange) {
 	bestWroteAlone := map[*regionReplicas]bool{}
 	// Find the regions whose best replica has dropped a rival from its peers, and has written
 	// since.
-	for i := range rs.groups {
-		g := &rs.groups[i]
+	for i := range rs.regions {
+		g := &rs.regions[i]
 		for _, p := range g.peers {
 			if g.best == nil || !areRivals(g.best, p) {
 				continue
@@ -200,12 +199,12 @@ func (rs *replicaSet) markWritesAlone(claims []candidateRange) {
 		}
 	}
 	// Mark the best replicas on the stores that have gone on.
-	for i := range claims {
-		c := &claims[i]
+	for i := range candidates {
+		c := &candidates[i]
 		if !c.isBest || c.splitAppliedElsewhere || !storeWentOn[c.replica.StoreID] {
 			continue
 		}
-		if alone, hasRivals := bestWroteAlone[c.group]; hasRivals {
+		if alone, hasRivals := bestWroteAlone[c.survivors]; hasRivals {
 			c.tookWritesAlone = alone
 			continue
 		}
@@ -214,7 +213,7 @@ func (rs *replicaSet) markWritesAlone(claims []candidateRange) {
 		leftBehind := func(q raftstate.Peer) bool {
 			return parted[parting{wentOn: c.replica.StoreID, leftBehind: q.StoreID}]
 		}
-		c.tookWritesAlone = len(rs.tombstonesOf(c.group.id)) == 0 &&
+		c.tookWritesAlone = len(rs.tombstonesOf(c.survivors.id)) == 0 &&
 			!slices.ContainsFunc(c.replica.Region.Peers, leftBehind)
 	}
 }

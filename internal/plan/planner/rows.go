@@ -90,7 +90,7 @@ func (cp *changePlanner) mayTakeRows(kept *report.PeerReport, afterLog outcome) 
 
 // firstLostEntry returns the index of the first log entry that the region loses; 0: none.
 func (cp *changePlanner) firstLostEntry(kept *report.PeerReport) uint64 {
-	g := cp.replicas.group(kept.RegionID)
+	g := cp.replicas.survivorsOf(kept.RegionID)
 	// If the replica borrows entries from other stores, holes are committed ones that no log has.
 	if borrowed := cp.borrowed[kept]; borrowed != nil && len(borrowed.holes) > 0 {
 		return borrowed.holes[0].First
@@ -120,7 +120,7 @@ func (cp *changePlanner) givesUpMerge(keyRange keyrange.Span) bool {
 	// A merge is given up if the plan changes the target region, and does not apply its log as far
 	// as the merge.
 	return slices.ContainsFunc(cp.replicas.splittingOrMerging, func(p *report.PeerReport) bool {
-		g := cp.replicas.group(p.RegionID)
+		g := cp.replicas.survivorsOf(p.RegionID)
 		return cp.health.of(g).needsRepair &&
 			slices.ContainsFunc(p.EntriesAbove(max(p.Applied, g.outcome.index)),
 				func(e report.LogGroup) bool { return mergesIn(e, keyRange) })

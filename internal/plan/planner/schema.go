@@ -21,16 +21,16 @@ import (
 // askSchema returns TiDB's schema at the timestamp at. It returns nil if the reports show no table
 // of TiDB. It also returns nil if a store has not answered yet, and then adds the question to the
 // plan. If needed is true, the plan is not final without the answer.
-func (rv *lossAnalysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
-	if len(rv.reports.Tables) == 0 {
+func (la *lossAnalysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
+	if len(la.reports.Tables) == 0 {
 		return nil
 	}
-	if s := rv.schemas[at]; s != nil {
+	if s := la.schemas[at]; s != nil {
 		return s
 	}
 	// These are TiDB's meta keys, not the rows of the tables.
 	spans := append(report.DefinitionKeys(), keyrange.SpanOfUserKeys(tidb.GlobalIDRange()))
-	parts, complete, answered := askKept(rv, report.AskSchema, spans, needed, "TiDB's schema",
+	parts, complete, answered := askKept(la, report.AskSchema, spans, needed, "TiDB's schema",
 		func(rows report.KeptRows) report.SchemaQuery {
 			return report.SchemaQuery{At: at, KeptRows: rows}
 		})
@@ -39,7 +39,7 @@ func (rv *lossAnalysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
 	}
 	s := report.JoinSchemas(parts)
 	s.Partial = s.Partial || !complete
-	rv.schemas[at] = s
+	la.schemas[at] = s
 	return s
 }
 
@@ -47,18 +47,18 @@ func (rv *lossAnalysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
 // the argument of the question for one store. complete is false if the answers may miss rows,
 // because some keys have no intact replica to read. If a store has yet to answer, askKept adds the
 // question to the plan, and answered is false.
-func askKept[A, R any](rv *lossAnalysis, kind report.Kind[A, R], spans []keyrange.Span, needed bool,
+func askKept[A, R any](la *lossAnalysis, kind report.Kind[A, R], spans []keyrange.Span, needed bool,
 	reason string, query func(report.KeptRows) A) (answers []*R, complete, answered bool) {
-	kept, complete := rv.keptRows(spans)
+	kept, complete := la.keptRows(spans)
 	answered = true
 	for _, store := range slices.Sorted(maps.Keys(kept)) {
 		// The id is a hash of the encoded argument, so it can be set only after Pose.
 		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
 		q.ID = fmt.Sprintf("%s-%d-%s", kind, store, replicastate.FingerprintOf(q.Argument))
-		if a := rv.Answer(q.ID, store); a != nil {
+		if a := la.Answer(q.ID, store); a != nil {
 			answers = append(answers, kind.Value(a))
 		} else {
-			rv.notes.pose(q, needed)
+			la.notes.pose(q, needed)
 			answered = false
 		}
 	}
@@ -70,32 +70,32 @@ func askKept[A, R any](rv *lossAnalysis, kind report.Kind[A, R], spans []keyrang
 // locks to count as committed.
 //
 // complete is false if some keys have no replica, or one with gaps or with an unapplied snapshot.
-func (rv *lossAnalysis) keptRows(spans []keyrange.Span) (kept map[uint64]*report.KeptRows,
+func (la *lossAnalysis) keptRows(spans []keyrange.Span) (kept map[uint64]*report.KeptRows,
 	complete bool) {
 	kept, complete = map[uint64]*report.KeptRows{}, true
-	regions, logs := map[report.RegionStore]bool{}, rv.replicas.newKeptLogs()
+	regions, logs := map[report.RegionStore]bool{}, la.replicas.newKeptLogs()
 	for _, s := range keyrange.Union(spans) {
-		for _, piece := range rv.keys.piecesOf(s.Start, s.End) {
-			if !piece.hasReplica() || piece.replica.HasSnapshot() {
+		for _, assigned := range la.keys.rangesOf(s.Start, s.End) {
+			if !assigned.hasReplica() || assigned.replica.HasSnapshot() {
 				complete = false
 				continue
 			}
-			complete = complete && !rv.replicas.hasGaps(piece.replica)
-			store := piece.replica.StoreID
+			complete = complete && !la.replicas.hasGaps(assigned.replica)
+			store := assigned.replica.StoreID
 			if kept[store] == nil {
 				kept[store] = &report.KeptRows{}
 			}
-			logs.add(piece.replica)
-			part, _ := s.Cut(piece.start, piece.end)
+			logs.add(assigned.replica)
+			part, _ := s.Cut(assigned.start, assigned.end)
 			kept[store].Spans = append(kept[store].Spans, part)
 			kept[store].Logs = logs.byStore[store]
-			regions[report.RegionStore{Region: piece.replica.RegionID, Store: store}] = true
+			regions[report.RegionStore{Region: assigned.replica.RegionID, Store: store}] = true
 		}
 	}
 	// Tell each store which locks in these replicas belong to committed transactions.
-	for _, lock := range rv.reports.Locks {
+	for _, lock := range la.reports.Locks {
 		c := report.FoundCommit{StartTS: lock.StartTS,
-			CommitTS: rv.txns.commitTSByStart[lock.StartTS]}
+			CommitTS: la.txns.commitTSByStart[lock.StartTS]}
 		if c.CommitTS != 0 &&
 			regions[report.RegionStore{Region: lock.RegionID, Store: lock.StoreID}] &&
 			!slices.Contains(kept[lock.StoreID].Commits, c) {

@@ -97,8 +97,8 @@ func (s service) awaitsCount(verdict *report.Consistency) bool {
 // hasRegionWithQuorum tells whether some region can have kept serving. Without a count, any region
 // may have user data.
 func (s service) hasRegionWithQuorum() bool {
-	for i := range s.keys.pieces {
-		x := &s.keys.pieces[i]
+	for i := range s.keys.ranges {
+		x := &s.keys.ranges[i]
 		if x.packed || x.hasReplica() && s.ends.hasQuorum(x.replica.Region) {
 			return true
 		}

@@ -50,8 +50,8 @@ type settledTester struct {
 	ends     *logEnds       // tells whether the best replica has all committed entries
 
 	// hasAllCommitted reuses these, to save allocations for each region.
-	scratchClaim candidateRange
-	scratchPiece assignedRange
+	scratchCandidate candidateRange
+	scratchRange     assignedRange
 }
 
 func newSettledTester(f *clusterinfo.Info, reports report.Input, opt plan.Options) *settledTester {
@@ -61,7 +61,7 @@ func newSettledTester(f *clusterinfo.Info, reports report.Input, opt plan.Option
 	}
 	replicas := &replicaSet{input: in}
 	var noKeyMap *keyMap // the tests of a single region need none
-	return &settledTester{replicas: replicas, health: newDiagnosis(replicas, noKeyMap),
+	return &settledTester{replicas: replicas, health: newClusterHealth(replicas, noKeyMap),
 		ends: newLogEnds(replicas, noKeyMap)}
 }
 
@@ -81,13 +81,12 @@ func (t *settledTester) isSettled(g *regionReplicas) bool {
 
 // hasAllCommitted tells whether the best replica is proven to have all committed entries.
 func (t *settledTester) hasAllCommitted(g *regionReplicas) bool {
-	// completeUntil takes a piece of the key space. Make one in which the best replica serves its
-	// entire range.
+	// completeUntil takes an assignedRange. Make one in which the best replica serves all its keys.
 	r := g.best.Region
-	t.scratchClaim = candidateRange{region: r, group: g, replica: g.best}
-	t.scratchPiece = assignedRange{start: r.StartKey, end: r.EndKey,
-		candidateRange: &t.scratchClaim}
-	return t.ends.completeUntil(&t.scratchPiece) == mvcc.MaxTS
+	t.scratchCandidate = candidateRange{region: r, survivors: g, replica: g.best}
+	t.scratchRange = assignedRange{start: r.StartKey, end: r.EndKey,
+		candidateRange: &t.scratchCandidate}
+	return t.ends.completeUntil(&t.scratchRange) == mvcc.MaxTS
 }
 
 // boundedRegion is a region in which some replica has no timestamp above bound.

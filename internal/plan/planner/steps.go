@@ -63,22 +63,22 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics
 	changes, effects := planChanges(replicas, keys, health, txns.locksToCommit, n)
 
 	// All is decided. The review only describes the result.
-	rv := newReview(replicas, keys, ends, txns, effects, n)
-	definitions := rv.askPDSchema()
-	rv.comparePD(definitions)
-	rv.jobs = rv.findJobsLeft(definitions)
+	la := newLossAnalysis(replicas, keys, ends, txns, effects, n)
+	definitions := la.askPDSchema()
+	la.comparePD(definitions)
+	la.jobs = la.findJobsLeft(definitions)
 	// late has the keys that were imported after T with older timestamps, so a rewind keeps them.
-	late := rv.checkLateRows()
+	late := la.checkLateRows()
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
 	// replica with the counter lags, which matters for the verdict on whole transactions.
-	counters, counterLags := rv.checkCounters(late)
+	counters, counterLags := la.checkCounters(late)
 	if in.isOutline(n) {
 		changes = changes.withoutRegions() // the verdict needs their memory
 	}
-	verdict, doubts := rv.judgeConsistency(counterLags)
+	verdict, doubts := la.judgeConsistency(counterLags)
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
-	verdict.Step = rv.checkJobs(late, verdict.TS)
-	rv.noteRecoveryPoint(verdict)
+	verdict.Step = la.checkJobs(late, verdict.TS)
+	la.noteRecoveryPoint(verdict)
 	if verdict.State == report.TxnsWhole && verdict.Proven >= in.opt.ToTS {
 		// The stores prove what PD's min-resolved-ts leaves open.
 		n.problems = slices.DeleteFunc(n.problems, func(p problem.Problem) bool {
@@ -86,13 +86,13 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics
 			return is
 		})
 	}
-	dropped, recoverable := rv.findDroppedWithGaps(), rv.findRecoverable()
-	garbage := rv.findDroppedInLogs()
+	dropped, recoverable := la.findDroppedWithGaps(), la.findRecoverable()
+	garbage := la.findDroppedInLogs()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.rateDamage() // marks the damaged files that may cost data
-	rv.reportOutdatedRows()
+	la.rateDamage() // marks the damaged files that may cost data
+	la.reportOutdatedRows()
 
 	if in.isOutline(n) {
 		outline := assemble(in, changes.withoutRegions(), n)
@@ -101,14 +101,14 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics
 	}
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
-	p.OpenJobs, p.JobsTakenBack, p.Recoverable = rv.jobs.open, rv.jobs.takenBack, recoverable
-	p.Losses, p.Garbage = rv.stateLosses(doubts), garbage
+	p.OpenJobs, p.JobsTakenBack, p.Recoverable = la.jobs.open, la.jobs.takenBack, recoverable
+	p.Losses, p.Garbage = la.stateLosses(doubts), garbage
 	p.Summary = summarise(in, changes, effects)
 	if in.rewinds() {
-		describeRewind(p, in, rv.schemas[p.ToTS])
+		describeRewind(p, in, la.schemas[p.ToTS])
 	} else if p.Summary.LossCertain+p.Summary.LossMaybe > 0 {
 		// Window is the period in which writes may be missing.
-		p.Summary.Window = rv.describeWindow(verdict)
+		p.Summary.Window = la.describeWindow(verdict)
 	}
 	if p.Final { // only optional questions can be open
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
@@ -126,14 +126,14 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *diagnostics)
 
 	// mend gives no verdict on transactions, so the review needs no evidence of lagging replicas.
 	var noEnds *logEnds
-	rv := newReview(replicas, keys, noEnds, new(transactions), effects, n)
-	counters, _ := rv.checkCounters(lateKeys{})
-	dropped := rv.findDroppedWithGaps()
+	la := newLossAnalysis(replicas, keys, noEnds, new(transactions), effects, n)
+	counters, _ := la.checkCounters(lateKeys{})
+	dropped := la.findDroppedWithGaps()
 	if needs := replicas.toUnpack.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.rateDamage() // marks the damaged files that may cost data
-	rv.reportOutdatedRows()
+	la.rateDamage() // marks the damaged files that may cost data
+	la.reportOutdatedRows()
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters

@@ -13,15 +13,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file decides which surviving replica serves each key. A replica "claims" the range that it
-// has after its unapplied entries. Where claims overlap, the newest wins. The result is a list of
-// "pieces": key ranges with one winner each.
+// This file decides which surviving replica serves each key. A replica is a candidate for the range
+// that it has after its unapplied entries. Where candidates overlap, the newest wins. The result is
+// a list of assigned ranges, with one winner each.
 //
 // For example, region 1 had [a, z) at version 5, and has split off [a, m) as region 2. All replicas
 // of region 2 are lost. Store 1 has region 1 as [m, z) at version 6. Store 2 never got the split,
-// and still claims [a, z). Then store 1 wins [m, z), and store 2 wins [a, m).
-//
-// A group is the set of surviving replicas of one region. Its best replica is already chosen.
+// and still has [a, z). Then store 1 wins [m, z), and store 2 wins [a, m).
 
 // keyMap says which replica serves each key after the repair. Replicas that lag behind a split or a
 // merge overlap newer regions, so the best replica of a region need not get all its keys.
@@ -29,19 +27,19 @@ import (
 type keyMap struct {
 	*input
 	replicas *replicaSet
-	// pieces cover the key space, in the order of their keys.
-	pieces []assignedRange
-	// shares has what each group has got, in the order of the groups.
+	// ranges cover the key space, in the order of their keys.
+	ranges []assignedRange
+	// shares has what each region has got, in the order of replicas.regions.
 	shares []share
 }
 
 // share is what the replicas of one region have got of the key space.
 type share struct {
-	// keptPiece is the piece that the region keeps; nil: its best replica has won none of its own
-	// range.
-	keptPiece *assignedRange
-	// piecesWon counts the pieces of all its replicas.
-	piecesWon int32
+	// keptRange is the range that the region keeps; nil: its best replica has won none of its own
+	// keys.
+	keptRange *assignedRange
+	// rangesWon counts the ranges of all its replicas.
+	rangesWon int32
 	// giveKeysBack sets these if a newer region began empty on keys that an older replica still
 	// has. The newer region may then give the keys back to the older one. losesRows: both have rows
 	// at these keys, and this region loses its rows.
@@ -52,12 +50,13 @@ func (km *keyMap) shareOf(g *regionReplicas) *share { return &km.shares[g.positi
 
 // candidateRange is a part of the key space that one replica can serve.
 type candidateRange struct {
-	// appendClaims sets these. The replica, a member of group, has the keys of region, after its
+	// appendCandidates sets these. The replica, one of survivors, has the keys of region, after its
 	// unapplied entries.
-	region  *raftstate.Region
-	group   *regionReplicas
-	replica *report.PeerReport
-	// isSplitChild: region is not that of group, but one that a split in the replica's log creates.
+	region    *raftstate.Region
+	survivors *regionReplicas
+	replica   *report.PeerReport
+	// isSplitChild: region is not that of survivors, but one that a split in the replica's log
+	// creates.
 	isSplitChild bool
 	// splitAppliedElsewhere: another store has applied that split, so its replica is newer.
 	splitAppliedElsewhere bool
@@ -65,7 +64,7 @@ type candidateRange struct {
 	// division.
 	wonEntireRange bool
 
-	// The other fields decide which claim is the newest: see isNewer. notAbandoned: no earlier
+	// The other fields decide which candidate is the newest: see isNewer. notAbandoned: no earlier
 	// repair has given up the store, and PD has not deleted the region.
 	notAbandoned bool
 	// tookWritesAlone: another tool has parted the replicas into two raft groups, and clients have
@@ -89,12 +88,12 @@ func (c *candidateRange) isNewer(o *candidateRange) bool {
 		cmp.Compare(replicastate.Btoi(o.splitAppliedElsewhere),
 			replicastate.Btoi(c.splitAppliedElsewhere)),
 		cmp.Compare(c.term, o.term),
-		cmp.Compare(c.index, o.index), cmp.Compare(o.group.id, c.group.id),
+		cmp.Compare(c.index, o.index), cmp.Compare(o.survivors.id, c.survivors.id),
 		cmp.Compare(o.replica.StoreID, c.replica.StoreID)) > 0
 }
 
-// assignedRange is a key range with the claim that has won it. The claim is nil if no usable
-// replica has these keys, or if they belong to packed regions.
+// assignedRange is a key range with the candidate that has won it. The candidate is nil if no
+// usable replica has these keys, or if they belong to packed regions.
 type assignedRange struct {
 	// start and end are encoded keys, as in a region's range. An empty end is no bound.
 	start, end raftstate.Key
@@ -103,71 +102,71 @@ type assignedRange struct {
 	packed bool
 }
 
-// hasReplica tells whether a replica has won the piece. Only then may the caller read the fields of
-// the claim. It is false for a hole, and for the keys of packed regions.
+// hasReplica tells whether a replica has won the range. Only then may the caller read the fields of
+// the candidate. It is false for a hole, and for the keys of packed regions.
 func (x *assignedRange) hasReplica() bool { return x.candidateRange != nil }
 
-// isEntireClaim tells whether the replica won all keys of its claim.
-func (x assignedRange) isEntireClaim() bool {
+// isEntireCandidate tells whether the replica won all keys of its candidate.
+func (x assignedRange) isEntireCandidate() bool {
 	return bytes.Equal(x.start, x.region.StartKey) && bytes.Equal(x.end, x.region.EndKey)
 }
 
-// divideKeys divides the key space into pieces, and finds the newest replica of each.
+// divideKeys divides the key space into assigned ranges, and finds the newest replica of each.
 func divideKeys(replicas *replicaSet, n *diagnostics) *keyMap {
 	km := &keyMap{input: replicas.input, replicas: replicas,
-		shares: make([]share, len(replicas.groups))}
-	// Give each key to the newest replica that claims it.
-	claims := replicas.collectClaims()
-	replicas.markWritesAlone(claims)
-	slices.SortFunc(claims, func(a, b candidateRange) int {
+		shares: make([]share, len(replicas.regions))}
+	// Give each key to the newest replica that has it.
+	candidates := replicas.collectCandidates()
+	replicas.markWritesAlone(candidates)
+	slices.SortFunc(candidates, func(a, b candidateRange) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
-	km.pieces = divide(claims, func(*candidateRange) bool { return true })
-	for _, x := range km.pieces {
+	km.ranges = divide(candidates, func(*candidateRange) bool { return true })
+	for _, x := range km.ranges {
 		if x.hasReplica() {
-			x.wonEntireRange = x.isEntireClaim()
+			x.wonEntireRange = x.isEntireCandidate()
 		}
 	}
 	// A newer region that began empty may have to give keys back.
-	km.giveKeysBack(claims, n)
+	km.giveKeysBack(candidates, n)
 	km.markPacked()
-	// A region has one range, so it keeps only the first piece that its best replica has won for
+	// A region has one range, so it keeps only the first one that its best replica has won for
 	// it.
-	for i, x := range km.pieces {
+	for i, x := range km.ranges {
 		if !x.hasReplica() {
 			continue
 		}
-		s := km.shareOf(x.group)
-		s.piecesWon++
-		if x.replica == x.group.best && !x.isSplitChild && s.keptPiece == nil {
-			s.keptPiece = &km.pieces[i]
+		s := km.shareOf(x.survivors)
+		s.rangesWon++
+		if x.replica == x.survivors.best && !x.isSplitChild && s.keptRange == nil {
+			s.keptRange = &km.ranges[i]
 		}
 	}
 	return km
 }
 
-// divide returns pieces that cover the entire key space, each with its newest claim. It ignores the
-// claims for which counts returns false. claims must be sorted by start key, and the pieces point
-// into that slice.
-func divide(claims []candidateRange, counts func(*candidateRange) bool) []assignedRange {
-	out := make([]assignedRange, 0, len(claims))
-	var open claimHeap // claims that begin at or before at
+// divide returns ranges that cover the entire key space, each with its newest candidate. It ignores
+// the candidates for which counts returns false. candidates must be sorted by start key, and the
+// ranges point into that slice.
+func divide(candidates []candidateRange, counts func(*candidateRange) bool) []assignedRange {
+	out := make([]assignedRange, 0, len(candidates))
+	var open candidateHeap // candidates that begin at or before at
 	var at raftstate.Key
-	// Sweep over the keys. open[0] is the newest claim. A claim that has ended leaves the heap only
-	// when it comes to the top.
+	// Sweep over the keys. open[0] is the newest candidate. A candidate that has ended leaves the
+	// heap only when it comes to the top.
 	for i, last := 0, false; !last; {
-		for ; i < len(claims) && bytes.Compare(claims[i].region.StartKey, at) <= 0; i++ {
-			if counts(&claims[i]) {
-				heap.Push(&open, &claims[i])
+		for ; i < len(candidates) && bytes.Compare(candidates[i].region.StartKey, at) <= 0; i++ {
+			if counts(&candidates[i]) {
+				heap.Push(&open, &candidates[i])
 			}
 		}
 		for len(open) > 0 && !keyrange.StartBeforeEnd(at, open[0].region.EndKey) {
 			heap.Pop(&open)
 		}
-		// The piece ends where the next claim begins, or where its own claim ends.
+		// The range ends where the next candidate begins, or where its own candidate ends.
 		var end raftstate.Key
-		if i < len(claims) {
-			end = claims[i].region.StartKey
+		if i < len(candidates) {
+			end = candidates[i].region.StartKey
 		}
 		x := assignedRange{start: at}
 		if len(open) > 0 {
@@ -177,14 +176,14 @@ func divide(claims []candidateRange, counts func(*candidateRange) bool) []assign
 			}
 		}
 		x.end = end
-		out = appendPiece(out, x)
+		out = appendRange(out, x)
 		at, last = end, len(end) == 0
 	}
 	return out
 }
 
-// appendPiece appends the next piece. Neighbours with the same claim become one.
-func appendPiece(all []assignedRange, x assignedRange) []assignedRange {
+// appendRange appends the next range. Neighbours with the same candidate become one.
+func appendRange(all []assignedRange, x assignedRange) []assignedRange {
 	if n := len(all); n > 0 && all[n-1].candidateRange == x.candidateRange {
 		all[n-1].end = x.end
 		return all
@@ -192,19 +191,19 @@ func appendPiece(all []assignedRange, x assignedRange) []assignedRange {
 	return append(all, x)
 }
 
-// piecesOf returns the pieces that overlap a range. A piece has no details of packed regions. So
-// piecesOf notes those in the range in replicas.toUnpack, as regions that the planner needs
-// unpacked.
-func (km *keyMap) piecesOf(start, end raftstate.Key) []assignedRange {
-	all := piecesIn(km.pieces, start, end)
+// rangesOf returns the assigned ranges that overlap [start, end). An assignedRange has no details
+// of packed regions. So rangesOf notes those among the keys in replicas.toUnpack, as regions that
+// the planner needs unpacked.
+func (km *keyMap) rangesOf(start, end raftstate.Key) []assignedRange {
+	all := rangesIn(km.ranges, start, end)
 	if slices.ContainsFunc(all, func(x assignedRange) bool { return x.packed }) {
 		km.replicas.toUnpack.add(km.reports.Packed.In(keyrange.Span{Start: start, End: end})...)
 	}
 	return all
 }
 
-// piecesIn returns the pieces that overlap [start, end). all must cover the key space, in order.
-func piecesIn(all []assignedRange, start, end raftstate.Key) []assignedRange {
+// rangesIn returns the ranges that overlap [start, end). all must cover the key space, in order.
+func rangesIn(all []assignedRange, start, end raftstate.Key) []assignedRange {
 	i, found := slices.BinarySearchFunc(all, start, func(x assignedRange, k raftstate.Key) int {
 		return bytes.Compare(x.start, k)
 	})
@@ -218,52 +217,52 @@ func piecesIn(all []assignedRange, start, end raftstate.Key) []assignedRange {
 	return all[i:j]
 }
 
-type claimHeap []*candidateRange
+type candidateHeap []*candidateRange
 
-func (h claimHeap) Len() int           { return len(h) }
-func (h claimHeap) Less(i, j int) bool { return h[i].isNewer(h[j]) }
-func (h claimHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *claimHeap) Push(x any)        { *h = append(*h, x.(*candidateRange)) }
-func (h *claimHeap) Pop() any {
+func (h candidateHeap) Len() int           { return len(h) }
+func (h candidateHeap) Less(i, j int) bool { return h[i].isNewer(h[j]) }
+func (h candidateHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *candidateHeap) Push(x any)        { *h = append(*h, x.(*candidateRange)) }
+func (h *candidateHeap) Pop() any {
 	old := *h
 	x := old[len(old)-1]
 	*h = old[:len(old)-1]
 	return x
 }
 
-// collectClaims returns the claims of all regions. Normally, only the best replica of a region has
-// claims. Another replica has claims if it has keys that the best replica lacks: a replica that
-// lags behind a split still has the other half.
-func (rs *replicaSet) collectClaims() []candidateRange {
-	out := make([]candidateRange, 0, len(rs.groups))
-	for i := range rs.groups {
-		g := &rs.groups[i]
+// collectCandidates returns the candidates of all regions. Normally, only the best replica of a
+// region has candidates. Another replica has candidates if it has keys that the best replica lacks:
+// a replica that lags behind a split still has the other half.
+func (rs *replicaSet) collectCandidates() []candidateRange {
+	out := make([]candidateRange, 0, len(rs.regions))
+	for i := range rs.regions {
+		g := &rs.regions[i]
 		if g.best == nil {
 			continue
 		}
 		// Take the descriptor that the best replica has after its unapplied entries.
 		region, _ := g.outcome.region(g.best, g.outcome.index)
 		version := report.RangeVersion(region)
-		out = rs.appendClaims(out, g, g.best, g.outcome, version)
+		out = rs.appendCandidates(out, g, g.best, g.outcome, version)
 		for _, p := range g.peers {
 			if p != g.best && rs.isUsable(p) &&
 				!keyrange.Covers(region.StartKey, region.EndKey, p.Region.StartKey,
 					p.Region.EndKey) {
-				out = rs.appendClaims(out, g, p, rs.follow(p), version)
+				out = rs.appendCandidates(out, g, p, rs.follow(p), version)
 			}
 		}
 	}
 	return out
 }
 
-// appendClaims adds the claims of the replica p to out: one for its own region, and one for each
-// region that an unapplied split in its log creates. o is the state of p after its unapplied
-// entries. bestVersion is the version of the region's best replica; no claim gets a higher one.
-func (rs *replicaSet) appendClaims(out []candidateRange, g *regionReplicas, p *report.PeerReport,
+// appendCandidates adds the candidates of the replica p to out: one for its own region, and one for
+// each region that an unapplied split in its log creates. o is the state of p after its unapplied
+// entries. bestVersion is the version of the region's best replica; no candidate gets a higher one.
+func (rs *replicaSet) appendCandidates(out []candidateRange, g *regionReplicas, p *report.PeerReport,
 	o outcome,
 	bestVersion uint64) []candidateRange {
 	region, _ := o.region(p, o.index)
-	c := candidateRange{region: region, group: g, replica: p, notAbandoned: !rs.isGivenUp(p),
+	c := candidateRange{region: region, survivors: g, replica: p, notAbandoned: !rs.isGivenUp(p),
 		version: min(region.Epoch.Version, bestVersion),
 		isBest:  p == g.best, term: o.term, index: o.index}
 	if c.isBest {
@@ -273,9 +272,9 @@ func (rs *replicaSet) appendClaims(out []candidateRange, g *regionReplicas, p *r
 	for i := range o.changes {
 		for j := range o.changes[i].children {
 			r := &o.changes[i].children[j]
-			childExists := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
+			childExists := rs.survivorsOf(r.ID) != nil && rs.survivorsOf(r.ID).best != nil
 			out = append(out,
-				candidateRange{region: r, group: g, replica: p, isSplitChild: true,
+				candidateRange{region: r, survivors: g, replica: p, isSplitChild: true,
 					splitAppliedElsewhere: childExists,
 					notAbandoned:          c.notAbandoned,
 					version:               min(r.Epoch.Version, bestVersion),
@@ -285,16 +284,16 @@ func (rs *replicaSet) appendClaims(out []candidateRange, g *regionReplicas, p *r
 	return out
 }
 
-// pieceOf returns the piece of the key space that has a raw user key.
-func (km *keyMap) pieceOf(user []byte) *assignedRange {
+// rangeAt returns the assigned range that has a raw user key.
+func (km *keyMap) rangeAt(user []byte) *assignedRange {
 	key := mvcc.EncodeBytes(nil, user)
-	return &km.piecesOf(key, append(key, 0))[0]
+	return &km.rangesOf(key, append(key, 0))[0]
 }
 
-// peekAt is pieceOf for a caller that does not need the region if it is packed.
+// peekAt is rangeAt for a caller that does not need the region if it is packed.
 func (km *keyMap) peekAt(user []byte) *assignedRange {
 	key := mvcc.EncodeBytes(nil, user)
-	return &piecesIn(km.pieces, key, append(key, 0))[0]
+	return &rangesIn(km.ranges, key, append(key, 0))[0]
 }
 
 func (x *assignedRange) span() keyrange.Span { return keyrange.Span{Start: x.start, End: x.end} }

@@ -28,9 +28,9 @@ import (
 type tear struct {
 	startTS, commitTS mvcc.TS
 	key               []byte // raw user key
-	// piece is the range around the key, with the replica that the plan keeps for it. If there is
-	// no such replica, no rewind makes the transaction whole.
-	piece *assignedRange
+	// assigned is the range around the key, with the replica that the plan keeps for it. If there
+	// is no such replica, no rewind makes the transaction whole.
+	assigned *assignedRange
 }
 
 // findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
@@ -46,7 +46,7 @@ func (le *logEnds) findEarlyTears() {
 	le.explainImpossibleTears()
 }
 
-// explainImpossibleTears handles the early tears in complete pieces. A piece is complete if each
+// explainImpossibleTears handles the early tears in complete ranges. A range is complete if each
 // possible majority of its region includes a survivor. By raft, it then lacks no committed entry. A
 // tear in it has two explanations:
 //   - GC has deleted the record. Then it is no real tear.
@@ -57,7 +57,7 @@ func (le *logEnds) explainImpossibleTears() {
 	if le.skewed {
 		return
 	}
-	isComplete := func(t tear) bool { return le.completeUntil(t.piece) == mvcc.MaxTS }
+	isComplete := func(t tear) bool { return le.completeUntil(t.assigned) == mvcc.MaxTS }
 	provesSkew := func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commitTS) }
 	if !le.opt.Running && slices.ContainsFunc(le.earlyTears, provesSkew) {
 		le.skewed = true
@@ -66,7 +66,7 @@ func (le *logEnds) explainImpossibleTears() {
 	}
 }
 
-// reportsShowTear tells whether the reports alone show that the piece x lacks a key of a
+// reportsShowTear tells whether the reports alone show that the range x lacks a key of a
 // transaction.
 func (le *logEnds) reportsShowTear(x *assignedRange, key []byte, logged *report.LoggedTxn) bool {
 	if !x.hasReplica() {
@@ -100,7 +100,7 @@ const maxTearQuestions = 20_000
 // key.
 func (tj *txnJudge) findTears() {
 	for _, early := range tj.ends.earlyTears {
-		tj.txns.addTear(early.startTS, early.commitTS, early.key, early.piece)
+		tj.txns.addTear(early.startTS, early.commitTS, early.key, early.assigned)
 	}
 	tj.txns.tearsSampled = tj.reports.LoggedIsSample && !tj.askLateKeys()
 	asked := 0
@@ -120,7 +120,7 @@ func (tj *txnJudge) findTears() {
 	}
 }
 
-// isWorthAsking tells whether only the store can show if the piece x lacks a key of a transaction.
+// isWorthAsking tells whether only the store can show if the range x lacks a key of a transaction.
 func (tj *txnJudge) isWorthAsking(x *assignedRange, key []byte, logged *report.LoggedTxn) bool {
 	switch {
 	case !x.hasReplica() || tj.ends.reportsShowTear(x, key, logged):

@@ -53,8 +53,8 @@ func (tj *txnJudge) listRangeEnds() (ends []report.RangeEnd) {
 		}
 	}
 	settled := tj.settledBounds
-	for i := range tj.keys.pieces {
-		x := &tj.keys.pieces[i]
+	for i := range tj.keys.ranges {
+		x := &tj.keys.ranges[i]
 		for len(settled) > 0 && keyrange.StartBeforeEnd(settled[0].keys.Start, x.end) {
 			if x.packed {
 				add(settled[0].keys, settled[0].bound)

@@ -27,13 +27,13 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 		return
 	}
 	if tj.opt.Running && !slices.ContainsFunc(t.keys,
-		func(key string) bool { return !tj.ends.isServing(tj.keys.pieceOf([]byte(key))) }) {
+		func(key string) bool { return !tj.ends.isServing(tj.keys.rangeAt([]byte(key))) }) {
 		return // its client is committing it right now
 	}
 	toCommit := tj.keysToCommit(t, commit)
 	// Commit all of them or none. The repair can write only to a replica whose log it can apply.
 	for key := range toCommit {
-		if x := tj.keys.pieceOf([]byte(key)); x.hasReplica() &&
+		if x := tj.keys.rangeAt([]byte(key)); x.hasReplica() &&
 			!appliesOffline(x.replica, tj.replicas.follow(x.replica)) {
 			tj.txns.stuckCount++
 			return
@@ -41,11 +41,11 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	}
 	tj.txns.completedCount += replicastate.Btoi(len(toCommit) > 0)
 	for _, key := range slices.Sorted(maps.Keys(toCommit)) {
-		x := tj.keys.pieceOf([]byte(key))
+		x := tj.keys.rangeAt([]byte(key))
 		tj.txns.locksToCommit[string(x.start)] = append(tj.txns.locksToCommit[string(x.start)],
 			report.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})
 		if x.hasReplica() {
-			tj.txns.regionsWithLocksToCommit = append(tj.txns.regionsWithLocksToCommit, x.group)
+			tj.txns.regionsWithLocksToCommit = append(tj.txns.regionsWithLocksToCommit, x.survivors)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A committed transaction can show that a replica lags: the replica lacks one of its writes. This
-// file records such signs for each piece: a key range with the replica that the plan keeps for it.
+// file records such signs for each assignedRange.
 
 // noteOutcome records whether a transaction with locks has committed or is undecided. For a
 // committed one, it also records which kept replicas lack its writes, or may lack them.
@@ -44,8 +44,8 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	// deleted the record.
 	for _, key := range t.keys {
 		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
-			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.pieceOf([]byte(key))) {
-			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
+			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.rangeAt([]byte(key))) {
+			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.rangeAt([]byte(key)))
 		}
 	}
 	// A two-phase commit commits its primary first. If that is still locked, its replica lags. An
@@ -53,8 +53,8 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	primary := []byte(t.Primary)
 	async := slices.ContainsFunc(t.locks, func(l *report.LockReport) bool { return l.AsyncCommit })
 	if !async && tj.txns.evidence.state(primary, t.StartTS) == keyLocked &&
-		!tj.ends.isServing(tj.keys.pieceOf(primary)) {
-		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
+		!tj.ends.isServing(tj.keys.rangeAt(primary)) {
+		tj.txns.addMissingWrite(tj.keys.rangeAt(primary), primary, commit)
 	}
 }
 
@@ -66,37 +66,37 @@ type txnTimes struct{ start, commit mvcc.TS }
 func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
 	oldest, newest := tj.txns.oldestLockOnlyCommit, tj.txns.newestLockOnly
 	for _, l := range t.locks {
-		x := tj.keys.pieceOf(l.Key)
+		x := tj.keys.rangeAt(l.Key)
 		if tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
 			tj.logEndTime(x) < commit {
 			oldest[x] = min(cmp.Or(oldest[x], commit), commit)
 			if commit > newest[x].commit {
 				newest[x] = txnTimes{t.StartTS, commit}
 			}
-			tj.txns.tableLacksWrite[pieceTable{x, tableOf(l.Key)}] = true
+			tj.txns.tableLacksWrite[rangeTable{x, tableOf(l.Key)}] = true
 		}
 	}
 }
 
-// addTear notes that a committed transaction lacks a raw user key in a piece.
+// addTear notes that a committed transaction lacks a raw user key in a range.
 func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *assignedRange) {
 	txns.tears = append(txns.tears, tear{start, commit, key, x})
 	txns.addMissingWrite(x, key, commit)
 }
 
-// addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
+// addMissingWrite notes that a range lacks a part of a transaction, at a raw user key.
 func (txns *transactions) addMissingWrite(x *assignedRange, key []byte, commit mvcc.TS) {
-	txns.tableLacksWrite[pieceTable{x, tableOf(key)}] = true
+	txns.tableLacksWrite[rangeTable{x, tableOf(key)}] = true
 	txns.lags.add(x, commit)
 }
 
-// pieceTable names the keys of one table in one piece.
-type pieceTable struct {
-	piece *assignedRange
-	table int64
+// rangeTable names the keys of one table in one range.
+type rangeTable struct {
+	assigned *assignedRange
+	table    int64
 }
 
-// lags has, for some pieces, the time of the oldest write that their replica is known to lack.
+// lags has, for some ranges, the time of the oldest write that their replica is known to lack.
 type lags map[*assignedRange]mvcc.TS
 
 func (l lags) add(x *assignedRange, written mvcc.TS) {

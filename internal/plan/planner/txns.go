@@ -26,8 +26,7 @@ import (
 // The planner reads no store. It adds questions to the plan, and runs again with the answers. A
 // plan is not final while a "needed" question is open.
 //
-// A lock is "kept" if it is on the replica that serves its key. A piece is a key range with
-// the replica that serves it.
+// A lock is "kept" if it is on the replica that serves its key.
 
 // transactions is what becomes of the transactions that were open when the stores stopped.
 // decideTransactions sets all fields.
@@ -43,7 +42,7 @@ type transactions struct {
 	undecided []recoverypoint.Undecided
 
 	// locksToCommit are the locks that a plan without a rewind commits, because clients could not.
-	// They are listed by the start key of their piece, and regionsWithLocksToCommit has their
+	// They are listed by the start key of their range, and regionsWithLocksToCommit has their
 	// regions. completedCount counts these transactions, and stuckCount those whose locks the
 	// repair cannot reach.
 	locksToCommit              map[string][]report.LockCommit
@@ -56,23 +55,23 @@ type transactions struct {
 	tears []tear
 	// tearsSampled: the search for tears has left logged transactions out.
 	tearsSampled bool
-	// lags has the oldest write that each piece is known to lack.
+	// lags has the oldest write that each range is known to lack.
 	lags lags
-	// oldestLockOnlyCommit has, for a piece, the oldest commit_ts of a transaction of which it has
+	// oldestLockOnlyCommit has, for a range, the oldest commit_ts of a transaction of which it has
 	// only the lock. For example, its log ends at time 10 with a lock, and another region shows
-	// the commit at 12. The piece may then lack other keys of that transaction.
+	// the commit at 12. The range may then lack other keys of that transaction.
 	oldestLockOnlyCommit map[*assignedRange]mvcc.TS
 	// newestLockOnly has the transaction with the newest such commit_ts.
 	newestLockOnly map[*assignedRange]txnTimes
-	// tableLacksWrite says in which tables of a piece any of these signs was found.
-	tableLacksWrite map[pieceTable]bool
+	// tableLacksWrite says in which tables of a range any of these signs was found.
+	tableLacksWrite map[rangeTable]bool
 }
 
 // txnJudge is one call of decideTransactions: its arguments, and its result txns.
 type txnJudge struct {
 	*input
 	replicas *replicaSet
-	keys     *keyMap      // the pieces
+	keys     *keyMap
 	ends     *logEnds     // knows whether kept replicas may lack committed log entries
 	notes    *diagnostics // collects the questions and problems of the plan
 	txns     *transactions
@@ -85,7 +84,7 @@ func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds,
 	txns := &transactions{evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
 		commitTSByStart: map[mvcc.TS]mvcc.TS{}, locksToCommit: map[string][]report.LockCommit{},
 		lags: lags{}, oldestLockOnlyCommit: map[*assignedRange]mvcc.TS{},
-		newestLockOnly: map[*assignedRange]txnTimes{}, tableLacksWrite: map[pieceTable]bool{}}
+		newestLockOnly: map[*assignedRange]txnTimes{}, tableLacksWrite: map[rangeTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
 	tj.findTears()
 	if tj.rewinds() {

@@ -16,8 +16,8 @@ import (
 const smallConfVerLead = raftstate.EpochMargin / 2
 
 // whyHalfRepaired returns a reason if an earlier repair has changed only some replicas of g.
-func (dg *clusterHealth) whyHalfRepaired(g *regionReplicas) string {
-	for _, newer := range dg.Current(g.peers) { // Current leaves abandoned stores out
+func (ch *clusterHealth) whyHalfRepaired(g *regionReplicas) string {
+	for _, newer := range ch.Current(g.peers) { // Current leaves abandoned stores out
 		for _, older := range g.peers {
 			if isAheadByRepair(newer, older) {
 				return fmt.Sprintf("an earlier repair has changed store %d, and not yet store %d",
@@ -25,8 +25,8 @@ func (dg *clusterHealth) whyHalfRepaired(g *regionReplicas) string {
 			}
 		}
 	}
-	newestConfVer := dg.Latest(g.peers).Epoch.ConfVer
-	for _, t := range dg.tombstonesOf(g.id) {
+	newestConfVer := ch.Latest(g.peers).Epoch.ConfVer
+	for _, t := range ch.tombstonesOf(g.id) {
 		if t.Epoch.ConfVer > newestConfVer+smallConfVerLead {
 			return fmt.Sprintf("an earlier repair has deleted its replica on store %d, and was "+
 				"not finished", t.StoreID)

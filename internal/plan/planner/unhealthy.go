@@ -17,65 +17,65 @@ import (
 // It asks what would happen if the surviving stores just started. The first reason that applies
 // counts. g.peers are the surviving replicas of the region. g.best is the one that a repair would
 // keep, and g.outcome its state after its unapplied entries.
-func (dg *clusterHealth) findWhyUnhealthy(g *regionReplicas) (plan.CauseKind, string) {
+func (ch *clusterHealth) findWhyUnhealthy(g *regionReplicas) (plan.CauseKind, string) {
 	if g.best == nil {
 		return plan.CauseNoQuorum, "no survivor has usable data"
 	}
 	// borrowed has the replicas that must take log entries from other stores.
 	if slices.ContainsFunc(g.peers,
-		func(p *report.PeerReport) bool { return dg.borrowed[p] != nil }) {
+		func(p *report.PeerReport) bool { return ch.borrowed[p] != nil }) {
 		return plan.CauseLogs,
 			"its intact copies are missing committed log entries that other stores have"
 	}
 	// A recovery has created the region over keys whose old replicas are back: see recreated.go.
-	if dg.keys.shareOf(g).givesKeysBack {
+	if ch.keys.shareOf(g).givesKeysBack {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
-	if newer := dg.supersedingRegion(g); newer != nil {
+	if newer := ch.supersedingRegion(g); newer != nil {
 		return plan.CauseSuperseded, fmt.Sprintf("region %d is newer and has keys of it", newer.id)
 	}
 	// The replicas may no longer form one raft group, as after another tool has changed the peers.
-	if why := cmp.Or(whyRivals(g), dg.whyHistoriesDiffer(g)); why != "" {
+	if why := cmp.Or(whyRivals(g), ch.whyHistoriesDiffer(g)); why != "" {
 		return plan.CauseRivals, why
 	}
 	// The common case needs none of the remaining checks.
-	if dg.replicasAgree(g) {
+	if ch.replicasAgree(g) {
 		return "", ""
 	}
-	return dg.whyRaftCannotRecover(g)
+	return ch.whyRaftCannotRecover(g)
 }
 
 // whyRaftCannotRecover is findWhyUnhealthy for replicas that form one raft group, but may be too
 // few or too different.
-func (dg *clusterHealth) whyRaftCannotRecover(g *regionReplicas) (plan.CauseKind, string) {
-	applied := dg.Latest(g.peers) // the newest descriptor that a replica has applied
+func (ch *clusterHealth) whyRaftCannotRecover(g *regionReplicas) (plan.CauseKind, string) {
+	applied := ch.Latest(g.peers) // the newest descriptor that a replica has applied
 	latest := descriptorInForce(g, applied)
 	// If the plan deletes a replica, the applied configuration needs a majority, too.
 	if latest != applied {
-		why := dg.whyTooFewVoters(g, applied)
-		if why != "" && slices.ContainsFunc(g.peers, dg.mustDelete) {
+		why := ch.whyTooFewVoters(g, applied)
+		if why != "" && slices.ContainsFunc(g.peers, ch.mustDelete) {
 			return plan.CauseNoQuorum, why
 		}
 	}
-	if why := dg.whyTooFewVoters(g, latest); why != "" {
+	if why := ch.whyTooFewVoters(g, latest); why != "" {
 		return plan.CauseNoQuorum, why
 	}
-	if why := dg.whySplitChildFails(g); why != "" {
+	if why := ch.whySplitChildFails(g); why != "" {
 		return plan.CauseNeighbour, why
 	}
-	if why := dg.whyConfChangeLosesQuorum(g); why != "" {
+	if why := ch.whyConfChangeLosesQuorum(g); why != "" {
 		return plan.CauseNoQuorum, why
 	}
 	for _, reason := range []struct {
 		kind plan.CauseKind
 		why  string
 	}{
-		{plan.CauseUnfinished, dg.whyHalfRepaired(g)},
-		{plan.CauseLogs, dg.whyStaleLeader(g)},
-		{plan.CauseNoLeader, dg.whyNoLeader(g)},
-		{plan.CauseNeighbour, cmp.Or(whyMergeLacksLog(g), dg.whyMergeIsStuck(g))},
-		{plan.CauseOldReplica, dg.whyLeftBehind(g.id, latest, g.peers)},
+		{plan.CauseUnfinished, ch.whyHalfRepaired(g)},
+		{plan.CauseLogs, ch.whyStaleLeader(g)},
+		{plan.CauseNoLeader, ch.whyNoLeader(g)},
+		{plan.CauseNeighbour, cmp.Or(whyMergeLacksLog(g), ch.whyMergeIsStuck(g))},
+		{plan.CauseOldReplica, ch.whyLeftBehind(g.id, latest, g.peers)},
 	} {
 		if reason.why != "" {
 			return reason.kind, reason.why
@@ -86,10 +86,10 @@ func (dg *clusterHealth) whyRaftCannotRecover(g *regionReplicas) (plan.CauseKind
 
 // supersedingRegion returns a region that has won keys of g; nil if there is none. A partner in an
 // unfinished merge does not count.
-func (dg *clusterHealth) supersedingRegion(g *regionReplicas) *regionReplicas {
-	for _, won := range dg.keys.piecesOf(g.outcome.span(g.best)) {
-		if won.hasReplica() && !dg.replicas.inOneMergeTeam(won.group, g) {
-			return won.group
+func (ch *clusterHealth) supersedingRegion(g *regionReplicas) *regionReplicas {
+	for _, won := range ch.keys.rangesOf(g.outcome.span(g.best)) {
+		if won.hasReplica() && !ch.replicas.inOneMergeTeam(won.survivors, g) {
+			return won.survivors
 		}
 	}
 	return nil
@@ -106,13 +106,13 @@ func descriptorInForce(g *regionReplicas, applied *raftstate.Region) *raftstate.
 }
 
 // whyTooFewVoters returns a reason if the live voters are no majority of desc.
-func (dg *clusterHealth) whyTooFewVoters(g *regionReplicas, desc *raftstate.Region) string {
-	return replicastate.Lacks(desc, func(q raftstate.Peer) bool { return dg.countsForQuorum(g, q) })
+func (ch *clusterHealth) whyTooFewVoters(g *regionReplicas, desc *raftstate.Region) string {
+	return replicastate.Lacks(desc, func(q raftstate.Peer) bool { return ch.countsForQuorum(g, q) })
 }
 
 // whySplitChildFails returns a reason if an unapplied split creates a region that could not serve.
-func (dg *clusterHealth) whySplitChildFails(g *regionReplicas) string {
-	for _, won := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
+func (ch *clusterHealth) whySplitChildFails(g *regionReplicas) string {
+	for _, won := range ch.keys.rangesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		splitOffByBest := won.hasReplica() && won.isSplitChild && won.replica == g.best
 		if !splitOffByBest {
 			continue
@@ -120,11 +120,11 @@ func (dg *clusterHealth) whySplitChildFails(g *regionReplicas) string {
 		child := won.region
 		// The child may have replicas already. If none of them has won any keys, the plan turns
 		// them into tombstones, and the split would then create nothing.
-		existing := dg.replicas.group(child.ID)
-		if existing != nil && len(existing.peers) > 0 && dg.keys.shareOf(existing).piecesWon == 0 {
+		existing := ch.replicas.survivorsOf(child.ID)
+		if existing != nil && len(existing.peers) > 0 && ch.keys.shareOf(existing).rangesWon == 0 {
 			return fmt.Sprintf("region %d, which it splits off, has no usable replica", child.ID)
 		}
-		if why := replicastate.Lacks(child, dg.willExist(child)); why != "" {
+		if why := replicastate.Lacks(child, ch.willExist(child)); why != "" {
 			return fmt.Sprintf("region %d, which it splits off, would have no leader: %s",
 				child.ID, why)
 		}
@@ -134,9 +134,9 @@ func (dg *clusterHealth) whySplitChildFails(g *regionReplicas) string {
 
 // whyConfChangeLosesQuorum returns a reason if an unapplied entry leads to a configuration without
 // a majority. Raft may have to commit that entry.
-func (dg *clusterHealth) whyConfChangeLosesQuorum(g *regionReplicas) string {
+func (ch *clusterHealth) whyConfChangeLosesQuorum(g *regionReplicas) string {
 	for _, change := range g.outcome.changes {
-		if why := dg.whyTooFewVoters(g, &change.after); why != "" {
+		if why := ch.whyTooFewVoters(g, &change.after); why != "" {
 			return fmt.Sprintf("%s once log entry %d is applied", why, change.index)
 		}
 	}
@@ -146,12 +146,12 @@ func (dg *clusterHealth) whyConfChangeLosesQuorum(g *regionReplicas) string {
 // replicasAgree tells whether a majority of a region survived, and all survivors are equal. They
 // have the same descriptor, and their logs hold only writes and end with the same entry. Then each
 // of them can be the leader.
-func (dg *clusterHealth) replicasAgree(g *regionReplicas) bool {
+func (ch *clusterHealth) replicasAgree(g *regionReplicas) bool {
 	first := g.peers[0]
 	for i, p := range g.peers {
 		// Equal replicas share their descriptor and records in memory, so this compares pointers.
 		if p.Region != first.Region || p.Last != first.Last || p.LastTerm != first.LastTerm ||
-			dg.Abandoned(p.StoreID) || dg.mustDelete(p) {
+			ch.Abandoned(p.StoreID) || ch.mustDelete(p) {
 			return false
 		}
 		if i > 0 && p.PeerRecords == g.peers[i-1].PeerRecords {
@@ -164,15 +164,15 @@ func (dg *clusterHealth) replicasAgree(g *regionReplicas) bool {
 		}
 	}
 	// A tombstone, or a higher conf_ver in PD, may show that the region has gone on without them.
-	inPD, _ := dg.PDRegion(g.id)
-	return len(dg.tombstonesOf(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
+	inPD, _ := ch.PDRegion(g.id)
+	return len(ch.tombstonesOf(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
 		replicastate.Quorum(first.Region,
 			func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
 }
 
 // whyLeftBehind returns a reason if a region had continued without its surviving replicas. In that
 // case, a tombstone or PD has a higher conf_ver and lists none of them.
-func (dg *clusterHealth) whyLeftBehind(id uint64, latest *raftstate.Region,
+func (ch *clusterHealth) whyLeftBehind(id uint64, latest *raftstate.Region,
 	peers []*report.PeerReport) string {
 	isSurvivor := func(q uint64) bool {
 		return slices.ContainsFunc(peers, func(p *report.PeerReport) bool {
@@ -181,13 +181,13 @@ func (dg *clusterHealth) whyLeftBehind(id uint64, latest *raftstate.Region,
 		})
 	}
 	const abandoned = "its surviving replicas are old: the region continued without them, as "
-	for _, t := range dg.tombstonesOf(id) {
+	for _, t := range ch.tombstonesOf(id) {
 		if t.Epoch.ConfVer > latest.Epoch.ConfVer && len(t.Peers) > 0 &&
 			!slices.ContainsFunc(t.Peers, isSurvivor) {
 			return fmt.Sprintf(abandoned+"store %d shows", t.StoreID)
 		}
 	}
-	if r, ok := dg.PDRegion(id); ok && r.Epoch.ConfVer > latest.Epoch.ConfVer &&
+	if r, ok := ch.PDRegion(id); ok && r.Epoch.ConfVer > latest.Epoch.ConfVer &&
 		!slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool { return isSurvivor(q.ID) }) {
 		return abandoned + "PD's directory shows"
 	}
@@ -204,15 +204,15 @@ func (in *input) rivalDifferences(g *regionReplicas) []plan.Difference {
 
 // whyHistoriesDiffer returns a reason if the examination has found that the replicas of a region
 // differ, and do not have the same raft log.
-func (dg *clusterHealth) whyHistoriesDiffer(g *regionReplicas) string {
-	for _, d := range dg.rivalDifferences(g) {
+func (ch *clusterHealth) whyHistoriesDiffer(g *regionReplicas) string {
+	for _, d := range ch.rivalDifferences(g) {
 		// If the plan deletes one of the replicas that differ, this difference is no reason to
 		// repair the entire region.
 		isDeleted := func(p *report.PeerReport) bool {
-			return dg.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
+			return ch.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
 		}
 		// A rewind gives a replica with a bad log a new one, and does not delete it.
-		if dg.rewinds() || !slices.ContainsFunc(g.peers, isDeleted) {
+		if ch.rewinds() || !slices.ContainsFunc(g.peers, isDeleted) {
 			return "its replicas have applied different log entries"
 		}
 	}

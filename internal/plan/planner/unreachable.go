@@ -152,44 +152,44 @@ func findGapTables(reports report.Input) gapTables {
 
 // findDroppedWithGaps returns the keys of the dropped tables in which a store has reported gaps. It
 // returns nil while the stores have yet to send the schema.
-func (rv *lossAnalysis) findDroppedWithGaps() []keyrange.Span {
-	if rv.reportsGaps {
-		rv.askSafePointForGarbage()
+func (la *lossAnalysis) findDroppedWithGaps() []keyrange.Span {
+	if la.reportsGaps {
+		la.askSafePointForGarbage()
 	}
-	return keyrange.Union(slices.Concat(rv.findDropped(rv.gapTables.unreadable,
-		rv.ReachedSafePoint()),
-		rv.findDropped(rv.gapTables.lackingValues, rv.explainedByGCUntil())))
+	return keyrange.Union(slices.Concat(la.findDropped(la.gapTables.unreadable,
+		la.ReachedSafePoint()),
+		la.findDropped(la.gapTables.lackingValues, la.explainedByGCUntil())))
 }
 
 // findDroppedInLogs returns the keys of the dropped tables to which the raft logs write. GC does
 // not wait for a replica to apply its log. So a rewind can apply a commit whose value GC has
 // destroyed, although the store has reported no gap.
-func (rv *lossAnalysis) findDroppedInLogs() []keyrange.Span {
-	live := rv.schemas[rv.lastTS()].LiveTables()
-	if !rv.rewinds() || len(live) == 0 {
+func (la *lossAnalysis) findDroppedInLogs() []keyrange.Span {
+	live := la.schemas[la.lastTS()].LiveTables()
+	if !la.rewinds() || len(live) == 0 {
 		return nil
 	}
 	undefined := map[int64]bool{}
-	for _, a := range rv.reports.Activity {
+	for _, a := range la.reports.Activity {
 		for _, t := range a.Tables {
 			if _, isLive := live[t.Table]; !isLive && t.Table != 0 {
 				undefined[t.Table] = true
 			}
 		}
 	}
-	return rv.findDropped(undefined, rv.ReachedSafePoint())
+	return la.findDropped(undefined, la.ReachedSafePoint())
 }
 
 // findDropped returns the keys of those of some tables that were dropped before a safe point.
-func (rv *lossAnalysis) findDropped(tables map[int64]bool,
+func (la *lossAnalysis) findDropped(tables map[int64]bool,
 	safePoint mvcc.TS) (dropped []keyrange.Span) {
 	// If GC may have passed T, the schema may lack a table that existed then.
-	if len(tables) == 0 || safePoint == 0 || rv.lastTS() < rv.collectedUntil() {
+	if len(tables) == 0 || safePoint == 0 || la.lastTS() < la.collectedUntil() {
 		return nil
 	}
 	// A table can be created after the safe point, and RECOVER TABLE brings an old id back.
-	old, last := rv.askSchema(safePoint, answerOptional), rv.askSchema(rv.lastTS(), answerOptional)
-	live, answered := rv.askIDsInJobs()
+	old, last := la.askSchema(safePoint, answerOptional), la.askSchema(la.lastTS(), answerOptional)
+	live, answered := la.askIDsInJobs()
 	if old == nil || last == nil || old.Partial || last.Partial || !answered {
 		return nil
 	}
@@ -207,30 +207,30 @@ func (rv *lossAnalysis) findDropped(tables map[int64]bool,
 }
 
 // askIDsInJobs returns the ids that the open DDL jobs mention. A job whose row is lost never runs.
-func (rv *lossAnalysis) askIDsInJobs() (ids []int64, answered bool) {
-	if len(rv.reports.Tables) == 0 {
+func (la *lossAnalysis) askIDsInJobs() (ids []int64, answered bool) {
+	if len(la.reports.Tables) == 0 {
 		return nil, true
 	}
 	var spans []keyrange.Span
 	for _, keys := range catalog.JobRanges() {
 		spans = append(spans, keyrange.SpanOfUserKeys(keys[0], keys[1]))
 	}
-	parts, _, answered := askKept(rv, report.AskSchema, spans, answerOptional, "the open DDL jobs",
+	parts, _, answered := askKept(la, report.AskSchema, spans, answerOptional, "the open DDL jobs",
 		func(rows report.KeptRows) report.SchemaQuery {
-			return report.SchemaQuery{At: rv.lastTS(), KeptRows: rows}
+			return report.SchemaQuery{At: la.lastTS(), KeptRows: rows}
 		})
 	return report.JoinSchemas(parts).JobIDs, answered
 }
 
 // findRecoverable returns the ids of the dropped tables that GC has not reached. It asks for the
 // schema only if replicas differ. Otherwise it takes the one that an earlier step has read, if any.
-func (rv *lossAnalysis) findRecoverable() []int64 {
-	schema := rv.schemas[rv.lastTS()]
-	if len(rv.opt.Examination.Differences) > 0 {
-		schema = rv.askSchema(rv.lastTS(), answerOptional)
+func (la *lossAnalysis) findRecoverable() []int64 {
+	schema := la.schemas[la.lastTS()]
+	if len(la.opt.Examination.Differences) > 0 {
+		schema = la.askSchema(la.lastTS(), answerOptional)
 	}
-	if stated, _, _ := rv.StatedSafePoint(); len(schema.DroppedAfter(stated)) > 0 {
-		rv.askSafePointForGarbage()
+	if stated, _, _ := la.StatedSafePoint(); len(schema.DroppedAfter(stated)) > 0 {
+		la.askSafePointForGarbage()
 	}
-	return schema.DroppedAfter(rv.explainedByGCUntil())
+	return schema.DroppedAfter(la.explainedByGCUntil())
 }

@@ -45,11 +45,11 @@ const (
 
 // classifyDoubts sorts the doubts into the lists of the verdict. ends has the times Proven and
 // Believed of each kept replica.
-func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recoverypoint.Time,
+func (la *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recoverypoint.Time,
 	doubts []*doubt) {
-	newestKept := min(rv.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
+	newestKept := min(la.lastTS(), verdict.Newest) // lastTS is T in a rewind, and otherwise MaxTS
 	doubts = slices.DeleteFunc(slices.Clone(doubts),
-		func(d *doubt) bool { return d.Since >= rv.lastTS() })
+		func(d *doubt) bool { return d.Since >= la.lastTS() })
 	// After a partial outage, the consistent time may only mark the stop of the healthy regions.
 	isHealthyStop := verdict.Outage.IsTooLate(verdict.TS) && !verdict.Outage.LagIsProven
 	someReplicaLags := verdict.TS != 0 && !isHealthyStop
@@ -60,16 +60,16 @@ func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recove
 		if d.Since >= newestKept && !d.importing { // imported rows can have timestamps of any age
 			continue
 		}
-		if plan.OwnerOf(rv.reports.TableName(d.table)) == plan.OwnerHousekeeping {
+		if plan.OwnerOf(la.reports.TableName(d.table)) == plan.OwnerHousekeeping {
 			housekeeping = append(housekeeping, d)
 		} else {
 			relevant = append(relevant, d)
 		}
 	}
-	verdict.Housekeeping = rv.tablesOf(housekeeping)
+	verdict.Housekeeping = la.tablesOf(housekeeping)
 	byClass := map[doubtClass][]*doubt{}
 	for _, d := range relevant {
-		end := cmp.Or(ends.At(d.piece.start), &recoverypoint.End{Believed: mvcc.MaxTS})
+		end := cmp.Or(ends.At(d.assigned.start), &recoverypoint.End{Believed: mvcc.MaxTS})
 		class := classOfDoubt(d, end, newestKept, lagsMatter)
 		if class == doubtBehind && isSuspectedBefore(d, end, verdict.TS) {
 			class = doubtSilent // a rewind to the consistent time would not end this doubt
@@ -77,40 +77,40 @@ func (rv *lossAnalysis) classifyDoubts(verdict *report.Consistency, ends *recove
 		byClass[class] = append(byClass[class], d)
 	}
 	if suspects := byClass[doubtSilent]; len(suspects) > 0 {
-		verdict.SilentSince = rv.likeliestLag(suspects, ends, newestKept)
+		verdict.SilentSince = la.likeliestLag(suspects, ends, newestKept)
 		// Silent names the tables that the offered T would cure.
 		byClass[doubtSilent] = nil
 		for _, d := range suspects {
 			class := doubtSilent
-			if ends.At(d.piece.start).Suspected < verdict.SilentSince {
+			if ends.At(d.assigned.start).Suspected < verdict.SilentSince {
 				class = doubtUnproven
 			}
 			byClass[class] = append(byClass[class], d)
 		}
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
-	if since := verdict.SilentSince; since != 0 && rv.ask(rv.priceQuestion(since), answerOptional) {
-		verdict.SilentPrice = rv.commitsAfter(since)
+	if since := verdict.SilentSince; since != 0 && la.ask(la.priceQuestion(since), answerOptional) {
+		verdict.SilentPrice = la.commitsAfter(since)
 	}
 	isSilent := func(d *doubt) bool { return !d.hasRecentWrites }
-	verdict.Written = rv.tablesOf(slices.DeleteFunc(doubts, isSilent))
-	rv.listDoubtfulTables(verdict, byClass)
-	rv.offerCautiousT(verdict, cautiousTime(relevant))
+	verdict.Written = la.tablesOf(slices.DeleteFunc(doubts, isSilent))
+	la.listDoubtfulTables(verdict, byClass)
+	la.offerCautiousT(verdict, cautiousTime(relevant))
 }
 
 // likeliestLag returns the T to offer for some doubts of the class doubtSilent; 0 if all are below
 // the GC safe point. That limit does not hold if even the newest kept commit is below it: these
 // stores were cut off, and GC may never have reached them.
-func (rv *lossAnalysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
+func (la *lossAnalysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
 	newestKept mvcc.TS) mvcc.TS {
-	safePoint, _, _ := rv.SafePoint()
-	byPiece := map[*assignedRange]mvcc.TS{}
+	safePoint, _, _ := la.SafePoint()
+	byRange := map[*assignedRange]mvcc.TS{}
 	for _, d := range suspects {
-		if t := ends.At(d.piece.start).Suspected; t >= safePoint || newestKept < safePoint {
-			byPiece[d.piece] = t
+		if t := ends.At(d.assigned.start).Suspected; t >= safePoint || newestKept < safePoint {
+			byRange[d.assigned] = t
 		}
 	}
-	return recoverypoint.Likeliest(slices.Collect(maps.Values(byPiece)))
+	return recoverypoint.Likeliest(slices.Collect(maps.Values(byRange)))
 }
 
 // classOfDoubt classifies a doubt by the end of its replica.
@@ -140,7 +140,7 @@ func isSuspectedBefore(d *doubt, end *recoverypoint.End, ts mvcc.TS) bool {
 }
 
 // listDoubtfulTables puts the tables of each class into the verdict, with SQL to check them.
-func (rv *lossAnalysis) listDoubtfulTables(verdict *report.Consistency,
+func (la *lossAnalysis) listDoubtfulTables(verdict *report.Consistency,
 	byClass map[doubtClass][]*doubt) {
 	// Idle tables are named as behind only if no other table shows the lag.
 	behind, idle := byClass[doubtBehind], byClass[doubtIdle]
@@ -151,19 +151,19 @@ func (rv *lossAnalysis) listDoubtfulTables(verdict *report.Consistency,
 	}
 	// Without new doubts, keep those that addEarlierRepairDoubts has taken from an earlier repair.
 	if verdict.Behind.Regions == 0 || len(behind) > 0 {
-		verdict.Behind = rv.tablesOf(behind)
+		verdict.Behind = la.tablesOf(behind)
 	}
 	if unproven := byClass[doubtUnproven]; len(unproven) > 0 {
-		verdict.Unproven = rv.tablesOf(unproven)
+		verdict.Unproven = la.tablesOf(unproven)
 	}
 	if silent := byClass[doubtSilent]; len(silent) > 0 {
-		verdict.Silent = rv.tablesOf(silent)
+		verdict.Silent = la.tablesOf(silent)
 	}
-	verdict.Idle = rv.nameDoubts(idle, rv.TableParts)
-	if rv.txns.tearsSampled && len(idle) > 0 {
+	verdict.Idle = la.nameDoubts(idle, la.TableParts)
+	if la.txns.tearsSampled && len(idle) > 0 {
 		verdict.Sampled = verdict.Idle
 	}
-	verdict.CheckSQL = rv.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
+	verdict.CheckSQL = la.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
 		verdict.Silent.IDs, verdict.Unproven.IDs, verdict.Sampled.IDs))
 }
 
@@ -183,23 +183,23 @@ func cautiousTime(doubts []*doubt) mvcc.TS {
 }
 
 // offerCautiousT offers the operator an earlier T, with its price. The verdict calls it SafeTS.
-func (rv *lossAnalysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS) {
-	gcSafePoint, _, _ := rv.SafePoint()
+func (la *lossAnalysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS) {
+	gcSafePoint, _, _ := la.SafePoint()
 	consistentT := verdict.At() // verdict.TS, or the newest commit if no replica lags
-	currentT := min(consistentT, rv.lastTS())
+	currentT := min(consistentT, la.lastTS())
 	if cautiousT <= gcSafePoint || cautiousT >= currentT {
 		return
 	}
-	if !rv.HasActivity() {
+	if !la.HasActivity() {
 		return // the reports are from an older release
 	}
 	// Prefer the offer of the earlier plan that has chosen T (Found), if it is early enough.
 	// Otherwise the stores count the price. The plan does not wait for that answer.
-	if earlier := rv.opt.Found; earlier != nil && earlier.SafePrice != nil &&
+	if earlier := la.opt.Found; earlier != nil && earlier.SafePrice != nil &&
 		earlier.SafeTS <= cautiousT {
 		verdict.SafeTS, verdict.SafePrice = earlier.SafeTS, earlier.SafePrice
-	} else if verdict.SafeTS = cautiousT; rv.askPrice(cautiousT, answerOptional) {
-		verdict.SafePrice = rv.commitsAfter(cautiousT)
+	} else if verdict.SafeTS = cautiousT; la.askPrice(cautiousT, answerOptional) {
+		verdict.SafePrice = la.commitsAfter(cautiousT)
 	}
 	verdict.SafeTime = verdict.SafeTS.RFC3339()
 }
@@ -208,20 +208,20 @@ func (rv *lossAnalysis) offerCautiousT(verdict *report.Consistency, cautiousT mv
 // keys outside of tables only if there is nothing else to name.
 // A doubt about the entire range of a replica counts as one about tables, because it may
 // span several.
-func (rv *lossAnalysis) tablesOf(doubts []*doubt) report.Tables {
-	return rv.nameDoubts(doubts, rv.Tables)
+func (la *lossAnalysis) tablesOf(doubts []*doubt) report.Tables {
+	return la.nameDoubts(doubts, la.Tables)
 }
 
 // nameDoubts is tablesOf with a choice of how to name keys.
-func (rv *lossAnalysis) nameDoubts(doubts []*doubt,
+func (la *lossAnalysis) nameDoubts(doubts []*doubt,
 	name func([]keyrange.Span) report.Tables) report.Tables {
 	var others []keyrange.Span
 	tables := make([]keyrange.Span, 0, len(doubts)) // there can be one for each region
 	regions := map[*assignedRange]bool{}
 	for _, d := range doubts {
-		regions[d.piece] = true
-		isWrittenSchema := d.hasRecentWrites && rv.SchemaIn(d.Start, d.End)
-		if d.table != 0 || d.coversPiece || isWrittenSchema {
+		regions[d.assigned] = true
+		isWrittenSchema := d.hasRecentWrites && la.SchemaIn(d.Start, d.End)
+		if d.table != 0 || d.coversRange || isWrittenSchema {
 			tables = append(tables, d.Span)
 		} else {
 			others = append(others, d.Span)

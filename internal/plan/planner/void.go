@@ -60,7 +60,7 @@ func hasOldVersion(entries report.LogGroup, raised []versionAt) bool {
 // of p. It leaves out a replica that is known to be old, as on an abandoned store. It also leaves
 // one out if an earlier repair has continued the region with only one of the two (missedRepairOf).
 func (rs *replicaSet) peersOfSameHistory(p *report.PeerReport) []*report.PeerReport {
-	replicas := rs.group(p.RegionID).peers
+	replicas := rs.survivorsOf(p.RegionID).peers
 	return slices.DeleteFunc(slices.Clone(replicas),
 		func(o *report.PeerReport) bool {
 			return o != p && (rs.isGivenUp(o) || missedRepairOf(o, p) || missedRepairOf(p, o))

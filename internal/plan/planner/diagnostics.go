@@ -24,7 +24,7 @@ type diagnostics struct {
 	optional  map[string]bool
 }
 
-func newNotes() *diagnostics {
+func newDiagnostics() *diagnostics {
 	return &diagnostics{questions: map[string]*report.Request{}, optional: map[string]bool{}}
 }
 

@@ -31,7 +31,7 @@ type lossAnalysis struct {
 	jobs jobsLeft
 }
 
-func newReview(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
+func newLossAnalysis(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
 	n *diagnostics) *lossAnalysis {
 	return &lossAnalysis{input: replicas.input, replicas: replicas, keys: keys, ends: ends,
 		txns:    txns,
@@ -49,14 +49,14 @@ func readKept[R any](in report.Input, read func(*lossAnalysis) R) (result R,
 		return result, nil
 	}
 	// The first steps of the planner find these replicas.
-	n := newNotes()
+	n := newDiagnostics()
 	var noneRefused refusals
 	completed := completeLogs(&input{Info: facts, reports: in}, noneRefused, n)
 	replicas := chooseReplicas(completed, noneRefused, n)
 	keys := divideKeys(replicas, n)
 	ends := findEnds(replicas, keys)
 	txns := decideTransactions(replicas, keys, ends, n)
-	result = read(newReview(replicas, keys, ends, txns, new(effects), n))
+	result = read(newLossAnalysis(replicas, keys, ends, txns, new(effects), n))
 	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
 		questions = append(questions, *n.questions[id])
 	}
@@ -65,24 +65,24 @@ func readKept[R any](in report.Input, read func(*lossAnalysis) R) (result R,
 
 // ask tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
-func (rv *lossAnalysis) ask(q *report.Request, needed bool) bool {
-	if rv.isAnswered(q) {
+func (la *lossAnalysis) ask(q *report.Request, needed bool) bool {
+	if la.isAnswered(q) {
 		return true
 	}
-	rv.notes.pose(q, needed)
+	la.notes.pose(q, needed)
 	return false
 }
 
 // newestCommit returns the newest commit_ts in the data of the stores, in the locks that the plan
 // commits, and in unapplied entries.
-func (rv *lossAnalysis) newestCommit() (ts mvcc.TS) {
-	for _, s := range rv.reports.Stores {
+func (la *lossAnalysis) newestCommit() (ts mvcc.TS) {
+	for _, s := range la.reports.Stores {
 		ts = max(ts, s.NewestCommit)
 	}
-	for _, commit := range rv.txns.commitTSByStart {
+	for _, commit := range la.txns.commitTSByStart {
 		ts = max(ts, commit)
 	}
-	return max(ts, rv.newestPackedCommit, newestUnapplied(rv.reports.Peers))
+	return max(ts, la.newestPackedCommit, newestUnapplied(la.reports.Peers))
 }
 
 // newestUnapplied returns the newest commit_ts in the unapplied entries of some peers.
