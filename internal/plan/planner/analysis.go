@@ -1,41 +1,120 @@
+// Package lossanalysis works out what the operator must know about the cluster after a repair:
+// whether transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are
+// in order.
+//
+// It runs when package decide has decided all changes, and cannot alter them. It only adds
+// problems, losses and questions to the diagnostics.
 package planner
 
 import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/placement"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// lossAnalysis works out what the operator must know about the cluster after the repair: whether
-// transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are in
-// order.
-//
-// It runs when the planner has decided all changes, and cannot alter them. It only adds problems,
-// losses and questions to the notes.
+// lossAnalysis is the analysis of one result. Call its exported methods in the order of this file.
 type lossAnalysis struct {
-	*input
-	replicas *replicaSet   // the surviving replicas of each region
-	keys     *keyMap       // which replica serves each key after the repair
-	ends     *logEnds      // how far the kept replicas reach in time; nil for mend
-	txns     *transactions // the outcome of the transactions that were open
-	effects  *effects      // what the planned changes mean for the data
-	notes    *diagnostics  // the output, which becomes a part of the plan
+	*Result
+	notes *diagnostics // the output, which becomes a part of the plan
 
 	// schemas keeps the schemas that askSchema has put together, by their time.
 	schemas map[mvcc.TS]*report.Schema
-	// jobs is the result of findJobsLeft; zero for mend.
-	jobs jobsLeft
+
+	// CheckTiDB sets these. All but the counters are zero for mend. late has the keys that were
+	// imported after T with older timestamps, so a rewind keeps them.
+	definitions *placement.Schema
+	jobs        jobsLeft
+	late        lateKeys
+	counters    *restart.Counters
+	counterLags lags
+
+	// JudgeTransactions sets these.
+	verdict *report.Consistency
+	doubts  []*doubt
+
+	// FindDropped sets these.
+	recoverable []int64
+	garbage     []keyrange.Span
 }
 
-func newLossAnalysis(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transactions, e *effects,
-	n *diagnostics) *lossAnalysis {
-	return &lossAnalysis{input: replicas.input, replicas: replicas, keys: keys, ends: ends,
-		txns:    txns,
-		effects: e, notes: n, schemas: map[mvcc.TS]*report.Schema{}}
+// New begins the analysis of a result.
+func New(r *Result, n *diagnostics) *lossAnalysis {
+	return &lossAnalysis{Result: r, notes: n, schemas: map[mvcc.TS]*report.Schema{}}
+}
+
+// CheckTiDB checks TiDB's definitions, jobs and ids.
+func (la *lossAnalysis) CheckTiDB() {
+	if la.opt.Mend == nil {
+		la.definitions = la.askPDSchema()
+		la.comparePD(la.definitions)
+		la.jobs = la.findJobsLeft(la.definitions)
+		la.late = la.checkLateRows()
+	}
+	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
+	// replica with the counter lags, which matters for the verdict on whole transactions.
+	la.counters, la.counterLags = la.checkCounters(la.late)
+}
+
+// JudgeTransactions returns the verdict on transactions. It is nil for mend, because transactions
+// span stores that may be running.
+func (la *lossAnalysis) JudgeTransactions() *report.Consistency {
+	if la.opt.Mend != nil {
+		return nil
+	}
+	la.verdict, la.doubts = la.judgeConsistency(la.counterLags)
+	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
+	la.verdict.Step = la.checkJobs(la.late, la.verdict.TS)
+	la.noteRecoveryPoint(la.verdict)
+	if la.verdict.State == report.TxnsWhole && la.verdict.Proven >= la.opt.ToTS {
+		// The stores prove what PD's min-resolved-ts leaves open.
+		la.notes.problems = slices.DeleteFunc(la.notes.problems, func(p problem.Problem) bool {
+			_, is := p.(*problem.AboveMinResolved)
+			return is
+		})
+	}
+	return la.verdict
+}
+
+// FindDropped returns the keys of the dropped tables in which the reports have gaps.
+func (la *lossAnalysis) FindDropped() []keyrange.Span {
+	dropped := la.findDroppedWithGaps()
+	if la.opt.Mend == nil {
+		la.recoverable, la.garbage = la.findRecoverable(), la.findDroppedInLogs()
+	}
+	return dropped
+}
+
+// CompleteProblems marks the damaged files that may cost data, and reports the outdated rows.
+func (la *lossAnalysis) CompleteProblems() {
+	la.rateDamage()
+	la.reportOutdatedRows()
+}
+
+// Describe adds the findings to the plan of the result.
+func (la *lossAnalysis) Describe(p *plan.Plan) {
+	p.Counters = la.counters
+	if la.opt.Mend != nil {
+		return
+	}
+	p.Consistency, p.OpenJobs, p.JobsTakenBack = la.verdict, la.jobs.open, la.jobs.takenBack
+	p.Losses, p.Recoverable, p.Garbage = la.stateLosses(la.doubts), la.recoverable, la.garbage
+	if la.rewinds() {
+		la.describeRewind(p)
+	} else if p.Summary.LossCertain+p.Summary.LossMaybe > 0 {
+		// Window is the period in which writes may be missing.
+		p.Summary.Window = la.describeWindow(la.verdict)
+	}
+	if p.Final { // only optional questions can be open
+		p.PD, p.AfterRepair = plan.JoinPDSummaries(la.reports.PD), plan.AfterRepair(p, la.reports)
+		p.AfterRepair.NoTiDB, p.AfterRepair.Schema = la.Layout.NoTiDB, la.definitions
+	}
 }
 
 // readKept lets read ask about the replicas that a repair would keep, without making a plan. It
@@ -43,20 +122,11 @@ func newLossAnalysis(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *tr
 // zero if the reports do not belong together.
 func readKept[R any](in report.Input, read func(*lossAnalysis) R) (result R,
 	questions []report.Request) {
-	in = in.Sorted().UnpackAll()
-	facts, _ := clusterinfo.New(in, plan.Options{})
-	if facts == nil {
+	kept, n := ChooseOnly(in)
+	if kept == nil {
 		return result, nil
 	}
-	// The first steps of the planner find these replicas.
-	n := newDiagnostics()
-	var noneRefused refusals
-	completed := completeLogs(&input{Info: facts, reports: in}, noneRefused, n)
-	replicas := chooseReplicas(completed, noneRefused, n)
-	keys := divideKeys(replicas, n)
-	ends := findEnds(replicas, keys)
-	txns := decideTransactions(replicas, keys, ends, n)
-	result = read(newLossAnalysis(replicas, keys, ends, txns, new(effects), n))
+	result = read(New(kept, n))
 	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
 		questions = append(questions, *n.questions[id])
 	}
@@ -73,26 +143,16 @@ func (la *lossAnalysis) ask(q *report.Request, needed bool) bool {
 	return false
 }
 
-// newestCommit returns the newest commit_ts in the data of the stores, in the locks that the plan
-// commits, and in unapplied entries.
-func (la *lossAnalysis) newestCommit() (ts mvcc.TS) {
-	for _, s := range la.reports.Stores {
-		ts = max(ts, s.NewestCommit)
+// describeRewind adds the GC safe point to a plan with a T. If a region has several replicas, it
+// also names the tables in which these must be equal afterwards.
+func (la *lossAnalysis) describeRewind(p *plan.Plan) {
+	p.ToTime = la.opt.ToTS.RFC3339()
+	sp, source, sure := la.SafePoint()
+	if sure {
+		p.SafePoint, p.GCNeverRan, p.SafePointSource = sp, sp == 0, source
 	}
-	for _, commit := range la.txns.commitTSByStart {
-		ts = max(ts, commit)
+	if slices.ContainsFunc(p.Regions,
+		func(r plan.RegionPlan) bool { return max(len(r.KeptStores), len(r.Survivors)) > 1 }) {
+		p.SameRows = &plan.SameRows{Tables: la.schemas[p.ToTS].LiveTables()}
 	}
-	return max(ts, la.newestPackedCommit, newestUnapplied(la.reports.Peers))
-}
-
-// newestUnapplied returns the newest commit_ts in the unapplied entries of some peers.
-func newestUnapplied(peers []*report.PeerReport) (ts mvcc.TS) {
-	for _, p := range peers {
-		for _, g := range p.EntriesAbove(p.Applied) {
-			if g.Write != nil {
-				ts = max(ts, g.Write.MaxCommitTS)
-			}
-		}
-	}
-	return ts
 }

@@ -37,8 +37,8 @@ func (c *changes) withoutRegions() *changes {
 // effects says which data the changes delete, keep with gaps, or copy between replicas. planChanges
 // or planMend sets all fields.
 type effects struct {
-	// destroyed has the replicas that get a tombstone.
-	destroyed map[*report.PeerReport]bool
+	// deleted has the replicas that get a tombstone.
+	deleted map[*report.PeerReport]bool
 	// storeLacksRecords has the stores with a kept replica that may have lost records for good.
 	storeLacksRecords map[uint64]bool
 	// lostEntries has the committed log entries that the kept replica of a region lacks.
@@ -109,7 +109,7 @@ func newChangePlanner(replicas *replicaSet, keys *keyMap, health *clusterHealth,
 			oldReplicas: map[uint64][]uint64{},
 		},
 		effects: &effects{
-			destroyed:         map[*report.PeerReport]bool{},
+			deleted:           map[*report.PeerReport]bool{},
 			storeLacksRecords: map[uint64]bool{},
 			lostEntries:       map[*regionReplicas][]plan.LostEntries{},
 			joins:             map[*regionReplicas]bool{},

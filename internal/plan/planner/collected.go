@@ -80,7 +80,7 @@ func (la *lossAnalysis) askVariablesTable(needed bool) {
 		spans := []keyrange.Span{keyrange.RowSpan(id)}
 		kept, current := la.keptRows(spans)
 		current = current && needed
-		ranges := la.keys.rangesOf(spans[0].Start, spans[0].End)
+		ranges := la.rangesOf(spans[0].Start, spans[0].End)
 		for i := range ranges {
 			current = current && la.provenCompleteUntil(&ranges[i]) == mvcc.MaxTS
 		}
@@ -149,7 +149,7 @@ func (la *lossAnalysis) gcTracesQuestion(at mvcc.TS) *report.Request {
 // Such a row may have been deleted before T, by a log entry that this replica has missed. GC may
 // have removed the deletion from all other replicas, so the row would come back unnoticed.
 func (la *lossAnalysis) doubtRowsFromLagging() {
-	for _, keys := range la.effects.fromLagging {
+	for _, keys := range la.fromLagging {
 		la.notes.lose(keys, plan.FatePossible, replicastate.LossGaps)
 	}
 }

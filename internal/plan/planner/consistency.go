@@ -29,7 +29,7 @@ import (
 // the replica with that counter has missed a write.
 func (la *lossAnalysis) judgeConsistency(counterLags lags) (*report.Consistency, []*doubt) {
 	// Find the consistent time, and the keys that may lack writes.
-	missing := maps.Clone(la.txns.lags)
+	missing := maps.Clone(la.lags)
 	for x, written := range counterLags {
 		missing.add(x, written)
 	}
@@ -70,10 +70,10 @@ func (la *lossAnalysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.
 		Proven:     times.Proven,
 		Incomplete: la.Tables(incomplete),
 		GivenUp:    la.Tables(la.disputedKeys()),
-		Unanswered: la.txns.evidence.unanswered,
+		Unanswered: la.evidence.unanswered,
 		OldVersion: la.oldReportMayHideLag(),
-		Stuck:      la.txns.stuckCount,
-		Completed:  la.txns.completedCount,
+		Stuck:      la.stuckCount,
+		Completed:  la.completedCount,
 	}
 }
 
@@ -83,7 +83,7 @@ func (la *lossAnalysis) lastKeptTS() mvcc.TS { return cmp.Or(la.opt.ToTS, mvcc.M
 
 // oldReportMayHideLag tells whether a replica may lag, while the report of an older release lacks
 // the evidence to tell.
-func (la *lossAnalysis) oldReportMayHideLag() bool { return !la.HasActivity() && la.ends.mayLag() }
+func (la *lossAnalysis) oldReportMayHideLag() bool { return !la.HasActivity() && la.mayLag() }
 
 // disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
 // one right. The plan keeps the rows of one replica there, and gives up those of the others.
@@ -101,13 +101,13 @@ func (la *lossAnalysis) disputedKeys() (keys []keyrange.Span) {
 // tearsAfterRepair returns the tears that the plan leaves. A tear is one key that a committed
 // transaction has written, and that the cluster lacks.
 func (la *lossAnalysis) tearsAfterRepair() []*tear {
-	left := make([]*tear, 0, len(la.txns.tears))
-	for i := range la.txns.tears {
-		tear := &la.txns.tears[i]
+	left := make([]*tear, 0, len(la.tears))
+	for i := range la.tears {
+		tear := &la.tears[i]
 		if tear.commitTS > la.lastKeptTS() {
 			continue // the rewind deletes the transaction
 		}
-		if la.effects.gainsRows[string(tear.assigned.start)] {
+		if la.gainsRows[string(tear.assigned.start)] {
 			continue // the repair adds rows to this range, and these may include the key
 		}
 		left = append(left, tear)

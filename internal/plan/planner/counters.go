@@ -36,7 +36,7 @@ const maxCounterSeeks = 1 << 18
 type counterCheck struct {
 	// checkCounters sets these. schema has the counters. ingested are the keys of the SSTs that
 	// were ingested after T, or may have been.
-	analysis *lossAnalysis
+	*lossAnalysis
 	schema   *report.Schema
 	ingested []keyrange.Span
 
@@ -82,7 +82,7 @@ func (la *lossAnalysis) checkCounters(late lateKeys) (*restart.Counters, lags) {
 		return nil, nil
 	}
 	needsAnswer := la.opt.Consistent && mayBeBehind // it can move the T of --to-ts consistent
-	c := counterCheck{analysis: la, ingested: late.ingested, lags: lags{},
+	c := counterCheck{lossAnalysis: la, ingested: late.ingested, lags: lags{},
 		schema: la.askSchema(la.lastTS(), needsAnswer)}
 	if c.schema != nil {
 		c.checkSequences()
@@ -123,8 +123,8 @@ func (c *counterCheck) checkIDs() (answered bool) {
 // seek returns the first and the last row of each span; nil if a store has not answered yet. A
 // deleted row of spans[i] counts, too, if it was deleted after written[i].
 func (c *counterCheck) seek(spans []keyrange.Span, written []mvcc.TS) []replicastate.Edges {
-	return c.analysis.askEdges(replicastate.Seek{At: c.analysis.lastTS(), Deleted: true},
-		spans, written, "whether rows have ids above TiDB's counters", c.analysis.opt.Consistent)
+	return c.askEdges(c.notes, replicastate.Seek{At: c.lastTS(), Deleted: true},
+		spans, written, "whether rows have ids above TiDB's counters", c.opt.Consistent)
 }
 
 // seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would
@@ -163,7 +163,7 @@ func (c *counterCheck) seekBelowMax(edges []replicastate.Edges) bool {
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
 func (la *lossAnalysis) doubtsCountersIn(s keyrange.Span) bool {
-	ranges := rangesIn(la.keys.ranges, s.Start, s.End)
+	ranges := rangesIn(la.ranges, s.Start, s.End)
 	for i := range ranges {
 		if !ranges[i].packed && la.doubtsCountersOf(&ranges[i]) {
 			return true
@@ -186,8 +186,8 @@ func (la *lossAnalysis) doubtsCountersOf(x *assignedRange) bool {
 	}
 	// The replica counts as complete up to the later of two times: the one that the surviving
 	// voters prove, and its own newest timestamp (Mark). lastTS is T, or MaxTS without a rewind.
-	mayEndEarly := max(la.ends.completeUntil(x), la.replicas.activity(x).Mark) < la.lastTS()
-	return mayEndEarly || la.hasLogHoles(x.replica) || la.replicas.hasGaps(x.replica)
+	mayEndEarly := max(la.completeUntil(x), la.activity(x).Mark) < la.lastTS()
+	return mayEndEarly || la.hasLogHoles(x.replica) || la.hasGaps(x.replica)
 }
 
 // addTable adds the keys of a table that have ids above its counters.
@@ -207,8 +207,8 @@ func (c *counterCheck) addTable(t *report.SchemaTable) {
 			}
 		}
 		// Without an import, a counter is right if the range that stores it lacks no write.
-		counter.assigned = c.analysis.keys.rangeAt(autoID.Key(db, t.ID))
-		if !imported && !c.analysis.doubtsCountersOf(counter.assigned) {
+		counter.assigned = c.rangeAt(autoID.Key(db, t.ID))
+		if !imported && !c.doubtsCountersOf(counter.assigned) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
@@ -262,8 +262,8 @@ func (c *counterCheck) checkGlobalID(above replicastate.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.noteLag(c.analysis.keys.rangeAt(key), cmp.Or(c.latestRaiseTS(above), c.analysis.newestCommit()))
-	if c.lags[c.analysis.keys.rangeAt(key)] != 0 && c.latestRaiseTS(above) != 0 {
+	c.noteLag(c.rangeAt(key), cmp.Or(c.latestRaiseTS(above), c.newestCommit()))
+	if c.lags[c.rangeAt(key)] != 0 && c.latestRaiseTS(above) != 0 {
 		c.loseDefinitions(above)
 	}
 }
@@ -273,7 +273,7 @@ func (c *counterCheck) checkGlobalID(above replicastate.Edges) {
 func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 	first, last := tableOf(above.First.Key), tableOf(above.Last.Key)
 	lost := map[int64]bool{first: true, last: true}
-	for _, replica := range c.analysis.reports.Activity {
+	for _, replica := range c.reports.Activity {
 		for _, t := range replica.Tables {
 			if first < t.Table && t.Table < last {
 				lost[t.Table] = true
@@ -286,9 +286,9 @@ func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
-		c.analysis.notes.losses = append(c.analysis.notes.losses,
+		c.notes.losses = append(c.notes.losses,
 			lossranges.Finding{Span: keyrange.TableSpan(id),
-				Name: c.analysis.reports.TableName(id),
+				Name: c.reports.TableName(id),
 				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
 					Cause: replicastate.LossDefinition}})
 	}
@@ -346,7 +346,7 @@ func (c *counterCheck) latestRaiseTS(e replicastate.Edges) (ts mvcc.TS) {
 // explanation: the schema is damaged (Partial), or x lacks no write, so that the rows were
 // ingested.
 func (c *counterCheck) noteLag(x *assignedRange, ts mvcc.TS) {
-	if ts != 0 && c.analysis.opt.Mend == nil && !c.schema.Partial && c.analysis.doubtsCountersOf(x) {
+	if ts != 0 && c.opt.Mend == nil && !c.schema.Partial && c.doubtsCountersOf(x) {
 		c.lags.add(x, ts)
 	}
 }

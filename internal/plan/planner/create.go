@@ -139,7 +139,7 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, answered bool) 
 // otherwise divideKeys would have used them for these keys.
 func (cp *changePlanner) peersInTheWay(store uint64, x assignedRange) []*report.PeerReport {
 	return slices.DeleteFunc(cp.peersAt(store, x.start, x.end), func(p *report.PeerReport) bool {
-		return cp.replicas.isUsable(p) || cp.effects.destroyed[p]
+		return cp.replicas.isUsable(p) || cp.effects.deleted[p]
 	})
 }
 

@@ -118,7 +118,7 @@ func (cp *changePlanner) destroyPeer(p *report.PeerReport, why string, record ra
 			a.Apply.Term = 0 // the last entry comes from the merge
 		}
 	}
-	cp.effects.destroyed[p] = true
+	cp.effects.deleted[p] = true
 	cp.addAction(p.StoreID, a)
 }
 

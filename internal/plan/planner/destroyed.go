@@ -95,7 +95,7 @@ func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []de
 	isDeleted := func(x assignedRange) bool {
 		return x.hasReplica() && gc.planDeletes(x.survivors.peerOn(store))
 	}
-	if slices.ContainsFunc(gc.keys.rangesOf(d.Start, d.End), isDeleted) {
+	if slices.ContainsFunc(gc.rangesOf(d.Start, d.End), isDeleted) {
 		d.Rows = 0 // they may all be in that replica, and another store may still have them
 	}
 	for _, kept := range gc.keptOn(store, d.Span) {
@@ -108,7 +108,7 @@ func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []de
 
 // keptOn returns the parts of a span that a store still has after the plan.
 func (gc *gcCheck) keptOn(store uint64, s keyrange.Span) (parts []keyrange.Span) {
-	for _, x := range gc.keys.rangesOf(s.Start, s.End) {
+	for _, x := range gc.rangesOf(s.Start, s.End) {
 		part, ok := s.Cut(x.start, x.end)
 		if !ok || !x.hasReplica() {
 			continue
@@ -122,7 +122,7 @@ func (gc *gcCheck) keptOn(store uint64, s keyrange.Span) (parts []keyrange.Span)
 	return keyrange.Union(parts)
 }
 
-func (gc *gcCheck) planDeletes(p *report.PeerReport) bool { return gc.effects.destroyed[p] }
+func (gc *gcCheck) planDeletes(p *report.PeerReport) bool { return gc.deleted[p] }
 
 // cutByObject cuts a destroyed range at the borders of the objects.
 //

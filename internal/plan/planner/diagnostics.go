@@ -13,7 +13,7 @@ import (
 )
 
 // diagnostics collects what the steps have to tell the operator, and to ask the stores. Each step
-// adds to it, and assemble writes it into the plan.
+// adds to it, and Result.Plan writes it into the plan.
 type diagnostics struct {
 	problems []problem.Problem
 	// losses are the findings from which the loss statement is made.

@@ -54,8 +54,8 @@ type doubtFinder struct {
 func (la *lossAnalysis) findDoubts(historyEnds *recoverypoint.Time, counterLags lags) []*doubt {
 	df := &doubtFinder{lossAnalysis: la, historyEnds: historyEnds, catalog: la.Catalog(),
 		counterLags: counterLags}
-	for i := range la.keys.ranges {
-		if x := &la.keys.ranges[i]; x.hasReplica() {
+	for i := range la.ranges {
+		if x := &la.ranges[i]; x.hasReplica() {
 			df.addUnprovenLogEnd(x)
 			df.addLostEntries(x)
 		}
@@ -88,7 +88,7 @@ func (df *doubtFinder) addUnprovenLogEnd(x *assignedRange) {
 		Since: end.Proven}
 	// A replica that its region has removed gets no more writes. Its silence does not show that a
 	// table was idle, so the entire range is possibly lost.
-	if df.effects.usesRemovedReplica(x) {
+	if df.usesRemovedReplica(x) {
 		df.addEntireRange(x, lossranges.Finding{Span: x.span(), MissingWrites: missing})
 	} else {
 		df.addByTable(x, missing)
@@ -103,7 +103,7 @@ func (df *doubtFinder) addEntireRange(x *assignedRange, f lossranges.Finding) {
 
 // addLostEntries adds the committed log entries that the region of a range lacks.
 func (df *doubtFinder) addLostEntries(x *assignedRange) {
-	for _, lost := range df.effects.lostEntries[x.survivors] {
+	for _, lost := range df.lostEntries[x.survivors] {
 		missing := plan.MissingWrites{Fate: plan.FatePossible, Cause: replicastate.LossEntries,
 			Since: df.timeBeforeEntries(x, lost)}
 		if lost.StoreID == 0 {
@@ -113,7 +113,7 @@ func (df *doubtFinder) addLostEntries(x *assignedRange) {
 		}
 		f := lossranges.Finding{Span: x.span(), MissingWrites: missing}
 		// A region can have several ranges. Count its lost rows once, at the range that it keeps.
-		if df.isCertainLoss(x.survivors, lost) && x == df.keys.shareOf(x.survivors).keptRange &&
+		if df.isCertainLoss(x.survivors, lost) && x == df.shareOf(x.survivors).keptRange &&
 			!df.beginsInDroppedTable(x) {
 			f.Fate, f.Rows = plan.FateLost, int64(lost.Versions)
 			f.Shared = true // the table of these rows is unknown, so all share one count
@@ -125,7 +125,7 @@ func (df *doubtFinder) addLostEntries(x *assignedRange) {
 // isCertainLoss tells whether lost entries have versions that no join can bring back, and that no
 // rewind would delete.
 func (df *doubtFinder) isCertainLoss(g *regionReplicas, lost plan.LostEntries) bool {
-	return lost.Versions > 0 && !df.effects.joins[g] && !df.rewinds()
+	return lost.Versions > 0 && !df.joins[g] && !df.rewinds()
 }
 
 // beginsInDroppedTable tells whether the lost writes of a range may all be beyond any reader's
@@ -145,7 +145,7 @@ func (df *doubtFinder) timeBeforeEntries(x *assignedRange, lost plan.LostEntries
 		return 0 // the mark dates only entries after the kept log, and these begin within it
 	}
 	// A commit record can arrive a few seconds after its commit_ts. Decided subtracts that delay.
-	hasCommitsUntil := recoverypoint.Decided(df.replicas.activity(x).Mark)
+	hasCommitsUntil := recoverypoint.Decided(df.activity(x).Mark)
 	if !df.rewinds() {
 		return hasCommitsUntil
 	}
@@ -172,8 +172,8 @@ func (df *doubtFinder) addOpenLocks() {
 		impossibleUntil := txn.earliest() - 1
 		since := max(wouldShowUntil, impossibleUntil)
 		for _, lock := range txn.locks {
-			x := df.keys.rangeAt(lock.Key)
-			if df.keepsWritesAfter(since) && df.txns.evidence.isKept(lock) && x.hasReplica() {
+			x := df.rangeAt(lock.Key)
+			if df.keepsWritesAfter(since) && df.evidence.isKept(lock) && x.hasReplica() {
 				oldestDoubt[x] = min(cmp.Or(oldestDoubt[x], mvcc.MaxTS), since)
 				df.addLockedTable(x, tableOf(lock.Key), since)
 			}
@@ -187,8 +187,8 @@ func (df *doubtFinder) addOpenLocks() {
 }
 
 func (df *doubtFinder) isOutcomeKnown(primary string, startTS mvcc.TS) bool {
-	rolledBack, _ := df.txns.evidence.RollbackAt([]byte(primary), startTS)
-	return rolledBack || df.txns.commitTSByStart[startTS] != 0
+	rolledBack, _ := df.evidence.RollbackAt([]byte(primary), startTS)
+	return rolledBack || df.commitTSByStart[startTS] != 0
 }
 
 // commitWouldShowUntil returns the time up to which the kept replicas cannot have missed the commit
@@ -202,7 +202,7 @@ func (df *doubtFinder) commitWouldShowUntil(primary string, keys []string) mvcc.
 }
 
 func (df *doubtFinder) keyShowsCommitUntil(key string, isPrimary bool) mvcc.TS {
-	x := df.keys.rangeAt([]byte(key))
+	x := df.rangeAt([]byte(key))
 	if !x.hasReplica() {
 		return 0
 	}
@@ -230,6 +230,3 @@ func missingOutcome(since mvcc.TS) plan.MissingWrites {
 	return plan.MissingWrites{Fate: plan.FatePossible, Cause: replicastate.LossOutcome,
 		Since: since}
 }
-
-// tableOf returns the table of a raw user key; 0 if it has none.
-func tableOf(user []byte) int64 { return keyrange.TableOf(mvcc.EncodeBytes(nil, user)) }

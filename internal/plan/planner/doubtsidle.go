@@ -22,7 +22,7 @@ import (
 // addByTable adds one doubt about missing writes for each table in the key range x, and for the
 // keys between the tables.
 func (df *doubtFinder) addByTable(x *assignedRange, missing plan.MissingWrites) {
-	activity, receivedUntil := df.replicas.activity(x), df.receivedUntil(x)
+	activity, receivedUntil := df.activity(x), df.receivedUntil(x)
 	// An import that runs on the replica may write to any of its tables.
 	anyMayBeActive := df.activeTablesUnknown(x.replica, activity, receivedUntil) ||
 		activity.Importing
@@ -30,7 +30,7 @@ func (df *doubtFinder) addByTable(x *assignedRange, missing plan.MissingWrites) 
 		writes, found := activityOfPart(activity, part, table)
 		writes = df.jobs.withoutEnded(writes)
 		active := found && df.isActive(writes, receivedUntil)
-		lacksKnownWrite := df.txns.tableLacksWrite[rangeTable{x, table}] ||
+		lacksKnownWrite := df.tableLacksWrite[rangeTable{x, table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := &doubt{
 			Finding:         lossranges.Finding{Span: part, MissingWrites: missing},
@@ -68,7 +68,7 @@ func (df *doubtFinder) receivedUntil(x *assignedRange) mvcc.TS {
 
 // lastWriteOf returns the time of the last write of a store, at most T.
 func (df *doubtFinder) lastWriteOf(store uint64) mvcc.TS {
-	return min(df.ends.stores[store].Last, df.lastTS())
+	return min(df.stores[store].Last, df.lastTS())
 }
 
 // activeTablesUnknown tells whether the report cannot say which tables of a replica were active.

@@ -103,11 +103,11 @@ func (gc *gcCheck) markEmpty() {
 // askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
 // A result is Unsure if the span may have other rows, also if a part of it has no known replica.
 func (gc *gcCheck) askFirstRows(spans []keyrange.Span) []replicastate.Edges {
-	found := gc.askEdges(replicastate.Seek{At: gc.opt.ToTS, OnlyFirst: true}, spans, nil,
+	found := gc.askEdges(gc.notes, replicastate.Seek{At: gc.opt.ToTS, OnlyFirst: true}, spans, nil,
 		"whether tables and indexes have rows at "+gc.opt.ToTS.String(), answerOptional)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
-			gc.keys.rangesOf(spans[i].Start, spans[i].End), func(x assignedRange) bool {
+			gc.rangesOf(spans[i].Start, spans[i].End), func(x assignedRange) bool {
 				return !x.hasReplica()
 			})
 	}
@@ -160,8 +160,8 @@ func (gc *gcCheck) fateOf(part destroyedPart) plan.MissingWrites {
 
 // joinsIn tells whether a kept replica in a span takes rows from others.
 func (gc *gcCheck) joinsIn(s keyrange.Span) bool {
-	return slices.ContainsFunc(gc.keys.rangesOf(s.Start, s.End),
-		func(x assignedRange) bool { return x.hasReplica() && gc.effects.joins[x.survivors] })
+	return slices.ContainsFunc(gc.rangesOf(s.Start, s.End),
+		func(x assignedRange) bool { return x.hasReplica() && gc.joins[x.survivors] })
 }
 
 // addEmptiedTables adds a possible loss for each dropped table of which a store has no row at T, if
@@ -196,7 +196,7 @@ func (gc *gcCheck) droppedRowsExposedToGC() (spans []keyrange.Span, owners []obj
 		if !o.dropped || !o.isRows() {
 			continue
 		}
-		for _, x := range gc.keys.rangesOf(o.Start, o.End) {
+		for _, x := range gc.rangesOf(o.Start, o.End) {
 			span, overlaps := o.Cut(x.start, x.end)
 			if overlaps && x.hasReplica() && gc.gcMayHaveRun[x.replica.StoreID] {
 				spans = append(spans, span)

@@ -26,7 +26,7 @@ import (
 // deletedAfter has a separate seek.DeletedAfter for each span. With seek.Deleted, a deleted row of
 // spans[i] still counts if it was deleted after deletedAfter[i]. If deletedAfter is nil, all spans
 // use the time in seek.
-func (la *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
+func (res *Result) askEdges(n *diagnostics, seek replicastate.Seek, spans []keyrange.Span,
 	deletedAfter []mvcc.TS, reason string, needed bool) []replicastate.Edges {
 	// A span can lie on several stores. Each store gets one question, with all its parts.
 	type part struct {
@@ -36,7 +36,7 @@ func (la *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
 	}
 	var parts []part
 	out := make([]replicastate.Edges, len(spans))
-	queries, logs := map[uint64]*report.EdgesQuery{}, la.replicas.newKeptLogs()
+	queries, logs := map[uint64]*report.EdgesQuery{}, res.newKeptLogs()
 	// add asks a store about the keys of spans[i] within kept. Adjacent parts become one.
 	add := func(i int, store uint64, kept keyrange.Span) {
 		s, ok := spans[i].Cut(kept.Start, kept.End)
@@ -62,22 +62,22 @@ func (la *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
 	// Find the stores that have each span after the repair. Unsure tells the caller that the
 	// span may have rows that the answers do not show.
 	for i, span := range spans {
-		for _, assigned := range la.keys.rangesOf(span.Start, span.End) {
+		for _, assigned := range res.rangesOf(span.Start, span.End) {
 			switch {
 			case !assigned.hasReplica():
 				// No reported replica has these keys. A mend may not see all stores, so a replica
 				// may still exist elsewhere.
-				out[i].Unsure = out[i].Unsure || la.opt.Mend != nil
+				out[i].Unsure = out[i].Unsure || res.opt.Mend != nil
 				// A store may have rows here that belong to no region, and that the plan gives to a
 				// new region.
-				for _, orphaned := range la.effects.adopted[string(assigned.start)] {
+				for _, orphaned := range res.adopted[string(assigned.start)] {
 					add(i, orphaned.store, orphaned.Span)
 				}
 			case assigned.replica.HasSnapshot():
 				// The current rows are in an unapplied snapshot, and not yet in the database.
 				out[i].Unsure = true
 			default:
-				out[i].Unsure = out[i].Unsure || la.replicas.hasGaps(assigned.replica)
+				out[i].Unsure = out[i].Unsure || res.hasGaps(assigned.replica)
 				logs.add(assigned.replica)
 				add(i, assigned.replica.StoreID, assigned.span())
 			}
@@ -87,11 +87,11 @@ func (la *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
 	// counts.
 	answers := map[uint64][]replicastate.Edges{}
 	for store, q := range queries {
-		q.Logs, q.Committed = logs.byStore[store], la.committedBy(seek.At)
+		q.Logs, q.Committed = logs.byStore[store], res.committedBy(seek.At)
 		asked := report.AskEdges.Pose("", []uint64{store}, reason, *q)
 		asked.ID = "edges-" + replicastate.FingerprintOf(asked.Argument).String()
-		if a := report.AskEdges.Value(la.Answer(asked.ID, store)); a == nil {
-			la.notes.pose(asked, needed)
+		if a := report.AskEdges.Value(res.Answer(asked.ID, store)); a == nil {
+			n.pose(asked, needed)
 		} else if len(a.Edges) == len(q.Spans) {
 			answers[store] = a.Edges
 		}
@@ -108,8 +108,8 @@ func (la *lossAnalysis) askEdges(seek replicastate.Seek, spans []keyrange.Span,
 // committedBy returns the sorted start_ts of the transactions that have locks, and whose commit_ts
 // is not above readTS. The store counts their locks as committed. At MaxTS, it counts every lock of
 // a write, and needs no list.
-func (la *lossAnalysis) committedBy(readTS mvcc.TS) (starts []mvcc.TS) {
-	for start, commit := range la.txns.commitTSByStart {
+func (res *Result) committedBy(readTS mvcc.TS) (starts []mvcc.TS) {
+	for start, commit := range res.commitTSByStart {
 		if commit <= readTS && readTS != mvcc.MaxTS {
 			starts = append(starts, start)
 		}

@@ -11,8 +11,8 @@ import (
 // This file predicts whether a region can elect a leader if TiKV starts without a repair.
 // electionstale.go predicts whether that leader may lack entries.
 //
-// A member is only an entry in a peer list, so
-// its store may have no replica. A replica applies its committed entries after the start, and these
+// A member is only an entry in a peer list, so its store may have no replica.
+// A replica applies its committed entries after the start, and these
 // may change its peer list. So a candidate counts its votes by committedDescriptor.
 
 // whyNoLeader returns a reason if no replica with data can win an election.

@@ -20,18 +20,18 @@ import (
 
 // evidenceOfLags returns the input of recoverypoint.Find. incomplete are the spans that may lack
 // rows of any age, so that no choice of T helps them.
-func (la *lossAnalysis) evidenceOfLags(oldestMissing lags) (
+func (res *Result) evidenceOfLags(oldestMissing lags) (
 	evidence *recoverypoint.Evidence, incomplete []keyrange.Span) {
-	evidence = &recoverypoint.Evidence{Newest: la.newestCommit(), Stores: la.ends.stores,
-		Behind: la.ends.laggingReplicas, Undecided: la.txns.undecided}
-	evidence.Ranges = slices.Grow(evidence.Ranges, len(la.keys.ranges))
+	evidence = &recoverypoint.Evidence{Newest: res.newestCommit(), Stores: res.stores,
+		Behind: res.laggingReplicas, Undecided: res.undecided}
+	evidence.Ranges = slices.Grow(evidence.Ranges, len(res.ranges))
 	// If an entire site of DR Auto-Sync has survived, PD may know a time up to which it is
 	// complete. That time is a lower bound (Floor) for the ends of the replicas.
-	if la.ends.site != nil {
-		evidence.Floor = la.ends.site.ConsistentTS
+	if res.site != nil {
+		evidence.Floor = res.site.ConsistentTS
 	}
-	for i := range la.keys.ranges {
-		x := &la.keys.ranges[i]
+	for i := range res.ranges {
+		x := &res.ranges[i]
 		if x.packed { // its regions need no decision
 			continue
 		}
@@ -39,10 +39,10 @@ func (la *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 			incomplete = append(incomplete, x.span())
 			continue
 		}
-		if la.lacksRowsOfAnyAge(x.replica) {
+		if res.lacksRowsOfAnyAge(x.replica) {
 			incomplete = append(incomplete, x.span())
 		}
-		if r, mayLag := la.laggingRange(x, oldestMissing[x], evidence.Newest); mayLag {
+		if r, mayLag := res.laggingRange(x, oldestMissing[x], evidence.Newest); mayLag {
 			evidence.Ranges = append(evidence.Ranges, r)
 		}
 	}
@@ -54,28 +54,28 @@ func (la *lossAnalysis) evidenceOfLags(oldestMissing lags) (
 
 // lacksRowsOfAnyAge tells whether a kept replica has gaps on a store with records that are lost for
 // good, or a log in which empty entries replace lost ones.
-func (la *lossAnalysis) lacksRowsOfAnyAge(p *report.PeerReport) bool {
-	lacksRecords := la.effects.storeLacksRecords[p.StoreID] && la.replicas.hasGaps(p)
-	return lacksRecords || la.hasLogHoles(p)
+func (res *Result) lacksRowsOfAnyAge(p *report.PeerReport) bool {
+	lacksRecords := res.storeLacksRecords[p.StoreID] && res.hasGaps(p)
+	return lacksRecords || res.hasLogHoles(p)
 }
 
 // laggingRange describes where the replica of a range ends. It returns false if the replica is
 // proven to lack nothing. oldestMissing is the time of the oldest write that the replica is known
 // to lack; 0: none. newestCommit is that of the cluster.
-func (la *lossAnalysis) laggingRange(x *assignedRange, oldestMissing, newestCommit mvcc.TS) (
-	r recoverypoint.Range, mayLag bool) {
-	completeUntil := la.provenCompleteUntil(x)
+func (res *Result) laggingRange(x *assignedRange, oldestMissing, newestCommit mvcc.TS) (
+	_ recoverypoint.Range, mayLag bool) {
+	completeUntil := res.provenCompleteUntil(x)
 	if completeUntil == mvcc.MaxTS && oldestMissing == 0 {
 		return recoverypoint.Range{}, false
 	}
-	end := la.keptReplicaEnd(x)
-	knownToLackEntries := la.ends.lacksCommitted(x)
+	end := res.keptReplicaEnd(x)
+	knownToLackEntries := res.lacksCommitted(x)
 	// If the region was in use, the first missing write may have come right after the mark.
 	end.Short = knownToLackEntries && !isLongBefore(end.Mark, newestCommit)
 	end.Lacks = oldestMissing
 
 	lagIsUndated := !end.Short && oldestMissing == 0
-	if lagIsUndated && (knownToLackEntries || la.otherSiteMayBeAhead(x.replica)) {
+	if lagIsUndated && (knownToLackEntries || res.otherSiteMayBeAhead(x.replica)) {
 		// Lacks says when the replica has stopped at the latest. Only the newest commit of the
 		// cluster limits that time.
 		end.Lacks = newestCommit
@@ -93,33 +93,33 @@ func isLongBefore(mark, ts mvcc.TS) bool {
 
 // provenCompleteUntil returns the time up to which the other replicas prove a range complete;
 // mvcc.MaxTS if it has all entries. They prove nothing if only an outdated replica is left.
-func (la *lossAnalysis) provenCompleteUntil(x *assignedRange) mvcc.TS {
-	if la.effects.isStale(x) {
+func (res *Result) provenCompleteUntil(x *assignedRange) mvcc.TS {
+	if res.isStale(x) {
 		return 0
 	}
-	return la.ends.completeUntil(x)
+	return res.completeUntil(x)
 }
 
 // keptReplicaEnd describes the last write of the replica of a range, with CutOff and Locked.
-func (la *lossAnalysis) keptReplicaEnd(x *assignedRange) recoverypoint.Replica {
-	activity := la.replicas.activity(x)
+func (res *Result) keptReplicaEnd(x *assignedRange) recoverypoint.Replica {
+	activity := res.activity(x)
 	end := replicaEnd(x.replica, activity)
 	// If an unapplied split gives these keys to a child region, their later writes are in the log
 	// of the child. This replica lacks that log. If it was busy, such writes are likely.
 	if activity.Busy && x.isSplitChild {
 		end.CutOff, end.Quiet = true, false
 	}
-	end.Sporadic = la.ends.endsAmidSporadicWrites(x.replica, activity)
-	end.Locked = la.txns.oldestLockOnlyCommit[x]
-	newest := la.txns.newestLockOnly[x]
+	end.Sporadic = res.endsAmidSporadicWrites(x.replica, activity)
+	end.Locked = res.oldestLockOnlyCommit[x]
+	newest := res.newestLockOnly[x]
 	end.LastStarted, end.LastLocked = newest.start, newest.commit
 	return end
 }
 
 // otherSiteMayBeAhead tells whether one site of DR Auto-Sync is left, and the other one may have
 // committed without p. The sites were not in sync then, and the log of p ends amid writes.
-func (la *lossAnalysis) otherSiteMayBeAhead(p *report.PeerReport) bool {
-	site := la.ends.site
+func (res *Result) otherSiteMayBeAhead(p *report.PeerReport) bool {
+	site := res.site
 	return site != nil && site.DRState != "sync" && !p.Quiet()
 }
 

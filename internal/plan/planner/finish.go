@@ -8,18 +8,18 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
-	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
 // This file is the last stage of the planner. All decisions are made: changes has the actions of
 // each store, and notes has the problems and the open questions. The functions here copy them into
 // a plan.Plan. They sort what comes from maps, so that the same reports give the same plan.
 
-// assemble builds the plan. It also changes its arguments: it sorts c.regions, and updates
-// n.problems to be the problems of the plan.
-func assemble(in *input, c *changes, n *diagnostics) *plan.Plan {
+// Outline builds the part that all plans have. It also changes its arguments: it sorts c.regions,
+// and updates n.problems to be the problems of the plan.
+func (in *input) Outline(c *changes, n *diagnostics) *plan.Plan {
 	// Report each store that has replicas of regions which have gone on without it.
 	for _, store := range slices.Sorted(maps.Keys(c.oldReplicas)) {
 		n.addProblem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})
@@ -62,20 +62,6 @@ func assemble(in *input, c *changes, n *diagnostics) *plan.Plan {
 	return p
 }
 
-// describeRewind adds the GC safe point to a plan with a T. If a region has several replicas, it
-// also names the tables in which these must be equal afterwards. schemaAtT may be nil.
-func describeRewind(p *plan.Plan, in *input, schemaAtT *report.Schema) {
-	p.ToTime = in.opt.ToTS.RFC3339()
-	sp, source, sure := in.SafePoint()
-	if sure {
-		p.SafePoint, p.GCNeverRan, p.SafePointSource = sp, sp == 0, source
-	}
-	if slices.ContainsFunc(p.Regions,
-		func(r plan.RegionPlan) bool { return max(len(r.KeptStores), len(r.Survivors)) > 1 }) {
-		p.SameRows = &plan.SameRows{Tables: schemaAtT.LiveTables()}
-	}
-}
-
 // summarise counts the regions by what happens to them, and names the tables with a loss.
 func summarise(in *input, c *changes, e *effects) (s plan.Totals) {
 	s.Healthy, s.EmptyRegions, s.AffectedTables = c.healthy, []uint64{}, []int64{}
@@ -114,7 +100,7 @@ func summarise(in *input, c *changes, e *effects) (s plan.Totals) {
 	if in.rewinds() { // the rows of all regions go back, also where no record changes
 		s.Healthy, s.Rewound = 0, s.Rewound+s.Healthy
 	}
-	s.Tombstoned = len(e.destroyed)
+	s.Tombstoned = len(e.deleted)
 	return s
 }
 
@@ -150,10 +136,22 @@ func finishMend(p *plan.Plan, in *input, c *changes, e *effects, losses []lossra
 	p.Summary.Data = data.String()
 	// A mend that was given no other store (Alone) deletes a replica without having seen the other
 	// replicas of the region. Unseen lists the stores of those.
-	for replica := range e.destroyed {
+	for replica := range e.deleted {
 		if m.Alone && !m.Compares {
 			p.Mend.Unseen = append(p.Mend.Unseen, replica.Region.OtherStores(m.Store)...)
 		}
 	}
 	p.Mend.Unseen = slices.Compact(slices.Sorted(slices.Values(p.Mend.Unseen)))
+}
+
+// Plan builds the plan of the changes, without the findings of package lossanalysis.
+func (res *Result) Plan(c *changes, n *diagnostics) *plan.Plan {
+	p := res.Outline(c, n)
+	if res.opt.Mend != nil {
+		p.Txns = []txn.TxnVerdict{}
+		finishMend(p, res.input, c, res.effects, n.losses)
+	} else {
+		p.Txns, p.Summary = res.verdicts, summarise(res.input, c, res.effects)
+	}
+	return p
 }

@@ -203,3 +203,7 @@ type sourceMerge struct {
 	replicastate.MergeEntries
 	commit uint64
 }
+
+func ingestsSST(entries report.LogGroup) bool {
+	return entries.Write != nil && entries.Write.Ingests > 0
+}

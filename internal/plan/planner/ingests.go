@@ -70,10 +70,6 @@ func (la *lossAnalysis) askIngests() ingestsByStore {
 	return answers
 }
 
-func ingestsSST(entries report.LogGroup) bool {
-	return entries.Write != nil && entries.Write.Ingests > 0
-}
-
 // askStoreForIngests asks one store. ingestingRegions are the regions whose logs on that store have
 // an ingest. The plan waits for the answer only if there is such a region.
 func (la *lossAnalysis) askStoreForIngests(store uint64,
@@ -99,7 +95,7 @@ func (la *lossAnalysis) ingestsShownByLogs(answers ingestsByStore) []keyrange.Sp
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, ingest := range answer.Logged {
-			if la.txns.evidence.isInResult(store, ingest.RegionID, ingest.Index) {
+			if la.evidence.isInResult(store, ingest.RegionID, ingest.Index) {
 				spans = append(spans, ingest.Span)
 			}
 		}
@@ -112,7 +108,7 @@ func (la *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrang
 	var spans []keyrange.Span
 	for store, answer := range answers {
 		for _, sstKeys := range answer.SSTs {
-			for _, assigned := range la.keys.rangesOf(sstKeys.Start, sstKeys.End) {
+			for _, assigned := range la.rangesOf(sstKeys.Start, sstKeys.End) {
 				keys, overlaps := sstKeys.Cut(assigned.start, assigned.end)
 				keptFromStore := assigned.hasReplica() && assigned.replica.StoreID == store
 				if overlaps && keptFromStore && la.allReplicasHaveSST(assigned, keys, answers) {
@@ -130,7 +126,7 @@ func (la *lossAnalysis) ingestsSuggestedBySSTs(answers ingestsByStore) []keyrang
 func (la *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Span,
 	answers ingestsByStore) bool {
 	for _, p := range kept.survivors.peers {
-		upToDate := la.replicas.isUsable(p) && p.Applied >= kept.replica.Applied
+		upToDate := la.isUsable(p) && p.Applied >= kept.replica.Applied
 		if upToDate && !keyrange.Touches(answers[p.StoreID].SSTs, keys) {
 			return false
 		}
@@ -143,7 +139,7 @@ func (la *lossAnalysis) allReplicasHaveSST(kept assignedRange, keys keyrange.Spa
 func (la *lossAnalysis) reportKeptIngests(spans []keyrange.Span, shownByLog bool) {
 	p, tables := &problem.IngestedAfterT{T: la.opt.ToTS, Logged: shownByLog}, la.Data()
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := la.askEdges(replicastate.Seek{At: p.T}, spans, nil,
+	edgesOfSpans := la.askEdges(la.notes, replicastate.Seek{At: p.T}, spans, nil,
 		"whether a rewind keeps ingested rows",
 		shownByLog)
 	var outermost replicastate.Edges

@@ -197,8 +197,3 @@ func (in *input) rangeOf(r raftstate.Region) plan.Range {
 		StartText: humanize.Key(r.StartKey, in.Layout.Keyspaces),
 		EndText:   humanize.Key(r.EndKey, in.Layout.Keyspaces)}
 }
-
-// isOutline tells whether the plan will only be an outline, given the questions so far.
-func (in *input) isOutline(n *diagnostics) bool {
-	return in.opt.MayOutline && (in.opt.FindsT || len(n.questions) > 0)
-}

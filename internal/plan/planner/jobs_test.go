@@ -25,7 +25,7 @@ func TestDropLeftovers(t *testing.T) {
 		"no restore":      {job: report.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
 	} {
 		n, late := newDiagnostics(), lateKeys{}
-		la := &lossAnalysis{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
+		la := New(&Result{input: &input{opt: plan.Options{ToTS: at}}}, n)
 		unanswered := report.AskIngests.Pose("ingests", []uint64{1}, "",
 			report.IngestsQuery{At: at})
 		n.pose(unanswered, false)

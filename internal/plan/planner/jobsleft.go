@@ -33,7 +33,7 @@ type jobsLeft struct {
 // findJobsLeft asks the stores for the jobs, if the repair can have cut one. definitions has the
 // history of DDL jobs, and may be nil.
 func (la *lossAnalysis) findJobsLeft(definitions *placement.Schema) (left jobsLeft) {
-	if !la.hasSystemTables() || !la.rewinds() && !la.ends.mayLag() {
+	if !la.hasSystemTables() || !la.rewinds() && !la.mayLag() {
 		return left
 	}
 	at := la.lastTS()

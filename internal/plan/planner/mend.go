@@ -83,7 +83,7 @@ func (cp *changePlanner) blockForgottenPeers() {
 	}
 	for _, p := range cp.reports.Peers {
 		recorded[p.RegionID] = p.Live()
-		if p.Live() && !cp.effects.destroyed[p] {
+		if p.Live() && !cp.effects.deleted[p] {
 			kept = append(kept, spanOf(p.Region))
 		}
 	}

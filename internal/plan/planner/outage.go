@@ -32,10 +32,10 @@ func (la *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recover
 	if workedUntil == 0 && (len(e.Ranges) == 0 || !la.HasActivity()) {
 		return nil
 	}
-	site := la.ends.site
+	site := la.site
 	o := &report.Outage{Newest: e.Newest, Partial: map[mvcc.TS]bool{},
-		Unsynced:    la.ends.skewed || site != nil && site.DRState != "sync",
-		LagIsProven: len(la.txns.tears) > 0 || provesLag(e, times)}
+		Unsynced:    la.skewed || site != nil && site.DRState != "sync",
+		LagIsProven: len(la.tears) > 0 || provesLag(e, times)}
 	raiseWorkedUntil(o, workedUntil)
 	o.Stopped, o.LastServed = service{la}.findLastWrites()
 	if !la.HasActivity() {
@@ -47,7 +47,7 @@ func (la *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recover
 	for _, written := range missing {
 		o.Stopped = max(o.Stopped, written)
 	}
-	for _, t := range la.txns.tears {
+	for _, t := range la.tears {
 		o.Stopped, o.Partial[t.startTS] = max(o.Stopped, t.commitTS), true
 	}
 	o.OnlyIndexesMissing = la.findIndexOnlyTears()
@@ -61,7 +61,7 @@ func (la *lossAnalysis) describeOutage(e *recoverypoint.Evidence, times *recover
 // findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
 func (la *lossAnalysis) findIndexOnlyTears() map[mvcc.TS]bool {
 	onlyIndexes := map[mvcc.TS]bool{}
-	for _, t := range la.txns.tears {
+	for _, t := range la.tears {
 		if soFar, isKnown := onlyIndexes[t.startTS]; soFar || !isKnown {
 			kind := mvcc.DescribeKey(t.key, la.Layout.Keyspaces).Kind
 			onlyIndexes[t.startTS] = kind == mvcc.KeyIndex
@@ -121,8 +121,8 @@ func (la *lossAnalysis) hasLostMajority() bool {
 		return len(la.opt.FailedStores) > 0 || len(gone) > 0 &&
 			(!x.hasReplica() || slices.ContainsFunc(x.replica.Region.Peers, isGone))
 	}
-	for i := range la.keys.ranges {
-		x := &la.keys.ranges[i]
+	for i := range la.ranges {
+		x := &la.ranges[i]
 		if !x.packed && mayHaveLostPeer(x) && la.provenCompleteUntil(x) != mvcc.MaxTS {
 			return true
 		}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -122,29 +121,4 @@ func eachNewestVersion(rows report.Rows, until mvcc.TS, fn func(key []byte, isPu
 			fn(key, w.Type == mvcc.WritePut)
 		}
 	}
-}
-
-// reportOutdatedRows adds one problem for the outdated rows of all regions.
-func (la *lossAnalysis) reportOutdatedRows() {
-	rows := la.effects.outdatedRows
-	if len(rows) == 0 {
-		return
-	}
-	slices.SortFunc(rows, func(a, b outdatedRow) int { return bytes.Compare(a.key, b.key) })
-	p, data := &problem.OutdatedRows{Rows: len(rows)}, la.Data()
-	for i, r := range rows {
-		p.Stores = append(p.Stores, r.store)
-		if table := keyrange.TableOf(r.key); i == 0 || table != keyrange.TableOf(rows[i-1].key) {
-			data.AddRows(keyrange.Span{Start: r.key, End: append(slices.Clip(r.key), 0)})
-		}
-	}
-	slices.Sort(p.Stores)
-	p.Stores, p.Data, p.TableIDs = slices.Compact(p.Stores), data.String(), data.Tables()
-	p.First, p.Last = describeRow(rows[0].key), describeRow(rows[len(rows)-1].key)
-	la.notes.addProblem(p)
-}
-
-func describeRow(key []byte) string {
-	user, _ := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, key...))
-	return mvcc.DescribeUserKey(user).String()
 }

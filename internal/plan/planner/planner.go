@@ -64,18 +64,37 @@ func makeAudited(reports report.Input, opt plan.Options,
 		// Notes are the problems, losses and questions of a plan. The general ones hold for every
 		// draft. Each draft adds its own to a copy.
 		draftNotes := general.clone()
-		drafted, toUnpack := runSteps(in, refused, draftNotes)
-		if len(toUnpack) > 0 {
+		result, changes := Run(in, refused, draftNotes)
+		if changes == nil {
+			in = in.unpack(result.ToUnpack()...)
+			continue
+		}
+
+		// All is decided. The analysis only describes the result.
+		analysis := New(result, draftNotes)
+		analysis.CheckTiDB()
+		if isOutline(opt, draftNotes) {
+			changes = changes.withoutRegions() // the verdict needs their memory
+		}
+		verdict, droppedWithGaps := analysis.JudgeTransactions(), analysis.FindDropped()
+		if toUnpack := result.ToUnpack(); len(toUnpack) > 0 {
 			in = in.unpack(toUnpack...)
 			continue
 		}
-		if len(dropped) == 0 && len(drafted.dropped) > 0 {
-			return makeAudited(reports, opt, drafted.dropped...)
+		if len(dropped) == 0 && len(droppedWithGaps) > 0 {
+			return makeAudited(reports, opt, droppedWithGaps...)
 		}
-		if drafted.isOutline {
-			return drafted.plan, draftNotes.problems
+		analysis.CompleteProblems()
+		if isOutline(opt, draftNotes) { // nobody applies it, so it needs no audit
+			outline := result.Outline(changes.withoutRegions(), draftNotes)
+			outline.Consistency = verdict
+			return outline, draftNotes.problems
 		}
-		p, refusedBefore, lossesBefore := drafted.plan, len(refused), len(draftNotes.losses)
+		p := result.Plan(changes, draftNotes)
+		analysis.Describe(p)
+
+		// ruledOut also has the replicas that the options name.
+		ruledOut, refusedBefore, lossesBefore := result.refused, len(refused), len(draftNotes.losses)
 		for _, v := range audit.Check(in.reports, p) {
 			switch replica := (report.RegionStore{Region: v.Region, Store: v.Store}); {
 			case v.Keys != nil:
@@ -84,7 +103,7 @@ func makeAudited(reports report.Input, opt plan.Options,
 			case v.Lost != nil:
 				// The plan loses log entries, and does not name them.
 				addAuditedLoss(p, v, in, draftNotes)
-			case drafted.refused[replica] != "" || v.Region == 0:
+			case ruledOut[replica] != "" || v.Region == 0:
 				// The draft was already made without this replica, or the violation names no
 				// region. Planning again cannot help: the planner has a bug. Block the plan.
 				fault := &problem.PlanFault{Fault: problem.Fault{Store: v.Store, Region: v.Region,
@@ -128,4 +147,10 @@ func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *diagnostics) 
 	n.addProblem(certain)
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)
+}
+
+// isOutline tells whether the plan will only be an outline, given the questions so far. See
+// plan.Options.MayOutline.
+func isOutline(opt plan.Options, n *diagnostics) bool {
+	return opt.MayOutline && opt.Mend == nil && (opt.FindsT || len(n.questions) > 0)
 }

@@ -67,7 +67,7 @@ func (la *lossAnalysis) commitsAfter(at mvcc.TS) *report.Price {
 		}
 	}
 	// Add the committed transactions that still have locks: they may have no commit record yet.
-	for start, commit := range la.txns.commitTSByStart {
+	for start, commit := range la.commitTSByStart {
 		if commit > at {
 			all.Add(start)
 		}

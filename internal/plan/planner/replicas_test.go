@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -71,11 +70,9 @@ func TestSiteInSync(t *testing.T) {
 			in.Stores[1].Problems = problem.Describe([]problem.Problem{&problem.RaftLogDamage{}})
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}
-		facts, _ := clusterinfo.New(in, opt)
-		replicas := chooseReplicas(&input{Info: facts, reports: in, opt: opt}, nil, newDiagnostics())
-		keys := divideKeys(replicas, newDiagnostics())
-		if got := findEnds(replicas,
-			keys).completeUntil(&keys.ranges[0]) == mvcc.MaxTS; got != c.complete {
+		prepared, n := prepareInput(in, opt, nil)
+		r, _ := Run(prepared, nil, n)
+		if got := r.completeUntil(&r.ranges[0]) == mvcc.MaxTS; got != c.complete {
 			t.Errorf("%s: complete: %t, want %t", c.what, got, c.complete)
 		}
 	}

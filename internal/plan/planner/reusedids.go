@@ -32,7 +32,7 @@ func (la *lossAnalysis) checkReusedIDs() (found []keyrange.Span) {
 	}
 	spans, owners := la.spansOfUnusedIDs(schema)
 	// The edges of a span are its first and its last row.
-	edgesOfSpans := la.askEdges(replicastate.Seek{At: la.opt.ToTS}, spans, nil,
+	edgesOfSpans := la.askEdges(la.notes, replicastate.Seek{At: la.opt.ToTS}, spans, nil,
 		"whether rows are under ids that the schema at T has not allocated", mustWait)
 	var names []string
 	for i, edges := range edgesOfSpans {
@@ -54,7 +54,7 @@ func (la *lossAnalysis) spansOfUnusedIDs(schema *report.Schema) (spans []keyrang
 	owners []*report.SchemaTable) {
 	spans = []keyrange.Span{keyrange.SpanOfUserKeys(tidb.TablesAbove(schema.NextGlobalID))}
 	owners = []*report.SchemaTable{nil}
-	replicasMayLag := la.ends.mayLag()
+	replicasMayLag := la.mayLag()
 	for i := range schema.Tables {
 		table := &schema.Tables[i]
 		// Only a change of the table after T can have given out another index id. If replicas may

@@ -22,19 +22,19 @@ func (c *counterCheck) checkSequences() {
 }
 
 func (c *counterCheck) checkSequence(t *report.SchemaTable) {
-	la, stored := c.analysis, report.Counter{DBID: t.DBID}
+	stored := report.Counter{DBID: t.DBID}
 	for _, counter := range t.Counters {
 		if counter.Kind == tidb.SequenceCounter && counter.Written >= stored.Written {
 			stored = counter
 		}
 	}
-	x := la.keys.rangeAt(tidb.AutoID{Counter: tidb.SequenceCounter}.Key(stored.DBID, t.ID))
+	x := c.rangeAt(tidb.AutoID{Counter: tidb.SequenceCounter}.Key(stored.DBID, t.ID))
 	// A replica that is complete up to T can still lack later writes. No row keeps their numbers,
 	// so they count only for a sequence that was in use.
 	inUse := stored.Later != nil ||
-		stored.Written >= recoverypoint.Before(la.lastTS(), recoverypoint.Reach)
-	unsure := la.doubtsCountersOf(x) ||
-		la.rewinds() && inUse && la.ends.completeUntil(x) != mvcc.MaxTS
+		stored.Written >= recoverypoint.Before(c.lastTS(), recoverypoint.Reach)
+	unsure := c.doubtsCountersOf(x) ||
+		c.rewinds() && inUse && c.completeUntil(x) != mvcc.MaxTS
 
 	found := restart.Counter{Table: t.FullName(), Use: "SEQUENCE"}
 	if stored.Later != nil && t.SequenceInfo != nil {

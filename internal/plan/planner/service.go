@@ -25,7 +25,7 @@ func (s service) findLastWrites() (stopped, served mvcc.TS) {
 		if a.Mark <= stopped {
 			continue // this saves unpacking regions
 		}
-		if r := latest(a.RegionID); r != nil && !s.ends.hasQuorum(r) {
+		if r := latest(a.RegionID); r != nil && !s.hasQuorum(r) {
 			stopped = a.Mark
 		}
 	}
@@ -37,7 +37,7 @@ func (s service) findLastWrites() (stopped, served mvcc.TS) {
 			}
 			switch r := latest(c.RegionID); {
 			case r == nil:
-			case s.ends.hasQuorum(r):
+			case s.hasQuorum(r):
 				if c.TS > served && s.isUserData(c.Table, r) {
 					served = c.TS
 				}
@@ -97,9 +97,9 @@ func (s service) awaitsCount(verdict *report.Consistency) bool {
 // hasRegionWithQuorum tells whether some region can have kept serving. Without a count, any region
 // may have user data.
 func (s service) hasRegionWithQuorum() bool {
-	for i := range s.keys.ranges {
-		x := &s.keys.ranges[i]
-		if x.packed || x.hasReplica() && s.ends.hasQuorum(x.replica.Region) {
+	for i := range s.ranges {
+		x := &s.ranges[i]
+		if x.packed || x.hasReplica() && s.hasQuorum(x.replica.Region) {
 			return true
 		}
 	}

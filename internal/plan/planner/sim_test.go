@@ -255,7 +255,7 @@ func (c *simCluster) again(opt plan.Options) error {
 	p, problems := c.planFor(in, opt)
 	for r := range in.Regions() { // as check compares them
 		for _, x := range r.Live {
-			if newest := clusterinfo.Newest(r.Live); !missedRepairOf(x, newest) &&
+			if newest := clusterinfo.Newest(r.Live); !report.Outlived(x.Region, newest.Region) &&
 				report.ConflictOf(newest.Region, x.Region) != report.NoConflict {
 				return fmt.Errorf("check finds that stores disagree: about region %d", r.ID)
 			}

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"time"
@@ -45,12 +46,12 @@ func (la *lossAnalysis) stateLosses(doubts []*doubt) *plan.Losses {
 		}
 		la.notes.losses = append(la.notes.losses, d.Finding)
 	}
-	for _, t := range la.txns.tears {
+	for _, t := range la.tears {
 		// Report the missing key as lost, with three exceptions:
 		//   - Its range has no replica, so the entire range is reported already.
 		//   - A join may bring the key from another replica.
 		//   - The transaction has committed after T, so the rewind deletes it anyway.
-		if !t.assigned.hasReplica() || la.effects.joins[t.assigned.survivors] || t.commitTS > la.lastTS() {
+		if !t.assigned.hasReplica() || la.joins[t.assigned.survivors] || t.commitTS > la.lastTS() {
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, t.key)
@@ -61,32 +62,6 @@ func (la *lossAnalysis) stateLosses(doubts []*doubt) *plan.Losses {
 				Since: t.commitTS - 1, Until: t.commitTS}})
 	}
 	return la.Catalog().OfCluster(la.notes.losses)
-}
-
-// whyEndUnproven returns why the replica of the range x may lack the last log entries of its
-// region. The caller has found no proof that the replica is complete. The first cause that applies
-// counts.
-func (la *lossAnalysis) whyEndUnproven(x *assignedRange) replicastate.LossCause {
-	members := la.Latest(x.survivors.peers).Peers
-	logDamaged := func(q raftstate.Peer) bool { return la.ends.logDamaged[q.StoreID] }
-	storeLost := func(q raftstate.Peer) bool {
-		return la.Store(q.StoreID) == nil || la.Abandoned(q.StoreID)
-	}
-	switch {
-	case la.effects.isStale(x):
-		return replicastate.LossOldReplica
-	case slices.ContainsFunc(members, logDamaged):
-		return replicastate.LossRaftLog
-	case slices.ContainsFunc(members, storeLost):
-		return replicastate.LossStores
-	case la.ends.lacksCommitted(x):
-		return replicastate.LossEntries
-	case la.ends.skewed: // the stores are of different moments
-		return replicastate.LossSkewed
-	case la.ends.earlierRepairLeftDoubts:
-		return replicastate.LossEarlier
-	}
-	return replicastate.LossStores
 }
 
 // rateDamage sets Lost in each problem about a damaged file, if that damage may cost data. It costs
@@ -103,7 +78,7 @@ func (la *lossAnalysis) rateDamage() {
 		}
 	}
 	majorityDamaged := len(logDamaged) > 0 &&
-		slices.ContainsFunc(la.replicas.regions, func(g regionReplicas) bool {
+		slices.ContainsFunc(la.regions, func(g regionReplicas) bool {
 			return len(g.peers) > 0 && replicastate.Quorum(la.Latest(g.peers),
 				func(q raftstate.Peer) bool { return logDamaged[q.StoreID] })
 		})
@@ -113,7 +88,7 @@ func (la *lossAnalysis) rateDamage() {
 			continue
 		}
 		mayLoseEntries := majorityDamaged && logDamaged[store]
-		d.Lost = la.effects.storeLacksRecords[store] || mayLoseEntries
+		d.Lost = la.storeLacksRecords[store] || mayLoseEntries
 		la.notes.problems[i] = d
 	}
 }
@@ -139,4 +114,29 @@ func (la *lossAnalysis) describeWindow(c *report.Consistency) string {
 			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*time.Millisecond))
 	}
 	return s
+}
+
+// reportOutdatedRows adds one problem for the outdated rows of all regions.
+func (la *lossAnalysis) reportOutdatedRows() {
+	rows := slices.Clone(la.outdatedRows)
+	if len(rows) == 0 {
+		return
+	}
+	slices.SortFunc(rows, func(a, b outdatedRow) int { return bytes.Compare(a.key, b.key) })
+	p, data := &problem.OutdatedRows{Rows: len(rows)}, la.Data()
+	for i, r := range rows {
+		p.Stores = append(p.Stores, r.store)
+		if table := keyrange.TableOf(r.key); i == 0 || table != keyrange.TableOf(rows[i-1].key) {
+			data.AddRows(keyrange.Span{Start: r.key, End: append(slices.Clip(r.key), 0)})
+		}
+	}
+	slices.Sort(p.Stores)
+	p.Stores, p.Data, p.TableIDs = slices.Compact(p.Stores), data.String(), data.Tables()
+	p.First, p.Last = describeRow(rows[0].key), describeRow(rows[len(rows)-1].key)
+	la.notes.addProblem(p)
+}
+
+func describeRow(key []byte) string {
+	user, _ := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, key...))
+	return mvcc.DescribeUserKey(user).String()
 }

@@ -327,7 +327,8 @@ func (s *storyParser) line(line string) error {
 			a.Here = false
 		}
 		s.in.Answers = append(s.in.Answers, &report.Answer{StoreID: s.store.StoreID, Value: a,
-			Fingerprint: s.store.Fingerprint, Question: keyQuestionID(raftstate.Key(w[1]), start)})
+			Fingerprint: s.store.Fingerprint,
+			Question:    fmt.Sprintf("key-%s-%s", raftstate.Key(w[1]), start)})
 	default:
 		return fmt.Errorf("unknown line")
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -104,3 +105,6 @@ func (l lags) add(x *assignedRange, written mvcc.TS) {
 		l[x] = min(cmp.Or(l[x], mvcc.MaxTS), written)
 	}
 }
+
+// tableOf returns the table of a raw user key; 0 if it has none.
+func tableOf(user []byte) int64 { return keyrange.TableOf(mvcc.EncodeBytes(nil, user)) }

@@ -160,7 +160,7 @@ func (la *lossAnalysis) listDoubtfulTables(verdict *report.Consistency,
 		verdict.Silent = la.tablesOf(silent)
 	}
 	verdict.Idle = la.nameDoubts(idle, la.TableParts)
-	if la.txns.tearsSampled && len(idle) > 0 {
+	if la.tearsSampled && len(idle) > 0 {
 		verdict.Sampled = verdict.Idle
 	}
 	verdict.CheckSQL = la.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
