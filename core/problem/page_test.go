@@ -89,7 +89,7 @@ func severities() map[string]map[Severity]bool {
 func repairSources(t *testing.T) string {
 	var code strings.Builder
 	for _, dir := range []string{"internal/repair", "internal/repair/*", "internal/plan/planner",
-		"internal/plan/clusterinfo", "scan", "scan/replay"} {
+		"internal/plan/planner/*", "internal/plan/clusterinfo", "scan", "scan/replay"} {
 		files, _ := filepath.Glob("../../" + dir + "/*.go") // the patterns are valid
 		for _, file := range files {
 			b, err := os.ReadFile(file)

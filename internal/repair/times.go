@@ -5,7 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/placement"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/plan/planner"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/lossanalysis"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -49,11 +49,13 @@ func Survey(reports Reports, pd []*report.PDReport, o plan.Options) (*plan.Plan,
 
 // FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
 // these stores refuses a T in such a period.
-func FindJobs(reports Reports) ([]report.JobPeriod, error) { return find(reports, planner.Jobs) }
+func FindJobs(reports Reports) ([]report.JobPeriod, error) {
+	return find(reports, lossanalysis.Jobs)
+}
 
 // FindPDSchema returns the definitions of TiDB that PD must fit; nil without a TiDB.
 func FindPDSchema(reports Reports) (*placement.Schema, error) {
-	return find(reports, planner.PDSchema)
+	return find(reports, lossanalysis.PDSchema)
 }
 
 // find lets the stores answer the questions of read, until it has none.

@@ -1,6 +1,8 @@
 package arch
 
 import (
+	"cmp"
+	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -41,34 +43,53 @@ func TestTypesOfPlanAreSmall(t *testing.T) {
 	}
 }
 
-// plannerSteps has the types that each step of internal/plan/planner returns, and the functions and
-// types that make up the step.
+// plannerSteps has the types that each step of internal/plan/planner/decide returns, and the
+// functions and types that make up the step.
 var plannerSteps = []struct{ results, code string }{
-	{"input borrowedLog", "input borrowedLog completeLogs unpackUnsettled"},
-	{"replicaSet group outcome regionChange", "replicaSet chooseReplicas"},
-	{"keyMap share piece claim", "keyMap replicaSet divideKeys divide appendPiece"},
+	{"Input borrowedLog", "Input borrowedLog completeLogs unpackUnsettled newSettledTester"},
+	{"replicaSet RegionReplicas outcome regionChange", "replicaSet chooseReplicas"},
+	{"keyMap share AssignedRange candidateRange",
+		"keyMap replicaSet divideKeys divide appendRange"},
 	{"logEnds", "logEnds findEnds newLogEnds"},
-	{"transactions", "transactions txnJudge"},
-	{"diagnosis regionHealth", "diagnosis judgeRegions"},
+	{"transactions Tear", "transactions txnJudge"},
+	{"clusterHealth regionHealth", "clusterHealth judgeRegions"},
 	{"changes effects", "changePlanner planChanges"},
+	{"Result", "Run ChooseOnly"},
 }
 
-// Go has no read-only pointers. So this test looks at each assignment to a field.
+// onlyPackage is an importer that has one package.
+type onlyPackage struct{ pkg *types.Package }
+
+func (o *onlyPackage) Import(name string) (*types.Package, error) {
+	if o.pkg == nil || path.Base(name) != o.pkg.Name() {
+		return nil, errors.ErrUnsupported
+	}
+	return o.pkg, nil
+}
+
+// Go has no read-only pointers. So this test looks at each assignment to a field, in the steps and
+// in the readers of their result.
 func TestStepsSetOnlyTheirOwnResults(t *testing.T) {
 	set := token.NewFileSet()
 	var files []*ast.File
-	for _, s := range sources(t, ".go") {
-		if !s.isTest() && below(s.name, "internal/plan/planner") {
-			f, err := parser.ParseFile(set, s.name, s.text, 0)
-			if err != nil {
-				t.Fatal(err)
+	// Without their imports the packages have errors, but the fields of decide still resolve.
+	info, steps := &types.Info{Uses: map[*ast.Ident]types.Object{}}, new(onlyPackage)
+	for _, dir := range []string{"planner/decide", "planner/lossanalysis", "planner"} {
+		first := len(files)
+		for _, s := range sources(t, ".go") {
+			if !s.isTest() && path.Dir(s.name) == "internal/plan/"+dir {
+				f, err := parser.ParseFile(set, s.name, s.text, 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				files = append(files, f)
 			}
-			files = append(files, f)
 		}
+		config := types.Config{Importer: steps, Error: func(error) {}}
+		checked, _ := config.Check(dir, set, files[first:], info)
+		steps.pkg = cmp.Or(steps.pkg, checked)
 	}
-	// Without its imports the package has errors, but its own fields still resolve.
-	info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
-	pkg, _ := (&types.Config{Error: func(error) {}}).Check("decide", set, files, info)
+	pkg := steps.pkg
 	setters := map[types.Object][]string{}
 	for _, step := range plannerSteps {
 		for name := range strings.FieldsSeq(step.results) {

@@ -1,3 +1,5 @@
+// Package planner makes the plan of a repair from the reports. Package decide chooses the changes,
+// package lossanalysis says what the repaired cluster lacks, and package audit checks the plan.
 package planner
 
 import (
@@ -6,6 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/audit"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/lossanalysis"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -54,31 +58,31 @@ func MakeUnsealed(in report.Input, opt plan.Options) (*plan.Plan, []problem.Prob
 // If the audit only finds losses that the draft does not name, makeAudited adds them to the plan.
 func makeAudited(reports report.Input, opt plan.Options,
 	dropped ...keyrange.Span) (*plan.Plan, []problem.Problem) {
-	in, general := prepareInput(reports, opt, dropped)
+	in, general := decide.PrepareInput(reports, opt, dropped)
 	if in == nil {
-		problem.Sort(general.problems)
-		return nil, general.problems
+		problem.Sort(general.Problems)
+		return nil, general.Problems
 	}
-	refused := refusals{}
+	refused := decide.Refusals{}
 	for {
 		// Notes are the problems, losses and questions of a plan. The general ones hold for every
 		// draft. Each draft adds its own to a copy.
-		draftNotes := general.clone()
-		result, changes := Run(in, refused, draftNotes)
+		draftNotes := general.Clone()
+		result, changes := decide.Run(in, refused, draftNotes)
 		if changes == nil {
-			in = in.unpack(result.ToUnpack()...)
+			in = in.Unpack(result.ToUnpack()...)
 			continue
 		}
 
 		// All is decided. The analysis only describes the result.
-		analysis := New(result, draftNotes)
+		analysis := lossanalysis.New(result, draftNotes)
 		analysis.CheckTiDB()
 		if isOutline(opt, draftNotes) {
-			changes = changes.withoutRegions() // the verdict needs their memory
+			changes = changes.WithoutRegions() // the verdict needs their memory
 		}
 		verdict, droppedWithGaps := analysis.JudgeTransactions(), analysis.FindDropped()
 		if toUnpack := result.ToUnpack(); len(toUnpack) > 0 {
-			in = in.unpack(toUnpack...)
+			in = in.Unpack(toUnpack...)
 			continue
 		}
 		if len(dropped) == 0 && len(droppedWithGaps) > 0 {
@@ -86,20 +90,21 @@ func makeAudited(reports report.Input, opt plan.Options,
 		}
 		analysis.CompleteProblems()
 		if isOutline(opt, draftNotes) { // nobody applies it, so it needs no audit
-			outline := result.Outline(changes.withoutRegions(), draftNotes)
+			outline := result.Outline(changes.WithoutRegions(), draftNotes)
 			outline.Consistency = verdict
-			return outline, draftNotes.problems
+			return outline, draftNotes.Problems
 		}
 		p := result.Plan(changes, draftNotes)
 		analysis.Describe(p)
 
 		// ruledOut also has the replicas that the options name.
-		ruledOut, refusedBefore, lossesBefore := result.refused, len(refused), len(draftNotes.losses)
-		for _, v := range audit.Check(in.reports, p) {
+		ruledOut, refusedBefore, lossesBefore := result.Refused, len(refused),
+			len(draftNotes.Losses)
+		for _, v := range audit.Check(in.Reports, p) {
 			switch replica := (report.RegionStore{Region: v.Region, Store: v.Store}); {
 			case v.Keys != nil:
 				// The loss statement is too optimistic about these keys.
-				draftNotes.lose(*v.Keys, v.Fate, replicastate.LossUnexplained)
+				draftNotes.Lose(*v.Keys, v.Fate, replicastate.LossUnexplained)
 			case v.Lost != nil:
 				// The plan loses log entries, and does not name them.
 				addAuditedLoss(p, v, in, draftNotes)
@@ -109,30 +114,30 @@ func makeAudited(reports report.Input, opt plan.Options,
 				fault := &problem.PlanFault{Fault: problem.Fault{Store: v.Store, Region: v.Region,
 					What: v.What}}
 				p.Fault(fault)
-				return p, append(draftNotes.problems, fault)
+				return p, append(draftNotes.Problems, fault)
 			case refused[replica] == "":
 				// Plan again without this replica.
 				refused[replica] = v.What
-				general.addProblem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
+				general.AddProblem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
 					Reason: v.What})
 			}
 		}
 		if len(refused) > refusedBefore {
 			for replica := range refused {
-				in = in.unpack(replica.Region)
+				in = in.Unpack(replica.Region)
 			}
 			continue
 		}
 		// The audit has added losses, so the statement changes.
-		if len(draftNotes.losses) > lossesBefore && p.Losses != nil {
-			p.Losses = in.Catalog().OfCluster(draftNotes.losses)
+		if len(draftNotes.Losses) > lossesBefore && p.Losses != nil {
+			p.Losses = in.Catalog().OfCluster(draftNotes.Losses)
 		}
-		return p, draftNotes.problems
+		return p, draftNotes.Problems
 	}
 }
 
 // addAuditedLoss adds a loss to the plan that audit.Check found and the planner did not name.
-func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *diagnostics) {
+func addAuditedLoss(p *plan.Plan, v audit.Violation, in *decide.Input, n *decide.Diagnostics) {
 	certain := &problem.CertainLoss{Region: v.Region, Store: v.Store, First: v.Lost.First,
 		Last: v.Lost.Last,
 		Why:  v.Lost.Why}
@@ -140,17 +145,17 @@ func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *diagnostics) 
 		if r := &p.Regions[i]; r.ID == v.Region {
 			r.Loss.Certainty, r.Loss.Entries = plan.LossCertain, append(r.Loss.Entries, *v.Lost)
 			certain.Data = in.DataIn(r.Range.Start, r.Range.End)
-			n.lose(keyrange.Span{Start: r.Range.Start, End: r.Range.End}, plan.FatePossible,
+			n.Lose(keyrange.Span{Start: r.Range.Start, End: r.Range.End}, plan.FatePossible,
 				replicastate.LossEntries)
 		}
 	}
-	n.addProblem(certain)
-	problem.Sort(n.problems)
-	p.Problems = problem.Describe(n.problems)
+	n.AddProblem(certain)
+	problem.Sort(n.Problems)
+	p.Problems = problem.Describe(n.Problems)
 }
 
 // isOutline tells whether the plan will only be an outline, given the questions so far. See
 // plan.Options.MayOutline.
-func isOutline(opt plan.Options, n *diagnostics) bool {
-	return opt.MayOutline && opt.Mend == nil && (opt.FindsT || len(n.questions) > 0)
+func isOutline(opt plan.Options, n *decide.Diagnostics) bool {
+	return opt.MayOutline && opt.Mend == nil && (opt.FindsT || len(n.Questions) > 0)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -70,9 +71,9 @@ func TestSiteInSync(t *testing.T) {
 			in.Stores[1].Problems = problem.Describe([]problem.Problem{&problem.RaftLogDamage{}})
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}
-		prepared, n := prepareInput(in, opt, nil)
-		r, _ := Run(prepared, nil, n)
-		if got := r.completeUntil(&r.ranges[0]) == mvcc.MaxTS; got != c.complete {
+		prepared, n := decide.PrepareInput(in, opt, nil)
+		r, _ := decide.Run(prepared, nil, n)
+		if got := r.CompleteUntil(&r.Ranges[0]) == mvcc.MaxTS; got != c.complete {
 			t.Errorf("%s: complete: %t, want %t", c.what, got, c.complete)
 		}
 	}

@@ -1,0 +1,234 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// To decide whether a transaction has committed, the planner asks the stores for its records at
+// single keys: commit records, rollback records and locks. This file reads the answers.
+//
+// A store answers from its data and from its unapplied entries, but the plan may drop such entries.
+// For example, entry 12 has a commit record, and the log of the kept replica ends at 10. That
+// record does not count. The "result" below is the cluster as the plan leaves it.
+
+// keyQuestion asks stores for the records with one start_ts at a raw user key.
+func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *report.Request {
+	return report.AskKey.Pose(keyQuestionID(key, start), stores,
+		"whether the transaction with this start_ts committed: "+start.String(),
+		report.KeyQuery{Key: key, StartTS: start})
+}
+
+func keyQuestionID(key raftstate.Key, start mvcc.TS) string {
+	return fmt.Sprintf("key-%s-%s", key, start)
+}
+
+// txnEvidence implements txn.Evidence with the answers of the stores. A commit record or a rollback
+// record counts on every store. A lock, or the absence of records, counts only on the store whose
+// replica the region keeps.
+type txnEvidence struct {
+	*Input
+	replicas *replicaSet
+	keys     *keyMap
+	notes    *Diagnostics
+
+	// newTxnEvidence fills these. locks has the reported locks by their raw user key. commits has
+	// each commit_ts that a store has found at any key, by its start_ts.
+	locks   map[string][]*report.LockReport
+	commits map[mvcc.TS]mvcc.TS
+	// currentStartTS is the start_ts of the transaction that txn.Judge is deciding. Its caller sets
+	// it.
+	currentStartTS mvcc.TS
+	// Unanswered is set as soon as a question about a transaction has no answer.
+	Unanswered bool
+}
+
+func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *Diagnostics) *txnEvidence {
+	e := &txnEvidence{Input: replicas.Input, replicas: replicas, keys: keys, notes: n,
+		locks: map[string][]*report.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
+	for _, l := range e.Reports.Locks {
+		e.locks[string(l.Key)] = append(e.locks[string(l.Key)], l)
+	}
+	for _, t := range e.Reports.Logged {
+		e.commits[t.StartTS] = t.CommitTS
+	}
+	for a, found := range report.AskCommits.Values(e.Reports.Answers) {
+		for _, c := range found.Commits {
+			if e.IsInResult(a.StoreID, c.RegionID, c.Index) {
+				e.commits[c.StartTS] = c.CommitTS
+			}
+		}
+	}
+	return e
+}
+
+// ask tells whether the stores have answered a question. If not, it adds the question to the plan.
+// needed: the plan is not final without the answer.
+func (e *txnEvidence) ask(q *report.Request, needed bool) bool {
+	if e.IsAnswered(q) {
+		return true
+	}
+	e.notes.Pose(q, needed)
+	e.Unanswered = true
+	return false
+}
+
+// replicaOf returns the kept replica of a raw user key: the one that serves the key after the
+// repair. It returns nil if there is none.
+func (e *txnEvidence) replicaOf(user []byte) *report.PeerReport {
+	if x := e.keys.RangeAt(user); x.HasReplica() {
+		return x.Replica
+	}
+	return nil
+}
+
+// IsKept tells whether a lock is on the replica that serves its key after the repair.
+func (e *txnEvidence) IsKept(l *report.LockReport) bool {
+	kept := e.replicaOf(l.Key)
+	return kept != nil && kept.StoreID == l.StoreID
+}
+
+// IsInResult tells whether a record that a store has found still counts after the repair. index is
+// the unapplied entry of the region that writes the record. With index 0, the record is in the
+// data, and always counts. Otherwise the kept replica must have the same entry, and apply it.
+func (e *txnEvidence) IsInResult(store, region, index uint64) bool {
+	if index == 0 {
+		return true
+	}
+	g := e.replicas.survivorsOf(region)
+	p := g.PeerOn(store)
+	// g.best is the kept replica. Its log agrees with that of p up to CommonEnd, and it applies
+	// entries up to g.outcome.index.
+	return p != nil && g.best != nil && index <= report.CommonEnd(g.best, p) &&
+		index <= g.Outcome.Index
+}
+
+// eachFact calls f for each record of a transaction at a raw user key that is part of the result,
+// until f returns true.
+func (e *txnEvidence) eachFact(user []byte, start mvcc.TS,
+	f func(a *report.Answer, k report.KeyFact) bool) {
+	for _, a := range e.Answers(keyQuestionID(user, start)) {
+		at := report.AskKey.Value(a)
+		for _, k := range at.Facts {
+			if e.IsInResult(a.StoreID, at.RegionID, k.Index) && f(a, k) {
+				return
+			}
+		}
+	}
+}
+
+// keyState is what the result of a plan has of one transaction at one key.
+type keyState uint8
+
+const (
+	keyUnknown keyState = iota // not answered, or damage may hide it
+	keyMissing                 // neither a commit record nor a prewritten lock
+	keyLocked
+	keyLockedAsync
+	keyCommitted
+)
+
+// state returns what the kept replica has of a transaction at a key.
+func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
+	x := e.keys.RangeAt(user)
+	if !x.HasReplica() {
+		return keyMissing // no replica has the key
+	}
+	answer := report.AskKey.Value(e.Answer(keyQuestionID(user, start), x.Replica.StoreID))
+	if answer == nil || !answer.Here {
+		return keyUnknown
+	}
+	// Replay the facts. Index is that of an unapplied entry, or 0 for a record in the data.
+	state, lastKeptIndex := keyMissing, e.replicas.follow(x.Replica).Index
+	for _, fact := range answer.Facts {
+		switch {
+		case fact.Index > lastKeptIndex && answer.RegionID == x.Replica.RegionID:
+			// The plan drops this entry.
+		case fact.Commit != nil:
+			return keyCommitted
+		case fact.Lock != nil && fact.Lock.AsyncCommit:
+			state = keyLockedAsync
+		case fact.Lock != nil && !fact.Lock.Lock().Pessimistic():
+			state = keyLocked
+		case fact.Lock != nil || fact.Unlock:
+			// The lock is only pessimistic, or an entry deletes it.
+			state = keyMissing
+		}
+	}
+	// The answer may miss a record. After a merge, the log of another region has the later writes
+	// to the key. Gaps, a snapshot and entries from other stores also hide records.
+	if answer.RegionID != x.Replica.RegionID || !e.replicas.isAsReported(x) {
+		return keyUnknown
+	}
+	return state
+}
+
+// CommitOf returns the commit_ts of a transaction, if a store has found it at any key; otherwise 0.
+// It and the following methods implement txn.Evidence.
+func (e *txnEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) { return e.commits[start], nil }
+
+// WriteByStart returns the commit record of a transaction at a key, from any store. Only the type
+// and the start_ts of w are set.
+func (e *txnEvidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
+	found bool, err error) {
+	e.eachFact(user, start, func(_ *report.Answer, k report.KeyFact) bool {
+		if k.Commit != nil && len(k.Commit.Type) == 1 {
+			commit, found = k.Commit.CommitTS, true
+			w = mvcc.Write{Type: k.Commit.Type[0], StartTS: start}
+		}
+		return found
+	})
+	return commit, w, found, nil
+}
+
+func (e *txnEvidence) RollbackAt(user []byte, start mvcc.TS) (rolled bool, err error) {
+	e.eachFact(user, start, func(_ *report.Answer, k report.KeyFact) bool {
+		rolled = k.Rollback
+		return rolled
+	})
+	return rolled, nil
+}
+
+// LockOf returns the locks that the kept replica has at a key after its unapplied entries.
+func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
+	kept := e.replicaOf(user)
+	if kept == nil {
+		return nil, nil
+	}
+	for _, l := range e.locks[string(user)] {
+		if l.StoreID != kept.StoreID {
+			continue
+		}
+		// A lock with an Index comes from an unapplied entry. Skip it if the plan drops that entry.
+		g := e.replicas.survivorsOf(l.RegionID)
+		entryKept := g != nil && g.best != nil && l.Index <= g.Outcome.Index
+		if l.Index > 0 && !entryKept {
+			continue
+		}
+		// A later entry may delete the lock.
+		gone := false
+		e.eachFact(user, l.StartTS, func(a *report.Answer, k report.KeyFact) bool {
+			gone = k.Unlock && a.StoreID == kept.StoreID && k.Index > l.Index
+			return gone
+		})
+		if !gone {
+			out = append(out, l.Lock())
+		}
+	}
+	return out, nil
+}
+
+// Here tells whether the kept replica can say for certain what the current transaction has at a
+// key. It cannot if the key has no replica, if the store has not answered, or if damage may hide
+// records.
+func (e *txnEvidence) Here(user []byte) bool {
+	kept := e.replicaOf(user)
+	if kept == nil {
+		return false
+	}
+	a := report.AskKey.Value(e.Answer(keyQuestionID(user, e.currentStartTS), kept.StoreID))
+	return a != nil && a.Here
+}

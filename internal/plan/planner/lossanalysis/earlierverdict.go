@@ -1,0 +1,120 @@
+package lossanalysis
+
+import (
+	"cmp"
+
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// A repair removes evidence, such as the lost peers of a region. To a second repair, the stores
+// then look better than they are. So if TiKV has not run since, each report carries the previous
+// verdict on transactions, in its field Earlier. This file adds its doubts to the new verdict.
+//
+// These parts of a verdict matter here:
+//   - TS, the consistent time, is the newest time at which no replica shows a lag. It is 0 if no
+//     commit is newer, so that a rewind would gain nothing.
+//   - SafeTS is more cautious: up to it, all replicas with recent writes are proven complete.
+//   - Unproven, Behind, Incomplete and GivenUp list tables. A list with 0 Regions is empty.
+
+// addEarlierRepairDoubts adds the doubts of the previous repair to the verdict.
+func (la *Analysis) addEarlierRepairDoubts(verdict *report.Consistency) {
+	for _, s := range la.Reports.Stores {
+		if s.Earlier != nil {
+			la.inheritDoubts(verdict, s.Earlier)
+		}
+	}
+}
+
+func (la *Analysis) inheritDoubts(verdict, previous *report.Consistency) {
+	la.inheritUnproven(verdict, previous)
+	if previous.Sampled.Regions > verdict.Sampled.Regions {
+		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
+	}
+	if previous.Holds() {
+		return // that repair has found no torn transaction, no lag and no missing rows
+	}
+	inheritMissingRows(verdict, previous)
+	if previous.Silent.Regions > 0 && la.lastKeptTS() > previous.SilentSince {
+		verdict.Silent, verdict.SilentSince = previous.Silent, previous.SilentSince
+	}
+	if previous.TS != 0 {
+		la.inheritLag(verdict, previous)
+	}
+	if la.keepsCurableTears(previous) {
+		la.inheritTears(verdict, previous)
+	}
+}
+
+// inheritOutage takes over the facts whose evidence the previous repair has removed.
+func (la *Analysis) inheritOutage(o *report.Outage) {
+	for _, s := range la.Reports.Stores {
+		if s.Earlier == nil {
+			continue
+		}
+		previous := cmp.Or(s.Earlier.Outage, &report.Outage{Stopped: s.Earlier.TornSince})
+		o.Stopped = max(o.Stopped, previous.Stopped)
+		if !s.Earlier.HoldsWithoutGC() {
+			o.Unsynced = o.Unsynced || previous.Unsynced
+			o.LagIsProven = o.LagIsProven || previous.LagIsProven || s.Earlier.Torn > 0
+		}
+	}
+}
+
+// inheritedCurableTS returns the oldest commit_ts of the transactions that the previous repair has
+// left torn, if an older T would delete them. Otherwise it returns 0.
+func (la *Analysis) inheritedCurableTS() (curableTS mvcc.TS) {
+	for _, s := range la.Reports.Stores {
+		if s.Earlier != nil && la.keepsCurableTears(s.Earlier) {
+			curableTS = s.Earlier.TornSince
+		}
+	}
+	return curableTS
+}
+
+// inheritUnproven takes over the tables that were being written, and may lag without a sign. They
+// are proven complete up to SafeTS, so a rewind to that time ends the doubt.
+func (la *Analysis) inheritUnproven(verdict, previous *report.Consistency) {
+	if la.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
+		verdict.Unproven = previous.Unproven
+	}
+}
+
+// inheritMissingRows takes over the tables whose rows are lost or given up. No T brings them back.
+func inheritMissingRows(verdict, previous *report.Consistency) {
+	if verdict.Incomplete.Regions == 0 {
+		verdict.Incomplete = previous.Incomplete
+	}
+	if verdict.GivenUp.Regions == 0 {
+		verdict.GivenUp = previous.GivenUp
+	}
+}
+
+// inheritLag takes over the consistent time. If this repair keeps later commits, the tables
+// that lagged then still do.
+func (la *Analysis) inheritLag(verdict, previous *report.Consistency) {
+	verdict.TS = olderNonZero(verdict.TS, previous.TS)
+	if la.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
+		verdict.Behind = previous.Behind
+	}
+}
+
+// keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous
+// one, although a rewind to the previous consistent time would delete it.
+func (la *Analysis) keepsCurableTears(previous *report.Consistency) bool {
+	if previous.Torn == 0 || previous.TS == 0 {
+		return false
+	}
+	oldestCommit := previous.TornSince
+	return previous.TS < oldestCommit && oldestCommit <= la.lastKeptTS()
+}
+
+// inheritTears takes over the torn transactions. A rewind may delete some of them. Then only the
+// oldest one is certain.
+func (la *Analysis) inheritTears(verdict, previous *report.Consistency) {
+	verdict.TornSince = olderNonZero(verdict.TornSince, previous.TornSince)
+	if !la.Rewinds() && previous.Torn > verdict.Torn {
+		verdict.Torn, verdict.TornIn = previous.Torn, previous.TornIn
+	}
+	verdict.Torn = max(verdict.Torn, 1)
+}

@@ -1,0 +1,82 @@
+package lossanalysis
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/core/txn"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// The planner estimates how many commits a rewind deletes, to compare times. The estimate includes
+// transactions that have only locked keys, and log entries that TiKV would refuse. For the T of a
+// plan, the preview replaces it by the exact price.
+//
+// Only the stores can count, so the planner needs two runs. In the first, la.ask adds the question
+// to the plan, and returns false. In the second, the answers are there, and la.ask returns true.
+
+func (la *Analysis) priceQuestion(at mvcc.TS) *report.Request {
+	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), la.StoreIDs(),
+		"how many transactions committed after "+at.String(), report.TimeQuery{At: at})
+}
+
+// askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
+// a round of questions. It asks only if all open questions are about transactions, whose answers
+// rarely move the time.
+func (la *Analysis) askAhead(at mvcc.TS) {
+	for _, q := range la.notes.Questions {
+		if !report.AskKey.Is(*q) && !report.AskCommits.Is(*q) {
+			return
+		}
+	}
+	la.askPrice(at, decide.AnswerOptional)
+	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
+	// decide whether the rewind is safe. Ask for these traces now, too.
+	if la.Opt.Consistent && la.CutOff(at) {
+		la.ask(la.gcTracesQuestion(at), decide.AnswerOptional)
+	}
+}
+
+// setPrice sets c.Price once the stores have counted it, or withdraws a needless rewind. c.TS is
+// the proposed time of the rewind. The plan itself rewinds only if its options have a T (rewinds).
+//
+// If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
+// nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
+// rewind, so the plan waits for it.
+func (la *Analysis) setPrice(c *report.Consistency) {
+	mayNeedNoRewind := c.Torn == 0 && !la.Rewinds()
+	plannerChoosesT := la.Opt.Consistent // --to-ts consistent
+	mustWait := plannerChoosesT && mayNeedNoRewind
+	if !la.askPrice(c.TS, mustWait) {
+		return
+	}
+	c.Price = la.commitsAfter(c.TS)
+	if c.Price.Commits == 0 && mayNeedNoRewind {
+		c.TS, c.Price = 0, nil // only rollbacks are later
+	}
+}
+
+// commitsAfter estimates the commits after a time, from the answers to its priceQuestion.
+func (la *Analysis) commitsAfter(at mvcc.TS) *report.Price {
+	// A Sample is a set of start_ts, so a transaction on several stores counts once. A large set
+	// keeps only one of 2^Level transactions.
+	var all txn.Sample
+	for _, a := range la.Answers(la.priceQuestion(at).ID) {
+		if newer := report.AskNewer.Value(a).Sample; newer != nil {
+			all.Join(newer)
+		}
+	}
+	// Add the committed transactions that still have locks: they may have no commit record yet.
+	for start, commit := range la.CommitTSByStart {
+		if commit > at {
+			all.Add(start)
+		}
+	}
+	return &report.Price{Commits: all.Count(), Estimated: all.Count() > 0}
+}
+
+// askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
+func (la *Analysis) askPrice(at mvcc.TS, needed bool) bool {
+	return la.HasActivity() && la.ask(la.priceQuestion(at), needed)
+}
