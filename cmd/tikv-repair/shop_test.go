@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 )
 
 // These tests repair the shop of a real TiDB. facts.json of each fixture has what SQL answered.
@@ -62,7 +63,7 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		t.Errorf("PD fits the schema before the rewind:\n%s", screen)
 	}
 	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
-	inOrder(t, screen, "shop.items 500 500", "mysql.user", plan.HousekeepingName,
+	inOrder(t, screen, "shop.items 500 500", "mysql.user", loss.HousekeepingName,
 		"reverts this DDL: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
 		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
 			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -65,13 +66,10 @@ type LossRange struct {
 	// Tables is set instead of Table if a loss is certain for several tables together, and nothing
 	// tells which of them had the rows.
 	Tables []int64 `json:"table_ids,omitempty"`
-	// Name is that of the tables, or SchemaName; "" for keys that are not TiDB's.
+	// Name is that of the tables, or loss.SchemaName; "" for keys that are not TiDB's.
 	Name string `json:"table,omitempty"`
 	MissingWrites
 }
-
-// SchemaName is the name of the keys that hold the schema, in a cluster of TiDB.
-const SchemaName = "TiDB's schema"
 
 // TableLoss sums up the ranges of one table that have the same fate. Outside of TiDB's keys, ranges
 // that lie side by side are one entry without a Name. Cause is that of the range with the most
@@ -90,12 +88,7 @@ type TableLoss struct {
 }
 
 // Label names the data for people: "shop.orders (rows 41000..58999)".
-func (t TableLoss) Label() string {
-	if t.Name == "" || t.Keys == "" {
-		return t.Name + t.Keys
-	}
-	return t.Name + " (" + t.Keys + ")"
-}
+func (t TableLoss) Label() string { return loss.Table{Name: t.Name, Keys: t.Keys}.Label() }
 
 // Of returns the tables with one fate.
 func (l *Losses) Of(f Fate) (out []TableLoss) {

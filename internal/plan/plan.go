@@ -294,23 +294,9 @@ type Survivor struct {
 	Why  string `json:"why,omitempty"` // why it is not kept
 }
 
-// Certainty says whether a region loses committed log entries.
-type Certainty string
-
-const (
-	// LossNone: the result has all entries that the survivors applied or knew to be committed. The
-	// failed stores cannot have committed more, because the survivors are a quorum of the region.
-	LossNone Certainty = "none"
-	// LossPossible: the result has all surviving entries. Entries that only the failed stores had
-	// are lost.
-	LossPossible Certainty = "possible"
-	// LossCertain: the result lacks an entry that was committed, or that a survivor has.
-	LossCertain Certainty = "certain"
-)
-
 // Loss describes the data that one region loses.
 type Loss struct {
-	Certainty Certainty `json:"certainty"`
+	Certainty loss.Certainty `json:"certainty"`
 	// Entries are the log entries that a survivor has applied or knows to be committed, and that
 	// the result lacks.
 	Entries []LostEntries `json:"entries,omitempty"`
@@ -333,10 +319,9 @@ type LostEntries struct {
 
 // Range is a part of the key space, as encoded keys and as text.
 type Range struct {
-	Start     raftstate.Key `json:"start_key"`
-	End       raftstate.Key `json:"end_key"` // "": the end of the key space
-	StartText string        `json:"start,omitempty"`
-	EndText   string        `json:"end,omitempty"`
+	keyrange.Span
+	StartText string `json:"start,omitempty"`
+	EndText   string `json:"end,omitempty"`
 }
 
 // Totals counts the decisions, and sums up the losses.

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -45,7 +46,7 @@ func (l *Loss) Price() *report.Price {
 	for _, t := range l.Logical.Tables {
 		p.Rows -= t.IndexEntries
 		p.IndexEntries += t.IndexEntries
-		if plan.OwnerOf(t.Name) == plan.OwnerUser {
+		if loss.OwnerOf(t.Name) == loss.User {
 			p.UserRows += t.TableRows()
 		}
 	}

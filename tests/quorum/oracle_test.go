@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -415,16 +416,16 @@ func (h *history) at(key string, ts mvcc.TS) (fixtures.Commit, bool) {
 
 // lossAt is what a plan says about loss at a key, or of a region that may hold it after a merge;
 // the empty string: nothing.
-func lossAt(p *plan.Plan, user string, region uint64) plan.Certainty {
+func lossAt(p *plan.Plan, user string, region uint64) loss.Certainty {
 	k := mvcc.EncodeBytes(nil, []byte(user))
-	worst := plan.Certainty("")
+	worst := loss.Certainty("")
 	for _, r := range p.Regions {
 		if r.ID == region || bytes.Compare(k, r.Range.Start) >= 0 &&
 			(len(r.Range.End) == 0 || bytes.Compare(k, r.Range.End) < 0) {
 			switch {
-			case r.Loss.Certainty == plan.LossCertain:
-				return plan.LossCertain
-			case worst != plan.LossPossible:
+			case r.Loss.Certainty == loss.Certain:
+				return loss.Certain
+			case worst != loss.Possible:
 				worst = r.Loss.Certainty
 			}
 		}

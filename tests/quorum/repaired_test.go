@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -258,8 +259,8 @@ func (r *repaired) versions(t testing.TB, leaders []*held, n *counts) {
 		if g, ok := got[v]; ok && g == w {
 			continue
 		}
-		if loss := lossAt(r.plan, v.key, logs[v]); loss == plan.LossCertain ||
-			loss == plan.LossPossible && r.salvaged(v.key) {
+		if level := lossAt(r.plan, v.key, logs[v]); level == loss.Certain ||
+			level == loss.Possible && r.salvaged(v.key) {
 			n.lost++
 			continue
 		}
@@ -374,7 +375,7 @@ func (r *repaired) rows(t testing.TB, leaders []*held, n *counts) {
 // better (see versions).
 func (r *repaired) differs(t testing.TB, key, what string) {
 	t.Helper()
-	if loss := lossAt(r.plan, key, 0); loss == "" || loss == plan.LossNone {
+	if level := lossAt(r.plan, key, 0); level == "" || level == loss.None {
 		t.Errorf("%X is not what it was at T: %s; the plan lists no loss there", key, what)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -343,12 +344,12 @@ func (m *mapper) addDecision(r *plan.RegionPlan) {
 	switch notes := strings.Join(r.Loss.Notes, "; "); {
 	case r.Decision == plan.DecisionCreate:
 		a.harm, a.loss = allData, "All data of this range is lost."
-	case r.Loss.Certainty == plan.LossCertain:
+	case r.Loss.Certainty == loss.Certain:
 		for _, e := range r.Loss.Entries {
 			notes = cmp.Or(notes, e.Why)
 		}
 		a.harm, a.loss = someWrites, "Committed writes are lost. "+sentence(notes)
-	case r.Loss.Certainty == plan.LossPossible:
+	case r.Loss.Certainty == loss.Possible:
 		a.harm, a.loss = maybeLastWrites, "The last writes may be lost. "+sentence(notes)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -151,7 +152,7 @@ func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 			{Name: "bank.notes", ID: 112, Versions: 6, Rows: 6, IndexEntries: 2}}}}
 	has(t, describeRewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
 	tables := RewoundTables(&l.Logical)
-	if tables[0].Name != "bank.notes" || tables[1].Name != plan.SchemaName {
+	if tables[0].Name != "bank.notes" || tables[1].Name != loss.SchemaName {
 		t.Errorf("%s, and then %s", tables[0].Name, tables[1].Name)
 	}
 }

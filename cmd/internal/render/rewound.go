@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -62,10 +63,10 @@ func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, howToSave str
 func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
 	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
 	hasTiDB := slices.ContainsFunc(c.Tables,
-		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
+		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name) != loss.Unnamed })
 	nameOf := func(t *rewrite.TableLoss) string {
 		if hasTiDB && t.Name == mvcc.KeyMeta {
-			return plan.SchemaName
+			return loss.SchemaName
 		}
 		return cmp.Or(t.PartitionOf, t.Name)
 	}
@@ -77,7 +78,7 @@ func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
 		tables = append(tables, sum)
 	}
 	slices.SortStableFunc(tables, func(a, b *rewrite.TableLoss) int {
-		return cmp.Or(cmp.Compare(plan.OwnerOf(a.Name), plan.OwnerOf(b.Name)),
+		return cmp.Or(loss.OwnerOf(a.Name).Compare(loss.OwnerOf(b.Name)),
 			cmp.Compare(b.TableRows(), a.TableRows()))
 	})
 	return tables
@@ -165,9 +166,9 @@ const tablesPriced = 10
 
 // addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
 // without index entries, and so are those of the receipt.
-func (s *screen) addRewoundVersions(d *term.Doc, loss *repair.Loss) {
-	c, about := &loss.Logical, ""
-	if loss.Inexact {
+func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.Loss) {
+	c, about := &deleted.Logical, ""
+	if deleted.Inexact {
 		about = "about "
 	}
 	table := func(d *term.Doc, all []*rewrite.TableLoss, maxTables int) {
@@ -178,12 +179,12 @@ func (s *screen) addRewoundVersions(d *term.Doc, loss *repair.Loss) {
 		}
 	}
 	all := RewoundTables(c)
-	summed, name := plan.OwnerHousekeeping, plan.HousekeepingName
+	summed, name := loss.Housekeeping, loss.HousekeepingName
 	if !s.isRoomy() {
-		summed, name = plan.OwnerSystem, "TiDB's own tables"
+		summed, name = loss.System, "TiDB's own tables"
 	}
 	firstSummed := slices.IndexFunc(all,
-		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) >= summed })
+		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name).Compare(summed) >= 0 })
 	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
 		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
 	}

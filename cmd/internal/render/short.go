@@ -193,7 +193,7 @@ func listTables(tables []loss.Table) string {
 	}
 	parts := slices.Concat(shorten(ofUsers, namesShown, "tables"), shorten(ranges, 1, "key ranges"))
 	if hasSchema {
-		parts = append(parts, plan.SchemaName)
+		parts = append(parts, loss.SchemaName)
 	}
 	if len(ofTiDB) > 1 {
 		ofTiDB = []string{humanize.Number(len(ofTiDB)) + " of TiDB's own tables"}

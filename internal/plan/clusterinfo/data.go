@@ -7,7 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -164,13 +164,13 @@ func (d *Data) String() string {
 // partitions of a table share one name. TiDB's own tables come last.
 func (d *Data) names() (out []string) {
 	const most = 5
-	byOwner := map[plan.Owner][]int64{}
+	byOwner := map[loss.Owner][]int64{}
 	for _, id := range d.Tables() {
-		owner := plan.OwnerOf(d.f.input.TableName(id))
+		owner := loss.OwnerOf(d.f.input.TableName(id))
 		byOwner[owner] = append(byOwner[owner], id)
 	}
-	ids := slices.Concat(byOwner[plan.OwnerUser], byOwner[plan.OwnerUnknown],
-		byOwner[plan.OwnerSystem], byOwner[plan.OwnerHousekeeping])
+	ids := slices.Concat(byOwner[loss.User], byOwner[loss.Unnamed], byOwner[loss.System],
+		byOwner[loss.Housekeeping])
 	// The partitions of a table need not have adjacent ids.
 	nameOf := func(id int64) [2]string {
 		return [2]string{d.f.input.Tables[id].DB, d.f.input.Tables[id].Name}

@@ -46,36 +46,17 @@ type Certainty string
 
 // The certainties, from the worst to the best.
 const (
-	Certain  Certainty = "certain"
+	// Certain: data is lost. A region lacks an entry that was committed, or that a survivor has.
+	Certain Certainty = "certain"
+	// Possible: data may be lost. A region has all surviving entries, but those that only the
+	// failed stores had are lost.
 	Possible Certainty = "possible"
-	// Unlikely: the table is not proven complete, but shows no recent write.
+	// Unlikely: a table is not proven complete, but shows no recent write.
 	Unlikely Certainty = "unlikely"
+	// None: a region has all entries that the survivors applied or knew to be committed. The failed
+	// stores cannot have committed more, because the survivors are a quorum of the region.
+	None Certainty = "none"
 )
-
-// Owner says whose data a Table has.
-type Owner string
-
-// The owners.
-const (
-	// User has the tables outside of TiDB's own databases.
-	User Owner = "user"
-	// Unnamed has the tables that no schema names, such as "table 70".
-	Unnamed Owner = "unnamed"
-	// KeyRange has keys outside of all tables.
-	KeyRange Owner = "key-range"
-	// Schema has TiDB's definitions of databases and tables.
-	Schema Owner = "schema"
-	// System has TiDB's tables that people fill: accounts, grants and settings.
-	System Owner = "system"
-	// Housekeeping has the tables that TiDB fills by itself, such as statistics.
-	Housekeeping Owner = "housekeeping"
-)
-
-// ownerOrder is the order in which tables are listed.
-var ownerOrder = []Owner{User, Unnamed, KeyRange, Schema, System, Housekeeping}
-
-// IsTiDB tells whether the tables of an owner are TiDB's own.
-func (o Owner) IsTiDB() bool { return o == System || o == Housekeeping }
 
 // Table is the loss in one table with all its partitions, or in a range of keys.
 type Table struct {
@@ -182,8 +163,7 @@ func Join(tables []Table) (joined []Table) {
 		}
 	}
 	slices.SortStableFunc(joined, func(a, b Table) int {
-		return cmp.Or(
-			cmp.Compare(slices.Index(ownerOrder, a.Owner), slices.Index(ownerOrder, b.Owner)),
+		return cmp.Or(a.Owner.Compare(b.Owner),
 			cmp.Compare(b.Rows-b.IndexEntries, a.Rows-a.IndexEntries))
 	})
 	return joined

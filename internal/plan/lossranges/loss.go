@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -313,7 +314,7 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 	case r.Table != 0:
 		r.Name, r.Keys = c.name(r.Table), c.describeInTable(r.Table, r.Span)
 	case c.isSchema(r.Span):
-		r.Name = plan.SchemaName
+		r.Name = loss.SchemaName
 	case f.Shared && len(c.tablesIn(r.Span)) > 0:
 		r.Tables = slices.Clone(c.tablesIn(r.Span))
 		r.Name = c.listNames(r.Span, r.Tables)
@@ -328,7 +329,7 @@ func (c *Catalog) listNames(s keyrange.Span, ids []int64) string {
 	const most = 4
 	var names []string
 	if _, ok := keyrange.SchemaSpan.Cut(s.Start, s.End); ok && !c.NoTiDB {
-		names = append(names, plan.SchemaName)
+		names = append(names, loss.SchemaName)
 	}
 	for _, id := range ids[:min(most, len(ids))] {
 		names = append(names, c.name(id))
@@ -348,7 +349,7 @@ func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
 	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
 		return false
-	case r.Name == plan.SchemaName:
+	case r.Name == loss.SchemaName:
 		// Omit the keys of the schema only if no schema was found, and nothing was written there.
 		return !c.schema && r.Fate == plan.FateIdle
 	case r.Fate == plan.FateIdle, keyrange.CompareEnds(r.End, keyrange.SchemaSpan.Start) <= 0 &&

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/audit"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/lossanalysis"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -143,7 +144,7 @@ func addAuditedLoss(p *plan.Plan, v audit.Violation, in *decide.Input, n *decide
 		Why:  v.Lost.Why}
 	for i := range p.Regions {
 		if r := &p.Regions[i]; r.ID == v.Region {
-			r.Loss.Certainty, r.Loss.Entries = plan.LossCertain, append(r.Loss.Entries, *v.Lost)
+			r.Loss.Certainty, r.Loss.Entries = loss.Certain, append(r.Loss.Entries, *v.Lost)
 			certain.Data = in.DataIn(r.Range.Start, r.Range.End)
 			n.Lose(keyrange.Span{Start: r.Range.Start, End: r.Range.End}, plan.FatePossible,
 				replicastate.LossEntries)

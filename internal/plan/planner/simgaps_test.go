@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -84,7 +85,7 @@ func (c *simCluster) mayLack(key byte) bool {
 	return slices.ContainsFunc(c.plans, func(made simPlan) bool {
 		return slices.ContainsFunc(made.plan.Regions, func(r plan.RegionPlan) bool {
 			return simSpanOf(r.Range.Start, r.Range.End).has(key) &&
-				r.Loss.Certainty != plan.LossNone &&
+				r.Loss.Certainty != loss.None &&
 				slices.ContainsFunc(r.Loss.Notes, func(n string) bool {
 					return strings.Contains(n, "may be missing records")
 				})

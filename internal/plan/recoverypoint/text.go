@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -38,7 +38,7 @@ func describeState(c *report.Consistency) []string {
 	case c.State == report.TxnsWhole: // the planner sets this state only without obstacles
 		return append([]string{"proven consistent"}, obstacles...)
 	case c.Verified() && c.Idle.Regions == 0:
-		return []string{"proven consistent, except in " + plan.HousekeepingName}
+		return []string{"proven consistent, except in " + loss.HousekeepingName}
 	case c.Verified() && c.Housekeeping.Regions > 0:
 		return []string{ifIdle + tableNames(c.Idle)}
 	case c.Verified(): // no obstacle, but Idle tables

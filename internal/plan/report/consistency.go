@@ -106,7 +106,7 @@ type Consistency struct {
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
 	SilentPrice     *Price  `json:"silent_price,omitempty"`
-	// Housekeeping are the tables of OwnerHousekeeping that may lack their last writes. The four
+	// Housekeeping are the tables of loss.Housekeeping that may lack their last writes. The four
 	// lists above leave them out.
 	Housekeeping Tables `json:"housekeeping,omitzero"`
 

@@ -19,17 +19,13 @@ import (
 var certaintyOfFate = map[plan.Fate]loss.Certainty{plan.FateLost: loss.Certain,
 	plan.FatePossible: loss.Possible, plan.FateIdle: loss.Unlikely}
 
-var summaryOwners = map[plan.Owner]loss.Owner{plan.OwnerUser: loss.User,
-	plan.OwnerUnknown: loss.Unnamed, plan.OwnerSystem: loss.System,
-	plan.OwnerHousekeeping: loss.Housekeeping}
-
 // newTable returns an entry with a name, an id and an owner. id may be 0.
 func newTable(name string, id int64, c loss.Certainty) loss.Table {
-	t := loss.Table{Name: name, Owner: summaryOwners[plan.OwnerOf(name)], Certainty: c}
+	t := loss.Table{Name: name, Owner: loss.OwnerOf(name), Certainty: c}
 	switch name {
 	case "":
 		t.Owner = loss.KeyRange
-	case plan.SchemaName:
+	case loss.SchemaName:
 		t.Owner = loss.Schema
 	}
 	if id != 0 {
@@ -107,13 +103,13 @@ func listTablesOfOldPlan(p *plan.Plan) (tables []loss.Table) {
 func listRewound(rewound []*rewrite.TableLoss) []loss.Table {
 	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
 	hasTiDB := slices.ContainsFunc(rewound,
-		func(t *rewrite.TableLoss) bool { return plan.OwnerOf(t.Name) != plan.OwnerUnknown })
+		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name) != loss.Unnamed })
 	var tables []loss.Table
 	for _, lost := range rewound {
 		t := newTable(cmp.Or(lost.PartitionOf, lost.Name), lost.ID, loss.Certain)
 		switch {
 		case hasTiDB && lost.Name == mvcc.KeyMeta:
-			t.Name, t.Owner = plan.SchemaName, loss.Schema
+			t.Name, t.Owner = loss.SchemaName, loss.Schema
 		case lost.ID == 0:
 			t.Name, t.Keys, t.Owner = "", lost.Name, loss.KeyRange
 		}

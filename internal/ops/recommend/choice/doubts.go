@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -161,7 +162,7 @@ func suspectedTables(p *plan.Plan, until mvcc.TS) (ids []string) {
 		case r.Since >= until:
 		case len(r.Tables) > 0:
 			return nil // the range does not say which of its tables the schema has
-		case r.Table != 0 && plan.OwnerOf(r.Name) == plan.OwnerUser:
+		case r.Table != 0 && loss.OwnerOf(r.Name) == loss.User:
 			ids = append(ids, strconv.FormatInt(r.Table, 10))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -73,7 +74,7 @@ func TestHistoryNamesOnlyTablesThatItCanFind(t *testing.T) {
 		t.Errorf("without a loss statement: %v", got)
 	}
 	p.Losses = &plan.Losses{Ranges: []plan.LossRange{
-		lagging(0, plan.SchemaName), lagging(6, "mysql.stats_meta"), lagging(7, "d.a"),
+		lagging(0, loss.SchemaName), lagging(6, "mysql.stats_meta"), lagging(7, "d.a"),
 		lagging(7, "d.a"), lagging(8, "table 8"), lagging(9, "d.b partition p0"),
 		lossOf(10, "d.later", plan.FatePossible, replicastate.LossOutcome, ago(time.Minute))}}
 	want := append(period, hint.Arg{Text: "--table"}, hint.Arg{Text: "7,9"})

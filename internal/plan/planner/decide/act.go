@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -205,7 +206,7 @@ func (cp *changePlanner) replace(g *RegionReplicas, p *report.PeerReport) {
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Reason = "one of its replicas is destroyed: " + why
 	rp.Cause = cp.health.causeWithCounts(g, plan.CauseBadReplica)
-	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.Loss{Certainty: plan.LossNone}, p.Bytes
+	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.Loss{Certainty: loss.None}, p.Bytes
 	rp.Survivors[slices.Index(g.Peers, p)].Why = why
 	cp.changes.regions = append(cp.changes.regions, rp)
 }
@@ -237,7 +238,7 @@ func (cp *changePlanner) retire(g *RegionReplicas) {
 // its keys back to older replicas if it began empty, as after tikv-ctl's recreate-region.
 func (cp *changePlanner) explainRetirement(g *RegionReplicas) plan.RegionPlan {
 	rp := cp.health.regionPlan(g, plan.DecisionSuperseded)
-	rp.Loss.Certainty = plan.LossNone
+	rp.Loss.Certainty = loss.None
 	rp.Reason = "newer regions hold its keys"
 	lostKeysToNewer := g.best != nil && !cp.keys.ShareOf(g).givesKeysBack
 	if cp.health.of(g).whyUnhealthy == "" || lostKeysToNewer {
@@ -250,7 +251,7 @@ func (cp *changePlanner) explainRetirement(g *RegionReplicas) plan.RegionPlan {
 		rp.Reason = "older replicas get its keys back"
 	}
 	if cp.keys.ShareOf(g).losesRows {
-		rp.Loss = plan.Loss{Certainty: plan.LossCertain,
+		rp.Loss = plan.Loss{Certainty: loss.Certain,
 			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
 	return rp

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -126,8 +127,8 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *report.PeerReport, 
 	stillLacks := cp.noteDamage(p, o, keys, sources, j)
 	if stillLacks {
 		cp.effects.StoreLacksRecords[p.StoreID] = true
-		if l.Certainty == plan.LossNone {
-			l.Certainty = plan.LossPossible
+		if l.Certainty == loss.None {
+			l.Certainty = loss.Possible
 		}
 		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may be missing records: %s",
 			p.StoreID, cp.replicas.whyGaps(p, o)))

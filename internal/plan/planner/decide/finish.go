@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 )
 
@@ -83,13 +84,13 @@ func summarise(in *Input, c *changes, e *effects) (s plan.Totals) {
 				s.Created++
 			}
 		}
-		s.LossCertain += replicastate.Btoi(r.Loss.Certainty == plan.LossCertain)
-		s.LossMaybe += replicastate.Btoi(r.Loss.Certainty == plan.LossPossible)
+		s.LossCertain += replicastate.Btoi(r.Loss.Certainty == loss.Certain)
+		s.LossMaybe += replicastate.Btoi(r.Loss.Certainty == loss.Possible)
 		s.CopyBytes += r.CopyBytes
 		switch {
 		case r.Decision == plan.DecisionCreate:
 			recreated.Add(r.Range.Start, r.Range.End)
-		case r.Loss.Certainty != plan.LossNone:
+		case r.Loss.Certainty != loss.None:
 			withLoss.Add(r.Range.Start, r.Range.End)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -27,7 +28,7 @@ func (cp *changePlanner) keepEquallyDamaged(g *RegionReplicas) {
 		cp.effects.StoreLacksRecords[p.StoreID] = true
 	}
 	cp.keepAll(g, plan.CauseAlike, "all its replicas have the same rows",
-		plan.Loss{Certainty: plan.LossPossible,
+		plan.Loss{Certainty: loss.Possible,
 			Notes: []string{"all copies may be missing records: " + g.best.Gaps}})
 }
 
@@ -148,7 +149,7 @@ func (cp *changePlanner) emptyLog(g *RegionReplicas, p *report.PeerReport, to ui
 		RegionID: g.id, Old: p.Fingerprint, Reason: why, Strategy: plan.DropUnapplied,
 		Apply: cp.planApply(p, to), New: state})
 	cp.keepAll(g, plan.CauseBadLog, "one of its replicas keeps its rows, and "+why,
-		plan.Loss{Certainty: plan.LossNone})
+		plan.Loss{Certainty: loss.None})
 }
 
 // keepAll adds a region to the plan that keeps all its replicas.

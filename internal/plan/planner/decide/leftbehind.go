@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -83,8 +84,8 @@ func (cp *changePlanner) reportStaleRange(rp *plan.RegionPlan, g *RegionReplicas
 	// removed: such a replica gets no writes, so its silence does not show that a table was idle.
 	wasRemoved := cp.whySurvivorsWereRemoved(g) != ""
 	cp.effects.stale[string(x.Start)] = wasRemoved
-	if rp.Loss.Certainty == plan.LossNone {
-		rp.Loss.Certainty = plan.LossPossible
+	if rp.Loss.Certainty == loss.None {
+		rp.Loss.Certainty = loss.Possible
 	}
 	rp.Loss.Notes = append(rp.Loss.Notes, "an old copy: "+why)
 	cp.notes.AddProblem(&problem.StaleCopy{Region: rp.ID, Store: x.Replica.StoreID,

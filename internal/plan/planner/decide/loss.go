@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -22,18 +23,18 @@ import (
 func (cp *changePlanner) noteLostEntries(g *RegionReplicas) plan.Loss {
 	cp.noteUnknownWrites(g)
 	lost, remarks := cp.findLostEntries(g)
-	loss := plan.Loss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
+	result := plan.Loss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
 	switch {
 	case len(lost) > 0:
-		loss.Certainty = plan.LossCertain
+		result.Certainty = loss.Certain
 		cp.effects.LostEntries[g] = lost
 		cp.notes.AddProblem(cp.certainLossProblem(g, lost))
 	case cp.health.of(g).whyUnhealthy != "":
-		loss.Certainty = plan.LossPossible
+		result.Certainty = loss.Possible
 	default:
-		loss.Certainty = plan.LossNone
+		result.Certainty = loss.None
 	}
-	return loss
+	return result
 }
 
 // noteUnknownWrites adds two possible losses without known entries to the loss statement. They do

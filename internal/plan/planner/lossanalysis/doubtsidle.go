@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
@@ -52,7 +53,7 @@ func (df *doubtFinder) addByTable(x *decide.AssignedRange, missing plan.MissingW
 // these tables are active only for the seconds after a write.
 func (df *doubtFinder) isActive(writes report.TableActivity, at mvcc.TS) bool {
 	if report.SystemDB(df.Reports.Tables[writes.Table].DB) &&
-		plan.OwnerOf(df.Reports.TableName(writes.Table)) == plan.OwnerSystem {
+		loss.OwnerOf(df.Reports.TableName(writes.Table)) == loss.System {
 		writes.PauseMS = 0
 	}
 	return recoverypoint.BeingWritten(writes, at)

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -71,7 +71,7 @@ func (s service) isUserData(table int64, r *raftstate.Region) bool {
 	if table == 0 {
 		return !s.SchemaIn(r.StartKey, r.EndKey)
 	}
-	return plan.OwnerOf(s.Reports.TableName(table)) < plan.OwnerSystem
+	return !loss.OwnerOf(s.Reports.TableName(table)).IsTiDB()
 }
 
 // awaitsCount returns report.Outage.Uncounted, and asks the stores for the count if it is missing.

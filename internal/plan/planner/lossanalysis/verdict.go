@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -61,7 +62,7 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 		if d.Since >= newestKept && !d.importing { // imported rows can have timestamps of any age
 			continue
 		}
-		if plan.OwnerOf(la.Reports.TableName(d.table)) == plan.OwnerHousekeeping {
+		if loss.OwnerOf(la.Reports.TableName(d.table)) == loss.Housekeeping {
 			housekeeping = append(housekeeping, d)
 		} else {
 			relevant = append(relevant, d)
