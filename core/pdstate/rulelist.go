@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 )
 
 // RuleGroup orders the rules of a group. Its JSON is the one of PD's API.
@@ -63,7 +65,7 @@ func (r Rule) hasValidRange() bool {
 	if startErr != nil || endErr != nil {
 		return false
 	}
-	return len(end) == 0 || string(start) < string(end)
+	return keyrange.StartBeforeEnd(start, end)
 }
 
 // BadRanges returns the ranges that PD refuses, in key order. Like PD, it accepts a set without

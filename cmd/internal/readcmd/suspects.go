@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
@@ -110,7 +111,7 @@ func findSpansToCompare(ctx context.Context, stores []rpc.Client,
 		}
 	}
 	// Open has applied log entries in memory. Take them back, so that it can be called again.
-	return cluster.Union(spans), cluster.Reset(ctx, stores)
+	return keyrange.NonEmptyUnion(spans), cluster.Reset(ctx, stores)
 }
 
 // warnOfOddStores warns of each store that contradicts a trusted majority.

@@ -56,6 +56,3 @@ func (c *Cluster) UserKey(border []byte) []byte {
 	}
 	return user
 }
-
-// Union is keyrange.NonEmptyUnion.
-func Union(spans []Span) []Span { return keyrange.NonEmptyUnion(spans) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -26,11 +27,13 @@ func (r *run) countPDRegions(ctx context.Context, outline *undo.Outline) (known,
 		if err == nil && known == 0 {
 			repaired, err, more = next()
 		}
-		pdSpan, isNewer := hexSpan{inPD.Start, inPD.End}, false
+		// PD sends keys in hex. As text, they keep their order.
+		pdStart, pdEnd, isNewer := []byte(inPD.Start), []byte(inPD.End), false
 		for ; err == nil && more; repaired, err, more = next() {
-			span := hexSpan{repaired.StartKey.String(), repaired.EndKey.String()}
-			isNewer = isNewer || span.overlaps(pdSpan) && wouldReject(inPD, repaired)
-			if span.reachesEndOf(pdSpan) {
+			start, end := []byte(repaired.StartKey.String()), []byte(repaired.EndKey.String())
+			overlaps := keyrange.Overlaps(start, end, pdStart, pdEnd)
+			isNewer = isNewer || overlaps && wouldReject(inPD, repaired)
+			if keyrange.CompareEnds(end, pdEnd) >= 0 {
 				break // stay on this region: it may overlap PD's next region, too
 			}
 		}
@@ -52,17 +55,4 @@ func wouldReject(inPD pdclient.Region, repaired raftstate.Region) bool {
 		return true
 	}
 	return inPD.ID == repaired.ID && inPD.Epoch.ConfVer > repaired.Epoch.ConfVer
-}
-
-// hexSpan is a range of keys in hex, as PD sends them. An empty end is the end of all keys.
-type hexSpan struct{ start, end string }
-
-func (s hexSpan) endsAfter(key string) bool { return s.end == "" || key < s.end }
-
-func (s hexSpan) overlaps(other hexSpan) bool {
-	return s.endsAfter(other.start) && other.endsAfter(s.start)
-}
-
-func (s hexSpan) reachesEndOf(other hexSpan) bool {
-	return s.end == "" || (other.end != "" && other.end <= s.end)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
@@ -82,15 +81,11 @@ func (c *checker) checkFatesOfChanged() {
 
 // rangesIn returns the ranges of the loss statement that overlap a region.
 func (c *checker) rangesIn(r *raftstate.Region) []plan.LossRange {
-	all := c.p.Losses.Ranges
-	i := sort.Search(len(all), func(i int) bool {
-		return keyrange.StartBeforeEnd(r.StartKey, all[i].End)
-	})
-	j := i
-	for j < len(all) && keyrange.StartBeforeEnd(all[j].Start, r.EndKey) {
-		j++
+	all, n := keyrange.From(c.p.Losses.Ranges, r.StartKey), 0
+	for n < len(all) && keyrange.StartBeforeEnd(all[n].Start, r.EndKey) {
+		n++
 	}
-	return all[i:j]
+	return all[:n]
 }
 
 // requireLost tests that the statement has the keys of an empty region as lost, whether the plan
