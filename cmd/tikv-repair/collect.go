@@ -159,7 +159,7 @@ func (a *app) writeReport(ctx context.Context, stores []term.Store, file string,
 		PD: []collectedPD{}}
 	err := collect.WriteFile(a.FS, file, func(w io.Writer) error {
 		for _, p := range args.PD {
-			if err := collect.WritePD(w, p); err != nil {
+			if err := collect.WriteLine(w, p); err != nil {
 				return err
 			}
 			c.PD = append(c.PD, collectedPD{args.PDDirs, p.ClusterID, len(p.Stores),

@@ -80,9 +80,6 @@ func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error
 	return c.run(ctx)
 }
 
-// WritePD writes the report of a PD.
-func WritePD(out io.Writer, p *report.PDReport) error { return WriteLine(out, p) }
-
 // WriteLine writes one line of a report.
 func WriteLine(out io.Writer, line any) error {
 	b, err := report.MarshalLine(line)
