@@ -28,7 +28,7 @@ func (a *App) UseDeployment(ctx context.Context, t *ops.Cluster) {
 	if t.IsCheck() && t.MayRun() {
 		state := t.State()
 		live := &recommend.Live{Running: state.Running.Dirs(), Holds: state.Holds,
-			HasMoved: t.HasMoved, Curl: t.Curl(t.FirstMember()), Outside: state.Outside}
+			Outside: state.Outside}
 		live.PD, live.PDRuns = t.UseRunningPD(ctx)
 		if live.PD != nil && !live.PD.New {
 			live.Regions, live.Led, live.RegionsErr = deploy.AskRegions(ctx, a.FS, t.Deployment,

@@ -35,11 +35,6 @@ type Live struct {
 	Holds bool
 	// Outside names the parts of the cluster that the deployment can neither reach nor stop.
 	Outside []string
-	// Curl replaces the word curl in a suggested request to PD.
-	Curl string
-	// HasMoved tells whether a peer URL belongs to another deployment, as after a restore into
-	// another namespace.
-	HasMoved func(peerURL string) bool
 }
 
 func (l *Live) hasRunningPD() bool { return l != nil && l.PDRuns }
