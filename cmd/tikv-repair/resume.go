@@ -95,6 +95,15 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Plan != "" {
 		given = slices.DeleteFunc(given,
 			func(s term.Store) bool { return s.Err != nil || !a.isDir(s) })
+		var dirs []string
+		for _, s := range given {
+			dirs = append(dirs, s.Name)
+		}
+		place, err := a.FindLocation(cmd.Context(), dirs)
+		if err != nil {
+			return err
+		}
+		o.ResultDirs = resume.NewStart(dirs, place).Dirs
 	}
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
@@ -197,7 +206,7 @@ func (a *app) newClear(forced []string) func(context.Context, resume.Start) (res
 		if passed != nil {
 			return *passed, nil
 		}
-		cleared, err := a.ClearStart(ctx, s, forced)
+		cleared, err := a.ClearStart(ctx, s, slices.Concat(forced, s.Accepted))
 		if err == nil {
 			passed = &cleared
 		}

@@ -101,7 +101,7 @@ func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Resu
 	if input.PD != nil && input.Location.HasMoved() {
 		r.feedsBeforeStart, r.isolatesStoppedPD = input.PD.Feeds, true
 	}
-	if err := r.clearStart(ctx); err != nil {
+	if err := r.clearStart(ctx, r.newStart()); err != nil {
 		return nil, err
 	}
 	// If only single stores were edited, without a plan for the cluster, fewer steps are needed.

@@ -39,6 +39,8 @@ type Options struct {
 	Plan    string
 	Dirs    []string
 	Results []string // result files of apply, or data directories
+	// ResultDirs are the data directories among Results.
+	ResultDirs []string
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster undo.State
 	// Location says whether Dirs, and the PD of a Launcher, are where they last ran.
@@ -128,10 +130,8 @@ type run struct {
 	// confirmed is set by launch when the operator has said yes before the start of PD. The run
 	// does not ask again.
 	confirmed bool
-	// clearance is set by clearStart. continues is set by prepare if it keeps the steps of an
-	// unfinished run.
+	// clearance is set by clearStart.
 	clearance *Clearance
-	continues bool
 	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
 	// sets it.
 	onlyPD *plan.Plan
@@ -176,7 +176,7 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 	// The wait for a PD that is still stopped tells the operator to start it.
 	if o.Launcher == nil && !r.Location.HasMoved() &&
 		r.Location.Names(relocation.Dir.IsStoppedMember) != nil {
-		if err := r.clearStart(ctx); err != nil {
+		if err := r.clearStart(ctx, r.newStart()); err != nil {
 			return nil, err
 		}
 	}
@@ -216,6 +216,9 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 	}
 	r.upgradeSteps(live)
 	r.addStartOfTiDB()
+	if r.clearance != nil && r.saved.Finished == "" { // a continued run may have accepted more
+		r.saved.Loss = r.saved.Loss.Accept(r.clearance.Accepted...)
+	}
 	r.res.Steps, r.res.Left = r.saved.Steps, r.saved.stepsForPeople()
 	r.res.LossSummary = r.saved.Loss
 	if r.saved.Finished != "" {
@@ -290,11 +293,15 @@ func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 	}
 	if canContinue && (outline == nil || outline.PlanID == r.saved.PlanID) {
 		r.Say("continuing from %s", r.State)
-		r.continues = true
 		if r.saved.Done < indexOfStart(r.saved.Steps) {
-			return r.checkTiKVStopped(ctx, r.saved.Steps)
+			if err := r.checkTiKVStopped(ctx, r.saved.Steps); err != nil {
+				return err
+			}
 		}
-		return nil // TiKV runs since the interrupted run
+		if lockedByOurTiKV || !r.isBeforeStartOfTiKV() {
+			return nil // TiKV runs since the interrupted run
+		}
+		return r.clearContinued(ctx, outline)
 	}
 	in.Live = live
 	if err := r.checkPDOfMoved(ctx, &in); err != nil {
@@ -352,7 +359,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 			Advice: hint.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
-	if err := r.clearStart(ctx); err != nil {
+	if err := r.clearOrWarn(ctx, r.newStart()); err != nil {
 		return err
 	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
@@ -395,7 +402,7 @@ func (r *run) explainRunningStores(err error, live *pdstate.ClusterState) error 
 
 // refuseNoRepair returns the error for stores on which no repair waits for resume.
 func (r *run) refuseNoRepair(ctx context.Context) error {
-	if err := r.clearStart(ctx); err != nil {
+	if err := r.clearStart(ctx, r.newStart()); err != nil {
 		return err
 	}
 	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
