@@ -54,7 +54,7 @@ func (c *rangeCollector) Add(userKey []byte, kind byte, value []byte) {
 	switch kind {
 	case KindPut:
 	case KindBlobIndex:
-		size, ok := parseBlobIndex(value)
+		_, size, ok := ParseBlobIndex(value)
 		if !ok {
 			return
 		}
@@ -84,27 +84,26 @@ func (c *rangeCollector) Finish(props map[string]string) {
 	props[PropRangeIndex] = string(c.index)
 }
 
-// parseBlobIndex returns the size in Titan's blob index, the value of an entry of KindBlobIndex.
+// ParseBlobIndex decodes Titan's blob index, the value of an entry of KindBlobIndex.
 //
 //	+--------+--------------------+---------------+-------------+
 //	| 01     | file number varint | offset varint | size varint |  size includes the blob record's 9-byte header
 //	+--------+--------------------+---------------+-------------+
 //
 // Source: titan src/blob_format.h (BlobIndex), master.
-func parseBlobIndex(b []byte) (size uint64, ok bool) {
+func ParseBlobIndex(b []byte) (file, size uint64, ok bool) {
 	const blobRecordType = 1
 	if len(b) == 0 || b[0] != blobRecordType {
-		return 0, false
+		return 0, 0, false
 	}
 	b = b[1:]
 	var fields [3]uint64 // file number, offset, size
 	for i := range fields {
 		x, n := binary.Uvarint(b)
 		if n <= 0 {
-			return 0, false
+			return 0, 0, false
 		}
 		fields[i], b = x, b[n:]
 	}
-	const sizeField = 2
-	return fields[sizeField], true
+	return fields[0], fields[2], true
 }

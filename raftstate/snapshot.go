@@ -104,14 +104,6 @@ func ParseSnapshotMeta(b []byte) (SnapshotMeta, error) {
 	return s, nil
 }
 
-// Size is the sum of the files' sizes in bytes.
-func (m SnapshotMeta) Size() (n uint64) {
-	for _, f := range m.Files {
-		n += f.Size
-	}
-	return n
-}
-
 // SnapshotName is the name of a file in snap/.
 //
 //	(gen|rev) _ region _ term _ index  .meta

@@ -216,3 +216,11 @@ func FuzzFileNames(f *testing.F) {
 		}
 	})
 }
+
+// Size is the sum of the files' sizes in bytes.
+func (m SnapshotMeta) Size() (n uint64) {
+	for _, f := range m.Files {
+		n += f.Size
+	}
+	return n
+}

@@ -179,13 +179,9 @@ func (e *Evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
 func (e *Evidence) parseCurrentWrite() (mvcc.Write, error) {
 	w, err := mvcc.ParseWrite(e.write.Value())
 	if err != nil {
-		return w, e.s.badWriteRecordError(e.write.User(), err)
+		return w, e.s.BadRecord("read write record", CFWrite, e.write.User(), err)
 	}
 	return w, nil
-}
-
-func (s *Store) badWriteRecordError(key []byte, err error) error {
-	return s.BadRecord("read write record", CFWrite, key, err)
 }
 
 // DecideLocks decides for every lock at t whether its transaction committed, from this store alone.

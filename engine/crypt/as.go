@@ -16,7 +16,7 @@ import (
 // As returns a decrypting view of an opened file that once had the path name. If fs has no
 // encryption layer, or name was not encrypted, it returns file itself. As closes file if it fails.
 func As(fs fsys.FS, file vfs.File, name string) (vfs.File, error) {
-	layer := findLayer(fs)
+	layer := fsys.Layer[*FS](fs)
 	if layer == nil {
 		return file, nil
 	}
@@ -36,7 +36,7 @@ func CreateAs(fs fsys.FS, name, like string) (vfs.File, error) {
 	if err != nil {
 		return f, err
 	}
-	layer := findLayer(fs)
+	layer := fsys.Layer[*FS](fs)
 	if layer == nil {
 		return f, nil
 	}

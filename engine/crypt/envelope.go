@@ -61,7 +61,7 @@ func (e *Envelope) Stream(fs fsys.FS, dir string) (cipher.Stream, error) {
 
 // storeOf returns the encrypted store that dir belongs to.
 func storeOf(fs fsys.FS, dir string) (*store, error) {
-	if layer := findLayer(fs); layer != nil {
+	if layer := fsys.Layer[*FS](fs); layer != nil {
 		layer.mu.Lock()
 		defer layer.mu.Unlock()
 		if p, err := layer.locateDir(dir); err != nil || p.store != nil {

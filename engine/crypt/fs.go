@@ -177,7 +177,7 @@ func (f *FS) locateOutsideDir(dir string, matches func(string) bool) (resolvedPa
 // dictionary, which is nil if encryption was never on, and whether there are encrypted files.
 // outside are directories of the store that are not in dir: a lost dictionary does not name them.
 func Unlock(fs fsys.FS, dir string, outside ...string) (dict *Dict, encrypted bool, err error) {
-	layer := findLayer(fs)
+	layer := fsys.Layer[*FS](fs)
 	if layer == nil {
 		layer = New(fs, func(Seal) ([][]byte, error) {
 			return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "open store", Path: dir,
@@ -248,7 +248,7 @@ func (f *FS) loadStore(dir string, outside []string) (*store, error) {
 // Enter rewrites the file dictionary of a moved store, so that it has the present paths. TiKV finds
 // the key of a file by its absolute path, without symbolic links.
 func Enter(fs fsys.FS, dir string) error {
-	layer := findLayer(fs)
+	layer := fsys.Layer[*FS](fs)
 	if layer == nil {
 		return nil
 	}
@@ -272,17 +272,6 @@ func (f *FS) addOutsideDirs(s *store, dirs []string) {
 		s.outsideDirs[dir] = true
 	}
 	maps.DeleteFunc(f.dirs, func(_ string, p resolvedPath) bool { return p.store == nil })
-}
-
-// findLayer returns the FS among the file systems that fs is made of, or nil.
-func findLayer(fs vfs.FS) *FS {
-	for fs != nil {
-		if f, ok := fs.(*FS); ok {
-			return f
-		}
-		fs = fs.Unwrap()
-	}
-	return nil
 }
 
 // QuickEnd implements fsys.EndReader, a shortcut to the last bytes of a file. The shortcut does not

@@ -83,6 +83,16 @@ type FS interface {
 	Truncate(name string, size int64) error
 }
 
+// Layer returns the topmost T among the file systems that fs is made of, or the zero T.
+func Layer[T vfs.FS](fs vfs.FS) (none T) {
+	for ; fs != nil; fs = fs.Unwrap() {
+		if layer, ok := fs.(T); ok {
+			return layer
+		}
+	}
+	return none
+}
+
 // memFS adds the missing operations to a file system in memory.
 type memFS struct{ vfs.FS }
 

@@ -206,11 +206,4 @@ func DiskFails(fs vfs.FS) error {
 }
 
 // rescueOf returns the Rescue among the layers of fs, or nil.
-func rescueOf(fs vfs.FS) *Rescue {
-	for ; fs != nil; fs = fs.Unwrap() {
-		if f, ok := fs.(rescueFS); ok {
-			return f.r
-		}
-	}
-	return nil
-}
+func rescueOf(fs vfs.FS) *Rescue { return Layer[rescueFS](fs).r }

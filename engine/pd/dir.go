@@ -115,12 +115,9 @@ func check(fs fsys.FS, dir string) error {
 		"name PD's data directory (data-dir of pd-server)")
 }
 
-// lock takes a shared lock on the files that a running PD locks: those of etcd, and
-// region-meta/LOCK. It creates no file. If PD runs, the error has class ErrInUse, and names the
-// process if the kernel shows it.
-func lock(fs fsys.FS, dir string) (*fsys.Held, error) { return LockAs(fs, dir, fsys.LockShared) }
-
-// LockAs is Lock with a mode: a writer keeps other readers out as well.
+// LockAs locks the files that a running PD locks: those of etcd, and region-meta/LOCK. A writer
+// keeps other readers out as well. It creates no file. If PD runs, the error has class ErrInUse,
+// and names the process if the kernel shows it.
 func LockAs(fs fsys.FS, dir string, mode fsys.LockMode) (*fsys.Held, error) {
 	l := new(fsys.Held)
 	etcdLocks, err := etcd.Lock(fs, fs.PathJoin(dir, memberDir), mode)

@@ -24,7 +24,7 @@ func Read(fs fsys.FS, dir string) (*MemberState, error) {
 	if err := check(fs, dir); err != nil {
 		return nil, err
 	}
-	locks, err := lock(fs, dir)
+	locks, err := LockAs(fs, dir, fsys.LockShared)
 	if err != nil {
 		return nil, err
 	}

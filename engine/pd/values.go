@@ -158,24 +158,6 @@ func (d *decoder) decodeRegion(kv etcd.KV, args []string) error {
 	return nil
 }
 
-func (d *decoder) decodeMinResolved(kv etcd.KV, _ []string) error {
-	ts, err := textTS(kv.Value, 16)
-	if err != nil {
-		return err
-	}
-	d.k.MinResolvedTS = new(stamp(ts, d.source(kv)))
-	return nil
-}
-
-func (d *decoder) decodeExternalTS(kv etcd.KV, _ []string) error {
-	ts, err := textTS(kv.Value, 16)
-	if err != nil {
-		return err
-	}
-	d.k.ExternalTimestamp = new(stamp(ts, d.source(kv)))
-	return nil
-}
-
 func (d *decoder) decodeAllocID(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
 	if err != nil {
@@ -319,27 +301,20 @@ func (d *decoder) decodeDRStatus(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) addSafePoint(kv etcd.KV, ts mvcc.TS) {
-	d.k.GC.All = append(d.k.GC.All, stamp(ts, d.source(kv)))
-}
-
-func (d *decoder) decodeHexSafePoint(kv etcd.KV, _ []string) error {
-	ts, err := textTS(kv.Value, 16)
-	if err != nil {
+// decodeTS returns the decode method of a key whose value is a timestamp as text.
+func decodeTS(radix int, keep func(*decoder, Timestamp)) func(*decoder, etcd.KV, []string) error {
+	return func(d *decoder, kv etcd.KV, _ []string) error {
+		ts, err := textTS(kv.Value, radix)
+		if err == nil {
+			keep(d, stamp(ts, d.source(kv)))
+		}
 		return err
 	}
-	d.addSafePoint(kv, ts)
-	return nil
 }
 
-func (d *decoder) decodeDecimalSafePoint(kv etcd.KV, _ []string) error {
-	ts, err := textTS(kv.Value, 10)
-	if err != nil {
-		return err
-	}
-	d.addSafePoint(kv, ts)
-	return nil
-}
+func (d *decoder) setMinResolved(t Timestamp) { d.k.MinResolvedTS = &t }
+func (d *decoder) setExternalTS(t Timestamp)  { d.k.ExternalTimestamp = &t }
+func (d *decoder) addSafePoint(t Timestamp)   { d.k.GC.All = append(d.k.GC.All, t) }
 
 func (d *decoder) decodeKeyspaceSafePoint(kv etcd.KV, _ []string) error {
 	var v struct {
@@ -348,7 +323,7 @@ func (d *decoder) decodeKeyspaceSafePoint(kv etcd.KV, _ []string) error {
 	if err := json.Unmarshal(kv.Value, &v); err != nil {
 		return err
 	}
-	d.addSafePoint(kv, mvcc.TS(v.SafePoint))
+	d.addSafePoint(stamp(mvcc.TS(v.SafePoint), d.source(kv)))
 	return nil
 }
 

@@ -78,14 +78,7 @@ func (p *Pulse) checkStop() error {
 }
 
 // pulseOf returns the pulse of a watched file system, or nil.
-func pulseOf(fs vfs.FS) *Pulse {
-	for ; fs != nil; fs = fs.Unwrap() {
-		if w, ok := fs.(watchedFS); ok {
-			return w.p
-		}
-	}
-	return nil
-}
+func pulseOf(fs vfs.FS) *Pulse { return fsys.Layer[watchedFS](fs).p }
 
 // Stopped returns the error with which the run must stop, or nil. Loops that touch no file call it
 // from time to time.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Collector computes user properties while a table is written.
@@ -50,7 +51,7 @@ func (c *blobCollector) Add(_ []byte, kind byte, value []byte) {
 	}
 	// Titan cannot find a blob by a value that is not a valid blob index, so such a value counts
 	// nothing.
-	if file, size, ok := decodeBlobIndex(value); ok {
+	if file, size, ok := mvcc.ParseBlobIndex(value); ok {
 		c.sizes[file] += size
 	}
 }
@@ -64,29 +65,4 @@ func (c *blobCollector) Finish(props map[string]string) {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, file), c.sizes[file])
 	}
 	props[PropBlobDiscardableSize] = string(b)
-}
-
-// decodeBlobIndex decodes the value of a 0x11 record.
-//
-//	+------+-----------------------+------------------+----------------+
-//	| 1 u8 | blob file number v64  | offset v64       | size v64       |
-//	+------+-----------------------+------------------+----------------+
-//
-// size includes the blob record's header of 9 bytes. Source: tikv/titan src/blob_format.cc
-// (BlobIndex).
-func decodeBlobIndex(b []byte) (file, size uint64, ok bool) {
-	if len(b) == 0 || b[0] != 1 {
-		return 0, 0, false
-	}
-	var v [3]uint64
-	b = b[1:]
-	for i := range v {
-		u, n := binary.Uvarint(b)
-		if n <= 0 {
-			return 0, 0, false
-		}
-		v[i], b = u, b[n:]
-	}
-	file, size = v[0], v[2] // v[1] is the offset
-	return file, size, true
 }
