@@ -25,14 +25,14 @@ const (
 	maxLZ4Ratio = 255
 )
 
-// DecodeBlock checks an entries block with its checksum and returns the entries in it. An
+// decodeBlock checks an entries block with its checksum and returns the entries in it. An
 // uncompressed result shares b.
-func DecodeBlock(b []byte, compression byte) ([]byte, error) {
-	return decodeBlock(b, compression, new([]byte))
+func decodeBlock(b []byte, compression byte) ([]byte, error) {
+	return decodeBlockInto(b, compression, new([]byte))
 }
 
-// decodeBlock is DecodeBlock. It decompresses into buf, which it enlarges if necessary.
-func decodeBlock(b []byte, compression byte, buf *[]byte) ([]byte, error) {
+// decodeBlockInto is decodeBlock. It decompresses into buf, which it enlarges if necessary.
+func decodeBlockInto(b []byte, compression byte, buf *[]byte) ([]byte, error) {
 	if len(b) < 4 {
 		return nil, fmt.Errorf("entries block: %d bytes", len(b))
 	}

@@ -69,7 +69,7 @@ func (c *blockCursor) load(i uint32) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := DecodeBlock(raw, c.e.blocks[i].compression)
+	data, err := decodeBlock(raw, c.e.blocks[i].compression)
 	if err != nil {
 		return nil, c.corruptError(err)
 	}

@@ -96,7 +96,7 @@ func FuzzBlock(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x00\x7f\x10\x06\x18\xab\xab\n\":a\x01@!Paaaa"), byte(1)) // size 0
 	f.Fuzz(func(t *testing.T, body []byte, compression byte) {
 		b := binary.LittleEndian.AppendUint32(bytes.Clone(body), crc(body))
-		got, err := DecodeBlock(b, compression)
+		got, err := decodeBlock(b, compression)
 		if err == nil && compression == 0 && !bytes.Equal(got, body) {
 			t.Error("an uncompressed block changed")
 		}

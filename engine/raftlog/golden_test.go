@@ -63,7 +63,7 @@ func (a *annotator) batch(sig uint32) {
 	var block []byte
 	if itemOff > 16 {
 		raw := a.b[a.off : start+itemOff]
-		block, _ = DecodeBlock(raw, byte(first))
+		block, _ = decodeBlock(raw, byte(first))
 		if first&0xFF == 1 {
 			a.take(4, "  decoded length %d", binary.LittleEndian.Uint32(a.b[a.off:]))
 		}

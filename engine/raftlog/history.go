@@ -61,7 +61,7 @@ func eachAdmin(b *batch, plain *[]byte, fn func(region uint64, a *raftstate.Admi
 		return
 	}
 	// Ignore a broken block here. Run.Entries reports the error if these entries are needed.
-	data, _ := decodeBlock(b.stored, b.hdr.compression, plain)
+	data, _ := decodeBlockInto(b.stored, b.hdr.compression, plain)
 	for i := range b.items {
 		for _, s := range b.items[i].spans {
 			if !s.isWithin(data) {

@@ -315,7 +315,7 @@ func isBlockIntact(w *window, b *batch) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, err = DecodeBlock(raw, ref.compression)
+	_, err = decodeBlock(raw, ref.compression)
 	return err == nil, nil
 }
 
