@@ -34,6 +34,7 @@ func (d *discovery) findInfoLogs() error {
 		}
 	}
 	d.layout.InfoLog = infolog.Place{Path: d.join(kv, "rocksdb.info"), Outside: !d.isInside(kv)}
-	d.layout.RaftInfoLog = infolog.Place{Path: d.join(raft, "raftdb.info"), Outside: !d.isInside(raft)}
+	d.layout.RaftInfoLog = infolog.Place{Path: d.join(raft, "raftdb.info"),
+		Outside: !d.isInside(raft)}
 	return nil
 }

@@ -15,7 +15,8 @@ func TestFacts(t *testing.T) {
 		return Command{Requests: []Request{{Op: OpPut, CF: cf, Key: key, Value: value}}}
 	}
 	lock := func(kind byte, start, forUpdate, minCommit mvcc.TS) []byte {
-		return records.Lock(mvcc.Lock{Type: kind, Primary: []byte("k"), StartTS: start, ForUpdateTS: forUpdate,
+		return records.Lock(mvcc.Lock{Type: kind, Primary: []byte("k"), StartTS: start,
+			ForUpdateTS: forUpdate,
 			MinCommitTS: minCommit})
 	}
 	admin := func(a Admin) Command { return Command{Admin: &a} }

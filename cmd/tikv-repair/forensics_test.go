@@ -41,9 +41,10 @@ func putInto(t *testing.T, mem *vfs.MemFS, dirs []string, records ...report.Reco
 
 // prewrite locks a row of shop.notes with amount=14.
 func prewrite(user, primary []byte) report.Record {
-	return report.Record{CF: "lock", Key: mvcc.LockKey(user), Value: records.Lock(mvcc.Lock{Type: mvcc.LockPut,
-		Primary: primary, StartTS: lockStart, HasShortValue: true,
-		ShortValue: []byte{0x80, 0, 1, 0, 0, 0, 1, 1, 0, 14}})}
+	return report.Record{CF: "lock", Key: mvcc.LockKey(user),
+		Value: records.Lock(mvcc.Lock{Type: mvcc.LockPut,
+			Primary: primary, StartTS: lockStart, HasShortValue: true,
+			ShortValue: []byte{0x80, 0, 1, 0, 0, 0, 1, 1, 0, 14}})}
 }
 
 func writeRecord(user []byte, kind byte, start, commit mvcc.TS) report.Record {

@@ -394,8 +394,8 @@ func (d *decoder) decodeMarker(_ etcd.KV, args []string) error {
 	return nil
 }
 
-// finish moves the collected stores, weights and members into the MemberState, sorted by id. It also
-// sorts the safe points, the highest first.
+// finish moves the collected stores, weights and members into the MemberState, sorted by id. It
+// also sorts the safe points, the highest first.
 func (d *decoder) finish() {
 	k := d.k
 	for id, w := range d.weights {

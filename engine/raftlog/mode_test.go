@@ -218,7 +218,8 @@ func TestEditsUnderEachMode(t *testing.T) {
 			must(t, err)
 			want := dump(t, s.(*Engine))
 			for _, again := range []Mode{Absolute, TolerateTail, TolerateAny} {
-				if e, _, err := Open(fs, testData+"/raft-engine", Options{Mode: again}); err != nil || dump(t, e) != want {
+				if e, _, err := Open(fs, testData+"/raft-engine",
+					Options{Mode: again}); err != nil || dump(t, e) != want {
 					t.Errorf("%s, %s, then %s: %v", c.name, m, again, err)
 				}
 			}

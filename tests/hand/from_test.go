@@ -106,7 +106,8 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 						}
 						continue
 					}
-					if d.Applied != goal || len(invariants.Broken(d)) > 0 && m.derived.Unpersisted == 0 {
+					if d.Applied != goal || len(invariants.Broken(d)) > 0 &&
+						m.derived.Unpersisted == 0 {
 						t.Errorf("%s, region %d: applied %d, want %d; %v", what, id, d.Applied,
 							goal, invariants.Broken(d))
 					}

@@ -7,8 +7,9 @@ import (
 )
 
 func TestBroken(t *testing.T) {
-	healthy := raftstate.Derived{Truncated: raftstate.TruncatedState{Index: 10, Term: 6}, Applied: 20,
-		Commit: 20, Last: 25, CommitTerm: 7, Term: 7}
+	healthy := raftstate.Derived{Truncated: raftstate.TruncatedState{Index: 10, Term: 6},
+		Applied: 20,
+		Commit:  20, Last: 25, CommitTerm: 7, Term: 7}
 	if b := Broken(healthy); b != nil {
 		t.Fatal(b)
 	}

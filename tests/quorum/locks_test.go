@@ -109,7 +109,8 @@ func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := a.survivors(here, there)
 			mem := s.copyOf(t)
-			written(t, mem, here, secondary, put("lock", mvcc.LockKey(secondary), records.Lock(lock)))
+			written(t, mem, here, secondary, put("lock", mvcc.LockKey(secondary),
+				records.Lock(lock)))
 			if c.primary != nil {
 				written(t, mem, there, primary, c.primary...)
 			}

@@ -131,7 +131,8 @@ func (f *gcFilter) add(e GCEntry) error {
 	}
 	// A dropped Rollback or Lock leaves a tombstone, unless no file below overlaps.
 	if !older && !f.bottommost {
-		f.res.Kept = append(f.res.Kept, GCEntry{Key: e.Key, CommitTS: e.CommitTS, Kind: mvcc.KindDelete})
+		f.res.Kept = append(f.res.Kept, GCEntry{Key: e.Key, CommitTS: e.CommitTS,
+			Kind: mvcc.KindDelete})
 	}
 	return nil
 }

@@ -193,7 +193,8 @@ func TestSpillDirAgrees(t *testing.T) {
 		for _, i := range c.spill {
 			must(t, os.WriteFile(filepath.Join(spill, logs[i]), files[logs[i]], 0o600))
 		}
-		e, rep, err := raftlog.Open(fsys.NewOS(), dir, raftlog.Options{SpillDir: spill, Mode: raftlog.TolerateTail})
+		e, rep, err := raftlog.Open(fsys.NewOS(), dir, raftlog.Options{SpillDir: spill,
+			Mode: raftlog.TolerateTail})
 		must(t, err)
 		ours, err := Ours(e)
 		must(t, err)
