@@ -116,3 +116,12 @@ func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
 
 // KeepGuarded makes the findings of the guard a part of the plan. The caller must then call Seal.
 func (p *Plan) KeepGuarded() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }
+
+// MayLose tells whether the repaired cluster may lack commits that its backups have, because of a
+// rewind or a loss.
+func (p *Plan) MayLose() bool {
+	if l := p.Loss(); l != nil && !l.Complete() {
+		return true
+	}
+	return p.ToTS != 0 || len(p.Summary.AffectedTables) > 0 || !p.Verdict().Holds()
+}

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -61,4 +62,22 @@ func (m *Mend) Sees(r *raftstate.Region) bool {
 		}
 	}
 	return true
+}
+
+// Mended is what the planner has decided for a mend, beside the changes of the store.
+type Mended struct {
+	Mend                            // the arguments of the command
+	Kept []replicastate.KeptReplica `json:"kept_with_gaps,omitempty"`
+	// Forgets: the store gives up replicas whose records are lost.
+	Forgets bool `json:"forgets,omitempty"`
+	// Unseen are the stores for whose replicas the plan takes the word of the operator.
+	Unseen []uint64 `json:"stores_not_seen,omitempty"`
+}
+
+// Asked returns the arguments of the mend; nil for the plan of another command.
+func (result *Mended) Asked() *Mend {
+	if result == nil {
+		return nil
+	}
+	return &result.Mend
 }

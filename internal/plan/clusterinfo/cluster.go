@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Info are what all reports say together. New sets all fields, and nothing changes them later.
+// Info is what all reports say together. New sets all fields, and nothing changes them later.
 type Info struct {
 	Layout report.Layout
 

@@ -17,7 +17,7 @@ import (
 // This file finds out which SQL tables a cluster has, and which of them lie in a key range. So a
 // message can say "shop.orders" instead of a range of keys.
 //
-// Two fields of Facts have the tables. input.Tables has the names that the stores have read from
+// Two fields of Info have the tables. input.Tables has the names that the stores have read from
 // TiDB's schema. tables has the sorted ids of all known tables, also of those that only a key
 // shows.
 
@@ -125,7 +125,7 @@ func (d *Data) Add(start, end raftstate.Key) {
 }
 
 // AddRows adds a span that begins and ends at existing rows. Unlike Add, it includes the tables of
-// these two rows even if Facts does not know them.
+// these two rows even if Info does not know them.
 func (d *Data) AddRows(s keyrange.Span) {
 	d.Add(s.Start, s.End)
 	for _, id := range []int64{keyrange.TableOf(s.Start), keyrange.TableOf(s.End)} {

@@ -32,7 +32,8 @@ import (
 // Finding says that some keys are not proven to be complete.
 type Finding struct {
 	keyrange.Span
-	// Missing has the fate, its cause, the estimated rows, and the period of the missing commits.
+	// MissingWrites has the fate, its cause, the estimated rows, and the period of the missing
+	// commits.
 	plan.MissingWrites
 	// Shared: the loss is somewhere in the span, and nobody knows in which of its tables. Such a
 	// finding is not cut at their borders.

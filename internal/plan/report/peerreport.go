@@ -157,3 +157,9 @@ func (p *PeerReport) Doubts() replicastate.Doubt {
 	}
 	return *p.Doubt
 }
+
+// RegionStore names a peer.
+type RegionStore struct {
+	Region uint64 `json:"region_id"`
+	Store  uint64 `json:"store_id"`
+}

@@ -96,16 +96,16 @@ func (k Kind[A, R]) Values(answers []*Answer) iter.Seq2[*Answer, *R] {
 // An envelope has the fields that all questions, or all answers, share. These types have no JSON
 // methods, so the methods below can encode them without calling themselves.
 type (
-	questionEnvelope Request
-	answerEnvelope   Answer
+	requestEnvelope Request
+	answerEnvelope  Answer
 )
 
 // MarshalJSON writes the envelope and the argument as one object.
-func (q Request) MarshalJSON() ([]byte, error) { return flatten(questionEnvelope(q), q.Argument) }
+func (q Request) MarshalJSON() ([]byte, error) { return flatten(requestEnvelope(q), q.Argument) }
 
 // UnmarshalJSON keeps the bytes of the argument, so that a plan keeps its hash.
 func (q *Request) UnmarshalJSON(b []byte) (err error) {
-	q.Argument, err = unflatten(b, (*questionEnvelope)(q), "question_id", "kind", "stores",
+	q.Argument, err = unflatten(b, (*requestEnvelope)(q), "question_id", "kind", "stores",
 		"reason")
 	return err
 }
