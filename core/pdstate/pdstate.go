@@ -85,8 +85,6 @@ type ClusterState struct {
 	Lost   []string `json:"lost,omitempty"`
 	// Split is set if the members have different histories. Only Newest may then continue.
 	Split *Split `json:"split,omitempty"`
-	// Etcd34 is set in plans of older releases only. Their hash covers it.
-	Etcd34 bool `json:"etcd_3_4,omitempty"`
 	// MemberIDs are etcd's ids of all members.
 	MemberIDs []uint64 `json:"member_ids,omitempty"`
 	// EtcdMembers describes them. Reports and plans lack it.

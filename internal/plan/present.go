@@ -123,7 +123,7 @@ func DecodePlan(b []byte) (*Plan, error) {
 		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+
 			"match): run plan again instead of editing the file", head.PlanID)
 	}
-	p, err := decodeStrictly(b, head.Format)
+	p, err := upgrade(b, head.Format)
 	if err != nil {
 		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf("plan %s: %v", head.PlanID,
 			err)}
@@ -132,24 +132,6 @@ func DecodePlan(b []byte) (*Plan, error) {
 	// made again, and would double the memory of a large one.
 	if p.computeHash() != p.Hash {
 		p.source = bytes.Clone(b)
-	}
-	return p, nil
-}
-
-// decodeStrictly decodes a plan file of the given format, and refuses unknown fields.
-func decodeStrictly(b []byte, format int) (*Plan, error) {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if format == 1 {
-		old := new(plan1)
-		if err := d.Decode(old); err != nil {
-			return nil, err
-		}
-		return old.toPlan(), nil
-	}
-	p := new(Plan)
-	if err := d.Decode(p); err != nil {
-		return nil, err
 	}
 	return p, nil
 }

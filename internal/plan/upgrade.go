@@ -1,18 +1,65 @@
 package plan
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// plan1 is a plan file of format 1, which DecodePlan still reads and converts to a Plan. It
-// declares only the fields that Plan lacks, or has in another form: the embedded Plan takes the
-// rest. The other types whose names end in 1 do the same for the parts of a plan.
+// upgrade decodes a plan file of any release into today's form, and refuses unknown fields. It
+// cannot supply what a release has not worked out, such as Plan.Losses: that stays nil.
+func upgrade(b []byte, format int) (*Plan, error) {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if format == 1 {
+		old := new(plan1)
+		if err := d.Decode(old); err != nil {
+			return nil, err
+		}
+		return old.toPlan(), nil
+	}
+	old := new(plan2)
+	if err := d.Decode(old); err != nil {
+		return nil, err
+	}
+	return old.toPlan(), nil
+}
+
+// plan2 is a plan file of format 2, with the fields that only earlier releases have written.
+type plan2 struct {
+	Plan
+	PD *struct {
+		pdstate.ClusterState
+		Etcd34 unused `json:"etcd_3_4"`
+	} `json:"pd"`
+}
+
+func (old *plan2) toPlan() *Plan {
+	if old.PD != nil {
+		old.Plan.PD = &old.PD.ClusterState
+	}
+	for _, s := range old.Stores {
+		for _, a := range s.Actions {
+			for i := 0; a.Join != nil && i < len(a.Join.Rows); i++ {
+				if r := &a.Join.Rows[i]; r.Intact { // it used to stand for both column families
+					r.IntactIn = report.Intact{Writes: true, Locks: true}
+				}
+			}
+		}
+	}
+	return &old.Plan
+}
+
+// plan1 is a plan file of format 1. It declares only the fields that Plan lacks, or has in another
+// form: the embedded Plan takes the rest. The other types whose names end in 1 do the same for the
+// parts of a plan.
 type plan1 struct {
 	Plan
 	// The actions of the plan contain the effect of these two options.

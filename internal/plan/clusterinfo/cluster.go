@@ -18,6 +18,9 @@ import (
 // Info is what all reports say together. New sets all fields, and nothing changes them later.
 type Info struct {
 	Layout report.Layout
+	// HasActivity is false if a report is too old to have "activity" lines. Its store is then not
+	// asked for counts of commits, or for traces of GC, either.
+	HasActivity bool
 
 	input   report.Input
 	options plan.Options
@@ -77,7 +80,9 @@ func New(in report.Input, opt plan.Options) (*Info, []problem.Problem) {
 }
 
 func (f *Info) addStores() {
+	f.HasActivity = true
 	for _, s := range f.input.Stores {
+		f.HasActivity = f.HasActivity && s.HasActivity()
 		f.stores[s.StoreID] = s
 		f.ids = append(f.ids, s.StoreID)
 		f.maxID = max(f.maxID, s.MaxID)

@@ -111,8 +111,7 @@ func (f *Info) HasOldPD() bool {
 // The name comes from the typical case: the stores were cut off from their cluster at 10:00, and PD
 // has later raised the safe point to 11:00. GC may never have run on them with that safe point.
 func (f *Info) CutOff(t mvcc.TS) bool {
-	noRewind, oldReportFormat := t == 0, !f.HasActivity()
-	if noRewind || oldReportFormat {
+	if t == 0 || !f.HasActivity {
 		return false
 	}
 	plannerChoosesT, storesAreLost := f.options.Consistent, len(f.options.FailedStores) > 0
@@ -121,11 +120,4 @@ func (f *Info) CutOff(t mvcc.TS) bool {
 		return plannerChoosesT || storesAreLost
 	}
 	return plannerChoosesT && !known
-}
-
-// HasActivity tells whether the format of all reports is new enough to have "activity" lines.
-func (f *Info) HasActivity() bool {
-	return !slices.ContainsFunc(f.input.Stores, func(s *report.StoreReport) bool {
-		return !s.HasActivity()
-	})
 }

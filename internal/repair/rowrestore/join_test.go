@@ -160,7 +160,7 @@ func result(t *testing.T, j keyJoin) *row {
 func TestJoinOfOlderPlans(t *testing.T) {
 	for _, kind := range []byte{mvcc.LockPut, mvcc.LockLock} {
 		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
-		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(report.Rows{Intact: true}))
+		sent := h.replicaOf(h.now.writes[:1], nil, report.Intact{Writes: true, Locks: true})
 		sent.completeAfter, sent.onlyPutDeleteLocks = mvcc.MaxTS, true
 		got := result(t, keyJoin{own: h.replicaOf(h.now.writes, h.now.lock, report.Intact{}),
 			others: []replicaRow{sent}, safePoint: mvcc.MaxTS})

@@ -110,18 +110,12 @@ func groupByKey(records []report.Record) map[string]*row {
 // describeSentRow returns a row together with the facts that tell how complete it is.
 func describeSentRow(x *row, sent report.Rows, p *report.JoinRows) replicaRow {
 	if sent.AllTypes {
-		return replicaRow{row: x, intact: intactOf(sent), completeAfter: p.Resolved}
+		return replicaRow{row: x, intact: sent.IntactIn, completeAfter: p.Resolved}
 	}
 	// An older release has sent these rows. It sends only Put and Delete locks, and leaves out old
 	// records up to the safe point.
-	return replicaRow{row: x, intact: intactOf(sent), completeAfter: p.SafePoint,
+	return replicaRow{row: x, intact: sent.IntactIn, completeAfter: p.SafePoint,
 		onlyPutDeleteLocks: true}
-}
-
-// intactOf returns in which column families a replica is intact. Older plans do not tell them
-// apart.
-func intactOf(r report.Rows) report.Intact {
-	return r.IntactIn.Or(report.Intact{Writes: r.Intact, Locks: r.Intact})
 }
 
 // readOwn returns this store's rows in the span of sent, in key order. It adds an empty row for
@@ -139,7 +133,7 @@ func readOwn(s *scan.Store, sent []report.Rows, rowsBySender []map[string]*row) 
 	}
 	spans := []keyrange.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r report.Rows) bool {
-		return intactOf(r).Or(r.KeptIntactIn).Any()
+		return r.IntactIn.Or(r.KeptIntactIn).Any()
 	}) {
 		spans = nil
 		for _, x := range sortedRows(ownRows) {

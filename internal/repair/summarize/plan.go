@@ -46,7 +46,7 @@ func New(p *plan.Plan, e Evidence) *loss.Summary {
 	if l := p.Loss(); l != nil {
 		s.Tables = listTables(l, e.Names)
 	} else {
-		s.Tables = listTablesOfOldPlan(p)
+		s.Tables = listTablesFromTotals(p)
 	}
 	problems := slices.Concat(p.Problems, e.Problems)
 	s.Tables, s.Missing = orLossesOfProblems(s.Tables, problems), findPeriod(p)

@@ -79,9 +79,9 @@ func listCandidates(ids []int64, cause replicastate.LossCause,
 	return tables
 }
 
-// listTablesOfOldPlan is listTables for a plan without a loss statement. That is the plan of an old
-// release, or one that rewinds a store without its cluster. It names its data only in words.
-func listTablesOfOldPlan(p *plan.Plan) (tables []loss.Table) {
+// listTablesFromTotals is listTables for a plan without a loss statement. That is the plan of an
+// old release, or one that rewinds a store without its cluster. It names its data only in words.
+func listTablesFromTotals(p *plan.Plan) (tables []loss.Table) {
 	add := func(keys string, c loss.Certainty, cause replicastate.LossCause, anyAge bool) {
 		tables = append(tables, loss.Table{Keys: cmp.Or(keys, "keys of no known table"),
 			Owner: loss.KeyRange, Certainty: c, Cause: string(cause), AnyAge: anyAge})

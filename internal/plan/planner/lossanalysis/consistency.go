@@ -84,7 +84,7 @@ func (la *Analysis) lastKeptTS() mvcc.TS { return cmp.Or(la.Opt.ToTS, mvcc.MaxTS
 
 // oldReportMayHideLag tells whether a replica may lag, while the report of an older release lacks
 // the evidence to tell.
-func (la *Analysis) oldReportMayHideLag() bool { return !la.HasActivity() && la.MayLag() }
+func (la *Analysis) oldReportMayHideLag() bool { return !la.HasActivity && la.MayLag() }
 
 // disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
 // one right. The plan keeps the rows of one replica there, and gives up those of the others.

@@ -30,7 +30,7 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 		raiseWorkedUntil(&o, workedUntil)
 		return &o
 	}
-	if workedUntil == 0 && (len(e.Ranges) == 0 || !la.HasActivity()) {
+	if workedUntil == 0 && (len(e.Ranges) == 0 || !la.HasActivity) {
 		return nil
 	}
 	site := la.Site
@@ -39,7 +39,7 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 		LagIsProven: len(la.Tears) > 0 || provesLag(e, times)}
 	raiseWorkedUntil(o, workedUntil)
 	o.Stopped, o.LastServed = service{la}.findLastWrites()
-	if !la.HasActivity() {
+	if !la.HasActivity {
 		o.Stopped = e.Newest // nothing shows that some regions stopped before the others
 	}
 	for i := range e.Ranges {

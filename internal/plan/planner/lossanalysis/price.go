@@ -78,5 +78,5 @@ func (la *Analysis) commitsAfter(at mvcc.TS) *report.Price {
 
 // askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
 func (la *Analysis) askPrice(at mvcc.TS, needed bool) bool {
-	return la.HasActivity() && la.ask(la.priceQuestion(at), needed)
+	return la.HasActivity && la.ask(la.priceQuestion(at), needed)
 }

@@ -193,7 +193,7 @@ func (la *Analysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.T
 	if cautiousT <= gcSafePoint || cautiousT >= currentT {
 		return
 	}
-	if !la.HasActivity() {
+	if !la.HasActivity {
 		return // the reports are from an older release
 	}
 	// Prefer the offer of the earlier plan that has chosen T (Found), if it is early enough.
