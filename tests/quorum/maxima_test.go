@@ -19,7 +19,7 @@ func TestPlanAndStepsAgreeOnMaxima(t *testing.T) {
 			s := open(t, mem, dir)
 			in := read(t, reportOf(t, s, collect.Options{}))
 			// Without a PD, the plan has no other source of timestamps.
-			p, _ := planner.Make(*in, plan.Options{PlanID: "plan-test"})
+			p, _ := planner.MakeUnsealed(*in, plan.Options{PlanID: "plan-test"})
 			r, err := stepsDirs(fixtures.Disk(mem), dir).ForPD(t.Context())
 			if err != nil {
 				t.Fatal(err)

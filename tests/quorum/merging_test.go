@@ -31,7 +31,8 @@ func TestMergeWithoutLog(t *testing.T) {
 				p.PeerRecords = &r
 			}
 		}
-		p, problems := planner.Make(*in, plan.Options{PlanID: planID})
+		p, problems := planner.MakeUnsealed(*in, plan.Options{PlanID: planID})
+		p.Seal()
 		changed := 0
 		for _, s := range p.Stores {
 			for _, a := range s.Actions {

@@ -26,9 +26,10 @@ func Local(fs fsys.FS, dirs []string, so scan.Options) (stores []rpc.Client) {
 
 // MakePlan makes a sealed plan. It fails if the reports allow none.
 func MakePlan(in report.Input, o plan.Options) (*plan.Plan, error) {
-	p, problems := planner.Make(in, o)
+	p, problems := planner.MakeUnsealed(in, o)
 	if p == nil {
 		return nil, fmt.Errorf("no plan is possible: %+v", problem.Describe(problems))
 	}
+	p.Seal()
 	return p, nil
 }

@@ -16,35 +16,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Invariant is a rule that every plan must follow.
-type Invariant struct {
-	Name     string
-	Sentence string
-	check    func(*checker)
-}
-
-// Invariants lists all invariants, in the order in which Check returns their violations.
-var Invariants = []Invariant{
-	{"actionsFit", "Each action changes the replica that it was made for, and no replica twice.",
-		(*checker).checkActionsFit},
-	{"noOverlap",
-		"No two replicas of a store overlap: TiKV would delete the files of one of them.",
-		(*checker).checkNoOverlap},
-	{"sameEpochs", "Voters with equal applied indexes have equal epochs.",
-		(*checker).checkSameEpochs},
-	{"starts", "TiKV starts with every record that the plan writes.", (*checker).checkTiKVStarts},
-	{"electsLeader", "Every region that changes has a majority of its voters.",
-		(*checker).checkElectsLeader},
-	{"wholeDecides", "No replica with gaps votes beside an intact one.",
-		(*checker).checkIntactDecides},
-	{"sharesRows", "Replicas get the rows that a copy has taken from others.",
-		(*checker).checkSharesRows},
-	{"forgetsSafely", "A replica that stays without its log elects no leader that is " +
-		"missing entries.", (*checker).checkForgetsSafely},
-	{"servesAllKeys", "Every key belongs to a region.", (*checker).checkServesAllKeys},
-	{"namesLosses",
-		"The result has every write that a survivor has applied, or the plan names it " +
-			"as lost. No range is called complete without proof.", (*checker).checkLossStatement},
+// invariants are the rules that every plan must follow, in the order in which Check returns their
+// violations. The comment of each method states its rule.
+var invariants = []func(*checker){
+	(*checker).checkActionsFit,
+	(*checker).checkNoOverlap,
+	(*checker).checkSameEpochs,
+	(*checker).checkTiKVStarts,
+	(*checker).checkElectsLeader,
+	(*checker).checkIntactDecides,
+	(*checker).checkSharesRows,
+	(*checker).checkForgetsSafely,
+	(*checker).checkServesAllKeys,
+	(*checker).checkLossStatement,
 }
 
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
@@ -57,15 +41,15 @@ func Check(in report.Input, p *plan.Plan) []Violation {
 	if len(c.violations) > 0 {
 		return c.violations
 	}
-	invariants := Invariants
+	rules := invariants
 	if p.Mend != nil {
-		invariants = mendInvariants
+		rules = mendInvariants
 	}
-	results := make([]checker, len(invariants))
+	results := make([]checker, len(rules))
 	var tests sync.WaitGroup
-	for i, invariant := range invariants {
+	for i, check := range rules {
 		results[i] = *c
-		tests.Go(func() { invariant.check(&results[i]) })
+		tests.Go(func() { check(&results[i]) })
 	}
 	tests.Wait()
 	var all []Violation

@@ -371,9 +371,14 @@ func TestGoodPlan(t *testing.T) {
 
 // Each invariant finds the plans that break it, and no other invariant objects to them.
 func TestInvariants(t *testing.T) {
-	for _, invariant := range Invariants {
-		t.Run(invariant.Name, func(t *testing.T) {
-			mine := changes[invariant.Name]
+	names := []string{"actionsFit", "noOverlap", "sameEpochs", "starts", "electsLeader",
+		"wholeDecides", "sharesRows", "forgetsSafely", "servesAllKeys", "namesLosses"}
+	if len(names) != len(invariants) {
+		t.Fatalf("%d names for %d invariants", len(names), len(invariants))
+	}
+	for i, check := range invariants {
+		t.Run(names[i], func(t *testing.T) {
+			mine := changes[names[i]]
 			if !slices.ContainsFunc(mine, func(c change) bool { return c.want != "" }) {
 				t.Error("no plan breaks it")
 			}
@@ -381,7 +386,7 @@ func TestInvariants(t *testing.T) {
 				s := newScene()
 				c.change(s)
 				all, alone := Check(s.in, s.p), simulate(s.in.Sorted(), s.p)
-				invariant.check(alone)
+				check(alone)
 				if n := replicastate.Btoi(c.want != ""); len(all) != n ||
 					len(alone.violations) != n ||
 					n > 0 && !strings.HasPrefix(all[0].Error(), c.want) {

@@ -1,11 +1,10 @@
 package audit
 
 // mendInvariants are the rules for the plan of a mend, which writes only one store. The audit uses
-// them instead of the full list, Invariants, because the cluster may still need a repair of all
+// them instead of the full list, because the cluster may still need a repair of all
 // stores after a mend.
-var mendInvariants = []Invariant{{check: (*checker).checkActionsFit},
-	{check: (*checker).checkTiKVStarts},
-	{check: (*checker).checkKeepsMajority}, {check: (*checker).checkFitsOtherStores}}
+var mendInvariants = []func(*checker){(*checker).checkActionsFit, (*checker).checkTiKVStarts,
+	(*checker).checkKeepsMajority, (*checker).checkFitsOtherStores}
 
 // checkFitsOtherStores tests that the mended store still fits the other stores, which stay
 // unchanged and may be running. So the plan may rewrite replicas only on the mended store. It must

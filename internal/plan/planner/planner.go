@@ -14,23 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// Make returns the plan for the reports in, and its problems. The result is a pure function of in
-// and opt, with the reports in any order. The plan contains the problems, too; apply refuses it if
-// Plan.Blocking returns any of them. The plan is nil if the reports do not belong together.
+// MakeUnsealed returns the plan for the reports in, and its problems. The result is a pure function
+// of in and opt, with the reports in any order. The plan contains the problems, too; apply refuses
+// it if Plan.Blocking returns any of them. The plan is nil if the reports do not belong together.
 //
-// audit.Check tests each plan. If a replica violates an invariant, Make reports the problem
+// audit.Check tests each plan. If a replica violates an invariant, the planner reports the problem
 // RefusedCopy and plans again without that replica. So a fault of the planner costs one replica of
 // a region, not the entire plan.
-func Make(in report.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
-	p, problems := MakeUnsealed(in, opt)
-	if p != nil {
-		p.Seal()
-	}
-	return p, problems
-}
-
-// MakeUnsealed is Make without the hash, which takes seconds for a large plan. The caller must call
-// Seal on a plan that it keeps.
+//
+// The plan has no hash, which takes seconds for a large plan. The caller must call Seal on a plan
+// that it keeps.
 func MakeUnsealed(in report.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)

@@ -75,7 +75,7 @@ func (s *survivor) plan(t *testing.T, o plan.Options, all bool) *plan.Plan {
 	o.FailedStores, o.GCNeverRan = []uint64{2, 3}, true
 	in := s.report(o.ToTS)
 	for range 4 {
-		p, problems := planner.Make(in, o)
+		p, problems := planner.MakeUnsealed(in, o)
 		if p == nil {
 			t.Fatalf("%s: %s", s, problem.What(problems[0]))
 		}
