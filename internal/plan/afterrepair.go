@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // After a repair, PD needs some steps before TiKV may start. Package restart lists them. This file
@@ -94,7 +95,7 @@ func AfterRepair(p *Plan, in report.Input) *restart.AfterRepair {
 			if a.TableNames == nil {
 				a.TableNames = map[int64]string{}
 			}
-			a.TableNames[id] = sqlName(t.DB) + "." + sqlName(t.Name)
+			a.TableNames[id] = tidb.Quote(t.DB) + "." + tidb.Quote(t.Name)
 		}
 	}
 	a.Quick = slices.ContainsFunc(in.Stores, func(s *report.StoreReport) bool { return s.Quick })
@@ -145,8 +146,6 @@ func AfterRepair(p *Plan, in report.Input) *restart.AfterRepair {
 	}
 	return a
 }
-
-func sqlName(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
 // JoinPDSummaries joins the reports of a PD's members, which may have been made on different
 // machines. The result is the summary of the newest member, with the highest ids and timestamps of

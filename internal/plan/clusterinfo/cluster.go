@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -100,7 +101,7 @@ func (f *Info) addPD() {
 		f.maxID, f.maxTS = max(f.maxID, p.AllocID), max(f.maxTS, p.TSO)
 		f.pdRegions = append(f.pdRegions, p.Regions...)
 		for _, s := range p.Stores {
-			if s.State == tombstone && f.stores[s.ID] != nil {
+			if s.State == pdstate.StoreTombstone && f.stores[s.ID] != nil {
 				f.abandoned[s.ID] = true
 			}
 		}
@@ -279,7 +280,8 @@ func (f *Info) WholeSite() *report.PDReport {
 		}
 		allReported := map[string]bool{}
 		for _, s := range p.Stores {
-			if site := s.Labels[p.Left.Sites.LabelKey]; s.State != tombstone && !s.TiFlash() {
+			if s.State != pdstate.StoreTombstone && !s.TiFlash() {
+				site := s.Labels[p.Left.Sites.LabelKey]
 				before, seen := allReported[site]
 				allReported[site] = (before || !seen) && f.stores[s.ID] != nil
 			}

@@ -118,7 +118,8 @@ func (d *Data) describe(spans []keyrange.Span) report.Tables {
 // Add adds a range.
 func (d *Data) Add(start, end raftstate.Key) {
 	d.schema = d.schema || d.f.SchemaIn(start, end)
-	d.tables = append(d.tables, d.f.tablesIn(start, end)...)
+	d.tables = append(d.tables,
+		lossranges.TablesIn(d.f.tables, keyrange.Span{Start: start, End: end})...)
 	if len(d.tables) == 0 {
 		d.keys = append(d.keys, keyrange.Span{Start: start, End: end})
 	}
@@ -251,20 +252,4 @@ func (f *Info) findTables() {
 	}
 	slices.Sort(f.tables)
 	f.tables = slices.Compact(f.tables)
-}
-
-// tablesIn returns the known tables with keys in a range.
-func (f *Info) tablesIn(start, end raftstate.Key) []int64 {
-	// Find the first table that ends after start. From there, take all that begin before end.
-	i, _ := slices.BinarySearchFunc(f.tables, start, func(id int64, k raftstate.Key) int {
-		if keyrange.StartBeforeEnd(k, keyrange.TableSpan(id).End) {
-			return 0
-		}
-		return -1
-	})
-	j := i
-	for j < len(f.tables) && keyrange.StartBeforeEnd(keyrange.TableSpan(f.tables[j]).Start, end) {
-		j++
-	}
-	return f.tables[i:j]
 }

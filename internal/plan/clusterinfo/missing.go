@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -53,7 +54,7 @@ func (f *Info) excusedStores() map[uint64]bool {
 	}
 	for _, p := range f.input.PD {
 		for _, s := range p.Stores {
-			excused[s.ID] = excused[s.ID] || s.TiFlash() || s.State == tombstone
+			excused[s.ID] = excused[s.ID] || s.TiFlash() || s.State == pdstate.StoreTombstone
 		}
 	}
 	return excused

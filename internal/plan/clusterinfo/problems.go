@@ -4,13 +4,12 @@ import (
 	"cmp"
 
 	"github.com/tikv-repair/tikv-repair/core/compat"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
 // This file finds the problems that concern an entire store or PD, and no single region.
-
-const tombstone = "Tombstone" // the state of a store that PD has removed
 
 // problems returns the problems of the stores, and what PD says against the plan.
 func (f *Info) problems() (out []problem.Problem) {
@@ -65,7 +64,7 @@ func (f *Info) safePointProblem() problem.Problem {
 // pdProblems returns where a report of PD contradicts the stores, or the operator's T.
 func (f *Info) pdProblems(p *report.PDReport) (out []problem.Problem) {
 	for _, s := range p.Stores {
-		if s.State == tombstone && f.stores[s.ID] != nil {
+		if s.State == pdstate.StoreTombstone && f.stores[s.ID] != nil {
 			out = append(out, &problem.TombstoneStore{Store: s.ID})
 		}
 	}

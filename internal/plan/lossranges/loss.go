@@ -74,16 +74,16 @@ func (c *Catalog) name(id int64) string {
 	return name
 }
 
-// tablesIn returns the tables with keys in a span.
-func (c *Catalog) tablesIn(s keyrange.Span) []int64 {
-	i := sort.Search(len(c.ids), func(i int) bool {
-		return keyrange.StartBeforeEnd(s.Start, keyrange.TableSpan(c.ids[i]).End)
+// TablesIn returns those of some sorted tables that have keys in a span.
+func TablesIn(ids []int64, s keyrange.Span) []int64 {
+	i := sort.Search(len(ids), func(i int) bool {
+		return keyrange.StartBeforeEnd(s.Start, keyrange.TableSpan(ids[i]).End)
 	})
 	j := i
-	for j < len(c.ids) && keyrange.StartBeforeEnd(keyrange.TableSpan(c.ids[j]).Start, s.End) {
+	for j < len(ids) && keyrange.StartBeforeEnd(keyrange.TableSpan(ids[j]).Start, s.End) {
 		j++
 	}
-	return c.ids[i:j]
+	return ids[i:j]
 }
 
 // Parts cuts s at the borders of the known tables and of TiDB's schema keys, and calls fn for each
@@ -109,7 +109,7 @@ func (c *Catalog) Parts(s keyrange.Span, fn func(part keyrange.Span, table int64
 	if !c.NoTiDB {
 		cut(keyrange.SchemaSpan, 0)
 	}
-	for _, id := range c.tablesIn(s) {
+	for _, id := range TablesIn(c.ids, s) {
 		cut(keyrange.TableSpan(id), id)
 	}
 	if !done {
@@ -316,8 +316,8 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 		r.Name, r.Keys = c.name(r.Table), c.describeInTable(r.Table, r.Span)
 	case c.isSchema(r.Span):
 		r.Name = loss.SchemaName
-	case f.Shared && len(c.tablesIn(r.Span)) > 0:
-		r.Tables = slices.Clone(c.tablesIn(r.Span))
+	case f.Shared && len(TablesIn(c.ids, r.Span)) > 0:
+		r.Tables = slices.Clone(TablesIn(c.ids, r.Span))
 		r.Name = c.listNames(r.Span, r.Tables)
 	default:
 		r.Keys = Keys(c.Layout, r.Span)

@@ -76,9 +76,6 @@ type Replica struct {
 	Sporadic bool
 }
 
-// wasBusy tells whether the replica was written all the time until its mark.
-func (r Replica) wasBusy() bool { return r.CutOff }
-
 // oldestMissingTS returns the time of the oldest write that is known to be missing, or mvcc.MaxTS.
 func (r Replica) oldestMissingTS() mvcc.TS { return cmp.Or(r.Lacks, mvcc.MaxTS) }
 

@@ -19,11 +19,8 @@ func (m *model) fellSilentRecently(r Replica) bool { return m.isOverdue(r) && m.
 
 // isOverdue tells whether a busy replica has fallen silent while its store went on.
 func (m *model) isOverdue(r Replica) bool {
-	if !r.wasBusy() {
-		return false
-	}
 	newestMarkOnStore := m.Stores[r.Store].Last
-	return m.nextWriteDue(r) < newestMarkOnStore
+	return r.CutOff && m.nextWriteDue(r) < newestMarkOnStore
 }
 
 // nextWriteDue returns the time by which a busy replica would have got its next write.
@@ -64,7 +61,7 @@ func pauseFactorFor(n int) (k int) {
 // countBusy counts the replicas whose logs end amid steady writes.
 func countBusy(ranges []Range) (n int) {
 	for i := range ranges {
-		n += replicastate.Btoi(ranges[i].wasBusy())
+		n += replicastate.Btoi(ranges[i].CutOff)
 	}
 	return n
 }

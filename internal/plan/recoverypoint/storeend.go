@@ -179,7 +179,7 @@ func (m *model) provenStop(r Replica) stopWindow {
 	switch {
 	case r.Short: // it lacks committed entries that may be as old as its mark
 		return fromMarkTo(min(missingWrite, r.Mark))
-	case r.wasBusy(): // it may already have missed its next regular write
+	case r.CutOff: // it may already have missed its next regular write
 		return fromMarkTo(min(missingWrite, m.nextWriteDue(r)))
 	case r.wasLongIdleBefore(missingWrite) && m.Floor == 0:
 		// A T at its old mark would delete many commits, so assume that it stopped just at the

@@ -69,7 +69,7 @@ func (m *model) commonStop(store uint64, end mvcc.TS, brokenOff []*Range) (_ sto
 	busy := 0
 	for _, rng := range brokenOff {
 		r := rng.withProvenMark()
-		if !r.wasBusy() || r.Mark < Before(end, Reach) {
+		if !r.CutOff || r.Mark < Before(end, Reach) {
 			continue
 		}
 		busy++

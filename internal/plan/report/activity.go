@@ -34,10 +34,7 @@ type Activity struct {
 }
 
 func compareActivity(a, b *Activity) int {
-	if a.RegionID != b.RegionID {
-		return cmp.Compare(a.RegionID, b.RegionID)
-	}
-	return cmp.Compare(a.StoreID, b.StoreID)
+	return cmp.Or(cmp.Compare(a.RegionID, b.RegionID), cmp.Compare(a.StoreID, b.StoreID))
 }
 
 // ActivityOf returns the activity of a replica; zero if it has none. The input must be sorted.

@@ -25,12 +25,10 @@ func (in *Input) AddPeer(p *PeerReport) {
 func (in *Input) addTombstone(p *PeerReport) {
 	packer := in.openPacking()
 	t := packer.tombstoneOf(p)
-	if in.isOfLastStore(p) {
-		if packed := packer.tryPackTombstone(t); packed {
-			return
-		}
+	packed := in.isOfLastStore(p) && packer.tryPackTombstone(t)
+	if !packed {
+		in.keepTombstone(t)
 	}
-	in.keepTombstone(t)
 }
 
 func (in *Input) addReplica(p *PeerReport) {

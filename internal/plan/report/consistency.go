@@ -196,20 +196,14 @@ func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 //	Holds               Idle, Unproven or Sampled
 //	HoldsWithoutGC      Idle, Unproven or Sampled, Collected
 func (c *Consistency) Verified() bool {
-	if c == nil {
-		return true
-	}
-	return c.Holds() && c.Unproven.Regions == 0 && c.Sampled.Regions == 0
+	return c == nil || c.Holds() && c.Unproven.Regions == 0 && c.Sampled.Regions == 0
 }
 
 // Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts
 // Unproven tables, whose replicas could lag without a sign. It is true if c is nil, as in the plans
 // of older releases.
 func (c *Consistency) Holds() bool {
-	if c == nil {
-		return true
-	}
-	return c.HoldsWithoutGC() && !c.Collected
+	return c == nil || c.HoldsWithoutGC() && !c.Collected
 }
 
 // HoldsWithoutGC is like Holds, but ignores that GC may have deleted versions of T (Collected). An

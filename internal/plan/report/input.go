@@ -148,7 +148,7 @@ func (in *Input) shareRegions() {
 	for r := range in.Regions() {
 		for i, p := range r.Live {
 			for _, o := range r.Live[:i] {
-				if p.Region != o.Region && equalRegions(p.Region, o.Region) {
+				if p.Region != o.Region && p.Region.Equal(*o.Region) {
 					p.Region = o.Region
 				}
 			}

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -70,11 +71,10 @@ func (k GroupKind) MarshalText() ([]byte, error) { return []byte(k.String()), ni
 
 // UnmarshalText reads the name.
 func (k *GroupKind) UnmarshalText(b []byte) error {
-	for i, n := range groupNames {
-		if n == string(b) {
-			*k = GroupKind(i)
-			return nil
-		}
+	i := slices.Index(groupNames, string(b))
+	if i < 0 {
+		return fmt.Errorf("unknown kind of log entries %q", b)
 	}
-	return fmt.Errorf("unknown kind of log entries %q", b)
+	*k = GroupKind(i)
+	return nil
 }

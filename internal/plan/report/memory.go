@@ -45,7 +45,7 @@ func (s *peerAllocator) appendCopies(list, peers []*PeerReport) []*PeerReport {
 // equal. sibling may be nil.
 func (s *peerAllocator) copyRecords(r, sibling *PeerRecords) *PeerRecords {
 	r = s.records.addOne(*r)
-	if sibling != nil && equalRegions(r.Region, sibling.Region) {
+	if sibling != nil && r.Region.Equal(*sibling.Region) {
 		r.Region = sibling.Region
 	} else {
 		r.Region = s.regions.addOne(*r.Region)

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"bytes"
 	"reflect"
 	"slices"
 
@@ -15,7 +14,7 @@ import (
 // true for both.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
 	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
-		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
+		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && r.Region.Equal(*o.Region) &&
 		r.isShareable() && o.isShareable()
 }
 
@@ -59,22 +58,8 @@ func (g LogGroup) equal(o LogGroup) bool {
 	if g.Write != nil && o.Write != nil {
 		sameWrite = *g.Write == *o.Write
 	}
-	same := sameWrite && equalAdmin(g.Admin, o.Admin)
+	same := sameWrite && (g.Admin == o.Admin || reflect.DeepEqual(g.Admin, o.Admin))
 	// Without the pointers, == compares the other fields.
 	g.Write, o.Write, g.Admin, o.Admin = nil, nil, nil, nil
 	return same && g == o
-}
-
-func equalRegions(a, b *raftstate.Region) bool {
-	return a.Epoch == b.Epoch && bytes.Equal(a.StartKey, b.StartKey) &&
-		bytes.Equal(a.EndKey, b.EndKey) && slices.Equal(a.Peers, b.Peers) &&
-		a.IsInFlashback == b.IsInFlashback && a.FlashbackStartTS == b.FlashbackStartTS &&
-		a.ID == b.ID
-}
-
-func equalAdmin(a, b *raftstate.Admin) bool {
-	if a == b {
-		return true
-	}
-	return a != nil && b != nil && a.Type == b.Type && reflect.DeepEqual(a, b)
 }

@@ -63,11 +63,7 @@ func (a Rank) Compare(b Rank) int {
 // hasRelevantGaps tells whether a has gaps that count in a comparison with the other replica. They
 // do not count if the other one is out of date.
 func (a Rank) hasRelevantGaps(other Rank) bool {
-	if !a.Gaps {
-		return false
-	}
-	otherMissedRepair := Outlived(other.Region, a.Region)
-	return !otherMissedRepair
+	return a.Gaps && !Outlived(other.Region, a.Region)
 }
 
 // preferFalse compares one flaw of two replicas. The result is positive if only b has it.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -76,19 +75,14 @@ func BestFirst(replicas []Rank) []int {
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		return cmp.Or(
-			trueLast(a.LastResort, b.LastResort),
-			trueLast(a.Abandoned, b.Abandoned),
-			higherFirst(version[i], version[j]),
-			trueFirst(onBestStore[i], onBestStore[j]),
-			trueLast(a.Unsplit, b.Unsplit))
+			preferFalse(b.LastResort, a.LastResort),
+			preferFalse(b.Abandoned, a.Abandoned),
+			cmp.Compare(version[j], version[i]),
+			preferFalse(onBestStore[i], onBestStore[j]),
+			preferFalse(b.Unsplit, a.Unsplit))
 	})
 	return order
 }
-
-func trueLast(a, b bool) int      { return replicastate.Btoi(a) - replicastate.Btoi(b) }
-func trueFirst(a, b bool) int     { return trueLast(b, a) }
-func higherFirst(a, b uint64) int { return cmp.Compare(b, a) }
-func betterFirst(a, b Rank) int   { return b.Compare(a) }
 
 // orderWithinRegions returns the indexes of the replicas by region id, the best of each region
 // first.
@@ -102,14 +96,14 @@ func orderWithinRegions(replicas []Rank) []int {
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID),
-			trueLast(a.Unsplit, b.Unsplit))
+			preferFalse(b.Unsplit, a.Unsplit))
 	})
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
 		if a.Region.ID != b.Region.ID {
 			return cmp.Compare(a.Region.ID, b.Region.ID)
 		}
-		return betterFirst(a, b)
+		return b.Compare(a)
 	})
 	return order
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -180,9 +181,7 @@ func JoinSchemas(parts []*Schema) *Schema {
 		s.NextGlobalID, s.Partial = max(s.NextGlobalID, p.NextGlobalID), s.Partial || p.Partial
 		s.Written = max(s.Written, p.Written)
 		s.Former, s.JobIDs = append(s.Former, p.Former...), append(s.JobIDs, p.JobIDs...)
-		for id, name := range p.Databases {
-			s.Databases[id] = name
-		}
+		maps.Copy(s.Databases, p.Databases)
 	}
 	for _, p := range parts {
 		for _, t := range p.Tables {

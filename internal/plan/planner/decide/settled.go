@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -91,15 +90,15 @@ func (t *settledTester) hasAllCommitted(g *RegionReplicas) bool {
 
 // boundedRegion is a region in which some replica has no timestamp above bound.
 type boundedRegion struct {
+	keyrange.Span
 	id    uint64
-	keys  keyrange.Span
 	bound mvcc.TS
 }
 
 func newBoundedRegion(g *RegionReplicas, bound mvcc.TS) boundedRegion {
 	r := g.best.Region
 	keys := keyrange.Span{Start: bytes.Clone(r.StartKey), End: bytes.Clone(r.EndKey)}
-	return boundedRegion{id: g.id, keys: keys, bound: bound}
+	return boundedRegion{id: g.id, Span: keys, bound: bound}
 }
 
 // lowestTimestampBounds returns the bound for each boundedRegion, by region id. A region is missing
@@ -124,20 +123,10 @@ func regionsLackingLoggedKeys(regions []boundedRegion, logged []*report.LoggedTx
 	for _, committed := range logged {
 		for _, key := range committed.Keys {
 			encoded = mvcc.EncodeBytes(encoded[:0], key)
-			if r := boundedRegionAt(regions, encoded); r != nil && r.bound < committed.StartTS {
+			if r := keyrange.At(regions, encoded); r != nil && r.bound < committed.StartTS {
 				ids = append(ids, r.id)
 			}
 		}
 	}
 	return ids
-}
-
-// boundedRegionAt returns the region that has an encoded key; nil if there is none.
-func boundedRegionAt(regions []boundedRegion, key []byte) *boundedRegion {
-	i := sort.Search(len(regions),
-		func(i int) bool { return keyrange.StartBeforeEnd(key, regions[i].keys.End) })
-	if i == len(regions) || bytes.Compare(regions[i].keys.Start, key) > 0 {
-		return nil
-	}
-	return &regions[i]
 }

@@ -55,9 +55,9 @@ func (tj *txnJudge) listRangeEnds() (ends []report.RangeEnd) {
 	settled := tj.settledBounds
 	for i := range tj.keys.Ranges {
 		x := &tj.keys.Ranges[i]
-		for len(settled) > 0 && keyrange.StartBeforeEnd(settled[0].keys.Start, x.End) {
+		for len(settled) > 0 && keyrange.StartBeforeEnd(settled[0].Start, x.End) {
 			if x.Packed {
-				add(settled[0].keys, settled[0].bound)
+				add(settled[0].Span, settled[0].bound)
 			}
 			settled = settled[1:]
 		}

@@ -2,7 +2,6 @@ package lossanalysis
 
 import (
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -139,11 +138,9 @@ func (gc *gcCheck) cutByObject(d replicastate.Destroyed) (parts []destroyedPart)
 		parts = append(parts, part)
 	}
 	withoutTable := []keyrange.Span{d.Span}
-	i := sort.Search(len(gc.objects), func(i int) bool {
-		return keyrange.StartBeforeEnd(d.Start, gc.objects[i].End)
-	})
-	for ; i < len(gc.objects) && keyrange.StartBeforeEnd(gc.objects[i].Start, d.End); i++ {
-		o := &gc.objects[i]
+	objects := keyrange.Overlapping(gc.objects, d.Span)
+	for i := range objects {
+		o := &objects[i]
 		s, _ := d.Cut(o.Start, o.End)
 		add(s, destroyedPart{object: o})
 		withoutTable = keyrange.Outside(withoutTable, []keyrange.Span{keyrange.TableSpan(o.id)})
