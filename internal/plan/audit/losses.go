@@ -123,15 +123,17 @@ func (c *checker) reportUnderstatedLoss(store uint64, r *raftstate.Region, fate 
 // statement must call no key of the region complete.
 func (c *checker) checkAdmitsLostEntries() {
 	kept := c.keptVoters()
-	replicas := c.liveReplicasOf(kept)
-	admitted := c.admittedLostEntries()
-	for _, r := range c.in.Peers {
-		voter := kept[r.RegionID]
-		if voter == nil || !r.Live() || c.rewindNeedsNoMore(voter, r, replicas[r.RegionID]) {
-			continue
-		}
-		if voter.lacksCommittedOf(r) {
-			c.requireAdmitted(voter, r, admitted[r.RegionID])
+	admitted := map[uint64][]plan.LostEntries{} // by region id
+	for i := range c.p.Regions {
+		admitted[c.p.Regions[i].ID] = c.p.Regions[i].Loss.Entries
+	}
+	for region := range c.in.Regions() {
+		voter := kept[region.ID]
+		for _, r := range region.Live {
+			if voter != nil && !c.rewindNeedsNoMore(voter, r, region.Live) &&
+				voter.lacksCommittedOf(r) {
+				c.requireAdmitted(voter, r, admitted[region.ID])
+			}
 		}
 	}
 }
@@ -154,27 +156,6 @@ func (c *checker) keptVoters() map[uint64]*peerAfter {
 		}
 	}
 	return kept
-}
-
-// liveReplicasOf returns the reports of all live replicas of the kept voters' regions, by region
-// id.
-func (c *checker) liveReplicasOf(kept map[uint64]*peerAfter) map[uint64][]*report.PeerReport {
-	replicas := map[uint64][]*report.PeerReport{}
-	for _, r := range c.in.Peers {
-		if kept[r.RegionID] != nil && r.Live() {
-			replicas[r.RegionID] = append(replicas[r.RegionID], r)
-		}
-	}
-	return replicas
-}
-
-// admittedLostEntries returns the log entries that the plan lists as lost, by region id.
-func (c *checker) admittedLostEntries() map[uint64][]plan.LostEntries {
-	admitted := map[uint64][]plan.LostEntries{}
-	for i := range c.p.Regions {
-		admitted[c.p.Regions[i].ID] = c.p.Regions[i].Loss.Entries
-	}
-	return admitted
 }
 
 // lastKeptIndex returns the last log entry that a changed replica has after the plan.

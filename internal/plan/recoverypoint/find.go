@@ -5,7 +5,6 @@ package recoverypoint
 
 import (
 	"slices"
-	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -56,13 +55,11 @@ type Time struct {
 
 // At returns the end of the range with an encoded key; nil if Evidence.Ranges leave it out.
 func (t *Time) At(key []byte) *End {
-	i := sort.Search(len(t.ranges), func(i int) bool {
-		return keyrange.StartBeforeEnd(key, t.ranges[i].End)
-	})
-	if i == len(t.ranges) || string(t.ranges[i].Start) > string(key) {
+	rest := keyrange.From(t.ranges, key)
+	if len(rest) == 0 || !rest[0].Has(key) {
 		return nil
 	}
-	return &t.ends[i]
+	return &t.ends[len(t.ranges)-len(rest)]
 }
 
 // earliestProvenEnd returns the time up to which all ranges are proven complete, and none of the

@@ -74,3 +74,12 @@ func (n *Diagnostics) NeedIngests() {
 		}
 	}
 }
+
+// Ask tells whether the stores have answered a question. If not, it poses the question.
+func (in *Input) Ask(n *Diagnostics, q *report.Request, needed bool) bool {
+	answered := in.IsAnswered(q)
+	if !answered {
+		n.Pose(q, needed)
+	}
+	return answered
+}

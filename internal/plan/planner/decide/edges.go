@@ -13,9 +13,6 @@ import (
 // This file finds out whether key spans will have rows after the repair. It asks the stores only
 // for the first and the last row of each span: its edges. A store finds them by seeking, without a
 // scan of the span.
-//
-// The planner cannot call a store. It adds a question to the plan, and finds the answer in its
-// input when it runs again.
 
 // AskEdges returns the edges of each span, as the replicas that the plan keeps have them after
 // their unapplied entries. seek says which rows count, for example at which timestamp to read.

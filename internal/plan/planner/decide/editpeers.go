@@ -99,3 +99,12 @@ func addGapSpans(q *report.PeerReport, rows []keyrange.Span) {
 		}
 	}
 }
+
+// mapPeers returns a copy of the reports in which each peer is replaced by the result of edit.
+func mapPeers(in report.Input, edit func(*report.PeerReport) *report.PeerReport) report.Input {
+	in.Peers = slices.Clone(in.Peers)
+	for i, p := range in.Peers {
+		in.Peers[i] = edit(p)
+	}
+	return in
+}

@@ -66,12 +66,9 @@ func (ch *clusterHealth) countsOnceCreated(g *RegionReplicas, member raftstate.P
 	// If the plan deletes a replica of the region, an empty one does not count. Too few replicas
 	// with data would be left.
 	if slices.ContainsFunc(g.Peers, ch.mustDelete) {
-		createdBySplit := ch.pendingReplicas[g.id]
-		return createdBySplit[member.StoreID]
+		return ch.pendingReplicas[g.id][member.StoreID] // only a split counts
 	}
-	newestDescriptor := ch.Latest(g.Peers)
-	createdEitherWay := ch.willExist(newestDescriptor)
-	return createdEitherWay(member)
+	return ch.willExist(ch.Latest(g.Peers))(member)
 }
 
 // takesPartInElections tells whether the replica p votes after TiKV has started.

@@ -80,8 +80,13 @@ func (res *Result) laggingRange(x *AssignedRange, oldestMissing, newestCommit mv
 		// cluster limits that time.
 		end.Lacks = newestCommit
 	}
-	return recoverypoint.Range{Span: x.Span(), Replica: end, Closed: completeUntil,
-		Others: x.otherStores()}, true
+	r := recoverypoint.Range{Span: x.Span(), Replica: end, Closed: completeUntil}
+	for _, p := range x.Survivors.Peers {
+		if p != x.Replica {
+			r.Others = append(r.Others, p.StoreID)
+		}
+	}
+	return r, true
 }
 
 // isLongBefore tells whether mark is more than ten minutes (Reach) before ts. Such a long silence
@@ -121,14 +126,4 @@ func (res *Result) keptReplicaEnd(x *AssignedRange) recoverypoint.Replica {
 func (res *Result) otherSiteMayBeAhead(p *report.PeerReport) bool {
 	site := res.Site
 	return site != nil && site.DRState != "sync" && !p.Quiet()
-}
-
-// otherStores returns the stores of the region's replicas, without the one that serves the range.
-func (x *AssignedRange) otherStores() (stores []uint64) {
-	for _, p := range x.Survivors.Peers {
-		if p != x.Replica {
-			stores = append(stores, p.StoreID)
-		}
-	}
-	return stores
 }

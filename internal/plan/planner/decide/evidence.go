@@ -65,15 +65,11 @@ func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *Diagnostics) *txnEvid
 	return e
 }
 
-// ask tells whether the stores have answered a question. If not, it adds the question to the plan.
-// needed: the plan is not final without the answer.
+// ask is Input.Ask for a question about transactions.
 func (e *txnEvidence) ask(q *report.Request, needed bool) bool {
-	if e.IsAnswered(q) {
-		return true
-	}
-	e.notes.Pose(q, needed)
-	e.Unanswered = true
-	return false
+	answered := e.Ask(e.notes, q, needed)
+	e.Unanswered = e.Unanswered || !answered
+	return answered
 }
 
 // replicaOf returns the kept replica of a raw user key: the one that serves the key after the

@@ -77,11 +77,7 @@ func withoutFalseGaps(f *clusterinfo.Info, in report.Input, opt plan.Options) (r
 		lookahead.questions, lookahead.assumesEqual = pr.questions, true
 		lookahead.prove(in)
 	}
-	in.Peers = slices.Clone(in.Peers)
-	for i, p := range in.Peers {
-		in.Peers[i] = pr.correctedReport(p)
-	}
-	return in, pr.proverNotes
+	return mapPeers(in, pr.correctedReport), pr.proverNotes
 }
 
 // correctedReport returns p, or a copy of p with the result of its proof.

@@ -32,8 +32,8 @@ func (tj *txnJudge) askLateKeys() (complete bool) {
 	q := report.AskLateKeys.Pose("", tj.StoreIDs(), "keys that logged transactions may be missing",
 		query)
 	q.ID = string(report.AskLateKeys) + "-" + replicastate.FingerprintOf(q.Argument).String()
-	if !tj.IsAnswered(q) {
-		tj.notes.Pose(q, tj.Opt.Consistent) // with --to-ts consistent, the answer can move T
+	// With --to-ts consistent, the answer can move T.
+	if !tj.Ask(tj.notes, q, tj.Opt.Consistent) {
 		return false
 	}
 	return !slices.ContainsFunc(q.Stores, func(store uint64) bool {

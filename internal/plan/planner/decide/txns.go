@@ -23,9 +23,6 @@ import (
 // The rules of two-phase and async commit are in txn.Judge. Given the records at the keys of a
 // transaction, these rules tell its outcome. This file gets the records, and acts on the outcome.
 //
-// The planner reads no store. It adds questions to the plan, and runs again with the answers. A
-// plan is not final while a "needed" question is open.
-//
 // A lock is "kept" if it is on the replica that serves its key.
 
 // transactions is what becomes of the transactions that were open when the stores stopped.

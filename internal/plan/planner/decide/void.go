@@ -60,11 +60,9 @@ func hasOldVersion(entries report.LogGroup, raised []versionAt) bool {
 // of p. It leaves out a replica that is known to be old, as on an abandoned store. It also leaves
 // one out if an earlier repair has continued the region with only one of the two (missedRepairOf).
 func (rs *replicaSet) peersOfSameHistory(p *report.PeerReport) []*report.PeerReport {
-	replicas := rs.survivorsOf(p.RegionID).Peers
-	return slices.DeleteFunc(slices.Clone(replicas),
-		func(o *report.PeerReport) bool {
-			return o != p && (rs.isGivenUp(o) || missedRepairOf(o, p) || missedRepairOf(p, o))
-		})
+	return filter(rs.survivorsOf(p.RegionID).Peers, func(o *report.PeerReport) bool {
+		return o == p || !rs.isGivenUp(o) && !missedRepairOf(o, p) && !missedRepairOf(p, o)
+	})
 }
 
 // versionAt says that a region had at least this version when it applied the entry at index.

@@ -48,7 +48,11 @@ func withWrongRecordsMarked(f *clusterinfo.Info, reports report.Input,
 			c.markDisputeLosers(d)
 		}
 	}
-	return c.markedReports(), c.notes
+	if len(c.marked) > 0 {
+		reports = mapPeers(reports,
+			func(p *report.PeerReport) *report.PeerReport { return cmp.Or(c.marked[p], p) })
+	}
+	return reports, c.notes
 }
 
 // recordCheck is the state of one call of withWrongRecordsMarked.
@@ -165,21 +169,6 @@ func (c *recordCheck) markBadLog(p *report.PeerReport, format string,
 	marked := c.mark(p, format, args...)
 	marked.OnlyLog = marked.Usable && marked.Gaps == "" && !marked.NoApply
 	return marked
-}
-
-// markedReports returns the reports with each marked copy in the place of its original.
-func (c *recordCheck) markedReports() report.Input {
-	reports := c.reports
-	if len(c.marked) == 0 {
-		return reports
-	}
-	reports.Peers = slices.Clone(reports.Peers)
-	for i, p := range reports.Peers {
-		if marked := c.marked[p]; marked != nil {
-			reports.Peers[i] = marked
-		}
-	}
-	return reports
 }
 
 // withPossibleRange returns a region record with the range and the version of another replica. It

@@ -3,7 +3,8 @@
 // in order.
 //
 // It runs when package decide has decided all changes, and cannot alter them. It only adds
-// problems, losses and questions to the diagnostics.
+// problems, losses and questions to the diagnostics. It reads no store: a check finds nothing until
+// the planner runs again with the answers to its questions.
 package lossanalysis
 
 import (
@@ -132,16 +133,6 @@ func readKept[R any](in report.Input, read func(*Analysis) R) (result R,
 		questions = append(questions, *n.Questions[id])
 	}
 	return result, questions
-}
-
-// ask tells whether the stores have answered a question. If not, it adds the question to the plan.
-// needed: the plan is not final without the answer.
-func (la *Analysis) ask(q *report.Request, needed bool) bool {
-	if la.IsAnswered(q) {
-		return true
-	}
-	la.notes.Pose(q, needed)
-	return false
 }
 
 // describeRewind adds the GC safe point to a plan with a T. If a region has several replicas, it

@@ -129,7 +129,7 @@ func (la *Analysis) noteTracedLosses(needed bool) *gcFinding {
 	question := la.gcTracesQuestion(la.Opt.ToTS)
 	// The schema at T tells which tables and indexes the affected keys belong to.
 	schema := la.askSchema(la.Opt.ToTS, decide.AnswerOptional)
-	if !la.ask(question, needed) {
+	if !la.Ask(la.notes, question, needed) {
 		return nil
 	}
 	gc := la.newGCCheck(la.Answers(question.ID), schema)

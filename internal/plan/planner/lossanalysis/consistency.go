@@ -156,9 +156,14 @@ func (la *Analysis) decidingLag(times *recoverypoint.Time, torn int) *report.Lag
 
 // priceConsistentTime sets how many commits a rewind to the consistent time deletes.
 func (la *Analysis) priceConsistentTime(verdict *report.Consistency) {
-	// Found is set if a first plan has found T, and this is the second one.
-	if firstVerdict := la.Opt.Found; firstVerdict != nil && la.Rewinds() {
-		la.takeOverFirstVerdict(verdict, firstVerdict)
+	// --to-ts consistent plans twice: first to find T, and then to rewind. The second plan states T
+	// as its consistent time. It takes the numbers of the first, which has seen the locks after T.
+	if first := la.Opt.Found; first != nil && la.Rewinds() {
+		verdict.TS = la.Opt.ToTS
+		verdict.Newest, verdict.Price, verdict.SetBy = first.Newest, first.Price, first.SetBy
+		if verdict.Price == nil {
+			la.setPrice(verdict)
+		}
 		return
 	}
 	if verdict.TS == 0 || verdict.TS >= la.lastKeptTS() {
@@ -171,17 +176,6 @@ func (la *Analysis) priceConsistentTime(verdict *report.Consistency) {
 		return
 	}
 	la.setPrice(verdict)
-}
-
-// takeOverFirstVerdict is for --to-ts consistent, which plans twice: first to find T, and then to
-// rewind. The second plan states T as its consistent time. It takes the numbers of the first plan,
-// which has also seen the locks after T.
-func (la *Analysis) takeOverFirstVerdict(verdict, first *report.Consistency) {
-	verdict.TS = la.Opt.ToTS
-	verdict.Newest, verdict.Price, verdict.SetBy = first.Newest, first.Price, first.SetBy
-	if verdict.Price == nil {
-		la.setPrice(verdict)
-	}
 }
 
 // foreseeRefusals returns the problems that would refuse the rewind which a verdict offers, as far

@@ -225,8 +225,7 @@ func (c *counterCheck) addTable(t *report.SchemaTable) {
 		}
 		for _, id := range ids {
 			for _, r := range autoID.Above(id, counter.value) {
-				lower, upper := r[0], r[1]
-				c.spans = append(c.spans, keyrange.SpanOfUserKeys(lower, upper))
+				c.spans = append(c.spans, keyrange.SpanOfUserKeys(r[0], r[1]))
 				c.written = append(c.written, counter.written)
 			}
 		}

@@ -93,7 +93,7 @@ func (gc *gcCheck) wasDestroyedBeforeT(d replicastate.Destroyed) bool {
 // keptParts returns the parts of a destroyed range in the replicas that the store keeps.
 func (gc *gcCheck) keptParts(store uint64, d replicastate.Destroyed) (parts []destroyedPart) {
 	isDeleted := func(x decide.AssignedRange) bool {
-		return x.HasReplica() && gc.planDeletes(x.Survivors.PeerOn(store))
+		return x.HasReplica() && gc.Deleted[x.Survivors.PeerOn(store)]
 	}
 	if slices.ContainsFunc(gc.RangesOf(d.Start, d.End), isDeleted) {
 		d.Rows = 0 // they may all be in that replica, and another store may still have them
@@ -114,15 +114,13 @@ func (gc *gcCheck) keptOn(store uint64, s keyrange.Span) (parts []keyrange.Span)
 			continue
 		}
 		p := x.Survivors.PeerOn(store)
-		replicaStays := p != nil && !gc.planDeletes(p)
+		replicaStays := p != nil && !gc.Deleted[p]
 		if x.Replica.StoreID == store || replicaStays {
 			parts = append(parts, part)
 		}
 	}
 	return keyrange.Union(parts)
 }
-
-func (gc *gcCheck) planDeletes(p *report.PeerReport) bool { return gc.Deleted[p] }
 
 // cutByObject cuts a destroyed range at the borders of the objects.
 //

@@ -27,19 +27,33 @@ func (la *Analysis) addEarlierRepairDoubts(verdict *report.Consistency) {
 }
 
 func (la *Analysis) inheritDoubts(verdict, previous *report.Consistency) {
-	la.inheritUnproven(verdict, previous)
+	// Tables that were being written may lag without a sign. They are proven complete up to SafeTS,
+	// so a rewind to that time ends the doubt.
+	if la.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
+		verdict.Unproven = previous.Unproven
+	}
 	if previous.Sampled.Regions > verdict.Sampled.Regions {
 		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
 	}
 	if previous.Holds() {
 		return // that repair has found no torn transaction, no lag and no missing rows
 	}
-	inheritMissingRows(verdict, previous)
+	// No T brings back the rows that are lost or given up.
+	if verdict.Incomplete.Regions == 0 {
+		verdict.Incomplete = previous.Incomplete
+	}
+	if verdict.GivenUp.Regions == 0 {
+		verdict.GivenUp = previous.GivenUp
+	}
 	if previous.Silent.Regions > 0 && la.lastKeptTS() > previous.SilentSince {
 		verdict.Silent, verdict.SilentSince = previous.Silent, previous.SilentSince
 	}
 	if previous.TS != 0 {
-		la.inheritLag(verdict, previous)
+		// If this repair keeps later commits, the tables that lagged then still do.
+		verdict.TS = olderNonZero(verdict.TS, previous.TS)
+		if la.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
+			verdict.Behind = previous.Behind
+		}
 	}
 	if la.keepsCurableTears(previous) {
 		la.inheritTears(verdict, previous)
@@ -70,33 +84,6 @@ func (la *Analysis) inheritedCurableTS() (curableTS mvcc.TS) {
 		}
 	}
 	return curableTS
-}
-
-// inheritUnproven takes over the tables that were being written, and may lag without a sign. They
-// are proven complete up to SafeTS, so a rewind to that time ends the doubt.
-func (la *Analysis) inheritUnproven(verdict, previous *report.Consistency) {
-	if la.lastKeptTS() > previous.SafeTS && previous.Unproven.Regions > verdict.Unproven.Regions {
-		verdict.Unproven = previous.Unproven
-	}
-}
-
-// inheritMissingRows takes over the tables whose rows are lost or given up. No T brings them back.
-func inheritMissingRows(verdict, previous *report.Consistency) {
-	if verdict.Incomplete.Regions == 0 {
-		verdict.Incomplete = previous.Incomplete
-	}
-	if verdict.GivenUp.Regions == 0 {
-		verdict.GivenUp = previous.GivenUp
-	}
-}
-
-// inheritLag takes over the consistent time. If this repair keeps later commits, the tables
-// that lagged then still do.
-func (la *Analysis) inheritLag(verdict, previous *report.Consistency) {
-	verdict.TS = olderNonZero(verdict.TS, previous.TS)
-	if la.lastKeptTS() > previous.TS && verdict.Behind.Regions == 0 {
-		verdict.Behind = previous.Behind
-	}
 }
 
 // keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous

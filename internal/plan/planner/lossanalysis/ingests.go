@@ -15,9 +15,6 @@ import (
 // A rewind deletes versions by their commit_ts. But imports and restores ingest SSTs whose rows
 // have older timestamps. For example, T is 10:00, and an import at 10:05 ingests rows dated 09:55.
 // The rewind keeps these rows, although they did not exist at T. This file reports such late rows.
-//
-// The planner reads no rows itself. It adds a question to the plan, and runs again with the answers
-// of the stores. Until then, it finds no late rows.
 
 // lateKeys are the keys with rows that came after T, and have older timestamps.
 type lateKeys struct {

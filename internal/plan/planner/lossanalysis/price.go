@@ -12,9 +12,6 @@ import (
 // The planner estimates how many commits a rewind deletes, to compare times. The estimate includes
 // transactions that have only locked keys, and log entries that TiKV would refuse. For the T of a
 // plan, the preview replaces it by the exact price.
-//
-// Only the stores can count, so the planner needs two runs. In the first, la.ask adds the question
-// to the plan, and returns false. In the second, the answers are there, and la.ask returns true.
 
 func (la *Analysis) priceQuestion(at mvcc.TS) *report.Request {
 	return report.AskNewer.Pose(fmt.Sprintf("newer-%s", at), la.StoreIDs(),
@@ -34,7 +31,7 @@ func (la *Analysis) askAhead(at mvcc.TS) {
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
 	// decide whether the rewind is safe. Ask for these traces now, too.
 	if la.Opt.Consistent && la.CutOff(at) {
-		la.ask(la.gcTracesQuestion(at), decide.AnswerOptional)
+		la.Ask(la.notes, la.gcTracesQuestion(at), decide.AnswerOptional)
 	}
 }
 
@@ -78,5 +75,5 @@ func (la *Analysis) commitsAfter(at mvcc.TS) *report.Price {
 
 // askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
 func (la *Analysis) askPrice(at mvcc.TS, needed bool) bool {
-	return la.HasActivity && la.ask(la.priceQuestion(at), needed)
+	return la.HasActivity && la.Ask(la.notes, la.priceQuestion(at), needed)
 }

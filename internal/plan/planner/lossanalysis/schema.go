@@ -14,9 +14,6 @@ import (
 
 // This file reads TiDB's schema from the replicas that the plan keeps. They can be on several
 // stores, so each store reads its share, and the planner joins the answers.
-//
-// The planner cannot call a store. It adds a question to the plan, and finds the answer in its
-// input when it runs again.
 
 // askSchema returns TiDB's schema at the timestamp at. It returns nil if the reports show no table
 // of TiDB. It also returns nil if a store has not answered yet, and then adds the question to the

@@ -92,7 +92,7 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
 	if since := verdict.SilentSince; since != 0 &&
-		la.ask(la.priceQuestion(since), decide.AnswerOptional) {
+		la.Ask(la.notes, la.priceQuestion(since), decide.AnswerOptional) {
 		verdict.SilentPrice = la.commitsAfter(since)
 	}
 	isSilent := func(d *doubt) bool { return !d.hasRecentWrites }
