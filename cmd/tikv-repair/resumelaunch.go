@@ -58,14 +58,13 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	t, state := l.deployed, l.deployed.State()
 	launcher := &resume.Launcher{
 		// Facts about the deployment.
-		Stores:      len(t.Nodes.Of(deploy.TiKV)),
-		Clients:     l.clients.IDs(),
-		LostClients: t.LeftOut.Of(deploy.Clients...).IDs(),
-		Holds:       state.Holds,
-		PDStarted:   state.HasStarted(deploy.PD),
-		Kept:        state.Resume, // the progress that an earlier resume has saved with Keep
-		LateClients: restart.LateClients{
-			EmptyTiFlash: t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))},
+		Stores:       len(t.Nodes.Of(deploy.TiKV)),
+		Clients:      l.clients.IDs(),
+		LostClients:  t.LeftOut.Of(deploy.Clients...).IDs(),
+		Holds:        state.Holds,
+		PDStarted:    state.HasStarted(deploy.PD),
+		Kept:         state.Resume, // the progress that an earlier resume has saved with Keep
+		EmptyTiFlash: t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash)),
 
 		// Callbacks. TiKV starts the stores; PD and TiDB, below, start their servers likewise.
 		Stopped:     l.pd.ReadStoppedMembers,

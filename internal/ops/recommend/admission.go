@@ -165,7 +165,7 @@ func (c *recommender) stepsWhilePDRuns() (steps, later []restart.Step) {
 		AcceptAnyLabels: a.AcceptAnyLabels}
 	if t := c.Nodes.Cluster; t != nil {
 		in.URL, in.Tools = t.FirstMember().Advertised, t.FindTools()
-		in.LateClients.EmptyTiFlash = t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))
+		in.EmptyTiFlash = t.EmptyTiFlash(t.ClientsToStart(deploy.TiFlash))
 		change.Curl = t.Curl(t.FirstMember())
 	}
 	steps, later = change.Steps(in)
@@ -194,14 +194,13 @@ func (c *recommender) stepThatStarts(what string, nodes deploy.Nodes) restart.St
 }
 
 func (c *recommender) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
-	switch t := c.Nodes.Cluster; {
-	case t == nil:
-		return restart.Step{What: "Stop " + name}
-	case t.Capabilities().StartsServers:
-		return restart.Step{What: "Restart " + name, Commands: t.Halt(nodes)}
-	default:
-		return restart.Step{What: "Stop " + name, Commands: t.Halt(nodes)}
+	step := restart.Step{What: "Stop " + name}
+	if t := c.Nodes.Cluster; t != nil {
+		if step.Commands = t.Halt(nodes); t.Capabilities().StartsServers {
+			step.What = "Restart " + name
+		}
 	}
+	return step
 }
 
 // stepThatCleansPD sets region-meta aside, from which PD would load the newer regions.

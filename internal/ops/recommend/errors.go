@@ -30,8 +30,7 @@ func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
 	// refusal or the kind of the errors points to recover.
-	hasUselessPlan := c.hasRecoverPlan()
-	if hasUselessPlan && (len(c.recovery.Refusals) > 0 || looksLikeJobForRecover) {
+	if c.hasRecoverPlan() && (len(c.recovery.Refusals) > 0 || looksLikeJobForRecover) {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {

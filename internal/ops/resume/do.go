@@ -207,13 +207,11 @@ const leaderMissing, leaderElected = 1, 0
 // reelectPDLeader revokes the lease of PD's leader, and waits until a leader has a new lease.
 func (r *run) reelectPDLeader(ctx context.Context) error {
 	old, err := r.pd.Lease(ctx)
+	if err == nil && old != 0 {
+		err = r.pd.Revoke(ctx, old)
+	}
 	if err != nil {
 		return err
-	}
-	if old != 0 {
-		if err := r.pd.Revoke(ctx, old); err != nil {
-			return err
-		}
 	}
 	err = r.wait(ctx, waitCondition{what: "waiting for a new PD leader",
 		check: func(ctx context.Context) (int, error) {

@@ -200,7 +200,7 @@ func (r *run) refuseIfManualSteps(input restart.Input) error {
 // steps returns the steps of this run. A repair of only PD leaves no backup to discard.
 func (r *run) steps(input restart.Input) []restart.Step {
 	if r.Launcher != nil {
-		input.LateClients = r.Launcher.LateClients
+		input.EmptyTiFlash = r.Launcher.EmptyTiFlash
 	}
 	input.Tools = r.findTools()
 	return slices.DeleteFunc(restart.Steps(input),

@@ -26,8 +26,8 @@ type Launcher struct {
 	Clients     []string
 	// LostClients are the addresses of the clients on hosts that are left out.
 	LostClients []string
-	// LateClients completes the steps for the clients that people start.
-	LateClients restart.LateClients
+	// EmptyTiFlash are the commands after which TiFlash starts without data.
+	EmptyTiFlash []string
 	// HasMoved tells whether a member of PD with this peer URL comes from another deployment.
 	HasMoved func(peerURL string) bool
 

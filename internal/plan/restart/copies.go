@@ -5,12 +5,6 @@ import "github.com/tikv-repair/tikv-repair/core/pdstate"
 // TiFlash copies the writes of TiKV, so it may have rows that a repair has removed. This file has
 // the steps that replace its copies. TiDB runs during them, and TiFlash is still stopped.
 
-// LateClients is what a deployment knows of TiFlash and TiCDC. It is zero without one.
-type LateClients struct {
-	// EmptyTiFlash are the commands after which TiFlash starts without data.
-	EmptyTiFlash []string
-}
-
 // addReplaceTiFlash adds the steps that give TiFlash new stores. PD accepts a new store at an old
 // address only if the old one was deleted with force, or is a tombstone (tikv/pd release-8.5
 // server/cluster/cluster.go putStoreImpl).
@@ -24,7 +18,7 @@ func (s *stepBuilder) addReplaceTiFlash() {
 			deletions = append(deletions, s.curl(del("store/%d?force", store.ID)))
 		}
 	}
-	empty := s.input.LateClients.EmptyTiFlash
+	empty := s.input.EmptyTiFlash
 	if len(deletions)+len(empty) == 0 { // a new PD knows no store of TiFlash
 		return
 	}

@@ -109,14 +109,10 @@ func (p Step) listRelaxations() []Relaxation {
 	return []Relaxation{r}
 }
 
-// restoresReplicas tells whether resume itself restores the rules with fewer voters. It must, if
-// new stores can start before the operator has done so.
-func (in Input) restoresReplicas() bool { return in.Tools.StartsNewStores }
-
 // requestOldRules returns the request that reverts some changes. A cluster can have thousands of
 // rules, so it stays empty unless resume will send it.
 func requestOldRules(in Input, changes ...ruleChange) pdstate.Request {
-	if !in.restoresReplicas() {
+	if !in.Tools.StartsNewStores {
 		return pdstate.Request{}
 	}
 	var batch []any
@@ -126,9 +122,10 @@ func requestOldRules(in Input, changes ...ruleChange) pdstate.Request {
 	return post("config/rules/batch", batch)
 }
 
-// addRestoreReplicas adds the step of restoresReplicas, before PD's balancing starts again.
+// addRestoreReplicas lets resume itself restore the rules with fewer voters, before PD's balancing
+// starts again. It must, if new stores can start before the operator has done so.
 func (s *stepBuilder) addRestoreReplicas() {
-	if !s.input.restoresReplicas() {
+	if !s.input.Tools.StartsNewStores {
 		return
 	}
 	step := Step{Kind: KindRestore, What: "Restore the number of replicas",

@@ -41,8 +41,9 @@ type Input struct {
 	Location relocation.Status `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
 	// each other in the cluster that they were copied from.
-	PDMoved     bool        `json:"-"`
-	LateClients LateClients `json:"-"`
+	PDMoved bool `json:"-"`
+	// EmptyTiFlash are the commands of a deployment after which TiFlash starts without data.
+	EmptyTiFlash []string `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included

@@ -193,13 +193,8 @@ func (s *stepBuilder) addTombstoneStep(ids []uint64, what string, warnings []str
 
 // remainingStores returns the stores that stay, with PD's records of them.
 func (s *stepBuilder) remainingStores() []pdstate.Store {
-	var out []pdstate.Store
-	for _, st := range s.pd.Stores {
-		gone := s.input.Repair != nil && slices.Contains(s.input.Repair.FailedStores, st.ID)
-		liveTiFlash := st.TiFlash() && !gone && st.State != pdstate.StoreTombstone
-		if s.stays[st.ID] || liveTiFlash {
-			out = append(out, st)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(s.pd.Stores), func(st pdstate.Store) bool {
+		liveTiFlash := st.TiFlash() && !s.isLost(st) && st.State != pdstate.StoreTombstone
+		return !s.stays[st.ID] && !liveTiFlash
+	})
 }

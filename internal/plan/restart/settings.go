@@ -129,18 +129,10 @@ type settingsList struct {
 // last is a value of last_tikv.toml; "" when it is absent or empty.
 func (c *settingsList) last(name string) string { return c.in.Last[name] }
 
-// lastDataDir returns storage.data-dir of last_tikv.toml.
-func (c *settingsList) lastDataDir() string { return path.Clean(c.last("storage.data-dir")) }
-
-// isDefaultPath tells whether a path of last_tikv.toml is a default: one of names, below the
-// recorded data directory.
-func (c *settingsList) isDefaultPath(p string, names ...string) bool {
-	for _, n := range names {
-		if path.Clean(p) == path.Join(c.lastDataDir(), n) {
-			return true
-		}
-	}
-	return false
+// isDefaultPath tells whether a path of last_tikv.toml is the default: name, below the recorded
+// data directory.
+func (c *settingsList) isDefaultPath(p, name string) bool {
+	return path.Clean(p) == path.Join(c.last("storage.data-dir"), name)
 }
 
 // require adds a setting, unless the configuration file has it with this value. The arguments after
