@@ -7,7 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/tidb"
 	"github.com/tikv-repair/tikv-repair/tidb/catalog"
 )
 
@@ -54,20 +53,10 @@ func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
 // It skips what does not decode: GC deletes the values of old versions first.
 func (c *Cluster) readMentions(ctx context.Context) (catalog.Mentions, error) {
 	mentions := catalog.Mentions{}
-	var lastKey catalog.Key
-	var until mvcc.TS // the commit of the next newer version of that key
-	err := c.Versions(ctx, []cluster.Span{c.span(tidb.TableRange())}, cluster.Window{Until: c.T},
-		func(r *cluster.Row) error {
-			k := catalog.ParseKey(r.Key[len(c.prefix):])
-			if k != lastKey {
-				lastKey, until = k, mvcc.MaxTS
-			}
-			if k.Kind == catalog.KindTable && !r.Deleted {
-				_ = mentions.AddTable(catalog.Table{ID: k.TableID, JSON: r.Value}, until)
-			}
-			until = r.CommitTS
-			return nil
-		})
+	err := c.eachTableVersion(ctx, c.T, func(k catalog.Key, r *cluster.Row, until mvcc.TS) error {
+		_ = mentions.AddTable(catalog.Table{ID: k.TableID, JSON: r.Value}, until)
+		return nil
+	})
 	for _, jobs := range catalog.JobRanges() {
 		err = errors.Join(err, errs.IgnoreUnreadable(c.read(ctx, jobs[0], jobs[1], noLimit,
 			func(key, value []byte, _ error) { _ = mentions.AddJob(key, value) })))

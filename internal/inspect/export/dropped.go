@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,22 @@ import (
 // deleted them, the history of DDL jobs may still have the table.
 func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]*Table, error) {
 	s := &droppedSearch{c: c, known: rowIDs(slices.Values(existing))}
-	// Each step runs even if an earlier one has failed.
-	schemasErr := s.searchOldSchemas(ctx, t)
+	// Each step runs even if an earlier one has failed. Versions come newest first, so each id gets
+	// its last schema.
+	skipped, schemasErr := c.eachDefinition(ctx, 0, t, func(old *Table) error {
+		return s.add(ctx, old.Info, old.DB)
+	})
 	historyErr := s.searchJobHistory(ctx)
+	for _, d := range skipped {
+		// GC deletes the values of old versions first, so a lost value counts only beside rows.
+		if d.isLost {
+			empty, err := s.areEmpty(ctx, []int64{d.id})
+			if schemasErr = errors.Join(schemasErr, err); empty {
+				continue
+			}
+		}
+		c.noteSkipped(d, s.known)
+	}
 	slices.SortFunc(s.found, compareNames)
 	return s.found, errors.Join(schemasErr, historyErr)
 }
@@ -33,39 +47,93 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]
 func (c *Cluster) Former(ctx context.Context, since mvcc.TS,
 	existing []*Table) (found []*Table, _ error) {
 	known := rowIDs(slices.Values(existing))
-	var schema catalog.Catalog
-	schema.OnTable = func(t catalog.Table) error {
-		info, err := t.Info()
-		if err != nil || info.State != tidb.Public || !info.HasRows() ||
-			!info.Only(func(id int64) bool { return !known[id] }) {
-			return nil
+	skipped, err := c.eachDefinition(ctx, since, c.T, func(old *Table) error {
+		if claimNewIDs(old.Info, known) {
+			found = append(found, old)
 		}
-		for _, id := range info.RowIDs() {
-			known[id] = true
-		}
-		found = append(found, &Table{DB: schema.Databases[t.DBID], Info: info})
 		return nil
+	})
+	for _, d := range skipped {
+		c.noteSkipped(d, known)
 	}
-	databasesErr := c.eachVersion(ctx, c.T, tidb.DatabaseRange, func(key, value []byte) error {
+	slices.SortFunc(found, compareNames)
+	return found, err
+}
+
+// skippedDefinition is a version of a table's definition that is of no use.
+type skippedDefinition struct {
+	id       int64
+	database string
+	err      error
+	isLost   bool // its value cannot be read; otherwise it does not decode
+}
+
+// eachDefinition calls fn for each public version of a table that was current at some time in
+// (since, until], the newest first.
+func (c *Cluster) eachDefinition(ctx context.Context, since, until mvcc.TS,
+	fn func(*Table) error) (skipped []skippedDefinition, _ error) {
+	var schema catalog.Catalog
+	databasesErr := c.eachVersion(ctx, until, tidb.DatabaseRange, func(key, value []byte) error {
 		_ = schema.Add(catalog.ParseKey(key), value) // Tables reports one that does not decode
 		return nil
 	})
+	tablesErr := c.eachTableVersion(ctx, until,
+		func(k catalog.Key, r *cluster.Row, replacedAt mvcc.TS) error {
+			if replacedAt <= since {
+				return nil
+			}
+			db := schema.Databases[k.DBID]
+			info, err := tidb.ParseTableInfo(r.Value)
+			if err = cmp.Or(r.Err, err); err != nil {
+				skipped = append(skipped, skippedDefinition{k.TableID, db.Name, err, r.Err != nil})
+			} else if info.State == tidb.Public {
+				return fn(&Table{DB: db, Info: info})
+			}
+			return nil
+		})
+	return skipped, errors.Join(databasesErr, tablesErr)
+}
+
+// eachTableVersion calls fn for the versions of all definitions of tables up to t, except
+// deletions. replacedAt is the commit of the next newer version of that key.
+func (c *Cluster) eachTableVersion(ctx context.Context, t mvcc.TS,
+	fn func(k catalog.Key, r *cluster.Row, replacedAt mvcc.TS) error) error {
 	var lastKey catalog.Key
-	var replacedAt mvcc.TS // the commit of the next newer version of that key
-	tablesErr := c.Versions(ctx, []cluster.Span{c.span(tidb.TableRange())},
-		cluster.Window{Until: c.T}, func(r *cluster.Row) (err error) {
+	var replacedAt mvcc.TS
+	return c.Versions(ctx, []cluster.Span{c.span(tidb.TableRange())}, cluster.Window{Until: t},
+		func(r *cluster.Row) (err error) {
 			k := catalog.ParseKey(r.Key[len(c.prefix):])
 			if k != lastKey {
 				lastKey, replacedAt = k, mvcc.MaxTS
 			}
-			if k.Kind == catalog.KindTable && replacedAt > since && !r.Deleted && r.Err == nil {
-				err = schema.Add(k, r.Value)
+			if k.Kind == catalog.KindTable && !r.Deleted {
+				err = fn(k, r, replacedAt)
 			}
 			replacedAt = r.CommitTS
 			return err
 		})
-	slices.SortFunc(found, compareNames)
-	return found, errors.Join(databasesErr, tablesErr)
+}
+
+// noteSkipped tells Judge that a definition may hide rows. It hides none if the rows are stored
+// under the table's own id, and that is known. The id of a partitioned table is never known.
+func (c *Cluster) noteSkipped(d skippedDefinition, known map[int64]bool) {
+	if !known[d.id] {
+		known[d.id] = true // one doubt for all its versions
+		c.unread = append(c.unread,
+			fmt.Sprintf("an old definition of table %d of %s: %v", d.id, d.database, d.err))
+	}
+}
+
+// claimNewIDs removes the partitions with known ids from info, and makes the other ids known. It
+// returns false if there are none, as for a view, a sequence or a temporary table.
+func claimNewIDs(info *tidb.TableInfo, known map[int64]bool) bool {
+	if !info.HasRows() || !info.Only(func(id int64) bool { return !known[id] }) {
+		return false
+	}
+	for _, id := range info.RowIDs() {
+		known[id] = true
+	}
+	return true
 }
 
 // droppedSearch is the state of one call of Cluster.Dropped.
@@ -74,20 +142,6 @@ type droppedSearch struct {
 	// known has the ids of the tables and partitions that exist, or that add has already seen.
 	known map[int64]bool
 	found []*Table
-}
-
-// searchOldSchemas calls add for each public version of a table up to t. Versions come newest
-// first, so each id gets its last schema.
-func (s *droppedSearch) searchOldSchemas(ctx context.Context, t mvcc.TS) error {
-	var schema catalog.Catalog
-	schema.OnTable = func(t catalog.Table) error {
-		info, err := t.Info()
-		if err != nil || info.State != tidb.Public {
-			return nil // skip this version
-		}
-		return s.add(ctx, info, schema.Databases[t.DBID])
-	}
-	return s.c.readAllVersions(ctx, t, &schema)
 }
 
 // searchJobHistory calls add for each table that a finished DDL job has dropped or truncated. It
@@ -112,18 +166,10 @@ func (s *droppedSearch) searchJobHistory(ctx context.Context) error {
 // add appends a table to s.found if rows may be stored under one of its ids that is not known yet.
 // It changes info: it removes the known partitions, and renames the table.
 func (s *droppedSearch) add(ctx context.Context, info *tidb.TableInfo, db tidb.Database) error {
-	if !info.HasRows() {
-		return nil // a view, a sequence or a temporary table
-	}
-	// The method Only removes the partitions with known ids.
-	hasUnknownID := info.Only(func(id int64) bool { return !s.known[id] })
-	if !hasUnknownID {
+	if !claimNewIDs(info, s.known) {
 		return nil
 	}
 	ids := info.RowIDs()
-	for _, id := range ids {
-		s.known[id] = true
-	}
 	info.Rename(fmt.Sprintf("%s_dropped_%d", info.Name, ids[0]))
 	empty, err := s.areEmpty(ctx, ids)
 	if !empty {
@@ -153,20 +199,6 @@ func rowIDs(tables iter.Seq[*Table]) map[int64]bool {
 		}
 	}
 	return ids
-}
-
-// readAllVersions gives a catalog all versions of the databases up to t, dropped ones too, and then
-// those of the tables. It skips the databases that do not decode.
-func (c *Cluster) readAllVersions(ctx context.Context, t mvcc.TS, schema *catalog.Catalog) error {
-	add := func(key, value []byte) error {
-		k := catalog.ParseKey(key)
-		if err := schema.Add(k, value); k.Kind == catalog.KindTable {
-			return err
-		}
-		return nil
-	}
-	return errors.Join(c.eachVersion(ctx, t, tidb.DatabaseRange, add),
-		c.eachVersion(ctx, t, tidb.TableRange, add))
 }
 
 // eachVersion calls fn for all versions of the schema keys in a range up to t, newest first. It

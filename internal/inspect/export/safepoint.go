@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -135,8 +136,13 @@ func (c *Cluster) findVariablesTable(ctx context.Context) (*tidb.TableInfo, erro
 		}
 		return nil
 	}
-	err := c.readAllVersions(ctx, mvcc.MaxTS, &schema)
-	return found, err
+	add := func(key, value []byte) error {
+		_ = schema.Add(catalog.ParseKey(key), value) // Tables reports one that does not decode
+		return nil
+	}
+	databasesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange, add)
+	tablesErr := c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, add)
+	return found, errors.Join(databasesErr, tablesErr)
 }
 
 // readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb. It reads all
