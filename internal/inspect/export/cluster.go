@@ -63,9 +63,9 @@ type Cluster struct {
 	mayLackTables bool
 	// omitted has the rows of the tables and partitions that Comparable has left out.
 	omitted []cluster.Span
-	// noted has the doubts that reads have found, and isNoted their sentences.
+	// noted has the doubts that reads have found, and isNoted their keys.
 	noted   []Doubt
-	isNoted map[string]bool
+	isNoted map[doubtKey]bool
 }
 
 // Known is what a command has found out before it reads rows.

@@ -80,9 +80,26 @@ type Doubt struct {
 	flaw  *Flaw
 	// isOutside marks a flaw in the keys that other applications have beside the tables.
 	isOutside bool
+	// column is the generated column of uncheckedColumn.
+	column string
+}
+
+// doubtKey has the facts in which the doubts of Cluster.note differ.
+type doubtKey struct {
+	reason        Reason
+	table, column string
+	rows          int64
 }
 
 const moreStores = "pass the directories of more stores, if there are any"
+
+// The steps for unreadableSchema and unreadableRows. Other replicas may have the same bytes.
+var (
+	afterUnreadableSchema = hint.Say("pass CREATE TABLE statements with `--schema FILE`; or " +
+		"print keys and values: `dump --format jsonl --at T DIR…`")
+	afterUnreadableRows = hint.Say("`check DIR…` names the damage. If no other store has these " +
+		"rows, take them from a backup")
+)
 
 // doubtOf returns a doubt about one table.
 func doubtOf(t *Table, reason Reason, what string) Doubt {
@@ -118,10 +135,10 @@ func (in Incomplete) asDoubts(isOutside bool) (all []Doubt) {
 // note adds a doubt that a read has found, unless an earlier read of the same rows has.
 func (c *Cluster) note(d Doubt) {
 	if c.isNoted == nil {
-		c.isNoted = map[string]bool{}
+		c.isNoted = map[doubtKey]bool{}
 	}
-	if !c.isNoted[d.What] {
-		c.isNoted[d.What], c.noted = true, append(c.noted, d)
+	if k := (doubtKey{d.Reason, d.Table, d.column, d.Rows}); !c.isNoted[k] {
+		c.isNoted[k], c.noted = true, append(c.noted, d)
 	}
 }
 

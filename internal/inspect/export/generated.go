@@ -39,7 +39,7 @@ func (c *Cluster) noteUnchecked(d *Done, columns []*tidb.Column, next hint.Messa
 	for _, column := range columns {
 		doubt := doubtOf(d.Table, uncheckedColumn, fmt.Sprintf("a load computes column %s again, "+
 			"and nothing compares it with the stored values", column.Name))
-		doubt.Next = next
+		doubt.Next, doubt.column = next, string(column.Name)
 		c.note(doubt)
 	}
 }

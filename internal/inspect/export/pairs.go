@@ -115,7 +115,7 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	})
 	err = g.Wait()
 	if all.Bad > 0 {
-		c.note(Doubt{Reason: unreadableRows, Rows: all.Bad,
+		c.note(Doubt{Reason: unreadableRows, Rows: all.Bad, Next: afterUnreadableRows,
 			What: humanize.Plural(all.Bad, "row is", "rows are") +
 				" not in the output, because the value could not be read"})
 	}

@@ -60,7 +60,8 @@ func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Completeness, err
 	v.add(c.doubtsOfRawKeys(in.spans)...)
 	if isKeyRange := tables == nil && (c.Lower != nil || c.Upper != nil); !isKeyRange {
 		for _, part := range c.unread {
-			v.add(Doubt{Reason: unreadableSchema, What: "the schema does not decode: " + part})
+			v.add(Doubt{Reason: unreadableSchema, What: "the schema does not decode: " + part,
+				Next: afterUnreadableSchema})
 		}
 	}
 	v.add(slices.Concat(c.known.Doubts, c.noted)...)
@@ -97,7 +98,7 @@ func (c *Cluster) doubtsOfStore(f cluster.Faults) (all []Doubt) {
 				"`--raft-dir`; otherwise: %s", check)})
 	}
 	if n := f.UnreadValues; n > 0 {
-		add(Doubt{Reason: unreadableRows, Rows: n,
+		add(Doubt{Reason: unreadableRows, Rows: n, Next: afterUnreadableRows,
 			What: humanize.Plural(n, "value", "values") +
 				" could not be read, and counted as empty"})
 	}
