@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
@@ -13,7 +16,8 @@ const DefaultReserveSpace = 5 << 30
 // Disk describes a file system.
 type Disk struct {
 	// ID differs from that of every other file system, also on other machines.
-	ID         string
+	ID string
+	// Size is 0 if the file system does not report its space.
 	Size, Free uint64
 	// Dir is a directory on it.
 	Dir string
@@ -25,7 +29,7 @@ type Disk struct {
 // space.
 func (l *Layout) Disk(fs fsys.FS) (d Disk, ok bool) {
 	disks := FindDisks(fs, l.KVDir)
-	if len(disks) == 0 {
+	if len(disks) == 0 || disks[0].Size == 0 {
 		return d, false
 	}
 	d = disks[0]
@@ -41,8 +45,8 @@ func (l *Layout) WrittenDirs() []string {
 		l.SnapDir, l.ImportDir}
 }
 
-// FindDisks returns the file systems of some directories, each once. It leaves out those that do
-// not report their space. It writes nothing, so it works on a read-only disk.
+// FindDisks returns the file systems of some directories, each once. It writes nothing, so
+// it works on a read-only disk.
 func FindDisks(fs fsys.FS, dirs ...string) (disks []Disk) {
 	for _, dir := range dirs {
 		st, err := fs.Stat(dir)
@@ -53,7 +57,11 @@ func FindDisks(fs fsys.FS, dirs ...string) (disks []Disk) {
 		if slices.ContainsFunc(disks, func(d Disk) bool { return d.ID == id }) {
 			continue
 		}
-		if u, err := fs.GetDiskUsage(dir); err == nil && u.TotalBytes > 0 {
+		switch u, err := fs.GetDiskUsage(dir); {
+		case errors.Is(err, vfs.ErrUnsupported): // files in memory are on no disk
+		case err != nil:
+			disks = append(disks, Disk{ID: id, Dir: dir})
+		default:
 			disks = append(disks, Disk{ID: id, Dir: dir, Size: u.TotalBytes, Free: u.AvailBytes})
 		}
 	}

@@ -146,6 +146,7 @@ func (a *App) checkPDs(ctx context.Context, c *checkRun) error {
 			a.noteFailure(c, dir.Name, err)
 		default:
 			r.Problems = append(check.FindFullDisks(dir.Name, disks), r.Problems...)
+			r.NotChecked = check.ListUnknownDisks(disks)
 			c.PD = append(c.PD, r)
 		}
 	}

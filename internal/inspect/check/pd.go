@@ -20,6 +20,8 @@ type PDResult struct {
 	ClusterID uint64            `json:"cluster_id"` // 0: the database cannot be read
 	Starts    bool              `json:"starts"`
 	Problems  []problem.Problem `json:"-"`
+	// NotChecked lists the checks that were not made.
+	NotChecked []string `json:"not_checked,omitempty"`
 
 	// known is the data of the member, as OfPD got it; nil if there is none.
 	known *pd.MemberState

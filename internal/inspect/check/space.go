@@ -34,6 +34,16 @@ func FindFullDisks(dir string, disks []Disk) (full []problem.Problem) {
 	return full
 }
 
+// ListUnknownDisks returns a line of NotChecked for each disk that does not report its space.
+func ListUnknownDisks(disks []Disk) (lines []string) {
+	for _, d := range disks {
+		if d.Size == 0 {
+			lines = append(lines, "the free space of "+d.Dir+": its file system does not report it")
+		}
+	}
+	return lines
+}
+
 // checkSpace reports the full disks of the store. They say nothing about another release.
 func (c *checker) checkSpace(context.Context) error {
 	if c.options.For != nil {
@@ -43,5 +53,6 @@ func (c *checker) checkSpace(context.Context) error {
 	for _, p := range FindFullDisks(c.result.Dir, disks) {
 		c.add(p)
 	}
+	c.result.NotChecked = append(c.result.NotChecked, ListUnknownDisks(disks)...)
 	return nil
 }

@@ -80,6 +80,9 @@ func (c *recommender) notChecked() (out []string) {
 		}
 		out = append(out, n)
 	}
+	for _, member := range c.PD {
+		out = append(out, member.NotChecked...)
+	}
 	return append(out, c.crossCheck.NotChecked...)
 }
 
