@@ -123,6 +123,8 @@ type RowsNotCompared struct {
 	Store  uint64   `json:"store_id"`
 	Rows   Rows     `json:"rows"`
 	Others []uint64 `json:"other_stores"`
+	// Ranges say where the rows are. They are nil with Planned.
+	Ranges []KeyRows `json:"ranges,omitempty"`
 	// Planned: a plan for all stores has chosen the replicas that stay, from their reports.
 	Planned bool `json:"planned_for_all_stores,omitempty"`
 	// Asked: the command has tried to read the other stores of a deployment.

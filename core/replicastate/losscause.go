@@ -20,6 +20,7 @@ const (
 	LossDisputed    LossCause = "replicas-differ"
 	LossChosen      LossCause = "chosen-replica"
 	LossUnconfirmed LossCause = "unconfirmed-value"
+	LossNotCompared LossCause = "not-compared"
 	LossEarlier     LossCause = "earlier-repair"
 	LossSkewed      LossCause = "stores-of-different-times"
 	LossTorn        LossCause = "torn-transaction"
@@ -43,6 +44,7 @@ var lossCauses = map[LossCause]string{
 	LossDisputed:    "replicas differ, and no majority shows which one is right",
 	LossChosen:      "replicas differ, and only your --winner says which one is right",
 	LossUnconfirmed: "replicas differ, and the raft logs do not confirm the kept value",
+	LossNotCompared: "no other replica was seen",
 	LossEarlier:     "an earlier repair has continued with one replica",
 	LossSkewed:      "the stores stopped at different times",
 	LossTorn:        "committed transactions are missing these keys",

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -43,7 +44,7 @@ func (s *Summary) Overlaps(start, end mvcc.TS) bool {
 	}
 	// No period limits the loss of old rows. Feeds do not copy TiDB's own tables.
 	return slices.ContainsFunc(s.Tables, func(t Table) bool {
-		return t.AnyAge && t.Certainty != Unlikely && !t.Owner.IsTiDB()
+		return t.AnyAge && t.showsLoss() && !t.Owner.IsTiDB()
 	})
 }
 
@@ -79,7 +80,13 @@ func (s *Summary) LosesCommits() bool {
 
 func (s *Summary) losesMoreThanRewind() bool {
 	return s.Missing != nil || s.PartialTxns > 0 || s.MayBePartial || s.MayBeCollected ||
-		len(s.Of(Unlikely)) < len(s.Tables)
+		slices.ContainsFunc(s.Tables, Table.showsLoss)
+}
+
+// showsLoss is false for rows that were not compared. The operator has stated that the cluster
+// serves them, so deleting a replica pauses no feed, and demands no full backup.
+func (t Table) showsLoss() bool {
+	return t.Certainty != Unlikely && t.Cause != string(replicastate.LossNotCompared)
 }
 
 // IsPlainRewind tells whether the only loss is the rows that one rewind has deleted. Its

@@ -110,6 +110,14 @@ func spanOfRows(rows problem.KeyRows) keyrange.Span {
 	return keyrange.Span{Start: rows.Start, End: rows.End}
 }
 
+// KeysOfRows describes where deleted rows are, without the name of their table.
+func KeysOfRows(rows problem.KeyRows) string {
+	if rows.Table == noTable {
+		return Keys(report.Layout{}, spanOfRows(rows))
+	}
+	return new(Catalog).describeInTable(rows.Table, spanOfRows(rows))
+}
+
 // lossOfRows returns the fate of deleted rows, and its cause.
 func lossOfRows(rows problem.KeyRows, old *plan.Losses) plan.MissingWrites {
 	if rows.MayBeDeleted {

@@ -104,9 +104,12 @@ func (g *checker) makeProblems(ctx context.Context) (map[uint64][]problem.Proble
 			}
 		}
 		if f := &s.notCompared; f.rows != nil {
-			out[id] = append(out[id], &problem.RowsNotCompared{Store: id, Rows: rows(f),
-				Others: slices.Sorted(maps.Keys(f.ids)), Planned: !g.isForOneStore(),
-				Asked: g.OthersAsked})
+			p := &problem.RowsNotCompared{Store: id, Rows: rows(f), Asked: g.OthersAsked,
+				Others: slices.Sorted(maps.Keys(f.ids)), Planned: !g.isForOneStore()}
+			if !p.Planned {
+				p.Ranges = f.ranges()
+			}
+			out[id] = append(out[id], p)
 		}
 	}
 	return out, namesErr

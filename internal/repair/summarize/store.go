@@ -1,13 +1,16 @@
 package summarize
 
 import (
+	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
@@ -28,8 +31,10 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *loss.Summary {
 		rows := report.ChangedRows{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
 		s.Deleted = Rewind(t.ToTS, &report.Price{ChangedRows: rows}, t.NewestCommitTS)
 	}
-	onlyVouches := slices.Equal(accepted, []string{new(problem.RowsNotCompared).Name()})
-	if s.IsEmpty() && (len(accepted) == 0 || onlyVouches) {
+	if slices.Contains(accepted, new(problem.RowsNotCompared).Name()) {
+		s.Tables = loss.Join(append(s.Tables, listUncompared(res.Problems)...))
+	}
+	if s.IsEmpty() && len(accepted) == 0 {
 		return nil // one store cannot prove that the cluster loses nothing
 	}
 	return s.Accept(accepted...)
@@ -40,6 +45,25 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *loss.Summary {
 func ListAccepted(res *agent.Result, forced []string) []string {
 	return slices.DeleteFunc(listErrors(res.Problems),
 		func(name string) bool { return !slices.Contains(forced, name) })
+}
+
+// listUncompared returns the rows that a store has deleted without seeing another replica of them.
+// They may have been the last ones.
+func listUncompared(problems []problem.Record) (tables []loss.Table) {
+	for _, found := range problems {
+		var p problem.RowsNotCompared
+		if found.Name != p.Name() || json.Unmarshal(found.Details, &p) != nil {
+			continue
+		}
+		for _, rows := range p.Rows.Tables {
+			t := newTable(rows.Name, rows.ID, loss.Possible)
+			t.Rows, t.Mixed, t.AnyAge = rows.Rows, rows.ID != 0, true
+			t.Keys = describeRanges(p.Ranges, rows.ID)
+			t.Cause = string(replicastate.LossNotCompared)
+			tables = append(tables, t)
+		}
+	}
+	return tables
 }
 
 // listLossesOfEdit returns the data that mend, or a command for single regions, loses.
@@ -66,4 +90,20 @@ func listLossesOfEdit(res *agent.Result) (tables []loss.Table) {
 		}
 	}
 	return orLossesOfProblems(loss.Join(tables), res.Problems)
+}
+
+// describeRanges names the keys from the first to the last of a table's ranges.
+// The result of an older release has none, and then any key may be affected.
+func describeRanges(all []problem.KeyRows, table int64) string {
+	hull := problem.KeyRows{Table: table}
+	own := slices.DeleteFunc(slices.Clone(all),
+		func(r problem.KeyRows) bool { return r.Table != table })
+	if len(own) > 0 {
+		span := keyrange.Span{Start: own[0].Start, End: own[0].End}
+		for _, r := range own {
+			span = span.Hull(keyrange.Span{Start: r.Start, End: r.End})
+		}
+		hull.Start, hull.End = span.Start, span.End
+	}
+	return lossranges.KeysOfRows(hull)
 }
