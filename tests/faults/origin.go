@@ -10,11 +10,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/pddirs"
 )
 
 // origins are the fixtures from which outages start. The quick ones stand here several times.
@@ -86,7 +86,7 @@ func readOrigin(t testing.TB, key originKey) *origin {
 	o := &origin{name: fixture, mem: fixtures.Mem(t, fixture, fixtures.WithPD()),
 		dirs: storesOf(t, fixture), hasPD: len(fixtures.Stores(t, fixture)) > 1}
 	if o.hasPD {
-		pd, err := describe.ReadPD(fixtures.Disk(o.mem), []string{pdDir})
+		pd, err := pddirs.Read(fixtures.Disk(o.mem), []string{pdDir})
 		must(t, err)
 		o.safePoint, o.end = pd.Evidence.SafePoint.TS, pd.Evidence.TSOFloor
 		o.addresses = map[uint64]string{}

@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
@@ -28,6 +27,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
+	"github.com/tikv-repair/tikv-repair/tests/pddirs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -63,7 +63,7 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 	if len(fixtures.Stores(t, fixture)) == 1 { // no PD knows the new stores
 		replicate(t, c.mem, c.dirs)
 	} else {
-		pd, err := describe.ReadPD(fixtures.Disk(c.mem), []string{"/pd"})
+		pd, err := pddirs.Read(fixtures.Disk(c.mem), []string{"/pd"})
 		must(t, err)
 		c.pd, c.pdDirs = []*report.PDReport{collect.FromPD(pd.Evidence, "test")}, []string{"/pd"}
 	}

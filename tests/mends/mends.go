@@ -9,13 +9,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/pddirs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -42,7 +42,7 @@ func Run(ctx context.Context, fs fsys.FS, dir string, o Options) (*agent.Result,
 		to.Plan.Forced = []string{new(problem.RowsNotCompared).Name()}
 	}
 	if o.PD != "" {
-		e, err := describe.ReadPD(fs, []string{o.PD})
+		e, err := pddirs.Read(fs, []string{o.PD})
 		if err != nil {
 			return nil, err
 		}

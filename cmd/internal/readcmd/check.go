@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
@@ -199,7 +200,7 @@ func (a *App) noteLateFailures(c *checkRun) (changed bool) {
 // noteFailure notes a directory that could not be checked.
 func (a *App) noteFailure(c *checkRun, dir string, err error) {
 	c.Failed = append(c.Failed, dir)
-	if check.FoundNoData(err) {
+	if engine.FoundNoData(err) {
 		c.EmptyDirs = append(c.EmptyDirs, dir)
 	}
 	a.recordFailure(&c.failures, dir, err, len(c.GivenDirs) > 1 && !c.silent)

@@ -110,9 +110,11 @@ type CheckResult struct {
 }
 
 // Worst returns the severity of the worst problem; problem.Info if there is none.
-func (r *CheckResult) Worst() problem.Severity {
+func (r *CheckResult) Worst() problem.Severity { return worstOf(r.Problems) }
+
+func worstOf(problems []problem.Problem) problem.Severity {
 	worst := problem.Info
-	for _, p := range r.Problems {
+	for _, p := range problems {
 		worst = max(worst, p.Severity())
 	}
 	return worst
@@ -141,13 +143,8 @@ func (r *CheckResult) DropRecordsOfNewerTypes() {
 // HasOtherReplicas tells whether a region of the store has a peer on another store. It also returns
 // true if the region records cannot be read.
 func (r *CheckResult) HasOtherReplicas() bool {
-	return !r.regionsRead || slices.ContainsFunc(r.regions, func(region scan.Region) bool {
-		return region.Live() && len(region.State.Region.OtherStores(r.StoreID)) > 0
-	})
+	return !r.regionsRead || hasPeersElsewhere(r.StoreID, r.regions)
 }
-
-// FoundNoData tells whether Check has failed because the directory is empty, or has lost its db/.
-func FoundNoData(err error) bool { return engine.FoundNoData(err) }
 
 // maxAlike is how many problems of one name are kept. Damage can cause millions.
 const maxAlike = 200
@@ -165,12 +162,7 @@ func Check(ctx context.Context, fs fsys.FS, dir string, o CheckOptions) (*CheckR
 	if o.Meter == nil {
 		o.Meter = new(scan.Meter)
 	}
-	c := &checker{options: o,
-		result: &CheckResult{Dir: dir, Quick: o.Quick, More: map[string]uint64{},
-			Problems: []problem.Problem{}, NotChecked: []string{}},
-		countByName: map[string]int{}, damagedFiles: map[string]*problem.DamagedFile{},
-		damagedPlaces: map[string]bool{},
-		badApply:      map[uint64]bool{}, formats: map[compat.Format]compat.Found{}}
+	c := newChecker(dir, o)
 	// Search also reads the files that a repair would bring back, such as a misplaced SST.
 	// c.options is a copy of o, and gets the NoRaft below only if the retry succeeds.
 	o.Open.Search, c.options.Open.Search = true, true
@@ -308,7 +300,22 @@ type checker struct {
 	badBlob  atomic.Bool
 }
 
-func (c *checker) storeID() uint64 { return c.store.Ident.StoreID }
+func newChecker(dir string, o CheckOptions) *checker {
+	return &checker{options: o,
+		result: &CheckResult{Dir: dir, Quick: o.Quick, More: map[string]uint64{},
+			Problems: []problem.Problem{}, NotChecked: []string{}},
+		countByName: map[string]int{}, damagedFiles: map[string]*problem.DamagedFile{},
+		damagedPlaces: map[string]bool{}, goodSSTs: map[uint64]bool{},
+		badApply: map[uint64]bool{}, formats: map[compat.Format]compat.Found{}}
+}
+
+// storeID returns 0 if the store is not open.
+func (c *checker) storeID() uint64 {
+	if c.store == nil {
+		return 0
+	}
+	return c.store.Ident.StoreID
+}
 
 // finish completes and sorts the result, and returns it.
 func (c *checker) finish() *CheckResult {
@@ -359,9 +366,6 @@ func (c *checker) isReported(err error) bool {
 		if file || place {
 			return true
 		}
-		if e.Err == nil {
-			break
-		}
 	}
 	return false
 }
@@ -385,19 +389,24 @@ func (c *checker) reportError(part string, err error) {
 	if c.reportIfUnsupported("", err) {
 		return
 	}
-	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
+	p := &problem.UnreadablePart{Store: c.storeID(), Part: part, Reason: err.Error(),
 		Hint: problem.NextStep(errs.Advice(err))}
-	if c.store != nil {
-		p.Store = c.storeID()
-	}
-	var e *errs.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		p.Path = e.Path
 		c.mu.Lock()
 		c.damagedPlaces[placeOf(e)] = true
 		c.mu.Unlock()
 	}
 	c.add(p)
+}
+
+// reportUnlessInterrupted is reportError for an err that may be nil. It returns an interruption.
+func (c *checker) reportUnlessInterrupted(part string, err error) error {
+	if err == nil || errs.IsInterrupted(err) {
+		return err
+	}
+	c.reportError(part, err)
+	return nil
 }
 
 // reportTitanError reports once that Titan cannot be read.
@@ -421,11 +430,7 @@ func (c *checker) reportFileError(p *problem.DamagedFile, err error) {
 // reportIfUnsupported returns true if err is about a format that this tool does not know. It
 // reports each such file once. path is "" if err names the file.
 func (c *checker) reportIfUnsupported(path string, err error) bool {
-	var store uint64
-	if c.store != nil {
-		store = c.storeID()
-	}
-	p := scan.AsUnsupported(store, path, err)
+	p := scan.AsUnsupported(c.storeID(), path, err)
 	if p != nil {
 		c.reportUnsupported(p)
 	}

@@ -40,15 +40,12 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 		run  func() error
 	}
 	var tasks []task
-	v := &Verified{}
 	for _, db := range c.store.Databases() {
-		for _, name := range db.Names() {
-			cf := db.CF(name)
-			for _, f := range cf.Files() {
-				tasks = append(tasks, task{int64(f.Size), func() error {
-					return c.verifySST(cf, f, step)
-				}})
-			}
+		for cf, f := range sstsOf(db, db.Names()...) {
+			tasks = append(tasks, task{int64(f.Size), func() error {
+				return c.reportFileDamage(db.TablePath(f.Number), cf.Meta.Name,
+					verifySST(cf, f, step))
+			}})
 		}
 	}
 	c.result.Counts.Files = len(tasks)
@@ -60,16 +57,13 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 			c.result.Counts.BlobFiles++
 		}
 	}
-	const hugeSize = 1 << 62
+	v := &Verified{Files: len(tasks)}
+	for _, t := range tasks {
+		c.options.Meter.Total.Add(t.size)
+	}
 	if e, ok := c.store.Raft.(*raftlog.Engine); ok {
 		// The huge size makes this task start first. It does not count for the progress.
-		tasks = append(tasks, task{hugeSize, func() error { return c.verifyRaftEngine(ctx, e) }})
-	}
-	for _, t := range tasks {
-		if t.size < hugeSize {
-			c.options.Meter.Total.Add(t.size)
-			v.Files++
-		}
+		tasks = append(tasks, task{1 << 62, func() error { return c.verifyRaftEngine(ctx, e) }})
 	}
 	// Start with the largest files, so that no thread has a long task left at the end.
 	slices.SortStableFunc(tasks, func(a, b task) int { return cmp.Compare(b.size, a.size) })
@@ -88,19 +82,18 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	return nil
 }
 
-// verifySST verifies the checksums of one SST, and reports damage as a problem. step gets the
-// numbers of bytes read. The only error is an interruption.
-func (c *checker) verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
-	err := verifySSTBlocks(cf, f, step)
+// reportFileDamage reports the error of reading a file, which may be nil. It returns only an
+// interruption.
+func (c *checker) reportFileDamage(path, cf string, err error) error {
 	if err == nil || errs.IsInterrupted(err) {
 		return err
 	}
-	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: sstPath(c.store, cf, f),
-		CF: cf.Meta.Name}, err)
+	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: path, CF: cf}, err)
 	return nil
 }
 
-func verifySSTBlocks(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
+// verifySST verifies the checksums of one SST. step gets the numbers of bytes read.
+func verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
 		return err
@@ -109,21 +102,16 @@ func verifySSTBlocks(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) er
 	return errors.Join(err, done())
 }
 
-// verifyBlobFile is verifySST for a blob file of Titan.
+// verifyBlobFile verifies a blob file of Titan, and reports damage as a problem.
 func (c *checker) verifyBlobFile(number uint64, step func(n int) error) error {
 	err := c.store.Titan.Walk(number, func(_, size int64, _, _ []byte) error {
 		return step(int(size))
 	})
-	if err == nil || errs.IsInterrupted(err) {
-		return err
-	}
 	if errors.Is(err, errs.ErrUnsupported) {
 		c.noteUnchecked(c.store.Titan.Path(number) + ": " + errs.Reason(err))
 		return nil
 	}
-	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: c.store.Titan.Path(number)},
-		err)
-	return nil
+	return c.reportFileDamage(c.store.Titan.Path(number), "", err)
 }
 
 // verifyRaftEngine verifies all blocks of entries, and reports damage as problems. The only error
@@ -133,9 +121,5 @@ func (c *checker) verifyRaftEngine(ctx context.Context, e *raftlog.Engine) error
 		c.reportRaftDamage(err)
 		return errs.Interrupted(ctx)
 	})
-	if err == nil || errs.IsInterrupted(err) {
-		return err
-	}
-	c.reportError("raft store", err)
-	return nil
+	return c.reportUnlessInterrupted("raft store", err)
 }

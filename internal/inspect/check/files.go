@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -81,12 +82,10 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 				f.Err)
 		}
 	}
-	for _, name := range db.Names() {
-		for _, f := range db.CF(name).Files() {
-			c.result.Counts.Files++
-			if !c.options.Quick {
-				c.result.Counts.Bytes += int64(f.Size)
-			}
+	for _, f := range sstsOf(db, db.Names()...) {
+		c.result.Counts.Files++
+		if !c.options.Quick {
+			c.result.Counts.Bytes += int64(f.Size)
 		}
 	}
 }
@@ -96,34 +95,41 @@ func (c *checker) checkSSTs(ctx context.Context, db *rocks.DB,
 	chosen func(cf string, number uint64) bool) error {
 	g, ctx := fsys.NewGroup(ctx)
 	g.SetLimit(c.options.Threads)
-	type task struct {
-		cf *rocks.CF
-		f  rocks.LevelFile
+	var tasks []func() error
+	for cf, f := range sstsOf(db, db.Names()...) {
+		if chosen(cf.Meta.Name, f.Number) {
+			c.options.Meter.Total.Add(int64(f.Size))
+			tasks = append(tasks, func() error {
+				defer c.options.Meter.Done.Add(int64(f.Size))
+				return c.checkSST(ctx, db, cf, f)
+			})
+		}
 	}
-	var tasks []task
-	for _, name := range db.Names() {
-		cf := db.CF(name)
-		for _, f := range cf.Files() {
-			if chosen(name, f.Number) {
-				tasks = append(tasks, task{cf, f})
-				c.options.Meter.Total.Add(int64(f.Size))
+	for _, task := range tasks {
+		g.Go(task)
+	}
+	return g.Wait()
+}
+
+// sstsOf yields the SSTs of some column families.
+func sstsOf(db *rocks.DB, families ...string) iter.Seq2[*rocks.CF, rocks.LevelFile] {
+	return func(yield func(*rocks.CF, rocks.LevelFile) bool) {
+		for _, name := range families {
+			for _, f := range db.CF(name).Files() {
+				if !yield(db.CF(name), f) {
+					return
+				}
 			}
 		}
 	}
-	for _, t := range tasks {
-		g.Go(func() error {
-			defer c.options.Meter.Done.Add(int64(t.f.Size))
-			return c.checkSST(ctx, t.cf, t.f)
-		})
-	}
-	return g.Wait()
 }
 
 // checkSST checks one SST: the checksums of all blocks, the order of records, the boundaries and
 // sequence numbers in the MANIFEST, and the timestamps in the properties. If several rules are
 // broken, only the first becomes a problem.
-func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile) error {
-	t := sstCheck{c: c, cf: cf.Meta.Name, path: sstPath(c.store, cf, f)}
+func (c *checker) checkSST(ctx context.Context, db *rocks.DB, cf *rocks.CF,
+	f rocks.LevelFile) error {
+	t := sstCheck{c: c, cf: cf.Meta.Name, path: db.TablePath(f.Number)}
 	if r, done, err := cf.Table(f.FileMeta); err == nil { // CheckTable reports the error
 		defer done()
 		t.props = *r.Props()
@@ -157,21 +163,10 @@ func (c *checker) checkSST(ctx context.Context, cf *rocks.CF, f rocks.LevelFile)
 		return nil
 	}
 	// Only SSTs of the key-value database are noted: a raft RocksDB has its own file numbers.
-	inKVDatabase := c.store.DB != nil && c.store.DB.CF(t.cf) == cf
-	if inKVDatabase && !t.mislabelled {
+	if db == c.store.DB && !t.mislabelled {
 		c.noteGoodSST(f.Number)
 	}
 	return nil
-}
-
-// sstPath returns the path of an SST of any database.
-func sstPath(s *scan.Store, cf *rocks.CF, f rocks.LevelFile) string {
-	for _, db := range s.Databases() {
-		if db.CF(cf.Meta.Name) == cf {
-			return db.TablePath(f.Number)
-		}
-	}
-	return fmt.Sprintf("%06d.sst", f.Number)
 }
 
 // sstCheck compares the records of one SST with what the MANIFEST and its properties say.
@@ -234,13 +229,10 @@ func (c *checker) noteDamagedRanges() {
 	if db == nil || c.options.Quick {
 		return
 	}
-	for _, name := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
-		cf := db.CF(name)
-		for _, f := range cf.Files() {
-			if c.damagedFiles[db.TablePath(f.Number)] != nil {
-				c.damagedRanges = append(c.damagedRanges, scan.Span{Start: keyPrefix(
-					f.Smallest.User), End: pastVersions(f.Largest.User)})
-			}
+	for _, f := range sstsOf(db, scan.CFWrite, scan.CFLock, scan.CFDefault) {
+		if c.damagedFiles[db.TablePath(f.Number)] != nil {
+			c.damagedRanges = append(c.damagedRanges,
+				scan.Span{Start: keyPrefix(f.Smallest.User), End: pastVersions(f.Largest.User)})
 		}
 	}
 }
@@ -257,11 +249,8 @@ func keyPrefix(key []byte) []byte {
 // pastVersions returns a key after all versions of the user key in a database key, and before all
 // other larger user keys.
 func pastVersions(key []byte) []byte {
-	if p, _, ok := mvcc.SplitKey(key); ok {
-		key = p
-	}
 	// Timestamp 0 sorts last, and the extra byte leads past it.
-	return append(mvcc.AppendTS(bytes.Clone(key), 0), 0)
+	return append(mvcc.AppendTS(keyPrefix(key), 0), 0)
 }
 
 // namedRegions is how many regions the problem of a damaged SST lists.
@@ -270,24 +259,19 @@ const namedRegions = 8
 // nameRegions adds the live regions with data in a damaged SST to the problem of that SST.
 func (c *checker) nameRegions() {
 	db := c.store.DB
-	for _, name := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
-		for _, f := range db.CF(name).Files() {
-			p := c.damagedFiles[db.TablePath(f.Number)]
-			if p == nil {
-				continue
-			}
-			for _, r := range c.store.Regions {
-				if !r.Live() {
-					continue
-				}
-				if lower, upper := r.Bounds(); bytes.Compare(f.Smallest.User, upper) < 0 &&
-					bytes.Compare(f.Largest.User, lower) >= 0 {
-					if len(p.Regions) < namedRegions {
-						p.Regions = append(p.Regions, r.ID)
-					} else {
-						p.More++
-					}
-				}
+	for _, f := range sstsOf(db, scan.CFWrite, scan.CFLock, scan.CFDefault) {
+		p := c.damagedFiles[db.TablePath(f.Number)]
+		if p == nil {
+			continue
+		}
+		for _, r := range c.store.Regions {
+			switch lower, upper := r.Bounds(); {
+			case !r.Live(), bytes.Compare(f.Smallest.User, upper) >= 0,
+				bytes.Compare(f.Largest.User, lower) < 0:
+			case len(p.Regions) < namedRegions:
+				p.Regions = append(p.Regions, r.ID)
+			default:
+				p.More++
 			}
 		}
 	}
@@ -339,10 +323,9 @@ func (c *checker) checkUnlistedSSTs(context.Context) error {
 		return nil
 	}
 	known := len(c.store.Unlisted)
-	if err := c.store.FindUnlisted(); errs.IsInterrupted(err) {
+	err := c.store.FindUnlisted()
+	if err := c.reportUnlessInterrupted("SSTs that the MANIFEST does not name", err); err != nil {
 		return err
-	} else if err != nil {
-		c.reportError("SSTs that the MANIFEST does not name", err)
 	}
 	for _, p := range c.store.Unlisted[known:] {
 		c.add(p)

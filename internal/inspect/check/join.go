@@ -56,15 +56,13 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 		c.enableSums(sums.Rule, regions)
 	}
 	reads := &sstReads{ssts: map[uint64]*sstRead{}, checkFilters: c.survey}
-	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
-		for _, f := range c.store.DB.CF(name).Files() {
-			if twin := reads.ssts[f.Number]; twin != nil {
-				twin.suspect = true
-				continue
-			}
-			reads.ssts[f.Number] = &sstRead{cf: name, f: f}
-			reads.size += int64(f.Size)
+	for cf, f := range sstsOf(c.store.DB, scan.CFWrite, scan.CFDefault, scan.CFLock) {
+		if twin := reads.ssts[f.Number]; twin != nil {
+			twin.suspect = true
+			continue
 		}
+		reads.ssts[f.Number] = &sstRead{cf: cf.Meta.Name, f: f}
+		reads.size += int64(f.Size)
 	}
 	c.options.Meter.Total.Add(reads.size)
 	j.shards = c.splitIntoShards(c.withoutPassed(j.spans, regions), mode)
@@ -194,12 +192,9 @@ func (r *sstReads) watch() rocks.Watch {
 				block, n, suspect = b, 0, false
 			}
 			startsBlock := n == 0
-			if !suspect {
-				suspect = filterErr != nil || !t.isBatchGood(b, startsBlock, endsBlock, batch)
-			}
-			if !suspect && filter != nil {
-				suspect = filter.Denied(batch) != nil
-			}
+			suspect = suspect || filterErr != nil ||
+				!t.isBatchGood(b, startsBlock, endsBlock, batch) ||
+				filter != nil && filter.Denied(batch) != nil
 			n += batch.Len()
 			if !suspect && !endsBlock {
 				return

@@ -51,9 +51,6 @@ func (c *checker) keepPass() {
 func (c *checker) noteGoodSST(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.goodSSTs == nil {
-		c.goodSSTs = map[uint64]bool{}
-	}
 	c.goodSSTs[number] = true
 }
 

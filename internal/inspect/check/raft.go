@@ -25,6 +25,7 @@ func (c *checker) checkRaft(ctx context.Context) error {
 	// logs has the truncated, applied and last index of each log, according to the two states.
 	logs := map[uint64]raftstate.Derived{}
 	states := map[uint64]*raftstate.RaftLocalState{}
+	c.result.lastIndexes = map[uint64]uint64{}
 	for _, r := range s.Regions {
 		if !r.Live() {
 			continue
@@ -40,11 +41,8 @@ func (c *checker) checkRaft(ctx context.Context) error {
 		// Without a readable apply state, or during a snapshot, the extent of the log is not known.
 		if !c.badApply[r.ID] && r.State.State != raftstate.Applying {
 			logs[r.ID] = raftstate.Derive(st, r.Apply)
+			c.result.lastIndexes[r.ID] = logs[r.ID].Last
 		}
-	}
-	c.result.lastIndexes = map[uint64]uint64{}
-	for region, d := range logs {
-		c.result.lastIndexes[region] = d.Last
 	}
 	if err := c.verifyRaftBlocks(ctx, logs); err != nil {
 		return err
@@ -243,9 +241,7 @@ func (c *checker) checkRaftLeftovers() error {
 		}
 	}
 	for id, records := range leftovers {
-		if len(records) > 0 {
-			c.add(&problem.RegionLeftover{Store: c.storeID(), Region: id, Records: records})
-		}
+		c.add(&problem.RegionLeftover{Store: c.storeID(), Region: id, Records: records})
 	}
 	return nil
 }
@@ -255,11 +251,7 @@ func (c *checker) checkRaftLeftovers() error {
 func (c *checker) reportKeptOut() error {
 	ids, _, err := c.store.KeptOut()
 	if err != nil {
-		if errs.IsInterrupted(err) {
-			return err
-		}
-		c.reportError("column family raft", err)
-		return nil
+		return c.reportUnlessInterrupted("column family raft", err)
 	}
 	// Keep checkStateLeftovers from reporting the same apply states again.
 	c.applyStates = slices.DeleteFunc(c.applyStates, func(id uint64) bool {

@@ -21,9 +21,7 @@ func (c *checker) checkRecords(ctx context.Context) error {
 			"values: left out by a quick check")
 		return nil
 	}
-	if err := c.checkLocalKeys(); err != nil {
-		return err
-	}
+	c.checkLocalKeys()
 	if !c.regionsRead {
 		return nil
 	}
@@ -46,7 +44,7 @@ func (c *checker) checkRecords(ctx context.Context) error {
 }
 
 // checkLocalKeys checks the keys that are no data keys: only TiKV's own records belong there.
-func (c *checker) checkLocalKeys() error {
+func (c *checker) checkLocalKeys() {
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		stray := &problem.StrayKeys{CF: name}
 		for _, b := range []scan.Span{{End: []byte{'z'}}, {Start: []byte{'z' + 1}}} {
@@ -66,7 +64,6 @@ func (c *checker) checkLocalKeys() error {
 		}
 		c.reportStrayKeys(stray)
 	}
-	return nil
 }
 
 // isStoreRecord tells whether a key is one under which TiKV describes the store itself.

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/compat"
-	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -54,16 +53,11 @@ func (c *checker) checkRegions(context.Context) error {
 	return nil
 }
 
-// hasAllPeers reports whether no live region has a peer on another store.
-func (c *checker) hasAllPeers() bool {
-	for _, r := range c.store.Regions {
-		for _, p := range r.State.Region.Peers {
-			if r.Live() && p.StoreID != c.store.Ident.StoreID {
-				return false
-			}
-		}
-	}
-	return true
+// hasPeersElsewhere tells whether a live region of a store has a peer on another store.
+func hasPeersElsewhere(store uint64, regions []scan.Region) bool {
+	return slices.ContainsFunc(regions, func(r scan.Region) bool {
+		return r.Live() && len(r.State.Region.OtherStores(store)) > 0
+	})
 }
 
 // noRegion stands for the missing neighbour of a gap at either end of the key space.
@@ -81,7 +75,8 @@ func (c *checker) checkRanges() {
 		return
 	}
 	// With Joined, other stores are checked too, and CheckTogether reports the gaps.
-	reportsGaps := c.regionsRead && c.identKnown && !c.options.Joined && c.hasAllPeers()
+	reportsGaps := c.regionsRead && c.identKnown && !c.options.Joined &&
+		!hasPeersElsewhere(c.storeID(), live)
 	// A gap is marked Unseen if another store may have its keys. That is ruled out if this store
 	// has lost a region record, or has destroyed the last replica of these keys.
 	mayBeElsewhere := sync.OnceValue(func() bool {
@@ -123,13 +118,14 @@ func (c *checker) checkRanges() {
 
 func (c *checker) reportOverlap(a, b scan.Region) {
 	x, y := a.State.Region, b.State.Region
-	end := x.EndKey
-	if keyrange.CompareEnds(y.EndKey, end) < 0 {
-		end = y.EndKey
-	}
 	c.add(&problem.RegionOverlap{Store: c.storeID(), Region: b.ID, Other: a.ID,
-		Start: humanize.Hex(y.StartKey), End: humanize.Hex(end),
+		Start: humanize.Hex(y.StartKey), End: humanize.Hex(firstEnd(x, y)),
 		Version: y.Epoch.Version, Against: x.Epoch.Version})
+}
+
+// firstEnd returns the end key of the region that ends first.
+func firstEnd(a, b raftstate.Region) raftstate.Key {
+	return slices.MinFunc([]raftstate.Key{a.EndKey, b.EndKey}, keyrange.CompareEnds)
 }
 
 // checkSpan is a range of data keys that are checked in the same way.
@@ -216,11 +212,8 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 // each kind of consequence.
 func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState) error {
 	vs, err := c.store.StartCheck(r, raft)
-	if err != nil {
-		if errs.IsInterrupted(err) {
-			return err
-		}
-		c.reportError("raft log", err)
+	if err := c.reportUnlessInterrupted("raft log", err); err != nil {
+		return err
 	}
 	seen := map[raftstate.Consequence]bool{}
 	for _, v := range vs {

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"slices"
 	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/core/compat"
@@ -88,10 +88,10 @@ func (c *checker) checkRelease(ctx context.Context) error {
 			}
 		}
 	}
-	if c.store.Titan != nil {
-		for _, f := range c.store.Titan.Manifest().Sorted() {
+	if t := c.store.Titan; t != nil {
+		for _, f := range t.Manifest().Sorted() {
 			if f.V3 {
-				c.noteFormat(compat.BlobFileV3, c.store.Titan.Manifest().Path)
+				c.noteFormat(compat.BlobFileV3, t.Manifest().Path)
 				break
 			}
 		}
@@ -199,27 +199,24 @@ func (c *checker) hasOnlyTiDBKeys() bool {
 
 // noteSSTFormats reads the footers of all SSTs. An SST that cannot be read is reported already.
 func (c *checker) noteSSTFormats(ctx context.Context, db *rocks.DB) error {
-	for _, name := range db.Names() {
-		cf := db.CF(name)
-		for _, f := range cf.Files() {
-			if err := errs.Interrupted(ctx); err != nil {
-				return err
-			}
-			r, done, err := cf.Table(f.FileMeta)
-			if err != nil {
-				continue
-			}
-			version, checksum := r.Format()
-			done()
-			switch {
-			case version == 5:
-				c.noteFormat(compat.TableFormat5, sstPath(c.store, cf, f))
-			case version > 5:
-				c.noteFormat(compat.TableFormat6, sstPath(c.store, cf, f))
-			}
-			if checksum == sst.ChecksumXXH3 {
-				c.noteFormat(compat.TableXXH3, sstPath(c.store, cf, f))
-			}
+	for cf, f := range sstsOf(db, db.Names()...) {
+		if err := errs.Interrupted(ctx); err != nil {
+			return err
+		}
+		r, done, err := cf.Table(f.FileMeta)
+		if err != nil {
+			continue
+		}
+		version, checksum := r.Format()
+		done()
+		switch {
+		case version == 5:
+			c.noteFormat(compat.TableFormat5, db.TablePath(f.Number))
+		case version > 5:
+			c.noteFormat(compat.TableFormat6, db.TablePath(f.Number))
+		}
+		if checksum == sst.ChecksumXXH3 {
+			c.noteFormat(compat.TableXXH3, db.TablePath(f.Number))
 		}
 	}
 	return nil
@@ -238,11 +235,9 @@ func (c *checker) noteRegionFormats() {
 		if r.State.Region.IsInFlashback {
 			c.noteFormat(compat.Flashback, where)
 		}
-		for _, p := range r.State.Region.Peers {
-			if p.IsWitness {
-				c.noteFormat(compat.Witness, where)
-				break
-			}
+		isWitness := func(p raftstate.Peer) bool { return p.IsWitness }
+		if slices.ContainsFunc(r.State.Region.Peers, isWitness) {
+			c.noteFormat(compat.Witness, where)
 		}
 	}
 }
@@ -276,11 +271,8 @@ func (c *checker) noteSharedLocks(ctx context.Context) error {
 func (c *checker) lastSettings() (compat.Settings, error) {
 	s := compat.Settings{Path: c.store.FS.PathJoin(c.store.Layout.Dir, engine.LastConfig)}
 	b, err := fsys.ReadFile(c.store.FS, s.Path)
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, errs.ErrCorrupt) {
-		return s, nil
-	}
 	if err != nil {
-		return s, err
+		return s, errs.IgnoreUnreadable(err)
 	}
 	s.Values, err = engine.Settings(s.Path, b)
 	if errors.Is(err, errs.ErrCorrupt) { // reported with the damage

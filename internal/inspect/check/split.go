@@ -31,8 +31,9 @@ func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard
 func (c *checker) groupSpans(spans []checkSpan, cuts [][]byte) [][]checkSpan {
 	var groups [][]checkSpan
 	for _, span := range spans {
-		ownCuts := keysBelow(cuts, span.End)
-		cuts = cuts[len(ownCuts):]
+		below, _ := slices.BinarySearchFunc(cuts, []byte(span.End), bytes.Compare)
+		ownCuts := cuts[:below]
+		cuts = cuts[below:]
 		if span.Empty() {
 			continue
 		}
@@ -67,15 +68,6 @@ func (c *checker) splitSpan(span checkSpan, cuts [][]byte) []checkSpan {
 // live region as one problem, and must not split it. A survey checks those rows like all others.
 func (c *checker) canSplit(span checkSpan, cut []byte) bool {
 	return (span.live || c.survey) && bytes.Compare(cut, span.Start) > 0
-}
-
-func keysBelow(sorted [][]byte, limit []byte) [][]byte {
-	for i, key := range sorted {
-		if bytes.Compare(key, limit) >= 0 {
-			return sorted[:i]
-		}
-	}
-	return sorted
 }
 
 func sstOverlapsSpans(f rocks.LevelFile, sorted []checkSpan) bool {

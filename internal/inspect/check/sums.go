@@ -216,16 +216,11 @@ func (m *summer) addRawPair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
 		return
 	}
 	_, expire, deleted, err := mode.Parse(stored)
-	if err != nil {
-		m.addVersion(ts, mvcc.WritePut, stored) // an undecodable pair counts with its stored bytes
-		return
-	}
 	expired := expire != 0 && expire <= m.Now
-	if deleted || expired {
-		if mode.Versioned() {
-			m.addVersion(ts, mvcc.WriteDelete, nil)
-		}
-		return
+	switch {
+	case err != nil, !deleted && !expired: // an undecodable pair counts with its stored bytes
+		m.addVersion(ts, mvcc.WritePut, stored)
+	case mode.Versioned():
+		m.addVersion(ts, mvcc.WriteDelete, nil)
 	}
-	m.addVersion(ts, mvcc.WritePut, stored)
 }

@@ -60,12 +60,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	if len(badBlobs) == 0 {
 		c.passed = s.Passed()
 	}
-	var size int64
-	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
-		for _, f := range s.DB.CF(name).Files() {
-			size += int64(f.Size)
-		}
-	}
+	size := s.SSTBytes(scan.CFWrite) + s.SSTBytes(scan.CFDefault) + s.SSTBytes(scan.CFLock)
 	defer progress.Begin(s.FS, "reading all rows").Reads(size).End()
 	good, err := c.runFirstPass(ctx)
 	out := &Survey{Good: good}
@@ -110,7 +105,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		}
 		name := new(problem.WrongProperties).Name()
 		before := c.countByName[name]
-		if err := c.checkSST(ctx, write, f); err != nil {
+		if err := c.checkSST(ctx, s.DB, write, f); err != nil {
 			return nil, err
 		}
 		if c.countByName[name] > before {
@@ -122,11 +117,10 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 
 // newSurveyChecker returns a checker for an opened store, whose problems nobody prints.
 func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
-	return &checker{store: s, survey: true, badBlobs: badBlobs,
-		regionFinder: sync.OnceValue(s.RegionFinder),
-		options:      CheckOptions{Threads: threads, Meter: new(scan.Meter)},
-		result:       &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
-		damagedFiles: map[string]*problem.DamagedFile{}, damagedPlaces: map[string]bool{}}
+	c := newChecker("", CheckOptions{Threads: threads, Meter: new(scan.Meter)})
+	c.store, c.survey, c.badBlobs = s, true, badBlobs
+	c.regionFinder = sync.OnceValue(s.RegionFinder)
+	return c
 }
 
 // noteDoubt notes that a repair must read the row of a key again, because the pass cannot confirm

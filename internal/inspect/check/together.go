@@ -48,13 +48,7 @@ func (t *Together) add(p problem.Problem) {
 }
 
 // Worst returns the severity of the worst problem; problem.Info if there is none.
-func (t *Together) Worst() problem.Severity {
-	worst := problem.Info
-	for _, p := range t.Problems {
-		worst = max(worst, p.Severity())
-	}
-	return worst
-}
+func (t *Together) Worst() problem.Severity { return worstOf(t.Problems) }
 
 // CheckTogether compares the results of several directories. It checks that they are different
 // stores of one cluster, that their regions cover the key space without gap and overlap, and that
@@ -77,19 +71,12 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 		}
 		clusters[r.ClusterID] = append(clusters[r.ClusterID], r)
 	}
-	var ids []uint64
-	for id := range clusters {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
+	ids := slices.Sorted(maps.Keys(clusters))
 	if len(ids) > 1 {
 		mix := &problem.ClusterMix{}
 		for _, id := range ids {
-			one := problem.ClusterDirs{ClusterID: id}
-			for _, r := range clusters[id] {
-				one.Dirs = append(one.Dirs, r.Dir)
-			}
-			mix.Clusters = append(mix.Clusters, one)
+			mix.Clusters = append(mix.Clusters,
+				problem.ClusterDirs{ClusterID: id, Dirs: dirsOf(clusters[id])})
 		}
 		t.add(mix)
 	}
@@ -168,7 +155,7 @@ func (j *clusterCheck) run() {
 // recover can repair. Such a store has unreadable region states, a region that breaks a start rule,
 // or a damaged write-ahead log.
 func (j *clusterCheck) reportUnstartableStores() {
-	p := &problem.ClusterStart{Dirs: j.dirs()}
+	p := &problem.ClusterStart{Dirs: dirsOf(j.stores)}
 	for _, s := range j.stores {
 		if !s.regionsRead || slices.ContainsFunc(s.Problems, func(f problem.Problem) bool {
 			return f.Name() == "region-start" || f.Name() == "wal-damage"
@@ -182,8 +169,8 @@ func (j *clusterCheck) reportUnstartableStores() {
 	}
 }
 
-func (j *clusterCheck) dirs() (out []string) {
-	for _, s := range j.stores {
+func dirsOf(stores []*CheckResult) (out []string) {
+	for _, s := range stores {
 		out = append(out, s.Dir)
 	}
 	return out
@@ -202,12 +189,6 @@ func (j *clusterCheck) reportDuplicateStores() {
 	}
 }
 
-// compareEpoch orders descriptors of one region by age: first by version (the range), then by
-// conf_ver (the peers).
-func compareEpoch(a, b raftstate.Epoch) int {
-	return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.ConfVer, b.ConfVer))
-}
-
 // addReplica adds the state of a region on one store.
 func (j *clusterCheck) addReplica(store uint64, r scan.Region) {
 	d := r.State.Region
@@ -217,15 +198,15 @@ func (j *clusterCheck) addReplica(store uint64, r scan.Region) {
 		j.regions[r.ID] = at
 	}
 	// A tombstone with a merge state shows that the region was merged into a neighbour.
-	if r.State.State == raftstate.Tombstone && r.State.MergeState != nil && compareEpoch(d.Epoch,
-		at.merged) > 0 {
+	if r.State.State == raftstate.Tombstone && r.State.MergeState != nil &&
+		replicastate.CompareEpoch(d.Epoch, at.merged) > 0 {
 		at.merged = d.Epoch
 	}
 	if !r.Live() {
 		return
 	}
 	at.replicas = append(at.replicas, replica{store, d})
-	if len(at.replicas) == 1 || compareEpoch(d.Epoch, at.newest.Epoch) > 0 {
+	if len(at.replicas) == 1 || replicastate.CompareEpoch(d.Epoch, at.newest.Epoch) > 0 {
 		at.newest = d
 	}
 }
@@ -244,7 +225,7 @@ func (j *clusterCheck) compareDescriptors(r *clusterRegion) {
 		}
 		if p == nil {
 			p = &problem.RegionDisagree{Region: r.newest.ID, Epoch: r.newest.Epoch,
-				OtherEpoch: x.region.Epoch, Differs: string(conflict), Dirs: j.dirs()}
+				OtherEpoch: x.region.Epoch, Differs: string(conflict), Dirs: dirsOf(j.stores)}
 		}
 		p.OtherStores = append(p.OtherStores, x.store)
 	}
@@ -271,7 +252,7 @@ func (j *clusterCheck) reportAbsentStores() {
 	}
 	isGiven := func(peer raftstate.Peer) bool { return given[peer.StoreID] }
 	missing := map[uint64]bool{}
-	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.hasUnidentifiedDirs}
+	p := &problem.StoreAbsent{Dirs: dirsOf(j.stores), Nameless: j.hasUnidentifiedDirs}
 	for _, r := range j.liveRegions() {
 		lacksPeer := false
 		for _, peer := range r.newest.Peers {
@@ -288,10 +269,7 @@ func (j *clusterCheck) reportAbsentStores() {
 			p.Leaderless++
 		}
 	}
-	for id := range missing {
-		p.Stores = append(p.Stores, id)
-	}
-	slices.Sort(p.Stores)
+	p.Stores = slices.Sorted(maps.Keys(missing))
 	if len(p.Stores) > 0 {
 		j.t.add(p)
 		j.mayMissRegions = true
@@ -304,7 +282,7 @@ func (j *clusterCheck) reportAbsentStores() {
 func (j *clusterCheck) liveRegions() []*clusterRegion {
 	var out []*clusterRegion
 	for _, r := range j.regions {
-		if len(r.stores) > 0 && compareEpoch(r.merged, r.newest.Epoch) < 0 {
+		if len(r.stores) > 0 && replicastate.CompareEpoch(r.merged, r.newest.Epoch) < 0 {
 			out = append(out, r)
 		}
 	}
@@ -370,12 +348,9 @@ func (j *clusterCheck) isFilledBySplit(start, end []byte) bool {
 
 func (j *clusterCheck) reportOverlap(a, b *clusterRegion) {
 	x, y := a.newest, b.newest
-	end := x.EndKey
-	if keyrange.CompareEnds(y.EndKey, end) < 0 {
-		end = y.EndKey
-	}
+	end := firstEnd(x, y)
 	j.t.add(&problem.ClusterOverlap{Region: y.ID, Stores: b.stores, Other: x.ID,
 		OtherStores: a.stores,
 		Start:       humanize.Hex(y.StartKey), End: humanize.Hex(end),
-		Version: y.Epoch.Version, Against: x.Epoch.Version, Dirs: j.dirs()})
+		Version: y.Epoch.Version, Against: x.Epoch.Version, Dirs: dirsOf(j.stores)})
 }

@@ -35,17 +35,23 @@ type Goal struct {
 	Uncommitted bool
 }
 
+// Shortfall says why a replica has not reached the index of a Goal. It is zero if it has.
+type Shortfall struct {
+	// Short is the reason in words. The other fields single out three reasons.
+	Short string
+	// Conflict: two replicas have committed different entries. Short then usually says so.
+	Conflict bool
+	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file
+	// it has lost.
+	Ingest *problem.IngestFile `json:",omitempty"`
+	// OutsideRange: the reason is an entry that writes outside the range of the replica.
+	OutsideRange bool `json:",omitempty"`
+}
+
 // CaughtUp is a replica after a Goal.
 type CaughtUp struct {
 	Replica Replica
-	// Short says why the replica has not reached the index; "" if it has.
-	Short string
-	// Conflict, Ingest and OutsideRange single out three reasons for Short: different committed
-	// entries, a lost file to ingest, and a write outside the region. CatchUp copies them to the
-	// Lag.
-	Conflict     bool
-	Ingest       *problem.IngestFile `json:",omitempty"`
-	OutsideRange bool                `json:",omitempty"`
+	Shortfall
 	// Born are the replicas that its splits have created. Merged are the regions whose replicas its
 	// merges have taken in.
 	Born   []Replica `json:",omitempty"`
@@ -62,15 +68,8 @@ type Lag struct {
 	Index   uint64
 	// Uncommitted also applies entries that no replica knows to be committed.
 	Uncommitted bool
-	// Short is set by CatchUp. It says why the replica has not reached Index; "" if it has.
-	// Conflict: two replicas have committed different entries. Short then usually says so.
-	Short    string
-	Conflict bool
-	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file
-	// it has lost.
-	Ingest *problem.IngestFile
-	// OutsideRange: the reason is an entry that writes outside the range of the replica.
-	OutsideRange bool
+	// CatchUp sets the other fields.
+	Shortfall
 	// Fork is set if the other replicas have different entries where its own log has none.
 	Fork *Fork
 	// Born are the replicas that splits have created. Later calls can ask the store about them.
@@ -137,8 +136,7 @@ func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 		p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
 	}
 	p.Children = append(p.Children, now.Children...)
-	l.Short, l.Conflict, l.Ingest, l.OutsideRange = r.Short, r.Conflict, r.Ingest, r.OutsideRange
-	l.Born, l.Merged = r.Born, len(r.Merged) > 0
+	l.Shortfall, l.Born, l.Merged = r.Shortfall, r.Born, len(r.Merged) > 0
 	for _, id := range r.Merged {
 		for _, source := range regions[id] {
 			if source.on != l.On {

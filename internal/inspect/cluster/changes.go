@@ -134,17 +134,14 @@ func writeNextChange(was, now *rowsAtTime, out encoder) error {
 	} else if !was.more {
 		order = 1
 	}
-	var writeErr error
 	switch {
 	case order < 0: // the row was deleted
-		writeErr = out.writeRecord(kindDelete, &was.Row)
-		return errors.Join(writeErr, was.next())
+		return errors.Join(out.writeRecord(kindDelete, &was.Row), was.next())
 	case order > 0: // the row was added
-		writeErr = out.writeRecord(kindPut, &now.Row)
-		return errors.Join(writeErr, now.next())
+		return errors.Join(out.writeRecord(kindPut, &now.Row), now.next())
 	case !bytes.Equal(was.Value, now.Value):
 		_ = out.writeRecord(kindOld, &Row{Value: was.Value}) // the next write repeats an error
-		writeErr = out.writeRecord(kindPut, &now.Row)
+		return errors.Join(out.writeRecord(kindPut, &now.Row), was.next(), now.next())
 	}
-	return errors.Join(writeErr, was.next(), now.next())
+	return errors.Join(was.next(), now.next())
 }

@@ -147,9 +147,7 @@ func Open(ctx context.Context, stores []rpc.Client, o Options) (*Cluster, error)
 		if m.ClusterID == 0 {
 			continue
 		}
-		if known == nil {
-			known = m
-		}
+		known = cmp.Or(known, m)
 		if known.ClusterID != m.ClusterID {
 			return nil, &errs.Error{Class: errs.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir(), m.Dir()),

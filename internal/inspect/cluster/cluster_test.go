@@ -40,7 +40,8 @@ func (d *described) Ask(_ context.Context, c rpc.Call) error {
 		*a = make([]Log, len(c.Arg.([]LogRange)))
 	case *[]CaughtUp:
 		for range c.Arg.([]Goal) {
-			*a = append(*a, CaughtUp{Replica: d.info.Replicas[0], Short: "no log"})
+			*a = append(*a, CaughtUp{Replica: d.info.Replicas[0],
+				Shortfall: Shortfall{Short: "no log"}})
 		}
 	}
 	return nil

@@ -184,10 +184,7 @@ func emptyBuckets(w Window, n int) []Bucket {
 
 func (b *Bucket) add(o Bucket) {
 	b.Puts, b.Deletes, b.Bytes = b.Puts+o.Puts, b.Deletes+o.Deletes, b.Bytes+o.Bytes
-	if o.FirstDelete == nil {
-		return
-	}
-	if b.FirstDelete == nil || o.FirstDelete.isBefore(b.FirstDelete) {
+	if o.FirstDelete != nil && (b.FirstDelete == nil || o.FirstDelete.isBefore(b.FirstDelete)) {
 		b.FirstDelete = o.FirstDelete
 	}
 }

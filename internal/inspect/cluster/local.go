@@ -109,7 +109,7 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 	}
 	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		Raw: l.raw, AsOf: s.AsOf, Files: l.hashSSTList(), Tablets: s.Layout.Tablets,
-		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
+		Readers: s.Threads(math.MaxInt32, dataFamilies...), Encrypted: s.Layout.Encrypted}
 	if info.Replicas, err = l.describeReplicas(ahead, q.FindBlank); err != nil {
 		return nil, err
 	}
@@ -128,11 +128,8 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 		return nil, err
 	}
 	info.Newest, err = s.NewestCommit()
-	if errs.Unreadable(err) {
-		info.NewestHidden = true
-		return info, nil
-	}
-	return info, err
+	info.NewestHidden = errs.Unreadable(err)
+	return info, errs.IgnoreUnreadable(err)
 }
 
 // saveApplyStates returns a function that puts back the apply states which ReadAhead replaces.
@@ -334,26 +331,23 @@ func (l *Local) describeDamage(context.Context, rpc.Empty) (Damage, error) {
 }
 
 // readKeys returns all records of user keys.
-func (l *Local) readKeys(_ context.Context, keys [][]byte) (out []*describe.KeyReport, err error) {
-	out = make([]*describe.KeyReport, len(keys))
-	for i, user := range keys {
-		if out[i], err = describe.Key(l.store, user); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
+func (l *Local) readKeys(_ context.Context, keys [][]byte) ([]*describe.KeyReport, error) {
+	return l.readKeysWith(describe.Key, keys)
 }
 
 // readKeysPastDamage is readKeys, but leaves out the records that damage hides.
 func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*describe.KeyReport,
 	error) {
-	out := make([]*describe.KeyReport, len(keys))
+	return l.readKeysWith(describe.ReadableKey, keys)
+}
+
+func (l *Local) readKeysWith(read func(*scan.Store, []byte) (*describe.KeyReport, error),
+	keys [][]byte) (out []*describe.KeyReport, err error) {
+	out = make([]*describe.KeyReport, len(keys))
 	for i, user := range keys {
-		report, err := describe.ReadableKey(l.store, user)
-		if err != nil {
+		if out[i], err = read(l.store, user); err != nil {
 			return nil, err
 		}
-		out[i] = report
 	}
 	return out, nil
 }

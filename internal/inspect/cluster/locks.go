@@ -44,17 +44,11 @@ type Locked struct {
 	Span Span
 }
 
-// CommitQuery asks for the commits up to Until of some transactions. Starts has their start_ts,
-// sorted.
-type CommitQuery struct {
-	Starts []mvcc.TS
-	Until  mvcc.TS
-}
-
-// commitSearch is a CommitQuery that skips the commits up to After.
+// commitSearch asks for the commits in (After, Until] of some transactions. Starts has their
+// start_ts, sorted.
 type commitSearch struct {
-	CommitQuery
-	After mvcc.TS
+	Starts       []mvcc.TS
+	After, Until mvcc.TS
 }
 
 // Unresolved returns the newest write records of the cluster. It ignores locks, which is enough for
@@ -283,7 +277,7 @@ func (e *evidence) lookUp(ctx context.Context) (bool, error) {
 func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvcc.TS]mvcc.TS,
 	error) {
 	slices.Sort(starts)
-	q := commitSearch{CommitQuery{slices.Compact(starts), s.T}, s.commitsAfter}
+	q := commitSearch{Starts: slices.Compact(starts), After: s.commitsAfter, Until: s.T}
 	commits := map[mvcc.TS]mvcc.TS{}
 	var mu sync.Mutex
 	err := s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {

@@ -101,8 +101,5 @@ func (l *Local) readOwnEntries(region, first, last uint64) (ownEntries, error) {
 			own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
 			return err
 		})
-	if errs.Unreadable(err) {
-		return own, nil
-	}
-	return own, err
+	return own, errs.IgnoreUnreadable(err)
 }

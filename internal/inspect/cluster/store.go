@@ -49,7 +49,7 @@ var (
 	})
 	askHistory = rpc.New("read/history", (*Local).countVersions).Checked(
 		func(q HistoryQuery, a Counts) bool {
-			return len(a.Buckets) == len(emptyBuckets(q.Window, q.Buckets))
+			return len(a.Buckets) == q.Buckets
 		})
 	askNewerSums = rpc.New("read/newer-sums", (*Local).sumNewer).Checked(
 		func(q newerQuery, a []uint64) bool { return len(a) == len(q.Spans) })
@@ -93,6 +93,8 @@ type Info struct {
 	Readers int
 	// Tablets: the store has partitioned-raft-kv.
 	Tablets bool
+	// Encrypted: the store has files that are encrypted at rest.
+	Encrypted bool
 	// Replicas are the live replicas, by region id. Those of Local.Strays follow.
 	Replicas []Replica
 }

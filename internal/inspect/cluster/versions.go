@@ -98,17 +98,12 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 			continue
 		}
 		w, err := mvcc.ParseWrite(in.Value())
-		if err != nil {
+		if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 			continue
 		}
-		if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
-			continue
+		if user, err := mvcc.UserKey(prefix); err == nil {
+			emitErr = emitVersion(user, w, commit)
 		}
-		user, err := mvcc.UserKey(prefix)
-		if err != nil {
-			continue
-		}
-		emitErr = emitVersion(user, w, commit)
 	}
 	track.End()
 	if err := errors.Join(interruptErr, emitErr, in.Err(), in.Close()); err != nil {

@@ -43,10 +43,8 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for i, lag := range lags {
 		owners[i].noteCatchUp(lagging[i], lag)
 		changed = changed || lag.Merged || len(lag.Born) > 0
-	}
-	// Give each store the replicas that splits have created (Born).
-	for _, l := range lags {
-		l.On.Replicas = append(l.On.Replicas, l.Born...)
+		// Give the store the replicas that splits have created.
+		lag.On.Replicas = append(lag.On.Replicas, lag.Born...)
 	}
 	return changed, nil
 }
@@ -73,10 +71,7 @@ type goal func(*group) (ahead *replica, index uint64)
 // highestApplied is the goal of the highest applied index.
 func highestApplied(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if p.excluded {
-			continue
-		}
-		if ahead == nil || p.Index > index {
+		if !p.excluded && (ahead == nil || p.Index > index) {
 			ahead, index = p, p.Index
 		}
 	}

@@ -124,10 +124,7 @@ func (b *keyVersions) disputes() iter.Seq[*dispute] {
 				}
 				d := b.collectAnswers(answer)
 				d.aspect = aspect(asked)
-				if !d.hasConflict() {
-					continue
-				}
-				if !yield(d) {
+				if d.hasConflict() && !yield(d) {
 					return
 				}
 			}

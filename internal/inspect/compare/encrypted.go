@@ -1,8 +1,8 @@
 package compare
 
 import (
-	"context"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -11,12 +11,9 @@ import (
 // hideEncryptedValues replaces the quoted values by numbers, if a store is encrypted. The texts of
 // problems reach plans, results, journals, logs and pages, which are plaintext. The command compare
 // shows the values.
-func hideEncryptedValues(ctx context.Context, c *cluster.Cluster, all []plan.Difference) error {
-	if len(all) == 0 {
-		return nil
-	}
-	if isEncrypted, err := c.HasEncryptedStore(ctx); err != nil || !isEncrypted {
-		return err
+func hideEncryptedValues(c *cluster.Cluster, all []plan.Difference) {
+	if !slices.ContainsFunc(c.Members, func(m *cluster.Member) bool { return m.Encrypted }) {
+		return
 	}
 	for _, d := range all {
 		for _, row := range d.Rows {
@@ -27,5 +24,4 @@ func hideEncryptedValues(ctx context.Context, c *cluster.Cluster, all []plan.Dif
 			}
 		}
 	}
-	return nil
 }

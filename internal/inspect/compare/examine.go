@@ -60,12 +60,14 @@ func Examine(ctx context.Context, c *cluster.Cluster, o Options) (_ *Examination
 	}
 	r.Replicas = compared
 	r.Ingests, r.Forks = compared.LostIngests, compared.Forks
-	r.Differences = findDifferences(c.Members, compared)
-	if err := hideEncryptedValues(ctx, c, r.Differences); err != nil {
-		return nil, err
+	var dirs []string
+	for _, m := range c.Members {
+		dirs = append(dirs, m.Dir())
 	}
-	r.Unfounded = findFalseAppliedIndexes(compared)
-	r.InPart = findLaggingReplicas(compared)
+	for i := range compared.Regions {
+		r.addRegion(&compared.Regions[i], dirs)
+	}
+	hideEncryptedValues(c, r.Differences)
 	r.Rewind = findPartialRewind(c.Members, compared)
 	return r, nil
 }
@@ -101,46 +103,25 @@ func readSchema(ctx context.Context, c *cluster.Cluster, readTS mvcc.TS,
 	return catalog, nil
 }
 
-// findDifferences describes each region whose replicas differ.
-func findDifferences(members []*cluster.Member, compared *Result) (out []plan.Difference) {
-	var dirs []string
-	for _, m := range members {
-		dirs = append(dirs, m.Dir())
+// addRegion adds the result of one region. dirs are the directories of all stores.
+func (r *Examination) addRegion(g *Region, dirs []string) {
+	if g.Verdict == Differs {
+		r.Differences = append(r.Differences, differenceOf(g, dirs))
 	}
-	for i := range compared.Regions {
-		if region := &compared.Regions[i]; region.Verdict == Differs {
-			out = append(out, differenceOf(region, dirs))
-		}
+	if g.Unfounded != 0 { // no raft log reaches the applied index of that store, so it seems false
+		r.Unfounded = append(r.Unfounded,
+			report.RegionStore{Region: g.RegionID, Store: g.Unfounded})
 	}
-	return out
-}
-
-// findFalseAppliedIndexes returns the replicas whose applied index seems false, because no raft log
-// reaches it.
-func findFalseAppliedIndexes(compared *Result) (out []report.RegionStore) {
-	for _, region := range compared.Regions {
-		if storeID := region.Unfounded; storeID != 0 {
-			out = append(out, report.RegionStore{Region: region.RegionID, Store: storeID})
-		}
+	if g.Unread {
+		return // its rows were not compared at all
 	}
-	return out
-}
-
-// findLaggingReplicas returns the replicas that were compared only in part, because they cannot be
-// brought to the log index of the others. Nothing shows whether they lack rows.
-func findLaggingReplicas(compared *Result) (out []report.RegionStore) {
-	for _, region := range compared.Regions {
-		if region.Unread {
-			continue // its rows were not compared at all
-		}
-		for _, lagging := range region.Apart {
-			// A store that has yet to apply a split has the rows in the parent region.
-			parentID := region.Unsplit[lagging.StoreID]
-			out = append(out, report.RegionStore{Store: lagging.StoreID,
-				Region: cmp.Or(parentID, region.RegionID)})
-		}
+	// These replicas were compared only in part, because they cannot be brought to the log index of
+	// the others. Nothing shows whether they lack rows.
+	for _, lagging := range g.Apart {
+		// A store that has yet to apply a split has the rows in the parent region.
+		r.InPart = append(r.InPart, report.RegionStore{Store: lagging.StoreID,
+			Region: cmp.Or(g.Unsplit[lagging.StoreID], g.RegionID)})
 	}
-	return out
 }
 
 // hasDuplicateStore tells whether a store is given twice. members are sorted by store id.

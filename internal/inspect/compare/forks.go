@@ -15,7 +15,7 @@ func (c *comparison) keepForks(all []*group) {
 	for _, g := range all {
 		for _, p := range g.replicas {
 			if p.fork != nil {
-				c.forks[report.RegionStore{Region: g.id, Store: p.store.StoreID}] = p.fork
+				c.forks[p.id()] = p.fork
 			}
 		}
 	}
@@ -28,7 +28,7 @@ func (c *comparison) listForks(all []*group) {
 	for i, g := range all {
 		r := &c.out.Regions[i]
 		for _, p := range g.replicas {
-			fork := c.forks[report.RegionStore{Region: g.id, Store: p.store.StoreID}]
+			fork := c.forks[p.id()]
 			// replaced: TiKV deletes this replica, or sends it a snapshot instead of entries.
 			if fork == nil || p.replaced || r.NoMajority {
 				continue

@@ -73,10 +73,7 @@ func (t *regionDiff) voteOnRegionRecords(compared []*replica, d *dispute) {
 	}
 	// Describe the difference from the first replica that is not blamed; if all are, from the
 	// first.
-	right := slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil })
-	if right < 0 {
-		right = 0
-	}
+	right := max(0, slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil }))
 	for i, p := range compared {
 		if d.answers[i] != d.answers[right] {
 			t.out.Record = recordDifference(differingPart(compared[right], p), compared[right], p)
@@ -94,10 +91,8 @@ func (t *regionDiff) voteOnRegionRecords(compared []*replica, d *dispute) {
 // only in the keys that all of t.atIndex share. So a range that is too small would hide differences
 // between the other replicas.
 func (t *regionDiff) treatAsLagging(p *replica) {
-	if slices.Contains(t.atIndex, p) {
-		t.atIndex = slices.DeleteFunc(slices.Clone(t.atIndex), func(o *replica) bool {
-			return o == p
-		})
+	if i := slices.Index(t.atIndex, p); i >= 0 {
+		t.atIndex = slices.Concat(t.atIndex[:i], t.atIndex[i+1:])
 		t.lagging = append(t.lagging, p)
 	}
 }

@@ -166,11 +166,7 @@ func copyOf(k *describe.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []by
 	}
 	// A raw pair of API V1 has no timestamp, and matches at == 0.
 	for i := range k.Raw {
-		var ts mvcc.TS
-		if k.Raw[i].StartTS != nil {
-			ts = *k.Raw[i].StartTS
-		}
-		if ts == at {
+		if *cmp.Or(k.Raw[i].StartTS, new(mvcc.TS)) == at {
 			out.Value = &k.Raw[i]
 		}
 	}

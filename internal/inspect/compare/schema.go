@@ -22,10 +22,6 @@ type Schema interface {
 	Dropped(user []byte) bool
 	// Describe names the table and the row of a user key, and the columns of each stored value.
 	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
-}
-
-// datedSchema is a Schema that knows when its tables were dropped.
-type datedSchema interface {
 	// Recoverable tells whether GC has yet to reach the drop of a key. safePoint is mvcc.MaxTS if
 	// it is not known.
 	Recoverable(user []byte, safePoint mvcc.TS) bool
@@ -103,12 +99,9 @@ func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool
 		return false
 	}
 	user := userKey(mode, dbKey)
-	dated, isDated := s.(datedSchema)
-	if !isDated || !s.Dropped(user) {
-		return s.Dropped(user)
-	}
 	// A stale safe point leaves the horizon unknown, but GC has come at least that far.
-	return !dated.Recoverable(user, c.options.SafePoint) || !dated.Recoverable(user, c.gcHorizon())
+	return s.Dropped(user) &&
+		(!s.Recoverable(user, c.options.SafePoint) || !s.Recoverable(user, c.gcHorizon()))
 }
 
 // isDropped tells whether to ignore the key of a ballot, because GC may have deleted it with its
@@ -144,8 +137,7 @@ func (t *regionDiff) findContradiction(mode scan.RawMode, b *keyVersions) *dispu
 		reached = 0
 	}
 	for _, s := range []Schema{t.c.schema, t.c.options.SchemaBefore} {
-		dated, isDated := s.(datedSchema)
-		if s != nil && s.Dropped(user) && !(isDated && dated.Recoverable(user, reached)) {
+		if s != nil && s.Dropped(user) && !s.Recoverable(user, reached) {
 			return nil
 		}
 	}

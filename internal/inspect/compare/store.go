@@ -164,10 +164,7 @@ func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
 		err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) error {
-			wanted := a.wants(key)
-			if !wanted && a.Garbage {
-				wanted = k.gcViewAt(q.SafePoint).hasGarbage()
-			}
+			wanted := a.wants(key) || a.Garbage && k.gcViewAt(q.SafePoint).hasGarbage()
 			if !wanted {
 				return nil
 			}
@@ -189,12 +186,9 @@ func (l *local) forEachKey(ctx context.Context, a Area, now uint64,
 	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Start, Upper: a.End, Raw: a.Raw,
 		OnlyStray: a.OnlyStray})
 	var k keyRecords
-	for c.Next() {
-		if err = k.load(c, a.Raw, now); err != nil {
-			break
-		}
-		if err = fn(c.Key, &k); err != nil {
-			break
+	for err == nil && c.Next() {
+		if err = k.load(c, a.Raw, now); err == nil {
+			err = fn(c.Key, &k)
 		}
 	}
 	return errors.Join(err, c.Close())

@@ -46,11 +46,8 @@ func (t *regionDiff) hasVote(b *keyVersions, replica int) bool {
 	}
 	switch b.stance(replica) {
 	case holds:
-		if !damaged {
-			return true
-		}
 		// Even a damaged replica counts, unless the damage may have brought back an old record.
-		return !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
+		return !damaged || !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
 	case lacks:
 		return !damaged && !t.mayHaveLostRecord(b, replica)
 	}
@@ -166,13 +163,8 @@ func (b *keyVersions) holder() int {
 // p.Gaps is a reason why the replica may lack applied records, or "" if it is intact. p.GapSpans
 // limits these gaps to some keys; if it is nil, any key may be affected.
 func (t *regionDiff) isDamaged(p *replica, s cluster.Span) bool {
-	if cluster.Overlap(t.c.damaged[p.store], s) {
-		return true
-	}
-	if p.Gaps == "" {
-		return false
-	}
-	return p.GapSpans == nil || cluster.Overlap(p.GapSpans, s)
+	inGaps := p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
+	return inGaps || cluster.Overlap(t.c.damaged[p.store], s)
 }
 
 // isDamagedAt is isDamaged for the key of a ballot.

@@ -162,10 +162,6 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 // hasGarbage tells whether a key has a Put or a Delete that is not required. A Put without its long
 // value counts, too: GC may have taken that value, but a wrong start_ts also looks like this.
 func (k gcView) hasGarbage() bool {
-	for i := range k.versions {
-		if !k.isRequired(i) && k.isPutOrDelete(i) {
-			return true
-		}
-	}
-	return false
+	isGarbage := func(i int) bool { return !k.isRequired(i) && k.isPutOrDelete(i) }
+	return k.findNewest(mvcc.MaxTS, isGarbage) >= 0
 }

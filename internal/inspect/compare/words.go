@@ -42,8 +42,13 @@ const (
 // findReadableChange returns the index of the newest Put or Delete at or before t; -1 if there is
 // none. It skips a Put whose long value is missing or unreadable.
 func (k *keyRecords) findReadableChange(t mvcc.TS) int {
+	return k.findNewest(t, k.isReadableChange)
+}
+
+// findNewest returns the index of the newest version at or before t that matches, or -1.
+func (k *keyRecords) findNewest(t mvcc.TS, matches func(i int) bool) int {
 	for i, v := range k.versions {
-		if v.ts <= t && k.isReadableChange(i) {
+		if v.ts <= t && matches(i) {
 			return i
 		}
 	}
@@ -69,14 +74,7 @@ func (k *keyRecords) isChange(i int) bool {
 }
 
 // findChange returns the index of the newest version at or before t that is a change, or -1.
-func (k *keyRecords) findChange(t mvcc.TS) int {
-	for i, v := range k.versions {
-		if v.ts <= t && k.isChange(i) {
-			return i
-		}
-	}
-	return -1
-}
+func (k *keyRecords) findChange(t mvcc.TS) int { return k.findNewest(t, k.isChange) }
 
 // readsAsNothing tells whether a reader at t, who stops at a version, finds no row: the version is
 // a Delete, or a GC fence hides it.
@@ -86,11 +84,8 @@ func (k *keyRecords) readsAsNothing(i int, t mvcc.TS) bool {
 }
 
 // hasSameVersion tells whether version i of k equals version j of the replica o, including the long
-// value. The index -1 means no version, and equals only -1.
+// value.
 func (k *keyRecords) hasSameVersion(i int, o *keyRecords, j int) bool {
-	if i < 0 || j < 0 {
-		return i == j
-	}
 	record := k.record(i)
 	if k.versions[i].ts != o.versions[j].ts || !bytes.Equal(record, o.record(j)) {
 		return false
@@ -116,10 +111,8 @@ func (k *keyRecords) isAheadOf(other *keyRecords) bool {
 func (k *keyRecords) hasRow() bool { return k.findVisible(mvcc.MaxTS) >= 0 }
 
 func (k *keyRecords) hasNewerVersionThan(other *keyRecords) bool {
-	if len(k.versions) == 0 {
-		return false
-	}
-	return len(other.versions) == 0 || k.versions[0].ts > other.versions[0].ts
+	return len(k.versions) > 0 &&
+		(len(other.versions) == 0 || k.versions[0].ts > other.versions[0].ts)
 }
 
 func (k *keyRecords) hasNewerChangeThan(other *keyRecords) bool {
@@ -134,25 +127,16 @@ func (k *keyRecords) hasLockUnknownTo(other *keyRecords) bool {
 		return false
 	}
 	locks, _, err := mvcc.ParseLocks(k.lock)
-	if err != nil {
-		return true
-	}
-	for _, l := range locks {
-		if !other.hasWriteOf(l.StartTS) {
-			return true
-		}
-	}
-	return false
+	return err != nil ||
+		slices.ContainsFunc(locks, func(l mvcc.Lock) bool { return !other.hasWriteOf(l.StartTS) })
 }
 
 // hasWriteOf tells whether the key has a commit or rollback record of a transaction.
 func (k *keyRecords) hasWriteOf(start mvcc.TS) bool {
-	for i := range k.versions {
-		if w, err := mvcc.PeekWrite(k.record(i)); err == nil && w.StartTS == start {
-			return true
-		}
-	}
-	return false
+	return k.findNewest(mvcc.MaxTS, func(i int) bool {
+		w, err := mvcc.PeekWrite(k.record(i))
+		return err == nil && w.StartTS == start
+	}) >= 0
 }
 
 // valueText returns the hash of a long value, or says that the value is missing or unreadable. The
@@ -171,10 +155,7 @@ func (k *keyRecords) valueText(start mvcc.TS) string {
 // set flags in the record later.
 func (k *keyRecords) headText(i int) string {
 	w, err := mvcc.ParseWrite(k.record(i))
-	if err != nil {
-		return abstains
-	}
-	if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return abstains
 	}
 	return fmt.Sprintf("%c %d %v %s", w.Type, w.StartTS, w.HasShortValue, w.ShortValue)

@@ -250,8 +250,7 @@ func raftInfo(s *scan.Store) (RaftInfo, error) {
 		return info, nil
 	}
 	if s.RaftDB != nil {
-		d := describeDB(s.RaftDB)
-		info.DB = &d
+		info.DB = new(describeDB(s.RaftDB))
 	}
 	ids, err := s.Raft.Regions()
 	if err != nil {

@@ -38,12 +38,7 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 
 // ReadableKey is Key, but goes on with the next column family if it meets damage.
 func ReadableKey(s *scan.Store, user []byte) (*KeyReport, error) {
-	return readKey(s, user, func(err error) error {
-		if errs.Unreadable(err) {
-			return nil
-		}
-		return err
-	})
+	return readKey(s, user, errs.IgnoreUnreadable)
 }
 
 // readKey implements Key and ReadableKey. fatal gets the error of reading each column family. It
@@ -144,11 +139,9 @@ func viewValue(s *scan.Store, key []byte, kind ikey.Kind, value []byte,
 	raw scan.RawMode) ValueView {
 	v := ValueView{InTitan: kind == ikey.KindBlobIndex}
 	full, err := s.Value(scan.CFDefault, kind, key, value)
-	if err != nil {
-		v.Error, v.Value = err.Error(), humanize.Hex(value)
-		return v
+	if err == nil {
+		full, v.ExpireUnix, v.Deleted, err = raw.Parse(full)
 	}
-	full, v.ExpireUnix, v.Deleted, err = raw.Parse(full)
 	if err != nil {
 		v.Error, v.Value = err.Error(), humanize.Hex(value)
 		return v

@@ -35,24 +35,8 @@ type PDEvidence = pd.Evidence
 // IsPD reports whether dir looks like a PD data directory, or like a part of one.
 func IsPD(fs fsys.FS, dir string) bool { return pd.Is(fs, dir) || pd.Inside(fs, dir) }
 
-// PDAddresses returns the client URLs of all members that a PD directory knows, also while PD runs.
-func PDAddresses(fs fsys.FS, dir string) []string { return pd.Addresses(fs, dir) }
-
-// ReadPD reads the directories of members of one stopped PD cluster. The error classes are those of
-// pd.Read, and ErrUsage if the directories belong to different clusters.
-func ReadPD(fs fsys.FS, dirs []string) (*PD, error) {
-	ks, err := pd.ReadAll(fs, dirs)
-	if err != nil {
-		return nil, err
-	}
-	return JoinPD(ks)
-}
-
 // PDMember is the data of one directory.
 type PDMember = pd.MemberState
-
-// readPDMember reads one directory. GroupPD combines the results.
-func readPDMember(fs fsys.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
 
 // GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
 // in different groups, even if PD's cluster id is the same: one of them was restored from a copy.

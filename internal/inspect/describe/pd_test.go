@@ -84,7 +84,7 @@ func TestRecovery(t *testing.T) {
 // The evidence of a real PD: what a planner gets.
 func TestEvidence(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "multi3-merging-late", fixtures.WithPD()))
-	p, err := ReadPD(fs, []string{"/pd"})
+	p, err := readPD(fs, []string{"/pd"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,12 +122,12 @@ func TestPDOfTwoClusters(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := ReadPD(fs, []string{"/pd", "/pd2"}); !errors.Is(err, errs.ErrUsage) ||
+	if _, err := readPD(fs, []string{"/pd", "/pd2"}); !errors.Is(err, errs.ErrUsage) ||
 		!strings.Contains(err.Error(), "of cluster") {
 		t.Error(err)
 	}
-	a, err1 := readPDMember(fs, "/pd")
-	b, err2 := readPDMember(fs, "/pd2")
+	a, err1 := pd.Read(fs, "/pd")
+	b, err2 := pd.Read(fs, "/pd2")
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
@@ -139,4 +139,12 @@ func TestPDOfTwoClusters(t *testing.T) {
 	if text := fmt.Sprint(groups[1].Facts()); !strings.Contains(text, "there is no region-meta") {
 		t.Error(text)
 	}
+}
+
+func readPD(fs fsys.FS, dirs []string) (*PD, error) {
+	members, err := pd.ReadAll(fs, dirs)
+	if err != nil {
+		return nil, err
+	}
+	return JoinPD(members)
 }

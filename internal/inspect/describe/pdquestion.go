@@ -18,19 +18,19 @@ type PDDir struct {
 
 var pdMember = rpc.New("pd/read", PDDir.readMember)
 
-// pdAnswer is the result of readPDMember in a form that can travel between hosts.
+// pdAnswer is the result of pd.Read in a form that can travel between hosts.
 type pdAnswer struct{ pd.Portable }
 
 // Locate implements rpc.Located: it adds the host to the paths in the answer.
 func (a *pdAnswer) Locate(h rpc.Host) { a.MapDirs(h.Locate) }
 
 func (d PDDir) readMember(context.Context, rpc.Empty) (pdAnswer, error) {
-	k, err := readPDMember(d.FS, d.Dir)
+	k, err := pd.Read(d.FS, d.Dir)
 	// The error of a damaged member lists its faults. Pack puts them into the answer.
 	return pdAnswer{pd.Pack(k, err)}, err
 }
 
-// AskPDMember is readPDMember for a directory on any host.
+// AskPDMember is pd.Read for a directory on any host.
 func AskPDMember(ctx context.Context, dir rpc.Client) (*PDMember, error) {
 	a, err := pdMember.Of(ctx, dir, rpc.Empty{})
 	if err == nil && a.Knowledge == nil {

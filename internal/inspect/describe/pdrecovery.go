@@ -16,22 +16,20 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 		return PDRecovery{Verdict: verdict, Words: words}
 	}
 	// e.DR is the newest state of DR Auto-Sync that PD has saved. e.DRMode is the configured mode.
-	if e.DR == nil {
-		r := say(PDNoDR, "DR Auto-Sync was never on: a commit needs a majority of a region's "+
+	switch {
+	case e.DR == nil && e.DRMode == "dr-auto-sync":
+		return say(PDUnknown, "the mode is dr-auto-sync, but PD's directory has no state of it")
+	case e.DR == nil:
+		return say(PDNoDR, "DR Auto-Sync was never on: a commit needs a majority of a region's "+
 			"voters, wherever these are")
-		if e.DRMode == "dr-auto-sync" {
-			r = say(PDUnknown, "the mode is dr-auto-sync, but PD's directory has no state of it")
-		}
-		return r
 	}
 	// whyNotLast says why PD may have had a later state than e.DR; "" if e.DR is the last one.
 	whyNotLast := e.Reserve()
 	var r PDRecovery
 	switch {
 	case e.DRMode != "dr-auto-sync":
-		r = say(PDNoDR, fmt.Sprintf("the mode is %s; the state of DR Auto-Sync is an old one",
+		return say(PDNoDR, fmt.Sprintf("the mode is %s; the state of DR Auto-Sync is an old one",
 			orUnknown(e.DRMode, "majority")))
-		return r
 	case e.DR.State == pd.DRSync:
 		r = say(PDWhole, "sync: every commit was on both sites; a surviving site is complete")
 		if whyNotLast != "" {
@@ -62,19 +60,18 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 	if whyNotLast != "" {
 		r.Words = append(r.Words, whyNotLast)
 	}
+	r.Next = recoverLine(e)
 	t := e.ConsistentTS
 	if t == nil {
 		r.Verdict = PDUnknown
 		r.Words = append(r.Words,
 			"a surviving site alone is not proven complete at any timestamp: "+e.ConsistentWhy)
-		r.Next = recoverLine(e)
 		return r
 	}
 	r.Words = append(r.Words,
 		fmt.Sprintf("on a surviving site alone the data is known to be consistent at "+
 			"min-resolved-ts = %s (%s)%s", t.TS, t.Time, ageText(e, t.TS)),
 		"this is "+e.ConsistentWhy)
-	r.Next = recoverLine(e)
 	return r
 }
 

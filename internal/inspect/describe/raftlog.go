@@ -2,6 +2,7 @@ package describe
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -127,11 +128,9 @@ type RaftLogResult struct {
 // errs.ErrUsage if neither database knows the region.
 func RaftLogOf(s *scan.Store, region uint64) (*RaftLogResult, error) {
 	res := &RaftLogResult{RegionID: region}
-	for _, r := range s.Regions {
-		if r.ID == region {
-			res.region, res.Known = r, true
-			res.State, res.Epoch = r.State.State.String(), r.State.Region.Epoch
-		}
+	if r, ok := s.Region(region); ok {
+		res.region, res.Known = r, true
+		res.State, res.Epoch = r.State.State.String(), r.State.Region.Epoch
 	}
 	var err error
 	if res.raft, err = s.RaftStateOf(region); err != nil {
@@ -192,13 +191,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 	}
 	res.Unapplied.EpochAfter = follower.Region.Epoch
 	// Second pass: show the selected entries, and note the holes between them.
-	from, to := o.From, o.To
-	if from == 0 {
-		from = d.Truncated.Index + 1
-	}
-	if to == 0 {
-		to = d.Last
-	}
+	from, to := cmp.Or(o.From, d.Truncated.Index+1), cmp.Or(o.To, d.Last)
 	if o.Unapplied {
 		from, to = max(from, d.Applied+1), min(to, d.Last)
 	}
@@ -278,8 +271,7 @@ func viewEntry(e raftstate.Entry, full bool) *LogEntry {
 	}
 	l.Kind, l.Admin, l.NodeChanges, l.Unknown = c.Kind, c.Admin, c.NodeChanges, c.Unknown
 	if c.HasHeader {
-		h := c.Header
-		l.Header = &h
+		l.Header = new(c.Header)
 	}
 	for i := range c.Requests {
 		l.Requests = append(l.Requests, viewRequest(&c.Requests[i], full))
@@ -303,8 +295,7 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 	if !ok {
 		r.Error = "the key is not that of a transactional record"
 	} else {
-		info := mvcc.DescribeUserKey(user)
-		r.Key, r.KeyDecoded = humanize.Hex(user), &info
+		r.Key, r.KeyDecoded = humanize.Hex(user), new(mvcc.DescribeUserKey(user))
 	}
 	switch q.CF {
 	case scan.CFWrite:
@@ -318,19 +309,15 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 	r.ValueBytes = len(q.Value)
 	switch q.CF {
 	case scan.CFWrite:
-		w := viewWrite(ts, q.Value)
-		r.Write = &w
-		if w.Error != "" {
-			r.Error = w.Error
-		}
+		r.Write = new(viewWrite(ts, q.Value))
+		r.Error = cmp.Or(r.Write.Error, r.Error)
 	case scan.CFLock:
 		r.Locks = viewLocks(user, q.Value)
 		if len(r.Locks) == 1 && r.Locks[0].Error != "" {
 			r.Error = r.Locks[0].Error
 		}
 	default:
-		v := humanize.Hex(q.Value)
-		r.Value = &v
+		r.Value = new(humanize.Hex(q.Value))
 	}
 	if !full {
 		r.shorten()
@@ -359,8 +346,7 @@ func decodeRequestKey(cf string, key []byte) (user []byte, ts mvcc.TS, ok bool) 
 func (r *LogRequest) shorten() {
 	cut := func(hex **string) {
 		if *hex != nil && len(**hex) > 2*shownValueBytes {
-			short := (**hex)[:2*shownValueBytes]
-			*hex, r.Truncated = &short, true
+			*hex, r.Truncated = new((**hex)[:2*shownValueBytes]), true
 		}
 	}
 	cut(&r.Value)

@@ -101,10 +101,7 @@ func scanBounds(s *scan.Store, o RawScanOptions) (lower, upper []byte, err error
 	if o.Region == 0 || o.CF == scan.CFRaft {
 		return lower, upper, nil
 	}
-	for _, r := range s.Regions {
-		if r.ID != o.Region {
-			continue
-		}
+	if r, ok := s.Region(o.Region); ok {
 		lo, hi := r.Bounds()
 		return scan.MaxKey(lower, lo), scan.MinKey(upper, hi), nil
 	}
@@ -157,8 +154,7 @@ func (c *rawScan) emitPhysical(cf *rocks.CF, lower, upper []byte) error {
 		hidden := older || in.Covered() || tombstone
 		p := &PhysicalView{Seq: in.Seq(), Kind: kind.String(), Hidden: hidden}
 		if f := in.File(); f != nil {
-			level := in.Level()
-			p.File, p.Level = f.Number, &level
+			p.File, p.Level = f.Number, new(in.Level())
 		}
 		if err := c.emit(in.User(), kind, in.Value(), p); err != nil {
 			return err
@@ -195,17 +191,15 @@ func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 		}
 		return c.fn(r)
 	}
-	info := mvcc.DescribeKey(user, c.s.HasRawV2())
-	r.Key, r.KeyDecoded = humanize.Hex(user), &info
+	r.Key, r.KeyDecoded = humanize.Hex(user), new(mvcc.DescribeKey(user, c.s.HasRawV2()))
 	c.decodeData(r, user, key, ts, kind, value, hasValue)
 	return c.fn(r)
 }
 
 // decodeKey returns the user key of a data key, and its timestamp; 0 if it has none.
 func (c *rawScan) decodeKey(key []byte) (user []byte, ts mvcc.TS, err error) {
-	isRawV1 := c.mode == scan.RawV1 || c.mode == scan.RawV1TTL
 	switch {
-	case c.o.CF == scan.CFDefault && isRawV1:
+	case c.o.CF == scan.CFDefault && !c.mode.Versioned():
 		return key[1:], 0, nil
 	case c.o.CF == scan.CFLock:
 		user, err = mvcc.UserKey(key)
@@ -224,34 +218,26 @@ func (c *rawScan) decodeKey(key []byte) (user []byte, ts mvcc.TS, err error) {
 func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ikey.Kind,
 	value []byte,
 	hasValue bool) {
-	if c.o.CF != scan.CFDefault {
-		if !hasValue {
-			if c.o.CF == scan.CFWrite {
-				r.Write = &WriteView{CommitTS: ts, CommitTime: ts.RFC3339()}
-			}
-			return
+	switch {
+	case c.o.CF == scan.CFDefault:
+		r.Value = new(ValueView)
+		if hasValue {
+			*r.Value = viewValue(c.s, key, kind, value, formOf(user, c.mode))
 		}
-		v, err := c.s.Value(c.o.CF, kind, key, value)
-		if err != nil {
+		if c.mode.Versioned() {
+			r.Value.StartTS, r.Value.StartTime = &ts, ts.RFC3339()
+		}
+	case hasValue:
+		if v, err := c.s.Value(c.o.CF, kind, key, value); err != nil {
 			r.Error = err.Error()
-			return
-		}
-		if c.o.CF == scan.CFLock {
+		} else if c.o.CF == scan.CFLock {
 			r.Locks = viewLocks(user, v)
 		} else {
-			w := viewWrite(ts, v)
-			r.Write = &w
+			r.Write = new(viewWrite(ts, v))
 		}
-		return
+	case c.o.CF == scan.CFWrite:
+		r.Write = &WriteView{CommitTS: ts, CommitTime: ts.RFC3339()}
 	}
-	var v ValueView
-	if hasValue {
-		v = viewValue(c.s, key, kind, value, formOf(user, c.mode))
-	}
-	if c.mode != scan.RawV1 && c.mode != scan.RawV1TTL {
-		v.StartTS, v.StartTime = &ts, ts.RFC3339()
-	}
-	r.Value = &v
 }
 
 // Unreadable reports whether the record, or the value that it points to, cannot be read.

@@ -42,8 +42,7 @@ func viewWrite(commit mvcc.TS, value []byte) WriteView {
 	v.Protected, v.OverlappedRollback, v.TxnSource, v.Unknown = w.Protected(), w.OverlappedRollback,
 		w.TxnSource, humanize.Hex(w.Tail)
 	if w.HasShortValue && !v.Protected {
-		s := humanize.Hex(w.ShortValue)
-		v.ShortValue = &s
+		v.ShortValue = new(humanize.Hex(w.ShortValue))
 	}
 	if w.HasGCFence {
 		v.GCFence, v.GCFenceTime = &w.GCFence, w.GCFence.RFC3339()
@@ -112,8 +111,7 @@ func viewLocks(user, value []byte) []LockView {
 			Generation: l.Generation, Unknown: humanize.Hex(l.Tail),
 		}
 		if l.HasShortValue {
-			s := humanize.Hex(l.ShortValue)
-			v.ShortValue = &s
+			v.ShortValue = new(humanize.Hex(l.ShortValue))
 		}
 		for _, k := range l.Secondaries {
 			v.Secondaries = append(v.Secondaries, humanize.Hex(k))

@@ -189,8 +189,7 @@ func describeRegion(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 					"not complete: " + reason + ")"
 			}
 		}
-		d := raftstate.Derive(in.Raft, r.Apply)
-		in.Derived = &d
+		in.Derived = new(raftstate.Derive(in.Raft, r.Apply))
 	}
 	in.setFlags()
 	return in, nil
@@ -216,10 +215,9 @@ func verdictOf(vs []raftstate.Violation, unreadable error) StartVerdict {
 		}
 	}
 	const prefix = "TiKV will start this region: "
-	switch {
-	case len(no) > 0:
+	if len(no) > 0 {
 		v.Starts, v.Text = StartsNo, prefix+"no, because "+strings.Join(no, "; and ")
-	default:
+	} else {
 		v.Text = prefix + strings.Join(slices.Concat([]string{"yes"}, old, later), "; ")
 	}
 	if unreadable != nil {
@@ -241,8 +239,7 @@ func decodeBoundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
 	case err != nil || len(rest) > 0:
 		return nil
 	}
-	info := mvcc.DescribeKey(user, s.HasRawV2())
-	return &info
+	return new(mvcc.DescribeKey(user, s.HasRawV2()))
 }
 
 // setFlags sets the names of the region's unusual properties.

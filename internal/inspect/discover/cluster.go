@@ -7,7 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 )
 
 // Cluster has the directories of one cluster on this machine.
@@ -40,7 +40,7 @@ func groupByCluster(fs fsys.FS, f Found) []Cluster {
 	}
 	for _, dir := range f.PDs {
 		add(Cluster{Stores: []string{}, PDs: []string{dir},
-			addresses: hosts(describe.PDAddresses(fs, dir))})
+			addresses: hosts(pd.Addresses(fs, dir))})
 	}
 	for _, dir := range f.Stores {
 		path := fs.PathJoin(dir, engine.LastConfig)

@@ -47,7 +47,7 @@ type Group struct {
 	Bytes int64  `json:"bytes"`
 	Files []File `json:"files"`
 
-	// device is set by addFiles. Find uses it to count the group for its Disk.
+	// device is set by addGroup. Find uses it to count the group for its Disk.
 	device vfs.DeviceID
 }
 
@@ -118,20 +118,15 @@ func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 	f := &finder{fs: fs, l: l, used: map[string]bool{}, r: &Report{Dir: l.Dir, Disks: []*Disk{},
 		Groups: []*Group{}, Backups: []Backup{}}}
 	f.addDisks()
-	for _, dir := range []string{l.Dir, l.RaftDir} {
-		if err := f.addFiles(Placeholder, dir, func(n string) bool {
-			return n == "space_placeholder_file"
-		}); err != nil {
-			return nil, err
-		}
+	isPlaceholder := func(n string) bool { return n == "space_placeholder_file" }
+	if err := f.addFiles(Placeholder, isPlaceholder, l.Dir, l.RaftDir); err != nil {
+		return nil, err
 	}
-	for _, dir := range f.databaseDirs() {
-		if err := f.addFiles(InfoLogs, dir, func(n string) bool {
-			kind, _, _ := manifest.ParseFileName(n)
-			return kind == manifest.FileInfoLog && n != "LOG"
-		}); err != nil {
-			return nil, err
-		}
+	if err := f.addFiles(InfoLogs, func(n string) bool {
+		kind, _, _ := manifest.ParseFileName(n)
+		return kind == manifest.FileInfoLog && n != "LOG"
+	}, f.databaseDirs()...); err != nil {
+		return nil, err
 	}
 	unfinished, err := f.addBackups()
 	if err != nil {
@@ -190,10 +185,20 @@ func (f *finder) addDisks() {
 	}
 }
 
-// addFiles adds the regular files of a directory for whose names fits is true. It skips empty
+// addFiles is addGroup for each of some directories.
+func (f *finder) addFiles(kind Kind, fits func(name string) bool, dirs ...string) error {
+	for _, dir := range dirs {
+		if err := f.addGroup(kind, dir, fits); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addGroup adds the regular files of a directory for whose names fits is true. It skips empty
 // files, and files with other hard links, because their space would not become free. It also skips
 // a directory that may belong to another store.
-func (f *finder) addFiles(kind Kind, dir string, fits func(name string) bool) error {
+func (f *finder) addGroup(kind Kind, dir string, fits func(name string) bool) error {
 	// Foreign directories lie outside the data directory, and only a configuration from another
 	// place names them. Shared ones are reached through a symbolic link that another store uses,
 	// too.
@@ -340,7 +345,7 @@ func damageReason(s *scan.Store) string {
 
 // addUnusedSSTs adds the SSTs in dir that are not live in the MANIFEST st.
 func (f *finder) addUnusedSSTs(dir string, st *manifest.State) error {
-	return f.addFiles(Tables, dir, func(n string) bool {
+	return f.addGroup(Tables, dir, func(n string) bool {
 		kind, number, ok := manifest.ParseFileName(n)
 		if !ok || kind != manifest.FileTable {
 			return false
@@ -357,14 +362,8 @@ func (f *finder) addUnusedRaftSSTs() error {
 		return nil
 	}
 	st, err := manifest.Load(f.fs, f.l.RaftDir)
-	if errs.Unreadable(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if st.TornTail || st.Tampered() || st.Repaired() {
-		return nil
+	if err != nil || st.TornTail || st.Tampered() || st.Repaired() {
+		return errs.IgnoreUnreadable(err)
 	}
 	return f.addUnusedSSTs(f.l.RaftDir, st)
 }
@@ -372,22 +371,14 @@ func (f *finder) addUnusedRaftSSTs() error {
 // addTemporaryFiles lists temporary files of RocksDB, and of imports (tikv/tikv
 // components/sst_importer/src/import_file.rs, ImportDir::new).
 func (f *finder) addTemporaryFiles() error {
-	for _, dir := range f.databaseDirs() {
-		if err := f.addFiles(Temporary, dir, func(n string) bool {
-			kind, _, _ := manifest.ParseFileName(n)
-			return kind == manifest.FileTemp
-		}); err != nil {
-			return err
-		}
+	if err := f.addFiles(Temporary, func(n string) bool {
+		kind, _, _ := manifest.ParseFileName(n)
+		return kind == manifest.FileTemp
+	}, f.databaseDirs()...); err != nil {
+		return err
 	}
-	for _, part := range []string{".temp", ".clone"} {
-		if err := f.addFiles(Temporary, f.fs.PathJoin(f.l.ImportDir, part), func(n string) bool {
-			return strings.HasSuffix(n, ".sst")
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return f.addFiles(Temporary, func(n string) bool { return strings.HasSuffix(n, ".sst") },
+		f.fs.PathJoin(f.l.ImportDir, ".temp"), f.fs.PathJoin(f.l.ImportDir, ".clone"))
 }
 
 // addSnapshots lists the snapshots of regions that are not applying one. TiKV sends or makes a
@@ -397,7 +388,7 @@ func (f *finder) addSnapshots(s *scan.Store) error {
 	for _, r := range s.Regions {
 		applying[r.ID] = r.State.State == raftstate.Applying
 	}
-	return f.addFiles(Snapshots, f.l.SnapDir, func(n string) bool {
+	return f.addGroup(Snapshots, f.l.SnapDir, func(n string) bool {
 		name, ok := raftstate.ParseSnapshotName(n)
 		return ok && !applying[name.Key.Region]
 	})
@@ -411,7 +402,7 @@ func (f *finder) addImports(s *scan.Store) error {
 	for _, r := range s.Regions {
 		epochs[r.ID] = r.State.Region.Epoch
 	}
-	return f.addFiles(Imports, f.l.ImportDir, func(n string) bool {
+	return f.addGroup(Imports, f.l.ImportDir, func(n string) bool {
 		name, ok := raftstate.ParseImportName(n)
 		e := epochs[name.Region]
 		return ok && (name.Epoch.ConfVer < e.ConfVer || name.Epoch.Version < e.Version)
@@ -421,16 +412,11 @@ func (f *finder) addImports(s *scan.Store) error {
 // addLeftovers lists files of this tool that a killed run has left.
 func (f *finder) addLeftovers() error {
 	staged := func(n string) bool { return strings.HasSuffix(n, journal.StagedSuffix) }
-	for _, dir := range []string{f.l.KVDir, f.l.RaftDir} {
-		if err := f.addFiles(Leftovers, dir, staged); err != nil {
-			return err
-		}
-	}
 	// The spill directory has records that did not fit into memory, and other temporary files.
 	spill := f.fs.PathJoin(f.l.Dir, scan.SpillDirName)
 	all := func(string) bool { return true }
-	return errors.Join(f.addFiles(Leftovers, spill, all),
-		f.addFiles(Leftovers, f.fs.PathJoin(spill, "raft"), all))
+	return errors.Join(f.addFiles(Leftovers, staged, f.l.KVDir, f.l.RaftDir),
+		f.addFiles(Leftovers, all, spill, f.fs.PathJoin(spill, "raft")))
 }
 
 // What describes the files of a group.

@@ -44,7 +44,7 @@ func TestForeignDirectory(t *testing.T) {
 	}
 	for n, foreign := range [][]string{{"/raft"}, nil} {
 		f := &finder{fs: fs, l: &engine.Layout{Foreign: foreign}, r: &Report{}}
-		err := f.addFiles(Placeholder, "/raft", func(string) bool { return true })
+		err := f.addGroup(Placeholder, "/raft", func(string) bool { return true })
 		if err != nil || len(f.r.Groups) != n {
 			t.Errorf("foreign %q: %d groups, %v", foreign, len(f.r.Groups), err)
 		}

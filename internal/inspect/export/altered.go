@@ -173,8 +173,7 @@ func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([
 	if was != nil {
 		before = was.Info
 	}
-	for i := len(all) - 1; i >= 0; i-- {
-		v := all[i]
+	for _, v := range slices.Backward(all) {
 		switch {
 		case v.info == nil && before != nil:
 			say(v.at, "it was dropped, truncated or moved")

@@ -26,11 +26,8 @@ func (all *caveats) add(more ...tidb.Caveat) {
 
 // needsClient tells whether only INSERT statements bring the rows of a caveat back.
 func needsClient(c tidb.Caveat) bool {
-	switch c.Kind {
-	case tidb.TypedJSON, tidb.RepeatedHour, tidb.GeneratedYear, tidb.EmptyMember:
-		return true
-	}
-	return false
+	return slices.Contains([]tidb.CaveatKind{tidb.TypedJSON, tidb.RepeatedHour, tidb.GeneratedYear,
+		tidb.EmptyMember}, c.Kind)
 }
 
 // allCaveats returns those of the table's definition, and those of its rows.

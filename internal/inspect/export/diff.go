@@ -180,11 +180,10 @@ func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []strin
 		values, err := tidb.NewRows(t.Info).Decode(key, b)
 		if b == nil || err != nil {
 			values = nil
-		}
-		all = append(all, values)
-		if values != nil {
+		} else if values != nil {
 			decoded = append(decoded, values)
 		}
+		all = append(all, values)
 	}
 	if len(decoded) > 0 {
 		row = t.where(columns, decoded[0], key)
@@ -199,12 +198,11 @@ func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []strin
 			equal[i] = !slices.ContainsFunc(decoded[1:], differs)
 		}
 	}
-	for _, values := range all {
-		text := ""
+	texts = make([]string, len(all))
+	for i, values := range all {
 		if values != nil {
-			text = columnsText(columns, values, equal)
+			texts[i] = columnsText(columns, values, equal)
 		}
-		texts = append(texts, text)
 	}
 	return row, texts
 }

@@ -153,11 +153,8 @@ func (s *droppedSearch) searchJobHistory(ctx context.Context) error {
 			return
 		}
 		info, db, err := tidb.ParseDropped(job)
-		if err != nil || info == nil {
-			return
-		}
-		if err := s.add(ctx, info, db); err != nil {
-			addErrs = errors.Join(addErrs, err)
+		if err == nil && info != nil {
+			addErrs = errors.Join(addErrs, s.add(ctx, info, db))
 		}
 	})
 	return errors.Join(readErr, addErrs)

@@ -344,8 +344,7 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table, o Options) error {
 			files[name+"-import.txt"] = c.importInto(t)
 		}
 		if statements := t.Info.Later(); statements != "" {
-			policies := t.Info.Policies()
-			slices.Sort(policies)
+			policies := slices.Sorted(slices.Values(t.Info.Policies()))
 			create := ""
 			for _, p := range slices.Compact(policies) {
 				create += c.policies[p]

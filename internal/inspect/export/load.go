@@ -1,7 +1,9 @@
 package export
 
 import (
+	"cmp"
 	_ "embed"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -16,10 +18,8 @@ var loader string
 // whether a table has CHECK constraints, and the SQL mode.
 func (c *Cluster) loadScript(tables []*Table) string {
 	checks := ""
-	for _, t := range tables {
-		if len(t.Info.Checks) > 0 {
-			checks = "1"
-		}
+	if slices.ContainsFunc(tables, func(t *Table) bool { return len(t.Info.Checks) > 0 }) {
+		checks = "1"
 	}
 	return strings.Replace(loader, "collations='' checks='' sql_mode=''",
 		"collations='"+c.collations+"' checks='"+checks+"' sql_mode='"+sqlMode+"'", 1)
@@ -48,9 +48,7 @@ func (c *Cluster) noteCollation(values []tidb.Value) {
 				}
 			}
 		case "bootstrapped":
-			if c.collations == "" {
-				c.collations = "False"
-			}
+			c.collations = cmp.Or(c.collations, "False")
 		}
 	}
 }

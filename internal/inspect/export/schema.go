@@ -96,8 +96,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 				unread = append(unread, fmt.Sprintf("the counter of %s: %v", t.Name(), err))
 				break
 			}
-			t.Last = counters[counter{k, t.Info.ID}]
-			if t.Last != nil {
+			if t.Last = counters[counter{k, t.Info.ID}]; t.Last != nil {
 				break
 			}
 		}
@@ -115,10 +114,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 func (c *Cluster) readPolicies(ctx context.Context) error {
 	c.policies = map[string]string{}
 	return c.readSchemaKeys(ctx, tidb.PolicyRange, func(_, value []byte, readErr error) {
-		if readErr != nil {
-			return
-		}
-		if name, create, err := tidb.ParsePolicy(value); err == nil {
+		if name, create, err := tidb.ParsePolicy(value); readErr == nil && err == nil {
 			c.policies[name] = create
 		}
 	})

@@ -61,10 +61,7 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 			Reason: fmt.Sprintf("%d transactions committed at %s", len(h.Largest), ts),
 			Advice: hint.Words("name one by its start, which the command history shows")}
 	}
-	t := h.Largest[0]
-	if at >= 0 {
-		t = h.Largest[at]
-	}
+	t := h.Largest[max(at, 0)]
 	first, _ := hex.DecodeString(t.FirstKey)
 	last, _ := hex.DecodeString(t.LastKey)
 	afterLast := append(last, 0)

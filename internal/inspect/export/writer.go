@@ -244,12 +244,10 @@ func (t *Table) Create() string {
 		return t.Info.CreateView()
 	case t.Info.Sequence != nil:
 		return t.Info.CreateSequence(t.Last)
-	}
-	if t.Last == nil {
+	case t.Last == nil:
 		const unknownNextID = 0
 		return t.Info.CreateTable(unknownNextID)
-	}
-	if uint64(*t.Last) == math.MaxUint64 { // there is no next number
+	case uint64(*t.Last) == math.MaxUint64: // there is no next number
 		return t.Info.CreateTable(*t.Last)
 	}
 	return t.Info.CreateTable(*t.Last + 1)

@@ -54,17 +54,14 @@ func Find(ctx context.Context, sources []rpc.Client, pd *report.PDReport,
 		input.LogFloor = max(input.LogFloor, s.LogFloor)
 	}
 	found, err := q.find(ctx, input) // runs Combine, and sends its lookups to the stores
-	if err != nil {
-		return found, err
-	}
-	if cut != 0 {
+	if err == nil && cut != 0 {
 		found.LocksBelow = cut
 		found.Words = append(found.Words,
 			fmt.Sprintf("only the locks of transactions that started "+
 				"before %s = %s were read: --memory is too small for all locks", cut,
 				cut.RFC3339()))
 	}
-	return found, nil
+	return found, err
 }
 
 // takeSurveys returns the survey of each source. All get an equal share of the memory.

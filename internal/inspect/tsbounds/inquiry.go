@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -177,14 +178,10 @@ func (v *answerCache) Holder(user []byte) (raftstate.Region, uint64, bool) {
 	next := sort.Search(len(v.replicas), func(i int) bool {
 		return bytes.Compare(v.replicas[i].Region.StartKey, key) > 0
 	})
-	if next == 0 {
+	if next == 0 || !keyrange.StartBeforeEnd(key, v.replicas[next-1].Region.EndKey) {
 		return raftstate.Region{}, 0, false
 	}
-	r := &v.replicas[next-1]
-	if end := r.Region.EndKey; len(end) > 0 && bytes.Compare(key, end) >= 0 {
-		return raftstate.Region{}, 0, false
-	}
-	return r.Region, r.Applied, true
+	return v.replicas[next-1].Region, v.replicas[next-1].Applied, true
 }
 
 // NewestLogged returns the LogAnswer for the entries (from, to]. If there is none yet, it opens a

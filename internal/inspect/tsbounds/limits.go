@@ -170,18 +170,16 @@ type Input struct {
 func combine(in Input) (*Limits, error) {
 	l := &Limits{Stores: []StoreLimits{}, Differ: []ReplicaGap{}, Txns: []TxnLimit{},
 		ByState: map[TxnState]int{}, LogFloor: in.LogFloor, NoLogs: in.NoLogs, Words: []string{}}
-	given, absent := map[uint64]bool{}, map[uint64]bool{}
-	for i := range in.Stores {
-		l.Stores = append(l.Stores, in.Stores[i].StoreLimits)
-		l.Unreadable = append(l.Unreadable, in.Stores[i].Unreadable...)
-		given[in.Stores[i].StoreID] = true
-	}
-	for i := range in.Stores {
-		for _, id := range in.Stores[i].PeerStores {
-			if !given[id] {
-				absent[id] = true
-			}
+	absent := map[uint64]bool{}
+	for _, s := range in.Stores {
+		l.Stores = append(l.Stores, s.StoreLimits)
+		l.Unreadable = append(l.Unreadable, s.Unreadable...)
+		for _, id := range s.PeerStores {
+			absent[id] = true
 		}
+	}
+	for _, s := range in.Stores {
+		delete(absent, s.StoreID)
 	}
 	if p := in.PD; p != nil {
 		l.PD = &PDLimits{ConsistentTS: p.ConsistentTS, ConsistentTime: p.ConsistentTS.RFC3339(),
@@ -221,23 +219,21 @@ func (l *Limits) findDifferences(stores []Store) error {
 	}
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
 		replicas := byID[id]
-		low, high := replicas[0].region.Applied, replicas[0].region.Applied
-		diff := ReplicaGap{RegionID: id, Partial: true}
-		for _, r := range replicas {
-			low, high = min(low, r.region.Applied), max(high, r.region.Applied)
-			diff.Replicas = append(diff.Replicas, ReplicaIndex{r.store.StoreID, r.region.Applied})
-		}
-		if low == high {
-			continue
-		}
-		diff.Entries = high - low
-		slices.SortFunc(diff.Replicas, func(a, b ReplicaIndex) int {
-			return cmp.Or(cmp.Compare(b.Applied, a.Applied), cmp.Compare(a.StoreID, b.StoreID))
-		})
 		// Applied entries are committed, so the log of the replica that has applied most is right.
 		// Another log may hold replaced entries above its applied index, so it is read later.
 		slices.SortStableFunc(replicas, func(a, b replica) int {
 			return cmp.Compare(b.region.Applied, a.region.Applied)
+		})
+		low, high := replicas[len(replicas)-1].region.Applied, replicas[0].region.Applied
+		if low == high {
+			continue
+		}
+		diff := ReplicaGap{RegionID: id, Partial: true, Entries: high - low}
+		for _, r := range replicas {
+			diff.Replicas = append(diff.Replicas, ReplicaIndex{r.store.StoreID, r.region.Applied})
+		}
+		slices.SortFunc(diff.Replicas, func(a, b ReplicaIndex) int {
+			return cmp.Or(cmp.Compare(b.Applied, a.Applied), cmp.Compare(a.StoreID, b.StoreID))
 		})
 		for _, r := range replicas {
 			newest, complete, err := r.store.View.NewestLogged(id, low, high)

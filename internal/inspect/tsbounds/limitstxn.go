@@ -200,19 +200,11 @@ func (e *limitsEvidence) LockOf(user []byte) ([]mvcc.Lock, error) {
 // stateOn is the state of a key on one store that holds it.
 func (e *limitsEvidence) stateOn(i int, user []byte, start mvcc.TS) (KeyState, mvcc.TS, error) {
 	v := e.stores[i].View
-	commit, _, found, err := v.WriteByStart(user, start)
-	if err != nil {
-		return "", 0, err
+	if commit, _, found, err := v.WriteByStart(user, start); found || err != nil {
+		return KeyCommitted, commit, err
 	}
-	if found {
-		return KeyCommitted, commit, nil
-	}
-	rolled, err := v.RollbackAt(user, start)
-	if err != nil {
-		return "", 0, err
-	}
-	if rolled {
-		return KeyRolledBack, 0, nil
+	if rolled, err := v.RollbackAt(user, start); rolled || err != nil {
+		return KeyRolledBack, 0, err
 	}
 	// The data have no outcome. Pending has the commits and rollbacks in unapplied entries.
 	if p, ok := e.stores[i].Pending[KeyStart{string(user), start}]; ok {
@@ -339,7 +331,7 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 	for _, k := range slices.SortedFunc(maps.Keys(seen), func(a, b mvcc.TxnKey) int {
 		return cmp.Or(cmp.Compare(a.Primary, b.Primary), a.Compare(b))
 	}) {
-		t, err := l.examineTxn(in, e, j, k, seen[k])
+		t, err := examineTxn(in, e, j, k, seen[k])
 		if err != nil {
 			return err
 		}
@@ -372,7 +364,7 @@ func (l *Limits) findUnfinishedTxns(in Input) error {
 // For example, an applied log entry shows a prewrite of key A with the primary key B. A has a
 // commit record. If B has one, too, the transaction is finished. If B has neither a commit record
 // nor a lock, the transaction is torn.
-func (l *Limits) examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
+func examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
 	seen *txnSeen) (*TxnLimit, error) {
 	t := &TxnLimit{Txn: k, Async: seen.async}
 	// lost counts the keys that a commit needs, and that have neither a commit nor a lock.

@@ -156,7 +156,6 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 	}
 	out.Newest = bounds[scan.AnyRegion].Exact
 	out.NewestTime = out.Newest.RFC3339()
-	peers := map[uint64]bool{}
 	out.Regions = slices.Grow(out.Regions, len(v.indexes))
 	for _, id := range slices.Sorted(maps.Keys(v.indexes)) {
 		r, _ := s.Region(id)
@@ -172,8 +171,7 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 			Waiting: d.Last - min(d.Applied, d.Last)}
 		one.NewestTime = one.Newest.RFC3339()
 		for _, p := range r.State.Region.Peers {
-			if !peers[p.StoreID] {
-				peers[p.StoreID] = true
+			if !slices.Contains(out.PeerStores, p.StoreID) {
 				out.PeerStores = append(out.PeerStores, p.StoreID)
 			}
 		}

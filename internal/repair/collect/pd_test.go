@@ -8,11 +8,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/pddirs"
 )
 
 // apiRegions are the regions of PD's API.
@@ -56,7 +56,7 @@ func TestPDReportAgainstAPI(t *testing.T) {
 		{"multi3-dr-autosync", true, pd.DRSyncRecover},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			read, err := describe.ReadPD(fixtures.Disk(fixtures.Mem(t, c.name, fixtures.WithPD())),
+			read, err := pddirs.Read(fixtures.Disk(fixtures.Mem(t, c.name, fixtures.WithPD())),
 				[]string{"/pd"})
 			if err != nil {
 				t.Fatal(err)

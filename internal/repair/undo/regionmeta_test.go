@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
@@ -14,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/pddirs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -21,7 +21,7 @@ import (
 // leaves a region-meta alone that PD has made since.
 func TestRegionMetaAside(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()))
-	e, err := describe.ReadPD(fs, []string{"/pd"})
+	e, err := pddirs.Read(fs, []string{"/pd"})
 	if err != nil {
 		t.Fatal(err)
 	}
