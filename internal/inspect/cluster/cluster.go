@@ -235,8 +235,8 @@ func (r *Replica) hasRows() bool { return !r.Witness && r.State != raftstate.Una
 // before it applies a snapshot.
 func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying || r.NoApplyState }
 
-// rank returns the facts by which package plan compares p with other replicas. all are the replicas
-// of its region.
+// rank returns the facts by which package report compares p with other replicas. all are the
+// replicas of its region.
 //
 // A replica is a last resort if its rows are unknown, or if a recovery may have created it empty
 // (Blank). It is abandoned if another replica shows that an earlier repair has continued the region

@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// A ballot b has the records of one key in all replicas of a region. To compare the version at
+// A keyVersions b has the records of one key in all replicas of a region. To compare the version at
 // b.ts, each replica answers four questions, and this file has a method for each. Replicas agree if
 // they return equal strings. A replica abstains if GC or its lag excuses it.
 //

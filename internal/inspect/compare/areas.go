@@ -12,8 +12,9 @@ import (
 // the buckets that differ. This file cuts a region into the areas for that search. An Area is a
 // span, read either as transactional rows or as RawKV pairs. A job is the search in one area.
 //
-// A tally has the replicas of one region. Those in atIndex are at the region's index, the highest
-// applied one, and the others are lagging. Garbage means the old versions that GC may delete.
+// A regionDiff has the replicas of one region. Those in atIndex are at the region's index, the
+// highest applied one, and the others are lagging. Garbage means the old versions that GC may
+// delete.
 
 // jobs returns a job for each area in which the replicas may differ. With compareGarbage, old
 // versions must be compared, too, so no area is left out.

@@ -24,7 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Options of Run. They choose the regions, and say which differences GC can explain.
+// Options of Examine. They choose the regions, and say which differences GC can explain.
 type Options struct {
 	Regions []uint64       // only these; none: all
 	Spans   []cluster.Span // only the regions with such keys, sorted and disjoint; nil: all
@@ -60,7 +60,7 @@ type Options struct {
 	Threads     int
 	Now         time.Time // raw pairs that have expired by then count as deleted
 	// Schema reads TiDB's schema at a time; nil if no store has it. It must avoid the listed wrong
-	// replicas. Run calls it only if it has to compare single keys.
+	// replicas. The comparison calls it only if it has to compare single keys.
 	Schema func(ctx context.Context, at mvcc.TS, wrong []report.RegionStore) (Schema, error)
 	// SchemaBefore is for the comparison after a repair; it may be nil. It is Result.Schema of the
 	// comparison before the repair. Tables that were dropped then still count as dropped. The
@@ -68,7 +68,7 @@ type Options struct {
 	SchemaBefore Schema
 }
 
-// Rule returns the rule of the sums that Run asks for.
+// Rule returns the rule of the sums that the comparison asks for.
 func (o Options) Rule() scan.SumRule {
 	return scan.SumRule{SafePoint: min(o.SafePoint, o.until()), Now: uint64(o.Now.Unix())}
 }
@@ -79,7 +79,7 @@ func (o Options) until() mvcc.TS { return cmp.Or(o.At, mvcc.MaxTS) }
 // Outcome of a region.
 type Outcome string
 
-// The verdicts.
+// The outcomes.
 const (
 	Equal   Outcome = "equal"
 	Differs Outcome = "differs"
@@ -87,7 +87,7 @@ const (
 	Unclear Outcome = "unclear"
 )
 
-// Result of Run.
+// Result has the comparison of all regions.
 type Result struct {
 	Stores  []Compared `json:"stores"`
 	Regions []Region   `json:"regions"`
@@ -183,8 +183,8 @@ type Odd struct {
 	Alone int64 `json:"-"`
 }
 
-// comparison is one call of Run. After compareAll, out.Regions[i] is the result of the group
-// all[i].
+// comparison is one call of compareCluster. After compareAll, out.Regions[i] is the result of the
+// group all[i].
 type comparison struct {
 	options Options
 	cluster *cluster.Cluster
@@ -221,10 +221,10 @@ func (c *comparison) isReadBelowGC() bool {
 	return c.options.At != 0 && c.gcHorizon() > c.options.At
 }
 
-// Run compares all regions of which several stores have a replica. The cluster must have been
-// opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
+// compareCluster compares all regions of which several stores have a replica. The cluster must have
+// been opened with cluster.Options.Applied, and each store needs Attach. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
-func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
+func compareCluster(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
 	out := &Result{Regions: []Region{}}
 	c := &comparison{options: o, cluster: stores, out: out,
 		damaged:          map[*cluster.Member][]cluster.Span{},
@@ -453,21 +453,22 @@ func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) 
 	return all, nil
 }
 
-// compare returns one result for each group, without aligning the replicas. A tally collects the
-// votes of one region. narrow adds the keys that differ to it, and end writes the verdict to out.
+// compare returns one result for each group, without aligning the replicas. A regionDiff collects
+// the votes of one region. narrow adds the keys that differ to it, and end writes the verdict to
+// out.
 func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error) {
 	out := make([]Region, len(all))
-	var tallies, withRows []*regionDiff
+	var diffs, withRows []*regionDiff
 	for i, g := range all {
 		if c.isUnread(g) {
 			g.markLagging()
 		}
-		t := c.newTally(g, &out[i])
+		t := c.newRegionDiff(g, &out[i])
 		if len(t.all()) < 2 {
 			continue
 		}
 		t.compareRegionRecords()
-		tallies = append(tallies, t)
+		diffs = append(diffs, t)
 		out[i].Unread = c.isUnread(g)
 		if !out[i].Unread {
 			withRows = append(withRows, t)
@@ -476,7 +477,7 @@ func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error
 	if err := c.narrow(ctx, withRows); err != nil {
 		return nil, err
 	}
-	for _, t := range tallies {
+	for _, t := range diffs {
 		t.end()
 	}
 	return out, c.listRows(ctx, withRows)

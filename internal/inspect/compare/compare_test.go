@@ -79,7 +79,7 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 			return catalog, nil
 		}
 	}
-	r, err := Run(t.Context(), c, o)
+	r, err := compareCluster(t.Context(), c, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -425,7 +425,7 @@ func TestGarbageDoesNotTravel(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, safePoint := range []mvcc.TS{mvcc.MaxTS - 1, mvcc.MaxTS} {
-		r, err := Run(t.Context(), c, Options{SafePoint: safePoint, Rows: 1})
+		r, err := compareCluster(t.Context(), c, Options{SafePoint: safePoint, Rows: 1})
 		if err != nil || summary(r) != "" || dropped == 0 ||
 			(sent.Load() > 0) != (safePoint == mvcc.MaxTS) {
 			t.Errorf("at %s: %q, %v; %d bytes for %d versions", safePoint, summary(r), err,

@@ -31,7 +31,7 @@ import (
 // The first comparison of a region notes the contested rows. loggedrows.go then reads their records
 // from the logs, and the region is compared again.
 
-// voteOnRecord returns the positions of the replicas that lose the dispute of a ballot. If neither
+// voteOnRecord returns the positions of the replicas that lose the dispute of b. If neither
 // the raft logs nor a majority decide, ok is false.
 func (t *regionDiff) voteOnRecord(b *keyVersions) (odd []int, ok bool) {
 	d, hasVote := b.dispute, func(i int) bool { return t.hasVote(b, i) }
@@ -113,7 +113,7 @@ func (t *regionDiff) weighLogs(b *keyVersions, majority string) (right string, c
 	return majority, inLogs > 0 && 2*inLogs >= total && max(inLogs, onDisk) > 1
 }
 
-// noteContested adds the row of a ballot to those that readContested looks up.
+// noteContested adds the row of b to those that readContested looks up.
 func (g *group) noteContested(b *keyVersions) {
 	if g.contested == nil {
 		g.contested = map[string]scan.RawMode{}
@@ -123,7 +123,7 @@ func (g *group) noteContested(b *keyVersions) {
 	}
 }
 
-// onlyRow returns the keys from the row of a ballot to the next one. For an integer row id of
+// onlyRow returns the keys from the row of b to the next one. For an integer row id of
 // TiDB, that is the next id, so that screens can name both ends.
 func (b *keyVersions) onlyRow() keyrange.Span {
 	user := userKey(b.raw, b.key)

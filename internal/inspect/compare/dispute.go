@@ -39,7 +39,7 @@ type dispute struct {
 	answers []string
 }
 
-// aspect is one of the four questions about a version. See ballot.disputes.
+// aspect is one of the four questions about a version. See keyVersions.disputes.
 type aspect int
 
 const (

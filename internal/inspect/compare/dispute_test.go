@@ -61,7 +61,7 @@ func TestReplicaBehindVotes(t *testing.T) {
 		{"a raw pair was written again", "0=new", "0=new", "0=old", "none"},
 		{"a raw pair differs", "0=new", "0=other", "0=old", "nobody knows"},
 	} {
-		result, got := tallyOf(Options{}, c.a, c.b, "<"+c.c), "none"
+		result, got := regionOf(Options{}, c.a, c.b, "<"+c.c), "none"
 		if result.NoMajority {
 			got = "nobody knows"
 		} else if len(result.Odd) > 0 {

@@ -20,7 +20,7 @@ import (
 //
 // It knows the files only: nothing of a plan, and none of the planner's proofs.
 
-// Examination of an examination.
+// Examination is the result of Examine.
 type Examination struct {
 	plan.Examination
 	// Replicas has the comparison of each region.
@@ -48,13 +48,13 @@ func Examine(ctx context.Context, c *cluster.Cluster, o Options) (_ *Examination
 	err error) {
 	r := &Examination{members: c.Members, Examination: plan.Examination{At: o.At}}
 	if hasDuplicateStore(c.Members) {
-		return r, nil // Result.Regions reports this problem
+		return r, nil // Examination.Regions reports this problem
 	}
 	o.Schema = func(ctx context.Context, readTS mvcc.TS,
 		odd []report.RegionStore) (Schema, error) {
 		return readSchema(ctx, c, readTS, odd)
 	}
-	compared, err := Run(ctx, c, o)
+	compared, err := compareCluster(ctx, c, o)
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,8 @@ import (
 // removed it since. If entries 91 to 100 do not delete the row by T, A's version is confirmed.
 // They may update the row, so a confirmed version can be too old.
 //
-// A group g has the replicas of one region, and g.index is their highest applied index. A ballot
-// has their records of one key.
+// A group g has the replicas of one region, and g.index is their highest applied index. A
+// keyVersions has their records of one key.
 
 // doubtedVersion is a version that a replica has, and that the vote would give up.
 type doubtedVersion struct {
@@ -115,8 +115,8 @@ func (c *comparison) hasRewind(matches func(scan.Rewind) bool) bool {
 		func(m *cluster.Member) bool { return slices.ContainsFunc(m.Rewinds, matches) })
 }
 
-// noteDoubted adds the disputed version of a ballot to g.doubted. holder is the position in the
-// ballot of a replica that has the version. laggingIndex is that replica's applied index in case 2,
+// noteDoubted adds the disputed version of b to g.doubted. holder is the position in b
+// of a replica that has the version. laggingIndex is that replica's applied index in case 2,
 // and notFromLag in case 1. A record that does not decode is not added.
 func (g *group) noteDoubted(b *keyVersions, holder int, laggingIndex uint64) {
 	records := b.records[holder]
@@ -130,7 +130,7 @@ func (g *group) noteDoubted(b *keyVersions, holder int, laggingIndex uint64) {
 	g.doubted[string(b.logKey())] = &doubtedVersion{ts: b.ts, write: w, laggingIndex: laggingIndex}
 }
 
-// findCollected handles case 2: only a lagging replica has the row of a ballot. If the logs have
+// findCollected handles case 2: only a lagging replica has the row of b. If the logs have
 // confirmed the row, it returns a dispute, which is a question for the vote. Otherwise it notes the
 // row as doubted, and returns nil.
 func (t *regionDiff) findCollected(b *keyVersions) *dispute {
@@ -161,7 +161,7 @@ func (t *regionDiff) hasCurrentRange(p *replica) bool {
 	return p.Region.ID == t.group.id && p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
 }
 
-// openDispute makes the version at ts the disputed one of a ballot. The lagging replica holder has
+// openDispute makes the version at ts the disputed one of b. The lagging replica holder has
 // it, the replicas at the region's index lack it, and all others abstain.
 func (t *regionDiff) openDispute(b *keyVersions, holder int, ts mvcc.TS) {
 	d := newDispute(len(b.records))
@@ -175,7 +175,7 @@ func (t *regionDiff) openDispute(b *keyVersions, holder int, ts mvcc.TS) {
 // logKey returns the encoded key as a raft log has it: without the prefix z of the database.
 func (b *keyVersions) logKey() []byte { return b.key[1:] }
 
-// isConfirmed tells whether the logs have the disputed record of a ballot.
+// isConfirmed tells whether the logs have the disputed record of b.
 func (g *group) isConfirmed(b *keyVersions) bool {
 	v := g.doubted[string(b.logKey())]
 	return v != nil && v.confirmed && v.ts == b.ts && !b.dispute.aboutLock

@@ -101,7 +101,7 @@ func findRow(q raftstate.Request, contested map[string]scan.RawMode) (key record
 	return key, raw, wanted && changes && (raw == scan.RawNone || q.CF == scan.CFDefault)
 }
 
-// answer returns what the log says to the dispute of a ballot, and the index of that entry. The
+// answer returns what the log says to the dispute of b, and the index of that entry. The
 // answer is abstains if the log does not have the record, or if a later entry may have changed it.
 func (l *loggedRows) answer(b *keyVersions) (answer string, index uint64) {
 	row := string(b.logKey())

@@ -16,9 +16,10 @@ import (
 //   - Round 2: for the regions that differ, one hash of each bucket of keys.
 //   - Round 3: the records of the buckets that differ. The replicas then vote on each such key.
 //
-// A tally has the replicas of one region, and collects their differences. The region is compared at
-// one raft log index, "the region's index". The replicas in tally.atIndex have reached it, and must
-// be equal. Those in tally.lagging have not, so only the rows that they have are compared.
+// A regionDiff has the replicas of one region, and collects their differences. The region is
+// compared at one raft log index, "the region's index". The replicas in regionDiff.atIndex have
+// reached it, and must be equal. Those in regionDiff.lagging have not, so only the rows that they
+// have are compared.
 //
 // Garbage means the old versions that GC may delete. Each store runs GC by itself, so the hashes
 // leave garbage out. Without a safe point, every old version counts as garbage, although clients
@@ -33,24 +34,24 @@ const (
 )
 
 // job is the comparison of one Area of a region: a span, read either as transactional rows or as
-// RawKV pairs. Its results go into the tally of the region.
+// RawKV pairs. Its results go into the regionDiff of the region.
 type job struct {
 	*regionDiff
 	Area
 }
 
-// narrow runs the three rounds, and adds each key that differs to its tally.
-func (c *comparison) narrow(ctx context.Context, tallies []*regionDiff) error {
+// narrow runs the three rounds, and adds each key that differs to its regionDiff.
+func (c *comparison) narrow(ctx context.Context, diffs []*regionDiff) error {
 	// Round 1: the sums.
-	if err := c.fetchSums(ctx, tallies); err != nil {
+	if err := c.fetchSums(ctx, diffs); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(tallies, (*regionDiff).hasLocatedGaps) { // they may be in dropped tables
+	if slices.ContainsFunc(diffs, (*regionDiff).hasLocatedGaps) { // they may be in dropped tables
 		if err := c.readSchema(ctx); err != nil {
 			return err
 		}
 	}
-	jobs, toHash := listJobs(tallies)
+	jobs, toHash := listJobs(diffs)
 	// Round 2: a hash for each bucket of each replica.
 	limitBuckets(toHash)
 	if err := c.findDifferingBuckets(ctx, toHash); err != nil {
@@ -69,8 +70,8 @@ func (c *comparison) narrow(ctx context.Context, tallies []*regionDiff) error {
 
 // listJobs returns the jobs that the sums leave open, and those among them that need round 2. A
 // region in which only the garbage differs skips that round.
-func listJobs(tallies []*regionDiff) (jobs, toHash []*job) {
-	for _, t := range tallies {
+func listJobs(diffs []*regionDiff) (jobs, toHash []*job) {
+	for _, t := range diffs {
 		// "Kept" are the records that GC must keep: all but the garbage.
 		keptMayDiffer, compareGarbage := t.compareSums()
 		if keptMayDiffer || compareGarbage {
@@ -112,9 +113,9 @@ func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 }
 
 // fetchSums fetches the sums of the replicas that are at the index of their region.
-func (c *comparison) fetchSums(ctx context.Context, tallies []*regionDiff) error {
+func (c *comparison) fetchSums(ctx context.Context, diffs []*regionDiff) error {
 	asked := map[*cluster.Member][]*replica{}
-	for _, t := range tallies {
+	for _, t := range diffs {
 		for _, p := range t.atIndex {
 			asked[p.store] = append(asked[p.store], p)
 		}
@@ -191,8 +192,8 @@ func (j *job) markWanted(digests [][]byte) {
 	}
 }
 
-// compareInParallel spreads round 3 over threads. The jobs of one region share their tally, so they
-// go to one thread.
+// compareInParallel spreads round 3 over threads. The jobs of one region share their regionDiff, so
+// they go to one thread.
 func (c *comparison) compareInParallel(ctx context.Context, jobs []*job) error {
 	lanes, lane := make([][]*job, c.cluster.Threads(c.options.Threads)), 0
 	var last *regionDiff

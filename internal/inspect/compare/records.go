@@ -98,8 +98,9 @@ func smallestKey(readers []*keyReader) (key []byte) {
 	return key
 }
 
-// compareKey lets the replicas vote on a key whose records differ. A ballot holds these records.
-// Each of its disputes is a difference in one lock or version that neither GC nor a lag explains.
+// compareKey lets the replicas vote on a key whose records differ. A keyVersions holds these
+// records. Each of its disputes is a difference in one lock or version that neither GC nor a lag
+// explains.
 func (j *job) compareKey(key []byte, records []*keyRecords) {
 	// A store may also send a key outside of the wanted buckets, because it has old versions that
 	// the hashes leave out. Other stores may not send it, so only shared versions can be compared.

@@ -12,8 +12,8 @@ import (
 // This file compares the region records of the replicas. Each replica describes its record by a
 // string, its answer. If the answers differ, the majority wins.
 //
-// A tally t collects the results of one region. t.atIndex are its replicas at the highest applied
-// index, and t.lagging are those at earlier ones. To blame a replica is to list it as odd.
+// A regionDiff t collects the results of one region. t.atIndex are its replicas at the highest
+// applied index, and t.lagging are those at earlier ones. To blame a replica is to list it as odd.
 
 // compareRegionRecords votes on the region records, and blames the losers. Replicas at the same
 // index must have equal records. If several are at the index and agree, it also checks the lagging

@@ -18,9 +18,9 @@ import (
 // This file fetches example rows, so that the operator can see how replicas differ. The comparison
 // itself cannot show that, because it knows long values only by their hashes.
 //
-// The comparison leaves a tally for each region, and tally.examples has the first keys that differ.
-// Each key has a dispute, which describes the record that differs. Its slices are indexed like the
-// replicas in tally.all():
+// The comparison leaves a regionDiff for each region, and regionDiff.examples has the first keys
+// that differ. Each key has a dispute, which describes the record that differs. Its slices are
+// indexed like the replicas in regionDiff.all():
 //   - answers[i] is a string that stands for the record of replica i. It is empty if the replica
 //     need not have the record, because of GC or lag. Such a replica is not shown.
 //   - shownTS[i] is the timestamp of that record.
@@ -82,9 +82,9 @@ func (d *dispute) isFirstWithAnswer(i int) bool {
 
 // listRows fetches the records of the listed keys, once for all replicas that agree, and with one
 // call to each store.
-func (c *comparison) listRows(ctx context.Context, tallies []*regionDiff) error {
+func (c *comparison) listRows(ctx context.Context, diffs []*regionDiff) error {
 	keys := map[*cluster.Member][][]byte{}
-	for _, t := range tallies {
+	for _, t := range diffs {
 		for _, listed := range t.examples {
 			for i, replica := range t.all() {
 				if listed.dispute.isFirstWithAnswer(i) {
@@ -110,7 +110,7 @@ func (c *comparison) listRows(ctx context.Context, tallies []*regionDiff) error 
 	}
 	// Visit the keys in the same order as above: describeRow takes each store's reports from the
 	// front.
-	for _, t := range tallies {
+	for _, t := range diffs {
 		for _, listed := range t.examples {
 			row, err := t.describeRow(listed, reports)
 			if err != nil {

@@ -104,7 +104,7 @@ func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool
 		(!s.Recoverable(user, c.options.SafePoint) || !s.Recoverable(user, c.gcHorizon()))
 }
 
-// isDropped tells whether to ignore the key of a ballot, because GC may have deleted it with its
+// isDropped tells whether to ignore the key of b, because GC may have deleted it with its
 // dropped table. All of this must hold:
 //   - A schema has lacked the table or index since the safe point: the present one, unless it is
 //     disputed, or the one from before the repair.
@@ -113,7 +113,8 @@ func (c *comparison) isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool
 //   - No replica has a write of the key after the safe point. GC deletes a table only when the safe
 //     point has passed all its versions.
 //
-// A ballot has the records of one key in all replicas: b.records has an element for each replica.
+// A keyVersions has the records of one key in all replicas: b.records has an element for each
+// replica.
 func (t *regionDiff) isDropped(mode scan.RawMode, b *keyVersions) bool {
 	c := t.c
 	droppedNow := !c.disputedSchema && c.isDroppedIn(c.schema, mode, b.key)
@@ -125,7 +126,7 @@ func (t *regionDiff) isDropped(mode scan.RawMode, b *keyVersions) bool {
 	return !slices.ContainsFunc(b.records, writtenAfterGC)
 }
 
-// findContradiction is for a key that isDropped accepts. It limits the ballot to the records that
+// findContradiction is for a key that isDropped accepts. It limits b to the records that
 // several replicas have, and returns its first dispute; nil if there is none.
 //
 // Without a current safe point, isDropped only assumes that GC has reached the drop. That explains

@@ -12,11 +12,11 @@ import (
 // This file compares the checksums of entire replicas, which often saves reading their keys. A
 // replica has two sums: Kept for the records that GC must keep, and Garbage for the other versions.
 //
-// A tally t collects the results of one region. t.atIndex are its replicas at the highest applied
-// index, and t.lagging are those at earlier ones. To blame a replica is to list it as odd.
+// A regionDiff t collects the results of one region. t.atIndex are its replicas at the highest
+// applied index, and t.lagging are those at earlier ones. To blame a replica is to list it as odd.
 
 // compareSums settles as much as the sums allow, and returns which records must still be read. If
-// the sums show a winner, it takes the outvoted replicas out of the tally.
+// the sums show a winner, it takes the outvoted replicas out of the regionDiff.
 func (t *regionDiff) compareSums() (readKept, readGarbage bool) {
 	// If the safe point is unknown, clients may still read the garbage.
 	garbageMatters := t.c.options.SafePoint == mvcc.MaxTS

@@ -11,11 +11,12 @@ import (
 )
 
 // This file decides which replicas of a region are wrong if their records of a key differ. The
-// replicas that contradict the majority are called odd. A tally collects the results of a region.
+// replicas that contradict the majority are called odd. A regionDiff collects the results of a
+// region.
 //
-// A ballot has the records of one key in all replicas. A dispute is one lock or version in which
-// they differ. Each replica describes that record by a string, its answer, or abstains. An answer
-// wins if more than half of the replicas with a vote give it. For example:
+// A keyVersions has the records of one key in all replicas. A dispute is one lock or version in
+// which they differ. Each replica describes that record by a string, its answer, or abstains. An
+// answer wins if more than half of the replicas with a vote give it. For example:
 //
 //	replica   records     answer    stance
 //	A         Put at 90   present   holds

@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// tallyOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
+// regionOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
 // damaged place. One that begins with "<" is on a replica that lags; these come last.
-func tallyOf(o Options, rows ...string) *Region {
+func regionOf(o Options, rows ...string) *Region {
 	t := &regionDiff{c: &comparison{options: o, cluster: new(cluster.Cluster)}, group: new(group),
 		out: new(Region), odd: map[*replica]*Odd{}}
 	var items []*keyRecords
@@ -39,9 +39,9 @@ func tallyOf(o Options, rows ...string) *Region {
 	return t.out
 }
 
-// voteOn describes the result of tallyOf.
+// voteOn describes the result of regionOf.
 func voteOn(o Options, rows ...string) string {
-	result := tallyOf(o, rows...)
+	result := regionOf(o, rows...)
 	var words []string
 	for _, odd := range result.Odd {
 		word := fmt.Sprintf("%c", odd.StoreID)
@@ -118,7 +118,7 @@ func TestWinnersAgree(t *testing.T) {
 			rows = append(rows, row)
 		}
 	}
-	// The marks of the three replicas: see tallyOf.
+	// The marks of the three replicas: see regionOf.
 	marks := [][3]string{{}, {"!"}, {"", "", "<"}, {"!", "", "<"}, {"", "", "<!"}, {"", "<", "<"}}
 	n, failures := len(rows), 0
 	for _, safePoint := range []mvcc.TS{0, 50, 70, mvcc.MaxTS} {
@@ -138,7 +138,7 @@ func TestWinnersAgree(t *testing.T) {
 
 // differingWinners returns the intact rows that no vote has blamed, if these differ; else nil.
 func differingWinners(o Options, rows []string) (winners []string) {
-	first := tallyOf(o, rows...)
+	first := regionOf(o, rows...)
 	for i, row := range rows {
 		blamed := slices.ContainsFunc(first.Odd,
 			func(odd Odd) bool { return odd.StoreID == uint64('A'+i) })
@@ -147,7 +147,7 @@ func differingWinners(o Options, rows []string) (winners []string) {
 		}
 	}
 	if first.NoMajority || len(winners) < 2 || strings.HasPrefix(winners[0], "<") ||
-		tallyOf(o, winners...).Verdict != Differs {
+		regionOf(o, winners...).Verdict != Differs {
 		return nil
 	}
 	return winners

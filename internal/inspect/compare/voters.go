@@ -12,8 +12,8 @@ import (
 // Stores lose records far more often than they invent them. So a replica that holds the record
 // nearly always counts, and one that may have lost it does not.
 //
-// A ballot b has the records of one key, b.records[i] those of replica i. The disputed record is
-// the lock, or the version at b.ts. A replica's answer is the side that it votes for. Its stance
+// A keyVersions b has the records of one key, b.records[i] those of replica i. The disputed record
+// is the lock, or the version at b.ts. A replica's answer is the side that it votes for. Its stance
 // decides whether that vote counts. For example, in a dispute about the long value of a Put:
 //
 //	the replica has      b.dispute.answers[i]   stance
@@ -22,8 +22,8 @@ import (
 //	a damaged value      unreadable + a suffix  lacks
 //	no Put               abstains               lacks
 //
-// In a dispute about the flags of a record, the answer is the entire record. The tally t has the
-// facts of the region, such as its known damage.
+// In a dispute about the flags of a record, the answer is the entire record. The regionDiff t has
+// the facts of the region, such as its known damage.
 
 // stance is what a replica has of the disputed record in a dispute.
 type stance uint8
@@ -167,7 +167,7 @@ func (t *regionDiff) isDamaged(p *replica, s cluster.Span) bool {
 	return inGaps || cluster.Overlap(t.c.damaged[p.store], s)
 }
 
-// isDamagedAt is isDamaged for the key of a ballot.
+// isDamagedAt is isDamaged for the key of b.
 func (t *regionDiff) isDamagedAt(b *keyVersions, replica int) bool {
 	oldestVersion := mvcc.AppendTS(bytes.Clone(b.key), 0) // it sorts last
 	allVersions := cluster.Span{Start: b.key, End: append(oldestVersion, 0)}

@@ -46,7 +46,7 @@ type Cluster struct {
 	// collations is TiDB's new_collation_enabled: "True", "False", or "" if it is not known.
 	// noteCollation sets it while Tables reads the GC safe point.
 	collations string
-	// only is the transaction to which Only has limited Diff; nil: all transactions.
+	// only is the transaction to which Only has limited a diff; nil: all transactions.
 	only *One
 	// otherKeys are the ranges that AddOtherKeys has added.
 	otherKeys []cluster.Span
@@ -204,13 +204,13 @@ func (s *selection) addKeys(spans []cluster.Span) {
 }
 
 // selectRows returns the key ranges of the tables' rows, within Lower, Upper and the bounds of
-// Where. If tables is nil, it returns PairSpans, or only the other keys after AddOtherKeys.
+// Where. If tables is nil, it returns pairSpans, or only the other keys after AddOtherKeys.
 func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
 	switch {
 	case tables == nil && c.otherKeys != nil:
 		out.addKeys(c.otherKeys)
 	case tables == nil:
-		out.addKeys(c.PairSpans())
+		out.addKeys(c.pairSpans())
 	}
 	bounds := c.Span(c.Lower, c.Upper)
 	for _, t := range tables {

@@ -100,7 +100,7 @@ func newDecoders(from, to *Cluster, t *Table,
 	return decoders
 }
 
-// diffRows is Diff with the caller's decoders.
+// diffRows is diff with the caller's decoders.
 func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, decoders [2]*tidb.Rows,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	n := &Changes{Table: t}

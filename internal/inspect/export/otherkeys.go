@@ -27,7 +27,7 @@ func (c *Cluster) AddOtherKeys(ctx context.Context) (exist bool, err error) {
 	for _, keys := range tidbKeys {
 		skipped = append(skipped, c.span([]byte(keys[0]), []byte(keys[1])))
 	}
-	c.otherKeys = slices.DeleteFunc(keyrange.Outside(c.PairSpans(), skipped), cluster.Span.Empty)
+	c.otherKeys = slices.DeleteFunc(keyrange.Outside(c.pairSpans(), skipped), cluster.Span.Empty)
 	for _, s := range c.otherKeys {
 		if exist, err = c.findAnyRow(ctx, s); err != nil || exist {
 			break

@@ -25,9 +25,9 @@ type Pairs struct {
 	Bad   int64 // rows that cannot be read, and are not in the output
 }
 
-// PairSpans returns the keys that PrintPairs reads: those from Lower to Upper. With a keyspace,
+// pairSpans returns the keys that PrintPairs reads: those from Lower to Upper. With a keyspace,
 // they are only its raw and its transactional keys.
-func (c *Cluster) PairSpans() []cluster.Span {
+func (c *Cluster) pairSpans() []cluster.Span {
 	bounds := c.Span(c.Lower, c.Upper)
 	if c.prefix == nil {
 		return []cluster.Span{bounds}
@@ -67,7 +67,7 @@ const (
 // to bad.
 func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	bad func(error)) (all Pairs, err error) {
-	chunks, err := c.Cut(ctx, o.ChunkSize, c.PairSpans()...)
+	chunks, err := c.Cut(ctx, o.ChunkSize, c.pairSpans()...)
 	if err != nil {
 		return all, err
 	}

@@ -104,8 +104,8 @@ func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
 	return out
 }
 
-// Only makes Diff leave out the rows of all other transactions. Incomplete still looks at all rows:
-// the transaction may have written in ranges that are absent.
+// Only makes a diff leave out the rows of all other transactions. Incomplete still looks at all
+// rows: the transaction may have written in ranges that are absent.
 func (c *Cluster) Only(one *One) { c.only = one }
 
 // findWriters returns the start_ts of the transactions that committed in (since, T], and wrote rows

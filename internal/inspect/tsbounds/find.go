@@ -1,5 +1,5 @@
 // Package tsbounds reads what stopped stores know about the times to which they can return. It
-// serves inspect --limits and the preview of a rewind; Combine draws the conclusions.
+// serves inspect --limits and the preview of a rewind; combine draws the conclusions.
 //
 // For example, a transaction has committed at 100 in one region, and another region has lost its
 // key. Only a rewind to a T below 100 removes that torn transaction. To find such limits, Find
@@ -53,7 +53,7 @@ func Find(ctx context.Context, sources []rpc.Client, pd *report.PDReport,
 		input.Stores = append(input.Stores, q.addStore(i, s))
 		input.LogFloor = max(input.LogFloor, s.LogFloor)
 	}
-	found, err := q.find(ctx, input) // runs Combine, and sends its lookups to the stores
+	found, err := q.find(ctx, input) // runs combine, and sends its lookups to the stores
 	if err == nil && cut != 0 {
 		found.LocksBelow = cut
 		found.Words = append(found.Words,

@@ -15,13 +15,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Combine works out to which timestamps a cluster can be rewound. As it runs, it looks up
+// combine works out to which timestamps a cluster can be rewound. As it runs, it looks up
 // single records, such as the state of a transaction at a key. The stores may be on other hosts,
 // and a round trip for each lookup would be slow.
 //
-// So inquiry.find runs Combine against caches. A lookup that misses gets a provisional
+// So inquiry.find runs combine against caches. A lookup that misses gets a provisional
 // answer, and is noted as "open". After the run, each store answers all its open lookups in one
-// call, and Combine runs again. The first run without a miss gives the result.
+// call, and combine runs again. The first run without a miss gives the result.
 
 // Questions are the lookups of one round on one store.
 type Questions struct {
@@ -57,7 +57,7 @@ type LogAnswer struct {
 	Whole  bool
 }
 
-// inquiry has the caches that last from one run of Combine to the next.
+// inquiry has the caches that last from one run of combine to the next.
 type inquiry struct {
 	sources []rpc.Client
 	options Options
@@ -79,7 +79,7 @@ func (q *inquiry) each(ctx context.Context, do func(context.Context, int, rpc.Cl
 }
 
 // addStore creates the empty cache for q.sources[source], and returns that store's input for
-// Combine. s is the store's first answer, with its replicas and locks. Call addStore for
+// combine. s is the store's first answer, with its replicas and locks. Call addStore for
 // each source before find.
 func (q *inquiry) addStore(source int, s *Survey) Store {
 	v := &answerCache{replicas: s.Replicas, logs: map[LogRange]LogAnswer{}}
@@ -93,7 +93,7 @@ func (q *inquiry) addStore(source int, s *Survey) Store {
 	return out
 }
 
-// find returns the result of the first run of Combine that leaves no lookup open.
+// find returns the result of the first run of combine that leaves no lookup open.
 func (q *inquiry) find(ctx context.Context, in Input) (*Limits, error) {
 	in.CommitOf = func(start mvcc.TS) (mvcc.TS, error) {
 		commit, known := q.commits[start]
@@ -191,7 +191,7 @@ func (v *answerCache) NewestLogged(region, from, to uint64) (mvcc.TS, bool, erro
 	a, known := v.logs[r]
 	if !known {
 		v.openLogs = append(v.openLogs, r)
-		// The provisional answer says that the log is complete. So Combine asks the other
+		// The provisional answer says that the log is complete. So combine asks the other
 		// replicas only if the real answer says that it is not.
 		return 0, true, nil
 	}

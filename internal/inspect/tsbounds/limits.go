@@ -121,7 +121,7 @@ type View interface {
 	NewestLogged(region, from, to uint64) (newest mvcc.TS, complete bool, err error)
 }
 
-// Store is the input of Find for one store.
+// Store is the input of combine for one store.
 type Store struct {
 	StoreLimits
 	View View
@@ -155,7 +155,7 @@ type PendingWrite struct {
 	Type     byte
 }
 
-// Input of Find.
+// Input of combine.
 type Input struct {
 	Stores []Store
 	// CommitOf searches the data of all stores for the commit_ts of the transaction that began at

@@ -20,17 +20,17 @@ import (
 // witness, and is not compared at all. The index is "unfounded" if one replica claims it, but
 // neither the raft logs nor the rows bear that out. The caller then compares again without it.
 //
-// A ballot has the records of all replicas for one key. A dispute is one record in it on which the
-// replicas disagree.
+// A keyVersions has the records of all replicas for one key. A dispute is one record in it on which
+// the replicas disagree.
 
 // regionDiff collects the differences between the replicas of one region, and the replicas that are
-// to blame for them. newTally begins it, compareRegionRecords and addDifferingKey hold the votes,
-// and end writes the verdict.
+// to blame for them. newRegionDiff begins it, compareRegionRecords and addDifferingKey hold the
+// votes, and end writes the verdict.
 type regionDiff struct {
 	c     *comparison
 	group *group
 	// atIndex are the replicas at the log index of the comparison. lagging are at earlier indexes,
-	// so only the rows that they have are compared. newTally sets both; treatAsLagging and
+	// so only the rows that they have are compared. newRegionDiff sets both; treatAsLagging and
 	// compareSums change them.
 	atIndex []*replica
 	lagging []*replica
@@ -46,9 +46,9 @@ type regionDiff struct {
 
 func (t *regionDiff) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
 
-// newTally resets the result of a region, and sorts its replicas by whether they have reached its
-// index.
-func (c *comparison) newTally(g *group, out *Region) *regionDiff {
+// newRegionDiff resets the result of a region, and sorts its replicas by whether they have reached
+// its index.
+func (c *comparison) newRegionDiff(g *group, out *Region) *regionDiff {
 	// Keep the id of the store whose index an earlier comparison has found unfounded; 0: none.
 	unfoundedStore := c.unfoundedResults[g.id].Unfounded
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
