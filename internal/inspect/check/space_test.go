@@ -23,10 +23,11 @@ func (d diskWith) GetDiskUsage(string) (vfs.DiskUsage, error) { return d.usage, 
 
 func TestDiskOfUnknownSpaceIsListedAsUnchecked(t *testing.T) {
 	fs := fsys.NewMem(shop.Mem(t))
+	large := vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 40}
 	for disk, want := range map[diskWith]int{
-		{FS: fs, usage: vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 40}}: 0,
-		{FS: fs, err: syscall.ENOSYS}:                                            1,
-		{FS: fs}:                                                                 1, // as some FUSE file systems answer
+		{FS: fs, usage: large}:        0,
+		{FS: fs, err: syscall.ENOSYS}: 1,
+		{FS: fs}:                      1, // as some FUSE file systems answer
 	} {
 		const quick = true
 		r := checkDir(t, disk, "/data", quick)

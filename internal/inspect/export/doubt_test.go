@@ -17,7 +17,8 @@ func TestUnreadableDataHaveTheirOwnStep(t *testing.T) {
 	must(t, err)
 	ofSchema, err := c.Judge(t.Context(), tables)
 	must(t, err)
-	ofRows := Completeness{Doubts: c.doubtsOfStore(cluster.Faults{On: c.Members[0], UnreadValues: 2})}
+	faults := cluster.Faults{On: c.Members[0], UnreadValues: 2}
+	ofRows := Completeness{Doubts: c.doubtsOfStore(faults)}
 	for want, v := range map[string]Completeness{"--schema": ofSchema, "check": ofRows} {
 		if next := errs.Advice(v.Err()).String(); !strings.Contains(next, want) {
 			t.Errorf("%q: the next step is %q", v.Lines(), next)

@@ -32,7 +32,8 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]
 		// GC deletes the values of old versions first, so a lost value counts only beside rows.
 		if d.isLost {
 			empty, err := s.areEmpty(ctx, []int64{d.id})
-			if schemasErr = errors.Join(schemasErr, err); empty {
+			schemasErr = errors.Join(schemasErr, err)
+			if empty {
 				continue
 			}
 		}

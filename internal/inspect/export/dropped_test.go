@@ -39,7 +39,8 @@ func TestUndecodableOldDefinitionIsADoubt(t *testing.T) {
 			must(t, err)
 			isFound := slices.ContainsFunc(found, func(x *Table) bool { return x.Info.ID == 300 })
 			isDoubtful := slices.ContainsFunc(v.Doubts, func(d Doubt) bool {
-				return d.Reason == unreadableSchema && strings.Contains(d.What, "table 300 of Audit")
+				return d.Reason == unreadableSchema &&
+					strings.Contains(d.What, "table 300 of Audit")
 			})
 			if isFound != c.isFound || isDoubtful != c.isDoubtful {
 				t.Errorf("found: %v, doubts: %q", isFound, v.Lines())
