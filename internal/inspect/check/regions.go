@@ -88,8 +88,7 @@ func (c *checker) checkRanges() {
 			return
 		}
 		lost := slices.ContainsFunc(destroyed, func(r raftstate.Region) bool {
-			return keyrange.StartBeforeEnd(r.StartKey, end) &&
-				keyrange.StartBeforeEnd(start, r.EndKey)
+			return keyrange.Overlaps(r.StartKey, r.EndKey, start, end)
 		})
 		c.add(&problem.RegionGap{Store: c.storeID(), Start: humanize.Hex(start),
 			End:   humanize.Hex(end),
@@ -102,7 +101,7 @@ func (c *checker) checkRanges() {
 	for _, r := range live[1:] {
 		end, start := widest.State.Region.EndKey, r.State.Region.StartKey
 		switch {
-		case len(end) == 0 || bytes.Compare(start, end) < 0:
+		case keyrange.StartBeforeEnd(start, end):
 			c.reportOverlap(widest, r)
 		case bytes.Compare(start, end) > 0:
 			reportGap(end, start, widest.ID, r.ID)

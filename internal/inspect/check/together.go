@@ -321,7 +321,7 @@ func (j *clusterCheck) checkCoverage() {
 			reportGap(end, start, widest.newest.ID, r.newest.ID)
 		}
 		open = slices.DeleteFunc(open, func(x *clusterRegion) bool {
-			return len(x.newest.EndKey) > 0 && bytes.Compare(x.newest.EndKey, start) <= 0
+			return !keyrange.StartBeforeEnd(start, x.newest.EndKey)
 		})
 		for _, before := range open {
 			j.reportOverlap(before, r)

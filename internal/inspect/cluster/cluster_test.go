@@ -122,11 +122,12 @@ func TestBestReplicaAndFlaws(t *testing.T) {
 			s := snapshot(t, c.at, stores...)
 			var got []string
 			for _, k := range s.chunks(0, s.Span(nil, nil)) {
-				got = append(got, fmt.Sprintf("%s-%s:%d", k.Start[1:], k.End[1:], k.on.StoreID))
+				got = append(got, fmt.Sprintf("%s-%s:%d", string(k.Start[1:]), string(k.End[1:]),
+					k.on.StoreID))
 			}
 			for _, f := range s.Flaws(s.Span(nil, nil)) {
-				got = append(got, fmt.Sprintf("%s %s-%s", kindNames[f.Kind], f.Start[1:],
-					f.End[1:]))
+				got = append(got, fmt.Sprintf("%s %s-%s", kindNames[f.Kind], string(f.Start[1:]),
+					string(f.End[1:])))
 			}
 			if text := strings.Join(got, " "); text != c.want {
 				t.Errorf("%s: %s, want %s", c.name, text, c.want)
@@ -181,7 +182,8 @@ func TestOnlySuspectedRangesAreUnreached(t *testing.T) {
 		must(t, err)
 		got := ""
 		for _, f := range s.Flaws(c.read) {
-			got += fmt.Sprintf("%s-%s since %d", f.Start[1:], f.End[1:], f.Reached)
+			got += fmt.Sprintf("%s-%s since %d", string(f.Start[1:]), string(f.End[1:]),
+				f.Reached)
 			if f.Kind != Unreached {
 				t.Errorf("%s: %+v", name, f)
 			}

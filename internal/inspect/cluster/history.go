@@ -276,14 +276,11 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 	return out, nil
 }
 
-// rawV2Keys has all pairs of RawKV in a cluster with API V2.
-var rawV2Keys = scan.SpanOf([]byte{'r'}, []byte{'r' + 1})
-
 // eachRawVersion is eachVersion for the pairs of RawKV with API V2, which are only in the default
 // column family. A write has one timestamp, which serves as its start and as its commit.
 func (l *Local) eachRawVersion(ctx context.Context, w Window, s Span,
 	fn func(*Row) error) (err error) {
-	if s = s.Within(rawV2Keys); l.raw != scan.RawV2 || s.Empty() {
+	if s = s.Within(scan.RawV2Keys); l.raw != scan.RawV2 || s.Empty() {
 		return nil
 	}
 	in, err := l.store.DB.CF(scan.CFDefault).NewStream(s.Start, s.End, nil)

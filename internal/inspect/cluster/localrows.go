@@ -178,7 +178,7 @@ func (l *Local) spansWithHiddenRows() []Span {
 	// Raw pairs are only in the default column family. With API V2, their keys begin with r.
 	rawKeys := scan.SpanOf(nil, nil)
 	if l.raw == scan.RawV2 {
-		rawKeys = rawV2Keys
+		rawKeys = scan.RawV2Keys
 	}
 	for _, damaged := range l.Damaged(scan.CFDefault) {
 		spans = append(spans, damaged.Within(rawKeys))
