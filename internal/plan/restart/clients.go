@@ -33,7 +33,7 @@ func (s *stepBuilder) addStopClients() {
 // counters, if there was a repair. The follow-ups of that moment come in any case.
 func (s *stepBuilder) addStartClients() {
 	if s.input.Repair == nil || s.input.Loss.ForbidsTiDB() {
-		s.addFollowUpsAtStartOfTiDB()
+		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		return
 	}
 	step := StartClients(s.clientsName())
@@ -42,7 +42,7 @@ func (s *stepBuilder) addStartClients() {
 		step.What = "Block application traffic to TiDB, and start it"
 	}
 	s.add(step)
-	s.addFollowUpsAtStartOfTiDB()
+	lossSteps{s}.addFollowUpsAtStartOfTiDB()
 	for _, j := range s.input.Repair.OpenJobs {
 		s.add(j.Step())
 	}

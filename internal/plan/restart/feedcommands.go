@@ -31,7 +31,7 @@ type feedSpeller func(pdstate.ReplicationTask) string
 
 // spellComponent returns the command that runs br or cdc. Both refuse a cluster of a release that
 // is far from their own.
-func (s *stepBuilder) spellComponent(name string) string {
+func (s feedSteps) spellComponent(name string) string {
 	if !s.input.Tools.Tiup {
 		return name
 	}
@@ -42,7 +42,7 @@ func (s *stepBuilder) spellComponent(name string) string {
 }
 
 // spellLogBackup spells "br log pause", "resume" or "stop". They need only PD.
-func (s *stepBuilder) spellLogBackup(verb string) feedSpeller {
+func (s feedSteps) spellLogBackup(verb string) feedSpeller {
 	return func(f pdstate.ReplicationTask) string {
 		if s.input.Tools.CurlInPod == "" {
 			return fmt.Sprintf("%s log %s --task-name %s --pd %s%s", s.spellComponent("br"), verb,
@@ -70,7 +70,7 @@ func splitChangefeedName(f pdstate.ReplicationTask) (cluster, namespace, id stri
 }
 
 // spellChangefeed spells "cdc cli changefeed" with a verb and its flags. It needs a running TiCDC.
-func (s *stepBuilder) spellChangefeed(verb string) feedSpeller {
+func (s feedSteps) spellChangefeed(verb string) feedSpeller {
 	// cdc finds its server through PD only if there is just the default cluster of TiCDC.
 	needsServer := len(s.listFeeds(isOf(pdstate.TiCDC), func(f pdstate.ReplicationTask) bool {
 		cluster, _, _ := splitChangefeedName(f)
@@ -130,7 +130,7 @@ func explainCommands(commands []string) (warnings []string) {
 // spellPauseInPD returns the line that pauses all running changefeeds while their program is
 // stopped. "cdc cli" cannot do that, and a TiCDC that starts would first write to the sinks. The
 // line prints the key of each changefeed that it has paused, and never a record with its password.
-func (s *stepBuilder) spellPauseInPD(program pdstate.FeedProgram) string {
+func (s feedSteps) spellPauseInPD(program pdstate.FeedProgram) string {
 	const runs = `"state":"(normal|warning|error|pending)?"`
 	put := strings.Replace(s.curlOrFail(post("/v3/kv/put", nil)), " -d null", " -d @-", 1)
 	put = strings.Replace(put, " exec ", " exec -i ", 1) // kubectl must pass the input on
@@ -143,32 +143,32 @@ func (s *stepBuilder) spellPauseInPD(program pdstate.FeedProgram) string {
 
 // spellSaveAndDelete returns the line that deletes all keys of a program, but only after it has
 // saved them. mktemp makes a new file that only its owner can read.
-func (s *stepBuilder) spellSaveAndDelete(program pdstate.FeedProgram) string {
+func (s feedSteps) spellSaveAndDelete(program pdstate.FeedProgram) string {
 	return fmt.Sprintf(`f=$(mktemp %s-keys.XXXXXX) && %s > "$f" && %s`,
 		strings.ToLower(string(program)), s.curlKeys("range", program),
 		s.curlKeys("deleterange", program))
 }
 
 // curlKeys returns the command that applies an operation of etcd to all keys of a program.
-func (s *stepBuilder) curlKeys(operation string, program pdstate.FeedProgram) string {
+func (s feedSteps) curlKeys(operation string, program pdstate.FeedProgram) string {
 	start, end := program.KeyRange()
 	return s.curlOrFail(post("/v3/kv/"+operation,
 		map[string][]byte{"key": []byte(start), "range_end": []byte(end)}))
 }
 
 // curlOrFail is curlWithTools for a POST, with an exit status that shows a refusal by PD.
-func (s *stepBuilder) curlOrFail(r pdstate.Request) string {
+func (s feedSteps) curlOrFail(r pdstate.Request) string {
 	return strings.Replace(s.curlWithTools(r), " -X POST ", " -fsS -X POST ", 1)
 }
 
 // curlWithTools is curl with the operator's certificates, or in a pod.
-func (s *stepBuilder) curlWithTools(r pdstate.Request) string {
+func (s feedSteps) curlWithTools(r pdstate.Request) string {
 	curl := cmp.Or(s.input.Tools.CurlInPod, "curl"+s.spellCertificates("--cacert"))
 	return curl + strings.TrimPrefix(s.curl(r), s.program("curl"))
 }
 
 // spellCertificates returns the flags of TLS, if PD uses it. caFlag names the file of the CA.
-func (s *stepBuilder) spellCertificates(caFlag string) (flags string) {
+func (s feedSteps) spellCertificates(caFlag string) (flags string) {
 	t := s.input.Tools
 	if s.tlsFlags() == "" || t.CACert+t.Cert == "" {
 		return strings.Replace(s.tlsFlags(), "--cacert", caFlag, 1)

@@ -20,6 +20,9 @@ const (
 	sinksRunbook   = "docs/runbooks/sinks.md"
 )
 
+// feedSteps adds the steps of this file to a list.
+type feedSteps struct{ *stepBuilder }
+
 // feedFilter selects feeds.
 type feedFilter func(pdstate.ReplicationTask) bool
 
@@ -47,7 +50,7 @@ func selectFeeds(all []pdstate.ReplicationTask, filters ...feedFilter) []pdstate
 }
 
 // listFeeds returns the feeds in PD that pass all filters.
-func (s *stepBuilder) listFeeds(filters ...feedFilter) []pdstate.ReplicationTask {
+func (s feedSteps) listFeeds(filters ...feedFilter) []pdstate.ReplicationTask {
 	if s.pd == nil {
 		return nil
 	}
@@ -56,7 +59,7 @@ func (s *stepBuilder) listFeeds(filters ...feedFilter) []pdstate.ReplicationTask
 
 // listGoneFeeds returns the feeds that only the stopped PD has. The operator has removed them
 // since, or that PD is lost.
-func (s *stepBuilder) listGoneFeeds(filters ...feedFilter) (gone []pdstate.ReplicationTask) {
+func (s feedSteps) listGoneFeeds(filters ...feedFilter) (gone []pdstate.ReplicationTask) {
 	for _, old := range []*pdstate.ClusterState{s.input.PD, s.pdBeforeRecover} {
 		if old != nil {
 			gone = append(gone, selectFeeds(old.Feeds, filters...)...)
@@ -71,14 +74,14 @@ func (s *stepBuilder) listGoneFeeds(filters ...feedFilter) (gone []pdstate.Repli
 }
 
 // mayLose tells whether the cluster may lack commits that a backup or a sink has.
-func (s *stepBuilder) mayLose() bool {
+func (s feedSteps) mayLose() bool {
 	r := s.input.Repair
 	return s.input.MayLose || s.input.Loss.LosesCommits() ||
 		r != nil && (r.ToTime != "" || len(r.Tables) > 0)
 }
 
 // hasLostPD tells whether PD is a new one, without the feeds and checkpoints of the old one.
-func (s *stepBuilder) hasLostPD() bool {
+func (s feedSteps) hasLostPD() bool {
 	if live := s.input.Live; live != nil {
 		return len(live.Stores) == 0
 	}
@@ -86,7 +89,7 @@ func (s *stepBuilder) hasLostPD() bool {
 }
 
 // addForFeeds adds a step for people with one command for each feed; nothing without feeds.
-func (s *stepBuilder) addForFeeds(step Step, feeds []pdstate.ReplicationTask, spell feedSpeller) {
+func (s feedSteps) addForFeeds(step Step, feeds []pdstate.ReplicationTask, spell feedSpeller) {
 	if len(feeds) == 0 {
 		return
 	}
@@ -99,7 +102,7 @@ func (s *stepBuilder) addForFeeds(step Step, feeds []pdstate.ReplicationTask, sp
 }
 
 // addPauseFeeds adds the step that pauses the running feeds, if commits may be lost.
-func (s *stepBuilder) addPauseFeeds() {
+func (s feedSteps) addPauseFeeds() {
 	feeds := s.listFeeds(wasRunning)
 	if !s.mayLose() || len(feeds) == 0 || s.input.isolatesStoppedPD() { // that pauses them, too
 		return
@@ -119,7 +122,7 @@ func (s *stepBuilder) addPauseFeeds() {
 }
 
 // newPauseStep returns the step that pauses feeds, with only the commands for log backups.
-func (s *stepBuilder) newPauseStep(feeds []pdstate.ReplicationTask) Step {
+func (s feedSteps) newPauseStep(feeds []pdstate.ReplicationTask) Step {
 	step := Step{Kind: KindStopFeeds, Feeds: feeds,
 		Why: "these tasks would continue without an error, on top of commits that the cluster " +
 			"no longer has"}
@@ -144,7 +147,7 @@ func (s *stepBuilder) newPauseStep(feeds []pdstate.ReplicationTask) Step {
 // step is of KindStopFeeds, and is best done before the recovery.
 func AfterOnlineRecovery(in Input) []Step {
 	in.MayLose = true
-	s := newStepBuilder(in)
+	s := feedSteps{newStepBuilder(in)}
 	s.clientsRun = true
 	if feeds := s.listFeeds(wasRunning); len(feeds) > 0 {
 		step := s.newPauseStep(feeds)
@@ -161,7 +164,7 @@ func AfterOnlineRecovery(in Input) []Step {
 
 // addBackupsAndSinks adds the steps for a cluster that serves, after a loss, a move, or the loss of
 // PD. After any other repair, the feeds have just continued.
-func (s *stepBuilder) addBackupsAndSinks() {
+func (s feedSteps) addBackupsAndSinks() {
 	s.addDeleteInheritedFeeds()
 	s.addCopySinks()
 	if s.mayLose() {
@@ -177,14 +180,14 @@ func (s *stepBuilder) addBackupsAndSinks() {
 }
 
 // mayHaveUnknownFeeds tells whether the cluster may have had feeds of which no record is left.
-func (s *stepBuilder) mayHaveUnknownFeeds() bool {
+func (s feedSteps) mayHaveUnknownFeeds() bool {
 	return !s.hasNoTiDB() && !s.pd.KnowsFeeds() && !s.input.PD.KnowsFeeds() &&
 		!s.pdBeforeRecover.KnowsFeeds()
 }
 
 // addCopySinks adds the step that must precede each step that changes a sink. A sink can be ahead
 // of its checkpoint, so the step names all changefeeds but those that had ended before the loss.
-func (s *stepBuilder) addCopySinks() {
+func (s feedSteps) addCopySinks() {
 	feeds := s.listFeeds(isChangefeed, func(f pdstate.ReplicationTask) bool {
 		return !hasEnded(f) || s.input.Loss.Overlaps(f.Start, f.Checkpoint)
 	})
@@ -200,7 +203,7 @@ func (s *stepBuilder) addCopySinks() {
 
 // hasDeletedNothing tells that a rewind has found no commit to delete, and that nothing else is
 // lost. The sinks then still match the cluster, unless that was restored from a backup.
-func (s *stepBuilder) hasDeletedNothing() bool {
+func (s feedSteps) hasDeletedNothing() bool {
 	in := s.input
 	return in.Repair != nil && in.Repair.ToTime != "" && in.Loss != nil && in.Loss.IsEmpty() &&
 		len(in.Loss.Accepted) == 0 && !in.Location.HasMoved() && !s.hasLostPD()
@@ -208,7 +211,7 @@ func (s *stepBuilder) hasDeletedNothing() bool {
 
 // addNewFullBackup adds the steps that replace the backups from before the repair. The log backup
 // comes first: a restore needs its log from the moment of the full backup on.
-func (s *stepBuilder) addNewFullBackup() {
+func (s feedSteps) addNewFullBackup() {
 	logs := s.listFeeds(isOf(pdstate.BR))
 	s.addForFeeds(Step{What: "Remove the paused log backup, and keep its files",
 		Why: "it blocks GC. If it continued, a restore would bring back commits that the " +
@@ -223,7 +226,7 @@ func (s *stepBuilder) addNewFullBackup() {
 }
 
 // addContinueChangefeeds adds the steps for the paused changefeeds.
-func (s *stepBuilder) addContinueChangefeeds() {
+func (s feedSteps) addContinueChangefeeds() {
 	feeds := s.listFeeds(isChangefeed, not(hasEnded))
 	if len(feeds) == 0 {
 		return
@@ -278,24 +281,24 @@ func (s *stepBuilder) addContinueChangefeeds() {
 
 // canRevertSink tells whether the deleted-rows file can return the sink of a changefeed to T. A
 // cluster that has moved may come from a backup, and then lacks commits that no file has.
-func (s *stepBuilder) canRevertSink(f pdstate.ReplicationTask) bool {
+func (s feedSteps) canRevertSink(f pdstate.ReplicationTask) bool {
 	in := s.input
 	return f.ToMySQL && in.Loss.IsPlainRewind() && in.Repair != nil &&
 		in.Repair.DeletedRows != "" && !in.Location.HasMoved()
 }
 
-func (s *stepBuilder) spellRevert(f pdstate.ReplicationTask) string {
+func (s feedSteps) spellRevert(f pdstate.ReplicationTask) string {
 	return fmt.Sprintf("docs/runbooks/reenter.py %s --revert --host SINK-HOST --port PORT "+
 		"--user USER  # %s", hint.Quote(s.input.Repair.DeletedRows), f)
 }
 
 // canSetCheckpoint tells whether a changefeed can continue from a chosen timestamp.
-func (s *stepBuilder) canSetCheckpoint(f pdstate.ReplicationTask) bool {
+func (s feedSteps) canSetCheckpoint(f pdstate.ReplicationTask) bool {
 	return f.Program == pdstate.TiCDC && !pdstate.Before(s.pd.ClusterVersion, 6, 2)
 }
 
 // addRecreateChangefeeds adds the step for the changefeeds that PD no longer has.
-func (s *stepBuilder) addRecreateChangefeeds() {
+func (s feedSteps) addRecreateChangefeeds() {
 	gone := s.listGoneFeeds(isChangefeed)
 	step := Step{Kind: KindAfter, NeedsClients: true,
 		What: "Copy the sinks (" + sinksRunbook + "). Then start TiCDC, reload them from a new " +

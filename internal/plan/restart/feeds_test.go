@@ -175,7 +175,7 @@ func TestKeysAreDeletedOnlyAfterTheyAreSaved(t *testing.T) {
 			}
 			fmt.Fprint(w, "keys")
 		}))
-		line := newStepBuilder(Input{URL: pd.URL}).spellSaveAndDelete(pdstate.TiCDC)
+		line := feedSteps{newStepBuilder(Input{URL: pd.URL})}.spellSaveAndDelete(pdstate.TiCDC)
 		if fault == "no file" { // root can write into any directory that exists
 			line = `rmdir "$PWD"; ` + line
 		}

@@ -12,9 +12,12 @@ import (
 // each accepted problem, and those that bring back lost tables. They come at three moments: before
 // TiKV starts, as soon as TiDB runs, and when the cluster serves.
 
+// lossSteps adds the steps of this file to a list.
+type lossSteps struct{ *stepBuilder }
+
 // FollowUps returns those of the Steps that follow from in.Loss.
 func FollowUps(in Input) []Step {
-	s := newStepBuilder(in)
+	s := lossSteps{newStepBuilder(in)}
 	s.addFollowUpsBeforeTiKV()
 	s.addFollowUpsAtStartOfTiDB()
 	s.addFollowUpsInService()
@@ -22,7 +25,7 @@ func FollowUps(in Input) []Step {
 }
 
 // addFollowUp adds a step if an accepted problem has that follow-up.
-func (s *stepBuilder) addFollowUp(f loss.FollowUp, step Step) {
+func (s lossSteps) addFollowUp(f loss.FollowUp, step Step) {
 	if step.Problems = s.input.Loss.Demanding(f); step.Problems == nil {
 		return
 	}
@@ -32,7 +35,7 @@ func (s *stepBuilder) addFollowUp(f loss.FollowUp, step Step) {
 	s.add(step)
 }
 
-func (s *stepBuilder) addFollowUpsBeforeTiKV() {
+func (s lossSteps) addFollowUpsBeforeTiKV() {
 	s.addFollowUp(loss.RemovePanicMark, Step{
 		What: "Before TiKV starts, find the cause of panic_mark_file in its log, and delete that file",
 		Why:  "TiKV does not start while the file exists"})
@@ -41,7 +44,7 @@ func (s *stepBuilder) addFollowUpsBeforeTiKV() {
 		Why:  "the repair may have left the fault that you have accepted"})
 }
 
-func (s *stepBuilder) addFollowUpsAtStartOfTiDB() {
+func (s lossSteps) addFollowUpsAtStartOfTiDB() {
 	if s.input.Loss.ForbidsTiDB() {
 		s.addExport()
 		return
@@ -57,7 +60,7 @@ func (s *stepBuilder) addFollowUpsAtStartOfTiDB() {
 }
 
 // addExport adds the steps that take the place of the start of TiDB, if its schema is lost.
-func (s *stepBuilder) addExport() {
+func (s lossSteps) addExport() {
 	s.addFollowUp(loss.KeepTiDBStopped, Step{Kind: KindAfter,
 		What: "Never start TiDB on this cluster. To export your rows, put the CREATE TABLE " +
 			"statements of your tables into schema.sql",
@@ -68,7 +71,7 @@ func (s *stepBuilder) addExport() {
 		Commands: []string{"sh tables/load.sh mysql -h NEW-TIDB-HOST -P 4000 -u root -p"}})
 }
 
-func (s *stepBuilder) addFollowUpsInService() {
+func (s lossSteps) addFollowUpsInService() {
 	lost := s.input.Loss
 	s.addFollowUp(loss.SaveExcludedRows, Step{Kind: KindAfter,
 		What: "Keep a copy of each store that the repair has left out, but never start it",
@@ -107,7 +110,7 @@ func (s *stepBuilder) addFollowUpsInService() {
 
 // storeDirs returns the directories of the stores that stay. The result is nil if it would be
 // incomplete: a plan names no directories.
-func (s *stepBuilder) storeDirs() (dirs []string) {
+func (s lossSteps) storeDirs() (dirs []string) {
 	for _, store := range s.input.Stores {
 		if store.Dir == "" {
 			return nil
@@ -139,7 +142,7 @@ func listLabels(tables []loss.Table) (labels []string) {
 
 // addRestoreRows adds the steps that list the data to restore. The first one answers the accepted
 // problems that lose rows.
-func (s *stepBuilder) addRestoreRows() {
+func (s lossSteps) addRestoreRows() {
 	lost := s.input.Loss
 	unanswered := lost.Demanding(loss.RestoreRows)
 	add := func(what, why string, tables []loss.Table) {
@@ -174,7 +177,7 @@ func (s *stepBuilder) addRestoreRows() {
 
 // withoutTablesToRestore returns those of some table ids that are worth a check of their indexes.
 // A table that has lost old rows has a step that restores it.
-func (s *stepBuilder) withoutTablesToRestore(ids []int64) []int64 {
+func (s lossSteps) withoutTablesToRestore(ids []int64) []int64 {
 	restored := map[int64]bool{}
 	for _, t := range s.input.Loss.Select(needsRestore) {
 		for _, id := range t.IDs {
@@ -192,7 +195,7 @@ const accountsTable = "mysql.user"
 // TiDB checks no password with skip-grant-table, and then runs only as the user root. The step
 // starts a second TiDB for that, which listens only on a socket in a private directory and on
 // loopback. So the deployment's own configuration stays as it is.
-func (s *stepBuilder) addLogIn() {
+func (s lossSteps) addLogIn() {
 	lost := s.input.Loss.Select(
 		func(t loss.Table) bool { return t.Name == accountsTable && t.AnyAge })
 	if len(lost) == 0 {

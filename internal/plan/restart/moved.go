@@ -80,7 +80,7 @@ func (s *stepBuilder) addIsolateRunningPD() {
 // "cdc cli changefeed remove" would also delete the redo log of the original's changefeed. So the
 // step deletes the keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow release-8.5
 // cdc/owner/changefeed.go cleanupRedoManager, pkg/etcd/etcd.go ClearAllCDCInfo).
-func (s *stepBuilder) addDeleteInheritedFeeds() {
+func (s feedSteps) addDeleteInheritedFeeds() {
 	if !s.input.Location.HasMoved() {
 		return
 	}
@@ -97,7 +97,7 @@ func (s *stepBuilder) addDeleteInheritedFeeds() {
 }
 
 // addContinueLogBackups is for a cluster that has moved without a loss.
-func (s *stepBuilder) addContinueLogBackups() {
+func (s feedSteps) addContinueLogBackups() {
 	s.addForFeeds(Step{What: "Only if this cluster is a copy: remove the paused log backup",
 		Why: "its files belong to the original, and it blocks GC"},
 		s.listFeeds(isOf(pdstate.BR)), s.spellLogBackup("stop"))
@@ -110,7 +110,7 @@ func (s *stepBuilder) addContinueLogBackups() {
 //
 // The step must follow the start of TiCDC. Until then, only the old safe point keeps GC from
 // passing the checkpoints of the paused changefeeds.
-func (s *stepBuilder) addDeleteOldSafePoints() {
+func (s feedSteps) addDeleteOldSafePoints() {
 	if !s.input.Location.HasMoved() || s.pd == nil {
 		return
 	}

@@ -128,12 +128,12 @@ func (s *stepBuilder) addAll() {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
-		s.addPauseFeeds()
-		s.addFollowUpsBeforeTiKV()
+		feedSteps{s}.addPauseFeeds()
+		lossSteps{s}.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
-		s.addFollowUpsAtStartOfTiDB()
+		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
-		s.addFollowUpsInService()
+		lossSteps{s}.addFollowUpsInService()
 		s.addClosingSteps()
 		return
 	}
@@ -162,8 +162,8 @@ func (s *stepBuilder) addAll() {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
-	s.addPauseFeeds()
-	s.addFollowUpsBeforeTiKV()
+	feedSteps{s}.addPauseFeeds()
+	lossSteps{s}.addFollowUpsBeforeTiKV()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()
@@ -171,7 +171,7 @@ func (s *stepBuilder) addAll() {
 	s.addRemovePeers()
 	s.addRestoreReplicas()
 	s.addResumeSchedulers()
-	s.addFollowUpsInService()
+	lossSteps{s}.addFollowUpsInService()
 	if !in.Loss.ForbidsTiDB() { // these steps need SQL
 		s.steps = append(s.steps, laterForSchema...)
 		s.addDataChecks()
@@ -185,10 +185,10 @@ func (s *stepBuilder) addAll() {
 // cluster without its schema is only kept for the export, and its undo files record why.
 func (s *stepBuilder) addClosingSteps() {
 	if s.input.Loss.ForbidsTiDB() {
-		s.addCopySinks()
+		feedSteps{s}.addCopySinks()
 		return
 	}
-	s.addBackupsAndSinks()
+	feedSteps{s}.addBackupsAndSinks()
 	s.addDiscardBackups()
 }
 

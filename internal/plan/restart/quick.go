@@ -7,7 +7,7 @@ func (s *stepBuilder) addSkippedChecks() {
 	if s.input.Repair == nil || !s.input.Repair.Quick {
 		return
 	}
-	dirs := s.storeDirs()
+	dirs := lossSteps{s}.storeDirs()
 	s.add(Reread{RereadChecksums, dirs}.Step())
 	if len(s.input.Stores) > 1 {
 		s.add(Reread{RereadReplicas, dirs}.Step())

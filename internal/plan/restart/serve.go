@@ -122,7 +122,7 @@ func (s *stepBuilder) addDataChecks() {
 		return
 	}
 	s.addReplaceTiFlash()
-	inDoubt := s.withoutTablesToRestore(*cmp.Or(r.InDoubt, &r.Tables))
+	inDoubt := lossSteps{s}.withoutTablesToRestore(*cmp.Or(r.InDoubt, &r.Tables))
 	s.steps = append(s.steps, r.CheckSteps(inDoubt)...)
 	if r.DeletedRows != "" {
 		s.add(Step{Kind: KindAfter,
