@@ -108,8 +108,8 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 	if err := c.letOperatorMakePods(ctx, wanted); err != nil {
 		return err
 	}
-	// A running tidb-operator may have made the StatefulSets of the remaining servers, so hold these
-	// again. That also renews its pause, if the hold has one.
+	// A running tidb-operator may have made the StatefulSets of the remaining servers, so hold
+	// these again. That also renews its pause, if the hold has one.
 	if !c.paused {
 		if err := c.hold(ctx); err != nil {
 			return err

@@ -147,7 +147,10 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 	if err := c.get(ctx, "config", &config); err != nil {
 		return nil, err
 	}
-	keys = slices.DeleteFunc(keys, func(kv etcd.KV) bool { return string(kv.Key) == root+"/config" })
+	keys = slices.DeleteFunc(keys, func(kv etcd.KV) bool {
+		return string(kv.Key) == root+
+			"/config"
+	})
 	e, err := pd.Live(c.url, append(keys, etcd.KV{Key: []byte(root + "/config"), Value: config}))
 	if err != nil {
 		return nil, err

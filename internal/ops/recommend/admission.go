@@ -196,7 +196,8 @@ func (c *recommender) stepThatStarts(what string, nodes deploy.Nodes) restart.St
 func (c *recommender) stepThatHalts(name string, nodes deploy.Nodes) restart.Step {
 	step := restart.Step{What: "Stop " + name}
 	if t := c.Nodes.Cluster; t != nil {
-		if step.Commands = t.Halt(nodes); t.Capabilities().StartsServers {
+		step.Commands = t.Halt(nodes)
+		if t.Capabilities().StartsServers {
 			step.What = "Restart " + name
 		}
 	}
