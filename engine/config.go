@@ -88,14 +88,14 @@ type EncryptionConfig struct {
 }
 
 // LoadConfig reads last_tikv.toml of dir. If a repair has moved the file into its backup, it reads
-// that one. The result is nil if there is no file, and nil with a warning if the file is damaged.
+// that one. The result is nil if there is no file, or if the file is damaged.
 // Both are no errors, because the tool uses the file only for hints.
-func LoadConfig(fs fsys.FS, dir string) (*Config, []string, error) {
-	c, warnings, _, err := loadConfig(fs, dir)
-	return c, warnings, err
+func LoadConfig(fs fsys.FS, dir string) (*Config, error) {
+	c, _, _, err := loadConfig(fs, dir)
+	return c, err
 }
 
-// loadConfig is LoadConfig with one more result: damage is the reason why TiKV would refuse to
+// loadConfig is LoadConfig with warnings, and with damage: the reason why TiKV would refuse to
 // start with this file, or nil.
 func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, err error) {
 	name := fs.PathJoin(dir, LastConfig)

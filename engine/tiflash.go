@@ -79,7 +79,7 @@ func refuseTiFlashParent(fs fsys.FS, dir string) error {
 	}
 	for _, name := range []string{"flash", "proxy"} {
 		if proxy := fs.PathJoin(dir, name); isDir(fs, proxy) {
-			c, _, _ := LoadConfig(fs, proxy) // without the file, other signs count
+			c, _ := LoadConfig(fs, proxy) // without the file, other signs count
 			if sign := proxySign(fs, proxy, c); sign != "" {
 				return TiFlashError(proxy, sign)
 			}

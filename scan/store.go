@@ -101,9 +101,6 @@ type Options struct {
 	Tablets func(*Store, rocks.Options) error
 }
 
-// ErrTablets is the reason why a store is refused if Options.Tablets is nil.
-var ErrTablets = engine.ErrTablets
-
 // Places returns the overrides for engine.Discover.
 func (o *Options) Places() engine.Overrides {
 	p := o.Overrides

@@ -19,14 +19,6 @@ import (
 // A repair keeps the old files of each directory in a backup. The command undo puts them back, and
 // discard deletes them. Both choose the repair with the same flags.
 
-func (a *app) undoCmd() *cobra.Command {
-	return a.backupCmd("undo", "Undo this repair?", a.runUndo)
-}
-
-func (a *app) discardCmd() *cobra.Command {
-	return a.backupCmd("discard", "Delete these undo files permanently?", a.runDiscard)
-}
-
 func (a *app) backupCmd(name, question string,
 	run func(context.Context, []term.Store, undo.Options) error) *cobra.Command {
 	var flags backupOptions

@@ -55,8 +55,9 @@ func addCommands(c *term.App) {
 	a := &app{App: readcmd.New(c)}
 	addDeploymentFlags(a.Root.PersistentFlags())
 	check, dump, looks := a.Commands()
-	outage := []*cobra.Command{check, a.WithHTML(a.recoverCmd()), a.resumeCmd(), a.undoCmd(),
-		a.discardCmd(), dump}
+	outage := []*cobra.Command{check, a.WithHTML(a.recoverCmd()), a.resumeCmd(),
+		a.backupCmd("undo", "Undo this repair?", a.runUndo),
+		a.backupCmd("discard", "Delete these undo files permanently?", a.runDiscard), dump}
 	a.AddGroups(
 		term.Group{Title: "In an outage", Commands: outage},
 		term.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},

@@ -73,7 +73,7 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, planner plan.Options,
 	screen := a.screen(cmd.Name(), planner.Forced)
 	if found := screen.Blocking(outlook.Problems); len(found) > 0 {
 		var d term.Doc
-		d.Problems(render.FirstOfEachName(found), nil)
+		d.Problems(render.FirstOfEachName(found))
 		a.ShowDoc(&d)
 		reason, next := screen.Refusal(found)
 		return &errs.Error{Class: errs.ErrProblems, Op: cmd.Name(), Reason: reason + untouched,

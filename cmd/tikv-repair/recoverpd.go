@@ -63,7 +63,7 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*report.PD
 		return nil
 	}
 	var d term.Doc
-	d.Problems(r.PDProblems, nil)
+	d.Problems(r.PDProblems)
 	a.ShowDoc(&d)
 	return &errs.Error{Class: errs.ErrProblems, Op: command,
 		Reason: "the stores need no repair, but PD does", Advice: next}

@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/engine"
 )
 
 var withoutStore = hint.Say("start the cluster without this store, so that PD creates new " +
@@ -35,9 +35,9 @@ var insteadOf = map[string]hint.Message{
 // It returns other errors unchanged.
 func adviseOnTablets(command string, err error) error {
 	var e *errs.Error
-	if !errors.Is(err, scan.ErrTablets) || !errors.As(err, &e) {
+	if !errors.Is(err, engine.ErrTablets) || !errors.As(err, &e) {
 		return err
 	}
 	return &errs.Error{Class: errs.ErrUnsupported, Op: command, Path: e.Path,
-		Err: scan.ErrTablets, Advice: insteadOf[command].In(e.Path)}
+		Err: engine.ErrTablets, Advice: insteadOf[command].In(e.Path)}
 }

@@ -98,12 +98,6 @@ func isOfTiDB(r pdstate.LabelRule) bool {
 		slices.ContainsFunc(r.Labels, func(l pdstate.Label) bool { return l.Key == "table" })
 }
 
-// liveRanges returns the ranges of a rule, without those of dropped tables and partitions.
-func (c *comparison) liveRanges(r pdstate.LabelRule) []pdstate.HexRange {
-	return slices.DeleteFunc(slices.Clone(r.Ranges),
-		func(keys pdstate.HexRange) bool { return c.isDropped(tableOf(keys.Start)) })
-}
-
 // isLeftover tells whether the rule of a table differs only because TiDB does not renew its ranges
 // after two statements. It then lacks the id that EXCHANGE PARTITION has brought in, or the new id
 // that PARTITION BY has given the table.
@@ -141,7 +135,8 @@ func (c *comparison) compareAttributes() {
 	for _, have := range c.pd.LabelRules {
 		want, isWanted := wanted[have.ID]
 		delete(wanted, have.ID)
-		ranges := c.liveRanges(have)
+		ranges := slices.DeleteFunc(slices.Clone(have.Ranges),
+			func(keys pdstate.HexRange) bool { return c.isDropped(tableOf(keys.Start)) })
 		switch {
 		case !isOfTiDB(have), unknown[have.ID], !isWanted && len(ranges) == 0:
 		case !isWanted:

@@ -50,7 +50,9 @@ func loadKeys(fs fsys.FS, dir string, keys Keys) (*keyring, error) {
 	if there, err := fsys.Exists(fs, name); err != nil {
 		return nil, err
 	} else if !there {
-		return nil, missingDictError(name)
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: name,
+			Reason: "the file is missing, and without it nobody can read the encrypted files",
+			Advice: hint.Words(restoreAdvice)}
 	}
 	b, err := fsys.ReadFile(fs, name)
 	if err != nil {
@@ -113,13 +115,6 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 		return nil, errs.Corruptf(name, headerSize, "KeyDictionary does not decode")
 	}
 	return dict, nil
-}
-
-// missingDictError is the error of a store with only one of its dictionaries.
-func missingDictError(name string) error {
-	return &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: name,
-		Reason: "the file is missing, and without it nobody can read the encrypted files",
-		Advice: hint.Words(restoreAdvice)}
 }
 
 // restoreAdvice is the next step for a store without a good dictionary.

@@ -42,7 +42,7 @@ func (o osFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	open := func() (vfs.File, error) {
 		f, err := o.FS.Open(name, opts...)
 		if e := retainedIfDenied(err, name); e.file != nil {
-			return e.open(), nil
+			return retainedFile{e.file, io.NewSectionReader(e.file, 0, e.info.Size())}, nil
 		}
 		return f, stripStack(err)
 	}

@@ -125,9 +125,5 @@ type retainedFile struct {
 	rest io.Reader
 }
 
-func (e retainedEntry) open() vfs.File {
-	return retainedFile{e.file, io.NewSectionReader(e.file, 0, e.info.Size())}
-}
-
 func (f retainedFile) Read(p []byte) (int, error) { return f.rest.Read(p) }
 func (retainedFile) Close() error                 { return nil }

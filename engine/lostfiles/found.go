@@ -199,7 +199,7 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 	// Try the combinations, then each guess alone. The first accepted guess for a path wins.
 	misfits := -1 // misfits of r; counted at the first use
 	for _, g := range slices.Concat(tries, wals, raft) {
-		if g.isShownIn(r.View) {
+		if slices.ContainsFunc(g.files, func(f placement) bool { return r.View.Shows(f.Path) }) {
 			continue
 		}
 		if misfits < 0 {
@@ -223,11 +223,6 @@ func (s *search) addLogs(r *Result, wals []guess) error {
 		}
 	}
 	return nil
-}
-
-// isShownIn tells whether a found file was already accepted for one of the paths of g.
-func (g guess) isShownIn(v *fsys.View) bool {
-	return slices.ContainsFunc(g.files, func(f placement) bool { return v.Shows(f.Path) })
 }
 
 // isWrongFile tells whether an error only means that a file is not the expected one.

@@ -106,7 +106,7 @@ func (k *Keys) readConfiguredKeys(fs fsys.FS, s crypt.Seal) (keys [][]byte, err 
 // readConfig reads the file of --config, or else last_tikv.toml.
 func (k *Keys) readConfig(fs fsys.FS, dir string) (*engine.Config, error) {
 	if k.Config == "" {
-		c, _, err := engine.LoadConfig(fs, dir)
+		c, err := engine.LoadConfig(fs, dir)
 		return c, err
 	}
 	return engine.ReadConfig(fs, k.Config)

@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -52,19 +51,6 @@ type Evidence struct {
 	// DR is the replication state with the highest id; nil if DR Auto-Sync was never on.
 	DR     *DRRecord
 	DRMode string
-}
-
-// ReadAll reads the directories of several members.
-func ReadAll(fs fsys.FS, dirs []string) ([]*MemberState, error) {
-	var ks []*MemberState
-	for _, d := range dirs {
-		k, err := Read(fs, d)
-		if err != nil {
-			return nil, err
-		}
-		ks = append(ks, k)
-	}
-	return ks, nil
 }
 
 // Join compares and combines members. The error has class ErrUsage if they belong to different

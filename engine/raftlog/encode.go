@@ -37,8 +37,6 @@ type batchWriter struct {
 	items   []byte // the item section so far, without its count
 }
 
-func (w *batchWriter) isEmpty() bool { return w.n == 0 }
-
 func (w *batchWriter) isFull() bool {
 	return len(w.entries) >= maxBatchEntries || len(w.items) >= maxBatchItems
 }
@@ -128,7 +126,7 @@ func (l *logWriter) flush() error {
 
 // endBatch writes the current log batch, even if it is not full.
 func (l *logWriter) endBatch() error {
-	if l.bw.isEmpty() {
+	if l.bw.n == 0 {
 		return nil
 	}
 	l.buf = l.bw.appendTo(l.buf, l.sig)

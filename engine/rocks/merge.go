@@ -13,8 +13,6 @@ type mergeIter struct {
 	err  error // of the source that failed; First and SeekGE clear it
 }
 
-func newMergeIter(sources []ikey.Iter) *mergeIter { return &mergeIter{all: sources} }
-
 // start builds the heap after move has positioned each source.
 func (m *mergeIter) start(move func(ikey.Iter) bool) bool {
 	m.heap, m.err = m.heap[:0], nil
@@ -129,4 +127,4 @@ func (it *ingestedIter) Close() error {
 }
 
 // Merge merges iterators into one stream in internal-key order.
-func Merge(its ...ikey.Iter) ikey.Iter { return newMergeIter(its) }
+func Merge(its ...ikey.Iter) ikey.Iter { return &mergeIter{all: its} }

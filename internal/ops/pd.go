@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
@@ -105,7 +106,7 @@ func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.ClusterState {
 
 // readStoppedPD returns what the directories of some members know; empty if none can be read.
 func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate.ClusterState {
-	var members []*describe.PDMember
+	var members []*pd.MemberState
 	dirs, _ := c.env.Connect(nodes.Dirs())
 	for _, dir := range dirs {
 		if m, err := describe.AskPDMember(ctx, dir); err == nil {

@@ -55,7 +55,8 @@ func newOfflineCluster(in *report.Input) *offlineCluster {
 // report. All other calls go to findAnswer.
 func (f *offlineCluster) stores() (out []rpc.Client) {
 	for _, r := range f.reported {
-		out = append(out, &rpc.Recorded{Name: r.dir, Implied: r.replies(f),
+		replies := slices.Concat(r.openingReplies(f), r.planningReplies(f), r.guardReplies(f))
+		out = append(out, &rpc.Recorded{Name: r.dir, Implied: replies,
 			Find: func(name string, arg any) (json.RawMessage, error) {
 				return f.findAnswer(r.opened.StoreID, name, arg)
 			}})

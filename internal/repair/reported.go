@@ -99,11 +99,6 @@ func newIdentifiedStore(s *report.StoreReport, clusterPeers func() livePeers) *r
 	return r
 }
 
-// replies returns the handlers for the driver's calls to this store.
-func (r *reportedStore) replies(f *offlineCluster) []rpc.Reply {
-	return slices.Concat(r.openingReplies(f), r.planningReplies(f), r.guardReplies(f))
-}
-
 // openingReplies handle the calls that open and close the store, and restore its lost records.
 func (r *reportedStore) openingReplies(f *offlineCluster) []rpc.Reply {
 	none := rpc.Empty{}

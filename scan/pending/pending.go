@@ -137,12 +137,6 @@ func (sn *Snapshot) Paths() []string {
 	return out
 }
 
-// FileName returns the name of a data file of the snapshot.
-func (sn *Snapshot) FileName(f raftstate.SnapshotFile) string {
-	return raftstate.SnapshotName{Key: sn.Key, Received: sn.Received, CF: f.CF,
-		Part: f.Part}.String()
-}
-
 // Incomplete returns why TiKV cannot apply the snapshot; "" if the snapshot is complete. It always
 // compares the sizes of the files. If contents is set, it also compares their checksums and calls
 // done with the number of bytes read. It returns an error only if it was interrupted.
@@ -156,7 +150,8 @@ func (sn *Snapshot) Incomplete(ctx context.Context, contents bool, done func(int
 		if f.Size == 0 {
 			continue
 		}
-		name := sn.FileName(f)
+		name := raftstate.SnapshotName{Key: sn.Key, Received: sn.Received, CF: f.CF,
+			Part: f.Part}.String()
 		path := fs.PathJoin(sn.s.Layout.SnapDir, name)
 		st, err := fs.Stat(path)
 		switch {

@@ -35,7 +35,7 @@ func (p *person) deployCopy(checked screen) {
 // setLastAddress lets last_tikv.toml say that the store has run at an address. Without PD, no other
 // file tells a cluster from its copy.
 func (s store) setLastAddress(address string) {
-	config, _, err := engine.LoadConfig(fixtures.Disk(s.mem), s.dir)
+	config, err := engine.LoadConfig(fixtures.Disk(s.mem), s.dir)
 	must(s.t, err)
 	if config != nil && config.Address != "" {
 		name := path.Join(s.dir, engine.LastConfig)

@@ -9,9 +9,13 @@ import (
 
 // Read reads and joins the directories of members of one stopped PD cluster.
 func Read(fs fsys.FS, dirs []string) (*describe.PD, error) {
-	members, err := pd.ReadAll(fs, dirs)
-	if err != nil {
-		return nil, err
+	var members []*pd.MemberState
+	for _, dir := range dirs {
+		m, err := pd.Read(fs, dir)
+		if err != nil {
+			return nil, err
+		}
+		members = append(members, m)
 	}
 	return describe.JoinPD(members)
 }

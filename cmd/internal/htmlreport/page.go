@@ -21,7 +21,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
-	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
@@ -174,7 +173,7 @@ func (p *Page) Write(fs fsys.FS, file string, failed error) error {
 	if err := layout.Execute(&out, v); err != nil {
 		return err
 	}
-	return fsys.ReplacePrivate(fs, file, collect.TempSuffix, out.Bytes())
+	return fsys.ReplacePrivate(fs, file, fsys.OutputSuffix, out.Bytes())
 }
 
 // command returns the command line, without the given arguments.

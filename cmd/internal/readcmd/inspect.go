@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -62,10 +63,10 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	}
 	out := &inspectResult{Stores: []*describe.Inspection{},
 		failures: failures{Failed: []failedDir{}}}
-	var members []*describe.PDMember
+	var members []*pd.MemberState
 	for _, o := range datadir.AskInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
 		in, err := o.Answer, o.Err
-		var m *describe.PDMember
+		var m *pd.MemberState
 		if in == nil && err == nil { // the directory is one of PD
 			m, err = describe.AskPDMember(ctx, o.Client)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -103,7 +104,7 @@ func (a *App) readPD(dirs []string) (*describe.PD, error) {
 	if err != nil {
 		return nil, err
 	}
-	members := make([]*describe.PDMember, len(dirs))
+	members := make([]*pd.MemberState, len(dirs))
 	readMember := func(ctx context.Context, i int, pdDir rpc.Client) (err error) {
 		members[i], err = describe.AskPDMember(ctx, pdDir)
 		return err

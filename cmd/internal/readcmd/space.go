@@ -81,7 +81,7 @@ func (a *App) printSpace(dirs []string) error {
 		d.Append(SpaceDoc(r))
 	}
 	if showStalledGC {
-		d.Problems(stalled, nil)
+		d.Problems(stalled)
 	}
 	d.Result(term.Unmarked, "Result: %s can be deleted without harm.",
 		humanize.Bytes(uint64(total)))
@@ -124,7 +124,7 @@ func SpaceDoc(r *diskusage.Report) *term.Doc {
 	}
 	if len(r.Kept) > 0 {
 		d.Line("Some files are kept, because of these problems:")
-		d.Problems(r.Kept, nil)
+		d.Problems(r.Kept)
 	}
 	if r.Skipped != "" {
 		d.Line("Only files without data are listed: %s", r.Skipped)

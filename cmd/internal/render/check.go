@@ -132,13 +132,13 @@ func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int) {
 	worstFirst := func(a, b problem.Record) int { return int(b.Severity) - int(a.Severity) }
 	slices.SortStableFunc(all, worstFirst)
 	slices.SortStableFunc(short, worstFirst)
-	d.Verbose().Problems(all, nil)
+	d.Verbose().Problems(all)
 	if len(more) > 0 {
 		d.Verbose().Line("Only counted: %s", formatCounts(more))
 	}
 	shown, hidden := pickProblems(short, lines)
 	for i := range shown { // one by one, so that Problems leaves out none
-		d.Brief().Problems(shown[i:i+1], nil)
+		d.Brief().Problems(shown[i : i+1])
 	}
 	for _, entry := range hidden {
 		more[entry.Name]++
@@ -197,7 +197,7 @@ func pickProblems(all []problem.Record, lines int) (shown, hidden []problem.Reco
 			entry.Next, entry.Advice = "", nil
 		}
 		var one term.Doc
-		one.Problems([]problem.Record{entry}, nil)
+		one.Problems([]problem.Record{entry})
 		lines -= lineCount(&one)
 		if lines < 0 && len(picked) > 0 {
 			break

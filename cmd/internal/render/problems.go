@@ -24,11 +24,6 @@ import (
 // noStore is for callers to which that store does not matter.
 const noStore = 0
 
-// blocks tells whether a problem refuses the repair.
-func (r CommandInfo) blocks(p problem.Record) bool {
-	return problem.Blocks(p.At(noStore), r.Accepted)
-}
-
 func isDamage(p problem.Record) bool {
 	_, d := problem.DamageOf(p.At(noStore))
 	return d != nil
@@ -83,7 +78,7 @@ type problemsByKind struct{ damage, notes, blocking []problem.Record }
 func (r CommandInfo) classify(all []problem.Record) (out problemsByKind) {
 	for _, p := range all {
 		switch {
-		case r.blocks(p):
+		case problem.Blocks(p.At(noStore), r.Accepted):
 			out.blocking = append(out.blocking, p)
 		case isDamage(p):
 			out.damage = append(out.damage, p)
@@ -263,8 +258,8 @@ func (s *screen) addErrors(ps []problem.Record) {
 		}
 		shown = append(shown, representative(g))
 	}
-	s.Brief().Problems(shown, nil)
-	s.Verbose().Problems(ps[:min(len(ps), verboseLimit)], nil)
+	s.Brief().Problems(shown)
+	s.Verbose().Problems(ps[:min(len(ps), verboseLimit)])
 	s.Gap()
 }
 

@@ -60,7 +60,8 @@ func (r CommandInfo) addTxnVerdict(d *term.Doc, p *plan.Plan, when string) {
 		}
 		d = r.placeOfOffers(d)
 		r.offerT(d, c.SilentSince, fmt.Sprintf("If applications were still writing to them, "+
-			"rewind to that time%s. That deletes %s:", when, recoverypoint.SilentPrice(c)))
+			"rewind to that time%s. That deletes %s:", when,
+			recoverypoint.DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)))
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
 		if !isRepetition {

@@ -60,10 +60,7 @@ type (
 	nextStep hint.Message
 	// notedCommand prints nothing; see Doc.NoteCommand.
 	notedCommand string
-	problems     struct {
-		list     []problem.Record
-		accepted map[string]bool
-	}
+	problems     []problem.Record
 )
 
 // Mark begins an element of a list. It decides the colour, also that of a verdict.
@@ -185,12 +182,9 @@ func (d *Doc) addDetail(verbose bool) *Doc {
 // Append adds another document.
 func (d *Doc) Append(other *Doc) { d.blocks = append(d.blocks, other.blocks...) }
 
-// Problems adds problems in the order given. accepted has the names that --force has accepted.
-// Without --verbose, only the first problems of each name are shown. Advice to add a flag is left
-// out if the running command has no such flag.
-func (d *Doc) Problems(list []problem.Record, accepted map[string]bool) {
-	d.add(problems{list, accepted})
-}
+// Problems adds problems in the order given. Without --verbose, only the first problems of each
+// name are shown. Advice to add a flag is left out if the running command has no such flag.
+func (d *Doc) Problems(list []problem.Record) { d.add(problems(list)) }
 
 // Table aligns rows of cells in columns.
 type Table struct {

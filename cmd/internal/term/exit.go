@@ -48,14 +48,11 @@ func exitStatus(err error) int {
 		return 32
 	case errors.Is(class, errs.ErrInterrupted), errors.Is(class, context.Canceled):
 		return exitInterrupted
-	case errors.Is(class, errs.ErrIO), isOSError(class):
+	case errors.Is(class, errs.ErrIO), errors.As(class, new(*fs.PathError)),
+		errors.As(class, new(syscall.Errno)):
 		return 8
 	}
 	return exitBug
-}
-
-func isOSError(err error) bool {
-	return errors.As(err, new(*fs.PathError)) || errors.As(err, new(syscall.Errno))
 }
 
 // ExitHelp is the last section of each verbose help text.

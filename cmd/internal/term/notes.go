@@ -101,7 +101,7 @@ func (a *App) sayDamage(host string, p problem.Record) {
 	if host != "" {
 		p.Where = host + p.Where
 	}
-	a.printMessage(problems{list: []problem.Record{p}})
+	a.printMessage(problems{p})
 }
 
 // printHiddenDamage prints how many problems of each name SayDamage has left out, and resets these

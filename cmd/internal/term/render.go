@@ -296,7 +296,7 @@ func (ps problems) render(r *renderer) {
 	// more.
 	count, hidden := map[string]int{}, []string(nil)
 	limit := max(problemsShown*r.room/Roomy, 1)
-	for _, p := range ps.list {
+	for _, p := range ps {
 		count[p.Name]++
 		if count[p.Name] > limit && !r.Verbose {
 			if count[p.Name] == limit+1 {
@@ -305,9 +305,6 @@ func (ps problems) render(r *renderer) {
 			continue
 		}
 		head, next := " "+p.Name, p.NextStep()
-		if p.Forceable && ps.accepted[p.Name] {
-			head, next = head+", accepted", nil
-		}
 		if p.Where != "" {
 			head += ", " + p.Where
 		}

@@ -31,7 +31,7 @@ func sample(name string) *Doc {
 	d.Gap()
 	next := hint.Say("`mend %D`; or: `--force=empty-region`", name)
 	d.Problems(slices.Repeat([]problem.Record{{Name: "empty-region", Severity: problem.Error,
-		Where: name, What: "no replica", Advice: next}}, 4), nil)
+		Where: name, What: "no replica", Advice: next}}, 4))
 	d.Verbatim(name)
 	d.Verdict(Failed, "Refused.")
 	return d

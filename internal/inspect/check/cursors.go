@@ -97,14 +97,12 @@ func (w *shard) readValue(cf string, it *rocks.Stream) (value []byte, ok bool) {
 
 // readBlobIfSumming reads a blob only if the checksum of a replica needs it. It reports no error.
 func (w *shard) readBlobIfSumming(cf string, it *rocks.Stream) (value []byte, ok bool) {
-	if !w.isSumming() {
+	if w.sum.current == nil {
 		return nil, false
 	}
 	value, err := w.store.Value(cf, it.Kind(), it.User(), it.Value())
 	return value, err == nil
 }
-
-func (w *shard) isSumming() bool { return w.sum.current != nil }
 
 func (w *shard) isFirstPass() bool { return w.reads != nil }
 

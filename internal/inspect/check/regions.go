@@ -234,13 +234,10 @@ func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState)
 			continue
 		}
 		c.add(&problem.RegionStartLine{Store: c.storeID(), Region: r.ID, Rule: int(v.Rule),
-			Lines: v.Lines, Reason: v.Message, Newer: c.isTiKV84OrLater()})
+			Lines: v.Lines, Reason: v.Message, Newer: c.store.Line().Dialect == rocksDBOfTiKV84})
 	}
 	return nil
 }
-
-// isTiKV84OrLater reports whether TiKV 8.4 or later wrote the store.
-func (c *checker) isTiKV84OrLater() bool { return c.store.Line().Dialect == rocksDBOfTiKV84 }
 
 // rocksDBOfTiKV84 is the version of RocksDB in TiKV 8.4 and later.
 const rocksDBOfTiKV84 = "8.10"

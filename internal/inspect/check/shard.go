@@ -91,7 +91,8 @@ func (w *shard) run(ctx context.Context) error {
 			check = w.checkSpanByKey
 		}
 		checkErr := check(ctx)
-		if err := errors.Join(checkErr, w.err()); err != nil {
+		readErr := errors.Join(w.writes.Err(), w.defaults.Err(), w.locks.Err(), w.retryReason)
+		if err := errors.Join(checkErr, readErr); err != nil {
 			return err
 		}
 	}
@@ -286,10 +287,6 @@ func (w *shard) reportProgress() {
 	}
 	w.reads.reportProgress(w.checker.options.Meter, n-w.bytesReported)
 	w.bytesReported = n
-}
-
-func (w *shard) err() error {
-	return errors.Join(w.writes.Err(), w.defaults.Err(), w.locks.Err(), w.retryReason)
 }
 
 // isInSpan reports whether a cursor is inside the current span.

@@ -36,7 +36,7 @@ func (b *keyVersions) presenceAnswer(replica int) string {
 // presenceAfterGC answers for a replica that lacks a change at or below the safe point. That is a
 // fault only if a reader at the safe point gets another result than on the replicas withChange.
 func (b *keyVersions) presenceAfterGC(records *keyRecords, withChange []int) string {
-	older := records.findChange(b.ts)
+	older := records.findNewest(b.ts, records.isChange)
 	hasOlderChange := older >= 0
 	if hasOlderChange && !records.readsAsNothing(older, b.safePoint) {
 		// Readers find an outdated row: for example, a Put at 80 without the Delete at 90.

@@ -65,14 +65,10 @@ func (c *comparison) newRegionDiff(g *group, out *Region) *regionDiff {
 	}
 	// Rivals reports that the replicas have different raft logs. Diverging peers or terms show that
 	// now. After the votes, setVerdict also considers diverging committed entries.
-	out.Rivals = g.peersDiverge || t.termsDiffer()
-	return t
-}
-
-func (t *regionDiff) termsDiffer() bool {
-	return slices.ContainsFunc(t.atIndex, func(p *replica) bool {
+	out.Rivals = g.peersDiverge || slices.ContainsFunc(t.atIndex, func(p *replica) bool {
 		return p.Term != t.atIndex[0].Term
 	})
+	return t
 }
 
 // addReplica lists a replica as at the index, or else as apart. A replica that is apart takes part

@@ -45,8 +45,9 @@ func recordAnswers(compared []*replica) *dispute {
 			d.answers = append(d.answers, fmt.Sprint(p.Record))
 		} else {
 			r := p.Region
-			d.answers = append(d.answers,
-				fmt.Sprint(p.State, r.Epoch, r.StartKey, r.EndKey, sortedPeers(p)))
+			peers := slices.SortedFunc(slices.Values(p.Region.Peers),
+				func(a, b raftstate.Peer) int { return cmp.Compare(a.ID, b.ID) })
+			d.answers = append(d.answers, fmt.Sprint(p.State, r.Epoch, r.StartKey, r.EndKey, peers))
 		}
 	}
 	return d
@@ -116,11 +117,6 @@ func (t *regionDiff) blameRefutedRanges() {
 func recordDifference(part recordPart, right, p *replica) string {
 	return fmt.Sprintf("the %s of the region on store %d is not that on store %d", part,
 		p.store.StoreID, right.store.StoreID)
-}
-
-func sortedPeers(p *replica) []raftstate.Peer {
-	return slices.SortedFunc(slices.Values(p.Region.Peers),
-		func(a, b raftstate.Peer) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // recordPart names a part of a region record.

@@ -73,9 +73,6 @@ func (k *keyRecords) isChange(i int) bool {
 	return err != nil || k.isPutOrDelete(i)
 }
 
-// findChange returns the index of the newest version at or before t that is a change, or -1.
-func (k *keyRecords) findChange(t mvcc.TS) int { return k.findNewest(t, k.isChange) }
-
 // readsAsNothing tells whether a reader at t, who stops at a version, finds no row: the version is
 // a Delete, or a GC fence hides it.
 func (k *keyRecords) readsAsNothing(i int, t mvcc.TS) bool {

@@ -35,12 +35,9 @@ type PDEvidence = pd.Evidence
 // IsPD reports whether dir looks like a PD data directory, or like a part of one.
 func IsPD(fs fsys.FS, dir string) bool { return pd.Is(fs, dir) || pd.Inside(fs, dir) }
 
-// PDMember is the data of one directory.
-type PDMember = pd.MemberState
-
 // GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
 // in different groups, even if PD's cluster id is the same: one of them was restored from a copy.
-func GroupPD(ks []*PDMember) ([]*PD, error) {
+func GroupPD(ks []*pd.MemberState) ([]*PD, error) {
 	type cluster struct{ pd, etcd uint64 }
 	var ids []cluster
 	groups := map[cluster][]*pd.MemberState{}

@@ -131,7 +131,7 @@ func TestPDOfTwoClusters(t *testing.T) {
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
-	groups, err := GroupPD([]*PDMember{a, b})
+	groups, err := GroupPD([]*pd.MemberState{a, b})
 	if err != nil || len(groups) != 2 || groups[1].Recovery.Verdict != PDConsistentAt ||
 		b.RegionMeta != nil {
 		t.Errorf("%d groups, %v", len(groups), err)
@@ -142,9 +142,13 @@ func TestPDOfTwoClusters(t *testing.T) {
 }
 
 func readPD(fs fsys.FS, dirs []string) (*PD, error) {
-	members, err := pd.ReadAll(fs, dirs)
-	if err != nil {
-		return nil, err
+	var members []*pd.MemberState
+	for _, dir := range dirs {
+		m, err := pd.Read(fs, dir)
+		if err != nil {
+			return nil, err
+		}
+		members = append(members, m)
 	}
 	return JoinPD(members)
 }

@@ -31,7 +31,7 @@ func (d PDDir) readMember(context.Context, rpc.Empty) (pdAnswer, error) {
 }
 
 // AskPDMember is pd.Read for a directory on any host.
-func AskPDMember(ctx context.Context, dir rpc.Client) (*PDMember, error) {
+func AskPDMember(ctx context.Context, dir rpc.Client) (*pd.MemberState, error) {
 	a, err := pdMember.Of(ctx, dir, rpc.Empty{})
 	if err == nil && a.Knowledge == nil {
 		err = errs.IO("talk to", dir.Dir(), errors.New("its answer has no PD member"))

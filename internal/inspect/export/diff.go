@@ -44,7 +44,6 @@ const (
 
 // Changes counts the rows of one table that differ.
 type Changes struct {
-	Table                   *Table
 	Added, Changed, Deleted int64
 	Unfit                   int64 // rows that do not fit the schema: they are compared as they are
 }
@@ -79,11 +78,10 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 // diff finds the rows of a table that differ between from and to: two views of the same stores. It
 // calls fn with the values at both times, in the order of tidb.Rows.Columns, and the key. t has the
 // schema of the later view. If a column was added between the two times, its earlier value is its
-// default. Call Tables on both views first. If strict is set, damage is an error, and not counted
-// as Unfit.
-func diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
+// default. Call Tables on both views first.
+func diff(ctx context.Context, from, to *Cluster, t *Table,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
-	return diffRows(ctx, from, to, t, strict, newDecoders(from, to, t, tidb.NewRows), fn)
+	return diffRows(ctx, from, to, t, tolerateDamage, newDecoders(from, to, t, tidb.NewRows), fn)
 }
 
 // newDecoders returns the decoders for the earlier and the later rows of a table.
@@ -100,10 +98,11 @@ func newDecoders(from, to *Cluster, t *Table,
 	return decoders
 }
 
-// diffRows is diff with the caller's decoders.
+// diffRows is diff with the caller's decoders. If strict is set, damage is an error, and not
+// counted as Unfit.
 func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, decoders [2]*tidb.Rows,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
-	n := &Changes{Table: t}
+	n := &Changes{}
 	defer func() { to.noteUnfit(t, n.Unfit) }()
 	return n, to.eachChange(ctx, from, []*Table{t}, strict, n, func(what Change,
 		was, now *cluster.Row) error {
@@ -126,7 +125,7 @@ func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, dec
 func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer) (*Changes, error) {
 	out := bufio.NewWriter(w)
 	columns := tidb.NewRows(t.Info).Columns
-	c, err := diff(ctx, from, to, t, tolerateDamage, func(what Change, v [2][]tidb.Value,
+	c, err := diff(ctx, from, to, t, func(what Change, v [2][]tidb.Value,
 		key []byte) error {
 		// v has the row at the earlier and at the later time. A side is nil if the row does not
 		// exist then, or does not decode.

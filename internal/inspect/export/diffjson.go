@@ -65,7 +65,7 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 			return list.add(what, t, key, tidb.NewJSONRow(columns, values[earlier]),
 				tidb.NewJSONRow(columns, values[later]))
 		}
-		counts, err := diff(ctx, from, to, t, tolerateDamage, add)
+		counts, err := diff(ctx, from, to, t, add)
 		all = append(all, counts)
 		if err != nil {
 			return all, err

@@ -42,11 +42,6 @@ func SafePrice(c *report.Consistency) string {
 	return DescribePrice(c.SafePrice, c.SafeTS, c.Newest)
 }
 
-// SilentPrice says what a rewind to c.SilentSince deletes. That T is before a suspected lag.
-func SilentPrice(c *report.Consistency) string {
-	return DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)
-}
-
 // DescribePrice says what a rewind from the newest commit to at deletes: "18 commits with 40 rows
 // of your tables, the last 1.5s". All screens use these words. p may be nil.
 func DescribePrice(p *report.Price, at, newest mvcc.TS) string {

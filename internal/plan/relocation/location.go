@@ -186,7 +186,7 @@ func OfDeployment(dirs []Dir, deployed []string) Status {
 		last = f.addressesInStores()
 	}
 	// Pods cannot serve each other on loopback, so such a record says nothing about them.
-	if slices.ContainsFunc(deployed, isOfPod) {
+	if slices.ContainsFunc(deployed, podSuffix.MatchString) {
 		last = slices.DeleteFunc(last, func(a string) bool { return strings.HasPrefix(a, "127.") })
 	}
 	f.Kind = compare(last, deployed)
@@ -219,8 +219,6 @@ func compare(last, present []string) Kind {
 
 // podSuffix matches what follows POD.SERVICE.NAMESPACE in the address of a pod.
 var podSuffix = regexp.MustCompile(`(-peer\.[^.:]+)(\.svc[^:]*)?:`)
-
-func isOfPod(address string) bool { return podSuffix.MatchString(address) }
 
 // normalize drops the cluster domain of a pod, which can change while the pod stays.
 func normalize(address string) string {

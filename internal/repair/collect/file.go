@@ -24,9 +24,6 @@ import (
 // of regions with a very long log.
 const maxReportLine = 256 << 20
 
-// TempSuffix ends the name of a report file that is not complete yet.
-const TempSuffix = fsys.OutputSuffix
-
 // WriteFile writes the output of write to path, compressed with zstd. See fsys.WriteOutput.
 func WriteFile(fs fsys.FS, path string, write func(io.Writer) error) error {
 	return fsys.WriteOutput(fs, progress.Unrefused(fs), path, func(w io.Writer) error {

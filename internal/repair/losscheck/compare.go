@@ -63,7 +63,8 @@ type keeper struct {
 func newKeeper(r *replica, replicas []*replica) *keeper {
 	k := &keeper{replica: r, beforeRepair: replicaOn(replicas, r.store, beforeRepair)}
 	if r.action != nil {
-		k.afterRepair = replicaAfter(r.action)
+		k.afterRepair = Replica{Applied: r.action.New.Applied, Last: r.action.New.Last,
+			Applying: r.action.New.State == raftstate.Applying}
 	} else {
 		k.afterRepair = *r.described
 	}

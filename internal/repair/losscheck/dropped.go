@@ -63,7 +63,8 @@ func (g *checker) fetchSchema(ctx context.Context) (firstErr error) {
 		g.names.AddSchema(&report.SchemaReport{StoreID: s.StoreID, Tables: answer.Tables,
 			Split: answer.Split})
 		// Most stores of a large cluster have no part of the schema.
-		if share := newSchemaShare(answer, s.Replicas, g.isDamaged(s)); !share.isEmpty() {
+		share := newSchemaShare(answer, s.Replicas, g.isDamaged(s))
+		if len(share.tables)+len(share.replicas)+len(share.read) > 0 {
 			shares = append(shares, share)
 		}
 	}

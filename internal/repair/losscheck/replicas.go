@@ -72,12 +72,6 @@ func (r *replica) commitIndex() uint64 {
 	return max(r.described.Applied, min(r.described.Commit, r.described.Last))
 }
 
-// replicaAfter returns the replica that an action writes.
-func replicaAfter(a *plan.Action) Replica {
-	return Replica{Applied: a.New.Applied, Last: a.New.Last,
-		Applying: a.New.State == raftstate.Applying}
-}
-
 // findReplicas sets g.replicas, sorted by start key, and fills g.tombstones. g.members are the
 // stores that the guard can read. Of any other store, it knows only the replicas in the actions.
 func (g *checker) findReplicas() {

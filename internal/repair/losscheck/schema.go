@@ -65,8 +65,6 @@ func coversSchema(spans []keyrange.Span) bool {
 	return len(keyrange.Outside(report.DefinitionKeys(), keyrange.Union(spans))) == 0
 }
 
-func (s *schemaShare) isEmpty() bool { return len(s.tables)+len(s.replicas)+len(s.read) == 0 }
-
 // compareWith tells whether s has read all definitions in the range of a replica, at least as new
 // as there. isAhead means that s has applied entries which that replica lacks.
 func (s *schemaShare) compareWith(other Replica) (hasRead, isAhead bool) {

@@ -62,9 +62,6 @@ func (e *Edits) CheckStart(input raftstate.StartInput) {
 		replay.StartProblems(input.StoreID, input.Region.Region, raftstate.StartCheck(input))...)
 }
 
-// Accepts tells whether the operator has accepted a problem with --force.
-func (e *Edits) Accepts(p problem.Problem) bool { return e.options.Force[p.Name()] }
-
 // MultiStore adds the problem multi-store if some of the peers are on other stores. The edit
 // changes only this store, so their replicas would differ. The command then refuses, unless the
 // operator accepts the problem. All regions share one problem, which later calls extend.

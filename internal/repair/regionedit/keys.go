@@ -41,7 +41,7 @@ func (a KeyArgs) namedKeys() []string {
 func (a KeyArgs) Plan(e *Edits) (changes bool, err error) {
 	// With Collected, old versions whose values GC has deleted count as broken, too.
 	h := &salvage.Plan{Store: e.Store, Collected: true, Verdicts: e.Verdicts,
-		KeepsUndecided: !e.Accepts(new(problem.UnresolvedLocks))}
+		KeepsUndecided: !e.options.Force[new(problem.UnresolvedLocks).Name()]}
 	// MultiStore reports a problem if a changed region has peers on other stores, because its
 	// replicas will differ.
 	noteChangedRegion := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }

@@ -67,7 +67,8 @@ func (j *keyJoin) trueLock() (latest heldLock) {
 		return c.liveLock(j.hasOutcome)
 	}
 	for _, c := range j.replicas() {
-		if l := c.liveLock(j.hasEnded); l.raw != nil && (latest.raw == nil || l.isAfter(latest)) {
+		l := c.liveLock(j.hasEnded)
+		if l.raw != nil && (latest.raw == nil || compareLocks(l.Lock, latest.Lock) > 0) {
 			latest = l
 		}
 	}
@@ -128,8 +129,6 @@ func (j *keyJoin) hasEnded(l mvcc.Lock, shared bool) bool {
 	hasIntactWrites := func(c replicaRow) bool { return c.intact.Writes }
 	return l.StartTS < j.lockHorizon && slices.ContainsFunc(j.replicas(), hasIntactWrites)
 }
-
-func (h heldLock) isAfter(o heldLock) bool { return compareLocks(h.Lock, o.Lock) > 0 }
 
 // compareLocks orders the locks of one key by when they were written. A prewritten lock counts as
 // later than any pessimistic one, which can end without a record and stands for no data. A

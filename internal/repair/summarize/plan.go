@@ -37,7 +37,8 @@ func Plan(p *plan.Plan) *loss.Summary {
 
 // New makes the summary of a plan.
 func New(p *plan.Plan, e Evidence) *loss.Summary {
-	s := &loss.Summary{Deleted: Rewind(p.ToTS, findPrice(p), findNewest(p))}
+	newest := cmp.Or(p.Verdict(), new(report.Consistency)).Newest // 0 if it is unknown
+	s := &loss.Summary{Deleted: Rewind(p.ToTS, findPrice(p), newest)}
 	if s.Deleted != nil {
 		s.Deleted.Tables = listRewound(e.Rewound)
 		// Without the evidence, p may be an outline.
@@ -106,11 +107,6 @@ func findPrice(p *plan.Plan) *report.Price {
 		return c.Price // the planner has chosen T, and has estimated its price
 	}
 	return p.Price
-}
-
-// findNewest returns the newest commit before the repair; 0 if it is unknown.
-func findNewest(p *plan.Plan) mvcc.TS {
-	return cmp.Or(p.Verdict(), new(report.Consistency)).Newest
 }
 
 // Rewind returns the commits that a rewind to t deletes; nil if t is 0, or if it deletes none.

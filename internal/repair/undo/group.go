@@ -142,7 +142,9 @@ func UndoAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, erro
 func (g *group) runUndoSteps(ctx context.Context) error {
 	// No store may start while a store that was not given still has the changes of the repair.
 	stayFenced := g.hasOthersToUndo()
-	if err := g.fenceAll(ctx); err != nil {
+	if err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return askFence.Do(ctx, d, rpc.Empty{})
+	}); err != nil {
 		return err
 	}
 	if g.options.Until == UndoFence {
@@ -161,12 +163,6 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	}
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return d.setBackup(askRelease.Of(ctx, d, stayFenced))
-	})
-}
-
-func (g *group) fenceAll(ctx context.Context) error {
-	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return askFence.Do(ctx, d, rpc.Empty{})
 	})
 }
 

@@ -97,7 +97,8 @@ func (s *storeSearch) visitRecordedPlaces(ctx context.Context) error {
 
 // visit locks a store that may be wanted, and crosses it off.
 func (s *storeSearch) visit(ctx context.Context, store rpc.Client) error {
-	if s.isComplete() || s.group.isGiven(store) {
+	isStore := func(d *groupDir) bool { return d.Dir() == store.Dir() }
+	if s.isComplete() || slices.ContainsFunc(s.group.dirs, isStore) {
 		return nil
 	}
 	// Read the status before locking: this may be a given store under another name, whose lock this
@@ -115,10 +116,6 @@ func (s *storeSearch) visit(ctx context.Context, store rpc.Client) error {
 	}
 	s.crossOff(d.Backup.StoreID)
 	return s.checkStoreWithoutBackup(ctx, d)
-}
-
-func (g *group) isGiven(store rpc.Client) bool {
-	return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == store.Dir() })
 }
 
 // showsUnwantedStore tells whether b is a backup of this repair, from a store that is not wanted.

@@ -221,9 +221,6 @@ func (r *clusterRepair) hasJournal(matches func(dirJournal) bool) bool {
 
 func (j dirJournal) isFenced() bool { return j.Fenced }
 func (j dirJournal) isStore() bool  { return !j.dir.PD }
-func (j dirJournal) hasBegunUndo() bool {
-	return j.State == journal.Undoing || j.State == journal.Undone
-}
 
 // isHalfWay tells whether a repair or an undo may have begun to replace the files of a directory,
 // and has not finished. Staged counts, because publishing begins in that state.
@@ -263,7 +260,7 @@ func (r *clusterRepair) derivePhase() Phase {
 		case j.State == journal.Done:
 			done++
 		}
-		if j.hasBegunUndo() {
+		if j.State == journal.Undoing || j.State == journal.Undone {
 			undone++
 		}
 	}

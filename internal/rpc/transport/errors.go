@@ -55,10 +55,6 @@ type farError struct {
 func (e farError) Unwrap() error        { return e.error }
 func (e farError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
 
-func (a Address) decodeError(w *wireError) error {
-	return &farError{a.Unpack(w.Portable), w.Causes}
-}
-
 // Unpack decodes an error from the host. It adds the name of the host to the text and the paths,
 // because all hosts have the same paths.
 func (a Address) Unpack(packed *errs.Portable) error {

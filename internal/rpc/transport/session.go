@@ -316,7 +316,7 @@ func (a *answer) readOutcome() error {
 		return Malformed(a.s.String(), "its answer to "+a.name+" has an error without a text", nil)
 	}
 	if o.Error != nil {
-		return a.s.decodeError(o.Error)
+		return &farError{a.s.Unpack(o.Error.Portable), o.Error.Causes}
 	}
 	return io.EOF
 }

@@ -52,7 +52,7 @@ func (l local) describeLocation(ctx context.Context, needsOwner bool) (relocatio
 	if slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, KeptPrefix) }) {
 		return relocation.Dir{Member: &relocation.Member{IsRetired: true}}, nil
 	}
-	config, _, err := engine.LoadConfig(l.fs, l.dir)
+	config, err := engine.LoadConfig(l.fs, l.dir)
 	if err != nil || config == nil {
 		return relocation.Dir{}, err
 	}
@@ -60,7 +60,7 @@ func (l local) describeLocation(ctx context.Context, needsOwner bool) (relocatio
 		IsCleaned:    !slices.Contains(names, engine.LastConfig),
 		HasOtherPath: config.DataDir != "" && !fsys.SameDir(l.fs, config.DataDir, l.dir)}
 	if s.HasOtherPath {
-		twin, _, _ := engine.LoadConfig(l.fs, config.DataDir)
+		twin, _ := engine.LoadConfig(l.fs, config.DataDir)
 		s.HasTwin = twin != nil && twin.Address == config.Address
 	}
 	if needsOwner {

@@ -63,8 +63,6 @@ func (m Machine) resolve(ctx context.Context, name string) host {
 
 func canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
-func (h host) hasLoopback() bool { return slices.ContainsFunc(h.ips, netip.Addr.IsLoopback) }
-
 // hasInterface tells whether an interface of the machine has one of some addresses.
 func (m Machine) hasInterface(ips []netip.Addr) (bool, error) {
 	interfaces, err := m.Interfaces()
@@ -123,7 +121,7 @@ func (m Machine) IsSameServer(ctx context.Context, given, recorded string) bool 
 		return found
 	}
 	isLoopback := func(h host) bool {
-		return h.hasLoopback() && (h.isName || isOwn(h)) ||
+		return slices.ContainsFunc(h.ips, netip.Addr.IsLoopback) && (h.isName || isOwn(h)) ||
 			slices.ContainsFunc(h.ips, netip.Addr.IsUnspecified)
 	}
 	return isLoopback(g) && (isLoopback(r) || isOwn(r)) || isOwn(g) && isLoopback(r) && !r.isName

@@ -67,7 +67,7 @@ func (pr *prover) isComparable(p, furthest *report.PeerReport) bool {
 	if own == nil || theirs == nil {
 		return false
 	}
-	return !own.hasMerge() && len(outside(pr.doubtedKeys(p), furthest.Region)) == 0
+	return len(own.sources) == 0 && len(outside(pr.doubtedKeys(p), furthest.Region)) == 0
 }
 
 // mayKeepAll tells whether a region may keep replicas that are all equally damaged.

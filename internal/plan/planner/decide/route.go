@@ -27,8 +27,6 @@ type route struct {
 	idle bool
 }
 
-func (r *route) hasMerge() bool { return len(r.sources) > 0 }
-
 // route walks the log of replica from its applied index to index. It returns nil if the checksums
 // of keys cannot include these entries, or if the region lacks some of the keys at index.
 //

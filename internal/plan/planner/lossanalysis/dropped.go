@@ -240,7 +240,7 @@ func (gc *gcCheck) extentOfLoss(keys keyrange.Span, o *object) (extent keyrange.
 		return keys, ""
 	case !o.empty:
 		return keys, o.indexSuffix()
-	case gc.mayHaveKeys[o.id] || o.isGlobalIndex():
+	case gc.mayHaveKeys[o.id] || o.index != nil && o.index.Global:
 		return o.Span, o.indexSuffix()
 	}
 	// Neither rows nor index entries remain, so the loss is the entire table or partition.

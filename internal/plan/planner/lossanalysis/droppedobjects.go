@@ -169,8 +169,6 @@ func objectsOf(s *report.Schema) (out []object) {
 
 func (o *object) isRows() bool { return o.index == nil }
 
-func (o *object) isGlobalIndex() bool { return o.index != nil && o.index.Global }
-
 // tableName names the table of the object, and its partition if it has one.
 func (o *object) tableName() string {
 	name := o.table.FullName()
