@@ -9,15 +9,6 @@ import (
 // lockName is the name of every lock file: TiKV's, RocksDB's, Titan's and raft-engine's.
 const lockName = "LOCK"
 
-// Locks are the locks that this process holds on a store. They keep TiKV out. Exclusive locks keep
-// other readers out, too.
-type Locks struct {
-	// Missing are lock files that an engine would have made and that do not exist, because the
-	// store was copied without them. Nothing is locked instead.
-	Missing []string
-	fsys.Held
-}
-
 // lockFile is one lock file with the kinds of lock to take on it.
 type lockFile struct {
 	path  string
@@ -53,27 +44,27 @@ func (l *Layout) lockFiles(fs fsys.FS) []lockFile {
 // If a running process holds a lock, the error has class ErrInUse and names the process if the
 // kernel knows it. A shared lock needs only read permission, so it works on a read-only mount. An
 // exclusive lock needs write permission. A writer and its preview are refused if a part of the
-// store is a link into another store (Layout.Shared).
-func (l *Layout) Lock(fs fsys.FS, mode fsys.LockMode) (*Locks, error) {
+// store is a link into another store (Layout.Shared). The locks keep TiKV out. Exclusive locks keep
+// other readers out, too.
+func (l *Layout) Lock(fs fsys.FS, mode fsys.LockMode) (*fsys.Held, error) {
 	if mode != fsys.LockShared && len(l.Shared) > 0 {
 		return nil, l.Shared[0].refusal(l.Dir)
 	}
-	locks := &Locks{}
+	locks := new(fsys.Held)
 	for _, lf := range l.lockFiles(fs) {
 		there, err := fsys.Exists(fs, lf.path)
 		if err != nil {
 			return nil, errors.Join(err, locks.Close())
 		}
 		if !there {
-			locks.Missing = append(locks.Missing, lf.path)
-			continue
+			continue // the store was copied without it; nothing is locked instead
 		}
 		for _, kind := range lf.kinds {
 			c, err := fs.LockFile(lf.path, kind, mode)
 			if err != nil {
 				return nil, errors.Join(err, locks.Close())
 			}
-			locks.Held = append(locks.Held, c)
+			*locks = append(*locks, c)
 		}
 	}
 	return locks, nil

@@ -74,8 +74,8 @@ func TestLockWhileTiKVRuns(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: after the process ended: %v", f, err)
 			}
-			if err := locks.Close(); err != nil || len(locks.Missing) > 0 {
-				t.Errorf("%v, missing %q", err, locks.Missing)
+			if err := locks.Close(); err != nil {
+				t.Error(err)
 			}
 		}
 		after := times(t, root)
@@ -99,7 +99,7 @@ func TestReadersAndWriter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lock := func(mode fsys.LockMode, want error) *engine.Locks {
+	lock := func(mode fsys.LockMode, want error) *fsys.Held {
 		t.Helper()
 		locks, err := l.Lock(disk, mode)
 		if !errors.Is(err, want) {
@@ -170,9 +170,6 @@ func TestMissingLockFiles(t *testing.T) {
 	}
 	defer locks.Close()
 	want := []string{filepath.Join(dir, "LOCK"), filepath.Join(dir, "db/LOCK")}
-	if strings.Join(locks.Missing, " ") != strings.Join(want, " ") {
-		t.Errorf("missing %q, want %q", locks.Missing, want)
-	}
 	for _, f := range want {
 		if _, err := os.Lstat(f); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: %v", f, err)

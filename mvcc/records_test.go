@@ -207,7 +207,6 @@ func comparePeek(tb testing.TB, b []byte) {
 		return
 	}
 	if p.Type != w.Type || p.StartTS != w.StartTS || p.HasShortValue != w.HasShortValue ||
-		p.Overlapped != w.OverlappedRollback ||
 		p.GCFence != w.GCFence || (p.GCFenceAt != 0) != w.HasGCFence ||
 		p.NeedsDefault() != w.NeedsDefault() {
 		tb.Fatalf("%X: ParseWrite %+v, PeekWrite %+v", b, w, p)

@@ -122,7 +122,6 @@ func (w Write) Append(dst []byte) []byte {
 type Peeked struct {
 	Type          byte
 	HasShortValue bool
-	Overlapped    bool // has_overlapped_rollback
 	StartTS       TS
 	GCFence       TS  // gc_fence; 0 when absent or zero
 	GCFenceAt     int // offset of the 8 bytes of gc_fence in the record; 0 when absent
@@ -163,7 +162,6 @@ func (p *Peeked) Read(b []byte) error {
 			p.HasShortValue = true
 			off += 2 + int(b[off+1])
 		case 'R': // overlapped rollback
-			p.Overlapped = true
 			off++
 		case 'F': // gc_fence: 8 bytes
 			if left < 8 {

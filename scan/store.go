@@ -185,7 +185,7 @@ type Store struct {
 	// state the new ones can reuse.
 	dbBefore   *rocks.DB
 	raftBefore *raftlog.Engine
-	locks      *engine.Locks
+	locks      *fsys.Held
 	frozen     *fsys.Frozen // the files of a running store
 	options    Options
 	// temp names the store's subdirectory of Options.TempDir. Spill sets it on first use.

@@ -131,8 +131,6 @@ type FileMeta struct {
 	OldestBlobFile           uint64 // native BlobDB, 0: none
 	Temperature              uint8
 	NeedCompaction           bool
-	// PathID is always 0: the tool refuses other values.
-	PathID uint32
 }
 
 // DeletedFile removes a file from a level.

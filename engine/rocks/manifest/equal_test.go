@@ -51,6 +51,5 @@ func (f *FileMeta) equal(o *FileMeta) bool {
 		a.Checksum == b.Checksum && a.ChecksumFunc == b.ChecksumFunc && a.TailSize == b.TailSize &&
 		a.CompensatedRangeDeletion == b.CompensatedRangeDeletion &&
 		a.OldestBlobFile == b.OldestBlobFile &&
-		a.Temperature == b.Temperature && a.NeedCompaction == b.NeedCompaction &&
-		a.PathID == b.PathID
+		a.Temperature == b.Temperature && a.NeedCompaction == b.NeedCompaction
 }

@@ -68,8 +68,8 @@ func checkNew(e *Edit) error {
 		switch {
 		case n.Level < 0 || n.Level >= NumLevels:
 			return fmt.Errorf("file %d on level %d", f.Number, n.Level)
-		case f.PathID != 0 || malformedID:
-			return fmt.Errorf("file %d with a path id or a malformed unique id", f.Number)
+		case malformedID:
+			return fmt.Errorf("file %d with a malformed unique id", f.Number)
 		case f.SmallestSeq > f.LargestSeq:
 			return fmt.Errorf("file %d with sequences %d..%d", f.Number, f.SmallestSeq,
 				f.LargestSeq)

@@ -85,7 +85,7 @@ func CheckSSTs(s *scan.Store, tx *journal.Tx) []rocks.Violation {
 
 // LockStore finds the parts of a store and locks it against TiKV and other repairs.
 func LockStore(fs fsys.FS, dir string, ov engine.Overrides, mode fsys.LockMode) (*engine.Layout,
-	*engine.Locks, error) {
+	*fsys.Held, error) {
 	l, err := engine.Discover(fs, dir, ov)
 	if err != nil {
 		return nil, nil, err
