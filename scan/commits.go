@@ -142,15 +142,9 @@ func (s *Store) eachRecord(it ikey.Iter, fn func(k ikey.Key, value []byte)) (err
 	return errors.Join(err, it.Err(), it.Close())
 }
 
-// FindCommits returns the commit_ts of those transactions that have a commit record up to until, at
-// any key of the store. starts are their start_ts, sorted.
-func (s *Store) FindCommits(starts []mvcc.TS, until mvcc.TS) (map[mvcc.TS]mvcc.TS, error) {
-	return s.FindCommitsAfter(starts, 0, until)
-}
-
-// FindCommitsAfter is FindCommits for the commits in (after, until]. It reads no older SSTs.
-func (s *Store) FindCommitsAfter(starts []mvcc.TS, after, until mvcc.TS) (map[mvcc.TS]mvcc.TS,
-	error) {
+// FindCommits returns the commit_ts of those transactions that have a commit record in (after,
+// until], at any key of the store. starts are their start_ts, sorted. It reads no older SSTs.
+func (s *Store) FindCommits(starts []mvcc.TS, after, until mvcc.TS) (map[mvcc.TS]mvcc.TS, error) {
 	found := map[mvcc.TS]mvcc.TS{}
 	if len(starts) == 0 {
 		return found, nil
@@ -172,12 +166,12 @@ type Commits struct {
 // NewCommits returns the search for commits up to until.
 func NewCommits(s *Store, until mvcc.TS) *Commits {
 	return &Commits{sync.OnceValues(func() (map[mvcc.TS]mvcc.TS, error) {
-		starts, err := s.appendStarts(nil, until)
+		starts, err := s.listStarts(until)
 		if err != nil {
 			return nil, err
 		}
 		slices.Sort(starts)
-		return s.FindCommits(starts, until)
+		return s.FindCommits(starts, 0, until)
 	})}
 }
 
@@ -188,8 +182,9 @@ func (c *Commits) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	return found[start], err
 }
 
-// appendStarts appends the start_ts of the prewritten locks that can have committed up to until.
-func (s *Store) appendStarts(starts []mvcc.TS, until mvcc.TS) ([]mvcc.TS, error) {
+// listStarts returns the start_ts of the prewritten locks that can have committed up to until.
+func (s *Store) listStarts(until mvcc.TS) ([]mvcc.TS, error) {
+	var starts []mvcc.TS
 	seen := map[mvcc.TS]bool{}
 	err := s.EachLock(func(at LockAt) error {
 		for _, l := range at.Locks {

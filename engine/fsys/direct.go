@@ -1,6 +1,7 @@
 package fsys
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"sync"
@@ -217,9 +218,7 @@ func (r *directReader) ReadAt(p []byte, off int64) (int, error) {
 			continue
 		}
 		if at >= r.off+int64(n) {
-			if err == nil {
-				err = io.ErrUnexpectedEOF
-			}
+			err = cmp.Or(err, io.ErrUnexpectedEOF)
 			return done, err
 		}
 	}

@@ -374,9 +374,7 @@ func (a *App) Warn(format string, args ...any) {
 
 // FailWith makes a run that has done its work fail with err in the end. The first error counts.
 func (a *App) FailWith(err error) {
-	if a.deferredErr == nil {
-		a.deferredErr = err
-	}
+	a.deferredErr = cmp.Or(a.deferredErr, err)
 }
 
 // Told returns err, which only repeats the verdict of a document. If the run ends with it, it

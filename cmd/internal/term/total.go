@@ -1,6 +1,7 @@
 package term
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -170,9 +171,7 @@ func (l trackedStore) sign(command string) (s progress.Sign, busy bool) {
 		return l.Session.Progress()
 	}
 	s, busy = l.pulse.Sign()
-	if s.Phase == "" {
-		s.Phase = s.Step
-	}
+	s.Phase = cmp.Or(s.Phase, s.Step)
 	s.Step = command
 	return s, busy
 }

@@ -331,5 +331,5 @@ func (l *Local) lookup(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, e
 
 // findCommits searches all keys for commit records, and returns commit_ts by start_ts.
 func (l *Local) findCommits(_ context.Context, q commitSearch) (map[mvcc.TS]mvcc.TS, error) {
-	return l.store.FindCommitsAfter(q.Starts, q.After, q.Until)
+	return l.store.FindCommits(q.Starts, q.After, q.Until)
 }

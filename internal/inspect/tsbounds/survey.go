@@ -49,7 +49,7 @@ func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) 
 		}
 		a.Logs = append(a.Logs, LogAnswer{newest, complete})
 	}
-	a.Commits, err = l.Store.FindCommits(q.Starts, q.Until)
+	a.Commits, err = l.Store.FindCommits(q.Starts, 0, q.Until)
 	return a, err
 }
 

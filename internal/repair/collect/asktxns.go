@@ -92,7 +92,7 @@ func (c *collector) findCommits(_ context.Context, q report.CommitsQuery) (a rep
 	if err != nil {
 		return a, err
 	}
-	found, err := c.store.FindCommits(q.Starts, q.Until)
+	found, err := c.store.FindCommits(q.Starts, 0, q.Until)
 	for _, start := range slices.Sorted(maps.Keys(found)) {
 		a.Commits = append(a.Commits, report.FoundCommit{StartTS: start, CommitTS: found[start]})
 	}

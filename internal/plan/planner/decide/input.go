@@ -150,12 +150,7 @@ func (in *Input) isGivenUp(p *report.PeerReport) bool {
 
 // IsAnswered tells whether every store that a question goes to has answered it.
 func (in *Input) IsAnswered(q *report.Request) bool {
-	for _, s := range q.Stores {
-		if in.Answer(q.ID, s) == nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(q.Stores, func(s uint64) bool { return in.Answer(q.ID, s) == nil })
 }
 
 // lastRunning returns the newest timestamp on a store. The store was running until then.
