@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const (
@@ -41,7 +42,7 @@ func (tr tree) with(changes tree) tree {
 
 func (tr tree) fs(tb testing.TB) fsys.FS {
 	tb.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	for p, content := range tr {
 		dir := path.Dir(p)
 		if strings.HasSuffix(p, "/") {
@@ -447,7 +448,7 @@ func TestEncryption(t *testing.T) {
 	if err := mem.Rename("/data", "/moved"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := engine.Discover(fsys.NewMem(mem), "/moved",
+	if _, err := engine.Discover(memfs.New(mem), "/moved",
 		engine.Overrides{}); !errors.Is(err, errs.ErrUnsupported) {
 		t.Errorf("without a key: %v", err)
 	}
@@ -455,7 +456,7 @@ func TestEncryption(t *testing.T) {
 		!l.Encrypted {
 		t.Errorf("with the key: %+v, %v", l, err)
 	}
-	dict, err := fsys.ReadFile(fsys.NewMem(mem), "/moved/file.dict")
+	dict, err := fsys.ReadFile(memfs.New(mem), "/moved/file.dict")
 	if err != nil {
 		t.Fatal(err)
 	}

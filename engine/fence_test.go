@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const mark = "/data/panic_mark_file"
@@ -20,7 +21,7 @@ const mark = "/data/panic_mark_file"
 func fenceFS(t *testing.T) (*vfs.MemFS, fsys.FS) {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	if err := fs.MkdirAll("/data", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +31,7 @@ func fenceFS(t *testing.T) (*vfs.MemFS, fsys.FS) {
 	return mem, fs
 }
 
-func crashed(mem *vfs.MemFS) fsys.FS { return fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{})) }
+func crashed(mem *vfs.MemFS) fsys.FS { return memfs.New(mem.CrashClone(vfs.CrashCloneCfg{})) }
 
 func mustFence(t *testing.T, fs fsys.FS) *engine.Fence {
 	t.Helper()
@@ -154,12 +155,12 @@ func TestFenceCrashAtEveryOperation(t *testing.T) {
 				}
 				return nil
 			})
-			err := act.call(fsys.NewMem(errorfs.Wrap(mem, inject)), "/data", "p-1")
+			err := act.call(memfs.New(errorfs.Wrap(mem, inject)), "/data", "p-1")
 			if done = err == nil; !done && !errors.Is(err, stop) {
 				t.Fatalf("%s, operation %d: %v", act.name, ops, err)
 			}
 			for _, keep := range []int{0, 50, 100} {
-				clone := fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: keep,
+				clone := memfs.New(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: keep,
 					RNG: rand.New(rand.NewPCG(seed, uint64(ops)))}))
 				if f := mustFence(t, clone); f != nil && (!f.Ours || f.PlanID != "p-1") {
 					t.Errorf("%s, operation %d, %d%% kept: %q", act.name, ops, keep, f.Raw)
@@ -182,7 +183,7 @@ func FuzzFence(f *testing.F) {
 	f.Add([]byte("This store is being repaired.\ntikv-repair plan: p-1\n"))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		if err := fsys.WriteFileSync(fs, "/panic_mark_file", b, ""); err != nil {
 			t.Fatal(err)
 		}

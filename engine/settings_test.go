@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestSettings(t *testing.T) {
@@ -38,7 +39,7 @@ dir = ""
 	if _, err := engine.Settings("f", []byte("[rocksdb")); !errors.Is(err, errs.ErrCorrupt) {
 		t.Error(err)
 	}
-	raw, err := fsys.ReadFile(fsys.NewMem(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml")
+	raw, err := fsys.ReadFile(memfs.New(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml")
 	if err != nil {
 		t.Fatal(err)
 	}

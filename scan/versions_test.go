@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // With a span for every second row, many spans share a block.
 func TestVersionsOfManySpansAreReadOnce(t *testing.T) {
 	fs := progress.NewPulse(time.Now, func() error { return nil }).
-		Watch(fsys.NewMem(fixtures.Mem(t, "v857-levels")))
+		Watch(memfs.New(fixtures.Mem(t, "v857-levels")))
 	s, err := scan.Open(fs, "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // adviceLine finds the command with which check ends, unless it gives up a raft directory.
@@ -107,7 +108,7 @@ func hurt(t *testing.T, mem *vfs.MemFS, file string, change func([]byte) []byte)
 		}
 		return file + " gone"
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	b, err := fsys.ReadFile(fs, file)
 	if err != nil {
 		t.Fatal(err)

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -87,7 +87,7 @@ func TestApplyOfAllStoresChecksAllFirst(t *testing.T) {
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1")
 	s.run(0, "recover --quick --failed-stores 1,5,9 -n -o /plan"+s.all())
-	shop.ChangeRow(t, fsys.NewMem(s.mem), "/store1")
+	shop.ChangeRow(t, memfs.New(s.mem), "/store1")
 	s.run(12, "apply -y --plan /plan -o /all"+s.all())
 	s.wantFences("a refusal", "")
 	if _, err := s.mem.Stat("/all"); err == nil {
@@ -99,7 +99,7 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
-	shop.ChangeRow(t, fsys.NewMem(s.mem), "/store3")
+	shop.ChangeRow(t, memfs.New(s.mem), "/store3")
 	// A plan from reports keeps that replica. One of recover would replace it.
 	if status, out := s.plan("--to-ts 470610641898176515", "--force=most-rows-lost"); status != 0 {
 		t.Fatalf("plan: status %d\n%s", status, out)
@@ -120,7 +120,7 @@ func TestPlanShowsTearsThatLocksProve(t *testing.T) {
 	s := newCarried(t, "multi3-lost2", "/store0", "/store1", "/store2")
 	var newest mvcc.TS
 	for _, dir := range s.dirs {
-		shop.Write(t, fsys.NewMem(s.mem), dir, func(store *scan.Store, ov *rocks.Overlay) {
+		shop.Write(t, memfs.New(s.mem), dir, func(store *scan.Store, ov *rocks.Overlay) {
 			var err error
 			if newest == 0 {
 				newest, err = store.NewestCommit()

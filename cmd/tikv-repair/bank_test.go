@@ -22,6 +22,7 @@ import (
 	logs "github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var banks = []string{"bank-lost3-both-lag-6", "bank-lost2-catching-up-1", "bank-dr-sync-recover-5"}
@@ -58,7 +59,7 @@ func eachBank(t *testing.T, f func(*site)) {
 }
 
 func (s *site) file(name string) []byte {
-	b, err := fsys.ReadFile(fsys.NewMem(s.mem), name)
+	b, err := fsys.ReadFile(memfs.New(s.mem), name)
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func (s *site) run(status int, line string, dirs ...string) (stdout, stderr stri
 	env.Now = func() time.Time { return now }
 	s.runs++
 	if s.inject != nil {
-		env.FS = fsys.NewMem(errorfs.Wrap(s.mem, s.inject))
+		env.FS = memfs.New(errorfs.Wrap(s.mem, s.inject))
 	}
 	if got := newApp(env).Run(s.Context(), append(strings.Fields(line), dirs...)); got != status {
 		s.Fatalf("%s: status %d, want %d\n%s%s", line, got, status, &out, &talk)
@@ -370,7 +371,7 @@ func TestRepairCommitsThePrimary(t *testing.T) {
 // eachStore calls f with each store as TiKV has it after it has applied its logs.
 func (s *site) eachStore(f func(*scan.Store) error) {
 	for _, dir := range s.dirs {
-		st, err := scan.Open(fsys.NewMem(s.mem), dir, scan.Options{})
+		st, err := scan.Open(memfs.New(s.mem), dir, scan.Options{})
 		if err != nil {
 			s.Fatal(err)
 		}

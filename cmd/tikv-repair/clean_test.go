@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // runOn runs one command line on a file system in memory.
@@ -45,7 +46,7 @@ func files(t *testing.T, mem *vfs.MemFS, dir string) map[string]string {
 	}
 	out := map[string]string{}
 	for _, n := range names {
-		b, err := fsys.ReadFile(fsys.NewMem(mem), dir+"/"+n)
+		b, err := fsys.ReadFile(memfs.New(mem), dir+"/"+n)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,11 +148,11 @@ func vfsCopy(from, to *vfs.MemFS, src, dest string) error {
 		return err
 	}
 	if !st.IsDir() {
-		b, err := fsys.ReadFile(fsys.NewMem(from), src)
+		b, err := fsys.ReadFile(memfs.New(from), src)
 		if err != nil {
 			return err
 		}
-		return fsys.WriteFileSync(fsys.NewMem(to), dest, b, "")
+		return fsys.WriteFileSync(memfs.New(to), dest, b, "")
 	}
 	if err := to.MkdirAll(dest, 0o755); err != nil {
 		return err

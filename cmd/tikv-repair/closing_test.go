@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestClosingStepsOfTiup(t *testing.T) {
@@ -50,7 +50,7 @@ func TestCheckWarnsOfRelaxedReplicas(t *testing.T) {
 	if err != nil || strings.Contains(out, "relaxed-replicas") {
 		t.Fatal(err, out)
 	}
-	notes := closing.Notes{FS: fsys.NewMem(p.control), Dir: "/cache/tikv-repair"}
+	notes := closing.Notes{FS: memfs.New(p.control), Dir: "/cache/tikv-repair"}
 	step := restart.Step{Commands: []string{"five"},
 		Relaxed: []restart.Relaxation{{Effect: "3, not 5", MaxReplicas: 3}}}
 	note := closing.Note{ClusterID: id, Steps: []restart.Step{step}}

@@ -5,9 +5,9 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Two leaders have committed an entry at one index. The rows are equal, because neither writes.
@@ -15,7 +15,7 @@ func TestCompareCountsDifferentCommittedEntries(t *testing.T) {
 	w := newPower3(t)
 	const compare = "compare --region 8" + threeStores
 	commit := func(dir string, term uint64) {
-		w.must(many.AppendEntry(fsys.NewMem(w.mem), dir, 8,
+		w.must(many.AppendEntry(memfs.New(w.mem), dir, 8,
 			func(raftstate.Region) eraftpb.Entry { return eraftpb.Entry{Term: term} }))
 	}
 	w.run(0, compare, "0 different")

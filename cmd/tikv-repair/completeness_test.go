@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
@@ -18,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -223,7 +223,7 @@ func TestHistoryCountsDroppedTables(t *testing.T) {
 func TestRerunOfADumpKnowsTheDamage(t *testing.T) {
 	t.Parallel()
 	s := &site{T: t, mem: shop.Mem(t)}
-	fs := fsys.NewMem(s.mem)
+	fs := memfs.New(s.mem)
 	addRows(t, fs, "/data", 3000)
 	store := must(scan.Open(fs, "/data", scan.Options{}))
 	sst := store.DB.TablePath(slices.MaxFunc(store.DB.CF(scan.CFWrite).Files(),

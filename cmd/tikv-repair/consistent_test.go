@@ -13,13 +13,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Whatever is left of a cluster that split, merged or lost power: at the consistent T its rows are
@@ -50,7 +50,7 @@ func survivors(t *testing.T, fixture string, dirs ...string) *site {
 		if slices.Contains(dirs, dir) {
 			continue
 		}
-		st, err := scan.Open(fsys.NewMem(s.mem), dir, scan.Options{NoRaft: true}.PastDamage())
+		st, err := scan.Open(memfs.New(s.mem), dir, scan.Options{NoRaft: true}.PastDamage())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func TestConsistentDoesNotReadOldRows(t *testing.T) {
 			Value: mvcc.Write{Type: mvcc.WritePut, StartTS: ts - 1,
 				HasShortValue: true}.Append(nil)})
 	}
-	old, err := many.AddSST(fsys.NewMem(s.mem), "/store0", 6, long.Add(time.Hour), records)
+	old, err := many.AddSST(memfs.New(s.mem), "/store0", 6, long.Add(time.Hour), records)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/badinput"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -60,7 +61,7 @@ func (w *ward) run(args []string) said {
 	var stdout, stderr bytes.Buffer
 	status := newApp(memEnv(w.mem, &stdout, &stderr)).Run(context.Background(), args)
 	if args[0] == "collect" && status == 0 {
-		b, err := fsys.ReadFile(fsys.NewMem(w.mem), "/report")
+		b, err := fsys.ReadFile(memfs.New(w.mem), "/report")
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -85,7 +86,7 @@ func admit(t *testing.T, mem *vfs.MemFS, dir string, at, end uint64, region int,
 // try damages one file, runs every command, and puts the file back.
 func (w *ward) try(f sick, label string, hurt []byte) {
 	name := path.Join(w.dir, f.name)
-	fs := fsys.NewMem(w.mem)
+	fs := memfs.New(w.mem)
 	whole, err := fsys.ReadFile(fs, name)
 	if err != nil {
 		w.t.Fatal(err)
@@ -194,7 +195,7 @@ func TestReadersNameDamage(t *testing.T) {
 
 // damage hurts a file in many places, one at a time.
 func (w *ward) damage(f sick, r *rand.Rand) {
-	whole, err := fsys.ReadFile(fsys.NewMem(w.mem), path.Join(w.dir, f.name))
+	whole, err := fsys.ReadFile(memfs.New(w.mem), path.Join(w.dir, f.name))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -245,7 +246,7 @@ func TestDamageHasOneName(t *testing.T) {
 	} {
 		t.Run(path.Base(c.file), func(t *testing.T) {
 			w := &ward{t: t, mem: fixtures.Mem(t, "single-titan"), dir: dir}
-			fs, name := fsys.NewMem(w.mem), path.Join(dir, c.file)
+			fs, name := memfs.New(w.mem), path.Join(dir, c.file)
 			b, err := fsys.ReadFile(fs, name)
 			if err == nil {
 				err = fs.Remove(name)
@@ -305,7 +306,7 @@ func TestDamagedLastConfig(t *testing.T) {
 	const file = "/data/last_tikv.toml"
 	for name, content := range map[string]string{"empty": "", "zeros": "\x00", "cut": "a = tr"} {
 		mem := fixtures.Mem(t, "single-default")
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		if err := fsys.WriteFileSync(fs, file, []byte(content), ""); err != nil {
 			t.Fatal(err)
 		}

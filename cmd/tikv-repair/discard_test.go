@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const (
@@ -138,7 +139,7 @@ func TestResumeAfterEarlyDiscard(t *testing.T) {
 // playStart changes the stores as a start of TiKV does for the journals.
 func playStart(t *testing.T, disk *vfs.MemFS, stores string) {
 	for _, dir := range strings.Fields(stores) {
-		if err := fsys.WriteFileSync(fsys.NewMem(disk), dir+"/db/CURRENT",
+		if err := fsys.WriteFileSync(memfs.New(disk), dir+"/db/CURRENT",
 			[]byte("MANIFEST-000999\n"), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +157,7 @@ func TestDiscardInServiceClosesTheRepair(t *testing.T) {
 			strings.Contains(out, "tikv-repair discard") {
 			t.Error(out)
 		}
-		if left, err := journal.List(fsys.NewMem(disk), "/store0"); err != nil || len(left) > 0 {
+		if left, err := journal.List(memfs.New(disk), "/store0"); err != nil || len(left) > 0 {
 			t.Errorf("%d repairs, %v", len(left), err)
 		}
 	}
@@ -179,7 +180,7 @@ func TestUndoAfterDiscardOnAnIdleStore(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
 		"recover --yes --failed-stores 5,8,9 --force=empty-region,lost-schema --pd /pd"+stores)
 	for _, dir := range strings.Fields(stores) {
-		if must(journal.List(fsys.NewMem(disk), dir))[0].J.Idle {
+		if must(journal.List(memfs.New(disk), dir))[0].J.Idle {
 			wantOn(t, disk, 0, "discard --yes "+dir, "open steps are kept")
 			wantOn(t, disk, 0, "undo --yes"+stores)
 			if state := stateOn(t, disk, stores); state != "undone " {
@@ -194,14 +195,14 @@ func TestUndoAfterDiscardOnAnIdleStore(t *testing.T) {
 func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
 		recoverSurvivors+" --to-ts 2026-11-21T04:58:57Z", "discard --yes"+twoStores)
-	fs := fsys.NewMem(disk)
+	fs := memfs.New(disk)
 	file := must(journal.List(fs, "/store0"))[0].Backup() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)
 	if found := rows.Find(must(fsys.ReadFile(fs, file))); found != nil {
 		t.Errorf("the record has %s", found)
 	}
 	other := repairedDisk(t, "multi5-lost3")
-	if err := fsys.WriteFileSync(fsys.NewMem(other), "/plan", must(fsys.ReadFile(fs, file)),
+	if err := fsys.WriteFileSync(memfs.New(other), "/plan", must(fsys.ReadFile(fs, file)),
 		""); err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +231,7 @@ func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 		disk := clone(repaired)
 		var n atomic.Int64
 		env := memEnv(disk, io.Discard, io.Discard)
-		env.FS = fsys.NewMem(errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		env.FS = memfs.New(errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && n.Add(1) > writes {
 				return syscall.EIO
 			}
@@ -240,7 +241,7 @@ func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 		for _, left := range []*vfs.MemFS{clone(disk), disk.CrashClone(vfs.CrashCloneCfg{})} {
 			before := stateOn(t, left, twoStores)
 			wantOn(t, left, 0, "discard --yes /store0")
-			repairs := must(undo.Status(fsys.NewMem(left), "/store0"))
+			repairs := must(undo.Status(memfs.New(left), "/store0"))
 			if after := stateOn(t, left, twoStores); before != want || after != want ||
 				len(repairs) != 1 || !repairs[0].Discarded || repairs[0].Result == nil {
 				t.Fatalf("after %d writes: %s\nthen: %s\n%d repairs", writes, before, after,

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // operator is somebody at the command line of a machine in memory.
@@ -198,7 +199,7 @@ func TestRecoverEachFile(t *testing.T) {
 		func(o *operator, file string) { o.must(o.mem.Remove(file)) },
 		func(o *operator, file string) { o.write(file, nil) },
 		func(o *operator, file string) {
-			data, err := fsys.ReadFile(fsys.NewMem(o.mem), file)
+			data, err := fsys.ReadFile(memfs.New(o.mem), file)
 			o.must(err)
 			if len(data) > 0 {
 				data[len(data)/3] ^= 0x10

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Each cluster among the fixtures gets the same preview, refusal, result and status on other hosts.
@@ -37,7 +38,7 @@ func TestFixturesOnHosts(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.fixture, func(t *testing.T) {
 			s := newTwoSides(t, c.fixture)
-			fs := fsys.NewMem(s.far)
+			fs := memfs.New(s.far)
 			if b, err := fsys.ReadFile(fs, c.zeroed); err == nil && c.zeroed != "" {
 				clear(b[:4096])
 				if err := fsys.WriteFileSync(fs, c.zeroed, b, ""); err != nil {
@@ -124,7 +125,7 @@ func TestUndoChecksAllStores(t *testing.T) {
 	if status, out := s.run(t, "recover --failed-stores 1,5,9"+stores, "yes"); status != 0 {
 		t.Fatal(out)
 	}
-	fs := fsys.NewMem(s.far)
+	fs := memfs.New(s.far)
 	if err := fsys.WriteFileSync(fs, "/store1/db/CURRENT", []byte("MANIFEST-000999\n"),
 		""); err != nil {
 		t.Fatal(err)

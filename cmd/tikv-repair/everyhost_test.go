@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // partFlags name a part of one store. Each is tried with each command that has it.
@@ -245,7 +246,7 @@ func TestMendComparesRowsOnOtherHosts(t *testing.T) {
 	mem := withRecords(t, "multi3-lost2", "/store0", version(20), version(10),
 		report.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
 	for _, dir := range []string{"/store1", "/store2"} {
-		if err := many.Put(fsys.NewMem(mem), dir, version(10)); err != nil {
+		if err := many.Put(memfs.New(mem), dir, version(10)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -268,7 +269,7 @@ var (
 func TestJSONNamesTheHost(t *testing.T) {
 	t.Parallel()
 	s := newTwoSides(t, "single-levels")
-	fs := fsys.NewMem(s.far)
+	fs := memfs.New(s.far)
 	lines := []string{"tombstone -y --regions 4 --force=last-replica", "status", "undo -y",
 		"verify --quick --to-ts 470610466663301130", "", "cut-tail --all -n", "mend -n", "check",
 		"scan --cf write --limit 1", "region", "inspect --space", "clean --space -n", "recover -n"}
@@ -338,7 +339,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 		contains(t, out.String(), texts...)
 		return out.String()
 	}
-	hasMeta := func() bool { return must(fsys.Exists(fsys.NewMem(s.far), "/pd/region-meta")) }
+	hasMeta := func() bool { return must(fsys.Exists(memfs.New(s.far), "/pd/region-meta")) }
 	want("", 0, "recover --failed-stores 1,5,9 --pd h3:/pd"+stores)
 	if out := want("h2", 8, "status"+stores, "h2:/store1: could not be read", "done", "h1:/store0",
 		"Not reached: h2:/store1. Do not start TiKV",
@@ -355,7 +356,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 	}
 	want("", 0, "undo"+stores, "PD's region cache (region-meta) is restored: h3:/pd")
 	want("", 0, "discard"+stores)
-	if !hasMeta() || must(fsys.Exists(fsys.NewMem(s.far), "/pd/tikv-repair")) {
+	if !hasMeta() || must(fsys.Exists(memfs.New(s.far), "/pd/tikv-repair")) {
 		t.Error("PD lacks its region-meta, or keeps a backup")
 	}
 }

@@ -9,13 +9,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -69,7 +69,7 @@ func changeRecord(change func(*raftstate.Region)) fault {
 // harm commits a fault at the n-th row of oddTable that has one short version, and returns the id
 // of its region.
 func harm(t *testing.T, mem *vfs.MemFS, dir string, n int, do fault) (region uint64) {
-	shop.Write(t, fsys.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, memfs.New(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
 		c := s.NewCursor(t.Context(), scan.Selection{Lower: []byte("z"), Upper: []byte("{")})
 		var key, value []byte
 		for key == nil && c.Next() {

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Titan has deleted a blob file that rows still need, so its MANIFEST does not miss the file. The
@@ -16,7 +16,7 @@ func TestCollectedBlobFile(t *testing.T) {
 	t.Parallel()
 	rows := func(collected bool, command ...string) map[string]string {
 		o := newOperator(t, "single-titan")
-		disk := fsys.NewMem(o.mem)
+		disk := memfs.New(o.mem)
 		s, err := scan.Open(disk, "/data", scan.Options{})
 		o.must(err)
 		m := s.Titan.Manifest()

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/diskusage"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -18,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
@@ -54,7 +54,7 @@ func TestStaleLock(t *testing.T) {
 			for i, dir := range dirs {
 				records := []report.Record{commit, value,
 					{CF: "lock", Key: mvcc.LockKey(user), Value: c.lock}}
-				w.must(many.Put(fsys.NewMem(w.mem), dir,
+				w.must(many.Put(memfs.New(w.mem), dir,
 					records[:2+replicastate.Btoi(i < c.stores)]...))
 			}
 			if bytes.Equal(c.lock, c.left) {
@@ -68,7 +68,7 @@ func TestStaleLock(t *testing.T) {
 				"Data loss: none", "!replica deleted", "!replicas deleted")
 			w.run(0, "check"+threeStores, "!stale-lock")
 			for _, dir := range dirs {
-				s, err := scan.Open(fsys.NewMem(w.mem), dir, scan.Options{})
+				s, err := scan.Open(memfs.New(w.mem), dir, scan.Options{})
 				w.must(err)
 				left, _, _, err := s.DB.CF(scan.CFLock).Get(mvcc.LockKey(user))
 				if err != nil || !bytes.Equal(left, c.left) {
@@ -84,7 +84,7 @@ func TestStaleLock(t *testing.T) {
 func TestStaleLockInTheLog(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi3-lost2")}
-	s, err := scan.Open(fsys.NewMem(w.mem), "/store0", scan.Options{})
+	s, err := scan.Open(memfs.New(w.mem), "/store0", scan.Options{})
 	w.must(err)
 	var commit report.Record
 	var index uint64
@@ -106,10 +106,10 @@ func TestStaleLockInTheLog(t *testing.T) {
 			}))
 	}
 	w.must(s.Close())
-	w.must(many.Put(fsys.NewMem(w.mem), "/store0", commit))
+	w.must(many.Put(memfs.New(w.mem), "/store0", commit))
 	w.run(0, "collect -o /r /store0")
 	var in report.Input
-	w.must(collect.ReadFile(fsys.NewMem(w.mem), "/r", &in))
+	w.must(collect.ReadFile(memfs.New(w.mem), "/r", &in))
 	w.must(in.Close())
 	if index == 0 || !slices.ContainsFunc(in.Peers,
 		func(p *report.PeerReport) bool { return p.LockedAt == index }) {
@@ -149,7 +149,7 @@ func TestOrphanRegion(t *testing.T) {
 		Peers: []raftstate.Peer{{ID: 902, StoreID: 4}, {ID: 123, StoreID: 77}}}, false)
 	w.must(err)
 	w.run(0, "check --quick /pd /store0", "!orphan-region")
-	w.must(many.Put(fsys.NewMem(w.mem), "/store0",
+	w.must(many.Put(memfs.New(w.mem), "/store0",
 		report.Record{CF: "raft", Key: raftstate.RegionStateKey(901), Value: state.Raw}))
 	w.run(0, "check --quick --verbose /pd /store0", "orphan-region",
 		"tombstone --regions 901 /store0", "!last copy", "!from 1970")

@@ -11,12 +11,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -33,7 +33,7 @@ const lockStart mvcc.TS = 471501380000000000
 func putInto(t *testing.T, mem *vfs.MemFS, dirs []string, records ...report.Record) {
 	t.Helper()
 	for _, dir := range dirs {
-		if err := many.Put(fsys.NewMem(mem), dir, records...); err != nil {
+		if err := many.Put(memfs.New(mem), dir, records...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -248,7 +248,7 @@ func TestSizeOfDeletedRows(t *testing.T) {
 	}
 	before := measure()
 	for _, records := range [][]report.Record{puts, deletes} {
-		_, err := many.AddSST(fsys.NewMem(mem), "/store0", 0, lockStart.Time(), records)
+		_, err := many.AddSST(memfs.New(mem), "/store0", 0, lockStart.Time(), records)
 		if err != nil {
 			t.Fatal(err)
 		}

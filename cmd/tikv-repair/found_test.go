@@ -17,11 +17,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func (o *operator) read(file string) []byte {
 	o.t.Helper()
-	b, err := fsys.ReadFile(fsys.NewMem(o.mem), file)
+	b, err := fsys.ReadFile(memfs.New(o.mem), file)
 	o.must(err)
 	return b
 }
@@ -29,7 +30,7 @@ func (o *operator) read(file string) []byte {
 func (o *operator) write(file string, content []byte) {
 	o.t.Helper()
 	o.must(o.mem.MkdirAll(path.Dir(file), 0o755))
-	o.must(fsys.WriteFileSync(fsys.NewMem(o.mem), file, content, ""))
+	o.must(fsys.WriteFileSync(memfs.New(o.mem), file, content, ""))
 }
 
 func (o *operator) move(file, to string) {
@@ -89,12 +90,12 @@ func (o *operator) writeManifest(number uint64, st *manifest.State, changes ...*
 		records = append(records, e.Encode())
 	}
 	name := manifest.ManifestName(number)
-	o.must(manifest.Write(fsys.NewMem(o.mem), "/data/db/"+name, records, "/data/db/CURRENT"))
+	o.must(manifest.Write(memfs.New(o.mem), "/data/db/"+name, records, "/data/db/CURRENT"))
 	o.write("/data/db/CURRENT", []byte(name+"\n"))
 }
 
 func (o *operator) version() *manifest.State {
-	st, err := manifest.Load(fsys.NewMem(o.mem), "/data/db")
+	st, err := manifest.Load(memfs.New(o.mem), "/data/db")
 	o.must(err)
 	return st
 }
@@ -342,7 +343,7 @@ func TestLeftoversOfCompactions(t *testing.T) {
 
 // writeOlderVersions writes an SST that has the write records of another one, at an earlier time.
 func (o *operator) writeOlderVersions(from, to string) {
-	fs := fsys.NewMem(o.mem)
+	fs := memfs.New(o.mem)
 	r, err := sst.Open(fs, from, sst.ReaderOptions{LargestSeq: ikey.MaxSeq})
 	o.must(err)
 	defer r.Close()

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // afterOutage is some minutes after the last commit of multi5-lost3.
@@ -118,7 +118,7 @@ func TestStatusOfAStoppedCluster(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.want(0, recoverSite)
 	for _, dir := range strings.Fields(twoStores) {
-		if err := many.Start(fsys.NewMem(p.far), dir); err != nil {
+		if err := many.Start(memfs.New(p.far), dir); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Store 4 has been down for long, and still has rows that were deleted since. Store 5 loses an SST
@@ -29,7 +29,7 @@ func TestRowsOfAnOutdatedReplicaAreCounted(t *testing.T) {
 		}
 		return records
 	}
-	_, err := many.AddSST(fsys.NewMem(w.mem), "/store0", 0, time.Unix(1, 0), rows(1, 9))
+	_, err := many.AddSST(memfs.New(w.mem), "/store0", 0, time.Unix(1, 0), rows(1, 9))
 	w.must(err)
 	w.put("/store0", rows(2, 3)...)
 	w.put("/store2", rows(2, 3, 4, 5, 6, 7)...)

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // twoSides is a control host without stores, and other hosts that share the files of a fixture.
@@ -142,7 +143,7 @@ func TestStepsOnHosts(t *testing.T) {
 		"0 release --plan /plan"+both,
 		"0 clean -y h3:/pd"+both)
 	for _, name := range []string{"/result", "/proof", "/one.html", "/verify.html"} {
-		if ok, _ := fsys.Exists(fsys.NewMem(s.control), name); !ok {
+		if ok, _ := fsys.Exists(memfs.New(s.control), name); !ok {
 			t.Errorf("the control host lacks %s", name)
 		}
 	}
@@ -152,7 +153,7 @@ func TestMendLooksAtOtherHosts(t *testing.T) {
 	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
 	// The first records of the log have the identity of the store.
-	fs := fsys.NewMem(s.far)
+	fs := memfs.New(s.far)
 	const log = "/store0/db/000004.log"
 	b, err := fsys.ReadFile(fs, log)
 	if err != nil {

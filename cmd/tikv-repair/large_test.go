@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // cost counts the file operations on tables.
@@ -66,7 +66,7 @@ func costOf(t *testing.T, mem *vfs.MemFS, line string) (c cost) {
 	var out, errs bytes.Buffer
 	env := memEnv(mem, &out, &errs)
 	var mu sync.Mutex
-	env.FS = fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	env.FS = memfs.New(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {

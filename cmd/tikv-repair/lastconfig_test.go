@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // cleaned is a store in /data that has lost last_tikv.toml, as after clean and discard.
@@ -46,7 +47,7 @@ func (c cleaned) remove(dir, prefix string) { c.Helper(); c.each(dir, prefix, c.
 // editOptions replaces the matches of a pattern in the OPTIONS files.
 func (c cleaned) editOptions(pattern, with string) {
 	c.Helper()
-	fs := fsys.NewMem(c.mem)
+	fs := memfs.New(c.mem)
 	c.each("/data/db", "OPTIONS-", func(path string) error {
 		b, err := fsys.ReadFile(fs, path)
 		if err != nil {
@@ -60,7 +61,7 @@ func (c cleaned) editOptions(pattern, with string) {
 // configure writes /tikv.toml.
 func (c cleaned) configure(text string) {
 	c.Helper()
-	if err := fsys.WriteFileSync(fsys.NewMem(c.mem), "/tikv.toml", []byte(text), ""); err != nil {
+	if err := fsys.WriteFileSync(memfs.New(c.mem), "/tikv.toml", []byte(text), ""); err != nil {
 		c.Fatal(err)
 	}
 }
@@ -118,7 +119,7 @@ func TestMendKeepsTTL(t *testing.T) {
 	c := newCleaned(t, "raw-v1ttl")
 	c.remove("/data/db", "MANIFEST-")
 	c.want(0, "mend --yes")
-	s, err := scan.Open(fsys.NewMem(c.mem), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(c.mem), "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +137,7 @@ func TestMendKeepsTTL(t *testing.T) {
 
 func TestOtherFactsWithoutLastConfig(t *testing.T) {
 	loseIdentity := func(c cleaned) {
-		if err := many.Delete(fsys.NewMem(c.mem), "/data",
+		if err := many.Delete(memfs.New(c.mem), "/data",
 			report.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey()}); err != nil {
 			c.Fatal(err)
 		}

@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // unverified accepts the deletion of a replica in a plain directory.
@@ -37,7 +37,7 @@ func (p prod) runOthers() {
 }
 
 func (p prod) put(dir string, records ...report.Record) {
-	if err := many.Put(fsys.NewMem(p.far), dir, records...); err != nil {
+	if err := many.Put(memfs.New(p.far), dir, records...); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -84,7 +84,7 @@ func TestTombstoneKeepsTheLastReplica(t *testing.T) {
 
 // ownRow returns a version in region 580 of v857-power3.
 func ownRow(p prod) report.Record {
-	s := must(scan.Open(fsys.NewMem(p.far), "/store0", scan.Options{}))
+	s := must(scan.Open(memfs.New(p.far), "/store0", scan.Options{}))
 	defer s.Close()
 	r, _ := s.Region(580)
 	start := append([]byte{mvcc.DataPrefix}, r.State.Region.StartKey...)
@@ -121,7 +121,7 @@ func TestMendOfANodeNeedsNoMoreFlags(t *testing.T) {
 // A peer without a record and without a tombstone would start empty, and vote.
 func TestMendLeavesNoEmptyVoter(t *testing.T) {
 	p := newProdOfThree(t, "v857-power3")
-	fs := fsys.NewMem(p.far)
+	fs := memfs.New(p.far)
 	if err := many.Delete(fs, "/store0",
 		report.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(580)}); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The hosts of this file are as long as 127.0.0.1, so that they can replace it in PD's database.
@@ -59,7 +60,7 @@ func newPlaced(t *testing.T, host string, hasOldPaths bool) placed {
 	p := placed{prod{twoSides: newTwoSides(t, "v857-power3"), t: t, bin: t.TempDir()},
 		fmt.Sprint(closed.Listener.Addr().(*net.TCPAddr).Port)}
 	replace := func(file, old, new string) {
-		content := must(fsys.ReadFile(fsys.NewMem(p.far), file))
+		content := must(fsys.ReadFile(memfs.New(p.far), file))
 		if !bytes.Contains(content, []byte(old)) {
 			t.Fatalf("%s has no %s", file, old)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var dataDir = regexp.MustCompile(`^(data|store\d|pd\d?)$`)
@@ -58,7 +59,7 @@ func TestLookAtHosts(t *testing.T) {
 func TestCheckOfDamagedHosts(t *testing.T) {
 	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
-	fs := fsys.NewMem(s.far)
+	fs := memfs.New(s.far)
 	const log = "/store0/db/000004.log"
 	b, err := fsys.ReadFile(fs, log)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -18,7 +19,7 @@ func TestLostBackup(t *testing.T) {
 	const backup = "/data/" + journal.BackupRoot
 	for _, name := range []string{"journal.json", "plan.json"} {
 		disk := clone(mem)
-		err := fsys.WriteFileSync(fsys.NewMem(disk), backup+"/shop/"+name, make([]byte, 512), "")
+		err := fsys.WriteFileSync(memfs.New(disk), backup+"/shop/"+name, make([]byte, 512), "")
 		if err != nil {
 			t.Fatal(err)
 		}

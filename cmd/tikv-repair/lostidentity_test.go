@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -20,7 +21,7 @@ func TestLostIdentity(t *testing.T) {
 	const table, log = "/data/db/000016.sst", "/srv/tikv/single-clean-stop/tikv0.log"
 	whole := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, whole) // leaves a backup
-	s, err := scan.Open(fsys.NewMem(whole), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(whole), "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,11 +32,11 @@ func TestLostIdentity(t *testing.T) {
 		if err := mem.MkdirAll(mem.PathDir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := fsys.WriteFileSync(fsys.NewMem(mem), path, []byte(text), ""); err != nil {
+		if err := fsys.WriteFileSync(memfs.New(mem), path, []byte(text), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b, err := fsys.ReadFile(fsys.NewMem(whole), table)
+	b, err := fsys.ReadFile(memfs.New(whole), table)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func TestLostIdentity(t *testing.T) {
 			if status != 0 || !strings.Contains(said, test.from) {
 				t.Fatalf("%s: exit status %d\n%s%s", line, status, out, said)
 			}
-			s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
+			s, err := scan.Open(memfs.New(mem), "/data", scan.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}

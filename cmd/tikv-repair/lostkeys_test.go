@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // runWithKey runs a command on an encrypted store.
@@ -56,7 +57,7 @@ func TestMendFileDict(t *testing.T) {
 			}
 			name := d.name
 			mem := clone(whole)
-			fs := fsys.NewMem(mem)
+			fs := memfs.New(mem)
 			b, err := fsys.ReadFile(fs, file)
 			if b = d.damage(b); b == nil {
 				err = errors.Join(err, mem.Remove(file))
@@ -121,7 +122,7 @@ func TestCleanEntersKeys(t *testing.T) {
 	run(0, "clean --yes /data", "Done: cleaned /data")
 	run(0, "check --quick --for 8.5.7 /data", "TiKV 8.5.7 will open this store")
 	run(0, "undo --yes /data", "")
-	d, err := crypt.Load(fsys.NewMem(mem), "/data")
+	d, err := crypt.Load(memfs.New(mem), "/data")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +143,7 @@ func TestCleanEntersKeys(t *testing.T) {
 func TestDamagedBlobFile(t *testing.T) {
 	const file = "/data/db/titandb/000005.blob"
 	mem := fixtures.Mem(t, "single-titan")
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	b, err := fsys.ReadFile(fs, file)
 	if err == nil {
 		b[len(b)/2] ^= 1
@@ -160,7 +161,7 @@ func TestDamagedBlobFile(t *testing.T) {
 // Nobody can mend key.dict, and PD has other members: the error names this step.
 func TestDamageElsewhere(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-encrypted")
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	if err := fsys.WriteFileSync(fs, "/data/key.dict", []byte("x"), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +170,7 @@ func TestDamageElsewhere(t *testing.T) {
 		t.Errorf("key.dict: exit status %d\n%s", status, errs)
 	}
 	mem = fixtures.Mem(t, "multi5-lost3")
-	fs = fsys.NewMem(mem)
+	fs = memfs.New(mem)
 	if err := errors.Join(mem.MkdirAll("/pd/member/snap", 0o755), mem.MkdirAll("/pd/member/wal",
 		0o755), fsys.WriteFileSync(fs, "/pd/member/snap/db", []byte("x"), "")); err != nil {
 		t.Fatal(err)
@@ -186,7 +187,7 @@ func TestDamageElsewhere(t *testing.T) {
 func TestUnusedDictionaries(t *testing.T) {
 	for _, names := range [][]string{{"file.dict", "key.dict"}, {"file.dict"}, {"key.dict"}} {
 		mem := fixtures.Mem(t, "single-default")
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		for _, name := range names {
 			if err := fsys.WriteFileSync(fs, "/data/"+name, nil, ""); err != nil {
 				t.Fatal(err)

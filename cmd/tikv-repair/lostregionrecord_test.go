@@ -3,9 +3,9 @@ package main
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The lost part of a write-ahead log has a region record. No replica keeps the old one.
@@ -18,7 +18,7 @@ func TestLostRegionRecord(t *testing.T) {
 			"mend --yes --other-replicas=whole /store0 " + unverified} {
 			t.Run(lost.Name+" "+repair, func(t *testing.T) {
 				mem := fixtures.Mem(t, "v857-power3", fixtures.WithPD())
-				if err := lost.Make(fsys.NewMem(mem), "/store0"); err != nil {
+				if err := lost.Make(memfs.New(mem), "/store0"); err != nil {
 					t.Fatal(err)
 				}
 				for _, got := range []said{read(t, mem, repair),

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The tests of this file run the real program under the conditions of a machine: owners and umask,
@@ -210,7 +211,7 @@ func TestFewFileDescriptors(t *testing.T) {
 				records = append(records, report.Record{CF: scan.CFWrite,
 					Key: mvcc.DataKey([]byte(key), rollback.StartTS), Value: rollback.Append(nil)})
 			}
-			if _, err := many.AddSST(fsys.NewMem(mem), "/"+s, 0, time.Now(), records); err != nil {
+			if _, err := many.AddSST(memfs.New(mem), "/"+s, 0, time.Now(), records); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -178,7 +179,7 @@ func inMemory(t *testing.T, fixture string) (a *term.App, mem *vfs.MemFS, stdout
 func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) term.Env {
 	clock := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	return term.Env{
-		Version: version, FS: fsys.NewMem(mem), Stdin: strings.NewReader(""), Stdout: stdout,
+		Version: version, FS: memfs.New(mem), Stdin: strings.NewReader(""), Stdout: stdout,
 		Stderr: stderr, OutputDirs: []string{"/"},
 		TempDir: "/tmp", Now: func() time.Time { return clock },
 		Every:   func(time.Duration, func()) func() { return func() {} },
@@ -232,7 +233,7 @@ func TestLogFile(t *testing.T) {
 			"100", "--log-file", "/repair.log", "/data"}); status != 0 {
 			t.Fatalf("status %d\n%s", status, &stderr)
 		}
-		b, err := fsys.ReadFile(fsys.NewMem(mem), "/repair.log")
+		b, err := fsys.ReadFile(memfs.New(mem), "/repair.log")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // roundTrips runs a repair that rewinds n hosts, and counts the calls of the busiest host by
@@ -19,7 +19,7 @@ import (
 func roundTrips(t *testing.T, n, more int) map[string]int {
 	const toTS = 470610466663301130
 	s := newTwoSides(t, "single-default")
-	fs := fsys.NewMem(s.far)
+	fs := memfs.New(s.far)
 	if err := many.Grow(fs, "/data", toTS, more, 0); err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -28,7 +29,7 @@ func TestMendNamesTables(t *testing.T) {
 		if err := bad.RemoveAll("/data/" + journal.BackupRoot); err != nil {
 			t.Fatal(err)
 		}
-		disk := fsys.NewMem(bad)
+		disk := memfs.New(bad)
 		b, err := fsys.ReadFile(disk, c.file)
 		if err != nil {
 			t.Fatal(err)

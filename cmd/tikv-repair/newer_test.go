@@ -17,13 +17,13 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // These tests edit stores as a TiKV might write them that is newer than the tool.
@@ -83,14 +83,14 @@ func (w withPDs) editRecords(path string, edit func(records [][]byte) [][]byte) 
 
 // look calls fn with an opened store.
 func (w withPDs) look(dir string, fn func(*scan.Store)) {
-	s, err := scan.Open(fsys.NewMem(w.mem), dir, scan.Options{})
+	s, err := scan.Open(memfs.New(w.mem), dir, scan.Options{})
 	w.must(err)
 	fn(s)
 	w.must(s.Close())
 }
 
 func (w withPDs) put(dir string, records ...report.Record) {
-	w.must(many.Put(fsys.NewMem(w.mem), dir, records...))
+	w.must(many.Put(memfs.New(w.mem), dir, records...))
 }
 
 // newWAL adds a write-ahead log with one record, and returns its path.
@@ -385,7 +385,7 @@ const logRegion = 10
 // appendAdmin adds a committed admin command to the log of a region. more are further fields.
 func (w withPDs) appendAdmin(dir string, region uint64, kind raft_cmdpb.AdminCmdType,
 	more ...byte) {
-	w.must(many.AppendEntry(fsys.NewMem(w.mem), dir, region,
+	w.must(many.AppendEntry(memfs.New(w.mem), dir, region,
 		func(r raftstate.Region) eraftpb.Entry {
 			epoch := &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version}
 			data, err := (&raft_cmdpb.RaftCmdRequest{
@@ -406,7 +406,7 @@ func TestNewerLogEntriesAreLeftAlone(t *testing.T) {
 			w.appendAdmin("/store0", logRegion, raft_cmdpb.AdminCmdType_CompactLog, newField...)
 		},
 		"Entry: type 3": func(w withPDs) {
-			w.must(many.AppendEntry(fsys.NewMem(w.mem), "/store0", logRegion,
+			w.must(many.AppendEntry(memfs.New(w.mem), "/store0", logRegion,
 				func(raftstate.Region) eraftpb.Entry { return eraftpb.Entry{EntryType: 3} }))
 		},
 	} {

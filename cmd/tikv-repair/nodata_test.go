@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const toBackup = "restore a backup"
@@ -37,7 +37,7 @@ func TestStoresWithoutRegionRecordsStillHaveData(t *testing.T) {
 					report.Record{CF: scan.CFRaft, Key: raftstate.RegionStateKey(r.ID)})
 			}
 		})
-		w.must(many.Delete(fsys.NewMem(w.mem), dir, records...))
+		w.must(many.Delete(memfs.New(w.mem), dir, records...))
 	}
 	for _, line := range []string{"check", "check /pd", "check --quick", "check --quick /pd"} {
 		w.run(1, line+threeStores, "!no-data")

@@ -11,13 +11,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -195,7 +195,7 @@ func addSecondStore(t *testing.T, mem *vfs.MemFS, dir string) {
 	if err := cmp.Or(other.Rename("/data", dir), fixtures.ClonePath(other, mem, dir)); err != nil {
 		t.Fatal(err)
 	}
-	s, err := scan.Open(fsys.NewMem(mem), dir, scan.Options{})
+	s, err := scan.Open(memfs.New(mem), dir, scan.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -48,7 +48,7 @@ func TestRowsWithoutRaftLog(t *testing.T) {
 				}
 				whole = append(whole, got)
 			}
-			fs, dir := fsys.NewMem(w.mem), path.Join(w.dir, c.raft)
+			fs, dir := memfs.New(w.mem), path.Join(w.dir, c.raft)
 			err := fs.RemoveAll(dir)
 			if err == nil && c.keepDir {
 				err = fs.MkdirAll(dir, 0o755)

@@ -8,13 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
@@ -31,7 +31,7 @@ var (
 func withRecords(t *testing.T, name, dir string, records ...report.Record) *vfs.MemFS {
 	t.Helper()
 	mem := fixtures.Mem(t, name)
-	if err := many.Put(fsys.NewMem(mem), dir, records...); err != nil {
+	if err := many.Put(memfs.New(mem), dir, records...); err != nil {
 		t.Fatal(err)
 	}
 	return mem
@@ -95,7 +95,7 @@ func TestUndecodableRecords(t *testing.T) {
 		mem := fixtures.Mem(t, "v857-levels")
 		args := []string{"mend", "--yes", "/data"}
 		for _, r := range all {
-			if _, err := many.AddSST(fsys.NewMem(mem), "/data", 0, oddT.Time(),
+			if _, err := many.AddSST(memfs.New(mem), "/data", 0, oddT.Time(),
 				[]report.Record{r}); err != nil {
 				t.Fatal(err)
 			}
@@ -201,7 +201,7 @@ func TestStrayRawKey(t *testing.T) {
 	t.Parallel()
 	raw := report.Record{CF: "default", Key: []byte("zcfg"), Value: []byte("v")}
 	there := func(mem *vfs.MemFS) bool {
-		s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
+		s, err := scan.Open(memfs.New(mem), "/data", scan.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // newPower3 returns three stores and their PD after a power failure that has done no harm.
@@ -54,7 +55,7 @@ func TestCheckGoesOnWithoutAnEmptyVolume(t *testing.T) {
 
 func TestCheckNamesANewStore(t *testing.T) {
 	w := newPower3(t)
-	fs := fsys.NewMem(w.mem)
+	fs := memfs.New(w.mem)
 	old, err := scan.Open(fs, "/store2", scan.Options{})
 	w.must(err)
 	var records []report.Record
@@ -214,7 +215,7 @@ func TestTiupCheckLeavesOutSilentClients(t *testing.T) {
 func TestPlanNamesAnEmptyReport(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "collect /store0 -o /0.report")
-	w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/1.report", nil, ""))
+	w.must(fsys.WriteFileSync(memfs.New(w.mem), "/1.report", nil, ""))
 	w.run(1, "plan /0.report /1.report --failed-stores 5", "/1.report is empty")
 }
 

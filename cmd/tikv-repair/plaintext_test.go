@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -108,7 +109,7 @@ const (
 func newSecretCluster(t *testing.T, fixture string, isEncrypted bool,
 	damage func(*testing.T, fsys.FS)) *secretCluster {
 	c := &secretCluster{t: t, mem: fixtures.Mem(t, fixture), secrets: map[[secretBytes]byte]bool{}}
-	fs := fsys.NewMem(c.mem)
+	fs := memfs.New(c.mem)
 	damage(t, fs)
 	for _, commit := range fixtures.History(t, fixture) {
 		if len(commit.Value) >= secretBytes {

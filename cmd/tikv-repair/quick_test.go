@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/livestore"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -29,7 +30,7 @@ const idleRowBytes = 1000
 // withIdleRows returns a fixture with more rows in one region, all of them years old.
 func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.SSTReads {
 	t.Helper()
-	fs := fsys.NewMem(fixtures.Mem(t, fixture))
+	fs := memfs.New(fixtures.Mem(t, fixture))
 	written := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	ts, rng := mvcc.FromTime(written, false), rand.NewChaCha8([32]byte{})
 	var writes, values []report.Record

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // TestMendRaw deletes the MANIFEST of RawKV stores: first while all rows are in the write-ahead
@@ -28,7 +29,7 @@ func TestMendRaw(t *testing.T) {
 					}
 				}
 			}
-			if err := fsys.SyncDir(fsys.NewMem(mem), "/data/db"); err != nil {
+			if err := fsys.SyncDir(memfs.New(mem), "/data/db"); err != nil {
 				t.Fatal(err)
 			}
 			// The id of a plan is its time, and discard keeps a record under that id.

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -123,7 +124,7 @@ func TestDumpBeforeARepairEqualsDumpAfterIt(t *testing.T) {
 func recoverWithout(t *testing.T, mem *vfs.MemFS, dirs []string) bool {
 	here, named := map[uint64]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {
-		s, err := scan.Open(fsys.NewMem(mem), dir, scan.Options{}.PastDamage())
+		s, err := scan.Open(memfs.New(mem), dir, scan.Options{}.PastDamage())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,7 +158,7 @@ var problemName = regexp.MustCompile(`"name": "([-a-z]+)",\s+"severity": "error"
 func TestIntactReplicaBeatsMendedOnes(t *testing.T) {
 	t.Parallel()
 	mem := fixtures.Mem(t, "multi3-merging-late")
-	fs, all := fsys.NewMem(mem), []string{"/store0", "/store1", "/store2"}
+	fs, all := memfs.New(mem), []string{"/store0", "/store1", "/store2"}
 	for _, dir := range all {
 		addRows(t, fs, dir, 600) // no raft log has them
 	}
@@ -187,7 +188,7 @@ func TestIntactReplicaBeatsMendedOnes(t *testing.T) {
 
 // changeRegion rewrites the descriptor of the region with the rows of Shop.orders.
 func changeRegion(t *testing.T, mem *vfs.MemFS, dir string, change func(*raftstate.Region)) {
-	shop.Write(t, fsys.NewMem(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, memfs.New(mem), dir, func(s *scan.Store, ov *rocks.Overlay) {
 		lower, _ := tidb.RowRange(shop.Orders)
 		r, _ := s.RegionFinder().Find(mvcc.LockKey(lower))
 		d := r.State.Region
@@ -226,7 +227,7 @@ func TestHalfATransactionIsNamed(t *testing.T) {
 	} {
 		got := read(t, mem, line, "/data")
 		if strings.Contains(line, "/out") {
-			b, _ := fsys.ReadFile(fsys.NewMem(mem), "/out/Shop.orders-schema.sql")
+			b, _ := fsys.ReadFile(memfs.New(mem), "/out/Shop.orders-schema.sql")
 			got.out = string(b)
 		}
 		if got.status != 2 || !strings.Contains(got.talk, absent) ||

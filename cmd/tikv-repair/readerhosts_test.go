@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -58,7 +59,7 @@ func TestReadersOnHosts(t *testing.T) {
 	for _, name := range clusterFixtures(t) {
 		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)
 		if name == "multi3-lost2" {
-			shop.ChangeRow(t, fsys.NewMem(mem), dirs[0])
+			shop.ChangeRow(t, memfs.New(mem), dirs[0])
 		}
 		sameOnHosts(t, mem, dirs, dumpAll+" --format jsonl", diffAll, historyOf+" --json",
 			"dump --at consistent", "compare --json", "mvcc --json --table 80 --handle 1")

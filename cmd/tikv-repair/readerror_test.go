@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -76,7 +77,7 @@ func onDisk(mem *vfs.MemFS, line string, bad sector) (read []sector, status int,
 	env := memEnv(mem, &o, &e)
 	var mu sync.Mutex // tables are read in parallel
 	seen := map[sector]bool{}
-	env.FS = fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	env.FS = memfs.New(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		s := sector{op.Path, op.Offset}
 		if op.Kind != errorfs.OpFileRead && op.Kind != errorfs.OpFileReadAt {
 			return nil
@@ -234,7 +235,7 @@ func TestUnreadableFence(t *testing.T) {
 			t.Errorf("%s: exit status %d\n%s", line, status, said)
 		}
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	fence, err := fsys.ReadFile(fs, bad.path)
 	err = errors.Join(err, fsys.WriteFileSync(fs, bad.path, make([]byte, len(fence)), ""))
 	if err != nil {
@@ -284,7 +285,7 @@ func TestFailingDiskInRepair(t *testing.T) {
 
 // unreadable returns fs with a read error in one file.
 func unreadable(fs vfs.FS, file string) fsys.FS {
-	return fsys.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return memfs.New(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Path == file && (op.Kind == errorfs.OpFileRead || op.Kind == errorfs.OpFileReadAt) {
 			return syscall.EIO
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // realTypes is the fixture tidb-types. A real TiDB takes back the SQL that these tests pin: see
@@ -154,7 +155,7 @@ func TestRealTypesAreTakenBack(t *testing.T) {
 func TestRealTypesWithGivenSchema(t *testing.T) {
 	r := newRealTypes(t)
 	schema := "USE shop;" + r.answers["shop.ranges"].Create + ";" + r.answers["shop.random"].Create
-	err := fsys.WriteFileSync(fsys.NewMem(r.mem), "/schema.sql", []byte(schema), "")
+	err := fsys.WriteFileSync(memfs.New(r.mem), "/schema.sql", []byte(schema), "")
 	if err != nil {
 		t.Fatal(err)
 	}

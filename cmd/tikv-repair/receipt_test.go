@@ -29,6 +29,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // savedVersion is a line of a receipt.
@@ -208,7 +209,7 @@ func TestReceiptReplacesNoFile(t *testing.T) {
 	if first.Saved || len(s.listReceipts()) > 0 {
 		t.Fatalf("a dry run has saved %+v", first)
 	}
-	if err := fsys.WriteOutputBytes(fsys.NewMem(s.mem), first.File, []byte("mine")); err != nil {
+	if err := fsys.WriteOutputBytes(memfs.New(s.mem), first.File, []byte("mine")); err != nil {
 		t.Fatal(err)
 	}
 	before := fixtures.Tree(t, s.mem, "/", "")
@@ -293,7 +294,7 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 }
 
 func TestDamageAdvisesNoReceipt(t *testing.T) {
-	options := deletedrows.Options{FS: fsys.NewMem(vfs.NewMem())}
+	options := deletedrows.Options{FS: memfs.New(vfs.NewMem())}
 	for _, encrypted := range []bool{false, true} {
 		got := options.FindObstacle(&deletedrows.Count{Damage: errs.ErrCorrupt},
 			deletedrows.Rewind{Encrypted: encrypted})
@@ -335,7 +336,7 @@ func (s *site) addNewerRows(rows, size int, after time.Duration) {
 			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, start),
 				Value: make([]byte, size)})
 	}
-	if err := many.Put(fsys.NewMem(s.mem), s.dirs[0], records...); err != nil {
+	if err := many.Put(memfs.New(s.mem), s.dirs[0], records...); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -419,7 +420,7 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, end+i),
 				Value: []byte{byte(i)}})
 	}
-	if err := many.Put(fsys.NewMem(s.mem), s.dirs[0], records...); err != nil {
+	if err := many.Put(memfs.New(s.mem), s.dirs[0], records...); err != nil {
 		t.Fatal(err)
 	}
 	saved := slices.DeleteFunc(s.readReceipt(s.runPriced(reset).DeletedRows.File),

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -17,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -39,7 +39,7 @@ func TestReceiptIsEstimated(t *testing.T) {
 		"deletions":  {"single-default", end, deletions},
 	} {
 		s := newSite(t, c.fixture)
-		fs := fsys.NewMem(s.mem)
+		fs := memfs.New(s.mem)
 		if err := many.Put(fs, s.dirs[0], c.added...); err != nil {
 			t.Fatal(err)
 		}

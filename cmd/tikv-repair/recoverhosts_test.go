@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestRecoverOnHosts(t *testing.T) {
@@ -88,7 +89,7 @@ func (c *cutCluster) must(far *vfs.MemFS, line string) {
 // It takes the locks, so no far end holds one.
 func (c *cutCluster) state(mem *vfs.MemFS) (free map[string]string, fenced int) {
 	c.t.Helper()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	meta, _ := fsys.Exists(fs, "/pd/region-meta")
 	free = map[string]string{"/pd": fmt.Sprint(meta)}
 	for _, dir := range c.dirs {

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // silentURL is an address of this test at which nothing listens.
@@ -26,7 +27,7 @@ func silentURL() string {
 func TestResumeRefusesSnapshotsOfDifferentMoments(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "v857-restored3", fixtures.WithPD())}
-	fs, resume := fsys.NewMem(w.mem), "resume --isolate --pd-url "+silentURL()+" /pd"+threeStores
+	fs, resume := memfs.New(w.mem), "resume --isolate --pd-url "+silentURL()+" /pd"+threeStores
 	before := fixtures.Tree(t, fs, "/pd", "")
 	const repair = "recover --to-ts consistent --pd /pd" + threeStores
 	w.run(1, resume+" --yes", "stores-unfit", repair, "nothing was changed", "!loss: none",
@@ -52,9 +53,9 @@ func TestTiupStartsNoUnfitCopy(t *testing.T) {
 		strings.TrimPrefix(silentURL(), "http://127.0.0.1:")}
 	p.deployAt(otherIP)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
-	before := fixtures.Tree(t, fsys.NewMem(p.far), "/", "")
+	before := fixtures.Tree(t, memfs.New(p.far), "/", "")
 	p.want(1, "resume --yes", "stores-unfit", "recover --tiup prod --to-ts consistent")
-	fixtures.SameTree(t, "the copy", fixtures.Tree(t, fsys.NewMem(p.far), "/", ""), before)
+	fixtures.SameTree(t, "the copy", fixtures.Tree(t, memfs.New(p.far), "/", ""), before)
 	if ran := p.ran(); ran != "" {
 		t.Errorf("tiup has run: %s", ran)
 	}
@@ -65,7 +66,7 @@ func TestResumeStatesNoLossOfASoundCopy(t *testing.T) {
 	resume := "resume -n --isolate --pd-url " + silentURL() + " /pd"
 	w.run(0, resume+threeStores, "Isolate PD", "unchecked", "!loss: none")
 	w.run(1, resume+" /store0", "store-absent", "--failed-stores")
-	w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/store1/panic_mark_file", nil, ""))
+	w.must(fsys.WriteFileSync(memfs.New(w.mem), "/store1/panic_mark_file", nil, ""))
 	w.run(1, resume+threeStores, "--force=panic-mark")
 }
 
@@ -124,7 +125,7 @@ func TestNoStartOnAFullDisk(t *testing.T) {
 
 // restorePD makes a PD of another etcd cluster from /pd.
 func (w withPDs) restorePD(dir string, changes ...etcd.Change) {
-	fs := fsys.NewMem(w.mem)
+	fs := memfs.New(w.mem)
 	old := must(etcd.Open(fs, "/pd/member", etcd.Options{}))
 	w.must(fs.MkdirAll(dir, 0o700))
 	self := etcd.Member{ID: 7, Name: "other", PeerURLs: old.Members[0].PeerURLs}
@@ -149,7 +150,7 @@ func TestCheckFindsStoresThatAreOlderThanGC(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD())}
 	w.run(0, "check --quick /pd"+threeStores, "a quick check finds nothing to repair")
-	now, _ := must(pd.Read(fsys.NewMem(w.mem), "/pd")).TSOFloor()
+	now, _ := must(pd.Read(memfs.New(w.mem), "/pd")).TSOFloor()
 	later := now + mvcc.TS(time.Hour.Milliseconds())<<18
 	w.restorePD("/later", etcd.Change{Key: []byte("/tidb/store/gcworker/saved_safe_point"),
 		Value: fmt.Append(nil, uint64(later))})

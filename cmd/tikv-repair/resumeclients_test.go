@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -165,7 +166,7 @@ func (p prod) stateFrom(file string, steps ...any) {
 	m["plan_id"] = backups[slices.IndexFunc(backups,
 		func(s string) bool { return strings.HasPrefix(s, "recover-") })]
 	m["steps"] = append(m["steps"].([]any), steps...)
-	err := fsys.WriteFileSync(fsys.NewMem(p.control), "/state", must(json.Marshal(m)), "")
+	err := fsys.WriteFileSync(memfs.New(p.control), "/state", must(json.Marshal(m)), "")
 	if err != nil {
 		p.t.Fatal(err)
 	}

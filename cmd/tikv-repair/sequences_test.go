@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // explorer types sequences of commands into a cluster on other hosts. It judges by the files, and
@@ -67,7 +68,7 @@ type filesSay struct {
 }
 
 func (e *explorer) look(w world) (s filesSay) {
-	fs := fsys.NewMem(w.far)
+	fs := memfs.New(w.far)
 	for _, place := range append(slices.Clip(e.stores), sequencePD) {
 		_, dir, _ := strings.Cut(place, ":")
 		repairs, err := journal.List(fs, dir)
@@ -203,10 +204,10 @@ func (e *explorer) shrink(far *vfs.MemFS) {
 	const wal = "/pd/member/wal/"
 	names, _ := far.List(wal)
 	for _, name := range names {
-		b, read := fsys.ReadFile(fsys.NewMem(far), wal+name)
+		b, read := fsys.ReadFile(memfs.New(far), wal+name)
 		b = b[:min(len(b), len(bytes.TrimRight(b, "\x00"))/4096*4096+8192)]
 		err = errors.Join(err, read, far.Remove(wal+name),
-			fsys.WriteFileSync(fsys.NewMem(far), wal+name, b, ""))
+			fsys.WriteFileSync(memfs.New(far), wal+name, b, ""))
 	}
 	if err != nil {
 		e.Fatal(err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // These clusters have sound stores, and do not start.
@@ -63,7 +64,7 @@ func TestCheckFindsASettingThatTheConfigurationHasLost(t *testing.T) {
 	for fixture, setting := range map[string]string{"raw-v1ttl": "storage.enable-ttl",
 		"raw-v2": "storage.api-version"} {
 		w := withPDs{t, fixtures.Mem(t, fixture)}
-		w.must(fsys.WriteFileSync(fsys.NewMem(w.mem), "/tikv.toml", []byte("[log]"), ""))
+		w.must(fsys.WriteFileSync(memfs.New(w.mem), "/tikv.toml", []byte("[log]"), ""))
 		w.run(1, "check --quick --config /tikv.toml /data", "error refused-setting", setting)
 	}
 }
@@ -81,9 +82,9 @@ func TestOnlyTheVerdictAdvisesAStart(t *testing.T) {
 func TestRecoverWithNothingToDoNamesAnObstacle(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "recover --yes --json --pd /pd"+threeStores, "!start_obstacles")
-	config, err := fsys.ReadFile(fsys.NewMem(w.mem), "/store2/last_tikv.toml")
+	config, err := fsys.ReadFile(memfs.New(w.mem), "/store2/last_tikv.toml")
 	w.must(err)
-	w.must(fsys.ReplaceFile(fsys.NewMem(w.mem), "/store2/last_tikv.toml", ".tmp",
+	w.must(fsys.ReplaceFile(memfs.New(w.mem), "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45020")), ""))
 	w.run(0, "recover --yes --pd /pd"+threeStores,
 		"do not start any server yet, because a quick check reports: address-taken")

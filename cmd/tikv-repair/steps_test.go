@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -58,7 +59,7 @@ func (s carried) plan(toTS, flags string) (status int, out string) {
 		if status != 0 {
 			return status, out
 		}
-		p, err := agent.ReadPlan(fsys.NewMem(s.mem), "/plan")
+		p, err := agent.ReadPlan(memfs.New(s.mem), "/plan")
 		if err != nil {
 			s.Fatal(err)
 		}
@@ -119,7 +120,7 @@ func TestPlanPreviewsRewind(t *testing.T) {
 func TestReleaseComparesReplicas(t *testing.T) {
 	fixtures.Long(t)
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
-	shop.ChangeRow(t, fsys.NewMem(s.mem), "/store3")
+	shop.ChangeRow(t, memfs.New(s.mem), "/store3")
 	_, results := s.apply("--to-ts 470610641898176515", "--force=most-rows-lost")
 	for _, args := range []string{"/store0" + results, s.all()} {
 		if out := s.run(3, "release -y --plan /plan "+args); !strings.Contains(out,
@@ -139,7 +140,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 		var sites [2]carried
 		for i := range sites {
 			sites[i] = newCarried(t, "multi5-lost3", strings.Fields(c.dirs)...)
-			fs := fsys.NewMem(sites[i].mem)
+			fs := memfs.New(sites[i].mem)
 			b, err := fsys.ReadFile(fs, log)
 			if err == nil {
 				clear(b[:4096])
@@ -153,7 +154,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 		local := one.run(0, "recover -y --pd /pd "+c.flags+one.all())
 		out, _ := steps.apply("", c.flags)
 		steps.sameLoss(local, out)
-		p, err := agent.ReadPlan(fsys.NewMem(steps.mem), "/plan")
+		p, err := agent.ReadPlan(memfs.New(steps.mem), "/plan")
 		if err != nil || len(p.Recalls) != 1 || len(p.Recalls[0].Regions) == 0 {
 			t.Errorf("the plan gives no records back: %v", err)
 		}

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -36,7 +36,7 @@ func TestValuesCannotSteerTheTerminal(t *testing.T) {
 	}
 	const stores = " /store0 /store1 /store2"
 	for _, dir := range strings.Fields(stores) {
-		shop.Write(t, fsys.NewMem(mem), dir, replace)
+		shop.Write(t, memfs.New(mem), dir, replace)
 	}
 	const (
 		period = " --from 2026-12-30T12:46:23Z --to 2026-12-30T12:46:25Z --table shop.accounts"

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const isTiFlash = "belongs to TiFlash"
@@ -67,13 +68,13 @@ func TestTiFlashByItsFiles(t *testing.T) {
 		w.must(w.mem.Rename(proxy, "/store3"))
 	}
 	w.must(w.mem.MkdirAll("/store3/raft-engine", 0o755))
-	w.must(fsys.WriteOutputBytes(fsys.NewMem(w.mem), "/store3/raft-engine/ps_engine.raftlog", nil))
+	w.must(fsys.WriteOutputBytes(memfs.New(w.mem), "/store3/raft-engine/ps_engine.raftlog", nil))
 	w.run(10, "check /store3", isTiFlash)
 }
 
 func TestTiFlashByItsReplicas(t *testing.T) {
 	w := withLearners(t)
-	w.must(many.DeleteRows(fsys.NewMem(w.mem), "/store3"))
+	w.must(many.DeleteRows(memfs.New(w.mem), "/store3"))
 	w.run(0, "inspect /store3")
 	w.remove("/store3/last_tikv.toml")
 	for _, line := range []string{"check", "recover /store0", "dump --at 1"} {

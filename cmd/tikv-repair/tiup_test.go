@@ -24,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // prod is multi5-lost3 as a cluster of tiup. h2 has two of the lost stores, and h3 the third one
@@ -63,7 +64,7 @@ const prodDir = "/tiup/storage/cluster/clusters/prod/"
 
 // ofTiup adds text to a file of the cluster.
 func (p prod) ofTiup(name, text string) {
-	fs := fsys.NewMem(p.control)
+	fs := memfs.New(p.control)
 	old, _ := fsys.ReadFile(fs, prodDir+name)
 	if err := errors.Join(fs.MkdirAll(prodDir, 0o700),
 		fsys.ReplaceFile(fs, prodDir+name, ".tmp", append(old, text...), "")); err != nil {
@@ -182,7 +183,7 @@ cluster enable prod -y -N h1:2379,h1:1,h1:2,h1:4000
 }
 
 func (p prod) write(name, text string) {
-	fs := fsys.NewMem(p.far)
+	fs := memfs.New(p.far)
 	if err := errors.Join(fs.MkdirAll(path.Dir(name), 0o700),
 		fsys.WriteFileSync(fs, name, []byte(text), "")); err != nil {
 		p.t.Fatal(err)
@@ -222,7 +223,7 @@ func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
 	p.want(1, "check --quick --for 8.5.7 h1:1", "cluster-version")
 
 	const log = "/store1/db/000004.log" // it begins with the identity
-	b, err := fsys.ReadFile(fsys.NewMem(p.far), log)
+	b, err := fsys.ReadFile(memfs.New(p.far), log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +244,7 @@ func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
 }
 
 func TestTiupShortensSuggestions(t *testing.T) {
-	c, err := tiup.Load(fsys.NewMem(newProd(t, "").control), "/tiup", "prod")
+	c, err := tiup.Load(memfs.New(newProd(t, "").control), "/tiup", "prod")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func (p prod) empty(dirs ...string) {
@@ -101,7 +102,7 @@ func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
 	}
 	p.want(0, "clean")
 	p.want(1, "resume", "while a scale-out is unfinished", unlock)
-	if err := fsys.RenameSync(fsys.NewMem(p.control), lock, lock+".aside"); err != nil {
+	if err := fsys.RenameSync(memfs.New(p.control), lock, lock+".aside"); err != nil {
 		t.Fatal(err)
 	}
 	p.want(0, "resume -n", "stop prod -y -N h1:4000,h1:8250,h1:8251 ",
@@ -130,7 +131,7 @@ func TestTiupNamesTheStoreWithoutRaftLogs(t *testing.T) {
 
 // editMeta changes tiup's description of the cluster.
 func (p prod) editMeta(edit func(string) string) {
-	fs := fsys.NewMem(p.control)
+	fs := memfs.New(p.control)
 	meta := edit(string(must(fsys.ReadFile(fs, prodDir+"meta.yaml"))))
 	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
 		p.t.Fatal(err)

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestTiupHostReturnsBeforeResume(t *testing.T) {
@@ -62,7 +62,7 @@ func (p prod) commitOn(value string, dirs ...string) {
 	start := mvcc.TS(fixtures.Facts(p.t, "multi5-lost3").END) + 1<<40
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
 	for _, dir := range dirs {
-		err := many.Put(fsys.NewMem(p.far), dir,
+		err := many.Put(memfs.New(p.far), dir,
 			report.Record{CF: scan.CFWrite, Key: mvcc.DataKey([]byte("k"), start+1),
 				Value: w.Append(nil)},
 			report.Record{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), start),
@@ -80,7 +80,7 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 	p.want(0, "clean")
 	p.want(0, "resume")
 	for _, dir := range []string{"/store0", "/store1"} {
-		if err := many.Start(fsys.NewMem(p.far), dir); err != nil {
+		if err := many.Start(memfs.New(p.far), dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -118,7 +118,7 @@ func TestTiupIsInServiceOnlyWithSQL(t *testing.T) {
 	p.want(0, recoverProd)
 	p.want(3, "resume", "Add a TiDB")
 	for _, dir := range []string{"/store0", "/store1"} {
-		if err := many.Start(fsys.NewMem(p.far), dir); err != nil {
+		if err := many.Start(memfs.New(p.far), dir); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // runUnits gives all hosts a systemd whose units run, and are enabled.
@@ -98,7 +99,7 @@ func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.runUnits()
 	// The fixture has no SST that would take time to read.
-	must(many.AddSST(fsys.NewMem(p.far), "/store0", 6, time.Now(),
+	must(many.AddSST(memfs.New(p.far), "/store0", 6, time.Now(),
 		[]report.Record{{CF: scan.CFDefault, Key: mvcc.DataKey([]byte("k"), 1),
 			Value: []byte("v")}}))
 	var out strings.Builder
@@ -154,7 +155,7 @@ func TestTiupAdvisesNoStartOfDamagedStores(t *testing.T) {
 	}
 	for _, name := range logs {
 		if strings.HasSuffix(name, ".log") {
-			withPDs{t, p.far}.must(fsys.ReplaceFile(fsys.NewMem(p.far), "/store0/db/"+name, ".tmp",
+			withPDs{t, p.far}.must(fsys.ReplaceFile(memfs.New(p.far), "/store0/db/"+name, ".tmp",
 				[]byte(strings.Repeat("damage", 20000)), ""))
 		}
 	}

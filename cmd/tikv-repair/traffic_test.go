@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -16,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // restoredT is the consistent time of v857-restored3.
@@ -46,7 +46,7 @@ func twoVersionsEach(rows int, at mvcc.TS) (records []report.Record) {
 // the cost of the busiest host for each command, and the size of the smallest store.
 func trafficOf(t *testing.T, rows int, lines []string) (cost []transport.Traffic, size int64) {
 	s := newTwoSides(t, "v857-restored3")
-	fs, records := fsys.NewMem(s.far), twoVersionsEach(rows, restoredT)
+	fs, records := memfs.New(s.far), twoVersionsEach(rows, restoredT)
 	size = math.MaxInt64
 	for _, dir := range []string{"/store0", "/store1", "/store2"} {
 		if err := many.Put(fs, dir, records...); err != nil {
@@ -109,7 +109,7 @@ func TestTrafficOfDeletedRows(t *testing.T) {
 	received := func(rows int, flags string) (bytes int64) {
 		s := newTwoSides(t, "tidb-mistakes")
 		for _, dir := range []string{"/store0", "/store1", "/store2"} {
-			if err := many.Put(fsys.NewMem(s.far), dir, twoVersionsEach(rows, at)...); err != nil {
+			if err := many.Put(memfs.New(s.far), dir, twoVersionsEach(rows, at)...); err != nil {
 				t.Fatal(err)
 			}
 		}

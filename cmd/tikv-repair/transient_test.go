@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/faults"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // One listing of import/ fails, each in its turn. The files that wait there must not count as lost.
@@ -50,7 +51,7 @@ func TestTransientError(t *testing.T) {
 
 // failImportListing returns fs with an error for the n-th listing of any import/. It counts them.
 func failImportListing(fs vfs.FS, n int64, count *atomic.Int64) fsys.FS {
-	return fsys.NewMem(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return memfs.New(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpList && strings.HasSuffix(op.Path, "/import") && count.Add(1) == n {
 			return syscall.ESTALE
 		}

@@ -28,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // response is what a far end sends for one question.
@@ -208,7 +209,7 @@ func plannedSides(t *testing.T) (fresh func() twoSides) {
 			t.Fatalf("%s: status %d\n%s", line, status, out)
 		}
 	}
-	err := fsys.WriteFileSync(fsys.NewMem(s.control), "/secret", []byte(secret), "")
+	err := fsys.WriteFileSync(memfs.New(s.control), "/secret", []byte(secret), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +406,7 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 						Advice: hint.Say("`%s`", text)}
 				}
 			})
-			log := string(must(fsys.ReadFile(fsys.NewMem(s.control), "/log")))
+			log := string(must(fsys.ReadFile(memfs.New(s.control), "/log")))
 			if r.status == crashed || !strings.Contains(r.screen, `\x1b[31m`) ||
 				strings.ContainsAny(r.screen+log, "\x1b\a\r\u009b\u202e") {
 				t.Errorf("%s: status %d\n%q\n%q", line, r.status, r.screen, log)
@@ -429,7 +430,7 @@ func TestResultOfAHostDoesNotReplaceThePlan(t *testing.T) {
 	control := vfs.NewMem()
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: "plan-1"}
 	p.Seal()
-	if err := fsys.WriteFileSync(fsys.NewMem(control), "/plan", must(p.Encode()), ""); err != nil {
+	if err := fsys.WriteFileSync(memfs.New(control), "/plan", must(p.Encode()), ""); err != nil {
 		t.Fatal(err)
 	}
 	status, out := twoSides{control, vfs.NewMem()}.run(t,

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestStatusRefusesAMistypedPath(t *testing.T) {
@@ -94,7 +94,7 @@ func TestStatusKnowsAnUnfinishedResume(t *testing.T) {
 // cutBehindFence runs a command, and lets each write fail as soon as /store1 has a fence.
 func (w withPDs) cutBehindFence(line string) {
 	e := memEnv(w.mem, io.Discard, io.Discard)
-	e.FS = fsys.NewMem(errorfs.Wrap(w.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	e.FS = memfs.New(errorfs.Wrap(w.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		fence, err := w.mem.Stat("/store1/panic_mark_file")
 		if err == nil && fence.Size() > 0 && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			return errorfs.ErrInjected

@@ -13,13 +13,13 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The dictionary that TiKV wrote: 28 records, 10 of them removes.
 func TestRealDictionary(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "single-encrypted"))
+	fs := memfs.New(fixtures.Mem(t, "single-encrypted"))
 	d, err := crypt.Load(fs, "/data")
 	if err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func TestVersion1(t *testing.T) {
 }
 
 func TestNoDictionary(t *testing.T) {
-	if d, err := crypt.Load(fsys.NewMem(vfs.NewMem()), "/"); d != nil || err != nil {
+	if d, err := crypt.Load(memfs.New(vfs.NewMem()), "/"); d != nil || err != nil {
 		t.Errorf("%v, %v", d, err)
 	}
 }

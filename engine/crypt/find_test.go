@@ -9,8 +9,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // TestFindKeys: without file.dict, or with a wrong byte in it, the key of each file is found from
@@ -18,7 +18,7 @@ import (
 func TestFindKeys(t *testing.T) {
 	for _, archive := range []string{"single-encrypted", "v857-encrypted", "v857-encrypted-sm4"} {
 		mem := fixtures.Mem(t, archive)
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		whole, err := crypt.Load(fs, "/data")
 		must(t, err)
 		want := inData(whole)
@@ -61,7 +61,7 @@ func TestFindKeys(t *testing.T) {
 func TestWrongKeyByte(t *testing.T) {
 	const name = "/data/key.dict"
 	mem := fixtures.Mem(t, "v857-encrypted")
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	whole := read(t, fs, name)
 	for at := range fixtures.Every(5, 0, len(whole)-1) {
 		b := []byte(whole)
@@ -119,7 +119,7 @@ func TestFindKeysOutside(t *testing.T) {
 	if read(t, fixtures.Disk(mem), "/data/db/000099.sst") == "" {
 		t.Error("the new dictionary cannot be read")
 	}
-	d, err := crypt.Load(fsys.NewMem(mem), "/data")
+	d, err := crypt.Load(memfs.New(mem), "/data")
 	must(t, err)
 	if _, there := d.Get(moved); !there {
 		t.Errorf("the dictionary lacks %s", moved)

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const encrypted = "single-clean-stop" + fixtures.Encrypted
@@ -76,7 +77,7 @@ func TestAnyRange(t *testing.T) {
 	if read(t, fs, name) != string(want) {
 		t.Error("the file has other content")
 	}
-	if raw := read(t, fsys.NewMem(mem), name); len(raw) != len(want) ||
+	if raw := read(t, memfs.New(mem), name); len(raw) != len(want) ||
 		strings.Contains(raw, string(want[:16])) {
 		t.Error("the file is not encrypted")
 	}
@@ -89,7 +90,7 @@ func TestReservedSpace(t *testing.T) {
 	fs := fixtures.Disk(mem)
 	const name, data = "/data/raft-engine/0000000000000900.raftlog", "sixteen bytes, and a few more"
 	write(t, fs, name, data)
-	write(t, fsys.NewMem(mem), "/raw", read(t, fsys.NewMem(mem), name)+string(make([]byte, 100)))
+	write(t, memfs.New(mem), "/raw", read(t, memfs.New(mem), name)+string(make([]byte, 100)))
 	must(t, mem.Rename("/raw", name))
 	f, err := fs.Open(name)
 	must(t, err)
@@ -116,14 +117,14 @@ func TestMoved(t *testing.T) {
 	must(t, mem.MkdirAll("/ssd/wal", 0o755))
 	// The log is in the dictionary under its own directory.
 	write(t, fixtures.Disk(mem), "/data/db/000901.log", "log")
-	dict := read(t, fsys.NewMem(mem), "/data/file.dict")
+	dict := read(t, memfs.New(mem), "/data/file.dict")
 	d, err := crypt.Parse("file.dict", []byte(dict))
 	must(t, err)
 	e, _ := d.Get("/data/db/000901.log")
 	must(t, mem.Rename("/data/db/000901.log", "/ssd/wal/000901.log"))
 	record, err := crypt.Change("/old/wal/000901.log", &e)
 	must(t, err)
-	write(t, fsys.NewMem(mem), "/data/file.dict", dict+string(record))
+	write(t, memfs.New(mem), "/data/file.dict", dict+string(record))
 	must(t, mem.Rename("/data", "/copy"))
 
 	fs := fixtures.Disk(mem)
@@ -155,10 +156,10 @@ func TestMoved(t *testing.T) {
 			t.Errorf("%s: read %q", name, got)
 		}
 	}
-	if got := read(t, fsys.NewMem(mem), "/other/db/wal/000901.log"); got != "a tail" {
+	if got := read(t, memfs.New(mem), "/other/db/wal/000901.log"); got != "a tail" {
 		t.Errorf("the file of another store is encrypted: %q", got)
 	}
-	d, err = crypt.Load(fsys.NewMem(mem), "/copy")
+	d, err = crypt.Load(memfs.New(mem), "/copy")
 	must(t, err)
 	for _, name := range []string{"/old/wal/000902.log", "/data/db/000903.sst",
 		"/old/wal/tikv-repair-1/000902.log"} {
@@ -179,7 +180,7 @@ func TestSpill(t *testing.T) {
 		if got := read(t, fs, name); got != records {
 			t.Errorf("%s: %q", archive, got)
 		}
-		if raw := read(t, fsys.NewMem(mem), name); (raw != records) != encrypted {
+		if raw := read(t, memfs.New(mem), name); (raw != records) != encrypted {
 			t.Errorf("%s: on the disk it is %q", archive, raw)
 		}
 	}
@@ -229,7 +230,7 @@ func TestPowerFailure(t *testing.T) {
 			start := fixtures.CrashMem(t, encrypted)
 			write(t, fixtures.Disk(start), dir+"1.log", "old")
 			write(t, fixtures.Disk(start), dir+"3.log", "other")
-			write(t, fsys.NewMem(start), dir+"plain.log", "plaintext")
+			write(t, memfs.New(start), dir+"plain.log", "plaintext")
 			for off, cut := false, 1; !off; cut++ {
 				mem := start.CrashClone(vfs.CrashCloneCfg{})
 				n := 0

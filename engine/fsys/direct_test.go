@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // What is written directly reads like what is written through the cache, whatever the length and
@@ -18,7 +19,7 @@ import (
 func TestWriteDirect(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for name, fs := range map[string]fsys.FS{"disk": fsys.NewOS(),
-		"memory": fsys.NewMem(vfs.NewMem())} {
+		"memory": memfs.New(vfs.NewMem())} {
 		dir := "/"
 		if name == "disk" {
 			dir = t.TempDir()

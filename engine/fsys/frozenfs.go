@@ -73,7 +73,7 @@ func (f *Frozen) List(name string) ([]string, error) {
 // LockFile takes no lock in a frozen directory: the running TiKV has the locks.
 func (f *Frozen) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error) {
 	if f.isFrozen(name) {
-		return nopCloser{}, nil
+		return io.NopCloser(nil), nil
 	}
 	return f.FS.LockFile(name, kind, mode)
 }

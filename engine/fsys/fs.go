@@ -93,61 +93,9 @@ func Layer[T vfs.FS](fs vfs.FS) (none T) {
 	return none
 }
 
-// memFS adds the missing operations to a file system in memory.
-type memFS struct{ vfs.FS }
-
-// NewMem makes an FS of a pebble file system that has no kernel behind it: vfs.MemFS, or errorfs
-// over one. Locks and attributes do not exist there.
-func NewMem(fs vfs.FS) FS { return memFS{fs} }
-
-type nopCloser struct{}
-
-func (nopCloser) Close() error { return nil }
-
-func (m memFS) LockFile(name string, _ LockKind, _ LockMode) (io.Closer, error) {
-	if _, err := m.Stat(name); err != nil {
-		return nil, errs.IO("lock", name, err)
-	}
-	return nopCloser{}, nil
-}
-
-func (m memFS) CopyAttrs(name, like string) error {
-	for _, n := range []string{name, like} {
-		if _, err := m.Stat(n); err != nil {
-			return errs.IO("copy attributes to", name, err)
-		}
-	}
-	return nil
-}
-
-func (m memFS) Private(name string) error {
-	_, err := m.Stat(name)
-	return errs.IO("chmod", name, err)
-}
-
 // truncatingSuffix marks the shorter copy that takes the place of a file. It ends like the name of
 // a staged file, so that undo deletes a copy that a crash has left.
 const truncatingSuffix = ".cut.tikv-repair"
-
-// Truncate has no counterpart in pebble's vfs: a synced copy of the first bytes takes the file's
-// place.
-func (m memFS) Truncate(name string, size int64) error {
-	b, err := ReadFile(m, name)
-	if err != nil {
-		return err
-	}
-	if err := checkTruncate(name, int64(len(b)), size); err != nil {
-		return err
-	}
-	tmp := name + truncatingSuffix
-	if err := WriteFileSync(m, tmp, b[:size], ""); err != nil {
-		return err
-	}
-	if err := m.Rename(tmp, name); err != nil {
-		return errs.IO("truncate", name, err)
-	}
-	return SyncDir(m, m.PathDir(name))
-}
 
 func checkTruncate(name string, have, size int64) error {
 	if size < 0 || size > have {

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestMain(m *testing.M) { lockholder.Main(m) }
@@ -119,7 +120,7 @@ func TestLockModes(t *testing.T) {
 
 func TestLockMissingFileIsNotMade(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
-	for _, fs := range []fsys.FS{fsys.NewOS(), fsys.NewMem(vfs.NewMem())} {
+	for _, fs := range []fsys.FS{fsys.NewOS(), memfs.New(vfs.NewMem())} {
 		if _, err := fs.LockFile(name, fsys.Fcntl, fsys.LockExclusive); !errors.Is(err,
 			errs.ErrIO) || !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%v", err)
@@ -133,7 +134,7 @@ func TestLockMissingFileIsNotMade(t *testing.T) {
 // "Not there" is told from other failures, on both file systems and by both of Go's ways of asking.
 func TestNotExist(t *testing.T) {
 	dir := t.TempDir()
-	for _, fs := range []fsys.FS{fsys.NewOS(), fsys.NewMem(vfs.NewMem())} {
+	for _, fs := range []fsys.FS{fsys.NewOS(), memfs.New(vfs.NewMem())} {
 		name := filepath.Join(dir, "none")
 		if ok, err := fsys.Exists(fs, name); ok || err != nil {
 			t.Errorf("exists: %v, %v", ok, err)

@@ -28,9 +28,6 @@ func RealPath(fs vfs.FS, path string) (string, error) {
 			real, err := filepath.EvalSymlinks(path)
 			return real, errs.IO("resolve", path, err)
 		}
-		if m, ok := fs.(memFS); ok {
-			fs = m.FS
-		}
 	}
 	return path, nil
 }

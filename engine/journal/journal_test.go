@@ -10,12 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // published makes a store with one file, CURRENT, and an edit that has replaced it.
 func published(t *testing.T) (fsys.FS, *Tx) {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -100,7 +101,7 @@ func TestUndoLeavesStagedFilesOfOthers(t *testing.T) {
 // makes it durable before it continues.
 func TestFenceIsDurable(t *testing.T) {
 	mem := vfs.NewCrashableMem()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	if err := fs.MkdirAll("/data/db", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,7 @@ func TestFenceIsDurable(t *testing.T) {
 		fs.Rename(moved, mark), tx.Fence()); err != nil {
 		t.Fatal(err)
 	}
-	after := fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{}))
+	after := memfs.New(mem.CrashClone(vfs.CrashCloneCfg{}))
 	if f, err := engine.ReadFence(after, "/data"); err != nil || f == nil || !f.Ours {
 		t.Errorf("after a power failure: %+v, %v", f, err)
 	}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Only the first reserve has room for the journal, however often the space is reserved.
 func TestReserveSizes(t *testing.T) {
 	const backup, beside = "/data/backup", "/raft/backup"
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	tx := &Tx{fs: fs, dir: "/data", backup: backup, J: Journal{Beside: []string{beside}}}
 	sizes := map[string]int64{backup: tx.UndoBytes(), beside: undoSlack}
 	for dir := range sizes {

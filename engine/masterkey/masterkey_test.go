@@ -12,7 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A key management service decrypts the key that TiKV has stored. The command may print the result
@@ -28,7 +28,7 @@ func TestKeyManagementService(t *testing.T) {
 		"hex":    "echo " + strings.Repeat("a7", 32),
 	} {
 		k := &Keys{Command: command}
-		got, err := k.find(fsys.NewMem(vfs.NewMem()), seal)
+		got, err := k.find(memfs.New(vfs.NewMem()), seal)
 		if err != nil || len(got) != 1 || !bytes.Equal(got[0], key) {
 			t.Errorf("%s: %d keys, %v", name, len(got), err)
 		}
@@ -41,7 +41,7 @@ func TestKeyManagementService(t *testing.T) {
 
 // Without a key, the error says where it is and what to type. It never shows what it took for one.
 func TestNoKey(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	secret := base64.StdEncoding.EncodeToString([]byte("too short"))
 	for _, c := range []struct {
 		keys       Keys

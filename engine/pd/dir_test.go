@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // PD and etcd give their directories mode 0700. Whoever may not read one is told so.
@@ -21,7 +21,7 @@ func TestNoPermission(t *testing.T) {
 		if err := mem.MkdirAll("/pd/member/snap", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		fs := memfs.New(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if strings.HasPrefix(filepath.ToSlash(op.Path), closed+"/") {
 				return &os.PathError{Op: "stat", Path: op.Path, Err: os.ErrPermission}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // damage does one damage of testdata/starts.txt.
@@ -34,7 +35,7 @@ func damage(t *testing.T, mem *vfs.MemFS, dir, what string) {
 	for i, w := range words[2:] {
 		n[i], _ = strconv.Atoi(w)
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	b, _ := fsys.ReadFile(fs, file)
 	if _, err := mem.Stat(file); err != nil && words[0] != "write" {
 		t.Fatal(err)
@@ -92,7 +93,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 		for what := range strings.SplitSeq(w[1], ",") {
 			damage(t, mem, dir, what)
 		}
-		found, stops := faultsIn(t, fsys.NewMem(mem), dir)
+		found, stops := faultsIn(t, memfs.New(mem), dir)
 		if (stops == nil) != (w[2] == "starts") {
 			t.Errorf("%sfaults: %+v", line, found)
 		}
@@ -107,7 +108,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 			}
 		}
 		cures[stops.Cure]++
-		if _, still := faultsIn(t, fsys.NewMem(mem), dir); still != nil && len(away) > 0 {
+		if _, still := faultsIn(t, memfs.New(mem), dir); still != nil && len(away) > 0 {
 			t.Errorf("%safter moving %v: %+v", line, away, still)
 		}
 	}
@@ -121,7 +122,7 @@ func TestNoFaultInFixtures(t *testing.T) {
 	names := []string{"v857-power3", "multi3-dr-autosync", "v857-power3-nosst", "v857-restored3",
 		"bank-lost3-both-lag-6", "lost-promise"}
 	for _, name := range fixtures.Some(1, names) {
-		fs := fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
+		fs := memfs.New(fixtures.Mem(t, name, fixtures.WithPD()))
 		if found, _ := faultsIn(t, fs, "/pd"); len(found) > 0 {
 			t.Errorf("%s: %+v", name, found)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestMain(m *testing.M) { lockholder.Main(m) }
@@ -52,7 +53,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range archives {
 		t.Run(name, func(t *testing.T) {
-			k, err := pd.Read(fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD())), "/pd")
+			k, err := pd.Read(memfs.New(fixtures.Mem(t, name, fixtures.WithPD())), "/pd")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -253,7 +254,7 @@ func TestDamageBeside(t *testing.T) {
 			return strings.Join(k.Warnings, " ")
 		}, "file join"},
 	} {
-		fs := fsys.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
+		fs := memfs.New(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
 		if err := fsys.WriteFileSync(fs, "/pd/"+c.file, []byte(c.content), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -270,7 +271,7 @@ func TestDamageBeside(t *testing.T) {
 
 // What is no PD directory is told what it is.
 func TestNotPD(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
+	fs := memfs.New(fixtures.Mem(t, "multi3-dr-autosync", fixtures.WithPD()))
 	for dir, want := range map[string]string{
 		"/nowhere": "no such directory", "/store0": "TiKV data directory", "/pd/DR_STATE": "a file",
 		"/pd/member": "part of a PD", "/pd/member/snap": "part of a PD",

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var errStop = &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted"}
@@ -22,7 +23,7 @@ var errStop = &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted"}
 // is known, and unwinding ends it.
 func TestWatchRefuses(t *testing.T) {
 	mem := vfs.NewMem()
-	under := fsys.NewMem(mem)
+	under := memfs.New(mem)
 	if err := fsys.WriteFileSync(under, "f", []byte("12345"), ""); err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +129,7 @@ func TestWatchRefuses(t *testing.T) {
 func TestUnwindOfARunThatMayGoOn(t *testing.T) {
 	var stop error
 	p := progress.NewPulse(time.Now, func() error { return stop })
-	fs := p.Watch(fsys.NewMem(vfs.NewMem()))
+	fs := p.Watch(memfs.New(vfs.NewMem()))
 	progress.Unwind(fs)
 	stop = errStop
 	if _, err := fs.List("/"); !errors.Is(err, errs.ErrInterrupted) {
@@ -138,7 +139,7 @@ func TestUnwindOfARunThatMayGoOn(t *testing.T) {
 
 // What nobody watches counts for nobody, and is never refused.
 func TestUnwatched(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	ph := progress.Begin(fs, "x").Items(3, "things")
 	if err := errors.Join(ph.Did(1), progress.Stopped(fs), progress.Refused(fs)); err != nil {
 		t.Error(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func appendUvarint(b []byte, v uint64) []byte { return binary.AppendUvarint(b, v) }
@@ -121,7 +122,7 @@ func newDir() testDir {
 }
 
 func (d testDir) write(name string, content []byte) testDir {
-	if err := fsys.WriteFileSync(fsys.NewMem(d.fs), d.fs.PathJoin("/re", name), content,
+	if err := fsys.WriteFileSync(memfs.New(d.fs), d.fs.PathJoin("/re", name), content,
 		""); err != nil {
 		panic(err)
 	}
@@ -137,7 +138,7 @@ func (d testDir) rewrite(seq uint64, list ...*batchBuilder) testDir {
 }
 
 func (d testDir) open() (*Engine, *Report, error) {
-	return OpenEngine(fsys.NewMem(d.fs), "/re", "")
+	return OpenEngine(memfs.New(d.fs), "/re", "")
 }
 
 // dump prints what an engine holds, one line per group: every entry is read and its data compared

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var errPower = errors.New("the power is off")
@@ -42,7 +43,7 @@ type run struct {
 
 func newRun(before *vfs.MemFS, at int, cut bool) *run {
 	r := &run{mem: before.CrashClone(vfs.CrashCloneCfg{}), at: at, cut: cut}
-	r.fs = fsys.NewMem(errorfs.Wrap(r.mem, errorfs.InjectorFunc(r.inject)))
+	r.fs = memfs.New(errorfs.Wrap(r.mem, errorfs.InjectorFunc(r.inject)))
 	return r
 }
 
@@ -141,7 +142,7 @@ func undo(fs fsys.FS) error {
 // is no file of a disk.
 func content(tb testing.TB, mem *vfs.MemFS) map[string]string {
 	tb.Helper()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	names, err := fs.List(testData + "/raft-engine")
 	must(tb, err)
 	out := map[string]string{}
@@ -212,7 +213,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 					}
 					for _, mem := range append(r.left, r.mem) {
 						opens(t, "undo, "+r.what, mem, want)
-						again := fsys.NewMem(mem)
+						again := memfs.New(mem)
 						if err := undo(again); err != nil {
 							t.Fatalf("undo, %s: again: %v", r.what, err)
 						}
@@ -230,7 +231,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 // opens demands the state of before or of after: no fence keeps a reader from looking.
 func opens(t *testing.T, what string, mem *vfs.MemFS, want string) {
 	t.Helper()
-	e, _, err := OpenEngine(fsys.NewMem(mem), testData+"/raft-engine", "")
+	e, _, err := OpenEngine(memfs.New(mem), testData+"/raft-engine", "")
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
@@ -245,13 +246,13 @@ func examine(t *testing.T, what string, mem *vfs.MemFS, files, after map[string]
 	opens(t, what, mem, "2: 5..10 term 6 from 5 R=new\n3: R=x\n")
 	back := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 		RNG: rand.New(rand.NewPCG(1, 1))})
-	if err := undo(fsys.NewMem(back)); err != nil {
+	if err := undo(memfs.New(back)); err != nil {
 		t.Fatalf("%s: undo: %v", what, err)
 	}
 	if got := content(t, back); !maps.Equal(got, files) {
 		t.Fatalf("%s: undone: %s", what, describe(got))
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	for range 2 {
 		if err := apply(fs, b()); err != nil {
 			t.Fatalf("%s: again: %v", what, err)
@@ -322,7 +323,7 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mem := dataDir(tails()[c.tail])
-			fs := fsys.NewMem(mem)
+			fs := memfs.New(mem)
 			tx, _, err := begin(fs, b)
 			must(t, err)
 			if c.published {
@@ -341,7 +342,7 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 			for what, act := range acts {
 				clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 					RNG: rand.New(rand.NewPCG(1, 1))})
-				tx, err := journal.Open(fsys.NewMem(clone), testData, "p1")
+				tx, err := journal.Open(memfs.New(clone), testData, "p1")
 				must(t, err)
 				err = act(tx)
 				if (err != nil) != c.refused ||
@@ -358,7 +359,7 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 
 // A hard link of a file that is cut would lose the same bytes: no file can be both.
 func TestSavedFilesAreNotCut(t *testing.T) {
-	fs := fsys.NewMem(dataDir(tails()["zero tail"]))
+	fs := memfs.New(dataDir(tails()["zero tail"]))
 	tx, err := journal.Begin(fs, testData, "p1", "test", "plan",
 		[]string{testData + "/raft-engine"},
 		testTime)

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // What TiKV's default recovery mode does with each kind of damage, in the last file of a queue and
@@ -169,7 +170,7 @@ func TestSpillDir(t *testing.T) {
 	if err := d.fs.MkdirAll("/spill", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	fs := fsys.NewMem(d.fs)
+	fs := memfs.New(d.fs)
 	if err := fsys.WriteFileSync(fs, "/spill/"+FileName(Append, 2),
 		batches(2, 2, nb().log(2, 7, 8, 6)), ""); err != nil {
 		t.Fatal(err)
@@ -199,7 +200,7 @@ func TestNoStore(t *testing.T) {
 	if _, _, err := newDir().write("LOCK", nil).open(); !errors.Is(err, errs.ErrNotStore) {
 		t.Errorf("empty directory: %v", err)
 	}
-	if _, _, err := OpenEngine(fsys.NewMem(newDir().fs), "/missing", ""); !errors.Is(err,
+	if _, _, err := OpenEngine(memfs.New(newDir().fs), "/missing", ""); !errors.Is(err,
 		errs.ErrIO) {
 		t.Errorf("missing directory: %v", err)
 	}
@@ -281,7 +282,7 @@ func dumpRaw(t *testing.T, e *Engine) string {
 // typed error, or the state after a whole number of batches of the damaged file, never a mixture.
 func TestDamage(t *testing.T) {
 	d, _ := smallDir()
-	fs := fsys.NewMem(d.fs)
+	fs := memfs.New(d.fs)
 	for _, name := range []string{FileName(Rewrite, 1), FileName(Append, 4), FileName(Append, 5)} {
 		content, err := fsys.ReadFile(fs, "/re/"+name)
 		if err != nil {

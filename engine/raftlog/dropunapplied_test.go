@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/invariants"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func raftState(tb testing.TB, term, vote, commit, last uint64) *raftstate.RaftLocalState {
@@ -93,7 +93,7 @@ func TestDropUnapplied(t *testing.T) {
 				"none; log none"},
 	} {
 		mem := dataDir(dir())
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		s := openData(t, fs)
 		var b Batch
 		d, err := DropUnapplied(&b, s, Drop{Region: 2, Raft: c.raft, Apply: c.apply,

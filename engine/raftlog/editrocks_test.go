@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
@@ -109,7 +110,7 @@ func rocksBatch(t *testing.T, s Store, was map[string]string) (b *Batch, want ma
 
 func TestRocksEdit(t *testing.T) {
 	mem := fixtures.CrashMem(t, "single-raftdb")
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	s := openRaftDB(t, fs)
 	was := rows(t, s.kv)
 	before := tree(t, fs, testData+"/raft")
@@ -210,7 +211,7 @@ func TestRocksEditRandom(t *testing.T) {
 	if ok, err := vfs.Clone(src, mem, testData+"/raft", testData+"/raft"); err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	for round := 0; round < 12; round++ {
 		s := openRaftDB(t, fs)
 		want := rows(t, s.kv)
@@ -284,7 +285,7 @@ func randomStep(t *testing.T, rng *rand.Rand, b *Batch, want map[string]string, 
 }
 
 func TestRocksEditRefuses(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "single-raftdb"))
+	fs := memfs.New(fixtures.Mem(t, "single-raftdb"))
 	s := openRaftDB(t, fs)
 	ids, err := s.Regions()
 	must(t, err)

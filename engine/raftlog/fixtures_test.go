@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/invariants"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // regionInfo is one region of "tikv-ctl raft region --all-regions".
@@ -221,7 +222,7 @@ func TestRaftEngineEqualsTikvCtl(t *testing.T) {
 }
 
 func TestEncryptedIsRefusedByName(t *testing.T) {
-	_, _, err := OpenEngine(fsys.NewMem(fixtures.Mem(t, "single-encrypted")), "/data/raft-engine",
+	_, _, err := OpenEngine(memfs.New(fixtures.Mem(t, "single-encrypted")), "/data/raft-engine",
 		"")
 	if err == nil || !strings.Contains(err.Error(), "encrypted at rest") ||
 		errs.ErrUnsupported != err.(*errs.Error).Class {

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func measureHeap() int64 {
@@ -18,7 +18,7 @@ func measureHeap() int64 {
 // A repair keeps its edit beside the plan, from the preview until the verification.
 func TestMemoryOfAPlannedEdit(t *testing.T) {
 	const regions, maxBytesEach = 50_000, 100
-	e, _, err := Open(fsys.NewMem(dataDir(tails()["clean"])), testData+"/raft-engine", Options{})
+	e, _, err := Open(memfs.New(dataDir(tails()["clean"])), testData+"/raft-engine", Options{})
 	must(t, err)
 	before, b := measureHeap(), &Batch{}
 	for id := range uint64(regions) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestParseMode(t *testing.T) {
@@ -25,7 +25,7 @@ func TestParseMode(t *testing.T) {
 }
 
 func (d testDir) openMode(m Mode) (*Engine, *Report, error) {
-	return Open(fsys.NewMem(d.fs), "/re", Options{Mode: m})
+	return Open(memfs.New(d.fs), "/re", Options{Mode: m})
 }
 
 // The table of the three modes: each damage in the last append file, and in one that another
@@ -185,7 +185,7 @@ func TestEditsUnderEachMode(t *testing.T) {
 			{"inner rewrite tail", newDir().write(FileName(Rewrite, 1), dirty).rewrite(2).log(1,
 				nb().put(2, "R", "z")), m == TolerateAny, false},
 		} {
-			fs := fsys.NewMem(dataDir(c.d))
+			fs := memfs.New(dataDir(c.d))
 			e, rep, err := Open(fs, testData+"/raft-engine", Options{Mode: m})
 			if (err == nil) != c.opens {
 				t.Fatalf("%s, %s: %v", c.name, m, err)

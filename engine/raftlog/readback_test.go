@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A staged file that is not what was to be written is found before anything is published, and so is
@@ -40,7 +41,7 @@ func TestReadBack(t *testing.T) {
 		"a region that stayed":        other(nb().log(2, 10, 11, 8), nb().put(2, "R", "new")),
 	} {
 		mem := dataDir(tails()["zero tail"])
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		tx, p, err := begin(fs, b())
 		must(t, err)
 		final := p.Summary().File
@@ -54,7 +55,7 @@ func TestReadBack(t *testing.T) {
 		if err := tx.Publish(); !errors.Is(err, errs.ErrPlanMismatch) {
 			t.Errorf("%s: published: %v", name, err)
 		}
-		clone := fsys.NewMem(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
+		clone := memfs.New(mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100,
 			RNG: rand.New(rand.NewPCG(1, 1))}))
 		again, err := journal.Open(clone, testData, "p1")
 		must(t, err)
@@ -72,7 +73,7 @@ func TestReadBack(t *testing.T) {
 
 // The view of what is not published yet is for reading.
 func TestOverlayIsReadOnly(t *testing.T) {
-	o := overlay{FS: fsys.NewMem(dataDir(tails()["clean"]))}
+	o := overlay{FS: memfs.New(dataDir(tails()["clean"]))}
 	_, err := o.Create("/x", vfs.WriteCategoryUnspecified)
 	for what, err := range map[string]error{"create": err, "truncate": o.Truncate("/x", 0),
 		"rename": o.Rename("/x", "/y"), "remove": o.Remove("/x")} {

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // counted opens a directory, and returns the bytes that were read of each file.
 func (d testDir) counted(t *testing.T, o Options) (*Engine, *Report, *fixtures.Reads) {
 	t.Helper()
-	reads := fixtures.CountReads(fsys.NewMem(d.fs))
+	reads := fixtures.CountReads(memfs.New(d.fs))
 	e, rep, err := Open(reads, "/re", o)
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestOpenNoticesChanges(t *testing.T) {
 		before, _, _ := d.counted(t, Options{})
 		change(d)
 		result := func(o Options) string {
-			e, rep, err := Open(fsys.NewMem(d.fs), "/re", o)
+			e, rep, err := Open(memfs.New(d.fs), "/re", o)
 			if err != nil {
 				return err.Error()
 			}

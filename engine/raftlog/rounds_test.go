@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Files of several rounds give the same engine, history and error with any number of threads.
@@ -25,7 +25,7 @@ func TestOpenWithThreads(t *testing.T) {
 		d.write(FileName(q, 1), batches(2, 1, list...))
 	}
 	open := func(o Options) []any {
-		e, rep, err := Open(fsys.NewMem(d.fs), "/re", o)
+		e, rep, err := Open(memfs.New(d.fs), "/re", o)
 		if err != nil {
 			return []any{err.Error()}
 		}

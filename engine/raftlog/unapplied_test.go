@@ -10,10 +10,10 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A tail with everything in it: applied 10, committed 14, last 19; entry 16 is missing, 18 does not
@@ -111,7 +111,7 @@ func TestUnappliedOfFixtures(t *testing.T) {
 		"single-default"} {
 		mem := fixtures.Mem(t, archive)
 		for _, dir := range fixtures.Stores(t, archive) {
-			e, _, err := OpenEngine(fsys.NewMem(mem), dir+"/raft-engine", "")
+			e, _, err := OpenEngine(memfs.New(mem), dir+"/raft-engine", "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -159,7 +159,7 @@ func TestUnappliedOfFixtures(t *testing.T) {
 // raftstore-v2: states of all kinds in the engine, group 0 for the store, writes in their own
 // codec.
 func TestTabletsV2(t *testing.T) {
-	e, _, err := OpenEngine(fsys.NewMem(fixtures.Mem(t, "tablets-v2")), "/data/raft-engine", "")
+	e, _, err := OpenEngine(memfs.New(fixtures.Mem(t, "tablets-v2")), "/data/raft-engine", "")
 	if err != nil {
 		t.Fatal(err)
 	}

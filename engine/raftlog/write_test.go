@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func must(tb testing.TB, err error) {
@@ -234,7 +235,7 @@ const testData = "/data"
 
 func dataDir(d testDir) *vfs.MemFS {
 	fs := vfs.NewCrashableMem()
-	mfs := fsys.NewMem(fs)
+	mfs := memfs.New(fs)
 	if err := fs.MkdirAll(testData+"/raft-engine", 0o755); err != nil {
 		panic(err)
 	}
@@ -243,7 +244,7 @@ func dataDir(d testDir) *vfs.MemFS {
 		panic(err)
 	}
 	for _, n := range names {
-		b, err := fsys.ReadFile(fsys.NewMem(d.fs), "/re/"+n)
+		b, err := fsys.ReadFile(memfs.New(d.fs), "/re/"+n)
 		if err == nil {
 			err = fsys.WriteFileSync(mfs, testData+"/raft-engine/"+n, b, "")
 		}
@@ -364,7 +365,7 @@ func TestEngineEdit(t *testing.T) {
 		} {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
 				mem := dataDir(d)
-				fs := fsys.NewMem(mem)
+				fs := memfs.New(mem)
 				if got := dump(t, openData(t, fs)); got != tailsHold {
 					t.Fatalf("before: %s", got)
 				}
@@ -438,9 +439,9 @@ func TestEngineEditPlacesTheFile(t *testing.T) {
 
 	d := newDir().log(3, nb().put(2, "R", "x"))
 	must(t, d.fs.MkdirAll("/spill", 0o755))
-	must(t, fsys.WriteFileSync(fsys.NewMem(d.fs), "/spill/"+FileName(Append, 4),
+	must(t, fsys.WriteFileSync(memfs.New(d.fs), "/spill/"+FileName(Append, 4),
 		append(batches(2, 4, nb().put(2, "R", "y")), 0, 0), ""))
-	e, _, err := OpenEngine(fsys.NewMem(d.fs), "/re", "/spill")
+	e, _, err := OpenEngine(memfs.New(d.fs), "/re", "/spill")
 	must(t, err)
 	p, err := PlanEdit(e, script(t, put(2, "R", "z")), testTime)
 	must(t, err)

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Directories that a killed TiKV left behind: the version is whole, the logs replay, and the merged
@@ -16,7 +16,7 @@ func TestOpenRealStores(t *testing.T) {
 	for _, name := range []string{"single-default", "single-levels", "single-lz4-ranges",
 		"single-titan", "raw-v2"} {
 		t.Run(name, func(t *testing.T) {
-			fs := fsys.NewMem(fixtures.Mem(t, name))
+			fs := memfs.New(fixtures.Mem(t, name))
 			db, err := rocks.Open(fs, "/data/db", rocks.Options{})
 			if err != nil {
 				t.Fatal(err)

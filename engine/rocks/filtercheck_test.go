@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A key that a filter denies is lost for TiKV although it is there, and no checksum tells: a table
@@ -27,7 +28,7 @@ func TestCheckTableAsksTheFilter(t *testing.T) {
 		t.Run("extractor "+o.PrefixExtractor,
 			func(t *testing.T) {
 				mem := vfs.NewMem()
-				fs := fsys.NewMem(mem)
+				fs := memfs.New(mem)
 				f, err := fs.Create("000001.sst", fsys.DiskWriteCategory)
 				if err != nil {
 					t.Fatal(err)

@@ -6,12 +6,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A write-ahead log in the middle is all zeros, as after ddrescue. Some column families have
 // flushed newer records, so a repair keeps all that can be read, and knows that rows are missing.
 func TestLogOfZeros(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "single-levels"))
+	fs := memfs.New(fixtures.Mem(t, "single-levels"))
 	const path = "/data/db/000163.log"
 	st, err := fs.Stat(path)
 	if err == nil {

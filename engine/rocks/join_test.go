@@ -5,10 +5,10 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 type entry struct {
@@ -34,7 +34,7 @@ func visible(t *testing.T, cf *rocks.CF, lower, upper []byte) (out []entry) {
 
 // A database that is cut at any keys and joined again shows the same records, on all its levels.
 func TestJoin(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "v857-levels"))
+	fs := memfs.New(fixtures.Mem(t, "v857-levels"))
 	if err := fs.MkdirAll("/empty", 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -14,12 +14,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // external writes a table to be ingested, with value for each of the keys.
 func external(t *testing.T, fs vfs.FS, path string, keys []string, value string) {
 	t.Helper()
-	f, err := fsys.NewMem(fs).Create(path, fsys.DiskWriteCategory)
+	f, err := memfs.New(fs).Create(path, fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +48,7 @@ func TestOverlayKeepsTheOrder(t *testing.T) {
 	for round := range uint64(fixtures.Sample(12, 60)) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		fs := fixtures.Mem(t, "single-levels")
-		db, err := Open(fsys.NewMem(fs), "/data/db",
+		db, err := Open(memfs.New(fs), "/data/db",
 			Options{Spill: Spill{Dir: "/spill", Limit: 4 << 10 << (round % 3 * 8)}})
 		if err != nil {
 			t.Fatal(err)
@@ -190,7 +191,7 @@ func getsStopAtTheFirst(t *testing.T, cf *CF, want map[string]string) (bottom in
 
 // The MANIFEST of a draft gives an ingested table its own epoch, by sequence.
 func TestDraftOrdersBySequence(t *testing.T) {
-	db, err := Open(fsys.NewMem(fixtures.Mem(t, "single-levels")), "/data/db", Options{})
+	db, err := Open(memfs.New(fixtures.Mem(t, "single-levels")), "/data/db", Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func FuzzIndex(f *testing.F) {
@@ -29,7 +30,7 @@ func FuzzIndex(f *testing.F) {
 }
 
 func FuzzManifest(f *testing.F) {
-	b, err := fsys.ReadFile(fsys.NewMem(fixtures.Mem(f, "single-titan")),
+	b, err := fsys.ReadFile(memfs.New(fixtures.Mem(f, "single-titan")),
 		fixtureDir+"/MANIFEST-000001")
 	if err != nil {
 		f.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // blobWriter makes blob files of the versions and compressions that no fixture has.
@@ -118,7 +119,7 @@ func manifest(edits ...[]byte) []byte {
 
 func store(t testing.TB, blobs map[int][]byte, edits ...[]byte) *titan.Store {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/t", 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const fixtureDir = "/data/db/titandb"
@@ -31,7 +32,7 @@ func index(file, off, size uint64) []byte {
 func openFixture(t *testing.T) (*titan.Store, *vfs.MemFS) {
 	t.Helper()
 	mem := fixtures.Mem(t, "single-titan")
-	s, err := titan.Open(fsys.NewMem(mem), fixtureDir)
+	s, err := titan.Open(memfs.New(mem), fixtureDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +136,7 @@ func TestGetRefuses(t *testing.T) {
 // Each flipped byte of a real blob file is noticed by Open of the file, or by Walk.
 func TestEveryFlippedByteIsNoticed(t *testing.T) {
 	mem := fixtures.Mem(t, "single-titan")
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	const name = fixtureDir + "/000008.blob"
 	content, err := fsys.ReadFile(fs, name)
 	if err != nil {
@@ -180,7 +181,7 @@ func TestBlobFileGoneOrCut(t *testing.T) {
 			return fsys.WriteFileSync(fs, path, nil, "")
 		},
 	} {
-		fs := fsys.NewMem(fixtures.Mem(t, "single-titan"))
+		fs := memfs.New(fixtures.Mem(t, "single-titan"))
 		if err := damage(fs, fixtureDir+"/000002.blob"); err != nil {
 			t.Fatal(err)
 		}
@@ -368,7 +369,7 @@ func flip(b []byte, i int) []byte {
 }
 
 func TestOpenWithoutTitan(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	s, err := titan.Open(fs, "/nowhere")
 	if s != nil || err != nil {
 		t.Fatalf("%v, %v", s, err)

@@ -10,10 +10,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 type forgetful struct{ deploy.Deployment }
@@ -46,7 +46,7 @@ func nodesOn(hosts string) (nodes deploy.Nodes) {
 
 // The hosts b and c are lost.
 func TestOpenClosingSteps(t *testing.T) {
-	notes, lost := closing.Notes{FS: fsys.NewMem(vfs.NewMem()), Dir: "/cache"}, nodesOn("bc").IDs()
+	notes, lost := closing.Notes{FS: memfs.New(vfs.NewMem()), Dir: "/cache"}, nodesOn("bc").IDs()
 	subject := closing.Subject{Deployment: "prod"}
 	if err := notes.Save(closing.Note{ClusterID: 7, Subject: subject, Steps: []restart.Step{
 		{Kind: restart.KindRestore, Commands: []string{"three"},

@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
@@ -196,7 +197,7 @@ func TestTabletsEqualWhatClientsRead(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mem := fixtures.Mem(t, "tablets-v2")
-			fs := fsys.NewMem(mem)
+			fs := memfs.New(mem)
 			if c.log != nil {
 				c.log.write(t, fs, "/data/raft-engine")
 			}
@@ -226,7 +227,7 @@ func TestTabletsEqualWhatClientsRead(t *testing.T) {
 
 func openTablets(t *testing.T, mem *vfs.MemFS) *scan.Store {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{Tablets: replay.Tablets})
+	s, err := scan.Open(memfs.New(mem), "/data", scan.Options{Tablets: replay.Tablets})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
@@ -54,7 +55,7 @@ func TestDamageAsRocksDBSeesIt(t *testing.T) {
 		mem := l.store(map[string][]byte{p: b})
 		theirs, theirErr := oracle.ReadFS(t, oracle.V8_10, mem, DataDir+"/db",
 			oracle.Options{ReadWrite: true})
-		ours, problems, ourErr := rowsOf(fsys.NewMem(mem))
+		ours, problems, ourErr := rowsOf(memfs.New(mem))
 		switch {
 		case theirErr != nil:
 			refused++

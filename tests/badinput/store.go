@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const (
@@ -54,14 +55,14 @@ func must(tb testing.TB, err error) {
 func SmallStore(tb testing.TB) *vfs.MemFS {
 	tb.Helper()
 	whole := fixtures.Mem(tb, Fixture)
-	donor, err := rocks.Open(fsys.NewMem(whole), "/store1/db", rocks.Options{})
+	donor, err := rocks.Open(memfs.New(whole), "/store1/db", rocks.Options{})
 	must(tb, err)
 	defer donor.Close()
 	mem := vfs.NewMem()
 	if _, err := vfs.Clone(whole, mem, DataDir, DataDir); err != nil {
 		tb.Fatal(err)
 	}
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	db, err := rocks.Open(fs, DataDir+"/db", rocks.Options{})
 	must(tb, err)
 	defer db.Close()

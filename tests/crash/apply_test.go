@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -66,7 +67,7 @@ func (q quorumLost) plan(t *testing.T) *plan.Plan {
 	collectReports := func(o collect.Options) {
 		o.ToTS, o.SafePoint, o.Now = ts, 1, now
 		for _, d := range q.survivors {
-			s, err := scan.Open(fsys.NewMem(mem), d, scan.Options{})
+			s, err := scan.Open(memfs.New(mem), d, scan.Options{})
 			must(t, err)
 			must(t, collect.Collect(context.Background(), s, &linesOf{t: t, in: in}, o))
 			must(t, s.Close())
@@ -76,7 +77,7 @@ func (q quorumLost) plan(t *testing.T) *plan.Plan {
 	var gone []report.RegionStore
 	var store uint64
 	for _, d := range q.survivors {
-		s, err := scan.Open(fsys.NewMem(mem), d, scan.Options{})
+		s, err := scan.Open(memfs.New(mem), d, scan.Options{})
 		must(t, err)
 		if d == q.subject {
 			store = s.Ident.StoreID
@@ -216,7 +217,7 @@ func (w *world) refusesToRelease(p *plan.Plan) {
 	} {
 		before, err := tree(c.mem, dataDir)
 		must(t, err)
-		_, err = undo.Release(fsys.NewMem(c.mem), dataDir,
+		_, err = undo.Release(memfs.New(c.mem), dataDir,
 			undo.ReleaseOptions{Plan: p, Results: c.results})
 		if !errors.Is(err, errs.ErrPlanMismatch) || errs.Next(err) == "" {
 			t.Errorf("%s: %v", what, err)

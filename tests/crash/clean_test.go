@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // moving is a directory from which clean takes something away, and everything that has to hold of
@@ -72,7 +73,7 @@ func (w *moving) undoVerb(start *vfs.MemFS) moveVerb {
 	}}
 }
 
-func memFaults(mem *vfs.MemFS, f *faults) fsys.FS { return faultFS{fsys.NewMem(mem), f} }
+func memFaults(mem *vfs.MemFS, f *faults) fsys.FS { return faultFS{memfs.New(mem), f} }
 
 func (w *moving) writes(v moveVerb) int {
 	w.t.Helper()
@@ -139,7 +140,7 @@ func (w *moving) everywhere(v moveVerb) {
 }
 
 func (w *moving) isFenced(mem *vfs.MemFS) bool {
-	f, err := engine.ReadFence(fsys.NewMem(mem), dataDir)
+	f, err := engine.ReadFence(memfs.New(mem), dataDir)
 	must(w.t, err)
 	return f != nil && f.Ours
 }
@@ -217,17 +218,17 @@ func (w *moving) isClean(label string, mem *vfs.MemFS) {
 
 // finishes: the same command ends clean, and a second one writes nothing.
 func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
-	if _, err := w.clean(fsys.NewMem(mem), later); err != nil {
+	if _, err := w.clean(memfs.New(mem), later); err != nil {
 		if !undoBegan(mem) || !errors.Is(err, errs.ErrPlanMismatch) ||
 			!strings.Contains(errs.Next(err), "undo") {
 			w.t.Errorf("%s: %v", label, err)
 			return
 		}
-		if _, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{}); err != nil {
+		if _, err := undo.Undo(memfs.New(mem), dataDir, undo.Options{}); err != nil {
 			w.t.Errorf("%s: undo: %v", label, err)
 			return
 		}
-		if _, err := w.clean(fsys.NewMem(mem), later); err != nil {
+		if _, err := w.clean(memfs.New(mem), later); err != nil {
 			w.t.Errorf("%s: after the undo: %v", label, err)
 			return
 		}
@@ -236,7 +237,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 	w.isClean(label, mem)
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	if state, err := w.clean(fsys.NewMem(mem), later.Add(time.Hour)); err != nil ||
+	if state, err := w.clean(memfs.New(mem), later.Add(time.Hour)); err != nil ||
 		state != commit.StateUnchanged {
 		w.t.Errorf("%s: the second rerun says %q, %v", label, state, err)
 	}
@@ -260,7 +261,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	_, err = undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{})
+	_, err = undo.Undo(memfs.New(mem), dataDir, undo.Options{})
 	is, terr := tree(mem, dataDir)
 	must(w.t, terr)
 	if err != nil {
@@ -280,7 +281,7 @@ func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 		w.t.Errorf("%s: %s", label, d)
 	}
 	w.whole(label, mem, also)
-	if _, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{}); err != nil {
+	if _, err := undo.Undo(memfs.New(mem), dataDir, undo.Options{}); err != nil {
 		w.t.Errorf("%s: a second time: %v", label, err)
 	}
 	if again, err := tree(mem, dataDir); err != nil || differ(again, is) != "" {
@@ -295,7 +296,7 @@ func (w *moving) all() {
 	w.tree, err = tree(w.before, dataDir)
 	must(w.t, err)
 	after := w.before.CrashClone(vfs.CrashCloneCfg{})
-	if state, err := w.clean(fsys.NewMem(after), now); err != nil || state != commit.StateDone {
+	if state, err := w.clean(memfs.New(after), now); err != nil || state != commit.StateDone {
 		w.t.Fatal(state, err)
 	}
 	w.isClean("uninterrupted", after)
@@ -339,7 +340,7 @@ func cleanStore(t *testing.T) *vfs.MemFS {
 		}
 		full := path.Join(dataDir, p)
 		must(t, mem.MkdirAll(path.Dir(full), 0o755))
-		must(t, fsys.WriteFileSync(fsys.NewMem(mem), full, []byte(b), ""))
+		must(t, fsys.WriteFileSync(memfs.New(mem), full, []byte(b), ""))
 		for d := path.Dir(full); d != "/"; d = path.Dir(d) {
 			dirs[d] = true
 		}
@@ -360,7 +361,7 @@ func TestCrashCleanStore(t *testing.T) {
 		return p == engine.LastConfig
 	}}
 	w.restart = func(mem *vfs.MemFS) {
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		must(t, fsys.WriteFileSync(fs, dataDir+"/tmp_tikv.toml", []byte(restarted), ""))
 		must(t, fs.Rename(dataDir+"/tmp_tikv.toml", dataDir+"/"+engine.LastConfig))
 		must(t, fsys.SyncDir(fs, dataDir))
@@ -373,19 +374,19 @@ func TestCrashCleanStore(t *testing.T) {
 func TestCleanKeepsPanicMark(t *testing.T) {
 	mem := cleanStore(t)
 	const text = "found by TiKV"
-	must(t, fsys.WriteFileSync(fsys.NewMem(mem), dataDir+"/"+engine.PanicMark, []byte(text), ""))
+	must(t, fsys.WriteFileSync(memfs.New(mem), dataDir+"/"+engine.PanicMark, []byte(text), ""))
 	check := func(after string) {
 		if b, err := content(mem, dataDir+"/"+engine.PanicMark); err != nil || string(b) != text {
 			t.Errorf("after %s: %q, %v", after, b, err)
 		}
 	}
 	for range 2 {
-		_, err := clean.Run(fsys.NewMem(mem), []string{dataDir}, clean.Options{Now: now})
+		_, err := clean.Run(memfs.New(mem), []string{dataDir}, clean.Options{Now: now})
 		must(t, err)
 		check("clean")
 	}
 	for range 2 {
-		_, err := undo.Undo(fsys.NewMem(mem), dataDir, undo.Options{})
+		_, err := undo.Undo(memfs.New(mem), dataDir, undo.Options{})
 		must(t, err)
 		check("undo")
 	}
@@ -394,7 +395,7 @@ func TestCleanKeepsPanicMark(t *testing.T) {
 // A store that another repair has fenced is not cleaned: that one has to end first.
 func TestCleanOfFencedStore(t *testing.T) {
 	mem := cleanStore(t)
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	_, err := journal.Begin(fs, dataDir, "reset-1", "reset", struct{}{}, nil, now)
 	must(t, err)
 	was, err := tree(mem, dataDir)
@@ -428,7 +429,7 @@ func cleanPD(t *testing.T) *vfs.MemFS {
 	for p, b := range from {
 		if strings.HasPrefix(p, "region-meta/") && !strings.HasSuffix(p, "/") ||
 			p == "member/snap/db" {
-			must(t, fsys.WriteFileSync(fsys.NewMem(mem), path.Join(dataDir, p),
+			must(t, fsys.WriteFileSync(memfs.New(mem), path.Join(dataDir, p),
 				[]byte(b[:min(len(b), 4096)]), ""))
 		}
 	}
@@ -449,7 +450,7 @@ func TestCrashCleanPD(t *testing.T) {
 func TestCleanPDStartedInBetween(t *testing.T) {
 	began := func(mem *vfs.MemFS) {
 		must(t, mem.MkdirAll(dataDir+"/region-meta", 0o755))
-		must(t, fsys.WriteFileSync(fsys.NewMem(mem), dataDir+"/region-meta/CURRENT",
+		must(t, fsys.WriteFileSync(memfs.New(mem), dataDir+"/region-meta/CURRENT",
 			[]byte("MANIFEST-000000\n"), ""))
 	}
 	before := cleanPD(t)
@@ -470,11 +471,11 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	}
 	half = settle(t, half)
 	began(half)
-	if _, err := undo.Undo(fsys.NewMem(half), dataDir, undo.Options{}); !errors.Is(err,
+	if _, err := undo.Undo(memfs.New(half), dataDir, undo.Options{}); !errors.Is(err,
 		errs.ErrPlanMismatch) {
 		t.Errorf("undo after PD was started: %v", err)
 	}
-	res, err := clean(fsys.NewMem(half))
+	res, err := clean(memfs.New(half))
 	if err != nil || res.State != commit.StateDone || len(res.Dirs[0].WrittenAgain) != 1 {
 		t.Fatalf("%+v, %v", res, err)
 	}
@@ -485,7 +486,7 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	began(half)
 	is, err := tree(half, dataDir)
 	must(t, err)
-	if _, err := undo.Undo(fsys.NewMem(half), dataDir, undo.Options{}); !errors.Is(err,
+	if _, err := undo.Undo(memfs.New(half), dataDir, undo.Options{}); !errors.Is(err,
 		errs.ErrPlanMismatch) || errs.Next(err) == "" {
 		t.Errorf("undo after PD was started: %v", err)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -44,7 +45,7 @@ func newMachine(t *testing.T, name string, dirs []string, failed []uint64, ts mv
 		old: map[string]string{}, repaired: map[string]string{},
 		trees: map[string]map[string]string{}}
 	from := fixtures.Mem(t, name)
-	fs := fsys.NewMem(m.before)
+	fs := memfs.New(m.before)
 	sync := []string{"/"}
 	for _, d := range dirs {
 		files, err := tree(from, d)
@@ -68,13 +69,13 @@ func newMachine(t *testing.T, name string, dirs []string, failed []uint64, ts mv
 	}
 	syncDirs(t, m.before, sync)
 	after := m.before.CrashClone(vfs.CrashCloneCfg{})
-	res, err := m.run(fsys.NewMem(after), now, m.dirs)
+	res, err := m.run(memfs.New(after), now, m.dirs)
 	must(t, err)
 	if res.State != commit.StateDone || len(res.Stores) != len(dirs) {
 		t.Fatalf("%+v", res)
 	}
 	for _, d := range dirs {
-		sum, err := digestAt(fsys.NewMem(after), d)
+		sum, err := digestAt(memfs.New(after), d)
 		must(t, err)
 		files, err := tree(after, d)
 		must(t, err)
@@ -96,9 +97,9 @@ func (m *machine) run(fs fsys.FS, at time.Time, dirs []string) (*repair.ClusterR
 // reached is how far a store has come.
 func (m *machine) reached(t *testing.T, fs *vfs.MemFS, dir string) (after, fenced bool) {
 	t.Helper()
-	f, err := engine.ReadFence(fsys.NewMem(fs), dir)
+	f, err := engine.ReadFence(memfs.New(fs), dir)
 	must(t, err)
-	sum, err := digestAt(fsys.NewMem(fs), dir)
+	sum, err := digestAt(memfs.New(fs), dir)
 	must(t, err)
 	if sum != m.old[dir] && sum != m.repaired[dir] && (f == nil || !f.Ours) {
 		t.Errorf("%s is neither what it was nor repaired, and nothing keeps TiKV from starting",
@@ -137,7 +138,7 @@ func (m *machine) examine(t *testing.T, label string, fs *vfs.MemFS) (begun, rel
 	if begun > 0 {
 		m.withoutOne(t, label, fs)
 	}
-	res, err := m.run(fsys.NewMem(fs), later, m.dirs)
+	res, err := m.run(memfs.New(fs), later, m.dirs)
 	if err != nil {
 		t.Errorf("%s: a rerun: %v\nnext: %s", label, err, errs.Next(err))
 		return begun, released
@@ -159,7 +160,7 @@ func (m *machine) examine(t *testing.T, label string, fs *vfs.MemFS) (begun, rel
 			t.Errorf("%s: after a rerun, %s: repaired %v, fenced %v", label, d, after, fenced)
 		}
 	}
-	if res, err = m.run(fsys.NewMem(fs), later.Add(time.Hour), m.dirs); err != nil ||
+	if res, err = m.run(memfs.New(fs), later.Add(time.Hour), m.dirs); err != nil ||
 		res.State != commit.StateUnchanged {
 		t.Errorf("%s: the second rerun says %+v, %v", label, res, err)
 	}
@@ -172,7 +173,7 @@ func (m *machine) withoutOne(t *testing.T, label string, fs *vfs.MemFS) {
 	t.Helper()
 	for i := range m.dirs {
 		rest := slices.Delete(slices.Clone(m.dirs), i, i+1)
-		if f, err := engine.ReadFence(fsys.NewMem(fs), rest[0]); err != nil || f == nil {
+		if f, err := engine.ReadFence(memfs.New(fs), rest[0]); err != nil || f == nil {
 			continue // the plan is in the one that was forgotten
 		}
 		before, err := tree(fs, rest[0])
@@ -187,7 +188,7 @@ func (m *machine) withoutOne(t *testing.T, label string, fs *vfs.MemFS) {
 			"lost a directory": {append(slices.Clone(rest), "/gone"), errs.ErrPlanMismatch,
 				"/gone: there is no such directory"},
 		} {
-			if _, err := m.run(fsys.NewMem(fs), later, c.dirs); !errors.Is(err, c.class) ||
+			if _, err := m.run(memfs.New(fs), later, c.dirs); !errors.Is(err, c.class) ||
 				!strings.Contains(err.Error(), c.says) || errs.Next(err) == "" {
 				t.Errorf("%s: a rerun that %s: %v", label, what, err)
 			}
@@ -208,7 +209,7 @@ func TestCrashCluster(t *testing.T) {
 	m := newMachine(t, "multi5-lost3", []string{"/store3", "/store4"}, []uint64{1, 4, 8},
 		mvcc.TS(commits[len(commits)-len(commits)/16].CommitTS))
 	count := &faults{}
-	if _, err := m.run(faultFS{fsys.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), count}, now,
+	if _, err := m.run(faultFS{memfs.New(m.before.CrashClone(vfs.CrashCloneCfg{})), count}, now,
 		m.dirs); err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +225,7 @@ func TestCrashCluster(t *testing.T) {
 	for _, k := range marks {
 		mem := m.before.CrashClone(vfs.CrashCloneCfg{})
 		f := &faults{write: k, cut: true}
-		if _, err := m.run(faultFS{fsys.NewMem(mem), f}, now, m.dirs); err == nil {
+		if _, err := m.run(faultFS{memfs.New(mem), f}, now, m.dirs); err == nil {
 			t.Errorf("success without power at write %d", k)
 		}
 		label := fmt.Sprintf("power off at write %d (%s)", k, f.failed)
@@ -247,13 +248,13 @@ func TestCrashBetweenReleases(t *testing.T) {
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
 	const first, second = "/store3", "/store0" // by store id
 	count := &faults{}
-	if _, err := m.run(faultFS{fsys.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), count}, now,
+	if _, err := m.run(faultFS{memfs.New(m.before.CrashClone(vfs.CrashCloneCfg{})), count}, now,
 		m.dirs); err != nil {
 		t.Fatal(err)
 	}
 	last := slices.Index(count.names, "remove "+second+"/"+engine.PanicMark)
 	mem := m.before.CrashClone(vfs.CrashCloneCfg{})
-	if _, err := m.run(faultFS{fsys.NewMem(mem), &faults{write: last + 1, cut: true}}, now,
+	if _, err := m.run(faultFS{memfs.New(mem), &faults{write: last + 1, cut: true}}, now,
 		m.dirs); err == nil {
 		t.Fatal("success without power")
 	}
@@ -262,13 +263,13 @@ func TestCrashBetweenReleases(t *testing.T) {
 		t.Fatal("the first store is not released")
 	}
 	// What a server that runs does to its logs, as far as this is about.
-	if res, err := edits.Regions(context.Background(), fsys.NewMem(mem), first, scan.Options{},
+	if res, err := edits.Regions(context.Background(), memfs.New(mem), first, scan.Options{},
 		regionedit.Options{Command: regionedit.CutTail, Now: later,
 			Force: map[string]bool{"raft-tail": true, "multi-store": true}}); err != nil ||
 		res.State != commit.StateDone {
 		t.Fatal(res, err)
 	}
-	res, err := m.run(fsys.NewMem(mem), later.Add(time.Hour), m.dirs)
+	res, err := m.run(memfs.New(mem), later.Add(time.Hour), m.dirs)
 	if err != nil || res.State != commit.StateDone {
 		t.Fatalf("%v\nnext: %s", err, errs.Next(err))
 	}

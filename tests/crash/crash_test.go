@@ -11,11 +11,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
@@ -75,7 +75,7 @@ func TestCrashStoreIsWorthIt(t *testing.T) {
 
 func openDB(t *testing.T, fs vfs.FS) *rocks.DB {
 	t.Helper()
-	db, err := rocks.Open(fsys.NewMem(fs), dataDir+"/db", rocks.Options{})
+	db, err := rocks.Open(memfs.New(fs), dataDir+"/db", rocks.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestCrashEveryWrite(t *testing.T) {
 	reset := w.resetVerb("reset", w.before)
 	undo := w.undoVerb("undo", w.after)
 	undone := w.after.CrashClone(vfs.CrashCloneCfg{})
-	if err := undo.run(fsys.NewMem(undone)); err != nil {
+	if err := undo.run(memfs.New(undone)); err != nil {
 		t.Fatal(err)
 	}
 	for _, v := range []verb{reset, undo, w.discardVerb("discard", w.after),

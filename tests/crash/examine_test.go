@@ -11,11 +11,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // state is what a directory looks like from outside.
@@ -43,7 +43,7 @@ func (w *world) look(label string, fs vfs.FS) (state, bool) {
 	maps.DeleteFunc(s.store, func(p, _ string) bool {
 		return strings.HasPrefix(p, journal.BackupRoot+".")
 	})
-	fence, err := engine.ReadFence(fsys.NewMem(fs), dataDir)
+	fence, err := engine.ReadFence(memfs.New(fs), dataDir)
 	if err != nil {
 		w.fail(label, "%v", err)
 		return s, false
@@ -92,7 +92,7 @@ func (w *world) examine(label string, live *vfs.MemFS) {
 		if !s.fenced {
 			w.whole(label, s)
 		}
-		all, err := undo.Status(fsys.NewMem(mem), dataDir)
+		all, err := undo.Status(memfs.New(mem), dataDir)
 		if err != nil {
 			w.fail(label, "status: %v", err)
 		}
@@ -148,7 +148,7 @@ func (w *world) whole(label string, s state) {
 }
 
 // plans loads the states of the plans in a directory.
-func plans(fs *vfs.MemFS) ([]*journal.Tx, error) { return journal.List(fsys.NewMem(fs), dataDir) }
+func plans(fs *vfs.MemFS) ([]*journal.Tx, error) { return journal.List(memfs.New(fs), dataDir) }
 
 // undoBegan tells whether an undo is under way.
 func undoBegan(fs *vfs.MemFS) bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // ctrlC is a file system on which Ctrl-C comes at the k-th time that a run asks whether it has
@@ -36,7 +37,7 @@ func ctrlC(fs fsys.FS, k int64) (watched fsys.FS, asked *atomic.Int64, p *progre
 // what to type next as long as the fence is up; what is left is a state that a rerun finishes and
 // undo takes back.
 func (w *world) interruptions(v verb, stride int) {
-	fs, asked, _ := ctrlC(fsys.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(memfs.New(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if err := v.run(fs); err != nil {
 		w.t.Fatalf("%s: %v", v.name, err)
 	}
@@ -46,7 +47,7 @@ func (w *world) interruptions(v verb, stride int) {
 		w.points.Add(1)
 		label := fmt.Sprintf("%s, Ctrl-C at question %d", v.name, k)
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
-		fs, asked, p := ctrlC(fsys.NewMem(mem), int64(k))
+		fs, asked, p := ctrlC(memfs.New(mem), int64(k))
 		err := v.run(fs)
 		s, ok := w.look(label, mem)
 		if !ok {
@@ -137,7 +138,7 @@ func TestCrashCtrlCApplyTail(t *testing.T) {
 		}
 		for _, p := range sorted(files) {
 			if !strings.HasSuffix(p, "/") {
-				must(t, fsys.WriteFileSync(fsys.NewMem(mem), path.Join(to, p), []byte(files[p]),
+				must(t, fsys.WriteFileSync(memfs.New(mem), path.Join(to, p), []byte(files[p]),
 					""))
 			}
 		}
@@ -170,7 +171,7 @@ func TestCrashCtrlCApply(t *testing.T) {
 func TestCrashCtrlCCluster(t *testing.T) {
 	fixtures.Long(t)
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
-	fs, asked, _ := ctrlC(fsys.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(memfs.New(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if _, err := m.run(fs, now, m.dirs); err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +180,7 @@ func TestCrashCtrlCCluster(t *testing.T) {
 	seen := map[[2]int]int{}
 	for k := int64(1); k <= n; k += stride {
 		mem := m.before.CrashClone(vfs.CrashCloneCfg{})
-		fs, _, _ := ctrlC(fsys.NewMem(mem), k)
+		fs, _, _ := ctrlC(memfs.New(mem), k)
 		_, err := m.run(fs, now, m.dirs)
 		label := fmt.Sprintf("Ctrl-C at question %d", k)
 		begun, released := m.examine(t, label, mem)
@@ -197,12 +198,12 @@ func TestCrashCtrlCCluster(t *testing.T) {
 
 // interruptions lets Ctrl-C come everywhere in clean, or in its undo.
 func (w *moving) interruptions(v moveVerb) {
-	fs, asked, _ := ctrlC(fsys.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
+	fs, asked, _ := ctrlC(memfs.New(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
 	must(w.t, v.run(fs))
 	n := asked.Load()
 	for k := range fixtures.Every(7, 1, n) {
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
-		fs, _, p := ctrlC(fsys.NewMem(mem), k)
+		fs, _, p := ctrlC(memfs.New(mem), k)
 		err := v.run(fs)
 		label := fmt.Sprintf("%s, Ctrl-C at question %d", v.name, k)
 		w.points++

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // What the crash tests rely on in pebble's file system in memory: content lasts after a sync of the
@@ -31,7 +32,7 @@ func TestCrashMemFSKeepsWhatIsSynced(t *testing.T) {
 	}
 	dirs := func(fs vfs.FS, names ...string) {
 		for _, n := range names {
-			must(t, fsys.SyncDir(fsys.NewMem(fs), n))
+			must(t, fsys.SyncDir(memfs.New(fs), n))
 		}
 	}
 	for _, c := range []struct {

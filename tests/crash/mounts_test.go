@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // walDir is where withWALDir puts the write-ahead log.
@@ -28,7 +29,7 @@ func withWALDir(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 			must(t, mem.Rename(path.Join(dataDir, "db", n), path.Join(walDir, n)))
 		}
 	}
-	fs, config := fsys.NewMem(mem), path.Join(dataDir, engine.LastConfig)
+	fs, config := memfs.New(mem), path.Join(dataDir, engine.LastConfig)
 	text, err := fsys.ReadFile(fs, config)
 	must(t, err)
 	before, after, ok := strings.Cut(string(text), `wal-dir = ""`)

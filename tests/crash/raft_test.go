@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
@@ -30,7 +31,7 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 	from, err := tree(fixtures.Mem(t, name), dir)
 	must(t, err)
 	mem := vfs.NewCrashableMem()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	must(t, mem.MkdirAll(dataDir, 0o755))
 	for _, p := range sorted(from) {
 		if strings.HasSuffix(p, "/") {
@@ -49,7 +50,7 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 // regions of a store that has no tails.
 func withTails(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 	t.Helper()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	s, err := scan.Open(fs, dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
@@ -107,7 +108,7 @@ func withZeros(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 			last = max(last, n)
 		}
 	}
-	cutZeros(t, fsys.NewMem(mem), path.Join(dir, last))
+	cutZeros(t, memfs.New(mem), path.Join(dir, last))
 	return settle(t, mem)
 }
 
@@ -165,7 +166,7 @@ func (w *world) halfPublished(v verb, last string) *vfs.MemFS {
 // and how many it would start.
 func failsToStart(t *testing.T, fs vfs.FS) (stops, starts int) {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(memfs.New(fs), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for _, r := range s.Regions {
@@ -302,7 +303,7 @@ func TestCrashByHand(t *testing.T) {
 // tailed is the first region of a store with entries that are not applied, and its own peer.
 func tailed(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(mem), dataDir, scan.Options{})
+	s, err := scan.Open(memfs.New(mem), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for _, r := range s.Regions {

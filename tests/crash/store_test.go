@@ -25,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const (
@@ -50,7 +51,7 @@ const (
 func derive(tb testing.TB) *vfs.MemFS {
 	tb.Helper()
 	mem := fixtures.CrashMem(tb, fixture)
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	db, err := rocks.Open(fs, dataDir+"/db", rocks.Options{})
 	if err != nil {
 		tb.Fatal(err)
@@ -416,7 +417,7 @@ func settle(tb testing.TB, fs vfs.FS) *vfs.MemFS {
 	}
 	for _, p := range sorted(t) {
 		if !strings.HasSuffix(p, "/") {
-			must(tb, fsys.WriteFileSync(fsys.NewMem(out), path.Join(dataDir, p), []byte(t[p]), ""))
+			must(tb, fsys.WriteFileSync(memfs.New(out), path.Join(dataDir, p), []byte(t[p]), ""))
 		}
 	}
 	syncDirs(tb, out, dirs)
@@ -430,6 +431,6 @@ func syncDirs(tb testing.TB, fs vfs.FS, dirs []string) {
 		return strings.Count(b, "/") - strings.Count(a, "/")
 	})
 	for _, d := range dirs {
-		must(tb, fsys.SyncDir(fsys.NewMem(fs), d))
+		must(tb, fsys.SyncDir(memfs.New(fs), d))
 	}
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
@@ -124,9 +125,9 @@ func newWorld(t *testing.T, opts ...option) *world {
 		w.before = derive(t)
 	}
 	if w.marked {
-		must(t, fsys.WriteFileSync(fsys.NewMem(w.before), dataDir+"/"+engine.PanicMark,
+		must(t, fsys.WriteFileSync(memfs.New(w.before), dataDir+"/"+engine.PanicMark,
 			[]byte(w.foreign), ""))
-		must(t, fsys.SyncDir(fsys.NewMem(w.before), dataDir))
+		must(t, fsys.SyncDir(memfs.New(w.before), dataDir))
 	}
 	var err error
 	w.beforeTree, w.beforeSum = w.whatIs(w.before)
@@ -158,7 +159,7 @@ func (w *world) whatIs(fs vfs.FS) (map[string]string, string) {
 
 func (w *world) fs(mem *vfs.MemFS, f *faults) fsys.FS {
 	f.noLinks, f.mounts = w.noLinks, w.mounts
-	fs := faultFS{fsys.NewMem(mem), f}
+	fs := faultFS{memfs.New(mem), f}
 	if w.encrypted {
 		return fixtures.Disk(fs)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // victim is the store that a case damages.
@@ -167,7 +168,7 @@ type finder = func(victim, *scan.Store) []string
 // named finds the files with content whose paths in the store match a pattern, sorted.
 func named(pattern string) finder {
 	return func(v victim, _ *scan.Store) (out []string) {
-		must(v.t, fsys.Walk(fsys.NewMem(v.mem), v.dir, func(name string, info vfs.FileInfo) {
+		must(v.t, fsys.Walk(memfs.New(v.mem), v.dir, func(name string, info vfs.FileInfo) {
 			if ok, _ := path.Match(v.dir+"/"+pattern, name); ok && info.Size() > 0 {
 				out = append(out, name)
 			}
@@ -202,7 +203,7 @@ func ssts(cf string) finder {
 
 // onDisk replaces a file by what edit makes of it. at is an offset before the preallocated zeros.
 func (v victim) onDisk(file string, edit func(b []byte, at int) []byte) bool {
-	disk := fsys.NewMem(v.mem)
+	disk := memfs.New(v.mem)
 	b, err := fsys.ReadFile(disk, file)
 	must(v.t, err)
 	used := b

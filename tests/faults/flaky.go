@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // On a flaky disk, a read fails once and then works. The program must not take that for damage: it
@@ -102,7 +102,7 @@ func (p *person) judgeFlakyReads() {
 // runOnFlakyDisk runs a command on a copy of the cluster, always at the same time. It has a
 // goroutine of its own, so that the call stacks do not depend on the caller.
 func (p *person) runOnFlakyDisk(disk *flakyDisk, args []string) (s screen) {
-	fs := fsys.NewMem(errorfs.Wrap(clone(p.t, p.mem), errorfs.InjectorFunc(disk.inject)))
+	fs := memfs.New(errorfs.Wrap(clone(p.t, p.mem), errorfs.InjectorFunc(disk.inject)))
 	var running sync.WaitGroup
 	running.Go(func() {
 		s.status, s.stdout, s.stderr = p.program(fs, p.network, p.life.now.Time().Add(24*time.Hour),

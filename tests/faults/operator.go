@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Program runs one command line of tikv-repair at a time on a file system, which all hosts share.
@@ -112,7 +113,7 @@ func (p *person) runOn(mem *vfs.MemFS, cutAt int, args []string) (s screen) {
 	p.runs++
 	now := p.life.now.Time().Add(time.Hour + time.Duration(p.runs)*time.Minute)
 	p.tell("$ tikv-repair %s", strings.Join(args, " "))
-	s.status, s.stdout, s.stderr = p.program(fsys.NewMem(fs), p.network, now,
+	s.status, s.stdout, s.stderr = p.program(memfs.New(fs), p.network, now,
 		append(slices.Clone(args), "--threads=1", "--progress=none"))
 	s.killed = dead()
 	switch {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // archive is a file in the directory of each release. It contains one directory for each scene,
@@ -43,7 +44,7 @@ func dictionary(t testing.TB) []byte {
 			fs := fixtures.Mem(t, s.fixture)
 			for _, dir := range s.stores {
 				for _, name := range files(t, fs, "/"+dir) {
-					b, err := fsys.ReadFile(fsys.NewMem(fs), name)
+					b, err := fsys.ReadFile(memfs.New(fs), name)
 					must(t, err)
 					dict.content = append(dict.content, bytes.TrimRight(b, "\x00")...)
 				}
@@ -89,10 +90,10 @@ func load(t testing.TB, release string, s scene) *vfs.MemFS {
 			must(t, fs.Link(strings.TrimPrefix(h.Linkname, s.name), name))
 			return
 		}
-		if ok, err := fsys.Exists(fsys.NewMem(fs), name); err != nil || ok {
+		if ok, err := fsys.Exists(memfs.New(fs), name); err != nil || ok {
 			must(t, errors.Join(err, fs.Remove(name))) // a hard link may keep the old content
 		}
-		must(t, fsys.WriteFileSync(fsys.NewMem(fs), name, b, ""))
+		must(t, fsys.WriteFileSync(memfs.New(fs), name, b, ""))
 	})
 	return fs
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/audit"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -26,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -226,7 +226,7 @@ func (f *fleet) prove(p *plan.Plan) {
 		proofs = append(proofs, proof)
 
 		// A journal that the disk does not deliver is no discarded backup.
-		s.FS = fsys.NewMem(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		s.FS = memfs.New(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if strings.HasSuffix(op.Path, "journal.json") {
 				return syscall.ESTALE
 			}

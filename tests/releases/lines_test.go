@@ -11,7 +11,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -25,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -42,7 +42,7 @@ func reset(t testing.TB, fs vfs.FS, name string) {
 		Options: rewrite.Options{T: mvcc.TS(fixtures.Facts(t, name).T2)}}
 	o.Now = now
 	o.Force = map[string]bool{(&problem.MostRowsLost{}).Name(): true}
-	res, err := resets.Run(context.Background(), fsys.NewMem(fs), dataDir, scan.Options{}, o)
+	res, err := resets.Run(context.Background(), memfs.New(fs), dataDir, scan.Options{}, o)
 	if err != nil || res.State != commit.StateDone {
 		t.Fatalf("reset %s: %+v, %v\nnext: %s", name, res, err, errs.Next(err))
 	}
@@ -51,7 +51,7 @@ func reset(t testing.TB, fs vfs.FS, name string) {
 // editRegions makes a learner of one region and a tombstone of another.
 func editRegions(t testing.TB, fs vfs.FS) {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(memfs.New(fs), dataDir, scan.Options{})
 	must(t, err)
 	first, second := s.Regions[0], s.Regions[1]
 	must(t, s.Close())
@@ -65,7 +65,7 @@ func editRegions(t testing.TB, fs vfs.FS) {
 		o.Now, o.Threads = now, 2
 		o.Force = map[string]bool{(&problem.LastReplica{}).Name(): true, "multi-store": true,
 			"rows-not-compared": true}
-		res, err := edits.Regions(context.Background(), fsys.NewMem(fs), dataDir, scan.Options{}, o)
+		res, err := edits.Regions(context.Background(), memfs.New(fs), dataDir, scan.Options{}, o)
 		if err != nil || res.State != commit.StateDone {
 			t.Fatalf("%s: %+v, %v\nnext: %s", o.Command, res, err, errs.Next(err))
 		}
@@ -76,7 +76,7 @@ func editRegions(t testing.TB, fs vfs.FS) {
 // that writes.
 func read(t *testing.T, fs vfs.FS, what string, versions ...oracle.Version) {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(fs), dataDir, scan.Options{})
+	s, err := scan.Open(memfs.New(fs), dataDir, scan.Options{})
 	must(t, err)
 	defer s.Close()
 	for dir, db := range map[string]*rocks.DB{s.Layout.KVDir: s.DB, s.Layout.RaftDir: s.RaftDB} {
@@ -122,7 +122,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 			editRegions(t, fs)
 			read(t, fs, "after the edits", lines[i:i+2]...)
 			for range 3 {
-				_, err := undo.Undo(fsys.NewMem(fs), dataDir, undo.Options{})
+				_, err := undo.Undo(memfs.New(fs), dataDir, undo.Options{})
 				must(t, err)
 			}
 			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, journal.BackupRoot), before)
@@ -134,7 +134,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 func TestRepairsKeepTheRelease(t *testing.T) {
 	for name, number := range map[string]string{"rocksdb-6.4": "5.4.0",
 		"rocksdb-6.4-raftengine": "6.1.0", "rocksdb-6.29": "6.5.0"} {
-		fs := fsys.NewMem(fixtures.Mem(t, name))
+		fs := memfs.New(fixtures.Mem(t, name))
 		target, err := check.NewTarget(fs, number, "", check.TargetPD{})
 		must(t, err)
 		for _, step := range []func(){func() {}, func() { reset(t, fs, name) },

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 	"github.com/tikv-repair/tikv-repair/tests/records"
@@ -214,7 +215,7 @@ func TestMadeStores(t *testing.T) {
 	oracle.Available(t, oracle.V6_4, oracle.V6_29)
 	raftjudge.Available(t)
 	p := newPart(t)
-	s, err := scan.Open(fsys.NewMem(fixtures.Mem(t, source)), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(fixtures.Mem(t, source)), "/data", scan.Options{})
 	must(t, err)
 	defer s.Close()
 	kv, raft := rows(t, p, s.DB), rows(t, p, s.RaftDB)
@@ -236,7 +237,7 @@ func TestMadeStores(t *testing.T) {
 		}
 		got, err := scan.Open(fsys.NewOS(), data, scan.Options{})
 		must(t, err)
-		mem, err := scan.Open(fsys.NewMem(fixtures.Mem(t, name)), "/data", scan.Options{})
+		mem, err := scan.Open(memfs.New(fixtures.Mem(t, name)), "/data", scan.Options{})
 		must(t, err)
 		same(t, name, rowsOf(t, got.DB), rowsOf(t, mem.DB))
 		same(t, name+", raft log", logsOf(t, got), logsOf(t, mem))

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
@@ -33,7 +34,7 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 	const name = "v857-encrypted-sm4"
 	mem, ts := fixtures.Mem(t, name), named(t, name)[0]
 	reset(t, fixtures.Disk(mem), dataDir, to(ts))
-	raw := fsys.NewMem(mem)
+	raw := memfs.New(mem)
 
 	text, err := fsys.ReadFile(raw, "/master.key")
 	must(err)

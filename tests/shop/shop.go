@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -273,7 +274,7 @@ func ChangeRow(t testing.TB, fs fsys.FS, dir string) {
 // Add adds the database to the store in /data.
 func Add(t testing.TB, mem *vfs.MemFS) {
 	t.Helper()
-	Write(t, fsys.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
+	Write(t, memfs.New(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
 		addTo(&writer{t, ov})
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Tablets is Mem as a store of partitioned-raft-kv. Each region has a copy of the whole database,
@@ -19,7 +20,7 @@ import (
 func Tablets(t testing.TB) *vfs.MemFS {
 	t.Helper()
 	mem := Mem(t)
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	s, err := scan.Open(fs, "/data", scan.Options{})
 	must(t, err)
 	b := &raftlog.Batch{}

@@ -28,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -43,7 +44,7 @@ func newPage(command string, args ...string) *Page {
 func recovered(t *testing.T, failed ...uint64) *Page {
 	t.Helper()
 	p := newPage("recover", "--failed-stores", "1,5,9", "--dry-run", "/data/tikv-4", "/data/tikv-8")
-	fs := fsys.NewMem(fixtures.Mem(t, "multi5-lost3"))
+	fs := memfs.New(fixtures.Mem(t, "multi5-lost3"))
 	_, err := repair.Cluster(t.Context(), repairs.Local(fs, []string{"/store0", "/store1"},
 		scan.Options{Memory: 64 << 20}),
 		repair.ClusterOptions{Command: "recover", DryRun: true,

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // appWithTime has the command dump, with the flag --at. The directory DATA exists.
@@ -19,7 +19,7 @@ func appWithTime(t testing.TB) *App {
 	}
 	dump := &cobra.Command{Use: "dump"}
 	dump.Flags().String("at", "", "time `T` to read at")
-	a := &App{Root: &cobra.Command{Use: "tikv-repair"}, disk: fsys.NewMem(mem)}
+	a := &App{Root: &cobra.Command{Use: "tikv-repair"}, disk: memfs.New(mem)}
 	a.Root.AddCommand(dump)
 	return a
 }

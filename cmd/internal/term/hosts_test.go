@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestExistingPathWithColonIsLocal(t *testing.T) {
@@ -45,7 +45,7 @@ func (d damagedStores) Local(dir string) *rpc.Local { return rpc.NewLocal(dir, d
 
 func TestReach(t *testing.T) {
 	var out strings.Builder
-	e := Env{FS: fsys.NewMem(vfs.NewMem()), Stdout: &out, Stderr: &out, Now: time.Now,
+	e := Env{FS: memfs.New(vfs.NewMem()), Stdout: &out, Stderr: &out, Now: time.Now,
 		Every: func(time.Duration, func()) func() { return func() {} }}
 	add := func(a *App) { a.Hosts.Stores = damagedStores{a} }
 	far := e

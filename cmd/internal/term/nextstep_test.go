@@ -12,7 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestDamageHasANextStep(t *testing.T) {
@@ -24,7 +24,7 @@ func TestDamageHasANextStep(t *testing.T) {
 		"next: restore the file":              own,
 	} {
 		var out bytes.Buffer
-		a := New(Env{FS: fsys.NewMem(vfs.NewMem()), Stdout: &out, Stderr: &out, Now: time.Now,
+		a := New(Env{FS: memfs.New(vfs.NewMem()), Stdout: &out, Stderr: &out, Now: time.Now,
 			Every: func(time.Duration, func()) func() { return func() {} }})
 		a.Root.AddCommand(Command("recover", func(*cobra.Command, []string) error { return err }))
 		status := a.Run(context.Background(), []string{"recover", "--progress=none", "/a", "/b"})

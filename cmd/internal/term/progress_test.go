@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // beating is an app whose heart beats when the test says so.
@@ -203,7 +203,7 @@ func TestCompute(t *testing.T) {
 func memEnv(mem *vfs.MemFS, stdout, stderr io.Writer) Env {
 	clock := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	return Env{
-		FS: fsys.NewMem(mem), Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr,
+		FS: memfs.New(mem), Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr,
 		TempDir: "/tmp", Now: func() time.Time { return clock },
 		Every:   func(time.Duration, func()) func() { return func() {} },
 		Columns: func() int { return 0 },

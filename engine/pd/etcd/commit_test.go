@@ -3,8 +3,8 @@ package etcd
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func TestCommitApplied(t *testing.T) {
@@ -16,7 +16,7 @@ func TestCommitApplied(t *testing.T) {
 		}
 	}
 	for lag := range uint64(3) {
-		fs := fsys.NewMem(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()))
+		fs := memfs.New(fixtures.Mem(t, "multi5-lost3", fixtures.WithPD()))
 		db, err := Open(fs, dir, Options{})
 		must(err)
 		before, err := readLogEnd(fs, dir)

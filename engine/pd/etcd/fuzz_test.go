@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Any segment gives records or an error of a known class.
@@ -19,7 +20,7 @@ func FuzzLog(f *testing.F) {
 	f.Add(small(f)[firstSegment][:2048])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		mem := vfs.NewMem()
-		fs := fsys.NewMem(mem)
+		fs := memfs.New(mem)
 		if err := fsys.WriteFileSync(fs, "/0.wal", data, ""); err != nil {
 			t.Fatal(err)
 		}

@@ -8,12 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The last attributes count, the log before the snapshots, also where a block of reading ends. A
 // member whose attributes are lost does not get those of the next.
 func TestPublished(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	write := func(name, text string) {
 		t.Helper()
 		if err := fs.MkdirAll(fs.PathDir(name), 0o755); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func must(tb testing.TB, err error) {
@@ -54,7 +55,7 @@ const (
 // mem puts the files into memory.
 func (f files) mem(tb testing.TB) fsys.FS {
 	tb.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	must(tb, fs.MkdirAll(memberDir+"/snap", 0o755))
 	for name, content := range f {
 		must(tb, fs.MkdirAll(fs.PathDir(memberDir+"/"+name), 0o755))

@@ -25,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var withPD = []string{"multi3-dr-autosync", "multi3-lost2", "multi3-merging-early",
@@ -95,7 +96,7 @@ func TestAgainstPDsAnswers(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range withPD {
 		t.Run(name, func(t *testing.T) {
-			fs := fsys.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
+			fs := memfs.New(fixtures.Mem(t, name, fixtures.WithPD()))
 			before, err := fs.List("/pd/region-meta")
 			if err != nil {
 				t.Fatal(err)
@@ -346,7 +347,7 @@ func TestNoRegionMeta(t *testing.T) {
 // copied gives a file system in memory with the files of region-meta below /pd.
 func copied(t *testing.T, files map[string][]byte) fsys.FS {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/pd/region-meta", 0o755); err != nil {
 		t.Fatal(err)
 	}

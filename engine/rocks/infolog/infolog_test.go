@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // line returns a line as TiKV writes it.
@@ -35,7 +36,7 @@ const (
 func read(t testing.TB, files map[string]string) *infolog.Log {
 	t.Helper()
 	mem := vfs.NewMem()
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	for name, text := range files {
 		if err := fsys.WriteFileSync(fs, name, []byte(text), ""); err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // annotator prints the bytes of a MANIFEST with what they mean.
@@ -164,7 +165,7 @@ func TestGolden(t *testing.T) {
 			var fixture, dir string
 			d.ScanArgs(t, "fixture", &fixture)
 			d.ScanArgs(t, "dir", &dir)
-			fs := fsys.NewMem(fixtures.Mem(t, fixture))
+			fs := memfs.New(fixtures.Mem(t, fixture))
 			s, err := Load(fs, dir)
 			if err != nil {
 				return err.Error() + "\n"

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func unhex(t testing.TB, s string) []byte {
@@ -74,7 +75,7 @@ func store(t testing.TB, records ...[]byte) fsys.FS {
 
 func storeBytes(t testing.TB, content []byte) fsys.FS {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/db", 0o755); err != nil {
 		t.Fatal(err)
 	}

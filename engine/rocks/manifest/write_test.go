@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // storeOf loads a state with two families, file 5 on L0 of default, file 6 on L6 of write, and a
@@ -152,7 +153,7 @@ func TestBuildRecordsRefuses(t *testing.T) {
 
 // The framing is legacy: only types 1 to 4, across block borders and for empty records too.
 func TestWriteFraming(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	records := [][]byte{nil, bytes.Repeat([]byte{1}, 32768-2*7-7), nil,
 		bytes.Repeat([]byte{2}, 100000), {3}}
 	if err := Write(fs, "/m", records, ""); err != nil {
@@ -186,12 +187,12 @@ func TestWriteFraming(t *testing.T) {
 func TestWriteErrors(t *testing.T) {
 	for n := int32(0); ; n++ {
 		mem := vfs.NewMem()
-		like := fsys.NewMem(mem)
+		like := memfs.New(mem)
 		if err := fsys.WriteFileSync(like, "/like", nil, ""); err != nil {
 			t.Fatal(err)
 		}
 		inj := errorfs.OnIndex(n)
-		fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.ErrInjected.If(inj)))
+		fs := memfs.New(errorfs.Wrap(mem, errorfs.ErrInjected.If(inj)))
 		err := Write(fs, "/m", [][]byte{bytes.Repeat([]byte{1}, 70000)}, "/like")
 		if inj.Index.Load() >= 0 {
 			if n < 5 {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // neighbours are tables that each overlap with the next one, but share no key with it, as on two
@@ -29,7 +29,7 @@ func neighbours(t *testing.T) vfs.FS {
 
 func levelsOf(t *testing.T, mem vfs.FS) (tables []int) {
 	t.Helper()
-	db, err := rocks.Open(fsys.NewMem(mem), "db", rocks.Options{Manifest: rocks.ManifestIgnored,
+	db, err := rocks.Open(memfs.New(mem), "db", rocks.Options{Manifest: rocks.ManifestIgnored,
 		Rebuild: rebuild.Options{Families: []string{"default"}}})
 	must(t, err)
 	for _, l := range db.State.CFs[0].Levels {
@@ -105,7 +105,7 @@ func TestLoneRangeTombstone(t *testing.T) {
 		_, err = w.Finish()
 		must(t, err)
 		must(t, out.Close())
-		db, err := rocks.Open(fsys.NewMem(mem), "db", rocks.Options{
+		db, err := rocks.Open(memfs.New(mem), "db", rocks.Options{
 			Manifest: rocks.ManifestIgnored,
 			Rebuild:  rebuild.Options{Families: []string{"default"}}})
 		must(t, err)

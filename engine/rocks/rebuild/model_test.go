@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // lsm is a model of a small database. It has RocksDB's rules for the records that a compaction
@@ -268,8 +269,8 @@ func (s *left) open(t testing.TB, log []string) (map[string]string, []rebuild.Do
 	for _, f := range s.files {
 		f.write(t, mem, 0)
 	}
-	must(t, fsys.WriteFileSync(fsys.NewMem(mem), "db/LOG", []byte(strings.Join(log, "\n")), ""))
-	st, rep, err := rebuild.State(fsys.NewMem(mem), "db",
+	must(t, fsys.WriteFileSync(memfs.New(mem), "db/LOG", []byte(strings.Join(log, "\n")), ""))
+	st, rep, err := rebuild.State(memfs.New(mem), "db",
 		rebuild.Options{Families: []string{"default"}, Logged: s.seq + 1})
 	must(t, err)
 	var live []file

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
@@ -90,11 +91,11 @@ func TestWithoutManifest(t *testing.T) {
 	for _, name := range fixtures.Some(3, stores) {
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := fixtures.Mem(t, name)
-			want := content(t, fsys.NewMem(mem), dir, rocks.ManifestNeeded)
-			got := content(t, fsys.NewMem(mem), dir, rocks.ManifestIgnored)
+			want := content(t, memfs.New(mem), dir, rocks.ManifestNeeded)
+			got := content(t, memfs.New(mem), dir, rocks.ManifestIgnored)
 			same(t, name+dir+", ignored", got, want)
 			withoutManifest(t, mem, dir+"/db")
-			got = content(t, fsys.NewMem(mem), dir, rocks.ManifestMended)
+			got = content(t, memfs.New(mem), dir, rocks.ManifestMended)
 			same(t, name+dir+", deleted", got, want)
 		}
 	}

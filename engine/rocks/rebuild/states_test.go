@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // rec is a record: "key=value" is a put, "key" a deletion.
@@ -68,13 +69,13 @@ func (f file) write(t testing.TB, fs vfs.FS, cf uint32) {
 	if !f.cut && !f.noFooter {
 		return
 	}
-	b, err := fsys.ReadFile(fsys.NewMem(fs), path)
+	b, err := fsys.ReadFile(memfs.New(fs), path)
 	must(t, err)
 	n := len(b) - 20
 	if f.cut {
 		n = len(b) / 2
 	}
-	must(t, fsys.WriteFileSync(fsys.NewMem(fs), path, b[:n], ""))
+	must(t, fsys.WriteFileSync(memfs.New(fs), path, b[:n], ""))
 }
 
 func (r rec) key() ikey.Key {
@@ -187,7 +188,7 @@ func TestStates(t *testing.T) {
 			}
 			c.o.Families = []string{"default"}
 			c.o.Family = func(_, _ []byte) string { return "default" }
-			db, err := rocks.Open(fsys.NewMem(mem), "db",
+			db, err := rocks.Open(memfs.New(mem), "db",
 				rocks.Options{Manifest: rocks.ManifestMended, SkipDamage: true, Rebuild: c.o})
 			must(t, err)
 			defer db.Close()
@@ -240,7 +241,7 @@ func TestRowsOfAReturnedRegion(t *testing.T) {
 	must(t, mem.MkdirAll("db", 0o755))
 	file{number: 134, recs: back}.write(t, mem, 2)
 	file{number: 138, recs: old}.write(t, mem, 2)
-	db, err := rocks.Open(fsys.NewMem(mem), "db", rocks.Options{Manifest: rocks.ManifestMended,
+	db, err := rocks.Open(memfs.New(mem), "db", rocks.Options{Manifest: rocks.ManifestMended,
 		Rebuild: scan.RebuildOptions([]string{"default", "lock", "write", "raft"})})
 	must(t, err)
 	defer db.Close()
@@ -266,11 +267,11 @@ EVENT_LOG_v1 {"job": 4, "event": "flush_finished"}`
 	for _, lost := range []bool{false, true} {
 		mem := vfs.NewMem()
 		must(t, mem.MkdirAll("db", 0o755))
-		must(t, fsys.WriteFileSync(fsys.NewMem(mem), "db/LOG", []byte(log), ""))
+		must(t, fsys.WriteFileSync(memfs.New(mem), "db/LOG", []byte(log), ""))
 		if !lost {
 			file{number: 20, recs: recs(300, 0, 9, "row")}.write(t, mem, 0)
 		}
-		s, r, err := rebuild.State(fsys.NewMem(mem), "db",
+		s, r, err := rebuild.State(memfs.New(mem), "db",
 			rebuild.Options{Families: []string{"default"}})
 		must(t, err)
 		want := uint64(19)
@@ -293,7 +294,7 @@ func TestIdleTablesLieLow(t *testing.T) {
 	for i := range 8 {
 		file{number: 400 + i, recs: recs(uint64(300+i), 900, 910, "hot")}.write(t, mem, 0)
 	}
-	s, _, err := rebuild.State(fsys.NewMem(mem), "db",
+	s, _, err := rebuild.State(memfs.New(mem), "db",
 		rebuild.Options{Families: []string{"default"}})
 	must(t, err)
 	var got []int
@@ -313,9 +314,9 @@ func TestEmptyTables(t *testing.T) {
 		file{number: 300 + i, recs: recs(uint64(200+i), i, i+1, "row")}.write(t, mem, 0)
 	}
 	for _, name := range []string{"db/000299.sst", "db/000338.sst"} {
-		must(t, fsys.WriteFileSync(fsys.NewMem(mem), name, nil, ""))
+		must(t, fsys.WriteFileSync(memfs.New(mem), name, nil, ""))
 	}
-	_, r, err := rebuild.State(fsys.NewMem(mem), "db",
+	_, r, err := rebuild.State(memfs.New(mem), "db",
 		rebuild.Options{Families: []string{"default"}})
 	must(t, err)
 	if !slices.Equal(r.Unreadable, []string{"db/000299.sst", "db/000338.sst"}) {

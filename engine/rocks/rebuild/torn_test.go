@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // ends returns where the records of a MANIFEST end.
@@ -47,7 +48,7 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 		}
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := fixtures.Mem(t, name)
-			fs := fsys.NewMem(mem)
+			fs := memfs.New(mem)
 			want := content(t, fs, dir, rocks.ManifestNeeded)
 			names, err := mem.List(dir + "/db")
 			must(t, err)
@@ -74,7 +75,7 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 // old one does not count: it lacks the tables that were made since.
 func TestOutdatedManifest(t *testing.T) {
 	mem := fixtures.Mem(t, "single-levels")
-	fs, db := fsys.NewMem(mem), "/data/db"
+	fs, db := memfs.New(mem), "/data/db"
 	s, err := manifest.Load(fs, db)
 	must(t, err)
 	number, seq := s.NextFile+5, s.LastSeq+100
@@ -111,7 +112,7 @@ func TestOutdatedTable(t *testing.T) {
 	for _, end := range []string{"",
 		`EVENT_LOG_v1 {"job": 5, "event": "table_file_deletion", "file_number": 900}`} {
 		mem := fixtures.Mem(t, "single-levels")
-		fs, db := fsys.NewMem(mem), "/data/db"
+		fs, db := memfs.New(mem), "/data/db"
 		s, err := manifest.Load(fs, db)
 		must(t, err)
 		added := &manifest.Edit{NewFiles: []manifest.NewFile{{File: &manifest.FileMeta{Number: 900,

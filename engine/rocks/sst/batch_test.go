@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // sameBatches holds batches to iterators: the same records, the same class of error at the same
@@ -152,7 +153,7 @@ func TestCopyBlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.Collectors = nil
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // unevenRecords has keys that are prefixes of others, and lengths of one, two and three bytes.
@@ -41,7 +42,7 @@ func rewritten(t *testing.T, old []byte, ro ReaderOptions, o WriterOptions,
 		t.Fatal(err)
 	}
 	defer r.Close()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 	if err != nil {
 		t.Fatal(err)

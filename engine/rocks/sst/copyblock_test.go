@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // Which blocks may stand in a table of another compression. NoCompression is a promise that RocksDB
@@ -42,7 +43,7 @@ func TestCopyBlockByCompression(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fs := fsys.NewMem(vfs.NewMem())
+			fs := memfs.New(vfs.NewMem())
 			f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 			if err != nil {
 				t.Fatal(err)
@@ -104,7 +105,7 @@ func TestCopyBlockByChecksum(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f, err := fsys.NewMem(vfs.NewMem()).Create(testFile, fsys.DiskWriteCategory)
+			f, err := memfs.New(vfs.NewMem()).Create(testFile, fsys.DiskWriteCategory)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // readAll opens a table and reads everything in it. An error must be of a class that says what it
@@ -309,10 +310,10 @@ func TestEveryIOError(t *testing.T) {
 	for i := int32(0); ; i++ {
 		inj := errorfs.OnIndex(i)
 		mem := vfs.NewMem()
-		if err := fsys.WriteFileSync(fsys.NewMem(mem), testFile, table, ""); err != nil {
+		if err := fsys.WriteFileSync(memfs.New(mem), testFile, table, ""); err != nil {
 			t.Fatal(err)
 		}
-		r, err := Open(fsys.NewMem(errorfs.Wrap(mem, inj)), testFile, ReaderOptions{})
+		r, err := Open(memfs.New(errorfs.Wrap(mem, inj)), testFile, ReaderOptions{})
 		if err == nil {
 			if _, err = drain(r.NewIter()); err == nil {
 				err = r.VerifyChecksums()

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // eachFixture runs f on every table below the archive's root.
@@ -17,7 +18,7 @@ func eachFixture(t *testing.T, f func(t *testing.T, fs fsys.FS, name string)) {
 	for _, archive := range []string{"single-levels", "single-lz4-ranges", "single-titan",
 		"tablets-v2"} {
 		t.Run(archive, func(t *testing.T) {
-			fs := fsys.NewMem(fixtures.Mem(t, archive))
+			fs := memfs.New(fixtures.Mem(t, archive))
 			found := 0
 			var walk func(dir string)
 			walk = func(dir string) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // record is one record, or one range tombstone with its end as value.
@@ -59,7 +60,7 @@ const testFile = "t.sst"
 // memFile puts a table into a file system of its own.
 func memFile(tb testing.TB, b []byte) fsys.FS {
 	tb.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fsys.WriteFileSync(fs, testFile, b, ""); err != nil {
 		tb.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func openBytes(tb testing.TB, b []byte, o ReaderOptions) (*Reader, error) {
 // write makes a table of points and tombstones.
 func write(tb testing.TB, o WriterOptions, points, dels []record) ([]byte, Meta) {
 	tb.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	f, err := fs.Create(testFile, fsys.DiskWriteCategory)
 	if err != nil {
 		tb.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // salvaged reads what is left of a damaged table. whole tells that no gap was reported.
@@ -94,12 +95,12 @@ func TestSalvageTakesNoIOErrorForDamage(t *testing.T) {
 	table, _ := write(t, WriterOptions{BlockSize: 256, CFID: 2}, manyRecords(60),
 		[]record{rangeDel("z000001", "z000009", 9)})
 	mem := vfs.NewMem()
-	if err := fsys.WriteFileSync(fsys.NewMem(mem), testFile, table[:len(table)-1], ""); err != nil {
+	if err := fsys.WriteFileSync(memfs.New(mem), testFile, table[:len(table)-1], ""); err != nil {
 		t.Fatal(err)
 	}
 	for failing := 1; ; failing++ {
 		ops := 0
-		fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(errorfs.Op) error {
+		fs := memfs.New(errorfs.Wrap(mem, errorfs.InjectorFunc(func(errorfs.Op) error {
 			ops++
 			if ops == failing {
 				return syscall.ESTALE

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // TestGolden shows real WALs byte by byte.
@@ -23,7 +24,7 @@ func TestGolden(t *testing.T) {
 			d.ScanArgs(t, "fixture", &fixture)
 			d.ScanArgs(t, "path", &path)
 			var err error
-			if file, err = fsys.ReadFile(fsys.NewMem(fixtures.Mem(t, fixture)), path); err != nil {
+			if file, err = fsys.ReadFile(memfs.New(fixtures.Mem(t, fixture)), path); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func unhex(t testing.TB, s string) []byte {
@@ -82,7 +83,7 @@ func cfPut(seq uint64, cf byte, key string) []byte {
 
 func memFS(t testing.TB, files map[string][]byte) fsys.FS {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/db", 0o755); err != nil {
 		t.Fatal(err)
 	}

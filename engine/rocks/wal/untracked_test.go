@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // problems replays the WALs of a directory, and returns those that have a problem.
@@ -59,7 +60,7 @@ func TestUntrackedWALs(t *testing.T) {
 		// RocksDB 6.4 may have deleted the oldest WAL itself.
 		{"v65-levels", []uint64{5}, nil, func(w *wal.Witness) { w.Exact = false }, nil},
 	} {
-		fs := fsys.NewMem(fixtures.Mem(t, c.fixture))
+		fs := memfs.New(fixtures.Mem(t, c.fixture))
 		for _, n := range slices.Concat(c.gone, c.empty) {
 			path := "/data/db/" + wal.FileName(n)
 			err := fs.Remove(path)

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -22,7 +23,7 @@ type diskWith struct {
 func (d diskWith) GetDiskUsage(string) (vfs.DiskUsage, error) { return d.usage, d.err }
 
 func TestDiskOfUnknownSpaceIsListedAsUnchecked(t *testing.T) {
-	fs := fsys.NewMem(shop.Mem(t))
+	fs := memfs.New(shop.Mem(t))
 	large := vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 40}
 	for disk, want := range map[diskWith]int{
 		{FS: fs, usage: large}:        0,

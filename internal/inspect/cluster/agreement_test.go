@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -15,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // afterFixtures is a time after all commits of the fixtures.
@@ -66,7 +66,7 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 		for faulty := range 3 {
 			t.Run(fmt.Sprint(name, " on ", faulty), func(t *testing.T) {
 				t.Parallel()
-				fs := fsys.NewMem(fixtures.Mem(t, "tidb-mistakes"))
+				fs := memfs.New(fixtures.Mem(t, "tidb-mistakes"))
 				var stores []rpc.Client
 				for i := range 3 {
 					dir := fmt.Sprint("/store", i)
@@ -93,7 +93,7 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 // A store holds versions that the best replica is missing. They count, although no rows are read
 // from that store.
 func TestVersionsOfLastResort(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "tidb-mistakes"))
+	fs := memfs.New(fixtures.Mem(t, "tidb-mistakes"))
 	must(t, many.Put(fs, "/store0", threeRows[:2]...))
 	must(t, many.Put(fs, "/store1", threeRows...))
 	for name, lose := range map[string]func(*scan.Store, *Local){

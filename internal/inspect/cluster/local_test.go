@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func attachStore(t *testing.T, fs fsys.FS, dir string) (*scan.Store, []rpc.Client) {
@@ -28,7 +29,7 @@ func attachStore(t *testing.T, fs fsys.FS, dir string) (*scan.Store, []rpc.Clien
 // A rewind opens the cluster for its price, while the entire plan is in memory.
 func TestIdleReplicasTakeLittleMemory(t *testing.T) {
 	const replicas, mostBytesEach = 1000, 2000
-	fs := fsys.NewMem(fixtures.Mem(t, "single-levels"))
+	fs := memfs.New(fixtures.Mem(t, "single-levels"))
 	must(t, many.Grow(fs, "/data", mvcc.FromTime(time.Unix(1e9, 0), false), replicas, 0))
 	_, stores := attachStore(t, fs, "/data")
 	var before, after runtime.MemStats
@@ -45,7 +46,7 @@ func TestIdleReplicasTakeLittleMemory(t *testing.T) {
 }
 
 func TestResetRestoresApplyStates(t *testing.T) {
-	s, stores := attachStore(t, fsys.NewMem(fixtures.Mem(t, "bank-lost2-catching-up-1")), "/store0")
+	s, stores := attachStore(t, memfs.New(fixtures.Mem(t, "bank-lost2-catching-up-1")), "/store0")
 	stored := slices.Clone(s.Regions)
 	_, err := Open(t.Context(), stores, Options{})
 	must(t, err)
@@ -60,7 +61,7 @@ func TestResetRestoresApplyStates(t *testing.T) {
 
 // A repair reopens its store to verify it. With many regions, there is no memory for both lists.
 func TestResetLetsGoOfTheRegions(t *testing.T) {
-	s, stores := attachStore(t, fsys.NewMem(fixtures.Mem(t, "bank-lost2-catching-up-1")), "/store0")
+	s, stores := attachStore(t, memfs.New(fixtures.Mem(t, "bank-lost2-catching-up-1")), "/store0")
 	_, err := Open(t.Context(), stores, Options{})
 	must(t, err)
 	must(t, Reset(t.Context(), stores))

@@ -18,11 +18,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func openFixture(t testing.TB, name string, dirs ...string) (out []rpc.Client) {
 	t.Helper()
-	fs := fsys.NewMem(fixtures.Mem(t, name))
+	fs := memfs.New(fixtures.Mem(t, name))
 	if dirs == nil {
 		dirs = fixtures.Stores(t, name)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // An SST has a long value. Each case then logs some writes to its key: a digit puts that value, d
@@ -23,7 +24,7 @@ func TestLoggedValuesNeedNoSST(t *testing.T) {
 	}
 	for logged, want := range map[string]string{"": "old", "1": "1", "d": missing, "r": missing,
 		"12": "2", "1d": missing, "1r": missing, "d1": "1", "r1": "1"} {
-		fs := &many.SSTReads{FS: fsys.NewMem(fixtures.Mem(t, "single-levels"))}
+		fs := &many.SSTReads{FS: memfs.New(fixtures.Mem(t, "single-levels"))}
 		_, err := many.AddSST(fs, dir, 6, time.Unix(1, 0), []report.Record{record("old")})
 		must(t, err)
 		for _, op := range logged {

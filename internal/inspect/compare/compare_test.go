@@ -23,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -99,7 +100,7 @@ func TestUntouchedReplicasAreEqual(t *testing.T) {
 	}
 	for _, name := range fixtures.Some(2, slices.Sorted(maps.Keys(wants))) {
 		want := wants[name]
-		fs := fsys.NewMem(fixtures.Mem(t, name))
+		fs := memfs.New(fixtures.Mem(t, name))
 		r := run(t, openAll(t, fs, fixtures.Stores(t, name)...), Options{SafePoint: 1})
 		count := map[Outcome]int{}
 		for _, g := range r.Regions {
@@ -198,7 +199,7 @@ func TestDifferences(t *testing.T) {
 		e.put(scan.CFDefault, row(1, shop.T2-1), e.get(scan.CFDefault, row(1, shop.T1-1)))
 	}
 	dropped := mvcc.DataKey(describe.TableRowKey(8000, 5), shop.Begin)
-	fs := fsys.NewMem(shop.Mem(t))
+	fs := memfs.New(shop.Mem(t))
 	for _, c := range []struct {
 		name      string
 		safePoint mvcc.TS // 0: unknown
@@ -266,7 +267,7 @@ func TestRawDifferences(t *testing.T) {
 	for name, now := range map[string]int64{"raw-v1": 0, "raw-v1ttl": 0, "raw-v2": 0,
 		"raw-v1ttl, expired": 1 << 40} {
 		fixture, _, expired := strings.Cut(name, ",")
-		stores := copies(t, fsys.NewMem(fixtures.Mem(t, fixture)), 3)
+		stores := copies(t, memfs.New(fixtures.Mem(t, fixture)), 3)
 		in, err := stores[1].DB.CF(scan.CFDefault).NewStream([]byte("z"), []byte("{"), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -300,7 +301,7 @@ func TestRawDifferences(t *testing.T) {
 // store 4. A row that it lacks may be a newer one.
 func TestReplicaBehind(t *testing.T) {
 	const id = 10
-	fs := fsys.NewMem(fixtures.Mem(t, "multi3-lagging"))
+	fs := memfs.New(fixtures.Mem(t, "multi3-lagging"))
 	change := func(e edit, key, value []byte) {
 		w, err := mvcc.ParseWrite(value)
 		if err != nil {
@@ -368,7 +369,7 @@ func firstPut(t *testing.T, s *scan.Store, region uint64) (key, value []byte) {
 }
 
 func TestRegionRecords(t *testing.T) {
-	fs := fsys.NewMem(shop.Mem(t))
+	fs := memfs.New(shop.Mem(t))
 	for n, odd := range map[int]int{2: 0, 3: 1} {
 		stores := copies(t, fs, n)
 		r := &stores[0].Regions[0]
@@ -400,7 +401,7 @@ func (c counting) Ask(ctx context.Context, call rpc.Call) error {
 // One store has collected all its garbage. That is no difference. With a safe point, no records
 // travel.
 func TestGarbageDoesNotTravel(t *testing.T) {
-	stores := copies(t, fsys.NewMem(fixtures.Mem(t, "single-default")), 2)
+	stores := copies(t, memfs.New(fixtures.Mem(t, "single-default")), 2)
 	in, err := stores[0].DB.CF(scan.CFWrite).NewStream([]byte("z"), []byte("{"), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -436,7 +437,7 @@ func TestGarbageDoesNotTravel(t *testing.T) {
 
 // Raw pairs count beside transactions, wherever they are between the long values.
 func TestRawPairsBesideTransactions(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "single-titan"))
+	fs := memfs.New(fixtures.Mem(t, "single-titan"))
 	long, _ := firstRecord(t, openAll(t, fs, "/data")[0], scan.CFDefault)
 	for _, key := range []string{"za", string(long) + "!", "zz"} {
 		for values, want := range map[[3]string]string{

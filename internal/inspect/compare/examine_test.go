@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func examined(t *testing.T, fs fsys.FS) *Examination {
@@ -37,7 +38,7 @@ func examined(t *testing.T, fs fsys.FS) *Examination {
 }
 
 func TestMajorityNamesTheOddReplica(t *testing.T) {
-	fs := fsys.NewMem(fixtures.Mem(t, "multi3-lost2"))
+	fs := memfs.New(fixtures.Mem(t, "multi3-lost2"))
 	before := examined(t, fs)
 	if found := problem.Describe(before.Problems()); len(found) > 0 ||
 		before.Coverage().Compared == 0 {

@@ -12,13 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // The pass of a repair finds the sums that a later call reads. Without GC, each version and each
 // lock counts, with its value. The store forgets only the sum of a replica that changes.
 func TestSums(t *testing.T) {
 	for _, name := range []string{"single-default", "single-titan", "raw-v1", "raw-v2"} {
-		fs, known := fsys.NewMem(fixtures.Mem(t, name)), &scan.Sums{}
+		fs, known := memfs.New(fixtures.Mem(t, name)), &scan.Sums{}
 		s, err := scan.Open(fs, "/data", scan.Options{Mode: fsys.LockShared, Sums: known})
 		if err == nil {
 			defer s.Close()
@@ -80,7 +81,7 @@ func TestSums(t *testing.T) {
 // After an edit, a replica keeps its sum only if its records in the write-ahead logs are as before.
 func TestSumsAfterReopen(t *testing.T) {
 	for _, cf := range families {
-		fs, known := fsys.NewMem(fixtures.Mem(t, "single-default")), &scan.Sums{}
+		fs, known := memfs.New(fixtures.Mem(t, "single-default")), &scan.Sums{}
 		s, err := scan.Open(fs, "/data", scan.Options{Mode: fsys.LockShared, Sums: known})
 		if err != nil {
 			t.Fatal(err)

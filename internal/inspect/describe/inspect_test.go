@@ -14,18 +14,18 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // What this tool does not handle is refused by name, with what to do instead.
 func TestRefusedByName(t *testing.T) {
 	for name, word := range map[string]string{"tablets-v2": "partitioned-raft-kv",
 		"single-encrypted": "encrypted"} {
-		_, err := scan.Open(fsys.NewMem(fixtures.Mem(t, name)), "/data", scan.Options{})
+		_, err := scan.Open(memfs.New(fixtures.Mem(t, name)), "/data", scan.Options{})
 		if !errors.Is(err, errs.ErrUnsupported) || !strings.Contains(err.Error(), word) ||
 			errs.Next(err) == "" {
 			t.Errorf("%s: %v, next: %q", name, err, errs.Next(err))

@@ -9,12 +9,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // One store for each way to find it: a process, a unit of tiup, a unit with a configuration, and a
 // usual place.
 func TestFind(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	write := func(name, text string) {
 		t.Helper()
 		if err := fs.MkdirAll(fs.PathDir(name), 0o755); err != nil {

@@ -9,11 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A region that applies a snapshot keeps all its snapshot files.
 func TestSnapshotsInUse(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/snap", 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +36,7 @@ func TestSnapshotsInUse(t *testing.T) {
 
 // If the store was copied, its configuration may name a directory of the original.
 func TestForeignDirectory(t *testing.T) {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fs.MkdirAll("/raft", 0o755); err != nil {
 		t.Fatal(err)
 	}

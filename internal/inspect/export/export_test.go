@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -30,7 +31,7 @@ func must(t testing.TB, err error) {
 
 func openShop(t testing.TB) *scan.Store {
 	t.Helper()
-	s, err := scan.Open(fsys.NewMem(shop.Mem(t)), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(shop.Mem(t)), "/data", scan.Options{})
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s
@@ -65,7 +66,7 @@ func open(t testing.TB, at mvcc.TS, s *scan.Store) (*Cluster, []*Table) {
 // The folder is the one of a dump at this time. A second run keeps what is there.
 func TestWrite(t *testing.T) {
 	s := openShop(t)
-	mem := fsys.NewMem(vfs.NewMem())
+	mem := memfs.New(vfs.NewMem())
 	must(t, mem.MkdirAll("/out", 0o755)) // a run that was interrupted at its beginning
 	must(t, fsys.WriteFileSync(mem, "/out/metadata"+partSuffix, nil, ""))
 	o := Options{Format: SQL, Threads: 2, Meter: new(scan.Meter),
@@ -199,12 +200,12 @@ func TestHistoryOfLocks(t *testing.T) {
 	mem := shop.Mem(t)
 	const start = shop.T2 + 100
 	key := handleKey(shop.Orders, 77)
-	shop.Write(t, fsys.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, memfs.New(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: key, StartTS: start, TTL: 3000,
 			HasShortValue: true, ShortValue: row(2, 1), AsyncCommit: true, MinCommitTS: start + 5}
 		must(t, ov.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(key), records.Lock(lock)))
 	})
-	s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(mem), "/data", scan.Options{})
 	must(t, err)
 	defer s.Close()
 	c, tables := open(t, mvcc.MaxTS, s)

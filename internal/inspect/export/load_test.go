@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -45,7 +46,7 @@ type dumped struct {
 }
 
 func dumpTypes(t *testing.T, f Format, names ...string) dumped {
-	s, err := scan.Open(fsys.NewMem(fixtures.Mem(t, "tidb-types")), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(fixtures.Mem(t, "tidb-types")), "/data", scan.Options{})
 	must(t, err)
 	defer s.Close()
 	c, _ := tablesAt(t, s, mvcc.MaxTS-1)

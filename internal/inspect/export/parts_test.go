@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -155,7 +156,7 @@ func TestKeyspace(t *testing.T) {
 
 // A run that was interrupted does not go on with rows from other directories, or with other bounds.
 func TestOtherSource(t *testing.T) {
-	mem := fsys.NewMem(vfs.NewMem())
+	mem := memfs.New(vfs.NewMem())
 	o := Options{Format: SQL, Meter: new(scan.Meter)}
 	write := func(change func(*Cluster)) error {
 		c, tables := open(t, shop.T1, openShop(t))
@@ -185,7 +186,7 @@ func TestDamagedCopy(t *testing.T) {
 	want, tables := open(t, shop.T2, openShop(t))
 	for _, damaged := range []string{scan.CFWrite, scan.CFDefault} {
 		mem := shop.Mem(t)
-		s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
+		s, err := scan.Open(memfs.New(mem), "/data", scan.Options{})
 		must(t, err)
 		var paths []string
 		for _, f := range s.DB.CF(damaged).Files() {
@@ -195,7 +196,7 @@ func TestDamagedCopy(t *testing.T) {
 		for _, p := range paths {
 			flip(t, mem, p)
 		}
-		s, err = scan.Open(fsys.NewMem(mem), "/data", scan.Options{SkipDamage: true})
+		s, err = scan.Open(memfs.New(mem), "/data", scan.Options{SkipDamage: true})
 		must(t, err)
 		c, err := openAt(t, shop.T2, s, openShop(t)) // among equals, the first one is the best
 		must(t, err)
@@ -253,7 +254,7 @@ func TestCatalogDoubtsGapsOfTheSchema(t *testing.T) {
 // flip changes a byte in each block of a table.
 func flip(t *testing.T, mem *vfs.MemFS, path string) {
 	t.Helper()
-	b, err := fsys.ReadFile(fsys.NewMem(mem), path)
+	b, err := fsys.ReadFile(memfs.New(mem), path)
 	must(t, err)
 	for at := 40; at < len(b)-3000; at += 1500 {
 		b[at] ^= 0xFF

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -80,7 +80,7 @@ func storeWith(t testing.TB, puts ...put) (*vfs.MemFS, *scan.Store) {
 	mem := shop.Mem(t)
 	puts = append(puts, put{metaKey("DBs", "DB:50"), []byte(`{"id":50,"db_name":{"O":"Audit",` +
 		`"L":"audit"},"charset":"utf8mb4","collate":"utf8mb4_general_ci","state":5}`), shop.Begin})
-	shop.Write(t, fsys.NewMem(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
+	shop.Write(t, memfs.New(mem), "/data", func(_ *scan.Store, ov *rocks.Overlay) {
 		for _, p := range puts {
 			w := mvcc.Write{Type: mvcc.WritePut, StartTS: p.at - 1}
 			switch {
@@ -94,7 +94,7 @@ func storeWith(t testing.TB, puts ...put) (*vfs.MemFS, *scan.Store) {
 			must(t, ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(p.key, p.at), w.Append(nil)))
 		}
 	})
-	s, err := scan.Open(fsys.NewMem(mem), "/data", scan.Options{})
+	s, err := scan.Open(memfs.New(mem), "/data", scan.Options{})
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return mem, s

@@ -4,15 +4,15 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
 // The tables of a store of partitioned-raft-kv are those of any other store.
 func TestTablets(t *testing.T) {
-	s, err := scan.Open(fsys.NewMem(shop.Tablets(t)), "/data",
+	s, err := scan.Open(memfs.New(shop.Tablets(t)), "/data",
 		scan.Options{Tablets: replay.Tablets})
 	must(t, err)
 	defer s.Close()

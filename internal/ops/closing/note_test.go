@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func saveNote(t *testing.T, notes Notes, s Subject, url string, commands ...string) {
@@ -38,7 +39,7 @@ func wantNoted(t *testing.T, notes Notes, s Subject, want string) {
 func TestEachDeploymentHasItsNote(t *testing.T) {
 	for _, names := range [][2]string{{"prod", "copy"}, {"prod", ""}, {"", "copy"}, {"", ""}} {
 		for _, copySteps := range [][]string{nil, {"trial"}} {
-			notes := Notes{FS: fsys.NewMem(vfs.NewMem()), Dir: "/cache"}
+			notes := Notes{FS: memfs.New(vfs.NewMem()), Dir: "/cache"}
 			prod := Subject{Deployment: names[0], RepairID: "r", Dirs: []string{"a:/data"}}
 			trial := Subject{Deployment: names[1], RepairID: "r", Dirs: []string{"b:/data"}}
 			saveNote(t, notes, prod, "a:2379", "first")
@@ -51,7 +52,7 @@ func TestEachDeploymentHasItsNote(t *testing.T) {
 }
 
 func TestNoteOfAnEarlierRelease(t *testing.T) {
-	notes := Notes{FS: fsys.NewMem(vfs.NewMem()), Dir: "/"}
+	notes := Notes{FS: memfs.New(vfs.NewMem()), Dir: "/"}
 	const old = `{"cluster_id":7,"deployment":"prod","repair_id":"r","dirs":["a:/data"],` +
 		`"pd_url":"a:2379","steps":[{"nodes":["h"],"commands":["old"]}]}`
 	if err := fsys.WriteFileSync(notes.FS, "/closing-7.json", []byte(old), ""); err != nil {

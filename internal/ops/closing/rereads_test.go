@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 type onlyPD struct{ Deployment }
@@ -21,7 +21,7 @@ func (onlyPD) AskPD(context.Context) (*pdstate.ClusterState, error) {
 }
 
 func TestRereadsStayOpenUntilTheyAreDone(t *testing.T) {
-	notes := Notes{FS: fsys.NewMem(vfs.NewMem()), Dir: "/cache"}
+	notes := Notes{FS: memfs.New(vfs.NewMem()), Dir: "/cache"}
 	both := []string{"/a", "/b"}
 	note := Note{ClusterID: 1, Subject: Subject{RepairID: "quick", Dirs: both[:1]},
 		Steps: []restart.Step{restart.Reread{Command: restart.RereadChecksums, Dirs: both}.Step(),

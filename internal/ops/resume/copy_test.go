@@ -6,14 +6,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // A repair of only PD leaves no trace on a store, so its directories have to find the copy.
 func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
-	r := &run{fs: fsys.NewMem(vfs.NewMem()), Options: Options{State: "/state", Cache: "/cache"},
+	r := &run{fs: memfs.New(vfs.NewMem()), Options: Options{State: "/state", Cache: "/cache"},
 		saved: &savedState{Format: stateFormat, PlanID: onlyPDPrefix + "1",
 			Dirs: []string{"h1:/kv"},
 			Flags: []hint.Flag{{Name: "pd-url", Value: "https://pd"},

@@ -27,6 +27,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // After a failure at any write, the member must not look lost, and a second run must succeed.
@@ -40,7 +41,7 @@ func TestIsolateMemberAfterEachFailure(t *testing.T) {
 	}
 	for failAt, hasFailed := 0, true; hasFailed; failAt++ {
 		mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
-		fs, writes := fsys.NewMem(mem), 0
+		fs, writes := memfs.New(mem), 0
 		before, err := etcd.Open(fs, dir+"/member", etcd.Options{})
 		must(err)
 		failing := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -52,7 +53,7 @@ func TestIsolateMemberAfterEachFailure(t *testing.T) {
 			}
 			return nil
 		}))
-		_, err = isolateMember(fsys.NewMem(failing), dir, "pd", peer, time.Unix(1, 0))
+		_, err = isolateMember(memfs.New(failing), dir, "pd", peer, time.Unix(1, 0))
 		hasFailed = err != nil
 		if state, err := StateOf(fs, dir); strings.Contains(errs.Advice(err).String(), "mv ") {
 			must(fs.Rename(dir+"/member.new", dir+"/member"))
@@ -185,7 +186,7 @@ func TestIsolatedBefore(t *testing.T) {
 		{"not isolated", `"regions":1`, "a:1", false},
 		{"finished", `"isolated_member":7,"finished":"then"`, "a:1", false},
 	} {
-		r := &run{fs: fsys.NewMem(vfs.NewMem())}
+		r := &run{fs: memfs.New(vfs.NewMem())}
 		r.Location, r.Launcher = r.Location.DeclareCopy(), &Launcher{Kept: fmt.Appendf(nil,
 			`{"format":1,"steps":[{"kind":%q}],%s}`, restart.KindStart, c.state)}
 		got := r.settleIfIsolatedBefore(&pdstate.ClusterState{MemberIDs: []uint64{7},

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // h2 is dead, and h3 has lost only a disk.
@@ -28,7 +29,7 @@ func TestRebuild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	c.Meta = "meta.yaml"
 	for name, text := range map[string]string{c.Meta: afterLoss, "scale-out-prod.yaml": "edited"} {
 		if err := fsys.WriteFileSync(fs, name, []byte(text), ""); err != nil {

@@ -14,13 +14,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const dir = "/t/storage/cluster/clusters/prod"
 
 func load(t *testing.T, name, meta string) (*Cluster, error) {
 	t.Helper()
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := errors.Join(fs.MkdirAll(dir+"/ssh", 0o700),
 		fsys.WriteFileSync(fs, dir+"/ssh/id_rsa", nil, ""),
 		fsys.WriteFileSync(fs, dir+"/meta.yaml", []byte(meta), "")); err != nil {

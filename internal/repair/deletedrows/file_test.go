@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // badDisk creates files of which one byte is stored wrongly, or whose first sync of data fails.
@@ -52,7 +53,7 @@ func TestSaveNoticesABadDisk(t *testing.T) {
 		failsSync     bool
 	}{{size: syncEvery + mib}, {size: mib, wrongAt: 1}, {size: 2 * mib, wrongAt: 2 * mib},
 		{size: syncEvery, failsSync: true}, {size: 2*syncEvery + mib, failsSync: true}} {
-		disk := &badDisk{FS: fsys.NewMem(vfs.NewMem()), wrongAt: c.wrongAt}
+		disk := &badDisk{FS: memfs.New(vfs.NewMem()), wrongAt: c.wrongAt}
 		disk.failsSync.Store(c.failsSync)
 		f := File{Options: Options{FS: disk, File: "/rows"}, Write: func(w io.Writer) (err error) {
 			for n := 0; n < c.size && err == nil; n += mib {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 const mib = 1 << 20
@@ -27,7 +28,7 @@ func TestFileLeavesRoomForTheRepair(t *testing.T) {
 		estimate, size int64 // in MiB
 		chosen, saved  bool
 	}{{30, 30, true, true}, {1, 10, true, true}, {40, 40, false, false}, {1, 40, true, false}} {
-		disk := &smallDisk{FS: fsys.NewMem(vfs.NewMem())}
+		disk := &smallDisk{FS: memfs.New(vfs.NewMem())}
 		f := File{Options: Options{FS: disk, Dirs: []string{"/"}}, Size: c.estimate * mib,
 			Reserved: map[string]int64{"/store": reserved}}
 		f.Write = func(w io.Writer) error {

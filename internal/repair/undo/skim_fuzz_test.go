@@ -11,10 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func fileWith(t *testing.T, content string) fsys.FS {
-	fs := fsys.NewMem(vfs.NewMem())
+	fs := memfs.New(vfs.NewMem())
 	if err := fsys.WriteFileSync(fs, "f", []byte(content), ""); err != nil {
 		t.Fatal(err)
 	}

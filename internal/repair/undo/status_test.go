@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // status names the true next step in every state of a journal, and never a start that a
@@ -62,7 +63,7 @@ func TestStatusNext(t *testing.T) {
 		{"PD, done", pd, journal.Done, none, check + "find out whether you can start PD", true},
 		{"PD, undone", pd, journal.Undone, none, check, false},
 	} {
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		write := func(path, text string) {
 			t.Helper()
 			if err := fs.MkdirAll(fs.PathDir(path), 0o755); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 var modes = []raftlog.Mode{raftlog.Absolute, raftlog.TolerateTail, raftlog.TolerateAny}
@@ -41,7 +42,7 @@ func oursAfter(t *testing.T, files map[string][]byte, try Trial) Outcome {
 	t.Helper()
 	mem := vfs.NewMem()
 	must(t, mem.MkdirAll("/re", 0o755))
-	fs := fsys.NewMem(mem)
+	fs := memfs.New(mem)
 	for name, b := range files {
 		if name == try.Damage.File {
 			b = try.Damage.Apply(b)

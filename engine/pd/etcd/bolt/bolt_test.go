@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 func must(tb testing.TB, err error) {
@@ -123,7 +124,7 @@ func TestOneMetaPageLeft(t *testing.T) {
 	for page := range 2 {
 		bad := bytes.Clone(content)
 		bad[page*4096+headerSize+50] ^= 1
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		must(t, fsys.WriteFileSync(fs, "/db", bad, ""))
 		got, g, err := ours(fs, "/db")
 		must(t, err)
@@ -150,7 +151,7 @@ func TestOneMetaPageLeft(t *testing.T) {
 		{"no byte", func(b []byte) []byte { return nil }, errs.ErrCorrupt},
 		{"one page", func(b []byte) []byte { return b[:4096] }, errs.ErrCorrupt},
 	} {
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		must(t, fsys.WriteFileSync(fs, "/db", c.change(bytes.Clone(content)), ""))
 		if _, _, err := ours(fs, "/db"); !errors.Is(err, c.class) {
 			t.Errorf("%s: %v", c.what, err)
@@ -170,9 +171,9 @@ func TestIOErrorIsNoDamagedMetaPage(t *testing.T) {
 	firstDamaged[headerSize] ^= 1
 	for _, content := range [][]byte{content, firstDamaged} {
 		mem := vfs.NewMem()
-		must(t, fsys.WriteFileSync(fsys.NewMem(mem), "/db", content, ""))
+		must(t, fsys.WriteFileSync(memfs.New(mem), "/db", content, ""))
 		for _, offset := range []int64{0, 4096} {
-			fs := fsys.NewMem(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			fs := memfs.New(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpFileReadAt && op.Offset == offset {
 					return syscall.ESTALE
 				}
@@ -228,7 +229,7 @@ func TestCircle(t *testing.T) {
 		bad := bytes.Clone(content)
 		bad[at+headerSize+8] = byte(at / 1024) // the first child is the page itself
 		bad[at+headerSize+9] = byte(at / 1024 >> 8)
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		must(t, fsys.WriteFileSync(fs, "/db", bad, ""))
 		_, _, err := ours(fs, "/db")
 		if err != nil && errors.Is(err, errs.ErrCorrupt) && strings.Contains(err.Error(),

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
 
@@ -50,7 +51,7 @@ func TestPlanOfAHostIsBounded(t *testing.T) {
 	defer func() { limitPlan = agent.LimitPlanFile }()
 	limitPlan = func(w io.Writer) io.Writer { return &fullWriter{w, limit} }
 
-	far := fsys.NewMem(vfs.NewMem())
+	far := memfs.New(vfs.NewMem())
 	file := planFile(far, "/data", "recover-1")
 	err := errors.Join(far.MkdirAll(far.PathDir(file), 0o755),
 		fsys.WriteFileSync(far, file, make([]byte, 4*limit), ""))
@@ -69,7 +70,7 @@ func TestPlanOfAHostIsBounded(t *testing.T) {
 	defer session.Close()
 
 	near := vfs.NewMem()
-	d := Dirs{FS: fsys.NewMem(near), Temp: "/tmp", Stores: []rpc.Client{rpc.Remote(session)}}
+	d := Dirs{FS: memfs.New(near), Temp: "/tmp", Stores: []rpc.Client{rpc.Remote(session)}}
 	_, err = d.Outline(t.Context(), 0, "recover-1")
 	if err == nil || !strings.Contains(err.Error(), "more than 1 MiB") {
 		t.Errorf("the error does not name the limit: %v", err)
