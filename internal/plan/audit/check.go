@@ -73,10 +73,6 @@ type Violation struct {
 	Fate plan.Fate      `json:"fate,omitempty"`
 }
 
-func (v Violation) Error() string {
-	return fmt.Sprintf("store %d, region %d: %s", v.Store, v.Region, v.What)
-}
-
 // peerAfter is one replica with a range, in its state after the plan.
 type peerAfter struct {
 	store  uint64

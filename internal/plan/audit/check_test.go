@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -389,7 +390,7 @@ func TestInvariants(t *testing.T) {
 				check(alone)
 				if n := replicastate.Btoi(c.want != ""); len(all) != n ||
 					len(alone.violations) != n ||
-					n > 0 && !strings.HasPrefix(all[0].Error(), c.want) {
+					n > 0 && !strings.HasPrefix(describe(all[0]), c.want) {
 					t.Errorf("%s: want %q\n got %v\n of it %v", c.name, c.want, all,
 						alone.violations)
 				}
@@ -407,4 +408,8 @@ func TestLostEntries(t *testing.T) {
 	if all := Check(s.in, s.p); len(all) != 1 || all[0].Lost == nil || *all[0].Lost != want {
 		t.Errorf("%+v", all)
 	}
+}
+
+func describe(v Violation) string {
+	return fmt.Sprintf("store %d, region %d: %s", v.Store, v.Region, v.What)
 }
