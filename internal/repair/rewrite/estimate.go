@@ -51,9 +51,9 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			}
 			size := int64(f.Size)
 			out.FilesToRewrite++
-			out.Space += size
+			out.Space += grownSize(size)
 			if w.ahead.has(f.Number) {
-				out.Ahead, out.Rewritten = out.Ahead+size, out.Rewritten+size
+				out.Ahead, out.Rewritten = out.Ahead+grownSize(size), out.Rewritten+size
 			} else if !w.hasOnlyNewerVersions(name, f.Number) {
 				out.Rewritten += size
 			}

@@ -35,13 +35,17 @@ type sstOut struct {
 // newSST prepares an SST with the codec o.Compression. Each block names its own codec, so the
 // writer can use the faster Snappy instead:
 //   - for LZ4 always (o.Quick), because the blocks have about the same size;
-//   - for ZSTD only while the new SST stays within the size of the old one (Allow).
+//   - for ZSTD only while the new SST stays within grownSize of the old one (Allow).
 func (p *draftWriter) newSST(o sst.WriterOptions) *sstOut {
 	fs := p.rewriter.store.FS
 	o.Quick = true
 	return &sstOut{owner: p, options: o,
 		final: fs.PathJoin(p.rewriter.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
+
+// grownSize returns the size to which the copy of an SST, or of its first blocks, may grow. Snappy
+// is six times as fast as ZSTD, so a little room saves much time, above all if few blocks change.
+func grownSize(old int64) int64 { return old + old/8 }
 
 // open creates the file, unless that is done.
 func (out *sstOut) open() (err error) {
@@ -98,9 +102,7 @@ func (out *sstOut) writeBatch(in *sst.Batches, rule batchRule) error {
 	if err := out.open(); err != nil {
 		return err
 	}
-	// In a ZSTD file, allow the larger Snappy blocks as long as the new SST is no
-	// larger than the part of the old SST that it replaces so far.
-	out.Allow(oldBytes)
+	out.Allow(grownSize(oldBytes)) // for the part of the old SST that is replaced so far
 	if decided.dropped+len(decided.changed) == 0 && !out.owner.rewriter.options.NoBlockCopy {
 		if done, err := out.CopyBlock(in); done || err != nil {
 			return err
