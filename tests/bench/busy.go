@@ -1,12 +1,10 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -14,27 +12,21 @@ import (
 )
 
 // The shape "busy" is the last store of a cluster under a heavy load of transactions across
-// regions. Some replicas lag, so the rewind deletes many rows, and saves them by default.
+// regions. Some replicas lag, so the rewind deletes many rows.
 
-const (
-	busyRate = 2000 // transactions a second, in the smaller run
-	// mostFileCost bounds the time of a repair with the deleted-rows file, against one without it.
-	mostFileCost = 4.0 / 3
-)
+const busyRate = 2000 // transactions a second, in the smaller run
 
 // savesNoRows is for the shapes that measure a rewind alone, as its peers do it.
 const savesNoRows = "--deleted-rows=none"
 
-const busyHead = "| transactions a second | processor, s | MiB | without the file, s | ratio |\n" +
-	"|---|---|---|---|---|\n"
+const busyHead = "| transactions a second | processor, s | MiB |\n|---|---|---|\n"
 
 // busy measures the repair at two rates, and fails if it is beyond its bounds.
-func (b *runner) busy(s shape, _ float64) (failed error) {
+func (b *runner) busy(s shape, _ float64) error {
 	out := b.table(s.name, busyHead)
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
-	saving := costCase{command: oneLeft + " --quick --yes"}
-	plain := costCase{command: saving.command + " " + savesNoRows}
+	repair := costCase{command: oneLeft + " --quick --yes"}
 	var used [2]usage
 	for i, rate := range []int{busyRate, busyRate * grownBy} {
 		dir, err := b.generateInChild(s.name, rate)
@@ -44,29 +36,17 @@ func (b *runner) busy(s shape, _ float64) (failed error) {
 		if b.only == "generate" {
 			continue
 		}
-		with, _, withErr := b.measureCost(saving, dir, work)
-		without, _, err := b.measureCost(plain, dir, work)
-		if err := errors.Join(withErr, err); err != nil {
+		if used[i], _, err = b.measureCost(repair, dir, work); err != nil {
 			return err
 		}
-		if !strings.Contains(with.out, "The deleted rows are saved") {
-			return fmt.Errorf("the repair has saved no file:\n%s", with.out)
-		}
-		used[i] = with
-		ratio := with.cpu / without.cpu
-		out.add("| %d | %.1f | %d | %.1f | %.2f |", rate, with.cpu, with.rss>>20, without.cpu,
-			ratio)
-		if ratio > mostFileCost {
-			failed = errors.Join(failed,
-				fmt.Errorf("%d: %.2f times the time with the file", rate, ratio))
-		}
+		out.add("| %d | %.1f | %d |", rate, used[i].cpu, used[i].rss>>20)
 	}
 	fmt.Println()
 	if b.only == "generate" {
 		return nil
 	}
 	const anySize = 1 // the shape has no bound on reads
-	return errors.Join(failed, saving.judge(used[0], used[1], anySize))
+	return repair.judge(used[0], used[1], anySize)
 }
 
 // busyStore has 20 seconds of transactions, each with new rows in 4 of 40 regions. Ten replicas

@@ -14,16 +14,30 @@ import (
 )
 
 // This file writes the stores of the shape "release": three equal replicas of 20 tables, in which a
-// bad release has updated random rows. All updates are flushed.
+// bad release has updated random rows. The updates are in level 0, or compacted into the old rows.
 
 const (
 	releaseTables = 20
-	// releaseRuns is how long the release has run. The default rewind saves its rows.
+	// releaseRuns is how long the release has run.
 	releaseRuns = 8 * time.Minute
 )
 
 // beforeRelease is the T of the rewind.
 var beforeRelease = ago(releaseRuns + time.Second)
+
+// releaseCase has twice as many old rows as updates.
+type releaseCase struct {
+	updates   int
+	compacted bool
+}
+
+// name is that of the case's directory, without the size.
+func (c releaseCase) name() string {
+	if c.compacted {
+		return "compacted"
+	}
+	return "flushed"
+}
 
 // write writes the three stores below dir. load is the program peers/load.cc.
 func (c releaseCase) write(load, dir string) error {
@@ -34,12 +48,19 @@ func (c releaseCase) write(load, dir string) error {
 		sendAll(db, schemaOf(releaseTables, `"pk_is_handle":true,`, releaseColumns))
 		sendAll(db, c.oldRows(l))
 	})
+	flushed := c.updatedRows(l)
+	if c.compacted && err == nil {
+		err = feed(load, storeDir(1), ago(0), func(db *bufio.Writer) {
+			sendAll(db, flushed)
+			send(db, 'c', nil)
+		})
+		flushed = nil
+	}
 	for id := 2; id <= replicas && err == nil; id++ {
 		err = clone(storeDir(1), storeDir(id))
 	}
 	for id := 1; id <= replicas && err == nil; id++ {
-		store := storeAfterOutage{id: uint64(id), regions: l.split(replicas),
-			flushed: c.updatedRows(l)}
+		store := storeAfterOutage{id: uint64(id), regions: l.split(replicas), flushed: flushed}
 		err = store.write(load, dir)
 	}
 	return err
@@ -60,7 +81,7 @@ func releaseRow(random *rand.ChaCha8) []byte {
 
 func (c releaseCase) oldRows(l layout) iter.Seq[writes] {
 	return func(yield func(writes) bool) {
-		random, perTable := rand.NewChaCha8([32]byte{1}), c.rows/releaseTables
+		random, perTable := rand.NewChaCha8([32]byte{1}), 2*c.updates/releaseTables
 		for i := range perTable * releaseTables {
 			if !yield(commitRow(l.row(i/perTable, i%perTable), longAgo, releaseRow(random))) {
 				return
@@ -78,7 +99,7 @@ func (c releaseCase) updatedRows(l layout) iter.Seq[writes] {
 			// The logical part keeps the timestamps of one millisecond apart.
 			at := ago(releaseRuns-releaseRuns/time.Duration(c.updates)*time.Duration(i)) +
 				mvcc.TS(2*(i%1000)+2)
-			key := l.row(random.IntN(releaseTables), random.IntN(c.rows/releaseTables))
+			key := l.row(random.IntN(releaseTables), random.IntN(2*c.updates/releaseTables))
 			if !yield(commitRow(key, at, releaseRow(source))) {
 				return
 			}

@@ -4,12 +4,10 @@
 //	(a) ctl    the way of tikv-ctl reset-to-version: iterator, point deletes, one thread
 //	(b) br     the way of BR's snapshot restore: tables skipped by max_ts, large batches
 //	(c) ours   tikv-repair reset, verified
-//	(d) floor  the same bytes read and written through the same codecs with no logic
-//	(e) checks the floor with the checks that a rewind promises
 //
 // (a) and (b) are programs of this project that follow these algorithms. They end with a full
-// compaction of the write column family: before that records above T are still in the files. The
-// table shows them with and without it. All sides sync. Afterwards real RocksDB reads all three and
+// compaction of the write column family: before that records above T are still in the files. They
+// print their times without it, too. All sides sync. Afterwards real RocksDB reads all three and
 // must see the same data. Seconds are those of the whole process, opening included.
 //
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
@@ -33,7 +31,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -56,53 +53,43 @@ import (
 
 func main() {
 	var f struct {
-		floor, ts, ours, profile string
-		verify, trace, generate  string
-		open, checks             bool
-		grow, size               int
-		read, write, file        int64
+		ts, ours, profile       string
+		verify, trace, generate string
+		open                    bool
+		grow, size              int
 	}
 	flag.StringVar(&f.ours, "ours", "", "rewind this `directory` within this process; without "+
 		"-ts recover it from the loss of stores 2 and 3")
 	flag.StringVar(&f.trace, "trace", "", "with -ours: write an execution trace to this `file`, "+
 		"and print the serial parts")
 	flag.StringVar(&f.profile, "cpuprofile", "cpu.prof", "where the profile of -ours goes")
-	flag.StringVar(&f.floor, "floor", "", "run the floor on this `directory`")
 	flag.StringVar(&f.verify, "verify", "", "read, checksum and decompress the tables of this "+
 		"`directory`")
 	flag.BoolVar(&f.open, "open", false, "with -verify: open it and read nothing")
-	flag.BoolVar(&f.checks, "checks", false, "with -floor: search and read back, too")
 	flag.IntVar(&f.grow, "grow", 0, "add this many regions to the store of -ours, each with a "+
 		"table that is older than -ts")
 	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` "+
 		"of costs or release, to the directory that follows")
 	flag.IntVar(&f.size, "size", 0, "for -generate")
 	flag.StringVar(&f.ts, "ts", "", "T")
-	flag.Int64Var(&f.read, "read", 0, "bytes")
-	flag.Int64Var(&f.write, "write", 0, "bytes")
-	flag.Int64Var(&f.file, "file", 0, "write, sync and read back a file of so many `bytes`")
 	flag.Parse()
 	var err error
 	t, parsed := strconv.ParseUint(f.ts, 10, 64)
 	switch {
 	case f.generate != "":
 		err = writeOutage(f.generate, f.size, flag.Arg(0))
-	case f.file > 0:
-		err = writeAndReadBack(f.file)
 	case f.verify != "":
 		err = verifyFloor(f.verify, f.open, runtime.GOMAXPROCS(0))
-	case f.floor+f.ours == "":
+	case f.ours == "":
 		err = bench()
-	case parsed != nil && (f.ours == "" || f.ts != ""):
+	case parsed != nil && f.ts != "":
 		err = fmt.Errorf("-ts: %w", parsed)
 	case f.grow > 0:
 		err = many.Grow(fsys.NewOS(), f.ours, mvcc.TS(t), f.grow, lostRegions)
 	case f.trace != "":
 		err = traced(f.ours, mvcc.TS(t), f.trace)
-	case f.ours != "":
-		err = profile(f.ours, mvcc.TS(t), f.profile)
 	default:
-		err = floor(f.floor, mvcc.TS(t), f.read, f.write, f.checks, runtime.GOMAXPROCS(0))
+		err = profile(f.ours, mvcc.TS(t), f.profile)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -241,28 +228,13 @@ type usage struct {
 	stolen    float64 // seconds in which the host of a virtual machine kept a core from it
 	rss       int64   // bytes, peak
 	traffic
-	saved       int64   // bytes, in the files that it has left in its current directory
-	afterPlan   float64 // seconds from the last line of a preview to the end
+	saved       int64 // bytes, in the files that it has left in its current directory
 	out, errOut string
 }
 
 // traffic counts system calls on files.
 type traffic struct {
 	read, written int64 // bytes
-	reads         int64 // calls
-}
-
-// previewWatch keeps the output of a program, and notes when its preview has ended.
-type previewWatch struct {
-	strings.Builder
-	ended time.Time
-}
-
-func (w *previewWatch) Write(p []byte) (int, error) {
-	if w.ended.IsZero() && bytes.Contains(p, []byte("Plan: ")) {
-		w.ended = time.Now()
-	}
-	return w.Builder.Write(p)
 }
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -316,8 +288,7 @@ func run(name string, args ...string) (usage, error) {
 	}
 	defer os.RemoveAll(dir)
 	cmd.Dir = dir
-	var out previewWatch
-	var errs strings.Builder
+	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	earlier, err := transferred()
 	if err != nil {
@@ -326,7 +297,7 @@ func run(name string, args ...string) (usage, error) {
 	began, before := time.Now(), stolen()
 	err = cmd.Run()
 	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String(),
-		errOut: errs.String(), afterPlan: time.Since(out.ended).Seconds()}
+		errOut: errs.String()}
 	if err != nil {
 		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
 			errs.String())
@@ -339,8 +310,7 @@ func run(name string, args ...string) (usage, error) {
 	if err != nil {
 		return u, err
 	}
-	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written,
-		now.reads - earlier.reads}
+	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written}
 	u.saved, err = treeBytes(dir)
 	return u, err
 }
@@ -360,8 +330,7 @@ func stolen() float64 {
 func transferred() (t traffic, err error) {
 	text, err := os.ReadFile("/proc/self/io")
 	if err == nil {
-		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d", &t.read, &t.written,
-			&t.reads)
+		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &t.read, &t.written)
 	}
 	return t, err
 }
@@ -423,8 +392,10 @@ func writeOutage(name string, size int, dir string) error {
 	if name == busy.name {
 		return busyStore(size).write(load, dir)
 	}
-	if c := releaseCases[name]; c != nil {
-		return c(size).write(load, dir)
+	for _, c := range []releaseCase{{size, false}, {size, true}} {
+		if name == c.name() {
+			return c.write(load, dir)
+		}
 	}
 	return writeCostCase(load, name, size, dir)
 }

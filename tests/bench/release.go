@@ -3,128 +3,133 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
+	"strings"
 )
 
-// The shape "release" measures reset as users type it, on three replicas with a schema of TiDB.
-// genrelease.go writes the stores.
+// The shape "release" compares reset, as users type it, with the way of tikv-ctl. It has the cases
+// of genrelease.go, and the stores of shapes.go.
 
-// The goals. The shape fails if it misses one at BENCH_SCALE=1 or above.
-const (
-	// mostSavingCPU bounds the processor time, as a multiple of that without the file.
-	mostSavingCPU = 3
-	// mostReadsPerRow bounds the calls that read a file, for each row of the scattered updates.
-	mostReadsPerRow = 5
-)
+// The goals are multiples of the speed of tikv-ctl's way. At BENCH_SCALE=1 or above, the shape
+// fails if it misses one.
+const flushedGoal, compactedGoal = 3, 2
 
-// releaseCase has the numbers of old rows and of updates.
-type releaseCase struct{ rows, updates int }
-
-// releaseCases return a case by its name, for a number of updates.
-var releaseCases = map[string]func(updates int) releaseCase{
-	"dense":     func(updates int) releaseCase { return releaseCase{2 * updates, updates} },
-	"scattered": func(updates int) releaseCase { return releaseCase{1200 * updates, updates} },
+// rewindCase is one row of the table.
+type rewindCase struct {
+	title  string
+	dir    string
+	stores []string // relative to dir
+	// ts and safePoint are arguments of reset, and options those of the peer.
+	ts, safePoint string
+	options       []string
+	goal          float64
 }
 
-// releaseResult has the sides of one case.
-type releaseResult struct {
-	ctl                     usage // of all stores, one after the other
-	saving, dryRun, plain   usage // reset by default, with --dry-run, and without the file
-	floor                   usage // of the file
-	readsPerRow, ofEstimate float64
-}
+const releaseHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | goal | cores | MiB " +
+	"| until the file is written, s | file, MB |\n|---|---|---|---|---|---|---|---|---|\n"
 
-const releaseHead = "| updates | a, s | c, s | a/c | c, no file | a/c, no file " +
-	"| processor, times no file | `--dry-run`, s | file, MB | its floor, s | reads per row " +
-	"| estimate / truth | MiB |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
-
-// release measures the dense case at two sizes, and the scattered one.
+// release measures all cases.
 func (b *runner) release(_ shape, scale float64) error {
-	const denseUpdates, scatteredUpdates = 400_000, 2000
-	dense, denseErr := b.measureRelease("dense", int(scale*denseUpdates))
-	tenfold, tenfoldErr := b.measureRelease("dense", int(scale*denseUpdates)*grownBy)
-	scattered, err := b.measureRelease("scattered", max(1, int(scale*scatteredUpdates)))
-	fmt.Println()
-	if err := errors.Join(denseErr, tenfoldErr, err); err != nil || b.only == "generate" ||
-		scale < 1 { // in smaller stores, fixed costs decide
+	cases, err := b.generateRewinds(scale)
+	if err != nil || b.only == "generate" {
 		return err
 	}
 	var missed error
-	check := func(holds bool, goal string) {
-		if !holds {
-			missed = errors.Join(missed, errors.New("missed the goal: "+goal))
+	check := func(holds bool, goal, title string) {
+		if !holds && scale >= 1 { // in smaller stores, fixed costs decide
+			missed = errors.Join(missed, fmt.Errorf("%s: missed the goal for %s", title, goal))
 		}
 	}
-	check(dense.saving.wall <= dense.ctl.wall, "as fast as tikv-ctl's way")
-	check(dense.saving.cpu <= mostSavingCPU*dense.plain.cpu, "the processor time")
-	check(dense.dryRun.wall <= dense.saving.wall, "a dry run is no slower than the repair")
-	check(scattered.readsPerRow <= mostReadsPerRow, "the reads for each row")
-	check(tenfold.saving.wall <= mostTimeGrowth*dense.saving.wall, "the time of the tenfold case")
-	check(tenfold.saving.rss <= defaultMemory, "the memory of the tenfold case")
-	for _, r := range []releaseResult{dense, tenfold} {
-		check(max(r.ofEstimate, 1/r.ofEstimate) <= mostEstimateError, "the preview's estimate")
+	var took []float64
+	for _, c := range cases {
+		ctl, reset, err := b.measureRewind(c)
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.title, err)
+		}
+		check(ctl.wall >= c.goal*reset.wall, "the speed", c.title)
+		check(reset.rss <= defaultMemory, "the memory", c.title)
+		took = append(took, reset.wall)
 	}
+	growth := took[tenfoldCase] / took[modelCase]
+	b.table(release.name, releaseHead).add("\nTen times the updates take %.1f times as long.", growth)
+	check(growth <= mostTimeGrowth, "the growth", cases[tenfoldCase].title)
 	return missed
 }
 
-// measureRelease runs all sides of a case, and adds its row to the table.
-func (b *runner) measureRelease(name string, updates int) (r releaseResult, _ error) {
-	dir, err := b.generateInChild(name, updates)
-	if err != nil || b.only == "generate" {
-		return r, err
+// releaseCases are for BENCH_SCALE=1. tenfoldCase is modelCase with ten times the data.
+var releaseCases = []releaseCase{{500_000, false}, {400_000, true}, {700_000, true},
+	{4_000_000, true}}
+
+const modelCase, tenfoldCase = 1, 3
+
+// generateRewinds writes the stores that are not there yet, and returns all cases.
+func (b *runner) generateRewinds(scale float64) (cases []rewindCase, _ error) {
+	for _, c := range releaseCases {
+		updates, goal := max(releaseTables, int(scale*float64(c.updates))), float64(flushedGoal)
+		if c.compacted {
+			goal = compactedGoal
+		}
+		dir, err := b.generateInChild(c.name(), updates)
+		if err != nil {
+			return nil, err
+		}
+		cases = append(cases, rewindCase{title: fmt.Sprintf("%d updates, %s", updates, c.name()),
+			dir: dir, stores: storeDirs("", replicas), ts: beforeRelease.String(),
+			safePoint: safePoint.String(), goal: goal})
 	}
-	work := filepath.Join(b.dir, "work")
-	defer os.RemoveAll(work)
-	reset := func(flags ...string) (usage, error) {
-		return once(dir, work, b.ours, slices.Concat([]string{"reset", "--to-ts",
-			beforeRelease.String(), "--safe-point", safePoint.String(), "--progress=none"},
-			flags, storeDirs(work, replicas))...)
+	for _, s := range shapes {
+		s = s.scaled(scale)
+		dir, rounds, err := b.generate(s, scale)
+		if err != nil {
+			return nil, err
+		}
+		for _, above := range slices.Sorted(maps.Keys(s.runs)) {
+			cases = append(cases, rewindCase{title: s.runs[above], dir: dir, stores: []string{"."},
+				ts: rounds[len(rounds)-1-above], safePoint: "1", options: s.options(),
+				goal: compactedGoal})
+		}
 	}
-	used, err := b.mediansOf(
-		func() (usage, error) { return b.rewindLikeCtl(dir, work) },
-		func() (usage, error) { return reset("--yes") },
-		func() (usage, error) { return reset("--yes", savesNoRows) },
-		func() (usage, error) { return reset("--dry-run") })
-	if err != nil {
-		return r, err
-	}
-	r.ctl, r.saving, r.plain, r.dryRun = used[0], used[1], used[2], used[3]
-	estimate := plannedTime.FindStringSubmatch(r.saving.out)
-	if r.saving.saved == 0 || estimate == nil {
-		return r, fmt.Errorf("the repair has saved no file, or has no estimate:\n%s", r.saving.out)
-	}
-	if r.floor, err = b.measureFileFloor(r.saving.saved); err != nil {
-		return r, err
-	}
-	number, _ := strconv.ParseFloat(estimate[1], 64) // the expression has only digits
-	r.ofEstimate = number * units[estimate[2]] / r.saving.afterPlan
-	r.readsPerRow = float64(r.saving.reads) / float64(updates)
-	b.table(release.name, releaseHead).add(
-		"| %d, %s | %.1f | %.1f | %.2f | %.1f | %.1f | %.1f | %.1f | %d | %.1f | %.2f | %.1f | %d |",
-		updates, name, r.ctl.wall, r.saving.wall, r.ctl.wall/r.saving.wall, r.plain.wall,
-		r.ctl.wall/r.plain.wall, r.saving.cpu/r.plain.cpu, r.dryRun.wall, r.saving.saved/1e6,
-		r.floor.wall, r.readsPerRow, r.ofEstimate, r.saving.rss>>20)
-	return r, nil
+	return cases, nil
 }
 
-// plannedTime finds the estimate in the last line of a preview.
-var plannedTime = regexp.MustCompile(`(?m)^Plan: .*, about (\d+) (s|min)`)
-
-// rewindLikeCtl rewinds fresh copies of the stores in the way of tikv-ctl, without a compaction.
-func (b *runner) rewindLikeCtl(dir, work string) (sum usage, _ error) {
-	if err := errors.Join(clone(dir, work), warm(work)); err != nil {
+// measureRewind runs both sides of a case on fresh copies, and adds its row to the table.
+func (b *runner) measureRewind(c rewindCase) (ctl, reset usage, _ error) {
+	work := filepath.Join(b.dir, "work")
+	defer os.RemoveAll(work)
+	var stores []string
+	for _, s := range c.stores {
+		stores = append(stores, filepath.Join(work, s))
+	}
+	likeCtl := func() (sum usage, err error) {
+		err = errors.Join(clone(c.dir, work), warm(work))
+		for i := 0; i < len(stores) && err == nil; i++ {
+			var u usage
+			u, err = run(b.peer, append([]string{"ctl", stores[i], c.ts, "compact=0"},
+				c.options...)...)
+			sum.wall += u.wall
+		}
 		return sum, err
 	}
-	for _, store := range storeDirs(work, replicas) {
-		u, err := run(b.peer, "ctl", store, beforeRelease.String(), "compact=0")
-		if err != nil {
-			return sum, err
-		}
-		sum.wall, sum.cpu = sum.wall+u.wall, sum.cpu+u.cpu
+	used, err := b.mediansOf(likeCtl, func() (usage, error) {
+		return once(c.dir, work, b.ours, append([]string{"reset", "--to-ts", c.ts, "--safe-point",
+			c.safePoint, "--yes", "--progress=none"}, stores...)...)
+	})
+	if err != nil {
+		return ctl, reset, err
 	}
-	return sum, nil
+	ctl, reset = used[0], used[1]
+	var saving usage
+	if strings.Contains(reset.out, " deleted-rows ") { // the rewind has left the file to that command
+		saving, err = run(b.ours, append([]string{"deleted-rows", "--progress=none"}, stores...)...)
+		if err != nil {
+			return ctl, reset, err
+		}
+	}
+	b.table(release.name, releaseHead).add("| %s | %.1f | %.2f | %.1f | %g | %.2f | %d | %.1f | %d |",
+		c.title, ctl.wall, reset.wall, ctl.wall/reset.wall, c.goal, reset.cpu/reset.wall,
+		reset.rss>>20, reset.wall+saving.wall, (reset.saved+saving.saved)/1e6)
+	return ctl, reset, nil
 }
