@@ -50,6 +50,8 @@ type oddStore struct {
 	// lowest: at least half of the history is in so many tables of level 6, and all tables have
 	// TiKV's properties; 0: anything can be.
 	lowest int
+	// bottommost gives all tables ZSTD and a filter, as TiKV does on its lowest level.
+	bottommost bool
 }
 
 // newOddStore draws a history of few rows, so that everything meets everything: versions above and
@@ -252,6 +254,9 @@ func (o *oddStore) table(t *testing.T, s *scan.Store, cf string, number uint64, 
 		t.Fatal(err)
 	}
 	wo := sst.WriterOptions{CFID: s.DB.CF(cf).Meta.ID, CFName: cf, BlockSize: 64 << o.rng.IntN(8)}
+	if o.bottommost {
+		wo.Compression, wo.Filter = sst.CompressionZSTD, true
+	}
 	// Else nothing says what the table may hold. Collectors do not look at single deletes, which
 	// TiKV does not write.
 	single := func(p oddOp) bool { return p.Kind == ikey.KindSingleDelete }
