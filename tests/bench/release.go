@@ -28,8 +28,9 @@ type rewindCase struct {
 	goal          float64
 }
 
-const releaseHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | goal | cores | MiB " +
-	"| until the file is written, s | file, MB |\n|---|---|---|---|---|---|---|---|---|\n"
+const releaseHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | goal " +
+	"| cores | MiB | until the file is written, s | file, MB |\n" +
+	"|---|---|---|---|---|---|---|---|---|\n"
 
 // release measures all cases.
 func (b *runner) release(_ shape, scale float64) error {
@@ -54,7 +55,8 @@ func (b *runner) release(_ shape, scale float64) error {
 		took = append(took, reset.wall)
 	}
 	growth := took[tenfoldCase] / took[modelCase]
-	b.table(release.name, releaseHead).add("\nTen times the updates take %.1f times as long.", growth)
+	b.table(release.name, releaseHead).add(
+		"\nTen times the updates take %.1f times as long.", growth)
 	check(growth <= mostTimeGrowth, "the growth", cases[tenfoldCase].title)
 	return missed
 }
@@ -122,13 +124,14 @@ func (b *runner) measureRewind(c rewindCase) (ctl, reset usage, _ error) {
 	}
 	ctl, reset = used[0], used[1]
 	var saving usage
-	if strings.Contains(reset.out, " deleted-rows ") { // the rewind has left the file to that command
+	if strings.Contains(reset.out, " deleted-rows ") { // the file is left to that command
 		saving, err = run(b.ours, append([]string{"deleted-rows", "--progress=none"}, stores...)...)
 		if err != nil {
 			return ctl, reset, err
 		}
 	}
-	b.table(release.name, releaseHead).add("| %s | %.1f | %.2f | %.1f | %g | %.2f | %d | %.1f | %d |",
+	b.table(release.name, releaseHead).add(
+		"| %s | %.1f | %.2f | %.1f | %g | %.2f | %d | %.1f | %d |",
 		c.title, ctl.wall, reset.wall, ctl.wall/reset.wall, c.goal, reset.cpu/reset.wall,
 		reset.rss>>20, reset.wall+saving.wall, (reset.saved+saving.saved)/1e6)
 	return ctl, reset, nil
