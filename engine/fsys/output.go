@@ -53,17 +53,23 @@ func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error
 		return err
 	}
 	tmp := name + OutputSuffix
-	if err := writeAndPublish(fs, tmp, name, write, RenameSync); err != nil {
-		_ = cleanup.Remove(tmp) // err already has the first error
-		return err
+	f, err := CreateOutput(fs, tmp)
+	if err == nil {
+		err = writeAndPublish(fs, f, tmp, name, write, RenameSync)
 	}
-	return nil
+	if err != nil {
+		_ = cleanup.Remove(tmp) // err already has the first error
+	}
+	return err
 }
 
 // WriteNewOutput is WriteOutput for a file that must not exist yet. It replaces nothing.
 func WriteNewOutput(fs, cleanup FS, name string, write func(io.Writer) error) error {
-	tmp := name + OutputSuffix
-	err := writeAndPublish(fs, tmp, name, write, linkNew)
+	tmp, f, lock, err := createTemporary(fs, name)
+	if err == nil {
+		defer lock.Close()
+		err = writeAndPublish(fs, f, tmp, name, write, linkNew)
+	}
 	if err != nil {
 		_ = cleanup.Remove(tmp) // err already has the first error
 	}
@@ -84,13 +90,9 @@ func linkNew(fs FS, from, to string) error {
 	return RenameSync(fs, from, to) // the file system may have no hard links
 }
 
-// writeAndPublish writes the private file tmp durably, and lets publish give it its name.
-func writeAndPublish(fs FS, tmp, name string, write func(io.Writer) error,
+// writeAndPublish writes the new file f at tmp durably, and lets publish give it its name.
+func writeAndPublish(fs FS, f vfs.File, tmp, name string, write func(io.Writer) error,
 	publish func(fs FS, from, to string) error) error {
-	f, err := CreateOutput(fs, tmp)
-	if err != nil {
-		return err
-	}
 	if err := write(f); err != nil {
 		f.Close()
 		return err
