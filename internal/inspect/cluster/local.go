@@ -52,6 +52,9 @@ type Local struct {
 	// appliedSeq is the last sequence number before these entries.
 	appliedSeq uint64
 
+	// kept is set if the store consists of undo files.
+	kept *Kept
+
 	// raw is the form of the store's raw data. describe sets it.
 	raw scan.RawMode
 	// changed has the replicas that entries have changed or created in memory, by id.
@@ -93,6 +96,10 @@ type describeQuery struct {
 
 // describe returns the store with its replicas. It must be the first question.
 func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error) {
+	if k := l.kept; k != nil {
+		l.raw, l.appliedSeq = k.Info.Raw, k.AppliedSeq
+		return k.Info, nil
+	}
 	s := l.store
 	l.rollBack, l.appliedSeq = s.Savepoint(), s.DB.LastSeq
 	var ahead map[uint64]*replay.Ahead

@@ -277,21 +277,17 @@ func (r *newerReader) addPrevious() error {
 	if !r.Previous || r.row.key == nil || r.row.isIndex {
 		return nil
 	}
-	commit, record, err := r.rowsAtT.Find(r.row.key)
-	if commit == 0 && err == nil || errs.IgnoreUnreadable(err) != nil {
+	v := &r.version
+	*v = NewerVersion{}
+	var err error
+	if v.Row, err = findVersion(r.rowsAtT, &r.values, r.row.key, r.row.user); err != nil {
 		return err
 	}
-	v := &r.version
-	*v = NewerVersion{Row: Row{Key: r.row.user, CommitTS: commit, Deleted: record == nil}}
-	if err != nil {
-		v.Row = Row{Key: r.row.user, Err: err}
-	} else if record != nil {
-		var write mvcc.Write
-		if write, v.Err = mvcc.ParseWrite(record); v.Err == nil {
-			if err := r.values.fill(&v.Row, write); err != nil {
-				return err
-			}
-		}
+	if k := r.local.kept; k != nil {
+		k.correctPrevious(&r.row, &v.Row)
+	}
+	if v.Key == nil {
+		return nil
 	}
 	return r.visit(r.row.span, v)
 }

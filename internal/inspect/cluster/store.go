@@ -100,31 +100,34 @@ type Info struct {
 }
 
 // Replica describes the replica of a region on one store. The store may have applied log entries to
-// it in memory, so the fields can be ahead of the records on disk.
+// it in memory, so the fields can be ahead of the records on disk. Undo files store the fields that
+// have a name in their tag.
 type Replica struct {
 	// Region has the id 0 for rows whose region record is lost.
-	Region raftstate.Region
-	State  raftstate.PeerState
+	Region raftstate.Region    `json:"region"`
+	State  raftstate.PeerState `json:"state"`
 	// Record is a hash of the stored region state; 0 if entries have changed the state in memory.
 	Record uint64 `json:",omitempty"`
 	// Children are the regions that splits have cut off in memory. The store has their rows.
-	Children []raftstate.Region `json:",omitempty"`
+	Children []raftstate.Region `json:"children,omitempty"`
 	// Parent is the region whose split has created the replica in memory; 0: the store has it.
 	Parent uint64 `json:"-"`
 	// Term and Index name the last applied entry. Committed is the last entry that the replica
 	// knows to be committed.
-	Term, Index, Committed uint64
+	Term      uint64 `json:"term"`
+	Index     uint64 `json:"index"`
+	Committed uint64
 	// The raft log has the entries after Truncated, up to Last. LastTerm is the term of that one.
 	Truncated, Last, LastTerm uint64
 
 	// Witness: the replica has no rows.
-	Witness bool `json:",omitempty"`
+	Witness bool `json:"witness,omitempty"`
 	// NoApplyState: the apply state is missing or cannot be read, so Index is not known.
-	NoApplyState bool `json:",omitempty"`
+	NoApplyState bool `json:"no_apply_state,omitempty"`
 	// Blank: a recovery may have created the region without rows, and it still has none.
-	Blank bool `json:",omitempty"`
+	Blank bool `json:"blank,omitempty"`
 	// Gaps says why applied records may be missing; "" if the replica is intact.
-	Gaps string `json:",omitempty"`
+	Gaps string `json:"gaps,omitempty"`
 	// GapSpans are the only keys that may lack records, sorted. If Gaps is set and GapSpans is
 	// nil, any key may lack records.
 	GapSpans []Span `json:",omitempty"`
@@ -132,7 +135,7 @@ type Replica struct {
 	// replaced them all by this time.
 	WholeFrom mvcc.TS `json:",omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
-	Stopped string `json:",omitempty"`
+	Stopped string `json:"stopped,omitempty"`
 
 	// outvoted tells that the majority contradicts the replica. Open copies it from
 	// Options.Suspects.

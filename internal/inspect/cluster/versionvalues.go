@@ -36,26 +36,48 @@ func (v *versionValues) fill(r *Row, w mvcc.Write) error {
 		r.Value = w.ShortValue
 		return nil
 	}
-	// A long value is stored under the start_ts of its transaction. Pessimistic transactions can
-	// commit in another order than they began, and both readers only go forward.
-	key := mvcc.DataKey(r.Key, w.StartTS)
+	// A long value is stored under the start_ts of its transaction.
+	r.Value, _, r.Err = v.get(mvcc.DataKey(r.Key, w.StartTS))
+	return errs.IgnoreUnreadable(r.Err)
+}
+
+// get returns the long value with a database key. loggedAt is its sequence number if no SST has it,
+// and else 0. errs.Unreadable is true for the error if the value is damaged or missing.
+func (v *versionValues) get(key []byte) (value []byte, loggedAt uint64, err error) {
+	// Pessimistic transactions can commit in another order than they began, and both readers only
+	// go forward.
 	if v.all == nil || bytes.Compare(key, v.last) < 0 {
 		if err := v.open(key); err != nil {
-			return err
+			return nil, 0, err
 		}
 	}
 	v.last = key
 	if v.seekLogged(key) {
-		r.Value = v.logged.Value()
-		return nil
+		return v.logged.Value(), v.logged.Seq(), nil
 	}
-	var found bool
-	if r.Value, found, r.Err = v.all.Get(key); !found && r.Err == nil {
-		r.Err = &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: v.store.Layout.KVDir,
+	value, found, err := v.all.Get(key)
+	if !found && err == nil {
+		err = &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: v.store.Layout.KVDir,
 			CF: scan.CFDefault, Key: key, Reason: "the value of a version is missing"}
 	}
-	return errs.IgnoreUnreadable(r.Err)
+	return value, 0, err
 }
+
+// LongValues reads long values as Newer.Each does. It is fastest if the keys ascend.
+type LongValues struct{ versionValues }
+
+// NewLongValues returns a reader that the caller must close.
+func NewLongValues(s *scan.Store) *LongValues {
+	return &LongValues{versionValues{store: s, keys: scan.SpanOf(nil, nil)}}
+}
+
+// Get is versionValues.get.
+func (v *LongValues) Get(key []byte) (value []byte, loggedAt uint64, err error) {
+	return v.get(bytes.Clone(key))
+}
+
+// Close closes the SSTs.
+func (v *LongValues) Close() error { return v.close() }
 
 // open replaces both readers by new ones that begin at a database key.
 func (v *versionValues) open(key []byte) (err error) {

@@ -99,8 +99,6 @@ func (w *Rewriter) sumEffects(effects []*Effect) *Effect {
 	}
 	if w.absentCount.Load() <= w.mostAbsentRows() {
 		total.absent.at = w.options.T
-	} else {
-		total.absent.hashes = nil
 	}
 	if len(w.settled) > 0 {
 		total.addSettled(w.settledRows)

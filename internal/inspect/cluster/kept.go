@@ -1,0 +1,121 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// After a rewind, the undo files of the stores answer Newer.Each as the stores did before it. They
+// have all versions after T, but not each previous one. In place of such a version they send a
+// placeholder, and previous.go looks it up in the repaired stores.
+
+// Kept describes the undo files of one store.
+type Kept struct {
+	// Info is that of the store before the rewind, after it had applied all log entries.
+	Info *Info
+	// AppliedSeq is the last sequence number before these entries.
+	AppliedSeq uint64
+	// Absent and Hidden are sorted results of HashRow. These rows had no value at T, or damage has
+	// hidden it.
+	Absent, Hidden []uint64
+	// IsPartial tells that previous versions may be missing, except in Complete. They were then in
+	// the SSTs of Unkept. Each list of SSTs is sorted.
+	IsPartial bool
+	Complete  []Span
+	Unkept    [][]UnkeptSST
+}
+
+// UnkeptSST is an SST that the rewind has left in the store. It has no version after Newest.
+type UnkeptSST struct {
+	Span
+	Newest mvcc.TS
+}
+
+// HashRow returns the hash of the database key of a row, without a timestamp.
+func HashRow(row []byte) uint64 { return xxh3.Hash(row) }
+
+// AttachKept makes an opened excerpt answer Open, with Options.Applied, and Newer.
+func AttachKept(to *rpc.Local, s *scan.Store, k *Kept) {
+	l := Attach(to, s, 1)
+	l.kept = k
+	// Only the price of a rewind needs this answer.
+	l.ExistedAt = func(mvcc.TS, []byte) (bool, bool) { return false, true }
+}
+
+// AppliedSeq returns the last sequence number before the entries that Open has applied in memory.
+func (l *Local) AppliedSeq() uint64 { return l.appliedSeq }
+
+// The commit_ts of two deletions that stand for a previous version. Newer.Each sends them after any
+// true one, and the certain one first.
+const (
+	placeholder  mvcc.TS = 0
+	provenAbsent mvcc.TS = 1
+)
+
+func isPlaceholder(r *Row) bool { return r.Deleted && r.CommitTS == placeholder }
+
+var errHidden = errs.Corruptf("", 0, "damage has hidden the previous version")
+
+// correctPrevious replaces the previous version that the undo files have of a row, unless that is
+// proven to be the true one. found is the zero Row if they have none.
+func (k *Kept) correctPrevious(row *newerRow, found *Row) {
+	hash := HashRow(row.key)
+	_, isHidden := slices.BinarySearch(k.Hidden, hash)
+	_, isAbsent := slices.BinarySearch(k.Absent, hash)
+	switch {
+	case isHidden:
+		*found = Row{Key: row.user, Err: errHidden}
+	case !k.IsPartial || keyrange.HasKey(k.Complete, row.key):
+	case !isAbsent && (found.Err != nil || k.mayLack(row.key, found.CommitTS)):
+		*found = Row{Key: row.user, Deleted: true, CommitTS: placeholder}
+	case isAbsent || found.Key == nil:
+		*found = Row{Key: row.user, Deleted: true, CommitTS: provenAbsent}
+	}
+}
+
+// mayLack tells whether an SST that is not among the undo files may have a version of a row that is
+// newer than a time.
+func (k *Kept) mayLack(row []byte, after mvcc.TS) bool {
+	for _, run := range k.Unkept {
+		for _, f := range keyrange.From(run, row) {
+			if bytes.Compare(f.Start, row) > 0 && !bytes.HasPrefix(f.Start, row) {
+				break
+			}
+			if f.Newest > after {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// SpansWhereBest returns the keys for which no other store of the cluster has a version that m is
+// missing.
+func (c *Cluster) SpansWhereBest(m *Member) (spans []Span) {
+	for _, r := range c.ranges {
+		i := slices.IndexFunc(r.holders, func(p storeReplica) bool { return p.on == m })
+		if len(r.holders) == 0 || i >= 0 && r.holders[i].hasAllOf(r.holders) {
+			spans = keyrange.Append(spans, r.Span)
+		}
+	}
+	return spans
+}
+
+// hasAllOf tells whether p is intact, and has applied all that some replicas of its keys have.
+func (p storeReplica) hasAllOf(others []storeReplica) bool {
+	return p.Gaps == "" && p.Stopped == "" && !p.hasUnknownRows() &&
+		!slices.ContainsFunc(others, func(o storeReplica) bool {
+			if o.Region.ID == p.Region.ID {
+				return o.Index > p.Index
+			}
+			return o.Region.ID == 0 || o.Region.Epoch.Version >= p.Region.Epoch.Version
+		})
+}

@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file looks up the rows at T in a cluster that was rewound to T, and may have served since.
+// Each row comes from the store that has its best replica now.
+//
+// GC deletes a version only if a newer one is not after the safe point. It can leave an older one
+// behind, or nothing at all. So if the safe point has passed T, a result is proven only if it is a
+// version, and the row has no other one between T and the safe point.
+
+// Previous replaces the placeholders of kept.go.
+type Previous struct {
+	// Cluster has the repaired stores, which must answer by AttachPrevious. It may be nil.
+	Cluster *Cluster
+	T       mvcc.TS
+	// SafePoint is the highest one that GC may have used since the rewind; 0: no store has run.
+	SafePoint mvcc.TS
+	// Unproven counts the rows whose previous version the last call of Fill could not prove.
+	Unproven int64
+}
+
+// rowsAtT answers askPrevious. It is no Local, because that of the undo files takes its place.
+type rowsAtT struct{ store *scan.Store }
+
+// AttachPrevious makes an opened store answer Previous.Fill.
+func AttachPrevious(to *rpc.Local, s *scan.Store) { to.Attach(rowsAtT{s}) }
+
+// previousQuery has ascending user keys. The answer is a stream with one record for each.
+type previousQuery struct {
+	T, SafePoint mvcc.TS
+	Keys         [][]byte
+}
+
+var askPrevious = rpc.NewStream("read/previous", rpc.Writes(rowsAtT.write))
+
+func (a rowsAtT) write(ctx context.Context, q previousQuery, w io.Writer) (err error) {
+	atT, atSafePoint := a.store.NewRowProbe(q.T), a.store.NewRowProbe(q.SafePoint)
+	values := versionValues{store: a.store, keys: scan.SpanOf(nil, nil)}
+	defer func() { err = cmp.Or(err, atT.Close(), atSafePoint.Close(), values.close()) }()
+	out := newEncoder(w)
+	var key []byte
+	for _, user := range q.Keys {
+		key = mvcc.EncodeBytes(append(key[:0], mvcc.DataPrefix), user)
+		// If the version at the safe point is not after T, it is also the one at T.
+		probe := atT
+		if q.SafePoint > q.T {
+			probe = atSafePoint
+		}
+		row, err := findVersion(probe, &values, key, user)
+		if err != nil {
+			return err
+		}
+		switch {
+		case row.Err != nil || row.CommitTS > q.T || row.Key == nil && q.SafePoint > q.T:
+			row = Row{Deleted: true, CommitTS: placeholder}
+		case row.Key == nil:
+			row = Row{Deleted: true, CommitTS: provenAbsent}
+		}
+		row.Key = nil // the caller knows it
+		if err := out.writeRow(&row); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(errs.Interrupted(ctx), out.Flush())
+}
+
+// findVersion returns the version that a probe finds, with its value; the zero Row if there is
+// none. If damage hides it, Row.Err is set. key is the database key of user, without a timestamp.
+func findVersion(probe *scan.RowProbe, values *versionValues, key, user []byte) (Row, error) {
+	commit, record, err := probe.Find(key)
+	if commit == 0 && err == nil || errs.IgnoreUnreadable(err) != nil {
+		return Row{}, err
+	}
+	if err != nil {
+		return Row{Key: user, Err: err}, nil
+	}
+	row := Row{Key: user, CommitTS: commit, Deleted: record == nil}
+	if record == nil {
+		return row, nil
+	}
+	var write mvcc.Write
+	if write, row.Err = mvcc.ParseWrite(record); row.Err != nil {
+		return row, nil
+	}
+	err = values.fill(&row, write)
+	return row, err
+}
+
+// lookupWeight is about the memory of the versions whose rows are looked up together. rowWeight is
+// that of a version without its key and its value.
+const lookupWeight, rowWeight = 1 << 20, 96
+
+// lookup has consecutive versions. The stores look up their placeholders in the background.
+type lookup struct {
+	versions []Row
+	data     []byte // their keys and values
+	// on has the store for each placeholder; nil: none can answer. keys has the keys of each store.
+	on      []*Member
+	keys    map[*Member][][]byte
+	answers streams
+}
+
+var errUnproven = errs.Corruptf("", 0, "the previous version may be gone")
+
+// Fill passes the versions of list on to add, and replaces each placeholder by the previous
+// version. If that cannot be proven, Row.Err is set.
+func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) error,
+	add func(*Row) error) error {
+	p.Unproven = 0
+	// While the stores answer for one lookup, the next one is filled.
+	running, filling := new(lookup), new(lookup)
+	defer func() { running.answers.close(); filling.answers.close() }()
+	advance := func() error {
+		p.start(ctx, filling)
+		err := p.finish(running, add)
+		running, filling = filling, running
+		return err
+	}
+	var answered []byte // the last key that has got a previous version
+	err := list(func(v *Row) error {
+		if v.CommitTS <= p.T {
+			if bytes.Equal(v.Key, answered) {
+				return nil // another replica has sent a better one
+			}
+			answered = append(answered[:0], v.Key...)
+		}
+		p.collect(filling, v)
+		if len(filling.data)+rowWeight*len(filling.versions) < lookupWeight {
+			return nil
+		}
+		return advance()
+	})
+	if err == nil {
+		err = advance()
+	}
+	if err != nil {
+		return err
+	}
+	return p.finish(running, add)
+}
+
+// collect copies a version into l. If l.data grows, the earlier versions keep its old array.
+func (p *Previous) collect(l *lookup, v *Row) {
+	key := len(l.data)
+	value := key + len(v.Key)
+	l.data = append(append(l.data, v.Key...), v.Value...)
+	copied := *v
+	copied.Key, copied.Value = l.data[key:value], l.data[value:]
+	l.versions = append(l.versions, copied)
+	if !isPlaceholder(v) {
+		return
+	}
+	m := p.chooseStore(v.Key)
+	if l.on = append(l.on, m); m != nil {
+		if l.keys == nil {
+			l.keys = map[*Member][][]byte{}
+		}
+		l.keys[m] = append(l.keys[m], copied.Key)
+	}
+}
+
+// chooseStore returns the store with the best replica of a row; nil if that may be missing rows.
+func (p *Previous) chooseStore(user []byte) *Member {
+	if p.Cluster == nil {
+		return nil
+	}
+	for _, r := range keyrange.At(p.Cluster.ranges, mvcc.LockKey(user)).replicas {
+		if !r.hasUnknownRows() && (r.Gaps == "" || p.SafePoint == 0) {
+			return r.on
+		}
+	}
+	return nil
+}
+
+func (p *Previous) start(ctx context.Context, l *lookup) {
+	l.answers = streams{}
+	for m, keys := range l.keys {
+		q := previousQuery{T: p.T, SafePoint: p.SafePoint, Keys: keys}
+		l.answers[m] = &decoder{Stream: newStream(ctx, m, buffersAhead/len(l.keys),
+			func(ctx context.Context, w io.Writer) error { return askPrevious.Copy(ctx, m, q, w) })}
+	}
+}
+
+// finish passes the versions of l to add, and empties l.
+func (p *Previous) finish(l *lookup, add func(*Row) error) error {
+	on := l.on
+	for i := range l.versions {
+		v := &l.versions[i]
+		if key := v.Key; isPlaceholder(v) {
+			if on[0] != nil {
+				if _, err := l.answers[on[0]].next(v); err != nil {
+					return err
+				}
+			}
+			if isPlaceholder(v) || v.CommitTS > p.T {
+				*v = Row{Err: errUnproven}
+				p.Unproven++
+			}
+			v.Key, on = key, on[1:]
+		}
+		if err := add(v); err != nil {
+			return err
+		}
+	}
+	for _, answer := range l.answers {
+		if err := answer.End(); err != nil {
+			return err
+		}
+	}
+	l.answers.close()
+	*l = lookup{versions: l.versions[:0], data: l.data[:0], on: l.on[:0]}
+	return nil
+}

@@ -1,0 +1,106 @@
+// Package keptrows keeps the versions that a rewind deletes readable in the undo files of a store,
+// until discard.
+//
+// The undo files have the replaced SSTs of the write column family and the write-ahead logs anyway.
+// Before the store changes, Write adds a directory with all else that TiKV would destroy:
+//
+//	the records of unapplied log entries, and the locks
+//	the long values of the deleted versions, also those in Titan's blob files
+//	TiDB's schema at T
+//	which of the changed rows did not exist at T
+//
+// These are copies, so the space of the undo files does not grow when TiKV compacts. After a small
+// rewind, and in a damaged store, the directory has the deleted and the previous versions, too.
+//
+// Open reads all this as a store. saved.go notes that the rows are saved elsewhere.
+package keptrows
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The directory has SSTs, and an index that is written last:
+//
+//	<undo files>/deleted-rows/write-1.sst, default-2.sst, …
+//	<undo files>/deleted-rows/MANIFEST-rows    xxh3 of the rest in hex | newline | index as JSON
+//
+// In an encrypted store, files with such names are encrypted.
+const (
+	dirName     = "deleted-rows"
+	indexName   = "MANIFEST-rows"
+	indexFormat = 1
+)
+
+// index describes the directory. Later releases must read it.
+type index struct {
+	Format     int          `json:"format"`
+	ClusterID  uint64       `json:"cluster_id"`
+	StoreID    uint64       `json:"store_id"`
+	APIVersion int32        `json:"api_version"`
+	Raw        scan.RawMode `json:"raw_mode"`
+	// Live has the ranges of the stored regions. Replicas and Best are those of the Request.
+	Live     []keyrange.Span   `json:"live"`
+	Replicas []cluster.Replica `json:"replicas"`
+	Best     []cluster.Span    `json:"best"`
+	// The write-ahead logs end with LoggedSeq. Log entries that the plan applies follow up to
+	// AppliedSeq, and the other entries up to LastSeq.
+	LoggedSeq  uint64 `json:"logged_seq"`
+	AppliedSeq uint64 `json:"applied_seq"`
+	LastSeq    uint64 `json:"last_seq"`
+	// Tables are the SSTs of the directory.
+	Tables []table `json:"tables"`
+	// Hidden and Absent are those of cluster.Kept.
+	Hidden []uint64 `json:"hidden_rows,omitempty"`
+	Absent []uint64 `json:"absent_rows,omitempty"`
+
+	// IsPartial tells that the versions are in the saved write-ahead logs, and in the saved SSTs
+	// with the numbers Replaced. Newest has the newest timestamp of other SSTs, by their numbers.
+	// Complete has the rows whose previous versions are in Tables.
+	IsPartial bool               `json:"partial,omitempty"`
+	Replaced  []uint64           `json:"replaced,omitempty"`
+	Newest    map[uint64]mvcc.TS `json:"newest,omitempty"`
+	Complete  []cluster.Span     `json:"complete,omitempty"`
+}
+
+type table struct {
+	CF   string `json:"cf"`
+	Size uint64 `json:"size"`
+}
+
+func dirOf(fs fsys.FS, tx *journal.Tx) string { return fs.PathJoin(tx.Backup(), dirName) }
+
+// nameOf returns the name of Tables[i].
+func (x *index) nameOf(i int) string { return fmt.Sprintf("%s-%d.sst", x.Tables[i].CF, i+1) }
+
+func checksumLine(text []byte) []byte { return fmt.Appendf(nil, "%016x\n", xxh3.Hash(text)) }
+
+func (x *index) encode() ([]byte, error) {
+	text, err := json.Marshal(x)
+	return append(checksumLine(text), text...), err
+}
+
+func decodeIndex(path string, content []byte) (*index, error) {
+	n := min(len(content), len(checksumLine(nil)))
+	x := new(index)
+	if string(content[:n]) != string(checksumLine(content[n:])) {
+		return nil, errs.Corruptf(path, 0, "its checksum does not match")
+	}
+	if err := json.Unmarshal(content[n:], x); err != nil {
+		return nil, errs.Corruptf(path, 0, "%v", err)
+	}
+	if x.Format != indexFormat {
+		return nil, errs.Unsupportedf(path, "it has format %d", x.Format)
+	}
+	return x, nil
+}

@@ -1,0 +1,220 @@
+package keptrows
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Opened are the undo files of a rewind, as a store.
+type Opened struct {
+	Store *scan.Store
+	Kept  *cluster.Kept
+	// Best is that of the Request.
+	Best []cluster.Span
+	// IsBare tells that Write has not run, as in earlier releases. The saved files then have
+	// neither unapplied entries nor the schema, and only some locks and long values.
+	IsBare bool
+}
+
+// Open opens the undo files of the finished rewind tx. ident is the identity that it has recorded.
+// The caller must close Opened.Store.
+func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIdent,
+	o scan.Options) (*Opened, error) {
+	r := &reader{fs: fs, layout: l, tx: tx, paths: map[uint64]string{},
+		files: map[string][]manifest.NewFile{}, walDir: tx.Backup()}
+	if err := r.readIndex(ident); err != nil {
+		return nil, err
+	}
+	r.kept = &cluster.Kept{AppliedSeq: r.AppliedSeq, Absent: r.Absent, Hidden: r.Hidden,
+		IsPartial: r.IsPartial, Complete: r.Complete, Info: &cluster.Info{ClusterID: r.ClusterID,
+			StoreID: r.StoreID, Raw: r.Raw, Replicas: r.Replicas}}
+	if r.IsPartial && !tx.J.Idle {
+		if err := r.addSavedFiles(); err != nil {
+			return nil, err
+		}
+	}
+	for i := range r.Tables {
+		if err := r.addOwnTable(i); err != nil {
+			return nil, err
+		}
+	}
+	state, err := r.buildVersion()
+	if err != nil {
+		return nil, err
+	}
+	ident.APIVersion = raftstate.APIVersion(r.APIVersion)
+	s, err := scan.OpenExcerpt(fs, l, scan.Excerpt{Dir: tx.Backup(), Ident: ident, Live: r.Live,
+		DB: rocks.Options{State: state, WALDir: r.walDir, SkipDamage: r.isBare,
+			TablePath: func(number uint64) string { return r.paths[number] }}}, o)
+	if err != nil {
+		return nil, err
+	}
+	if log := s.DB.Log; r.IsPartial && !r.isBare &&
+		(log.Err() != nil || log.LastSequence < r.LoggedSeq) {
+		return nil, errors.Join(errs.Corruptf(r.walDir, 0,
+			"a saved write-ahead log is damaged or missing"), s.Close())
+	}
+	return &Opened{Store: s, Kept: r.kept, Best: r.Best, IsBare: r.isBare}, nil
+}
+
+// reader is one call of Open.
+type reader struct {
+	*index
+	fs     fsys.FS
+	layout *engine.Layout
+	tx     *journal.Tx
+	isBare bool
+	kept   *cluster.Kept
+
+	// old is the version before the rewind; nil if no saved file is needed.
+	old *manifest.State
+	// files has the SSTs to read by column family, and paths their places by number.
+	files  map[string][]manifest.NewFile
+	paths  map[uint64]string
+	walDir string
+}
+
+func (r *reader) readIndex(ident raftstate.StoreIdent) error {
+	path := r.fs.PathJoin(dirOf(r.fs, r.tx), indexName)
+	content, err := fsys.ReadFile(r.fs, path)
+	if errors.Is(err, os.ErrNotExist) {
+		// The regions are unknown, so the store votes on all keys.
+		r.isBare = true
+		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsPartial: true,
+			AppliedSeq: ikey.MaxSeq, Live: []keyrange.Span{{}},
+			Replicas: []cluster.Replica{{NoApplyState: true, Gaps: "its record is not kept"}}}
+		return nil
+	}
+	if err == nil {
+		r.index, err = decodeIndex(path, content)
+	}
+	return err
+}
+
+// addSavedFiles finds the old MANIFEST, SSTs and write-ahead logs.
+func (r *reader) addSavedFiles() error {
+	saved, err := r.tx.SavedFrom(r.layout.KVDir)
+	if err != nil {
+		return err
+	}
+	for name, path := range saved {
+		kind, number, ok := manifest.ParseFileName(name)
+		if ok && kind == manifest.FileManifest && (r.old == nil || number > r.old.Number) {
+			if r.old, err = manifest.LoadFile(r.fs, path, number); err != nil {
+				return err
+			}
+		}
+	}
+	if r.old == nil || r.old.CF(scan.CFWrite) == nil {
+		return errs.Corruptf(r.tx.Backup(), 0, "the old MANIFEST is not among the undo files")
+	}
+	for _, name := range []string{scan.CFWrite, scan.CFDefault} {
+		for level, files := range r.old.CF(name).Levels {
+			r.addLevel(name, level, files, saved)
+		}
+	}
+	for _, number := range r.Replaced {
+		if r.paths[number] == "" {
+			return errs.Corruptf(r.tx.Backup(), 0, "%s is not among the undo files",
+				manifest.TableName(number))
+		}
+	}
+	logs, err := r.tx.SavedFrom(r.layout.KVWALDir)
+	for name, path := range logs {
+		if !strings.HasSuffix(name, ".log") {
+			continue
+		}
+		if _, err := r.fs.Stat(path); errors.Is(err, os.ErrNotExist) && !r.isBare {
+			return errs.Corruptf(path, 0, "it is missing")
+		}
+		r.walDir = r.fs.PathDir(path)
+	}
+	return err
+}
+
+// addLevel adds the saved SSTs of a level, and notes the others of the write column family.
+func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
+	saved map[string]string) {
+	var unkept []cluster.UnkeptSST
+	for _, f := range files {
+		path := saved[manifest.TableName(f.Number)]
+		if path != "" && (cf == scan.CFWrite || r.isBare) {
+			r.files[cf] = append(r.files[cf], manifest.NewFile{Level: level, File: f})
+			r.paths[f.Number] = path
+			continue
+		}
+		newest, isKnown := r.Newest[f.Number]
+		if !isKnown {
+			newest = mvcc.MaxTS
+		}
+		unkept = append(unkept, cluster.UnkeptSST{Newest: newest,
+			Span: cluster.Span{Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)}})
+	}
+	switch {
+	case cf != scan.CFWrite || unkept == nil:
+	case level == 0: // its SSTs overlap
+		r.kept.Unkept = slices.AppendSeq(r.kept.Unkept, slices.Chunk(unkept, 1))
+	default:
+		r.kept.Unkept = append(r.kept.Unkept, unkept)
+	}
+}
+
+// firstNumber is above the number of any SST of a store.
+const firstNumber = 1 << 60
+
+func (r *reader) addOwnTable(i int) error {
+	t, path := r.Tables[i], r.fs.PathJoin(dirOf(r.fs, r.tx), r.nameOf(i))
+	in, err := sst.Open(r.fs, path, sst.ReaderOptions{CF: t.CF, LargestSeq: ikey.MaxSeq})
+	if err != nil {
+		return err
+	}
+	f := &manifest.FileMeta{Number: firstNumber + uint64(i), Size: t.Size,
+		LargestSeq: r.LastSeq + 1}
+	f.Smallest, f.Largest, err = in.Bounds()
+	r.files[t.CF], r.paths[f.Number] = append(r.files[t.CF], manifest.NewFile{File: f}), path
+	return errors.Join(err, in.Close())
+}
+
+// buildVersion returns a version with the chosen SSTs.
+func (r *reader) buildVersion() (*manifest.State, error) {
+	families := []*manifest.CF{{Name: scan.CFDefault}, {ID: 1, Name: scan.CFWrite},
+		{ID: 2, Name: scan.CFLock}, {ID: 3, Name: scan.CFRaft}}
+	state := manifest.NewState()
+	if r.old != nil {
+		families, state.LastSeq, state.MinLogToKeep = r.old.CFs, r.old.LastSeq, r.old.MinLogToKeep
+	}
+	for _, cf := range families {
+		edits := []*manifest.Edit{{CF: cf.ID, NewFiles: r.files[cf.Name]}}
+		if cf.ID != 0 {
+			edits = slices.Insert(edits, 0, &manifest.Edit{CF: cf.ID, AddCF: &cf.Name})
+		}
+		if err := state.Apply(edits...); err != nil {
+			return nil, err
+		}
+		state.CF(cf.Name).LogNumber = cf.LogNumber
+	}
+	// The copy has all locks. The write-ahead logs also have those that log entries have deleted.
+	if lock := state.CF(scan.CFLock); lock != nil && !r.isBare {
+		lock.LogNumber = math.MaxInt64
+	}
+	state.Path = r.tx.Backup()
+	return state, nil
+}

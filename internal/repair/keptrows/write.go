@@ -1,0 +1,341 @@
+package keptrows
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"syscall"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// Request has the facts that only the control host knows.
+type Request struct {
+	// Info describes the store after cluster.Open. Best is the result of SpansWhereBest; nil if the
+	// other stores could not be asked.
+	Info *cluster.Info
+	Best []cluster.Span
+	// IsSmall allows a pass over the deleted versions.
+	IsSmall bool
+}
+
+// Source is a fenced store that has not changed yet. Its view has all unapplied log entries.
+type Source struct {
+	Store *scan.Store
+	Rows  *cluster.Local
+	Tx    *journal.Tx
+	T     mvcc.TS
+	// Effect is that of the rewind. It is nil if the store is damaged, or is not rewound.
+	Effect *rewrite.Effect
+	// HasRoom tells whether the disk still has room for the repair.
+	HasRoom func() bool
+}
+
+// Write completes the undo files durably, unless an earlier run has. After an error it has added
+// nothing.
+func Write(ctx context.Context, from Source, r Request) error {
+	s := from.Store
+	dir := dirOf(s.FS, from.Tx)
+	if there, err := fsys.Exists(s.FS, s.FS.PathJoin(dir, indexName)); err != nil {
+		return err
+	} else if there { // the earlier run may have been killed before this step
+		return cmp.Or(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.Backup()))
+	}
+	defer progress.Begin(s.FS, "keeping the deleted rows").End()
+	db := s.DB
+	w := &writer{Source: from, ctx: ctx, dir: dir, index: index{Format: indexFormat,
+		ClusterID: r.Info.ClusterID, StoreID: r.Info.StoreID,
+		APIVersion: int32(s.Ident.APIVersion), Raw: r.Info.Raw, Replicas: r.Info.Replicas,
+		Best: r.Best, LoggedSeq: max(db.State.LastSeq, db.Log.LastSequence),
+		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq}}
+	hasOwnFiles := len(s.Found.Files) == 0 && !db.Salvaged && db.Mended == nil &&
+		db.Rebuilt == nil && db.Log.Err() == nil
+	w.IsPartial = !r.IsSmall && from.Effect != nil && hasOwnFiles
+	err := w.write()
+	if err != nil {
+		_ = progress.Unrefused(s.FS).RemoveAll(dir) // without its index, it counts as absent anyway
+	}
+	return err
+}
+
+// writer is one call of Write.
+type writer struct {
+	Source
+	index
+	ctx   context.Context
+	dir   string
+	steps int
+}
+
+func (w *writer) write() error {
+	fs := w.Store.FS
+	if err := fs.RemoveAll(w.dir); err != nil {
+		return errs.IO("remove", w.dir, err)
+	}
+	if err := fsys.MakeDir(fs, w.dir); err != nil {
+		return err
+	}
+	for r := range w.Store.RegionFinder().Regions() {
+		w.Live = append(w.Live,
+			keyrange.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
+	}
+	w.Live = keyrange.Union(w.Live)
+	steps := []func(*output) error{w.copyLocks, w.copySchemas, w.copyVersions}
+	if w.IsPartial {
+		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries, w.copyLongValues}
+	}
+	for _, step := range steps {
+		out := w.newOutput()
+		if err := out.finish(step(out)); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(w.describeSSTs(), fsys.SyncDir(fs, w.dir)); err != nil {
+		return err
+	}
+	if !w.HasRoom() {
+		return errs.IO("write", w.dir, syscall.ENOSPC)
+	}
+	slices.Sort(w.Absent)
+	slices.Sort(w.Hidden)
+	content, err := w.encode()
+	if err != nil {
+		return err
+	}
+	const private = ""
+	err = fsys.ReplaceFile(fs, fs.PathJoin(w.dir, indexName), ".tmp", content, private)
+	return cmp.Or(err, fsys.SyncDir(fs, w.Tx.Backup()))
+}
+
+// describeSSTs notes which SSTs the undo files will have, and how new the others are.
+func (w *writer) describeSSTs() error {
+	if !w.IsPartial {
+		return nil
+	}
+	bounds, err := w.Store.TimeBounds(scan.CFWrite)
+	if err != nil {
+		return err
+	}
+	w.Replaced, w.Newest = w.Effect.ReplacedSSTs(), map[uint64]mvcc.TS{}
+	w.Absent = append(w.Absent, w.Effect.AbsentRows()...)
+	for _, f := range w.Store.DB.CF(scan.CFWrite).Files() {
+		if b := bounds.Of(f.Number); b.Trust && b.Max <= w.T {
+			w.Newest[f.Number] = b.Max
+		}
+	}
+	return nil
+}
+
+// eachRecord calls fn at each record of a stream, and closes the stream.
+func (w *writer) eachRecord(in *rocks.Stream, fn func() error) (err error) {
+	for ok := in.First(); ok && err == nil; ok = in.Next() {
+		err = cmp.Or(w.checkInterrupt(), fn())
+	}
+	return errors.Join(err, in.Close())
+}
+
+func (w *writer) checkInterrupt() error {
+	const interval = 1024
+	if w.steps++; w.steps%interval != 0 {
+		return nil
+	}
+	return errs.Interrupted(w.ctx)
+}
+
+// copyLocks copies all locks: only all stores together know which of them have committed.
+func (w *writer) copyLocks(out *output) error {
+	all := scan.SpanOf(nil, nil)
+	in, err := w.Store.DB.CF(scan.CFLock).NewStream(all.Start, all.End, nil)
+	if err != nil {
+		return err
+	}
+	return w.eachRecord(in, func() error {
+		row := in.User()
+		record, err := w.Store.Value(scan.CFLock, in.Kind(), row, in.Value())
+		if err != nil {
+			return err
+		}
+		locks, _, _ := mvcc.ParseLocks(record) // a reader fails at such a record, now and later
+		hasData := false
+		for _, l := range locks {
+			hasData = hasData || l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
+			if l.NeedsDefault() {
+				out.wantValue(row, l.StartTS)
+			}
+		}
+		if hasData {
+			err = w.notePrevious(out, row)
+		}
+		return cmp.Or(err, out.add(scan.CFLock, put(row, in.Seq()), record), out.endRow())
+	})
+}
+
+func put(key []byte, seq uint64) ikey.Key {
+	return ikey.Key{User: key, Seq: seq, Kind: ikey.KindPut}
+}
+
+// notePrevious copies the version at T of a row. For a large rewind, it only notes that there is
+// none: GC can make that impossible to tell later.
+func (w *writer) notePrevious(out *output, row []byte) error {
+	if !w.IsPartial {
+		return w.copyPrevious(out, row)
+	}
+	_, record, err := out.atT.Find(row)
+	if record == nil && err == nil {
+		w.Absent = append(w.Absent, cluster.HashRow(row))
+	}
+	return errs.IgnoreUnreadable(err)
+}
+
+// copyPrevious copies the version that a reader at T finds in a row, if any.
+func (w *writer) copyPrevious(out *output, row []byte) error {
+	commit, record, err := out.atT.Find(row)
+	if errs.Unreadable(err) {
+		w.Hidden = append(w.Hidden, cluster.HashRow(row))
+		return nil
+	}
+	if err != nil || commit == 0 {
+		return err
+	}
+	if record == nil {
+		record = mvcc.Write{Type: mvcc.WriteDelete, StartTS: commit}.Append(nil)
+	}
+	// It is visible, so no copied range tombstone may hide it.
+	return out.addVersion(row, put(mvcc.AppendTS(bytes.Clone(row), commit), w.LastSeq+1), record)
+}
+
+// copyRows copies the versions after T that a stream has, if wanted, and those at T of their rows.
+func (w *writer) copyRows(out *output, in *rocks.Stream, onlyAtT bool) error {
+	var current []byte
+	endRow := func() (err error) {
+		if current != nil && !keyrange.IsIndexKey(current[1:]) {
+			err = w.copyPrevious(out, current)
+		}
+		return cmp.Or(err, out.endRow())
+	}
+	err := w.eachRecord(in, func() error {
+		row, commit, ok := mvcc.SplitKey(in.User())
+		if !ok || commit <= w.T && !onlyAtT {
+			return nil
+		}
+		if !bytes.Equal(row, current) {
+			if err := endRow(); err != nil {
+				return err
+			}
+			current = append(current[:0], row...)
+		}
+		if onlyAtT {
+			return nil
+		}
+		return out.addVersion(row, put(in.User(), in.Seq()), in.Value())
+	})
+	if err != nil {
+		return err
+	}
+	return endRow()
+}
+
+// copyVersions copies all versions after T, with their previous ones.
+func (w *writer) copyVersions(out *output) error {
+	all := scan.SpanOf(nil, nil)
+	in, err := w.Store.WritesAfter(w.T, all.Start, all.End)
+	if err != nil {
+		return err
+	}
+	return w.copyRows(out, in, false)
+}
+
+// copySchemas copies TiDB's schema at T, in each keyspace.
+func (w *writer) copySchemas(out *output) error {
+	keyspaces, err := w.listKeyspaces()
+	if err != nil {
+		return err
+	}
+	for _, prefix := range keyspaces {
+		for _, bounds := range []func() ([]byte, []byte){tidb.TableRange, tidb.DatabaseRange} {
+			lower, upper := bounds()
+			keys := cluster.Span{Start: mvcc.LockKey(slices.Concat(prefix, lower)),
+				End: mvcc.LockKey(slices.Concat(prefix, upper))}
+			in, err := w.Store.DB.CF(scan.CFWrite).NewStream(keys.Start, keys.End, nil)
+			if err != nil {
+				return err
+			}
+			if err := w.copyRows(out, in, true); err != nil {
+				return err
+			}
+			w.Complete = append(w.Complete, keys)
+		}
+	}
+	return nil
+}
+
+// listKeyspaces returns the prefixes of the user keys of all keyspaces, in order. The first one is
+// empty.
+func (w *writer) listKeyspaces() (prefixes [][]byte, _ error) {
+	prefixes = [][]byte{nil}
+	if !w.Store.HasRawV2() {
+		return prefixes, nil
+	}
+	in, err := w.Store.DB.CF(scan.CFWrite).NewStream(mvcc.LockKey([]byte("x")),
+		mvcc.LockKey([]byte("y")), nil)
+	if err != nil {
+		return nil, err
+	}
+	const prefixSize = 4 // an encoded key begins with the same bytes
+	for ok := in.First(); ok && len(in.User()) > prefixSize; {
+		prefix := bytes.Clone(in.User()[1:][:prefixSize])
+		prefixes = append(prefixes, prefix)
+		// After 8 bytes of the key, the encoding has a marker, and so on.
+		beyond := bytes.Repeat([]byte{0xFF}, len(in.User())+1)
+		ok = in.SeekGE(slices.Concat([]byte{mvcc.DataPrefix}, prefix, beyond))
+	}
+	return prefixes, in.Close()
+}
+
+// copyEntries copies the write records that are in no saved file: those of log entries, and all
+// range tombstones.
+func (w *writer) copyEntries(out *output) (err error) {
+	writes := w.Store.DB.CF(scan.CFWrite)
+	if out.rangeDels, err = writes.RangeDels(nil, nil); err != nil || w.LastSeq == w.LoggedSeq {
+		return err
+	}
+	var current []byte
+	in := writes.Log().Iter()
+	for ok := in.First(); ok && err == nil; ok = in.Next() {
+		k := in.Key()
+		if k.Seq <= w.LoggedSeq {
+			continue
+		}
+		row, commit, isTxn := mvcc.SplitKey(k.User)
+		if !isTxn || commit <= w.T || k.Kind != ikey.KindPut {
+			err = out.add(scan.CFWrite, k, in.Value())
+			continue
+		}
+		if !bytes.Equal(row, current) {
+			current = append(current[:0], row...)
+			err = cmp.Or(out.endRow(), w.notePrevious(out, row))
+		}
+		err = cmp.Or(err, w.checkInterrupt(), out.addVersion(row, k, in.Value()))
+	}
+	return errors.Join(err, in.Err(), in.Close())
+}
+
+// copyLongValues copies the long values of the versions in the saved files.
+func (w *writer) copyLongValues(out *output) error {
+	return w.Effect.EachLongValue(func(key []byte) error {
+		return cmp.Or(w.checkInterrupt(), out.copyValue(key))
+	})
+}
