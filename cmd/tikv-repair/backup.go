@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -54,6 +55,12 @@ func (a *app) backupCmd(name, question string,
 }
 
 func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Options) error {
+	// A rewind that was killed while it saved its rows has left nothing else to undo.
+	for _, dir := range a.OutputDirs {
+		if options.Until != undo.UndoCheck {
+			fsys.RemoveAbandoned(a.FS, dir)
+		}
+	}
 	dirs := a.AtAll(stores)
 	backups, err := undo.UndoAll(ctx, dirs, options)
 	if err != nil {
@@ -98,6 +105,7 @@ func forbidsDiscard(state undo.State, repairID string) bool {
 type backupOptions struct {
 	planID, plan, until string
 	yes                 bool
+	force               term.List
 }
 
 func (o *backupOptions) add(a *app, cmd *cobra.Command) {
@@ -107,6 +115,8 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 	f.StringVar(&o.plan, "plan", "", "`file` of the plan that made the repair")
 	if cmd.Name() == "undo" {
 		f.StringVar(&o.until, "until", "", "stop after this `step`: check, fence or restore")
+	} else {
+		f.Var(&o.force, "force", "accept this `problem`, and delete anyway")
 	}
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)
@@ -126,7 +136,12 @@ var undoneUntil = map[undo.UndoStep]string{
 // question before anything changes.
 func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	question string) (undo.Options, error) {
-	o := undo.Options{RepairID: flags.planID, Spell: a.Spell, Until: undo.UndoStep(flags.until)}
+	o := undo.Options{RepairID: flags.planID, Spell: a.Spell, Until: undo.UndoStep(flags.until),
+		ControlFS: a.FS}
+	var err error
+	if o.Force, err = parseForce(flags.force); err != nil {
+		return o, err
+	}
 	if flags.plan != "" {
 		p, err := a.readPlanFile(flags.plan)
 		if err != nil {

@@ -228,7 +228,7 @@ func TestReceiptReplacesNoFile(t *testing.T) {
 	again := s.runPriced(reset + " --deleted-rows " + second.File).DeletedRows
 	s.run(0, "discard --yes", s.dirs...)
 	if !second.Saved || again != second || string(s.file(first.File)) != "mine" ||
-		len(s.readReceipt(second.File)) == 0 || len(s.listReceipts()) != 2 {
+		len(s.readReceipt(second.File)) == 0 || len(s.listReceipts()) != 3 {
 		t.Errorf("%+v, then %+v, in %v", second, again, s.listReceipts())
 	}
 }
@@ -296,9 +296,8 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 func TestDamageAdvisesNoReceipt(t *testing.T) {
 	options := deletedrows.Options{FS: memfs.New(vfs.NewMem())}
 	for _, encrypted := range []bool{false, true} {
-		got := options.FindObstacle(&deletedrows.Count{Damage: errs.ErrCorrupt},
-			deletedrows.Rewind{Encrypted: encrypted})
-		if got.NotSaved != deletedrows.Damaged || got.NeedsFlag() {
+		got := options.FindObstacle(&deletedrows.Count{Damage: errs.ErrCorrupt}, encrypted)
+		if got.NotSaved != deletedrows.Damaged || got.IsLater() {
 			t.Errorf("%+v", got)
 		}
 	}
@@ -318,7 +317,7 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
 		result := out[strings.LastIndex(out, "Data loss\n"):]
-		if !strings.Contains(result, "NOT saved") || len(s.listReceipts()) > 0 {
+		if !strings.Contains(result, "tikv-repair deleted-rows /data") || len(s.listReceipts()) > 0 {
 			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
 		}
 	}
@@ -349,7 +348,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 		want           string
 	}{
 		{fixture: "single-default", flags: " --deleted-rows none", want: "not saved: the command"},
-		{fixture: "single-encrypted", want: "NOT saved: the stores are encrypted"},
+		{fixture: "single-encrypted", want: "undo files, because the stores are encrypted"},
 		{fixture: "single-default", rows: deletedrows.MaxListed, want: "changes of about 100,"},
 	} {
 		s, reset := smallRewind(t, c.fixture)
@@ -358,7 +357,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 		}
 		reset += " --force=most-rows-lost"
 		if c.rows > 0 {
-			s.addNewerRows(c.rows, 1, deletedrows.MaxPeriod)
+			s.addNewerRows(c.rows, 1, time.Second)
 		}
 		out, _ := s.run(0, reset+" --yes"+c.flags, s.dirs...)
 		if strings.Count(out, c.want) != 2 || len(s.listReceipts()) > 0 {
@@ -370,9 +369,9 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 	}
 }
 
-func TestShortRewindSavesAnyNumberOfRows(t *testing.T) {
+func TestSmallRewindSavesRowsOfAnySize(t *testing.T) {
 	fixtures.Long(t)
-	for rows, size := range map[int]int{deletedrows.MaxListed + 1: 1, 33: 1 << 20} {
+	for rows, size := range map[int]int{deletedrows.MaxListed - 5000: 1, 33: 1 << 20} {
 		s, reset := smallRewind(t, "single-default")
 		s.addNewerRows(rows, size, time.Second)
 		res := s.runPriced(reset + " --force=most-rows-lost")

@@ -57,9 +57,9 @@ func (a *app) receiptOptions(o *planOptions) (r deletedrows.Options, err error) 
 	r = deletedrows.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
 	switch {
 	case o.out != "" && r.IsDemanded():
-		return r, term.Usagef("apply saves no deleted rows: omit -o, or --deleted-rows")
+		return r, term.Usagef("apply writes no file: omit -o, or run deleted-rows after apply")
 	case o.out != "":
-		return deletedrows.Options{}, nil
+		return deletedrows.Options{File: r.File}, nil
 	case r.File == "-":
 		return r, term.Usagef("--deleted-rows cannot write to standard output: specify a file")
 	case r.IsDemanded():

@@ -155,6 +155,7 @@ func statusDoc(all []*undo.DirStatus, state undo.State, open ...restart.Step) *t
 		}
 	}
 	addLoss(d, all, state)
+	addUnsavedRows(d, all, state)
 	addState(d, state, open...)
 	return d
 }
@@ -173,6 +174,20 @@ func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 	render.AddLoss(d, render.LossHeading, state.LossSummary)
 	if !state.Mixed() { // otherwise the repair must first be finished, or undone
 		render.AddFollowUps(d, state.LossSummary, listStores(all))
+	}
+}
+
+// addUnsavedRows prints the command deleted-rows, if only the undo files have the rows of a rewind.
+func addUnsavedRows(d *term.Doc, all []*undo.DirStatus, state undo.State) {
+	for _, s := range all {
+		for _, b := range s.Repairs {
+			if b.RowsUnsaved && !state.Mixed() {
+				section := d.Section("Deleted rows")
+				section.Line("Only the undo files of %s have them.", b.RepairID)
+				render.AddSaveRows(section, listStores(all))
+				return
+			}
+		}
 	}
 }
 

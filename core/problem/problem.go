@@ -196,7 +196,7 @@ var allKinds = []Problem{
 	new(RawData), new(RefusedCopy), new(RefusedSetting), new(RegionDisagree), new(RegionGap),
 	new(RegionLeftover), new(RegionOverlap), new(RegionStart), new(RegionStartLine),
 	new(RegionState), new(RegionTransition), new(RepeatedSequence), new(ReplicaKeptOut),
-	new(ReportMismatch), new(ReturnedStore), new(RewoundBefore),
+	new(ReportMismatch), new(ReturnedStore), new(RewoundBefore), new(RowsNotSaved),
 	new(RecreatedRegion), new(RowsDeleted), new(RowsNotCompared), new(RunningServers),
 	new(SafePointAboveT), new(SkippedEntry), new(SnapshotFiles),
 	new(StaleCopy), new(StoreAbsent), new(StoreIdentity), new(StoreTwice), new(StrayKeys),

@@ -85,3 +85,14 @@ type UnreadableRows struct {
 func (*UnreadableRows) Name() string       { return "unreadable-rows" }
 func (*UnreadableRows) Severity() Severity { return Error }
 func (p *UnreadableRows) Where() string    { return atStore(p.Store) }
+
+// RowsNotSaved: discard would delete the only copy of the rows that a rewind has deleted.
+type RowsNotSaved struct {
+	PlanID string   `json:"plan_id"`
+	T      mvcc.TS  `json:"to_ts"`
+	Dirs   []string `json:"dirs"`
+}
+
+func (*RowsNotSaved) Name() string       { return "rows-not-saved" }
+func (*RowsNotSaved) Severity() Severity { return Error }
+func (p *RowsNotSaved) Where() string    { return p.PlanID }

@@ -45,7 +45,7 @@ type Request struct {
 func (r Request) isNewRepair() bool { return r.Command == "recover" || r.Command == "reset" }
 
 // afterRepair are the commands that are about the last repair.
-var afterRepair = []string{"resume", "status", "undo", "clean", "discard"}
+var afterRepair = []string{"resume", "status", "undo", "clean", "discard", "deleted-rows"}
 
 // backupCommands are the commands about the backup of a repair.
 var backupCommands = []string{"status", "undo", "discard"}

@@ -87,6 +87,8 @@ type Plan struct {
 	// DeletedRows is the file of the control host in which the repair saves the deleted rows before
 	// it fences the first store; "": none.
 	DeletedRows string `json:"deleted_rows_file,omitempty"`
+	// RowsNote is nil without a rewind, and in plans of older releases.
+	RowsNote *RowsNote `json:"deleted_rows_note,omitempty"`
 	// OpenJobs may have too few or too many ingested rows after the repair.
 	OpenJobs []restart.OpenJob `json:"open_jobs,omitempty"`
 	// JobsTakenBack are the DDL jobs and the imports that began after ToTS, the oldest first.

@@ -2,20 +2,30 @@ package repair
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"io"
+	"maps"
 	"slices"
 	"strings"
+	"syscall"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has the two steps that read the versions which a rewind deletes. priceRewind counts
-// them for the preview. saveDeletedRows writes them into a file, after the operator's yes and
-// before the first fence. So a run that continues a fenced repair finds the file complete.
+// This file has the steps that read the versions which a rewind deletes. priceRewind counts them
+// for the preview. saveDeletedRows writes them into a file, after the operator's yes and before the
+// first fence. So a run that continues a fenced repair finds the file complete. keepDeletedRows
+// lets the command deleted-rows write the same file later.
 
 // priceRewind sets the loss of a new rewind and the price in its plan, and chooses the file for the
 // deleted rows.
@@ -36,6 +46,7 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 		}
 		c.Price, p.Verdict().Price = p.Price, p.Price
 	}
+	d.noteFactsForFile(count)
 	if p.Price.Rows == 0 {
 		return nil
 	}
@@ -46,24 +57,41 @@ func (d *driver) priceOptions() deletedrows.CountOptions {
 	wish := d.options.DeletedRows
 	o := deletedrows.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
 	// A rehearsal writes no file, so an estimate is enough for a large rewind.
-	o.ListAll = wish.SavesAnyNumber(d.describeRewind()) && d.options.Rehearsal == nil
+	o.ListAll = wish.IsDemanded() && d.options.Rehearsal == nil
 	if wish.File != deletedrows.None {
 		o.SizeLimit = deletedrows.SampleBytes
 	}
-	o.ComparesValues = wish.MaySave(d.describeRewind()) && d.options.Rehearsal == nil
-	// Replicas with the same newer versions can have different previous ones: each store runs GC by
-	// itself, and an examination may have found replicas that are missing rows.
-	o.ComparesPrevious = d.plan.MayBeCollected() || len(d.options.Plan.Examination.Differences) > 0
+	o.ComparesValues = wish.MaySave(d.isEncrypted()) && d.options.Rehearsal == nil
+	o.ComparesPrevious = d.plan.MayBeCollected() || d.replicasDiffer()
 	return o
 }
 
-func (d *driver) describeRewind() deletedrows.Rewind {
-	newest := d.plan.Consistency.Newest
-	for _, m := range rewoundMembers(d.members) {
-		newest = max(newest, m.Preview.NewestCommitTS)
+func (d *driver) replicasDiffer() bool { return len(d.options.Plan.Examination.Differences) > 0 }
+
+func (d *driver) isEncrypted() bool {
+	return slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })
+}
+
+// noteFactsForFile puts all into the plan that the file needs besides the versions.
+func (d *driver) noteFactsForFile(count *deletedrows.Count) {
+	d.summarizeLoss() // for the doubts
+	note := &plan.RowsNote{Declined: d.options.DeletedRows.File == deletedrows.None,
+		Doubts:           deletedrows.FindDoubts(d.plan, d.replicasDiffer()),
+		ComparesPrevious: d.priceOptions().ComparesPrevious, Tables: map[int64]report.TableName{}}
+	if c := d.plan.Consistency; c != nil && c.Outage != nil {
+		note.Partial = sortedMembers(c.Outage.Partial)
+		note.OnlyIndexesMissing = sortedMembers(c.Outage.OnlyIndexesMissing)
 	}
-	return deletedrows.Rewind{Period: newest.Time().Sub(d.plan.ToTS.Time()),
-		Encrypted: slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })}
+	for _, t := range count.All.Tables {
+		if name, ok := d.reports.Tables[t.ID]; ok {
+			note.Tables[t.ID] = name
+		}
+	}
+	d.plan.RowsNote = note
+}
+
+func sortedMembers(set map[mvcc.TS]bool) []mvcc.TS {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(set)), func(t mvcc.TS) bool { return !set[t] })
 }
 
 // listSpaceNeeded returns the bytes that each store will write, by its path on its host. That host
@@ -77,65 +105,28 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 	return needed
 }
 
-// chooseRowsFile decides whether the deleted rows are saved, and where.
+// chooseRowsFile decides whether the deleted rows are saved at once, and where.
 func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count) error {
-	lines := count.Once.VersionsRemoved
-	for _, t := range count.Once.Tables {
-		lines -= t.IndexVersions
-	}
-	if unsaved := d.options.DeletedRows.FindObstacle(count, d.describeRewind()); unsaved != nil {
+	if unsaved := d.options.DeletedRows.FindObstacle(count, d.isEncrypted()); unsaved != nil {
 		d.result.DeletedRows = unsaved
 		return nil
 	}
 	if count.Damage != nil {
 		return d.noteReceipt("", count.Damage)
 	}
-	estimate := deletedrows.EstimateFile(count, lines)
-	content := d.describeContent(count)
-	d.rowsFile = &deletedrows.File{Options: d.options.DeletedRows, T: d.plan.ToTS,
-		Write: func(w io.Writer) error { return d.writeDeletedRows(ctx, content, lines, w) },
-		Size:  estimate.LeastBytes, Reserved: d.listSpaceNeeded()}
+	job := &deletedrows.Job{Stores: d.memberStores(), CountOptions: d.priceOptions(), Count: count,
+		Note: d.plan.RowsNote, Threads: d.options.Threads, Memory: d.options.Memory}
+	d.rowsFile = job.NewFile(ctx, d.options.DeletedRows)
+	d.rowsFile.Reserved = d.listSpaceNeeded()
 	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
 		d.rowsFile.Write = func(io.Writer) error { return nil }
 	}
-	path, isWritten, chooseErr := d.rowsFile.Choose()
+	path, isWritten, chooseErr := d.rowsFile.Choose(!d.options.DryRun && d.options.Rehearsal == nil)
 	err := d.noteReceipt(path, chooseErr)
 	if chooseErr == nil && !isWritten {
-		d.result.DeletedRows.Estimate = estimate
+		d.result.DeletedRows.Estimate = deletedrows.EstimateFile(count, count.Lines())
 	}
 	return err
-}
-
-// describeContent returns all that the file needs besides the versions.
-func (d *driver) describeContent(count *deletedrows.Count) *deletedrows.Content {
-	d.summarizeLoss() // for the doubts
-	replicasDiffer := len(d.options.Plan.Examination.Differences) > 0
-	content := &deletedrows.Content{T: d.plan.ToTS, Schema: count.Schema,
-		Agreement: count.Agreement,
-		Reported:  d.reports.Tables, Threads: d.options.Threads, Memory: d.options.Memory,
-		Doubts: deletedrows.FindDoubts(d.plan, count, replicasDiffer)}
-	if o := d.plan.Consistency.Outage; o != nil {
-		content.Partial, content.OnlyIndexesMissing = o.Partial, o.OnlyIndexesMissing
-	}
-	return content
-}
-
-// writeDeletedRows writes the content of the file, and shows its progress. It fails unless the
-// stores send as many lines as the preview has counted.
-func (d *driver) writeDeletedRows(ctx context.Context, content *deletedrows.Content, lines int64,
-	w io.Writer) error {
-	return deletedrows.ReadNewer(ctx, d.memberStores(), d.priceOptions(),
-		func(newer cluster.Newer) error {
-			phase := progress.Begin(d.options.DeletedRows.FS, "saving the deleted rows").
-				Needs(progress.Items, lines, "versions")
-			defer phase.End()
-			err := content.WriteLines(ctx, newer, w, func(n int64) { phase.Done.Add(n) })
-			if sent := phase.Done.Load(); err == nil && sent != lines {
-				err = fmt.Errorf("the preview has counted %d versions, but the stores send %d",
-					lines, sent)
-			}
-			return err
-		})
 }
 
 // noteReceipt puts the path of the file into the plan and the result, or the error that has
@@ -169,10 +160,51 @@ func (d *driver) saveDeletedRows() error {
 	return nil
 }
 
+// keepDeletedRows lets the fenced stores complete their undo files, before any of them changes.
+func (d *driver) keepDeletedRows(ctx context.Context) error {
+	p := d.plan
+	hasChanged := func(m *Participant) bool {
+		return m.Result.DoneBefore || m.Begun && !m.Changes && !p.Store(m.Result.StoreID).Idle()
+	}
+	deletesNoRow := p.Price != nil && p.Price.Rows == 0 && !p.Price.RowsEstimated
+	if p.ToTS == 0 || deletesNoRow || slices.ContainsFunc(d.members, hasChanged) {
+		return nil
+	}
+	records := sumPreviews(d.members, (*agent.Preview).Records)
+	isSmall := records.Records(len(d.members)) <= int64(limits.Of(deletedrows.MaxListed))
+	options := deletedrows.CountOptions{InTurn: d.options.Threads == 1}
+	err := deletedrows.WithCluster(ctx, d.memberStores(), options, func(c *cluster.Cluster) error {
+		return rpc.Each(ctx, c.Members, d.storesAtOnce(),
+			func(ctx context.Context, _ int, m *cluster.Member) error {
+				r := keptrows.Request{Info: m.Info, IsSmall: isSmall}
+				if !d.mode.onePart {
+					r.Best = c.SpansWhereBest(m)
+				}
+				return agent.KeepRows.Do(ctx, m, r)
+			})
+	})
+	isNeeded := p.OwesRows() && d.options.DeletedRows.File != deletedrows.None
+	isFull := errors.Is(err, syscall.ENOSPC)
+	switch {
+	case err == nil || deletedrows.EndsRepair(err):
+		return err
+	case deletedrows.IsHidden(err) || isFull && !isNeeded:
+		d.options.Say("warning: the undo files may not have all deleted rows: %v", err)
+		return nil
+	case isFull && d.options.Given == nil:
+		return &errs.Error{Class: errs.ErrPartial, Op: "keep the deleted rows", Err: err,
+			Advice: hint.Say("free some space, and run the same command again; or give the rows " +
+				"up with `--deleted-rows none`")}
+	}
+	return err
+}
+
 // recallReceipt puts the receipt into the result of a run that has not made its plan.
 func (d *driver) recallReceipt() (err error) {
 	switch p := d.plan; {
 	case p.ToTS == 0 || p.Price != nil && p.Price.Rows == 0:
+	case p.RowsNote != nil && p.RowsNote.Declined && !d.options.DeletedRows.IsDemanded():
+		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.Declined}
 	case d.options.Given != nil:
 		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.ByPlan}
 	default:

@@ -122,10 +122,11 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 	d := newDriver(stores, o)
 	defer d.close()
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
-		beforeFence: d.saveDeletedRows,
-		atOnce:      d.storesAtOnce(),
-		rehearses:   o.Rehearsal != nil,
-		Options:     agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
+		beforeFence:  d.saveDeletedRows,
+		beforeCommit: d.keepDeletedRows,
+		atOnce:       d.storesAtOnce(),
+		rehearses:    o.Rehearsal != nil,
+		Options:      agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }
 	}

@@ -27,6 +27,8 @@ type Overview struct {
 	Loss *Loss
 	// DeletedRows says where the rewind saves the rows that it deletes; nil if there are none.
 	DeletedRows *deletedrows.Receipt
+	// Dirs are those of the stores; nil for a plan from reports.
+	Dirs []string
 	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.
 	EnoughSpace bool
 	// Takes estimates the time from the operator's yes to the end; 0: unknown.
@@ -45,7 +47,7 @@ func (d *driver) show() {
 		return
 	}
 	d.overview = &Overview{Plan: d.plan, Reports: d.reports, Loss: d.result.Loss,
-		DeletedRows:  d.result.DeletedRows,
+		DeletedRows: d.result.DeletedRows, Dirs: d.dirs(),
 		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	if saved := d.result.DeletedRows; saved != nil {
 		d.overview.Takes += saved.Estimate.Takes

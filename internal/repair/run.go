@@ -33,6 +33,8 @@ type Options struct {
 
 	// beforeFence is called when nothing else keeps the run from writing; may be nil.
 	beforeFence func() error
+	// beforeCommit is called when all stores are fenced; may be nil.
+	beforeCommit func(context.Context) error
 	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
 	rehearses bool
 	atOnce    int // stores of a host that write side by side; 0: one
@@ -154,6 +156,11 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	}
 	if o.OnlyFence {
 		return "", nil
+	}
+	if o.beforeCommit != nil {
+		if err := o.beforeCommit(ctx); err != nil {
+			return "", err
+		}
 	}
 	if err := commitAndVerify(ctx, &o, members); err != nil {
 		return "", err

@@ -25,7 +25,8 @@ func TestStoredRepairsOutliveDiscard(t *testing.T) {
 				s.finish(t, fs, s)
 				before := s.duties(t, fs)
 				for _, store := range s.stores {
-					_, err := undo.Discard(fs, "/"+store, undo.Options{})
+					_, err := undo.Discard(fs, "/"+store,
+						undo.Options{Force: map[string]bool{"rows-not-saved": true}})
 					must(t, err)
 				}
 				if after := s.duties(t, fs); after != before {

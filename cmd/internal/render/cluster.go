@@ -45,7 +45,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 		s.addTitle(p, MissingStores(all))
 		section := s.addLoss(p, loss, sum.Loss)
 		if !s.showsOnlyRefusal() {
-			addReceipt(section, p, sum.DeletedRows, "add --deleted-rows FILE")
+			addReceipt(section, p, sum.DeletedRows, sum.Dirs)
 			s.explainT(section, p)
 		}
 		s.addTransactions(p)

@@ -151,8 +151,7 @@ func (r CommandInfo) repeatLoss(d *term.Doc, res *repair.ClusterResult) {
 	loss := cmp.Or(res.LossSummary, summarize.Plan(res.Plan))
 	section := AddLoss(d, LossHeading, loss)
 	if loss.Deleted != nil {
-		addReceipt(section, res.Plan, res.DeletedRows,
-			"run undo before TiKV starts, and repeat with --deleted-rows FILE")
+		addReceipt(section, res.Plan, res.DeletedRows, res.Dirs)
 	}
 	AddFollowUps(d, loss, res.Dirs)
 	d.Gap()
@@ -211,6 +210,13 @@ func (r CommandInfo) ApplyEnd(p *plan.Plan, res *agent.Result,
 			fmt.Sprintf("store %d matches the plan, %s written", res.StoreID, size(res.Written)))
 	}
 	repeatLossOfStore(d, r.summarizeStore(res, p)) // its steps need the other stores, too
+	if p.OwesRows() {
+		section, dirs := d.Section("The deleted rows stay in the undo files."), []string{dir}
+		if len(p.Stores) > 1 {
+			dirs = nil
+		}
+		AddSaveRows(section, dirs)
+	}
 	d.Append(r.Transactions(p))
 	addUndoStep(d, res, dir)
 	if res.Fenced {

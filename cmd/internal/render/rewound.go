@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
@@ -35,8 +36,8 @@ func describeRewound(p *plan.Plan, l *repair.Loss) string {
 }
 
 // addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
-// nil. howToSave is the step that saves them after all.
-func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, howToSave string) {
+// nil. dirs are those of the stores, if they are known.
+func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, dirs []string) {
 	rows := "The deleted rows"
 	if p.Price != nil && p.Price.RawEntries > 0 {
 		rows += ", but no raw entries,"
@@ -51,11 +52,21 @@ func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, howToSave str
 			d.Line("Saving them takes %s, for a file of about %s. To skip that, pass "+
 				"--deleted-rows none.", humanize.RoughDuration(e.Takes), size(e.Bytes))
 		}
-	case r.NeedsFlag():
-		d.Line("The deleted rows are NOT saved: %s. To save them, %s.", r.Why(), howToSave)
+	case r.IsLater():
+		d.Line("%s stay in the undo files, because %s.", rows, r.Why())
+		AddSaveRows(d, dirs)
 	default:
 		d.Line("The deleted rows are not saved: %s.", r.Why())
 	}
+}
+
+// AddSaveRows adds the command that saves the deleted rows from the undo files of some stores.
+func AddSaveRows(d *term.Doc, dirs []string) {
+	command := hint.Say("`deleted-rows %D`", dirs)
+	if len(dirs) == 0 {
+		command = hint.Say("`deleted-rows DIR…`")
+	}
+	d.Line("To save them before discard, also while TiKV runs: %s", command)
 }
 
 // RewoundTables returns the tables that lose versions: those of users first, and then by their

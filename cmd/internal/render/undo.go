@@ -6,6 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
@@ -68,11 +69,18 @@ func UndoEnd(all []Undone) *term.Doc {
 			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, dirs)
 		}
 	}
-	for _, g := range groupBy(all, func(u Undone) string { return u.DeletedRows }) {
-		// After an earlier undo, a newer rewind may have taken over the file.
-		isUndoneNow := slices.ContainsFunc(g, func(u Undone) bool { return !u.Unchanged })
-		if file := g[0].DeletedRows; file != "" && isUndoneNow {
+	var files []string
+	for _, u := range all {
+		for _, file := range append([]string{u.DeletedRows}, u.LaterRows...) {
+			// After an earlier undo, a newer rewind may have taken over the file.
+			if file == "" || u.Unchanged || slices.Contains(files, file) {
+				continue
+			}
+			files = append(files, file)
 			d.Line("The rows in %s are restored. Do not re-enter them.", file)
+			if voided := file + deletedrows.UndoneSuffix; slices.Contains(u.VoidedRows, voided) {
+				d.Line("The file is now %s, and reenter refuses it.", voided)
+			}
 		}
 	}
 	return d

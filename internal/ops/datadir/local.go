@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
@@ -47,6 +48,7 @@ func (a *Opener) Local(dir string) *rpc.Local {
 	l.Defer(r.close)
 	resume.Attach(l, a.FS, a.readOptions())
 	regionedit.Attach(l, host)
+	saverows.Attach(l, a.StoreFS(dir), a.optionsWithoutRaft())
 	undo.Attach(l, a.FS, undo.Options{Overrides: o.Overrides, Memory: o.Memory, TempDir: o.TempDir})
 	return l
 }

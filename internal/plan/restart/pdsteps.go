@@ -107,6 +107,8 @@ type AfterRepair struct {
 	// OpenJobs and the path of the deleted-rows file come from the plan, too.
 	OpenJobs    []OpenJob `json:"-"`
 	DeletedRows string    `json:"-"`
+	// OwesRows: that file is yet to be written, by the command deleted-rows.
+	OwesRows bool `json:"-"`
 	// InDoubt are the tables that the verdict on transactions names; nil without a verdict.
 	InDoubt *[]int64 `json:"-"`
 }
@@ -133,6 +135,7 @@ func (s *stepBuilder) addAll() {
 		s.addStartTiKV()
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
+		s.addSaveRows()
 		lossSteps{s}.addFollowUpsInService()
 		s.addClosingSteps()
 		return
@@ -171,6 +174,7 @@ func (s *stepBuilder) addAll() {
 	s.addRemovePeers()
 	s.addRestoreReplicas()
 	s.addResumeSchedulers()
+	s.addSaveRows()
 	lossSteps{s}.addFollowUpsInService()
 	if !in.Loss.ForbidsTiDB() { // these steps need SQL
 		s.steps = append(s.steps, laterForSchema...)

@@ -127,7 +127,7 @@ func (s *stepBuilder) addDataChecks() {
 	if r.DeletedRows != "" {
 		s.add(Step{Kind: KindAfter,
 			What: "Re-enter the deleted transactions that you need from " + r.DeletedRows,
-			Why:  "the rewind has saved them there. docs/runbooks/deleted-rows.md has a script"})
+			Why:  "the rewind has deleted them. docs/runbooks/deleted-rows.md has a script"})
 	}
 }
 

@@ -23,16 +23,14 @@ import (
 type Content struct {
 	T      mvcc.TS
 	Schema Schema
-	// Agreement is that of the Count, and must hold for the values; may be nil.
-	Agreement *cluster.Agreement
 	// Reported names the tables that Schema is missing: only a replica that lags may know them.
 	Reported map[int64]report.TableName
 	// Partial has the start_ts of the transactions that are known to be partially committed.
 	Partial map[mvcc.TS]bool
 	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
 	OnlyIndexesMissing map[mvcc.TS]bool
-	// Doubts are for the last line.
-	Doubts []Doubt
+	// Doubts returns those for the last line, when all others are encoded.
+	Doubts func() []Doubt
 	// Threads and Memory limit the encoding. A Memory of 0 is no limit.
 	Threads int
 	Memory  int64
@@ -47,17 +45,8 @@ const (
 	batchMemory = 8 * batchWeight
 )
 
-// WriteLines writes the versions of rows to w. It calls wrote with the number of lines after each
-// write.
-func (c *Content) WriteLines(ctx context.Context, newer cluster.Newer, w io.Writer,
-	wrote func(lines int64)) error {
-	query := cluster.NewerOptions{Rows: true, Previous: true, Agreement: c.Agreement}
-	return c.encode(ctx, w, wrote, func(ctx context.Context, add func(*cluster.Row) error) error {
-		return newer.Each(ctx, query, func(v *cluster.NewerVersion) error { return add(&v.Row) })
-	})
-}
-
-// encode is WriteLines for the versions that list passes to add: by key, the newest first.
+// encode writes the versions that list passes to add: by key, the newest first. It calls wrote with
+// the number of lines after each write.
 func (c *Content) encode(ctx context.Context, w io.Writer, wrote func(lines int64),
 	list func(ctx context.Context, add func(*cluster.Row) error) error) error {
 	// The spare batches let the stores and the encoders continue while the disk is busy.

@@ -25,8 +25,8 @@ import (
 // them. The file has the same versions.
 
 // MaxListed is the number of write records after T up to which the versions are listed one by one.
-// Unless its rows are saved, a larger rewind does not read its SSTs a second time, and its price is
-// an estimate.
+// Unless the operator names a file, a larger rewind does not read its SSTs a second time: its price
+// is an estimate, and its rows are saved later.
 const MaxListed = 100_000
 
 // An estimate ignores the locks if there is at most one for every fewLocks records.
@@ -56,7 +56,22 @@ type Count struct {
 	Damage error `json:"-"`
 }
 
-// CountOptions of Find.
+// Records returns about how many write records the rewind of some stores deletes, without replicas.
+// c must have the numbers of the rewind's own pass.
+func (c *Count) Records(stores int) int64 {
+	return max(c.Once.VersionsRemoved, c.All.VersionsRemoved/int64(stores))
+}
+
+// Lines returns how many lines the file of listed versions has.
+func (c *Count) Lines() int64 {
+	lines := c.Once.VersionsRemoved
+	for _, t := range c.Once.Tables {
+		lines -= t.IndexVersions
+	}
+	return lines
+}
+
+// CountOptions of CountRewind.
 type CountOptions struct {
 	T mvcc.TS
 	// ListAll lifts MaxListed.
@@ -70,6 +85,10 @@ type CountOptions struct {
 	IsServed func(key []byte) bool
 	// InTurn asks the stores of a host one after the other.
 	InTurn bool
+	// FromUndo tells that the stores are undo files. If they are missing the schema at T, SchemaAtT
+	// has a result of ReadSchemaRows.
+	FromUndo  bool
+	SchemaAtT []cluster.Row
 }
 
 // CountRewind returns the price of a rewind. records has the numbers of the rewind's own pass over
@@ -79,11 +98,11 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 	error) {
 	c := &counter{CountOptions: o, tables: map[tableID]bool{}}
 	query := cluster.NewerOptions{SizeLimit: o.SizeLimit}
-	perStore := records.All.VersionsRemoved / int64(len(stores))
 	switch {
-	case o.ListAll || max(records.Once.VersionsRemoved, perStore) <= MaxListed:
+	case o.ListAll || records.Records(len(stores)) <= MaxListed:
 		c.All, c.Once, c.Txns = keptBy(&records.All), keptBy(&records.Once), new(txn.Sample)
-		query.OnlyPending = records.All.VersionsRemoved == 0 // the SSTs have nothing to list
+		// The SSTs may have nothing to list.
+		query.OnlyPending = records.All.VersionsRemoved == 0 && !o.FromUndo
 	case !records.DropsEntries && !changesMeta(&records.All) &&
 		records.Once.LocksRemoved*fewLocks <= records.Once.VersionsRemoved:
 		return &records, nil
@@ -94,7 +113,7 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 	}
 	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: o.ComparesValues,
 		Previous: o.ComparesValues && o.ComparesPrevious}
-	err := ReadNewer(ctx, stores, o, func(newer cluster.Newer) (err error) {
+	err := readNewer(ctx, stores, o, func(newer cluster.Newer) (err error) {
 		c.Exact = c.Txns != nil && !newer.MayLackVersions()
 		if c.Agreement, err = newer.FindAgreement(ctx, compared); err != nil {
 			return err
@@ -103,17 +122,16 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 		if err := newer.Each(ctx, query, c.add); err != nil {
 			return err
 		}
-		if changesMeta(&c.All) {
+		if changesMeta(&c.All) && !o.FromUndo {
 			c.SchemaChanges, err = findSchemaChanges(ctx, newer, o.T)
 			if errs.IgnoreUnreadable(err) != nil {
 				return err
 			}
 		}
-		c.Schema, err = readSchema(ctx, newer, o.T, c.tables)
+		c.Schema, err = readSchema(ctx, newer, o, c.tables)
 		return err
 	})
-	isHidden := errs.Unreadable(err) || errors.Is(err, errs.ErrUnsupported)
-	if isHidden && !errors.Is(err, errViewChanged) {
+	if IsHidden(err) {
 		records.Damage = err
 		return &records, nil
 	}
@@ -134,23 +152,37 @@ func changesMeta(t *rewrite.Tally) bool {
 // repair must end, or it would write them.
 var errViewChanged = errors.New("cannot revert the log entries that were applied in memory")
 
-// ReadNewer lets fn read the versions after o.T, and leaves the stores as they were.
-func ReadNewer(ctx context.Context, stores []rpc.Client, o CountOptions,
-	fn func(cluster.Newer) error) (err error) {
+// WithCluster lets fn read the stores with all their log entries, and leaves them as they were.
+func WithCluster(ctx context.Context, stores []rpc.Client, o CountOptions,
+	fn func(*cluster.Cluster) error) (err error) {
 	defer func() {
 		if resetErr := cluster.Reset(ctx, stores); resetErr != nil {
 			err = fmt.Errorf("%w: %w", errViewChanged, resetErr)
 		}
 	}()
-	c, err := cluster.Open(ctx, stores, cluster.Options{InTurn: o.InTurn})
+	c, err := cluster.Open(ctx, stores, cluster.Options{InTurn: o.InTurn, Applied: o.FromUndo})
 	if err != nil {
 		return err
 	}
-	newer, err := c.NewerThan(ctx, o.T)
-	if err != nil {
-		return err
-	}
-	return fn(newer)
+	return fn(c)
+}
+
+// readNewer is WithCluster for the versions after o.T.
+func readNewer(ctx context.Context, stores []rpc.Client, o CountOptions,
+	fn func(cluster.Newer) error) error {
+	return WithCluster(ctx, stores, o, func(c *cluster.Cluster) error {
+		newer, err := c.NewerThan(ctx, o.T)
+		if err != nil {
+			return err
+		}
+		return fn(newer)
+	})
+}
+
+// IsHidden tells whether an error only means that damage keeps the versions from being listed.
+func IsHidden(err error) bool {
+	return (errs.Unreadable(err) || errors.Is(err, errs.ErrUnsupported)) &&
+		!errors.Is(err, errViewChanged)
 }
 
 // keptBy returns a tally without its deleted versions, as if the stores were at T already.

@@ -3,6 +3,7 @@
 //
 //	count.go        how many there are
 //	deletedrows.go  whether there is a file, and what the screens say of it
+//	job.go          saving, during a rewind or after it
 //	estimate.go     how large it will be, and how long it will take
 //	file.go         where the file may be, and how it is written
 //	earlysync.go    how the disk is kept busy meanwhile
@@ -10,13 +11,11 @@
 //	content.go      its lines, in order and on several threads
 //	line.go         the format of one line
 //	doubts.go       whether it has the entire loss
+//	void.go         what an undo does to it
 package deletedrows
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -27,10 +26,6 @@ import (
 // None is the value of --deleted-rows that asks for no file.
 const None = "none"
 
-// MaxPeriod is the longest rewind that saves any number of rows unasked. A longer one does so up to
-// MaxListed.
-const MaxPeriod = 10 * time.Minute
-
 // Options say where the file may be. The zero value saves none.
 type Options struct {
 	FS fsys.FS
@@ -38,6 +33,8 @@ type Options struct {
 	File string
 	// Dirs are the directories for the default file, the preferred one first.
 	Dirs []string
+	// Flag is the one that names the file; "" is --deleted-rows.
+	Flag string
 }
 
 // IsDemanded tells whether the operator has named a file. No rewind may then run without it.
@@ -76,36 +73,25 @@ const (
 // Failure returns the receipt of a file that could not be made.
 func Failure(err error) *Receipt { return &Receipt{NotSaved: Failed, Error: err.Error()} }
 
-// Rewind has the facts that decide whether a rewind gets a file.
-type Rewind struct {
-	Period    time.Duration // from T to the newest commit
-	Encrypted bool          // any of the stores
+// MaySave tells whether a rewind writes the file at once, at least if it deletes few rows.
+func (o Options) MaySave(isEncrypted bool) bool {
+	return o.IsDemanded() || o.FS != nil && o.File == "" && !isEncrypted
 }
 
-// MaySave tells whether the rewind gets a file, at least if it deletes few rows.
-func (o Options) MaySave(r Rewind) bool {
-	return o.IsDemanded() || o.FS != nil && o.File == "" && !r.Encrypted
-}
-
-// SavesAnyNumber tells whether the rewind gets a file, however many rows it deletes.
-func (o Options) SavesAnyNumber(r Rewind) bool {
-	return o.IsDemanded() || o.MaySave(r) && r.Period <= MaxPeriod
-}
-
-// FindObstacle returns the receipt of a rewind that gets no file; nil if it must get one.
-func (o Options) FindObstacle(c *Count, r Rewind) *Receipt {
+// FindObstacle returns the receipt of a rewind that writes no file; nil if it must write one.
+func (o Options) FindObstacle(c *Count, isEncrypted bool) *Receipt {
 	switch {
-	case o.FS == nil:
-		return &Receipt{NotSaved: ByPlan}
 	case o.File == None:
 		return &Receipt{NotSaved: Declined}
+	case o.FS == nil:
+		return &Receipt{NotSaved: ByPlan}
 	case o.IsDemanded():
 		return nil
 	case c.Damage != nil:
 		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
-	case r.Encrypted: // the file is not
+	case isEncrypted: // the file is not
 		return &Receipt{NotSaved: Encrypted}
-	case c.Txns == nil && !o.SavesAnyNumber(r):
+	case c.Txns == nil:
 		return &Receipt{NotSaved: TooLarge}
 	}
 	return nil
@@ -117,7 +103,7 @@ func (o Options) Recall(saved string) (*Receipt, error) {
 	if o.IsDemanded() && o.File != saved {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
 			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
-			Advice: hint.Words("omit --deleted-rows, or run undo first")}
+			Advice: hint.Words("omit --deleted-rows; the command deleted-rows saves them later")}
 	}
 	if saved == "" {
 		return &Receipt{NotSaved: Continued}, nil
@@ -137,19 +123,18 @@ func (r *Receipt) Why() string {
 	case Declined:
 		return "the command has --deleted-rows none"
 	case ByPlan:
-		return "only recover and reset do that, without a plan file"
+		return "apply writes no file"
 	case Encrypted:
 		return "the stores are encrypted, and the file would not be"
 	case TooLarge:
-		return fmt.Sprintf("the rewind deletes more than %.0f minutes and %s records",
-			MaxPeriod.Minutes(), humanize.Number(MaxListed))
+		return "the rewind deletes more than " + humanize.Number(MaxListed) + " records"
 	case Continued:
 		return "the first run of this repair wrote no file"
 	}
 	return r.Error
 }
 
-// NeedsFlag tells whether --deleted-rows FILE would save rows that the operator may miss.
-func (r *Receipt) NeedsFlag() bool {
-	return slices.Contains([]Reason{Encrypted, TooLarge, Failed, Continued, Missing}, r.NotSaved)
+// IsLater tells whether the operator should get the file from the command deleted-rows.
+func (r *Receipt) IsLater() bool {
+	return r.NotSaved != "" && r.NotSaved != Declined && r.NotSaved != Damaged
 }

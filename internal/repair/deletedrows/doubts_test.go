@@ -15,12 +15,11 @@ func TestDoubts(t *testing.T) {
 			LossSummary: &loss.Summary{Deleted: &loss.Rewind{T: 9},
 				Accepted: []string{"most-rows-lost"}}}
 	}
-	exact := &Count{Exact: true}
-	if got := FindDoubts(plain(), exact, false); got != nil {
+	if got := FindDoubts(plain(), false); got != nil {
 		t.Errorf("a plain rewind has the doubts %v", got)
 	}
-	if got := FindDoubts(plain(), new(Count), true); !slices.Equal(got,
-		[]Doubt{Unlisted, ReplicasDiffer}) {
+	inexact := Job{Count: new(Count), Note: &plan.RowsNote{Doubts: FindDoubts(plain(), true)}}
+	if got := inexact.ListDoubts(); !slices.Equal(got, []Doubt{Unlisted, ReplicasDiffer}) {
 		t.Errorf("an inexact count of different replicas has the doubts %v", got)
 	}
 	for i, c := range []struct {
@@ -36,7 +35,7 @@ func TestDoubts(t *testing.T) {
 	} {
 		p := plain()
 		c.change(p)
-		if got := FindDoubts(p, exact, false); !slices.Equal(got, []Doubt{c.want}) {
+		if got := FindDoubts(p, false); !slices.Equal(got, []Doubt{c.want}) {
 			t.Errorf("case %d: %v, want %s", i, got, c.want)
 		}
 	}

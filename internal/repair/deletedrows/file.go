@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -25,7 +26,7 @@ func (o Options) Check() error {
 	if !o.IsDemanded() {
 		return nil
 	}
-	return checkDir(o.FS, o.FS.PathDir(o.File))
+	return o.checkDir(o.FS.PathDir(o.File))
 }
 
 // CheckUnused fails if the file that the operator has named exists. It is for a cluster that still
@@ -36,16 +37,17 @@ func (o Options) CheckUnused() error {
 	}
 	exists, err := fsys.Exists(o.FS, o.File)
 	if exists {
-		return refusePlace(o.File, "this file exists")
+		return o.refusePlace(o.File, "this file exists")
 	}
 	return err
 }
 
 // checkDir fails unless dir exists, and is outside of all data directories. People delete these,
 // or copy them to other hosts.
-func checkDir(fs fsys.FS, dir string) error {
+func (o Options) checkDir(dir string) error {
+	fs := o.FS
 	if st, err := fs.Stat(dir); err != nil || !st.IsDir() {
-		return refusePlace(dir, "this directory does not exist, or cannot be used")
+		return o.refusePlace(dir, "this directory does not exist, or cannot be used")
 	}
 	path, err := fsys.RealPath(fs, dir)
 	if err != nil {
@@ -53,7 +55,7 @@ func checkDir(fs fsys.FS, dir string) error {
 	}
 	for ; path != fs.PathDir(path); path = fs.PathDir(path) {
 		if isDataDir(fs, path) {
-			return refusePlace(path, "this is a data directory")
+			return o.refusePlace(path, "this is a data directory")
 		}
 	}
 	return nil
@@ -75,10 +77,12 @@ func isDataDir(fs fsys.FS, dir string) bool {
 	})
 }
 
-func refusePlace(path, reason string) error {
+func (o Options) refusePlace(path, reason string) error {
 	return &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: path,
-		Reason: reason, Advice: hint.Words("specify another file with --deleted-rows")}
+		Reason: reason, Advice: hint.Words("specify another file with " + o.flag())}
 }
+
+func (o Options) flag() string { return cmp.Or(o.Flag, "--deleted-rows") }
 
 // File is the deleted-rows file of one rewind, before it is written.
 //
@@ -98,11 +102,13 @@ type File struct {
 }
 
 // Choose returns the path that Save tries first, and whether an earlier run has written that file.
-// It writes nothing.
-func (f *File) Choose() (path string, isWritten bool, err error) {
-	path, err = f.tryPaths(func(_ string, hasContent bool) error {
-		isWritten = hasContent
-		return nil
+// With mayWrite, it tests the directory with an empty temporary file.
+func (f *File) Choose(mayWrite bool) (path string, isWritten bool, err error) {
+	path, err = f.tryPaths(func(path string, hasContent bool) error {
+		if isWritten = hasContent; isWritten || !mayWrite {
+			return nil
+		}
+		return fsys.CheckWritable(f.FS, progress.Unrefused(f.FS), path)
 	})
 	return path, isWritten, err
 }
@@ -110,8 +116,8 @@ func (f *File) Choose() (path string, isWritten bool, err error) {
 // Save writes the file durably, reads it back, and returns its path.
 func (f *File) Save() (path string, err error) {
 	return f.tryPaths(func(path string, isWritten bool) error {
-		if isWritten { // the earlier run may have been killed before these steps
-			_ = f.FS.Remove(path + fsys.OutputSuffix)
+		fsys.RemoveAbandoned(f.FS, f.FS.PathDir(path))
+		if isWritten { // the earlier run may have been killed before this step
 			return fsys.SyncDir(f.FS, f.FS.PathDir(path))
 		}
 		write := func(w io.Writer) error {
@@ -137,16 +143,27 @@ func (f *File) tryPaths(use func(path string, isWritten bool) error) (string, er
 	}
 	var firstErr error
 	for _, dir := range dirs {
-		path, isWritten, err := f.findPath(dir)
-		if err == nil {
-			err = use(path, isWritten)
-		}
+		path, err := f.tryDir(dir, use)
 		if err == nil || EndsRepair(err) {
 			return path, err
 		}
 		firstErr = cmp.Or(firstErr, err)
 	}
 	return "", cmp.Or(firstErr, errors.New("there is no current directory"))
+}
+
+// tryDir is tryPaths for one directory. If another run takes the path meanwhile, it finds the next.
+func (f *File) tryDir(dir string, use func(path string, isWritten bool) error) (string, error) {
+	for taken := ""; ; {
+		path, isWritten, err := f.findPath(dir)
+		if err == nil {
+			err = use(path, isWritten)
+		}
+		if !errors.Is(err, os.ErrExist) || path == taken {
+			return path, err
+		}
+		taken = path
+	}
 }
 
 // EndsRepair tells whether an error of a File is about more than that file.
@@ -156,10 +173,10 @@ func EndsRepair(err error) bool {
 
 // findPath returns a path in dir that is free, or has the content already.
 func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
-	if err := checkDir(f.FS, dir); err != nil {
+	if err := f.checkDir(dir); err != nil {
 		return "", false, err
 	}
-	path = cmp.Or(f.File, f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s.jsonl", f.T)))
+	path = cmp.Or(f.File, f.FS.PathJoin(dir, plan.DefaultRowsFile(f.T)))
 	for number := 2; ; number++ {
 		st, err := f.FS.Stat(path)
 		if errors.Is(err, os.ErrNotExist) {
@@ -173,7 +190,7 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 			}
 		}
 		if f.IsDemanded() {
-			return "", false, refusePlace(path, "it exists, and has other content")
+			return "", false, f.refusePlace(path, "it exists, and has other content")
 		}
 		path = f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s-%d.jsonl", f.T, number))
 	}

@@ -42,7 +42,7 @@ func (c *Content) encodeEnd(lines int64) []byte {
 		T      mvcc.TS `json:"to_ts"`
 		Lines  int64   `json:"lines"`
 		Doubts []Doubt `json:"doubts,omitempty"`
-	}{c.T, lines, c.Doubts})
+	}{c.T, lines, c.Doubts()})
 	return []byte(`,"end":` + string(end) + lineEnd)
 }
 

@@ -60,8 +60,8 @@ func (s Schema) Names() map[int64]report.TableName {
 	return names
 }
 
-// readSchema reads the definitions of the wanted tables since t. It skips those that are damaged.
-func readSchema(ctx context.Context, newer cluster.Newer, t mvcc.TS,
+// readSchema reads the definitions of the wanted tables since T. It skips those that are damaged.
+func readSchema(ctx context.Context, newer cluster.Newer, o CountOptions,
 	wanted map[tableID]bool) (Schema, error) {
 	schema, isRead := Schema{}, map[string]bool{}
 	for table := range wanted {
@@ -69,8 +69,11 @@ func readSchema(ctx context.Context, newer cluster.Newer, t mvcc.TS,
 			continue
 		}
 		isRead[table.keyspace] = true
-		r := schemaReader{schema: schema, keyspace: table.keyspace, t: t, wanted: wanted}
+		r := schemaReader{schema: schema, keyspace: table.keyspace, t: o.T, wanted: wanted}
 		r.catalog.OnTable = r.addTable
+		for i := 0; table.keyspace == "" && i < len(o.SchemaAtT); i++ {
+			r.add(&o.SchemaAtT[i])
+		}
 		if err := errs.IgnoreUnreadable(r.read(ctx, newer)); err != nil {
 			return nil, err
 		}
@@ -93,24 +96,44 @@ type schemaReader struct {
 }
 
 func (r *schemaReader) read(ctx context.Context, newer cluster.Newer) error {
+	return eachSchemaVersion(ctx, newer.Snapshot, r.keyspace, r.t, mvcc.MaxTS, r.add)
+}
+
+func (r *schemaReader) add(v *cluster.Row) {
+	r.commit = v.CommitTS
+	_ = r.catalog.Add(catalog.ParseKey(tidb.Bare(v.Key)), v.Value) // it may be a deletion
+}
+
+// eachSchemaVersion calls fn for the versions of the databases, and then of the tables, that were
+// current at any time from since to until.
+func eachSchemaVersion(ctx context.Context, s *cluster.Snapshot, keyspace string, since,
+	until mvcc.TS, fn func(*cluster.Row)) error {
 	spanOf := func(lower, upper []byte) cluster.Span {
-		return newer.Span(append([]byte(r.keyspace), lower...),
-			append([]byte(r.keyspace), upper...))
+		return s.Span(append([]byte(keyspace), lower...), append([]byte(keyspace), upper...))
 	}
 	spans := []cluster.Span{spanOf(tidb.DatabaseRange()), spanOf(tidb.TableRange())}
-	var reachedT string // the last key whose version at T has come; its older ones do not matter
-	return newer.Versions(ctx, spans, cluster.Window{Until: mvcc.MaxTS, Locks: true},
+	var reached string // the last key whose version at since has come; its older ones do not matter
+	return s.Versions(ctx, spans, cluster.Window{Until: until, Locks: true},
 		func(v *cluster.Row) error {
-			if v.CommitTS <= r.t {
-				if string(v.Key) == reachedT {
+			if v.CommitTS <= since {
+				if string(v.Key) == reached {
 					return nil
 				}
-				reachedT = string(v.Key)
+				reached = string(v.Key)
 			}
-			r.commit = v.CommitTS
-			_ = r.catalog.Add(catalog.ParseKey(tidb.Bare(v.Key)), v.Value) // it may be a deletion
+			fn(v)
 			return nil
 		})
+}
+
+// ReadSchemaRows returns the schema at t outside of keyspaces, as far as a cluster still has it.
+func ReadSchemaRows(ctx context.Context, c *cluster.Cluster, t mvcc.TS) (rows []cluster.Row,
+	_ error) {
+	err := eachSchemaVersion(ctx, c.Unresolved(), "", t, t, func(v *cluster.Row) {
+		rows = append(rows,
+			cluster.Row{Key: slices.Clone(v.Key), Value: slices.Clone(v.Value), CommitTS: v.CommitTS})
+	})
+	return rows, errs.IgnoreUnreadable(err)
 }
 
 // addTable takes a version of a definition. Databases must come before their tables.

@@ -33,7 +33,7 @@ func (f *File) checkSpace(dir string, more int64) error {
 	return &errs.Error{Class: errs.ErrIO, Op: "save the deleted rows in", Path: dir,
 		Reason: fmt.Sprintf("the disk needs at least %d MiB more free space",
 			(uint64(more)-disk.AvailBytes)>>20+1),
-		Advice: hint.Words("specify a file on another disk with --deleted-rows")}
+		Advice: hint.Words("specify a file on another disk with " + f.flag())}
 }
 
 // spaceGuard is a writer that checks the free space again once the file exceeds its estimate.

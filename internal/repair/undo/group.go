@@ -132,8 +132,12 @@ func UndoAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, erro
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
+	voided := g.voidRows()
 	if err := g.runUndoSteps(ctx); err != nil {
 		return nil, g.explainStop(err)
+	}
+	for _, d := range g.dirs {
+		d.Backup.VoidedRows = voided
 	}
 	return g.results(), nil
 }
@@ -184,6 +188,9 @@ func DiscardAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, e
 	g := newGroup(dirs, o, discard)
 	defer g.close()
 	if err := g.choose(ctx); err != nil {
+		return nil, err
+	}
+	if err := g.refuseUnsavedRows(); err != nil {
 		return nil, err
 	}
 	if err := g.confirm(); err != nil {

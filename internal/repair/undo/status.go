@@ -38,6 +38,12 @@ type Repair struct {
 	Path   string  `json:"path"`
 	// DeletedRows is the deleted-rows file of the rewind, on the control host. An undo voids it.
 	DeletedRows string `json:"deleted_rows_file,omitempty"`
+	// LaterRows are those that the command deleted-rows has written.
+	LaterRows []string `json:"later_deleted_rows_files,omitempty"`
+	// RowsUnsaved: only the undo files have the deleted rows, and the operator has not declined them.
+	RowsUnsaved bool `json:"deleted_rows_unsaved,omitempty"`
+	// VoidedRows are the new names of these files after an undo.
+	VoidedRows []string `json:"voided_deleted_rows_files,omitempty"`
 	// SavedFiles and SavedBytes count the files in the backup. They are hard links: they take space
 	// only after TiKV has deleted its own files.
 	SavedFiles int    `json:"saved_files"`
@@ -125,7 +131,7 @@ type anyRecord struct {
 //
 // It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
 // empty.
-func describeBackup(t *journal.Tx, mark *engine.Fence, newer, dir string) *Repair {
+func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer, dir string) *Repair {
 	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
@@ -179,8 +185,8 @@ func describeBackup(t *journal.Tx, mark *engine.Fence, newer, dir string) *Repai
 		b.loss = summarizeBackup(t, clusterPlan, b.Result, record.Force)
 		j.LossSummary = b.loss
 	}
+	b.describeRows(fs, t, clusterPlan)
 	if clusterPlan != nil {
-		b.DeletedRows = clusterPlan.DeletedRows
 		j.Plan = decisionsOf(clusterPlan)
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
 			record.Force))))
@@ -312,7 +318,7 @@ func Status(fs fsys.FS, dir string) ([]*Repair, error) {
 	out := make([]*Repair, len(txs))
 	newer := ""
 	for i, t := range slices.Backward(txs) {
-		out[i] = describeBackup(t, f, newer, dir)
+		out[i] = describeBackup(fs, t, f, newer, dir)
 		if newer == "" && t.InPlace() {
 			newer = t.J.PlanID
 		}

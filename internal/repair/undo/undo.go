@@ -37,6 +37,10 @@ type Options struct {
 	// Plan chooses the repair instead. Then it is no error if the plan has changed nothing on the
 	// store, so that a script can treat all stores alike.
 	Plan *plan.Plan
+	// Force has the problems that a discard accepts.
+	Force map[string]bool
+	// ControlFS has the deleted-rows files that an undo makes void; may be nil.
+	ControlFS fsys.FS
 	// Until is the last step of an undo; empty: all steps.
 	Until UndoStep
 	// Memory is the most that may be used to compare the undone store with its state before the
@@ -200,7 +204,7 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Chosen{Backup: describeBackup(t, f, "", l.dir),
+	c := &Chosen{Backup: describeBackup(l.fs, t, f, "", l.dir),
 		Before: map[uint64]replicastate.Fingerprint{}}
 	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)

@@ -1,0 +1,69 @@
+package readcmd
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
+)
+
+// deletedRowsCmd returns the command deleted-rows. It writes the deleted-rows file of a rewind from
+// the undo files.
+func (a *App) deletedRowsCmd() *cobra.Command {
+	var file string
+	cmd := term.Command("deleted-rows", func(cmd *cobra.Command, args []string) (err error) {
+		ctx := cmd.Context()
+		o := saverows.Options{Threads: a.Threads, Memory: int64(a.Memory),
+			File: deletedrows.Options{FS: a.FS, Dirs: a.OutputDirs, Flag: "-o"}}
+		if file == "-" {
+			return term.Usagef("-o cannot write to standard output: specify a file")
+		}
+		if file != "" {
+			if o.File.File, err = fsys.Abs(file); err != nil {
+				return err
+			}
+		}
+		dirs, pdDirs := a.splitReadDirs(args)
+		o.AskPD = func(c *cluster.Cluster) (export.SafePoint, error) {
+			return a.askPDForSafePoint(ctx, c, pdDirs)
+		}
+		places, err := a.reachSorted(dirs)
+		if err != nil {
+			return err
+		}
+		a.Track(places)
+		stores := a.AtAll(places)
+		defer closeLocal(stores)
+		r, err := saverows.Save(ctx, stores, o)
+		if err != nil {
+			return err
+		}
+		return errors.Join(a.OutputDoc(r, savedRowsDoc(r)), r.Err())
+	})
+	cmd.Flags().StringVarP(&file, "output", "o", "",
+		"`file` for the rows (default deleted-rows-T.jsonl)")
+	a.StoreFlags(cmd.Flags())
+	return cmd
+}
+
+func savedRowsDoc(r *saverows.Result) *term.Doc {
+	d := new(term.Doc)
+	d.Line("%s has deleted the commits after %s.", r.RepairID, r.ToTime)
+	d.Line("The deleted rows are saved in %s", r.File)
+	d.Line("The file has %s, and is not encrypted.", humanize.Plural(r.Lines, "line", "lines"))
+	if len(r.Doubts) > 0 {
+		d.Line("Its doubts: %s.", strings.Join(r.Doubts, ", "))
+	}
+	for _, id := range r.OtherRewinds {
+		d.Line("The rows of %s are not saved yet. Run this command again, for another file.", id)
+	}
+	return d
+}

@@ -1,0 +1,35 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// RowsNote has the facts for the deleted-rows file that only the run which makes the plan knows.
+// With them, the file is the same whenever it is written.
+type RowsNote struct {
+	// Declined: the operator wants no file, so discard may delete the only copy of the rows.
+	Declined bool `json:"declined,omitempty"`
+	// Doubts are for the last line of the file.
+	Doubts []string `json:"doubts,omitempty"`
+	// Partial has the start_ts of the transactions that are known to be partially committed, sorted.
+	// OnlyIndexesMissing has those of them whose known missing keys are all index entries.
+	Partial            []mvcc.TS `json:"partial,omitempty"`
+	OnlyIndexesMissing []mvcc.TS `json:"only_indexes_missing,omitempty"`
+	// Tables names the tables that lose versions. The schema can be missing one that only a lagging
+	// replica knows.
+	Tables map[int64]report.TableName `json:"tables,omitempty"`
+	// ComparesPrevious tells that replicas with the same newer versions can have different previous
+	// ones: each store runs GC by itself, or an examination has found replicas that miss rows.
+	ComparesPrevious bool `json:"compares_previous,omitempty"`
+}
+
+// OwesRows tells whether a rewind deletes rows that no file has yet, although the operator has not
+// declined one.
+func (p *Plan) OwesRows() bool {
+	return p.ToTS != 0 && (p.Price == nil || p.Price.Rows > 0) && p.DeletedRows == "" &&
+		(p.RowsNote == nil || !p.RowsNote.Declined)
+}
+
+// DefaultRowsFile returns the name of the deleted-rows file of a rewind to t.
+func DefaultRowsFile(t mvcc.TS) string { return "deleted-rows-" + t.String() + ".jsonl" }

@@ -1,0 +1,83 @@
+package deletedrows
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Job saves the versions after T of some stores: before the rewind, or afterwards from its undo
+// files.
+type Job struct {
+	Stores []rpc.Client
+	// Count is the result of CountRewind with these options. It must have listed the versions.
+	CountOptions
+	Count *Count
+	Note  *plan.RowsNote
+	// Doubts are added to those of Note.
+	Doubts []Doubt
+	// Previous is needed with FromUndo, and else nil.
+	Previous *cluster.Previous
+	Threads  int
+	Memory   int64
+}
+
+// NewFile returns the file of the job. It is not written yet.
+func (j *Job) NewFile(ctx context.Context, o Options) *File {
+	return &File{Options: o, T: j.T, Size: EstimateFile(j.Count, j.Count.Lines()).LeastBytes,
+		Write: func(w io.Writer) error { return j.write(ctx, o, w) }}
+}
+
+// ListDoubts returns the doubts of the last line. They are final when all other lines are written.
+func (j *Job) ListDoubts() []Doubt {
+	return slices.DeleteFunc(slices.Clone(allDoubts), func(d Doubt) bool {
+		isFound := d == Unlisted && !j.Count.Exact ||
+			d == MaybeCollected && j.Previous != nil && j.Previous.Unproven > 0
+		return !isFound && !slices.Contains(j.Doubts, d) && !slices.Contains(j.Note.Doubts, d)
+	})
+}
+
+// write writes the content of the file, and shows its progress. It fails unless the stores send as
+// many lines as were counted.
+func (j *Job) write(ctx context.Context, o Options, w io.Writer) error {
+	content := &Content{T: j.T, Schema: j.Count.Schema, Reported: j.Note.Tables,
+		Partial: setOf(j.Note.Partial), OnlyIndexesMissing: setOf(j.Note.OnlyIndexesMissing),
+		Doubts: j.ListDoubts, Threads: j.Threads, Memory: j.Memory}
+	query := cluster.NewerOptions{Rows: true, Previous: true, Agreement: j.Count.Agreement}
+	return readNewer(ctx, j.Stores, j.CountOptions, func(newer cluster.Newer) error {
+		lines := j.Count.Lines()
+		phase := progress.Begin(o.FS, "saving the deleted rows").
+			Needs(progress.Items, lines, "versions")
+		defer phase.End()
+		err := content.encode(ctx, w, func(n int64) { phase.Done.Add(n) },
+			func(ctx context.Context, add func(*cluster.Row) error) error {
+				list := func(add func(*cluster.Row) error) error {
+					return newer.Each(ctx, query,
+						func(v *cluster.NewerVersion) error { return add(&v.Row) })
+				}
+				if j.Previous == nil {
+					return list(add)
+				}
+				return j.Previous.Fill(ctx, list, add)
+			})
+		if sent := phase.Done.Load(); err == nil && sent != lines {
+			err = fmt.Errorf("%d versions were counted, but the stores send %d", lines, sent)
+		}
+		return err
+	})
+}
+
+func setOf(list []mvcc.TS) map[mvcc.TS]bool {
+	set := make(map[mvcc.TS]bool, len(list))
+	for _, t := range list {
+		set[t] = true
+	}
+	return set
+}

@@ -1,0 +1,275 @@
+// Package saverows writes the deleted-rows file after a rewind, from its undo files. It opens these
+// as stores (package keptrows), and then runs the code that saves the rows during a rewind (package
+// deletedrows). Previous versions that the undo files are missing come from the repaired stores.
+package saverows
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Options of Save.
+type Options struct {
+	File    deletedrows.Options
+	Threads int
+	Memory  int64
+	// AskPD returns what PD knows of the GC safe point of the repaired stores.
+	AskPD func(*cluster.Cluster) (export.SafePoint, error)
+}
+
+// Result describes a written file.
+type Result struct {
+	RepairID string  `json:"repair_id"`
+	ToTS     mvcc.TS `json:"to_ts"`
+	ToTime   string  `json:"to_time"`
+	File     string  `json:"file"`
+	Lines    int64   `json:"lines"`
+	// Doubts are those in the last line of the file.
+	Doubts []deletedrows.Doubt `json:"doubts"`
+	// MissingStores took part in the rewind, and may have rows that no other store has.
+	MissingStores []uint64 `json:"missing_stores,omitempty"`
+	// BareStores have only the undo files that earlier releases keep.
+	BareStores []uint64 `json:"stores_with_bare_undo_files,omitempty"`
+	// UnprovenRows counts the rows whose previous version may be gone.
+	UnprovenRows int64 `json:"rows_without_before,omitempty"`
+	// OtherRewinds are the ids of other rewinds whose rows are not saved yet.
+	OtherRewinds []string `json:"other_unsaved_rewinds,omitempty"`
+}
+
+// Err returns an error if the file may have less than one that the rewind had written itself.
+func (r *Result) Err() error {
+	e := &errs.Error{Class: errs.ErrCorrupt, Op: "save the deleted rows in", Path: r.File}
+	switch {
+	case len(r.MissingStores) > 0:
+		e.Reason = "rows may be missing: the undo files of " + humanize.Stores(r.MissingStores) +
+			" were not read"
+		e.Advice = hint.Words("unless they are lost, pass the directories of all stores")
+	case len(r.BareStores) > 0:
+		e.Reason = "rows and values may be missing: the undo files of " +
+			humanize.Stores(r.BareStores) + " have no unapplied entries, and few long values"
+	case r.UnprovenRows > 0:
+		e.Reason = fmt.Sprintf("before_unreadable marks %s whose previous version may be gone",
+			humanize.Plural(r.UnprovenRows, "row", "rows"))
+		e.Advice = hint.Words("if you have left out a store, or PD, pass its directory, too")
+	default:
+		return nil
+	}
+	return e
+}
+
+// Save writes the file of the newest rewind whose rows are not saved yet, or else of the newest
+// one. Stores that were added after that rewind may be among dirs.
+func Save(ctx context.Context, dirs []rpc.Client, o Options) (*Result, error) {
+	if err := o.File.Check(); err != nil {
+		return nil, err
+	}
+	s := &saver{Options: o, dirs: dirs}
+	if err := s.chooseRewind(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.write(ctx); errs.Unreadable(err) {
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "save the deleted rows", Err: err,
+			Advice: hint.Words("leave out that store: other replicas may have its rows")}
+	} else if err != nil {
+		return nil, err
+	}
+	// A read-only store still gives its rows. Only discard needs the note.
+	for _, noted := range askNoteSaved.Try(ctx, s.rewound, s.result.File) {
+		if noted.Err != nil {
+			rpc.Say(ctx, "warning: discard will not know that the rows of %s are saved: %v",
+				noted.Dir(), noted.Err)
+		}
+	}
+	return &s.result, errs.Interrupted(ctx)
+}
+
+// saver is one call of Save.
+type saver struct {
+	Options
+	dirs []rpc.Client
+	// rewound are those of dirs that have undo files of the rewind, and files describes these.
+	rewound []rpc.Client
+	files   []*undoFiles
+	result  Result
+}
+
+func (s *saver) chooseRewind(ctx context.Context) error {
+	statuses := undo.StatusAll(ctx, s.dirs)
+	var rewinds []*undo.Repair
+	for _, dir := range statuses {
+		if dir.Err != nil {
+			return dir.Err
+		}
+		if dir.Empty {
+			return &errs.Error{Class: errs.ErrNotStore, Op: "read", Path: dir.Dir,
+				Reason: "this is no data directory of TiKV",
+				Advice: hint.Words("correct the path, or leave it out")}
+		}
+		for _, b := range slices.Backward(dir.Repairs) {
+			if b.ToTS != 0 && b.Done() && !b.Discarded {
+				rewinds = append(rewinds, b)
+			}
+		}
+	}
+	if state := undo.StateOf(statuses); state.Mixed() {
+		return state.Refusal("deleted-rows")
+	}
+	if len(rewinds) == 0 {
+		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "save the deleted rows",
+			Reason: "there are no undo files of a rewind, or it is undone",
+			Advice: hint.Say("`status %D`", dirsOf(s.dirs))}
+	}
+	slices.SortStableFunc(rewinds,
+		func(a, b *undo.Repair) int { return cmp.Compare(b.Started, a.Started) })
+	chosen := rewinds[max(0,
+		slices.IndexFunc(rewinds, func(b *undo.Repair) bool { return b.RowsUnsaved }))]
+	r := &s.result
+	r.RepairID, r.ToTS, r.ToTime = chosen.RepairID, chosen.ToTS, chosen.ToTS.RFC3339()
+	for i, dir := range statuses {
+		for _, b := range dir.Repairs {
+			if b.RepairID == r.RepairID && slices.Contains(rewinds, b) {
+				s.rewound = append(s.rewound, s.dirs[i])
+			} else if b.RowsUnsaved && !slices.Contains(r.OtherRewinds, b.RepairID) {
+				r.OtherRewinds = append(r.OtherRewinds, b.RepairID)
+			}
+		}
+	}
+	return nil
+}
+
+func dirsOf(stores []rpc.Client) (dirs []string) {
+	for _, s := range stores {
+		dirs = append(dirs, s.Dir())
+	}
+	return dirs
+}
+
+// findMissing notes the stores of the rewind that are not read, unless the others have all their
+// rows.
+func (s *saver) findMissing() error {
+	var best []cluster.Span
+	var read []uint64
+	for i, u := range s.files {
+		if at := slices.Index(read, u.StoreID); at >= 0 {
+			return &errs.Error{Class: errs.ErrUsage, Op: "usage", Reason: fmt.Sprintf(
+				"%s and %s are both store %d", s.rewound[at].Dir(), s.rewound[i].Dir(), u.StoreID)}
+		}
+		best, read = append(best, u.Best...), append(read, u.StoreID)
+		if u.IsBare {
+			s.result.BareStores = append(s.result.BareStores, u.StoreID)
+		}
+	}
+	if len(keyrange.Outside([]cluster.Span{scan.SpanOf(nil, nil)}, keyrange.Union(best))) > 0 {
+		s.result.MissingStores = slices.DeleteFunc(slices.Clone(s.files[0].Stores),
+			func(id uint64) bool { return slices.Contains(read, id) })
+	}
+	return nil
+}
+
+func (s *saver) write(ctx context.Context) (err error) {
+	r := &s.result
+	if s.files, err = askOpen.All(ctx, s.rewound, r.RepairID, nil); err != nil {
+		return err
+	}
+	if err := s.findMissing(); err != nil {
+		return err
+	}
+	job := &deletedrows.Job{Stores: s.rewound, Note: &s.files[0].Note, Threads: s.Threads,
+		Memory: s.Memory, Previous: &cluster.Previous{T: r.ToTS},
+		CountOptions: deletedrows.CountOptions{T: r.ToTS, InTurn: s.Threads == 1, FromUndo: true,
+			ListAll: true, SizeLimit: deletedrows.SampleBytes, ComparesValues: true,
+			ComparesPrevious: s.files[0].Note.ComparesPrevious}}
+	if len(r.MissingStores) > 0 {
+		job.Doubts = append(job.Doubts, deletedrows.OtherStores)
+	}
+	if len(r.BareStores) > 0 {
+		job.Doubts = append(job.Doubts, deletedrows.Unlisted)
+	}
+	if slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.IsPartial }) {
+		if err := s.openRepaired(ctx, job); err != nil {
+			return err
+		}
+	}
+	if _, err := askServe.All(ctx, s.rewound, rpc.Empty{}, nil); err != nil {
+		return err
+	}
+	job.Count, err = deletedrows.CountRewind(ctx, s.rewound, deletedrows.Count{}, job.CountOptions)
+	if err != nil || job.Count.Damage != nil {
+		return cmp.Or(err, job.Count.Damage)
+	}
+	r.File, err = job.NewFile(ctx, s.File).Save()
+	r.Lines, r.Doubts, r.UnprovenRows = job.Count.Lines(), job.ListDoubts(), job.Previous.Unproven
+	return err
+}
+
+// openRepaired lets a job find the previous versions in the repaired stores.
+func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
+	ids, err := askOpenRepaired.All(ctx, s.dirs, rpc.Empty{}, nil)
+	if err != nil {
+		return err
+	}
+	var stores []rpc.Client // a store that the repair has given up may lag
+	for i, id := range ids {
+		if !slices.Contains(s.files[0].Failed, id) {
+			stores = append(stores, s.dirs[i])
+		}
+	}
+	c, err := cluster.Open(ctx, stores, cluster.Options{Applied: true, InTurn: job.InTurn})
+	if err != nil {
+		return err
+	}
+	if len(s.result.BareStores) > 0 {
+		if job.SchemaAtT, err = deletedrows.ReadSchemaRows(ctx, c, job.T); err != nil {
+			return err
+		}
+	}
+	// A later rewind to an earlier time has deleted previous versions.
+	isDeeper := func(r scan.Rewind) bool { return r.T < job.T && r.Until > s.files[0].Until }
+	if slices.ContainsFunc(c.Members,
+		func(m *cluster.Member) bool { return slices.ContainsFunc(m.Rewinds, isDeeper) }) {
+		return nil
+	}
+	job.Previous.Cluster = c
+	job.Previous.SafePoint, err = s.findSafePoint(ctx, c)
+	return err
+}
+
+// findSafePoint returns the value of cluster.Previous.SafePoint.
+func (s *saver) findSafePoint(ctx context.Context, c *cluster.Cluster) (mvcc.TS, error) {
+	someStore := func(is func(*undoFiles) bool) bool { return slices.ContainsFunc(s.files, is) }
+	switch {
+	case someStore(func(u *undoFiles) bool { return u.IsRepairedAgain }):
+		return mvcc.MaxTS, nil // like GC, it may have lost entire rows
+	case len(c.Members) == len(s.files) &&
+		!someStore(func(u *undoFiles) bool { return u.HasChanged }):
+		return 0, nil
+	}
+	ofPD, err := s.AskPD(c)
+	if err != nil {
+		return 0, err
+	}
+	rows, err := export.Open(ctx, export.Stores{Cluster: c, Known: export.Known{SafePoint: ofPD}},
+		mvcc.MaxTS)
+	if err != nil {
+		return 0, err
+	}
+	point, err := rows.SafePoint(ctx)
+	if !point.Certain {
+		return mvcc.MaxTS, errs.IgnoreUnreadable(err)
+	}
+	return max(point.TS, 1), errs.IgnoreUnreadable(err)
+}

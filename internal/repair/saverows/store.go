@@ -1,0 +1,130 @@
+package saverows
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// This file is the half that runs beside the data.
+
+// Attach makes a directory answer Save. o must open the store without its raft logs, also while
+// TiKV runs.
+func Attach(at *rpc.Local, fs fsys.FS, o scan.Options) {
+	at.Attach(&store{local: at, fs: fs, options: o})
+}
+
+type store struct {
+	local   *rpc.Local
+	fs      fsys.FS
+	options scan.Options
+	// tx and kept are set by askOpen.
+	tx   *journal.Tx
+	kept *keptrows.Opened
+}
+
+// undoFiles describes the undo files of a rewind on one store.
+type undoFiles struct {
+	StoreID uint64
+	// IsBare and Best are those of keptrows.Opened, IsPartial that of cluster.Kept.
+	IsBare, IsPartial bool
+	Best              []cluster.Span
+	// HasChanged: TiKV or another repair has changed the store since. IsRepairedAgain: a repair has.
+	HasChanged, IsRepairedAgain bool
+
+	// The other fields come from the plan. Until is the end of the time that the rewind deletes.
+	Note           plan.RowsNote
+	Stores, Failed []uint64
+	Until          mvcc.TS
+}
+
+// askOpen opens the undo files of the repair with an id.
+var askOpen = rpc.New("rows/open", (*store).open).Checked(rpc.NotNil)
+
+func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
+	layout, err := scan.Discover(s.fs, s.local.Dir(), s.options)
+	if err != nil {
+		return nil, err
+	}
+	if s.tx, err = journal.Open(s.fs, layout.Dir, id); err != nil {
+		return nil, err
+	}
+	var record commit.Record
+	all, listErr := journal.List(s.fs, layout.Dir)
+	if err := cmp.Or(listErr, s.tx.Plan(&record)); err != nil {
+		return nil, err
+	}
+	ident := raftstate.StoreIdent{ClusterID: record.ClusterID, StoreID: record.StoreID}
+	if s.kept, err = keptrows.Open(s.fs, layout, s.tx, ident, s.options); err != nil {
+		return nil, err
+	}
+	s.local.Defer(s.kept.Store.Close)
+	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Best: s.kept.Best,
+		IsPartial: s.kept.Kept.IsPartial, HasChanged: s.tx.Check() != nil}
+	later := all[1+slices.IndexFunc(all, func(t *journal.Tx) bool { return t.J.PlanID == id }):]
+	u.IsRepairedAgain = slices.ContainsFunc(later,
+		func(t *journal.Tx) bool { return t.InPlace() && t.J.Command != clean.Command })
+	return u, s.describePlan(u)
+}
+
+func (s *store) describePlan(u *undoFiles) error {
+	p, err := agent.PlanOf(s.tx)
+	if errors.Is(err, errs.ErrIO) {
+		return err
+	}
+	if err != nil { // the first release has rewound a single store without a plan
+		p = &plan.Plan{Alone: true}
+	}
+	u.Failed, u.Until = p.FailedStores, p.Floors.TSO
+	u.Note = *cmp.Or(p.RowsNote, &plan.RowsNote{Doubts: deletedrows.FindDoubts(p, false),
+		ComparesPrevious: true})
+	for _, part := range p.Stores {
+		u.Stores = append(u.Stores, part.StoreID)
+	}
+	return nil
+}
+
+// askOpenRepaired opens the store as it is now, for the questions of package cluster.
+var askOpenRepaired = rpc.New("rows/open-repaired", (*store).openRepaired)
+
+func (s *store) openRepaired(context.Context, rpc.Empty) (storeID uint64, _ error) {
+	opened, err := scan.Open(s.fs, s.local.Dir(), s.options)
+	if err != nil {
+		return 0, err
+	}
+	s.local.Defer(opened.Close)
+	cluster.Attach(s.local, opened, 1)
+	cluster.AttachPrevious(s.local, opened)
+	return opened.Ident.StoreID, nil
+}
+
+// askServe lets the undo files answer the questions of package cluster.
+var askServe = rpc.New("rows/serve", (*store).serve)
+
+func (s *store) serve(context.Context, rpc.Empty) (rpc.Empty, error) {
+	cluster.AttachKept(s.local, s.kept.Store, s.kept.Kept)
+	return rpc.Empty{}, nil
+}
+
+// askNoteSaved notes among the undo files that a file has their rows.
+var askNoteSaved = rpc.New("rows/note-saved", (*store).noteSaved)
+
+func (s *store) noteSaved(_ context.Context, file string) (rpc.Empty, error) {
+	return rpc.Empty{}, keptrows.NoteSaved(s.fs, s.tx, file)
+}
