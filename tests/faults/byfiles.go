@@ -24,9 +24,10 @@ func (p *person) repairByFiles() screen {
 		}
 		end.stdout += applied.stdout
 	}
-	p.repairs = append(p.repairs, doneRepair{end: end, byFiles: true, statement: func() string {
-		return fmt.Sprintf(`{"plan":%s}`, store{p.t, p.mem, ""}.read(planFile))
-	}})
+	p.repairs = append(p.repairs, doneRepair{end: end, byFiles: true, laterFile: p.saveLater(end),
+		statement: func() string {
+			return fmt.Sprintf(`{"plan":%s}`, store{p.t, p.mem, ""}.read(planFile))
+		}})
 	return end
 }
 

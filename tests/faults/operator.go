@@ -69,6 +69,8 @@ type doneRepair struct {
 	statement func() string
 	readAll   bool
 	byFiles   bool
+	// laterFile is that of deleted-rows after a repair by files; may be nil.
+	laterFile []byte
 }
 
 func newPerson(s *site, program Program) *person {
@@ -226,6 +228,7 @@ func (p *person) repairAtOnce() screen {
 	if s.status == 0 && !s.killed {
 		p.repairs = append(p.repairs, doneRepair{end: s, readAll: p.readsAll(),
 			statement: p.repeatAsDryRun(before, args, s)})
+		p.saveLater(s)
 	}
 	return s
 }

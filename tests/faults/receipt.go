@@ -55,6 +55,7 @@ func (v *verdict) judgeReceipts() {
 		}
 		if r.byFiles {
 			v.judgeEstimate(r.end, held)
+			v.judgeLaterFile(r.laterFile, held, t)
 			continue
 		}
 		saved := v.readReceipt(r.end)
@@ -113,12 +114,16 @@ func (v *verdict) wasCommitted(row string, x version) bool {
 
 // readReceipt reads the file that a screen names. It is empty if the screen names none.
 func (v *verdict) readReceipt(s screen) receipt {
-	r := receipt{rows{}, map[string]bool{}}
 	name := printedReceipt.FindStringSubmatch(s.stdout)
 	if name == nil {
-		return r
+		return v.parseReceipt(nil)
 	}
-	for text := range bytes.Lines(store{v.t, v.mem, ""}.read(name[1])) {
+	return v.parseReceipt(store{v.t, v.mem, ""}.read(name[1]))
+}
+
+func (v *verdict) parseReceipt(file []byte) receipt {
+	r := receipt{rows{}, map[string]bool{}}
+	for text := range bytes.Lines(file) {
 		var line struct {
 			CommitTS                  mvcc.TS `json:"commit_ts"`
 			Transaction               mvcc.TS

@@ -58,6 +58,7 @@ type layout struct {
 	rules     []rule // nil: one voter in each of three zones
 	pd        string // more configuration of PD
 	raftstore string // more configuration of TiKV
+	tikv      string // more sections of that configuration
 	reserve   bool   // TiKV reserves space for a full disk
 	logBackup bool   // TiKV runs the tasks of "br log"
 	// regionPerTable: TiDB gives each table a region, even with -shrunk.
@@ -139,7 +140,7 @@ func configureCluster(t *testing.T, l layout) *cluster {
 	if l.reserve {
 		reserve = "100MB"
 	}
-	config := fmt.Sprintf(tikvConfig, reserve, l.raftstore)
+	config := fmt.Sprintf(tikvConfig, reserve, l.raftstore) + l.tikv
 	if l.logBackup {
 		config = strings.Replace(config, "[log-backup]\nenable = false",
 			"[log-backup]\nmax-flush-interval = '15s'", 1)

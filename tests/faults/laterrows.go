@@ -1,0 +1,47 @@
+package faults
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+const wrongLaterFile findingKind = "the file from the undo files is wrong"
+
+// saveLater types deleted-rows after a repair, and returns the file. It leaves no trace, so that
+// the rest of the outage is as without it. If the repair has written a file, the two must be equal.
+func (p *person) saveLater(end screen) (file []byte) {
+	if !end.says("The deleted rows") {
+		return nil
+	}
+	mem, runs := clone(p.t, p.mem), p.runs
+	s := p.runOn(mem, 0, slices.Concat([]string{"deleted-rows", "-o", "/later.jsonl"}, p.dirs()))
+	p.runs = runs
+	name := printedReceipt.FindStringSubmatch(end.stdout)
+	if s.status != 0 {
+		if name != nil || p.undamaged() {
+			p.find(wrongLaterFile, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
+		}
+		return nil
+	}
+	file = store{p.t, mem, ""}.read("/later.jsonl")
+	if name == nil {
+		return file
+	}
+	got := bytes.Split(file, []byte("\n"))
+	for i, want := range bytes.Split(store{p.t, p.mem, ""}.read(name[1]), []byte("\n")) {
+		if !bytes.Equal(got[i], want) {
+			p.find(wrongLaterFile, "line %d is\n%.900s\nand not\n%.900s", i+1, got[i], want)
+			break
+		}
+	}
+	return file
+}
+
+// judgeLaterFile judges the file of a repair by files, which has written none itself.
+func (v *verdict) judgeLaterFile(file []byte, held rows, t mvcc.TS) {
+	if file != nil {
+		v.judgeReceipt(v.parseReceipt(file).rows, held, t)
+	}
+}
