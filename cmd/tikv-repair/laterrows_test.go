@@ -42,8 +42,8 @@ func (s *site) demandSameFile(got, want string) {
 	a, b := bytes.Split(s.file(got), []byte("\n")), bytes.Split(s.file(want), []byte("\n"))
 	for i := range min(len(a), len(b)) {
 		if !bytes.Equal(a[i], b[i]) {
-			s.Fatalf("line %d of %d is\n%.1500s\nand not, of %d,\n%.1500s", i+1, len(a), a[i], len(b),
-				b[i])
+			s.Fatalf("line %d of %d is\n%.1500s\nand not, of %d,\n%.1500s", i+1, len(a), a[i],
+				len(b), b[i])
 		}
 	}
 }
@@ -213,8 +213,8 @@ func TestUndoFilesLinkOnlyReplacedFiles(t *testing.T) {
 			t.Error("the undo files link", path)
 		}
 	}
-	if i := slices.IndexFunc(linked, func(p string) bool { return path.Ext(p) == ".blob" }); i >= 0 {
-		t.Error("the undo files link", linked[i])
+	if slices.ContainsFunc(linked, func(p string) bool { return path.Ext(p) == ".blob" }) {
+		t.Error("the undo files link", linked)
 	}
 }
 

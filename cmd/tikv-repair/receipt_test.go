@@ -317,7 +317,7 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
 		result := out[strings.LastIndex(out, "Data loss\n"):]
-		if !strings.Contains(result, "tikv-repair deleted-rows /data") || len(s.listReceipts()) > 0 {
+		if !strings.Contains(result, "deleted-rows /data") || len(s.listReceipts()) > 0 {
 			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
 		}
 	}

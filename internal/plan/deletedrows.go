@@ -12,7 +12,7 @@ type RowsNote struct {
 	Declined bool `json:"declined,omitempty"`
 	// Doubts are for the last line of the file.
 	Doubts []string `json:"doubts,omitempty"`
-	// Partial has the start_ts of the transactions that are known to be partially committed, sorted.
+	// Partial has the start_ts of the transactions known to be partially committed, sorted.
 	// OnlyIndexesMissing has those of them whose known missing keys are all index entries.
 	Partial            []mvcc.TS `json:"partial,omitempty"`
 	OnlyIndexesMissing []mvcc.TS `json:"only_indexes_missing,omitempty"`

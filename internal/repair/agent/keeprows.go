@@ -9,7 +9,7 @@ import (
 )
 
 // KeepRows completes the undo files, so that the rows which the rewind deletes can be read from
-// them. It comes between Fence and Commit, while the store is open as a member of a cluster.Cluster.
+// them. It comes between Fence and Commit, while the store is part of a cluster.Cluster.
 var KeepRows = rpc.New("store/keep-rows", (*agent).keepRows)
 
 func (a *agent) keepRows(ctx context.Context, r keptrows.Request) (rpc.Empty, error) {

@@ -130,8 +130,8 @@ func eachSchemaVersion(ctx context.Context, s *cluster.Snapshot, keyspace string
 func ReadSchemaRows(ctx context.Context, c *cluster.Cluster, t mvcc.TS) (rows []cluster.Row,
 	_ error) {
 	err := eachSchemaVersion(ctx, c.Unresolved(), "", t, t, func(v *cluster.Row) {
-		rows = append(rows,
-			cluster.Row{Key: slices.Clone(v.Key), Value: slices.Clone(v.Value), CommitTS: v.CommitTS})
+		rows = append(rows, cluster.Row{Key: slices.Clone(v.Key), Value: slices.Clone(v.Value),
+			CommitTS: v.CommitTS})
 	})
 	return rows, errs.IgnoreUnreadable(err)
 }

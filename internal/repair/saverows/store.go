@@ -45,7 +45,8 @@ type undoFiles struct {
 	// IsBare and Best are those of keptrows.Opened, IsPartial that of cluster.Kept.
 	IsBare, IsPartial bool
 	Best              []cluster.Span
-	// HasChanged: TiKV or another repair has changed the store since. IsRepairedAgain: a repair has.
+	// HasChanged: TiKV or another repair has changed the store since.
+	// IsRepairedAgain: a repair has.
 	HasChanged, IsRepairedAgain bool
 
 	// The other fields come from the plan. Until is the end of the time that the rewind deletes.

@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/keptrows"
 )
 
-// The rows that a rewind has deleted are in its undo files, and perhaps in deleted-rows files on the
-// control host. discard must not delete their only copy, and undo makes the files void.
+// The rows that a rewind has deleted are in its undo files, and perhaps in deleted-rows files on
+// the control host. discard must not delete their only copy, and undo makes the files void.
 
 // describeRows sets the fields of b about these rows. p is nil if the repair has no plan.
 func (b *Repair) describeRows(fs fsys.FS, t *journal.Tx, p *plan.Plan) {

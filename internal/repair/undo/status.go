@@ -40,7 +40,7 @@ type Repair struct {
 	DeletedRows string `json:"deleted_rows_file,omitempty"`
 	// LaterRows are those that the command deleted-rows has written.
 	LaterRows []string `json:"later_deleted_rows_files,omitempty"`
-	// RowsUnsaved: only the undo files have the deleted rows, and the operator has not declined them.
+	// RowsUnsaved: only the undo files have the deleted rows, and they were not declined.
 	RowsUnsaved bool `json:"deleted_rows_unsaved,omitempty"`
 	// VoidedRows are the new names of these files after an undo.
 	VoidedRows []string `json:"voided_deleted_rows_files,omitempty"`
