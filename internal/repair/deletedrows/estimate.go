@@ -14,7 +14,7 @@ type Estimate struct {
 }
 
 // The assumed speeds. The disk cannot be measured, because nothing is written before the operator
-// has agreed. tests/bench/README.md compares the estimate with the truth.
+// has agreed.
 const (
 	fileRate = 200 << 20 // bytes a second, to write a file, sync it, and read it back
 	lineTime = 4 * time.Microsecond
