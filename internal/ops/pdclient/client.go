@@ -69,7 +69,7 @@ func New(fs fsys.FS, o Options) (*Client, error) {
 		if u.Scheme != "https" {
 			return nil, usage("certificates need a URL that begins with https://")
 		}
-		if t.TLSClientConfig, err = loadCertificates(fs, o); err != nil {
+		if t.TLSClientConfig, err = LoadCertificates(fs, o); err != nil {
 			return nil, err
 		}
 	}
@@ -82,7 +82,8 @@ func New(fs fsys.FS, o Options) (*Client, error) {
 // maxPEM is the size of the largest file with certificates or a key, in bytes.
 const maxPEM = 16 << 20
 
-func loadCertificates(fs fsys.FS, o Options) (*tls.Config, error) {
+// LoadCertificates returns the settings of TLS for the PEM files of o.
+func LoadCertificates(fs fsys.FS, o Options) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CACert != "" {
 		b, err := fsys.ReadText(fs, o.CACert, maxPEM)

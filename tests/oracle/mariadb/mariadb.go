@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 )
@@ -18,8 +19,8 @@ type Server struct {
 }
 
 // Start starts a server that ends with the test. Without MariaDB, the test is skipped; with
-// TIKV_REPAIR_ORACLE=1 it fails.
-func Start(t *testing.T) *Server {
+// TIKV_REPAIR_ORACLE=1 it fails. flags are added to those of mariadbd.
+func Start(t *testing.T, flags ...string) *Server {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("no real servers with -short")
@@ -35,7 +36,7 @@ func Start(t *testing.T) *Server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	s, stop, err := Run(dir)
+	s, stop, err := Run(dir, flags...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func Installed() error {
 }
 
 // Run starts a server with its data in dir.
-func Run(dir string) (s *Server, stop func(), err error) {
+func Run(dir string, flags ...string) (s *Server, stop func(), err error) {
 	data, s := filepath.Join(dir, "data"), &Server{socket: filepath.Join(dir, "s")}
 	// A starting server deletes the temporary tables in its tmpdir, also those of other servers.
 	user := []string{"--no-defaults", "--datadir=" + data, "--tmpdir=" + dir}
@@ -66,8 +67,9 @@ func Run(dir string) (s *Server, stop func(), err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("mariadb-install-db: %w\n%s", err, out)
 	}
-	cmd := exec.Command("mariadbd", append(user, "--socket="+s.socket, "--skip-networking",
-		"--innodb-flush-log-at-trx-commit=0", "--default-time-zone=+05:00")...)
+	cmd := exec.Command("mariadbd", slices.Concat(user, []string{"--socket=" + s.socket,
+		"--skip-networking", "--innodb-flush-log-at-trx-commit=0", "--default-time-zone=+05:00"},
+		flags)...)
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &log, &log
 	if err := cmd.Start(); err != nil {

@@ -1,0 +1,215 @@
+package reenter
+
+import (
+	"bufio"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/tidwall/gjson"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// line is one version of a key. internal/repair/deletedrows/line.go has the format.
+type line struct {
+	start, commit mvcc.TS
+	table, key    string
+	isDelete      bool
+	// row and before do not exist if the file has no columns. before is null for a new row.
+	row, before gjson.Result
+	// lacksRows: the transaction is known to be missing more than index entries.
+	lacksRows bool
+
+	isRow, hasKeyspace bool
+	metaKey            string
+	end                gjson.Result // only in the last line
+}
+
+// parseLine returns false if text is no line of a deleted-rows file. text must be valid JSON.
+func parseLine(text string) (l line, ok bool) {
+	var isPartial, lacksOnlyIndexes bool
+	var start, commit, change, kind string
+	gjson.Parse(text).ForEach(func(name, v gjson.Result) bool {
+		switch name.Str {
+		case "commit_ts":
+			commit = v.Str
+		case "transaction":
+			start = v.Str
+		case "table":
+			l.table = v.Str
+		case "change":
+			change = v.Str
+		case "row":
+			l.row = v
+		case "before":
+			l.before = v
+		case "key":
+			l.key = v.Str
+		case "key_decoded":
+			kind, l.hasKeyspace = v.Get("kind").Str, v.Get("keyspace_id").Exists()
+			if kind != "row" {
+				l.metaKey = v.Get("meta_key").Str
+			}
+		case "partial":
+			isPartial = v.Bool()
+		case "only_indexes_missing":
+			lacksOnlyIndexes = v.Bool()
+		case "end":
+			l.end = v
+		}
+		return true
+	})
+	l.isRow, l.isDelete = kind == "row", change == "delete"
+	l.lacksRows = isPartial && !lacksOnlyIndexes
+	startTS, startErr := strconv.ParseUint(start, 10, 64)
+	commitTS, commitErr := strconv.ParseUint(commit, 10, 64)
+	l.start, l.commit = mvcc.TS(startTS), mvcc.TS(commitTS)
+	return l, startErr == nil && commitErr == nil && kind != "" && (l.isDelete || change == "put")
+}
+
+// checkColumns fails unless the line has the row before and after its change.
+func (l *line) checkColumns() error {
+	hasBefore := l.before.IsObject() || l.before.Raw == "null"
+	if hasBefore && l.row.IsObject() != l.isDelete {
+		return nil
+	}
+	return mismatchf("a row of %s is unreadable, or matches no schema: key %s", l.table, l.key)
+}
+
+// closing is the field end of the last line.
+type closing struct {
+	to     mvcc.TS
+	doubts []deletedrows.Doubt
+}
+
+// extent is the place of some lines in the file.
+type extent struct{ offset, length int64 }
+
+// file is an open deleted-rows file.
+type file struct {
+	vfs.File
+	fs   fsys.FS
+	path string
+	size int64
+}
+
+func openFile(fs fsys.FS, path string) (*file, error) {
+	st, err := fs.Stat(path)
+	if err != nil {
+		return nil, errs.IO("open", path, err)
+	}
+	if !st.Mode().IsRegular() { // it is read several times
+		return nil, usagef("%s is not a regular file: pass the deleted-rows file", path)
+	}
+	f := &file{fs: fs, path: path, size: st.Size()}
+	if strings.HasSuffix(path, deletedrows.UndoneSuffix) {
+		return nil, f.refuseUndone()
+	}
+	f.File, err = fs.Open(path)
+	return f, errs.IO("open", path, err)
+}
+
+// refuseUndone is for a file that undo has renamed, and has marked with one more line.
+func (f *file) refuseUndone() error {
+	return &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path,
+		Reason: "undo has marked it, or it continues after its closing record",
+		Advice: hint.Words("after undo, the cluster has these rows: do not enter them")}
+}
+
+func (f *file) refuse(reason string) error {
+	return &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path, Reason: reason,
+		Advice: hint.Words("pass the file as the tool has written it. To select transactions, " +
+			"use --include or --exclude")}
+}
+
+// scan calls use for each line, and fails unless the file is complete. So the caller must not
+// act on a line before scan has returned. All bytes also go to copyTo.
+func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, error) {
+	defer progress.Begin(f.fs, "reading the deleted-rows file").Reads(f.size).End()
+	var last line
+	var count, offset int64
+	all := io.TeeReader(io.NewSectionReader(f, 0, f.size), copyTo)
+	err := f.eachText(all, f.size, func(text string) error {
+		if last.end.Exists() {
+			return f.refuseUndone()
+		}
+		count++
+		var ok bool
+		if gjson.Valid(text) {
+			last, ok = parseLine(text)
+		}
+		if !ok {
+			return f.refuse("line " + strconv.FormatInt(count, 10) + " is damaged")
+		}
+		at := extent{offset, int64(len(text))}
+		offset += at.length
+		return use(&last, at)
+	})
+	if err != nil {
+		return closing{}, err
+	}
+	return f.parseClosing(last.end, count)
+}
+
+func (f *file) parseClosing(end gjson.Result, lines int64) (c closing, _ error) {
+	if !end.IsObject() {
+		return c, f.refuse("its last line has no field end, so it is truncated or filtered, " +
+			"or an older release has written it")
+	}
+	if want := end.Get("lines"); want.Int() != lines {
+		return c, f.refuse("it is incomplete or edited: it has " + strconv.FormatInt(lines, 10) +
+			" of " + strconv.FormatInt(want.Int(), 10) + " lines")
+	}
+	c.to = mvcc.TS(end.Get("to_ts").Uint())
+	for _, doubt := range end.Get("doubts").Array() {
+		c.doubts = append(c.doubts, doubt.String())
+	}
+	return c, nil
+}
+
+// eachLine calls use for the lines at a place that scan has reported.
+func (f *file) eachLine(at extent, use func(*line) error) error {
+	return f.eachText(io.NewSectionReader(f, at.offset, at.length), at.length,
+		func(text string) error {
+			l, ok := parseLine(text)
+			if !ok {
+				return f.refuse("it has changed while it was read")
+			}
+			return use(&l)
+		})
+}
+
+// eachText calls use for each line of r, with its line feed. r must have size bytes.
+func (f *file) eachText(r io.Reader, size int64, use func(string) error) error {
+	in := bufio.NewReaderSize(r, int(min(size, 256<<10)))
+	for size > 0 {
+		text, err := in.ReadString('\n')
+		if size -= int64(len(text)); err == io.EOF && size > 0 {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil && err != io.EOF {
+			return errs.IO("read", f.path, err)
+		}
+		if err := use(text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isIn tells whether the table of a line belongs to one of the databases.
+func (l *line) isIn(databases ...string) bool {
+	for _, db := range databases {
+		if rest, ok := strings.CutPrefix(l.table, db); ok && strings.HasPrefix(rest, ".") {
+			return true
+		}
+	}
+	return false
+}
