@@ -72,7 +72,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		i := slices.IndexFunc(lines,
 			func(l string) bool { return strings.Fields(l)[1] == cmd.Name() })
 		if i < 0 {
-			if cmd.Name() != "version" && cmd.Name() != "help" {
+			if !slices.Contains([]string{"version", "help", "reenter"}, cmd.Name()) { // no store
 				t.Errorf("%s has no line", cmd.Name())
 			}
 			continue

@@ -65,6 +65,7 @@ var needs = map[string][]string{
 	"diff":      {"--from=470609716838662143", "--to=470609874125062143"},
 	"reset":     {"--to-ts=470609874125062143", "--quick"},
 	"recover":   {"--quick"},
+	"reenter":   {"--revert", "--host=sink", "--port=3306"},
 	"collect":   {"-o=/report", "--quick"},
 	"plan":      {"/report"},
 	"tombstone": {"--regions=4"}, "cut-tail": {"--regions=4"},
