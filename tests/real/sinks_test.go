@@ -186,9 +186,7 @@ func (c *sqlBank) reconnect() {
 
 // fillIn replaces the placeholders in the commands of a screen or a runbook.
 func (c *replicatedBank) fillIn(text string) string {
-	runbooks, err := filepath.Abs(checkout + "/docs/runbooks")
-	check(c.T, err)
-	return strings.NewReplacer("docs/runbooks", runbooks, "USER", "root",
+	return strings.NewReplacer("tikv-repair reenter", *tool+" reenter", "USER", "root",
 		"SINK-HOST", "127.0.0.1", "SINK-PORT", port(c.sink.address),
 		"TIDB-HOST", "127.0.0.1", "TIDB-PORT", port(c.address),
 		"PORT", port(c.sink.address)).Replace(text)

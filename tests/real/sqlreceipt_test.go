@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +19,6 @@ import (
 // in the receipt, and the receipt must be enough to insert it again. A sequence must not repeat a
 // number.
 func TestSQLReceipt(t *testing.T) {
-	needPyMySQL(t)
 	c := newTiDB(t, twoSurvivors, 1000)
 	c.exec("CREATE SEQUENCE test.invoices NOCACHE")
 	c.rowsApart("bank", "accounts")
@@ -52,7 +49,7 @@ func TestSQLReceipt(t *testing.T) {
 		kept := len(column[string](c, transfers))
 		c.reenter(0, p.DeletedRows, "--shape", wholeTransfer)
 		for _, rule := range c.unbalanced(p.ToTS.Time()) {
-			c.Error("the script has entered a partial transfer:", rule)
+			c.Error("reenter has entered a partial transfer:", rule)
 		}
 		receipt, err := os.ReadFile(p.DeletedRows)
 		check(c.T, err)
@@ -76,13 +73,12 @@ func TestSQLReceipt(t *testing.T) {
 	})
 }
 
-// wholeTransfer is the shape of a transfer, as the runbook's script prints it.
+// wholeTransfer is the shape of a transfer, as reenter prints it.
 const wholeTransfer = "bank.accounts=2,bank.notes=1,bank.receipts=1,bank.transfers=1"
 
-// A rewind deletes 500 transfers, a new column, and changes of rows of many types. The runbook's
-// script must restore all of them once, and must keep a newer change.
+// A rewind deletes 500 transfers, a new column, and changes of rows of many types. reenter
+// must restore all of them once, and must keep a newer change.
 func TestSQLReenter(t *testing.T) {
-	needPyMySQL(t)
 	c := newTiDB(t, threeStores, 1000)
 	const columns = `n BIGINT UNSIGNED, d DECIMAL(30,10), f FLOAT, g DOUBLE, j JSON, b BLOB,
 		x BIT(9), e ENUM('a', 'b'), ts TIMESTAMP(3) NULL, y YEAR`
@@ -127,6 +123,10 @@ func TestSQLReenter(t *testing.T) {
 		"--shape", "bank.keyless=1"}
 	c.reenter(1, args...) // the column is missing
 	c.exec(addColumn)
+	beforeDryRun := readAll()
+	if c.reenter(0, append(args, "--dry-run")...); !slices.Equal(readAll(), beforeDryRun) {
+		t.Error("the dry run has changed rows")
+	}
 	c.reenter(0, args...)
 	c.exec("UPDATE accounts SET balance = balance - 7")
 	if got := readAll(); !slices.Equal(got, want) {
@@ -134,23 +134,11 @@ func TestSQLReenter(t *testing.T) {
 	}
 }
 
-func needPyMySQL(t *testing.T) {
-	if exec.Command("python3", "-c", "import pymysql").Run() != nil {
-		need(t, "PyMySQL", "")
-	}
-}
-
-// reenter runs the runbook's script, which must exit with a status.
+// reenter runs that command, which must exit with a status.
 func (c *sqlBank) reenter(want int, args ...string) {
 	c.Helper()
-	script, err := filepath.Abs(checkout + "/docs/runbooks/reenter.py")
-	check(c.T, err)
-	out, talk, status := c.execute(script, append(args, "--port", port(c.address),
-		"--amount", "bank.accounts.balance", "--amount", "bank.accounts.version")...)
-	c.Logf("reenter.py:\n%s%s", out, talk)
-	if status != want {
-		c.Fatalf("exit status %d, want %d", status, want)
-	}
+	c.run(want, slices.Concat([]string{"reenter"}, args, []string{"--port", port(c.address),
+		"--amount", "bank.accounts.balance", "--amount", "bank.accounts.version"})...)
 }
 
 // A bad release runs for 300 transfers, and reset with its default flags reverts them on three

@@ -1,7 +1,6 @@
 package real
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -36,10 +35,9 @@ func TestSQLSinkNothingPasted(t *testing.T) {
 	}
 }
 
-// The printed script returns the sink to T, and the old changefeed continues. The sink is ahead of
+// The printed command returns the sink to T, and the old changefeed continues. The sink is ahead of
 // T at the first reset, and behind T at the second one.
 func TestSQLSinkReturnsToT(t *testing.T) {
-	needPyMySQL(t)
 	c := newReplicatedBank(t, oneStore)
 	for _, isBehind := range []bool{false, true} {
 		if isBehind {
@@ -57,7 +55,7 @@ func TestSQLSinkReturnsToT(t *testing.T) {
 		}
 		left := c.resetTo(to)
 		c.startTiCDC()
-		c.pasteLine(c.fillIn(left), `\S*reenter\.py .*`)
+		c.pasteLine(c.fillIn(left), `\S*tikv-repair reenter .*`)
 		if !isBehind {
 			c.sink.wantKeyedRows("the sink at T", atT)
 		}
@@ -100,21 +98,17 @@ func TestSQLSinkHasLostTransfers(t *testing.T) {
 		t.Fatal("the scenario has missed its aim: the survivor did not lag")
 	}
 
-	for _, block := range c.readRunbook("sinks.md", "sh") {
-		if strings.Contains(block, "reenter.py") {
-			continue
-		}
-		block = c.fillIn(strings.ReplaceAll(block, "shop", "bank"))
-		c.pasteLine(block, `(?s).+`)
-		if strings.Contains(block, ".transfers") {
-			c.pasteLine(strings.ReplaceAll(block, "transfers", "receipts"), `(?s).+`)
-		}
-	}
+	// The blocks share the functions of one shell. The last one is for a plain rewind.
+	blocks := c.readRunbook("sinks.md", "sh")
+	script := "set -o pipefail\n" + strings.Join(blocks[:len(blocks)-1], "[ $? = 0 ] || exit\n") +
+		"[ $? = 0 ] && echo $COPY_TS > copy-ts"
+	c.pasteLine(c.fillIn(strings.ReplaceAll(script, "shop", "bank")), `(?s).+`)
 	c.wantKeyedRows("the cluster after the runbook", want)
-	c.exec("ADMIN CHECK TABLE accounts, transfers, receipts; DROP DATABASE bank_sink")
+	c.exec("ADMIN CHECK TABLE accounts, transfers, receipts")
 
-	// The sink now equals the cluster, as it would after a reload.
-	c.env = append(c.env, fmt.Sprint("COPY_TS=", c.now()))
+	copyTS, err := os.ReadFile(c.path("copy-ts"))
+	check(t, err)
+	c.env = append(c.env, "COPY_TS="+strings.TrimSpace(string(copyTS)))
 	c.startTiCDC()
 	c.pasteLine(left, resumeFeed)
 	c.sinkFollows()

@@ -4,15 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
-	"github.com/tikv-repair/tikv-repair/tests/oracle/mariadb"
 )
 
 // The times of tidb-types and tidb-tables.
@@ -44,8 +40,9 @@ func TestRevertOfWrongStatements(t *testing.T) {
 			atT, atEnd := c.dump(t, to, tables...), c.dump(t, typesEnd, tables...)
 			file, skipped := c.rewind(t, resetTo(to)), ""
 			if name != "bystander" { // no DDL has followed the last statement
-				file, skipped = withoutDDL(t, file), "shop.u_bystander: skipped"
+				file, skipped = withoutDDL(t, file), "Not reverted, because of --ignore-table"
 			}
+			revert := revertOnly(t, file, tables...)
 			s.load(t, atT, tables...)
 			want := s.readRows(t, tables...)
 			s.reenter(t, file, revert, 0, skipped)
@@ -66,13 +63,18 @@ func TestRevertAtAnyCheckpoint(t *testing.T) {
 	tables := []string{"u_update", "u_delete", "u_unique"}
 	atT, atEnd := c.dump(t, to, tables...), c.dump(t, typesEnd, tables...)
 	file := withoutDDL(t, c.rewind(t, resetTo(to)))
+	revert := revertOnly(t, file, tables...)
 	s.load(t, atT, tables...)
 	want := s.readRows(t, tables...)
 
 	t.Run("partial transactions", func(t *testing.T) {
-		s.query(t, `USE shop; UPDATE u_update SET total = 0 WHERE id < 70;
-			DELETE FROM u_delete WHERE id > 90; DELETE FROM u_unique WHERE id = 3;
-			UPDATE u_unique SET id = 1001, who = UPPER(who) WHERE id = 1`)
+		s.load(t, atEnd, tables...)
+		s.query(t, `CREATE DATABASE later; RENAME TABLE shop.u_update TO later.u_update,
+			shop.u_unique TO later.u_unique`)
+		s.load(t, atT, tables...)
+		s.query(t, `USE shop; REPLACE INTO u_update SELECT * FROM later.u_update WHERE id < 70;
+			DELETE FROM u_delete WHERE id > 90; DELETE FROM u_unique WHERE id IN (1, 3);
+			INSERT INTO u_unique SELECT * FROM later.u_unique WHERE id = 1001`)
 		s.reenter(t, file, revert, 0)
 		s.wantRows(t, want, tables...)
 	})
@@ -81,7 +83,8 @@ func TestRevertAtAnyCheckpoint(t *testing.T) {
 		s.load(t, atT, tables...)
 		s.query(t, `USE shop; CREATE TABLE pending SELECT * FROM u_delete WHERE id = 1;
 			DELETE FROM u_delete WHERE id = 6; UPDATE u_delete SET who = 'maple6' WHERE id = 1`)
-		s.reenter(t, file, revert, 0, "for the changefeed to write again: 1\n")
+		s.reenter(t, file, revert, 1, "rejects a row")
+		s.reenter(t, file, fmt.Sprint(revert, " --checkpoint ", to-1), 0, "1 outdated row again")
 		s.query(t, "USE shop; REPLACE INTO u_delete SELECT * FROM pending") // as TiCDC would
 		s.wantRows(t, want, tables...)
 	})
@@ -95,20 +98,22 @@ func TestRevertAtAnyCheckpoint(t *testing.T) {
 	})
 }
 
-// The script finds rows by keys of all types, and writes values of all types.
+// --revert finds rows by keys of all types, and writes values of all types.
 func TestRevertOfAllTypes(t *testing.T) {
 	s, c := startSink(t), newStores(t, "tidb-tables")
 	tables := []string{"numbers", "times", "key_mixed", "key_prefix", "key_short", "key_random"}
 	loaded := c.dump(t, tablesLoaded, tables...)
 	const beforeLoad = tablesLoaded - (10*60_000)<<18 // ten minutes
 	file := withoutDDL(t, c.rewind(t, resetTo(beforeLoad)+" --force=nothing-left"))
+	revert := revertOnly(t, file, tables...)
 	s.load(t, loaded, tables...)
 	want := s.readRows(t, tables...)
 	inserted := s.query(t, "SELECT COUNT(*) FROM shop.numbers")
-	s.reenter(t, file, revert, 0, "shop.numbers: rows set to T: "+inserted)
+	s.reenter(t, file, revert, 0, " "+strings.TrimSpace(inserted)+"  shop.numbers")
 	s.wantRows(t, nil, tables...)
 
 	// These tables have only inserts. Turn them into deletions.
+	s.query(t, "DROP DATABASE tidb_cdc")
 	s.reenter(t, edit(file, func(l line) {
 		if l["row"] != nil {
 			l["change"], l["before"] = []byte(`"delete"`), l["row"]
@@ -122,9 +127,11 @@ func TestRevertWithGeneratedColumns(t *testing.T) {
 	s, c, to := startSink(t), newStores(t, "tidb-types"), beforeStatement(t, "day")
 	atT := c.dump(t, to, "u_day")
 	file := withoutDDL(t, c.rewind(t, resetTo(to)))
+	revert := revertOnly(t, file, "u_day")
 	s.load(t, atT, "u_day")
 	want := s.readRows(t, "u_day")
 	s.query(t, "DELETE FROM shop.u_day")
+	revert += fmt.Sprint(" --checkpoint ", to-1) // the sink has none of the rows yet
 	s.reenter(t, file, revert, 1, "column day", "+05:00")
 	s.wantRows(t, nil, "u_day")
 	s.query(t, "SET GLOBAL time_zone = '+00:00'")
@@ -137,6 +144,8 @@ func TestRevertRefuses(t *testing.T) {
 	changed := c.dump(t, tablesChanged, "orders")
 	withDDL := c.rewind(t, resetTo(tablesLoaded))
 	file := withoutDDL(t, withDDL)
+	reversed := slices.Clone(file)
+	slices.Reverse(reversed[:len(file)-1])
 	ofOrders := func(change func(line)) []line {
 		return edit(file, func(l line) {
 			if string(l["table"]) == `"shop.orders"` {
@@ -164,8 +173,10 @@ func TestRevertRefuses(t *testing.T) {
 		"keyspace": {ofOrders(func(l line) {
 			l["key_decoded"] = []byte(`{"kind":"row","keyspace_id":1}`)
 		}), "", "keyspace"},
-		"no key": {file, "CREATE TABLE by_hash (a INT, b VARCHAR(9) UNIQUE)",
-			"cannot identify"},
+		"no key": {file, "ALTER TABLE orders MODIFY id BIGINT, DROP PRIMARY KEY", "cannot identify"},
+		"routed": {file, "RENAME TABLE orders TO routed",
+			"the sink has no table shop.orders"},
+		"reversed":        {reversed, "", "original order"},
 		"more columns":    {file, "ALTER TABLE orders ADD memo INT", "memo"},
 		"fewer columns":   {file, "ALTER TABLE orders DROP total", "total"},
 		"no transactions": {file, "ALTER TABLE orders ENGINE = MyISAM", "no transactions"},
@@ -176,25 +187,31 @@ func TestRevertRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s.load(t, changed, "orders")
 			s.query(t, "USE shop; "+test.sql)
-			before := s.readRows(t, "orders")
-			s.reenter(t, test.file, revert, 1, test.cause)
-			s.wantRows(t, before, "orders")
+			table := strings.TrimSpace(s.query(t, "SHOW TABLES FROM shop"))
+			before := s.readRows(t, table)
+			// Even a sink that is behind T is refused.
+			flags := fmt.Sprint(revertOnly(t, test.file, "orders"), " --checkpoint ",
+				tablesLoaded-1)
+			s.reenter(t, test.file, flags, 1, test.cause)
+			s.wantRows(t, before, table)
 		})
 	}
 
 	s.load(t, changed, "orders")
 	before := s.readRows(t, "orders")
-	s.runScript(t, []byte(`{"commit_ts":"47`), revert, 1, "line 1 is damaged")
-	s.reenter(t, file, "--revert --host localhost", 2, "needs --host and --port")
+	s.reenter(t, file, revert, 1, "no table shop.by_hash", "--ignore-table shop.by_hash")
+	revert := revertOnly(t, file, "orders")
+	s.reenterBytes(t, []byte(`{"commit_ts":"47`), revert, 1, "line 1 is damaged")
+	s.reenter(t, file, "--revert --host localhost", 16, "needs --host and --port")
 	// A table that the user cannot see is not a missing table.
 	s.query(t, "CREATE USER guest@localhost")
-	s.reenter(t, file, revert+" --user guest", 1, "denied")
+	s.reenter(t, file, revert+" --user guest", 8, "denied")
 	// The socket in .my.cnf does not replace another host.
-	s.reenter(t, file, "--revert --host 127.0.0.1 --port "+listenAndHangUp(t), 1, "connection")
+	s.reenter(t, file, "--revert --host 127.0.0.1 --port "+listenAndHangUp(t), 8, "connect to")
 	s.wantRows(t, before, "orders")
 
 	// Without these obstacles, the sink gets the rows that TiDB has answered at T.
-	s.reenter(t, file, revert, 0, "shop.by_hash: skipped")
+	s.reenter(t, file, revert, 0, "--ignore-table: shop.by_hash", "The other tables have")
 	_, want, _ := strings.Cut(string(fixtures.File(t, "tidb-tables", "before/orders.tsv")), "\n")
 	if got := s.query(t, "SELECT * FROM shop.orders ORDER BY id"); !slices.Equal(
 		slices.Sorted(strings.Lines(got)), slices.Sorted(strings.Lines(want))) {
@@ -240,52 +257,11 @@ func TestReenterWithoutIndexEntries(t *testing.T) {
 	to := beforeStatement(t, "bystander")
 	s.load(t, c.dump(t, to, "u_bystander"), "u_bystander")
 	before := s.readRows(t, "u_bystander")
-	released := edit(c.rewind(t, resetTo(to)), func(l line) {
-		l["partial"] = []byte("true")
-		delete(l, "end")
-	})
+	partial := edit(c.rewind(t, resetTo(to)), func(l line) { l["partial"] = []byte("true") })
 	const flags = atSink + " --shape shop.u_bystander=1"
-	s.reenter(t, released, flags, 2, "known to be partial")
+	s.reenter(t, partial, flags, 16, "known to be partial")
 	s.wantRows(t, before, "u_bystander")
-	s.reenter(t, edit(released, func(l line) { l["only_indexes_missing"] = []byte("true") }),
+	s.reenter(t, edit(partial, func(l line) { l["only_indexes_missing"] = []byte("true") }),
 		flags, 0, "1 entered")
 	s.wantRows(t, nil, "u_bystander")
-}
-
-// The commands of sinks.md bring the rows of a sink into a cluster that has lost them.
-func TestLostRowsComeBackFromASink(t *testing.T) {
-	from := startSink(t)
-	cluster := &sink{Server: mariadb.Start(t)}
-	const atT = `CREATE DATABASE shop; USE shop;
-		CREATE TABLE accounts (id INT PRIMARY KEY, balance INT);
-		CREATE TABLE transfers (id INT PRIMARY KEY, memo BLOB, at TIMESTAMP NULL);
-		INSERT INTO accounts VALUES (1, 10), (2, 10), (3, 10);
-		INSERT INTO transfers VALUES (1, NULL, NULL);`
-	cluster.query(t, atT)
-	from.query(t, atT+`UPDATE accounts SET balance = IF(id = 1, 5, 15) WHERE id < 3;
-		INSERT INTO transfers VALUES (2, x'00ff27', '2026-01-02 03:04:05')`)
-	text, err := os.ReadFile(filepath.Join(filepath.Dir(from.script), "sinks.md"))
-	check(t, err)
-	page, _, _ := strings.Cut(string(text), "\n## Return a sink to T")
-	page = strings.NewReplacer(
-		"--host SINK-HOST --port SINK-PORT", "--no-defaults --socket "+from.Socket(),
-		"--host TIDB-HOST --port TIDB-PORT", "--no-defaults --socket "+cluster.Socket(),
-		"SET allow_auto_random_explicit_insert = ON;", "", // MariaDB plays TiDB here
-	).Replace(page)
-	w := &world{root: t.TempDir()}
-	check(t, os.Mkdir(w.path("/repair"), 0o755))
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(page, -1)
-	for _, block := range blocks {
-		if out, status := w.shell(t, block[1]); status != 0 {
-			t.Fatalf("%s: status %d\n%q", block[1], status, out)
-		}
-	}
-	cluster.wantRows(t, from.readRows(t, "accounts", "transfers"), "accounts", "transfers")
-
-	// The copy is private, and pasting the command again does not overwrite it.
-	st, err := os.Stat(w.path("/repair/sink-shop.sql"))
-	check(t, err)
-	if _, status := w.shell(t, blocks[0][1]); status == 0 || st.Mode().Perm() != 0o600 {
-		t.Errorf("a second copy exits with %d, and the first has the mode %s", status, st.Mode())
-	}
 }

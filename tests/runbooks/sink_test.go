@@ -16,35 +16,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/oracle/mariadb"
 )
 
-// This file has the helpers with which the tests run reenter.py and sinks.md against MariaDB.
+// This file has the helpers with which the tests run reenter and sinks.md against MariaDB.
 
 // sink is a MariaDB server. Its time zone is not UTC.
 type sink struct {
 	*mariadb.Server
-	python, script string
-	home           string // has the .my.cnf that names the socket
+	home string // has the .my.cnf that names the socket
 }
 
 func startSink(t *testing.T) *sink {
 	fixtures.Long(t)
 	t.Parallel()
 	s := &sink{Server: mariadb.Start(t), home: t.TempDir()}
-	// Debian's package is for its own Python, which need not be the first in PATH.
-	for _, python := range []string{"/usr/bin/python3", "python3"} {
-		probe := exec.Command(python, "-c", "import pymysql, sys; print(sys.executable)")
-		out, err := probe.Output()
-		if err == nil {
-			s.python = strings.TrimSpace(string(out))
-		}
-	}
-	if s.python == "" && os.Getenv("TIKV_REPAIR_ORACLE") == "1" {
-		t.Fatal("install python3-pymysql")
-	} else if s.python == "" {
-		t.Skip("install python3-pymysql")
-	}
-	root, err := fixtures.ModuleRoot()
-	check(t, err)
-	s.script = filepath.Join(root, "docs/runbooks/reenter.py")
 	check(t, os.WriteFile(filepath.Join(s.home, ".my.cnf"),
 		[]byte("[client]\nsocket="+s.Socket()+"\n"), 0o600))
 	return s
@@ -83,7 +66,7 @@ func (s *sink) wantRows(t *testing.T, want []string, tables ...string) {
 // load replaces the content of the sink with some tables of a dump.
 func (s *sink) load(t *testing.T, dump string, tables ...string) {
 	t.Helper()
-	sql := "DROP DATABASE IF EXISTS tikv_repair; DROP DATABASE IF EXISTS shop; " +
+	sql := "DROP DATABASE IF EXISTS tidb_cdc; DROP DATABASE IF EXISTS shop; " +
 		"CREATE DATABASE shop; USE shop; SET foreign_key_checks = 0, sql_mode = '';\n"
 	for _, table := range tables {
 		prefix := filepath.Join(dump, "shop."+table)
@@ -98,35 +81,51 @@ func (s *sink) load(t *testing.T, dump string, tables ...string) {
 	s.query(t, sql)
 }
 
-// reenter runs the script on a file. It must exit with a status, and print some texts.
+// reenter runs that command on a file. It must exit with a status, and print some texts.
 func (s *sink) reenter(t *testing.T, file []line, flags string, status int, texts ...string) {
 	t.Helper()
 	var content bytes.Buffer
 	for _, l := range file {
 		check(t, json.NewEncoder(&content).Encode(l))
 	}
-	s.runScript(t, content.Bytes(), flags, status, texts...)
+	s.reenterBytes(t, content.Bytes(), flags, status, texts...)
 }
 
-func (s *sink) runScript(t *testing.T, content []byte, flags string, status int, texts ...string) {
+func (s *sink) reenterBytes(t *testing.T, content []byte, flags string, status int,
+	texts ...string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "lost.jsonl")
 	check(t, os.WriteFile(path, content, 0o600))
-	cmd := exec.Command(s.python, append([]string{s.script, path}, strings.Fields(flags)...)...)
-	cmd.Env = append(os.Environ(), "HOME="+s.home, "MYSQL_PWD=")
+	cmd := exec.Command(filepath.Join(command, "tikv-repair"),
+		append([]string{"reenter", path}, strings.Fields(flags)...)...)
+	cmd.Env = append(os.Environ(), "HOME="+s.home, "MYSQL_PWD=", "COLUMNS=10000")
 	out, _ := cmd.CombinedOutput()
 	isMissing := func(text string) bool { return !bytes.Contains(out, []byte(text)) }
-	if cmd.ProcessState.ExitCode() != status || slices.ContainsFunc(texts, isMissing) ||
-		!isMissing("Traceback") {
+	if cmd.ProcessState.ExitCode() != status || slices.ContainsFunc(texts, isMissing) {
 		t.Errorf("%s, want %d and %q:\n%s", cmd.ProcessState, status, texts, out)
 	}
 }
 
-// The flags with which the script reaches the sink. For localhost, it uses the socket.
+// The flags with which reenter reaches the sink. For localhost, it uses the socket.
 const (
 	atSink = "--host localhost --port 3306 --user root"
 	revert = "--revert " + atSink
 )
+
+// revertOnly returns the flags for a sink whose changefeed replicates only some tables of a file.
+func revertOnly(t *testing.T, file []line, tables ...string) string {
+	flags := revert
+	for _, l := range file {
+		var name string
+		check(t, json.Unmarshal(l["table"], &name))
+		flag := " --ignore-table " + name + " "
+		if table, ok := strings.CutPrefix(name, "shop."); ok && !slices.Contains(tables, table) &&
+			!strings.Contains(flags, flag) {
+			flags += flag
+		}
+	}
+	return flags
+}
 
 // stores is a fixture in a world. dirs are the arguments that name its directories.
 type stores struct {

@@ -259,9 +259,9 @@ func (s feedSteps) addContinueChangefeeds() {
 	revertible := selectFeeds(running, s.canRevertSink)
 	add(Step{What: "Return each MySQL sink to the recovery point. It then needs no reload",
 		Why: "the deleted-rows file has all rows that the rewind has changed",
-		Warnings: []string{"if the script refuses, or " + sinksRunbook + " excludes your case, " +
+		Warnings: []string{"if reenter refuses, or " + sinksRunbook + " excludes your case, " +
 			"reload that sink instead: " + backupsRunbook}}, revertible, s.spellRevert)
-	add(Step{What: "Resume these changefeeds, each only if the script has returned its sink"},
+	add(Step{What: "Resume these changefeeds, each only if reenter has returned its sink"},
 		revertible, resume)
 	stale := selectFeeds(running, not(s.canRevertSink))
 	add(Step{What: "Reload the sinks of these changefeeds from a new full copy. Then set COPY_TS " +
@@ -288,8 +288,11 @@ func (s feedSteps) canRevertSink(f pdstate.ReplicationTask) bool {
 }
 
 func (s feedSteps) spellRevert(f pdstate.ReplicationTask) string {
-	return fmt.Sprintf("docs/runbooks/reenter.py %s --revert --host SINK-HOST --port PORT "+
-		"--user USER  # %s", hint.Quote(s.input.Repair.DeletedRows), f)
+	command := hint.Say("`reenter %F --revert`", s.input.Repair.DeletedRows).String()
+	if f.Checkpoint != 0 {
+		command += " --checkpoint " + f.Checkpoint.String()
+	}
+	return fmt.Sprintf("%s --host SINK-HOST --port PORT --user USER  # %s", command, f)
 }
 
 // canSetCheckpoint tells whether a changefeed can continue from a chosen timestamp.

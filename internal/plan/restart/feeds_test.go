@@ -114,7 +114,7 @@ func TestOnlyAPlainRewindSparesTheReload(t *testing.T) {
 			Live: pdWithFeeds(), URL: "http://pd:1"}
 		spoil(&in)
 		steps := Steps(in)
-		revert, reverted := findCommand(steps, "reenter.py '/my rows' --revert --host")
+		revert, reverted := findCommand(steps, "tikv-repair reenter '/my rows' --revert --host")
 		reload, reloaded := findCommand(steps, "--overwrite-checkpoint-ts")
 		want := [][]string{nil, {"a", "default/eu/b"}}
 		if name == "" {

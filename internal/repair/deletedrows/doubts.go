@@ -8,8 +8,8 @@ import (
 )
 
 // Doubt is a reason why the file may not lead from a copy of the old cluster, such as a sink of
-// TiCDC, back to the repaired one. The last line names the doubts, and docs/runbooks/reenter.py
-// returns a sink to T only if there is none.
+// TiCDC, back to the repaired one. The last line names the doubts, and package reenter returns a
+// sink to T only if there is none.
 type Doubt = string
 
 // The doubts.
