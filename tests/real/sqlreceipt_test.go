@@ -124,7 +124,8 @@ func TestSQLReenter(t *testing.T) {
 	c.reenter(1, args...) // the column is missing
 	c.exec(addColumn)
 	beforeDryRun := readAll()
-	if c.reenter(0, append(args, "--dry-run")...); !slices.Equal(readAll(), beforeDryRun) {
+	c.reenter(0, append(args, "--dry-run")...)
+	if !slices.Equal(readAll(), beforeDryRun) {
 		t.Error("the dry run has changed rows")
 	}
 	c.reenter(0, args...)

@@ -90,7 +90,8 @@ func (x *index) add(l *line, at extent) error {
 		x.tables, x.tableIDs[name] = append(x.tables, name), id
 	}
 	x.pending = append(x.pending, newEntry(l, at, id))
-	if x.count++; len(x.pending) < x.limit {
+	x.count++
+	if len(x.pending) < x.limit {
 		return nil
 	}
 	return x.writeRun()

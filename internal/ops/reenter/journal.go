@@ -106,7 +106,8 @@ func (e *enterer) enterGroup(group []transaction) error {
 		default:
 			return fmt.Errorf("at transaction %s: %w", group[0].start, err)
 		}
-		if group = group[n:]; err == nil {
+		group = group[n:]
+		if err == nil {
 			err = e.phase.Did(int64(n))
 		}
 	}
@@ -170,14 +171,16 @@ func (e *enterer) reportConflict(txn transaction, culprit *line, cause error) er
 	if culprit != nil {
 		conflict.Table, conflict.Key = strings.Clone(culprit.table), strings.Clone(culprit.key)
 		if c, err := newChange(e.tables[culprit.table], culprit); err == nil {
-			if conflict.Row = c.describeRow(); errors.Is(cause, errNoRow) {
+			conflict.Row = c.describeRow()
+			if errors.Is(cause, errNoRow) {
 				if err := c.explain(e.session, &conflict); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	if e.result.Failed++; len(e.result.Conflicts) < maxConflicts {
+	e.result.Failed++
+	if len(e.result.Conflicts) < maxConflicts {
 		e.result.Conflicts = append(e.result.Conflicts, conflict)
 	}
 	e.OnConflict(conflict)

@@ -95,7 +95,8 @@ func (r *request) send() error {
 		if matched[i] == int64(len(s.parts)) {
 			continue
 		}
-		if r.culprit = s.first; s.head == "" && matched[i] == 0 {
+		r.culprit = s.first
+		if s.head == "" && matched[i] == 0 {
 			return errNoRow
 		}
 		return mismatchf("the server has written %d rows instead of %d", matched[i], len(s.parts))

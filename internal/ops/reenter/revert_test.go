@@ -87,7 +87,8 @@ func TestRevertKeepsRowsOfTheSink(t *testing.T) {
 	s.query("DELETE FROM orders; UPDATE accounts SET balance = 7 WHERE id = 1")
 	o.Checkpoint = testT - 1
 	r, err := Revert(t.Context(), o)
-	if check(t, err); r.Tables[0] != (RevertedTable{"shop.accounts", 2, 1, 0}) {
+	check(t, err)
+	if r.Tables[0] != (RevertedTable{"shop.accounts", 2, 1, 0}) {
 		t.Error(r.Tables)
 	}
 	s.want(bankSummary, "7 1000 1000 0")

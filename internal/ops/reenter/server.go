@@ -151,7 +151,8 @@ func (s *session) query(statement string, use func(row)) error {
 		}
 		r := make(row, len(texts))
 		for i, t := range texts {
-			if r[i] = (value{form: null}); t.Valid {
+			r[i] = value{form: null}
+			if t.Valid {
 				r[i] = value{text, t.String}
 			}
 		}

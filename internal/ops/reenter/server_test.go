@@ -63,7 +63,10 @@ func TestTLSAndPasswords(t *testing.T) {
 		if c.cause == "" {
 			check(t, err)
 			s.close()
-		} else if wantError(t, err, c.cause); strings.Contains(err.Error(), password) {
+			continue
+		}
+		wantError(t, err, c.cause)
+		if strings.Contains(err.Error(), password) {
 			t.Error("the error shows the password:", err)
 		}
 	}

@@ -64,7 +64,8 @@ func (t *sinkTable) eachBatch(onlyAtT bool, use func([]version) error) error {
 			if err == nil && last != nil && last.key != l.key {
 				err = add(last.before, true)
 			}
-			if last = l; err != nil || onlyAtT {
+			last = l
+			if err != nil || onlyAtT {
 				return err
 			}
 			return add(l.row, false)

@@ -137,7 +137,8 @@ func (s *session) checkTimeZone(t *table, generated []*column) error {
 		if !slices.ContainsFunc(zoned, isUsed) {
 			continue
 		}
-		if zoned = append(zoned, c); !c.isStored && !c.isIndexed {
+		zoned = append(zoned, c)
+		if !c.isStored && !c.isIndexed {
 			continue
 		}
 		return s.query("SELECT IF(@@global.time_zone = 'SYSTEM', @@system_time_zone, "+
