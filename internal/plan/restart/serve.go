@@ -127,7 +127,8 @@ func (s *stepBuilder) addDataChecks() {
 	if r.DeletedRows != "" {
 		s.add(Step{Kind: KindAfter,
 			What: "Re-enter the deleted transactions that you need from " + r.DeletedRows,
-			Why:  "the rewind has deleted them. docs/runbooks/deleted-rows.md has a script"})
+			Why: "the rewind has deleted them. Use tikv-repair reenter: " +
+				"docs/runbooks/deleted-rows.md"})
 	}
 }
 
