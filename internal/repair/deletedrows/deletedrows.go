@@ -6,7 +6,6 @@
 //	job.go          saving, during a rewind or after it
 //	estimate.go     how large it will be, and how long it will take
 //	file.go         where the file may be, and how it is written
-//	earlysync.go    how the disk is kept busy meanwhile
 //	space.go        how much of the disk it may take
 //	content.go      its lines, in order and on several threads
 //	line.go         the format of one line

@@ -1,7 +1,6 @@
 package deletedrows
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -123,7 +123,7 @@ func (f *File) Save() (path string, err error) {
 		write := func(w io.Writer) error {
 			return f.writeTo(&spaceGuard{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
 		}
-		err := fsys.WriteNewOutput(earlySyncFS{f.FS}, progress.Unrefused(f.FS), path, write)
+		err := fsys.WriteNewOutput(directFS{f.FS}, progress.Unrefused(f.FS), path, write)
 		if err != nil {
 			return err
 		}
@@ -132,6 +132,18 @@ func (f *File) Save() (path string, err error) {
 		}
 		return errs.IO("read back", path, errors.New("the file differs from what was written"))
 	})
+}
+
+// directFS creates files that bypass the page cache. So the disk stores the first lines while later
+// ones are still being encoded, and the kernel need not find memory for them.
+type directFS struct{ fsys.FS }
+
+func (fs directFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := fs.FS.Create(name, category)
+	if err != nil {
+		return nil, err
+	}
+	return fsys.WriteDirect(file), nil
 }
 
 // tryPaths calls use for a path in one directory after the other, until it succeeds. isWritten says
@@ -207,14 +219,14 @@ func (f *File) writeTo(w io.Writer) error {
 	return nil
 }
 
-// isIn tells whether an existing file has the content.
+// isIn tells whether an existing file has the content. It reads from the disk, not from the cache.
 func (f *File) isIn(path string) (bool, error) {
 	if f.sum == nil {
 		if err := f.writeTo(io.Discard); err != nil {
 			return false, err
 		}
 	}
-	in, err := f.FS.Open(path)
+	in, err := fsys.ReadDirect(f.FS).Open(path)
 	if err != nil {
 		return false, errs.IO("open", path, err)
 	}
@@ -225,6 +237,6 @@ func (f *File) isIn(path string) (bool, error) {
 	}
 	defer progress.Begin(f.FS, "verifying the deleted-rows file").Reads(st.Size()).End()
 	hash := xxh3.New()
-	_, err = io.Copy(hash, bufio.NewReaderSize(in, 256<<10))
+	_, err = io.Copy(hash, io.NewSectionReader(in, 0, st.Size()))
 	return hash.Sum128() == *f.sum, errs.IO("read", path, err)
 }

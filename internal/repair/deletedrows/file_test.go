@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// badDisk creates files of which one byte is stored wrongly, or whose first sync of data fails.
+// badDisk creates files of which one byte is stored wrongly, or whose first sync fails.
 type badDisk struct {
 	fsys.FS
 	wrongAt   int // counted from 1; 0: all bytes are right
@@ -40,19 +40,19 @@ func (f *badFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-func (f *badFile) SyncData() error {
+func (f *badFile) Sync() error {
 	if f.disk.failsSync.Swap(false) {
 		return syscall.EIO
 	}
-	return f.File.SyncData()
+	return f.File.Sync()
 }
 
 func TestSaveNoticesABadDisk(t *testing.T) {
 	for _, c := range []struct {
 		size, wrongAt int
 		failsSync     bool
-	}{{size: syncEvery + mib}, {size: mib, wrongAt: 1}, {size: 2 * mib, wrongAt: 2 * mib},
-		{size: syncEvery, failsSync: true}, {size: 2*syncEvery + mib, failsSync: true}} {
+	}{{size: 17 * mib}, {size: mib, wrongAt: 1}, {size: 2 * mib, wrongAt: 2 * mib},
+		{size: 16 * mib, failsSync: true}, {size: 33 * mib, failsSync: true}} {
 		disk := &badDisk{FS: memfs.New(vfs.NewMem()), wrongAt: c.wrongAt}
 		disk.failsSync.Store(c.failsSync)
 		f := File{Options: Options{FS: disk, File: "/rows"}, Write: func(w io.Writer) (err error) {
