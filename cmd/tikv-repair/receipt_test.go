@@ -436,6 +436,7 @@ func TestSeedsOfReceipts(t *testing.T) {
 		"only the price names a table":              "young:8810984/1,2,3,4",
 		"GC has hit only a replica that is deleted": "young:nolull:8810754",
 		"a start_ts after its commit wins a tie":    "young:nolull:8810323/1",
+		"damage hides no row of an intact replica":  "noddl:124770001/2",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

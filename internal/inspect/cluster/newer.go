@@ -132,6 +132,7 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		defer s.Close()
 		advancing = append(advancing, &newerStream{decoder: decoder{Stream: s}, on: m})
 	}
+	all := slices.Clone(advancing)
 	var current *rankedRange // that of the last version
 	var isAgreed bool        // in current
 	var rowKey []byte
@@ -165,13 +166,24 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		standsForAll := isAgreed && advancing[0].on == current.holders[0].on
 		if standsForAll {
 			v.Replicas, v.OnBest = int64(len(current.holders)), true
-		} else if v = joinReplicas(current.holders, advancing); v == nil {
+		} else if v = joinReplicas(current.holders, advancing); v == nil ||
+			v.CommitTS == 0 && v.Err != nil && isSentByIntact(v.Key, current.holders, all) {
 			continue
 		}
 		if err := fn(v, !standsForAll); err != nil {
 			return err
 		}
 	}
+}
+
+// isSentByIntact tells whether an intact replica has sent all its versions of a key. Then damage in
+// another replica hides no previous version that the intact one has not sent.
+func isSentByIntact(key []byte, replicas []storeReplica, streams []*newerStream) bool {
+	return slices.ContainsFunc(streams, func(s *newerStream) bool {
+		return bytes.Equal(s.passedKey, key) && !bytes.Equal(s.head.Key, key) &&
+			slices.ContainsFunc(replicas,
+				func(p storeReplica) bool { return p.on == s.on && p.Gaps == "" })
+	})
 }
 
 // joinReplicas makes one version of those at which some streams stand. replicas are those of its
@@ -223,6 +235,8 @@ type newerStream struct {
 	decoder
 	on   *Member
 	head NewerVersion // the next version
+	// passedKey is the key of the version before head.
+	passedKey []byte
 }
 
 func (s *newerStream) compare(o *newerStream) int {
@@ -233,6 +247,7 @@ func (s *newerStream) compare(o *newerStream) int {
 // advance reads the next version into head. It returns false at the end of the stream.
 func (s *newerStream) advance() (bool, error) {
 	v := &s.head
+	s.passedKey = append(s.passedKey[:0], v.Key...)
 	kind, err := s.next(&v.Row)
 	if err != nil {
 		return false, err
