@@ -166,8 +166,7 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 	hasChanged := func(m *Participant) bool {
 		return m.Result.DoneBefore || m.Begun && !m.Changes && !p.Store(m.Result.StoreID).Idle()
 	}
-	deletesNoRow := p.Price != nil && p.Price.Rows == 0 && !p.Price.RowsEstimated
-	if p.ToTS == 0 || deletesNoRow || slices.ContainsFunc(d.members, hasChanged) {
+	if p.ToTS == 0 || slices.ContainsFunc(d.members, hasChanged) {
 		return nil
 	}
 	records := sumPreviews(d.members, (*agent.Preview).Records)

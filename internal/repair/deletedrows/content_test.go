@@ -128,7 +128,8 @@ func TestLinesEqualThoseOfEncodingJSON(t *testing.T) {
 		c := &Content{T: 1 << 58, Threads: 1 << seed, Memory: int64(seed%2) * 64 * mib,
 			OnlyIndexesMissing: map[mvcc.TS]bool{4: true},
 			Doubts:             func() []Doubt { return []Doubt{OtherLoss} },
-			Partial:            map[mvcc.TS]bool{3: true, 4: true}, Reported: map[int64]report.TableName{
+			Partial:            map[mvcc.TS]bool{3: true, 4: true},
+			Reported: map[int64]report.TableName{
 				1: {DB: "shop", Name: "a<b\n\xff"}, 2: {DB: "店", Name: `"`, Partition: "p&0"}}}
 		versions := randomVersions(rand.New(rand.NewPCG(seed, 0)), c.T)
 		var got bytes.Buffer

@@ -111,8 +111,9 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 		c.Once.Add(&records.Once)
 		query = cluster.NewerOptions{OnlyPending: true}
 	}
-	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: o.ComparesValues,
-		Previous: o.ComparesValues && o.ComparesPrevious}
+	isForFile := o.ComparesValues && c.Txns != nil
+	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: isForFile,
+		Previous: isForFile && o.ComparesPrevious}
 	err := readNewer(ctx, stores, o, func(newer cluster.Newer) (err error) {
 		c.Exact = c.Txns != nil && !newer.MayLackVersions()
 		if c.Agreement, err = newer.FindAgreement(ctx, compared); err != nil {
