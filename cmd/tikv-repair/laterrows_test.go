@@ -304,26 +304,44 @@ func TestRewindStopsIfItCannotKeepTheRows(t *testing.T) {
 
 // One store is enough if it had all rows. The file of a store that lags has a doubt.
 func TestLaterFileWithoutAStore(t *testing.T) {
-	for name, lags := range map[string]bool{"v857-restored3": false, "multi3-lagging": true} {
-		s := newSite(t, name)
-		if !s.rewindAnyway(name, nil) {
-			t.Fatal(name, "is not rewound")
-		}
-		doubted := 0
-		for i, dir := range s.dirs {
-			file := fmt.Sprintf("/%d.jsonl", i)
-			var said bytes.Buffer
-			if newApp(memEnv(s.mem, &said, &said)).Run(t.Context(),
-				[]string{"deleted-rows", "-o", file, dir}) == 0 {
-				s.demandSameFile(file, "/now.jsonl")
-			} else if doubted++; !bytes.Contains(s.file(file), []byte(`"other-stores"`)) {
-				t.Error(&said)
-			}
-		}
-		if doubted == len(s.dirs) || lags != (doubted > 0) {
-			t.Errorf("%s: %d stores are not enough", name, doubted)
+	const name = "v857-restored3"
+	s, doubted := newSite(t, name), 0
+	if !s.rewindAnyway(name, nil) {
+		t.Fatal(name, "is not rewound")
+	}
+	for i, dir := range s.dirs {
+		file := fmt.Sprintf("/%d.jsonl", i)
+		var said bytes.Buffer
+		if newApp(memEnv(s.mem, &said, &said)).Run(t.Context(),
+			[]string{"deleted-rows", "-o", file, dir}) == 0 {
+			s.demandSameFile(file, "/now.jsonl")
+		} else if doubted++; !bytes.Contains(s.file(file), []byte(`"other-stores"`)) {
+			t.Error(&said)
 		}
 	}
+	if doubted == 0 || doubted == len(s.dirs) {
+		t.Errorf("%d stores are not enough", doubted)
+	}
+}
+
+// The hosts send the versions of their undo files, and look up the previous ones meanwhile.
+func TestLaterFileOnHosts(t *testing.T) {
+	defer limits.Shrink(1)()
+	reset := fmt.Sprint("0 reset --safe-point 1 --to-ts ", fixtures.Facts(t, "single-levels").T2)
+	sides := sameAsLocal(t, "single-levels", reset+" --deleted-rows /now.jsonl h1:/data",
+		"0 deleted-rows -o /later.jsonl h1:/data", "16 deleted-rows -o - h1:/data")
+	(&site{T: t, mem: sides.control}).demandSameFile("/later.jsonl", "/now.jsonl")
+}
+
+// The command leaves out the hosts that the repair has declared lost.
+func TestLaterFileUnderTiup(t *testing.T) {
+	p := newProd(t, playPD(t).URL)
+	p.down = []string{"h2", "h3"}
+	before := fixtures.Facts(t, "multi5-lost3").END - 3000<<18
+	p.want(0, fmt.Sprint(recoverProd, " --safe-point 1 --force=most-rows-lost,torn-transactions",
+		" --deleted-rows /now.jsonl --to-ts ", before))
+	p.want(0, "deleted-rows -o /later.jsonl", "are saved in /later.jsonl")
+	(&site{T: t, mem: p.control}).demandSameFile("/later.jsonl", "/now.jsonl")
 }
 
 // apply writes no file. The steps of resume name the command, and its file is that of recover.

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
+	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
 // state is what a directory looks like from outside.
@@ -188,7 +189,7 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 		if w.stays {
 			// A plan that was taken back is not done by accident: its backup goes first.
 			if _, err := undo.Discard(w.fs(mem, &faults{}), dataDir,
-				undo.Options{}); err != nil {
+				undo.Options{Force: resets.WithoutRows}); err != nil {
 				w.fail(label, "discard: %v", err)
 				return
 			}
@@ -291,7 +292,7 @@ func needed(fs *vfs.MemFS) bool {
 // drop: discard frees the backup of a finished repair and refuses, without a touch, while anybody
 // could need it.
 func (w *world) drop(label string, mem *vfs.MemFS, s state) {
-	_, err := undo.Discard(w.fs(mem, &faults{}), dataDir, undo.Options{})
+	_, err := undo.Discard(w.fs(mem, &faults{}), dataDir, undo.Options{Force: resets.WithoutRows})
 	n, ok := w.look(label, mem)
 	if !ok {
 		return

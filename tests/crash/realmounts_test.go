@@ -135,7 +135,8 @@ func (m *realStore) overrides() engine.Overrides { return engine.Overrides{WALDi
 
 func (m *realStore) backup() undo.Options {
 	// So little memory that the records of the write-ahead logs have to go to a disk.
-	return undo.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp}
+	return undo.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp,
+		Force: resets.WithoutRows}
 }
 
 // files has the content of the store, and the names of what is in backups.

@@ -217,7 +217,7 @@ func (w *world) undoVerb(name string, start *vfs.MemFS) verb {
 
 func (w *world) discardVerb(name string, start *vfs.MemFS) verb {
 	return verb{name, start, func(fs fsys.FS) error {
-		_, err := undo.Discard(fs, dataDir, undo.Options{})
+		_, err := undo.Discard(fs, dataDir, undo.Options{Force: resets.WithoutRows})
 		return err
 	}, func(s state) string {
 		if s.backup {

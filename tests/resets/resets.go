@@ -60,3 +60,6 @@ func Run(ctx context.Context, fs fsys.FS, dir string, so scan.Options,
 	}
 	return (*agent.Rewind)(res.Totals), err
 }
+
+// WithoutRows lets discard delete the undo files of Run, which saves no rows.
+var WithoutRows = map[string]bool{"rows-not-saved": true}

@@ -190,7 +190,8 @@ func TestForeignPanicMark(t *testing.T) {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, "after undo, mark "+strconv.Quote(text), tree(t, mem, dataDir), was)
-		if _, err := undo.Discard(fs, dataDir, undo.Options{}); err != nil {
+		_, err := undo.Discard(fs, dataDir, undo.Options{Force: resets.WithoutRows})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
