@@ -83,6 +83,7 @@ func TestKubernetes(t *testing.T) {
 		{"monitor 2", two, monitorsShareNodes},
 		{"monitor restored", kubesim.TiDB{Operator: 1, Paused: true}, monitorsShareNodes},
 		{"obstacles", one, schedulerRefusesHelpers},
+		{"zone", one, zoneHasNoNode},
 		{"tainted and lost 1", one, taintedStoreIsDeclaredLost},
 		{"tainted and lost 2", two, taintedStoreIsDeclaredLost},
 		{"lost TiDB", spread, onlyTiDBIsLost},

@@ -131,7 +131,7 @@ func Start(t *testing.T, bin string, image map[string]string) *Cluster {
 		"--kube-api-qps=200", "--controllers=statefulset,deployment,replicaset,garbagecollector,"+
 			"pvc-protection,pv-protection,persistentvolume-binder,endpoint")...)
 	c.addNode(spareNode)
-	must(t, c.request("POST", "/apis/storage.k8s.io/v1/storageclasses", `{provisioner: kubesim,
+	must(t, c.request("POST", "/apis/storage.k8s.io/v1/storageclasses", `{provisioner: `+provisioner+`,
 		metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}`, nil))
 	go func() {
 		t.Error(http.ListenAndServeTLS(":10250", c.path("tls.crt"), c.path("tls.key"), c.streams()))

@@ -14,6 +14,10 @@ import (
 // spareNode has the pods without a volume, and the new volumes of pods whose node is dead.
 const spareNode = "spare"
 
+// provisioner is the one that provision stands in for. Kubernetes notes it in each claim that it
+// finds without a volume, but provision is often faster.
+const provisioner = "rancher.io/local-path"
+
 // NodeOf returns the node with the first volumes of a pod. Each pod has its own.
 func NodeOf(namespace, pod string) string { return namespace + "-" + pod }
 
@@ -67,6 +71,9 @@ func (c *Cluster) provision() {
 		node = cmp.Or(c.newVolumesOn[m.Namespace], node)
 		c.provided[m.key()] = m.UID
 		c.addNode(node)
+		_ = c.request("PATCH", "/api/v1/namespaces/"+m.Namespace+"/persistentvolumeclaims/"+m.Name,
+			`{"metadata":{"annotations":{"volume.kubernetes.io/storage-provisioner":"`+provisioner+
+				`"}}}`, nil) // the claim may be deleted already
 		must(c.t, c.request("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{
 			metadata: {name: pv-%[1]s},
 			spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], local: {path: /volume},

@@ -69,6 +69,9 @@ func TestNodesSuspendedBesideMonitors(t *testing.T) {
 		n.awaitNotReady(1)
 		kubesim.GrantRole(t, checkout, "tidb", kubesim.RoleToLook)
 		n.person.Env = append(n.person.Env, "KUBECONFIG="+n.path("repair.conf"))
+		n.person.Want(8, "check"+kubeFlag, "which may be intact", "get persistentvolumes")
+		n.kubectl("create", "clusterrole", "volumes", "--verb=get", "--resource=persistentvolumes")
+		n.kubectl("create", "clusterrolebinding", "volumes", "--clusterrole=volumes", "--user=repair")
 		n.person.Want(8, "check"+kubeFlag, "no living node has its volume", "missing")
 	})
 }

@@ -150,6 +150,9 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 	}
 	began, made := time.Now(), false
 	var creatingSince time.Time
+	place := sync.OnceValue(func() placement {
+		return c.findPlacement(ctx, c.claims[s.dataClaim()])
+	})
 	// await repeats this step until it names nothing more to wait for.
 	err = c.await(ctx, func(pods map[string]*pod) (string, error) {
 		p := pods[name]
@@ -167,7 +170,7 @@ func (c *cluster) startHelper(ctx context.Context, s *server, probablyDown bool)
 			creatingSince = cmp.Or(creatingSince, time.Now())
 			return c.judgeCreation(ctx, s, p, time.Since(creatingSince), probablyDown)
 		}
-		return c.judgeHelper(ctx, s, p, time.Since(began), limit)
+		return c.judgeHelper(ctx, s, p, place, time.Since(began), limit)
 	})
 	// Remember that the helper cannot start, so that this run does not wait for it again.
 	if transport.Unreachable(err) && !transport.Refused(err) || errors.Is(err, errUnscheduled) {
@@ -225,11 +228,11 @@ const (
 // judgeHelper decides whether to wait longer for the helper p of a server. It returns "" if the
 // helper runs, and an error if waiting is useless. Otherwise it returns the words that follow
 // "waiting for". limit is how long the helper may wait for a node.
-func (c *cluster) judgeHelper(ctx context.Context, s *server, p *pod,
+func (c *cluster) judgeHelper(ctx context.Context, s *server, p *pod, place func() placement,
 	waited, limit time.Duration) (string, error) {
 	state := p.statusOf(helperContainer).State
 	scheduled := p.Status.Conditions.find("PodScheduled")
-	if p.Spec.NodeName != "" || volumeIsTied.MatchString(scheduled.Message) {
+	if p.Spec.NodeName != "" || volumeIsTied.MatchString(scheduled.Message) && place().isOnOneNode {
 		limit = min(limit, 3*shortNodePatience) // no new node would help
 	}
 	switch {
@@ -250,7 +253,7 @@ func (c *cluster) judgeHelper(ctx context.Context, s *server, p *pod,
 		why := cmp.Or(scheduled.Message, "no kubelet has taken it")
 		return "the pod " + p.Name + ": " + why, nil
 	case p.Spec.NodeName == "":
-		return "", c.judgeUnscheduled(ctx, s, p)
+		return "", c.judgeUnscheduled(ctx, s, p, place())
 	}
 	return "", s.cannotReach("a pod for its volume stays Pending: no kubelet has taken it",
 		volumeMayLive, transport.ErrUnreachable)

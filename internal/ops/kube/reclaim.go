@@ -11,11 +11,6 @@ import (
 
 const retain = "Retain"
 
-type persistentVolume struct {
-	object
-	Spec struct{ PersistentVolumeReclaimPolicy string }
-}
-
 // describeDeletion says whether the deletion of some claims destroys their data, and how to prevent
 // that.
 func (c *cluster) describeDeletion(claims []string) string {

@@ -66,25 +66,25 @@ func hasOnly(refusal string, kinds ...*regexp.Regexp) bool {
 }
 
 // judgeUnscheduled returns the error for a helper that has waited in vain for a node. The server
-// counts as gone only if its claim is new, or if no living node could mount its volume.
-func (c *cluster) judgeUnscheduled(ctx context.Context, s *server, helper *pod) error {
+// counts as gone only if its claim is new, or if its volume is tied to a node that does not live.
+func (c *cluster) judgeUnscheduled(ctx context.Context, s *server, helper *pod,
+	place placement) error {
 	refusal, data := helper.findRefusal(), c.claims[s.dataClaim()]
 	// Some releases of the scheduler look up the node of a local volume first.
-	isGone := data.isBlank() || strings.Contains(refusal, "nodeinfo not found") ||
-		hasOnly(refusal, cannotMount)
+	hasNoNode := data.isBlank() || place.isOnOneNode &&
+		(strings.Contains(refusal, "nodeinfo not found") || hasOnly(refusal, cannotMount))
 	var probeErr error
-	if !isGone && refusal != "" {
+	if !hasNoNode && refusal != "" {
 		var answers probeAnswers
 		answers, probeErr = c.probe(ctx, s, helper)
-		isGone = probeErr == nil && answers.showNoLivingNode(len(c.findDeadNodes()))
+		hasNoNode = probeErr == nil && answers.showNoLivingNode(len(c.findDeadNodes()))
 	}
 	if err := errs.Interrupted(ctx); err != nil {
 		return err
 	}
 	refusal = strings.TrimSuffix(cmp.Or(refusal, "no scheduler has answered"), ".")
-	if isGone {
-		return s.cannotReach("no living node has its volume: "+refusal, volumeMayLive,
-			transport.ErrUnreachable)
+	if hasNoNode {
+		return s.lacksNode(data, place, refusal)
 	}
 	if probeErr != nil {
 		refusal += ". The search for the volume's node has failed: " + errs.Reason(probeErr)
@@ -96,6 +96,23 @@ func (c *cluster) judgeUnscheduled(ctx context.Context, s *server, helper *pod) 
 	return s.cannotReach("the scheduler refuses a pod for its volume, which may be intact: "+refusal,
 		fixAndRepeat+". To see where the volume is: "+describe, transport.ErrRefused,
 		errUnscheduled)
+}
+
+// lacksNode returns the error for a server whose volume no living node can mount.
+func (s *server) lacksNode(data *claim, place placement, refusal string) error {
+	const ifLost = ", and run the same command again. If the volume is permanently lost: " +
+		"docs/runbooks/kubernetes.md"
+	switch {
+	case data.isBlank() || place.isOnOneNode:
+		return s.cannotReach("no living node has its volume: "+refusal, volumeMayLive,
+			transport.ErrUnreachable)
+	case place.labels != "":
+		return s.cannotReach("its volume is not tied to one node, and its zone has no living node",
+			"add a node with "+place.labels+ifLost, transport.ErrRefused, errUnscheduled)
+	}
+	return s.cannotReach("no living node can mount its volume, which may be intact: you cannot "+
+		"read whether it is a network volume", "add a node in its zone, or ask for the permission "+
+		"to get persistentvolumes"+ifLost, transport.ErrRefused, errUnscheduled)
 }
 
 // probeAnswers are the scheduler's refusals of three probes. They tolerate the taints that the
