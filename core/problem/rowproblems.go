@@ -23,6 +23,9 @@ type TableRows struct {
 	ID   int64  `json:"table_id,omitempty"` // 0: keys of no table
 	Name string `json:"name,omitempty"`
 	Rows int64  `json:"rows"`
+	// Owner and PartitionOf are those of a loss.Naming.
+	Owner       string `json:"owner,omitempty"`
+	PartitionOf string `json:"partition_of,omitempty"`
 }
 
 // Total returns the rows of all tables.

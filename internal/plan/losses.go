@@ -68,6 +68,10 @@ type LossRange struct {
 	Tables []int64 `json:"table_ids,omitempty"`
 	// Name is that of the tables, or loss.SchemaName; "" for keys that are not TiDB's.
 	Name string `json:"table,omitempty"`
+	// Owner and PartitionOf are those of a loss.Naming. Owner is "" without a Name, and KeyRange
+	// with Tables.
+	Owner       loss.Owner `json:"owner,omitempty"`
+	PartitionOf string     `json:"partition_of,omitempty"`
 	MissingWrites
 }
 
@@ -75,8 +79,13 @@ type LossRange struct {
 // that lie side by side are one entry without a Name. Cause is that of the range with the most
 // rows.
 type TableLoss struct {
-	Table int64  `json:"table_id,omitempty"`
-	Name  string `json:"table,omitempty"`
+	Table int64 `json:"table_id,omitempty"`
+	// Name, Owner and PartitionOf are those of the ranges.
+	Name        string     `json:"table,omitempty"`
+	Owner       loss.Owner `json:"owner,omitempty"`
+	PartitionOf string     `json:"partition_of,omitempty"`
+	// Unused is that of a loss.Table.
+	Unused bool `json:"unused_keys,omitempty"`
 	// Keys reaches from the first range to the last one, as in LossRange; "": the entire table.
 	Keys   string `json:"keys,omitempty"`
 	Ranges int    `json:"ranges"`

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -55,6 +56,41 @@ func (old *plan2) toPlan() *Plan {
 		}
 	}
 	return &old.Plan
+}
+
+// UnmarshalJSON reads the loss statement of any release, in a plan or in a result. Up to 0.9, it
+// has only the display names of the tables.
+func (l *Losses) UnmarshalJSON(b []byte) error {
+	type plain Losses
+	if err := json.Unmarshal(b, (*plain)(l)); err != nil {
+		return err
+	}
+	for i := range l.Ranges {
+		if r := &l.Ranges[i]; r.Owner == "" && r.Name != "" {
+			r.Owner, r.PartitionOf = parseOlderName(r.Table, r.Name)
+		}
+	}
+	for i := range l.Tables {
+		if t := &l.Tables[i]; t.Owner == "" && t.Name != "" {
+			t.Owner, t.PartitionOf = parseOlderName(t.Table, t.Name)
+		}
+	}
+	return nil
+}
+
+func parseOlderName(id int64, name string) (_ loss.Owner, partitionOf string) {
+	if name == "TiDB's schema" {
+		return loss.Schema, ""
+	} else if id == 0 {
+		return loss.KeyRange, ""
+	}
+	schema := map[int64]report.TableName{}
+	if db, rest, isNamed := strings.Cut(name, "."); isNamed {
+		table, partition, _ := strings.Cut(rest, " partition ")
+		schema[id] = report.TableName{DB: db, Name: table, Partition: partition}
+	}
+	n := loss.NameOf(schema, id)
+	return n.Owner, n.PartitionOf
 }
 
 // plan1 is a plan file of format 1. It declares only the fields that Plan lacks, or has in another

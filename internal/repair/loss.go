@@ -46,7 +46,7 @@ func (l *Loss) Price() *report.Price {
 	for _, t := range l.Logical.Tables {
 		p.Rows -= t.IndexEntries
 		p.IndexEntries += t.IndexEntries
-		if loss.OwnerOf(t.Name) == loss.User {
+		if t.Owner == loss.User {
 			p.UserRows += t.TableRows()
 		}
 	}
@@ -86,14 +86,24 @@ func countsOf(t *rewrite.Tally, sources ...*report.Input) Counts {
 		LocksCommitted: t.LocksCommitted, LocksRemoved: t.LocksRemoved, Tables: t.TableLosses(),
 		Histogram: t.Histogram.Buckets(histogramBars), Times: t.Histogram,
 		IndexNow: t.IndexNow, IndexAtT: t.IndexAtT}
+	hasTiDB := false
 	for _, table := range c.Tables {
+		table.Owner = loss.KeyRange
+		if table.ID != 0 {
+			table.Owner = loss.OwnerOf(nil, table.ID)
+		}
 		for _, in := range sources {
-			if name, ok := in.Tables[table.ID]; ok {
-				table.Name, table.PartitionOf = in.TableName(table.ID), ""
-				if name.Partition != "" {
-					table.PartitionOf = name.DB + "." + name.Name
-				}
+			if _, ok := in.Tables[table.ID]; ok {
+				n := loss.NameOf(in.Tables, table.ID)
+				table.Name, table.Owner, table.PartitionOf = n.Name, n.Owner, n.PartitionOf
+				hasTiDB = true
 			}
+		}
+	}
+	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
+	for _, table := range c.Tables {
+		if hasTiDB && table.ID == 0 && table.Name == mvcc.KeyMeta {
+			table.Owner = loss.Schema
 		}
 	}
 	return c

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
@@ -104,7 +105,7 @@ func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []Labele
 	for _, fate := range []plan.Fate{plan.FateLost, plan.FatePossible, plan.FateIdle} {
 		losses := slices.DeleteFunc(l.Of(fate), func(t plan.TableLoss) bool { return !keep(t) })
 		slices.SortStableFunc(losses, func(a, b plan.TableLoss) int {
-			return loss.OwnerOf(a.Name).Compare(loss.OwnerOf(b.Name))
+			return cmp.Or(a.Owner, loss.KeyRange).Compare(cmp.Or(b.Owner, loss.KeyRange))
 		})
 		for _, t := range losses {
 			lines = append(lines, LabeledLine{labels[fate], t.Label() + ": " + describeMissing(t)})

@@ -16,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -72,25 +71,21 @@ func AddSaveRows(d *term.Doc, dirs []string) {
 // RewoundTables returns the tables that lose versions: those of users first, and then by their
 // rows. A table has one entry for all its partitions.
 func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
-	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
-	hasTiDB := slices.ContainsFunc(c.Tables,
-		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name) != loss.Unnamed })
 	nameOf := func(t *rewrite.TableLoss) string {
-		if hasTiDB && t.Name == mvcc.KeyMeta {
+		if t.Owner == loss.Schema {
 			return loss.SchemaName
 		}
 		return cmp.Or(t.PartitionOf, t.Name)
 	}
 	for _, parts := range groupBy(c.Tables, nameOf) {
-		sum := &rewrite.TableLoss{Name: nameOf(parts[0]), ID: parts[0].ID}
+		sum := &rewrite.TableLoss{Name: nameOf(parts[0]), ID: parts[0].ID, Owner: parts[0].Owner}
 		for _, part := range parts {
 			sum.Add(part)
 		}
 		tables = append(tables, sum)
 	}
 	slices.SortStableFunc(tables, func(a, b *rewrite.TableLoss) int {
-		return cmp.Or(loss.OwnerOf(a.Name).Compare(loss.OwnerOf(b.Name)),
-			cmp.Compare(b.TableRows(), a.TableRows()))
+		return cmp.Or(a.Owner.Compare(b.Owner), cmp.Compare(b.TableRows(), a.TableRows()))
 	})
 	return tables
 }
@@ -195,7 +190,7 @@ func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.Loss) {
 		summed, name = loss.System, "TiDB's own tables"
 	}
 	firstSummed := slices.IndexFunc(all,
-		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name).Compare(summed) >= 0 })
+		func(t *rewrite.TableLoss) bool { return t.Owner.Compare(summed) >= 0 })
 	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
 		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
 	}

@@ -167,8 +167,9 @@ func (d *Data) names() (out []string) {
 	const most = 5
 	byOwner := map[loss.Owner][]int64{}
 	for _, id := range d.Tables() {
-		owner := loss.OwnerOf(d.f.input.TableName(id))
-		byOwner[owner] = append(byOwner[owner], id)
+		if owner := loss.OwnerOf(d.f.input.Tables, id); id != loss.EndOfReservedIDs {
+			byOwner[owner] = append(byOwner[owner], id)
+		}
 	}
 	ids := slices.Concat(byOwner[loss.User], byOwner[loss.Unnamed], byOwner[loss.System],
 		byOwner[loss.Housekeeping])

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -27,7 +28,8 @@ func RowsOf(in report.Input, held []report.Held) (out problem.Rows) {
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		t := problem.TableRows{ID: id, Rows: rows[id]}
 		if id != 0 {
-			t.Name = in.TableName(id)
+			n := loss.NameOf(in.Tables, id)
+			t.Name, t.Owner, t.PartitionOf = n.Name, string(n.Owner), n.PartitionOf
 		}
 		out.Tables = append(out.Tables, t)
 	}

@@ -58,19 +58,41 @@ var housekeepingPrefixes = []string{
 	"tidb_global_task", "tidb_import_jobs", "tidb_ttl_",
 }
 
-// OwnerOf returns the owner of a table that is named "database.table". Any other text, such as
-// "table 122", is Unnamed. SchemaName counts as System: the result is never Schema or KeyRange.
-func OwnerOf(name string) Owner {
-	db, table, named := strings.Cut(name, ".")
-	begins := func(prefix string) bool { return strings.HasPrefix(table, prefix) }
+// OwnerOf returns the owner of the table or the partition with an id. schema may lack it.
+func OwnerOf(schema map[int64]report.TableName, id int64) Owner {
+	t, isNamed := schema[id]
+	begins := func(prefix string) bool { return strings.HasPrefix(t.Name, prefix) }
 	switch {
-	case db == "mysql" &&
-		(table == tidb.VariablesTable || slices.ContainsFunc(housekeepingPrefixes, begins)):
+	case id == EndOfReservedIDs, t.DB == "mysql" &&
+		(t.Name == tidb.VariablesTable || slices.ContainsFunc(housekeepingPrefixes, begins)):
 		return Housekeeping
-	case report.SystemDB(db), name == SchemaName:
+	case report.SystemDB(t.DB):
 		return System
-	case !named:
+	case !isNamed:
 		return Unnamed
 	}
 	return User
+}
+
+// EndOfReservedIDs follows the fixed ids of TiDB's own tables. A region begins there, but no table
+// has this id.
+const EndOfReservedIDs = 1<<48 - 1
+
+// Naming is the name of a table for people, with the facts that decisions need. They must not take
+// these from Name: a database or a table can have dots and spaces in its own name.
+type Naming struct {
+	// Name is "shop.orders", "shop.events partition p0", or "table 70".
+	Name  string
+	Owner Owner
+	// PartitionOf is the Name of the entire table, if this is a partition.
+	PartitionOf string
+}
+
+// NameOf returns the naming of the table or the partition with an id. schema may lack it.
+func NameOf(schema map[int64]report.TableName, id int64) Naming {
+	n := Naming{Name: report.Input{Tables: schema}.TableName(id), Owner: OwnerOf(schema, id)}
+	if t := schema[id]; t.Partition != "" {
+		n.PartitionOf = t.DB + "." + t.Name
+	}
+	return n
 }

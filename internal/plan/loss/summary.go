@@ -17,7 +17,7 @@ import (
 // Summary is the data loss of a repair.
 type Summary struct {
 	// Tables lose rows because stores are lost or files are damaged, or may do so. They are sorted
-	// by Owner, and then by Rows. A table has one entry for each Certainty.
+	// by Owner, and then by Rows. A table has one entry for each Certainty; see Join.
 	Tables []Table `json:"tables,omitempty"`
 	// Deleted are the commits that a rewind deletes; nil if it deletes none.
 	Deleted *Rewind `json:"deleted_commits,omitempty"`
@@ -76,6 +76,8 @@ type Table struct {
 	Mixed        bool  `json:"rows_and_index_entries,omitempty"`
 	// AnyAge: old rows may be missing, too, and not only the last writes.
 	AnyAge bool `json:"of_any_age,omitempty"`
+	// Unused: these keys are outside of all tables of a TiDB, and no row is known there.
+	Unused bool `json:"unused_keys,omitempty"`
 }
 
 // Label names the data for people: "shop.orders (rows 41000..58999)".
@@ -84,6 +86,11 @@ func (t Table) Label() string {
 		return t.Name + t.Keys
 	}
 	return t.Name + " (" + t.Keys + ")"
+}
+
+// CanHaveRows is false for keys at which TiDB stores nothing.
+func (t Table) CanHaveRows() bool {
+	return !t.Unused && !slices.Equal(t.IDs, []int64{EndOfReservedIDs})
 }
 
 // Rewind counts the commits after T, which a rewind deletes on purpose.
@@ -147,7 +154,8 @@ func (s *Summary) Of(c Certainty) []Table {
 }
 
 // Join returns one entry for each table and certainty, in the order of Summary.Tables. Key ranges
-// stay apart, because different ones can have the same abbreviated text.
+// stay apart, because different ones can have the same abbreviated text. No table is both Possible
+// and Unlikely: the first of these entries takes the ids of the second.
 func Join(tables []Table) (joined []Table) {
 	type key struct {
 		name      string
@@ -162,6 +170,19 @@ func Join(tables []Table) (joined []Table) {
 			index[k], joined = len(joined), append(joined, t)
 		}
 	}
+	possibleOf := func(t Table) (i int, isFolded bool) {
+		i, isFolded = index[key{t.Name, Possible}]
+		return i, isFolded && t.Name != "" && t.Certainty == Unlikely
+	}
+	for _, t := range joined {
+		if i, isFolded := possibleOf(t); isFolded {
+			joined[i].IDs = union(joined[i].IDs, t.IDs)
+		}
+	}
+	joined = slices.DeleteFunc(joined, func(t Table) bool {
+		_, isFolded := possibleOf(t)
+		return isFolded
+	})
 	slices.SortStableFunc(joined, func(a, b Table) int {
 		return cmp.Or(a.Owner.Compare(b.Owner),
 			cmp.Compare(b.Rows-b.IndexEntries, a.Rows-a.IndexEntries))

@@ -1,6 +1,7 @@
 package lossranges
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
@@ -143,13 +145,23 @@ func catalogFrom(old *plan.Losses, deleted []*problem.RowsDeleted) *Catalog {
 	names := tablesOf(old.Ranges)
 	for _, d := range deleted {
 		for _, t := range d.Rows.Tables {
-			names[t.ID] = t.Name
+			names[t.ID] = NameOfRows(t)
 		}
 	}
 	delete(names, noTable)
 	// A statement does not say whether TiDB's schema was known. Assume so if all tables have names.
 	return &Catalog{Layout: old.Layout, names: names, ids: slices.Sorted(maps.Keys(names)),
 		schema: allHaveNames(old.Tables)}
+}
+
+// NameOfRows returns the naming of the table that has some rows.
+func NameOfRows(t problem.TableRows) loss.Naming {
+	if t.ID == noTable {
+		return loss.Naming{Name: t.Name, Owner: loss.KeyRange}
+	}
+	// The result of an older release has no owner.
+	return loss.Naming{Name: t.Name, Owner: cmp.Or(loss.Owner(t.Owner), loss.Unnamed),
+		PartitionOf: t.PartitionOf}
 }
 
 func allHaveNames(tables []plan.TableLoss) bool {

@@ -164,13 +164,11 @@ func (c *Catalog) markGlobalIndexes(tables []plan.TableLoss) {
 			isPartitioned[t.DB+"."+t.Name] = true
 		}
 	}
-	for _, name := range c.names { // an amended statement has only the names
-		if table, _, isPartition := strings.Cut(name, " partition "); isPartition {
-			isPartitioned[table] = true
-		}
+	for _, n := range c.names { // an amended statement has only these
+		isPartitioned[n.PartitionOf] = true
 	}
 	for i, t := range tables {
-		if t.Rows == 0 && isPartitioned[t.Name] {
+		if t.Rows == 0 && t.Table != 0 && isPartitioned[t.Name] {
 			tables[i].Keys = "any global index"
 		}
 	}

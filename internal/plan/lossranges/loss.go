@@ -38,8 +38,8 @@ type Finding struct {
 	// Shared: the loss is somewhere in the span, and nobody knows in which of its tables. Such a
 	// finding is not cut at their borders.
 	Shared bool
-	// Name is that of the span's table, if the Catalog may not know it: it was dropped after T.
-	Name string
+	// Naming is that of the span's table, if the Catalog may not know it: it was dropped after T.
+	loss.Naming
 
 	table int64 // 0: the span is outside of all tables, or Shared
 }
@@ -52,7 +52,7 @@ type Catalog struct {
 	// tables has the names from TiDB's schema, by table id.
 	tables map[int64]report.TableName
 	// names has the names that come with findings, by table id. They win over those in tables.
-	names map[int64]string
+	names map[int64]loss.Naming
 	// schema: the names come from TiDB's schema, so that no other table exists.
 	schema bool
 }
@@ -62,14 +62,15 @@ func NewCatalog(schema map[int64]report.TableName, more ...int64) *Catalog {
 	ids := slices.AppendSeq(slices.Clone(more), maps.Keys(schema))
 	slices.Sort(ids)
 	ids = slices.DeleteFunc(slices.Compact(ids), func(id int64) bool { return id == 0 })
-	return &Catalog{ids: ids, tables: schema, names: map[int64]string{}, schema: len(schema) > 0}
+	return &Catalog{ids: ids, tables: schema, names: map[int64]loss.Naming{},
+		schema: len(schema) > 0}
 }
 
-// name returns the name of a table; "" if the table is not known.
-func (c *Catalog) name(id int64) string {
+// name returns the naming of a table; zero if the table is not known.
+func (c *Catalog) name(id int64) loss.Naming {
 	name, ok := c.names[id]
 	if _, known := slices.BinarySearch(c.ids, id); known && !ok {
-		return report.Input{Tables: c.tables}.TableName(id)
+		return loss.NameOf(c.tables, id)
 	}
 	return name
 }
@@ -149,14 +150,14 @@ func (c *Catalog) OfCluster(found []Finding) *plan.Losses {
 }
 
 // tablesOf returns the tables that are not complete, with their names if a range has one.
-func tablesOf(ranges []plan.LossRange) map[int64]string {
-	out := map[int64]string{}
+func tablesOf(ranges []plan.LossRange) map[int64]loss.Naming {
+	out := map[int64]loss.Naming{}
 	for _, r := range ranges {
 		for _, id := range r.Tables {
-			out[id] = cmp.Or(out[id], report.Input{}.TableName(id))
+			out[id] = cmp.Or(out[id], loss.NameOf(nil, id))
 		}
 		if r.Table != 0 {
-			out[r.Table] = r.Name
+			out[r.Table] = loss.Naming{Name: r.Name, Owner: r.Owner, PartitionOf: r.PartitionOf}
 		}
 	}
 	return out
@@ -171,7 +172,7 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			if i, known := slices.BinarySearch(c.ids, id); !known {
 				c.ids = slices.Insert(c.ids, i, id)
 			}
-			c.names[id] = cmp.Or(f.Name, c.name(id), report.Input{}.TableName(id))
+			c.names[id] = cmp.Or(f.Naming, c.name(id))
 		}
 	}
 	// Cut the findings at the borders of tables. Only the first part counts the rows.
@@ -308,17 +309,19 @@ func addMilder(worse, milder []Finding) []Finding {
 func (c *Catalog) describe(f Finding) plan.LossRange {
 	r := plan.LossRange{Span: f.Span, Table: f.table, MissingWrites: f.MissingWrites}
 	r.SinceTime, r.UntilTime = r.Since.RFC3339(), r.Until.RFC3339()
-	if id := keyrange.TableOf(f.Start); f.Shared && c.name(id) != "" && !f.ManyTables() {
+	if id := keyrange.TableOf(f.Start); f.Shared && c.name(id).Name != "" && !f.ManyTables() {
 		r.Table = id
 	}
 	switch {
 	case r.Table != 0:
-		r.Name, r.Keys = c.name(r.Table), c.describeInTable(r.Table, r.Span)
+		n := c.name(r.Table)
+		r.Name, r.Owner, r.PartitionOf = n.Name, n.Owner, n.PartitionOf
+		r.Keys = c.describeInTable(r.Table, r.Span)
 	case c.isSchema(r.Span):
-		r.Name = loss.SchemaName
+		r.Name, r.Owner = loss.SchemaName, loss.Schema
 	case f.Shared && len(TablesIn(c.ids, r.Span)) > 0:
 		r.Tables = slices.Clone(TablesIn(c.ids, r.Span))
-		r.Name = c.listNames(r.Span, r.Tables)
+		r.Name, r.Owner = c.listNames(r.Span, r.Tables), loss.KeyRange
 	default:
 		r.Keys = Keys(c.Layout, r.Span)
 	}
@@ -333,7 +336,7 @@ func (c *Catalog) listNames(s keyrange.Span, ids []int64) string {
 		names = append(names, loss.SchemaName)
 	}
 	for _, id := range ids[:min(most, len(ids))] {
-		names = append(names, c.name(id))
+		names = append(names, c.name(id).Name)
 	}
 	if len(ids) > most {
 		names = append(names, humanize.Plural(len(ids)-most, "more table", "more tables"))
@@ -350,7 +353,7 @@ func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
 	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
 		return false
-	case r.Name == loss.SchemaName:
+	case r.Owner == loss.Schema:
 		// Omit the keys of the schema only if no schema was found, and nothing was written there.
 		return !c.schema && r.Fate == plan.FateIdle
 	case r.Fate == plan.FateIdle, keyrange.CompareEnds(r.End, keyrange.SchemaSpan.Start) <= 0 &&
@@ -419,8 +422,8 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 // sum sums up the sorted ranges of one table and fate.
 func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	r := ranges[0]
-	t := plan.TableLoss{Table: r.Table, Name: r.Name, Keys: r.Keys, Ranges: len(ranges),
-		MissingWrites: r.MissingWrites}
+	t := plan.TableLoss{Table: r.Table, Name: r.Name, Owner: r.Owner, PartitionOf: r.PartitionOf,
+		Keys: r.Keys, Ranges: len(ranges), MissingWrites: r.MissingWrites}
 	// The range with the most rows gives the cause. LossOutcome only follows from another cause.
 	most := r.Rows
 	for _, r := range ranges[1:] {
@@ -434,9 +437,11 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	all := keyrange.Span{Start: r.Start, End: ranges[len(ranges)-1].End}
 	if t.Name == "" {
 		t.Keys = Keys(c.Layout, all)
+		t.Unused = c.schema && !c.Keyspaces && t.Rows == 0 && t.Cause == replicastate.LossNoReplica
 	} else if len(ranges) > 1 && t.Table != 0 {
 		t.Keys = c.describeInTable(t.Table, all)
-		if t.Fate == plan.FateLost && strings.HasPrefix(t.Keys, "rows ") {
+		isOfRows := borderOf(all.Start, false).Handle != nil && borderOf(all.End, true).Handle != nil
+		if t.Fate == plan.FateLost && isOfRows {
 			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
 		} else if t.Fate == plan.FateLost {
 			t.Keys = fmt.Sprintf("%d ranges", len(ranges))

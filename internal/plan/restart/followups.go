@@ -151,7 +151,9 @@ func (s lossSteps) addRestoreRows() {
 		unanswered = nil
 	}
 	ofUsers := func(keep func(loss.Table) bool) []loss.Table {
-		return lost.Select(func(t loss.Table) bool { return !isOfTiDB(t) && keep(t) })
+		return lost.Select(func(t loss.Table) bool {
+			return !isOfTiDB(t) && t.CanHaveRows() && keep(t)
+		})
 	}
 	if lost := ofUsers(needsRestore); len(lost) > 0 {
 		add("Restore this data from a backup", "it has lost rows of any age. Its remaining rows "+

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -41,8 +42,9 @@ type TableLoss struct {
 	Versions int64  `json:"versions"`
 	Rows     int64  `json:"rows"`
 	Bytes    int64  `json:"bytes"`
-	// PartitionOf is the name of the table, if this is a partition.
-	PartitionOf string `json:"partition_of,omitempty"`
+	// Owner and PartitionOf are those of a loss.Naming. Package repair sets them.
+	Owner       loss.Owner `json:"owner,omitempty"`
+	PartitionOf string     `json:"partition_of,omitempty"`
 	// IndexEntries is the part of Rows that is in indexes.
 	IndexEntries int64 `json:"index_entries,omitempty"`
 	// IndexVersions is the part of Versions that is in indexes.

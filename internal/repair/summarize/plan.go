@@ -154,7 +154,7 @@ func findPeriodOfTables(l *plan.Losses) (since, until mvcc.TS) {
 	// TiDB writes some of its tables only every few minutes. Their periods begin that much earlier,
 	// and would hide the time that matters.
 	ofPeople := slices.DeleteFunc(slices.Clone(recent),
-		func(t plan.TableLoss) bool { return loss.OwnerOf(t.Name) == loss.Housekeeping })
+		func(t plan.TableLoss) bool { return t.Owner == loss.Housekeeping })
 	if len(ofPeople) > 0 {
 		recent = ofPeople
 	}

@@ -56,7 +56,7 @@ func listUncompared(problems []problem.Record) (tables []loss.Table) {
 			continue
 		}
 		for _, rows := range p.Rows.Tables {
-			t := newTable(rows.Name, rows.ID, loss.Possible)
+			t := newTable(lossranges.NameOfRows(rows), rows.ID, loss.Possible)
 			t.Rows, t.Mixed, t.AnyAge = rows.Rows, rows.ID != 0, true
 			t.Keys = describeRanges(p.Ranges, rows.ID)
 			t.Cause = string(replicastate.LossNotCompared)

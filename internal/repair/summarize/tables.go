@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file lists the tables of a summary.
@@ -19,15 +18,10 @@ import (
 var certaintyOfFate = map[plan.Fate]loss.Certainty{plan.FateLost: loss.Certain,
 	plan.FatePossible: loss.Possible, plan.FateIdle: loss.Unlikely}
 
-// newTable returns an entry with a name, an id and an owner. id may be 0.
-func newTable(name string, id int64, c loss.Certainty) loss.Table {
-	t := loss.Table{Name: name, Owner: loss.OwnerOf(name), Certainty: c}
-	switch name {
-	case "":
-		t.Owner = loss.KeyRange
-	case loss.SchemaName:
-		t.Owner = loss.Schema
-	}
+// newTable returns the entry for a table, also if n is one of its partitions. id may be 0.
+func newTable(n loss.Naming, id int64, c loss.Certainty) loss.Table {
+	t := loss.Table{Name: cmp.Or(n.PartitionOf, n.Name), Owner: cmp.Or(n.Owner, loss.KeyRange),
+		Certainty: c}
 	if id != 0 {
 		t.IDs = []int64{id}
 	}
@@ -45,20 +39,20 @@ func listTables(l *plan.Losses, names map[int64]report.TableName) []loss.Table {
 		}
 	}
 	var tables []loss.Table
-	for _, loss := range l.Tables {
-		name, keys := loss.Name, loss.Keys
-		// report.Input.TableName has made the name. Its two parts are not stored apart.
-		if table, partition, isPartition := strings.Cut(name, " partition "); isPartition {
-			name, keys = table, strings.TrimSuffix("partition "+partition+", "+keys, ", ")
+	for _, lost := range l.Tables {
+		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner, PartitionOf: lost.PartitionOf},
+			lost.Table, certaintyOfFate[lost.Fate])
+		t.Keys, t.Cause, t.Unused = lost.Keys, string(lost.Cause), lost.Unused
+		if lost.PartitionOf != "" {
+			partition := strings.TrimPrefix(lost.Name, lost.PartitionOf+" ")
+			t.Keys = strings.TrimSuffix(partition+", "+lost.Keys, ", ")
 		}
-		if ids := shared[loss.Name]; ids != nil {
-			name, keys = "", "keys among "+loss.Name
-			tables = append(tables, listCandidates(ids, loss.Cause, names)...)
+		if lost.Owner == loss.KeyRange {
+			t.Name, t.Keys = "", "keys among "+lost.Name
+			tables = append(tables, listCandidates(shared[lost.Name], lost.Cause, names)...)
 		}
-		t := newTable(name, loss.Table, certaintyOfFate[loss.Fate])
-		t.Keys, t.Cause = keys, string(loss.Cause)
-		t.AnyAge = loss.Since == 0 && loss.Fate != plan.FateIdle // an idle range has no time
-		t.Rows, t.IndexEntries, t.Mixed = loss.Rows, loss.IndexEntries, loss.Mixed
+		t.AnyAge = lost.Since == 0 && lost.Fate != plan.FateIdle // an idle range has no time
+		t.Rows, t.IndexEntries, t.Mixed = lost.Rows, lost.IndexEntries, lost.Mixed
 		tables = append(tables, t)
 	}
 	return loss.Join(tables)
@@ -68,11 +62,7 @@ func listTables(l *plan.Losses, names map[int64]report.TableName) []loss.Table {
 func listCandidates(ids []int64, cause replicastate.LossCause,
 	names map[int64]report.TableName) (tables []loss.Table) {
 	for _, id := range ids {
-		name := report.Input{}.TableName(id)
-		if table, isNamed := names[id]; isNamed {
-			name = table.DB + "." + table.Name
-		}
-		t := newTable(name, id, loss.Possible)
+		t := newTable(loss.NameOf(names, id), id, loss.Possible)
 		t.Cause, t.AnyAge = string(cause), true
 		tables = append(tables, t)
 	}
@@ -101,17 +91,15 @@ func listTablesFromTotals(p *plan.Plan) (tables []loss.Table) {
 
 // listRewound returns the tables in which a rewind changes rows.
 func listRewound(rewound []*rewrite.TableLoss) []loss.Table {
-	// Other clients of TiKV have keys that begin with "m", too. Only TiDB's tables have names.
-	hasTiDB := slices.ContainsFunc(rewound,
-		func(t *rewrite.TableLoss) bool { return loss.OwnerOf(t.Name) != loss.Unnamed })
 	var tables []loss.Table
 	for _, lost := range rewound {
-		t := newTable(cmp.Or(lost.PartitionOf, lost.Name), lost.ID, loss.Certain)
-		switch {
-		case hasTiDB && lost.Name == mvcc.KeyMeta:
-			t.Name, t.Owner = loss.SchemaName, loss.Schema
-		case lost.ID == 0:
-			t.Name, t.Keys, t.Owner = "", lost.Name, loss.KeyRange
+		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner, PartitionOf: lost.PartitionOf},
+			lost.ID, loss.Certain)
+		switch t.Owner {
+		case loss.Schema:
+			t.Name = loss.SchemaName
+		case loss.KeyRange:
+			t.Name, t.Keys = "", lost.Name
 		}
 		t.Rows, t.IndexEntries = lost.Rows, lost.IndexEntries
 		tables = append(tables, t)

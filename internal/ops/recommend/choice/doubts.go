@@ -162,7 +162,7 @@ func suspectedTables(p *plan.Plan, until mvcc.TS) (ids []string) {
 		case r.Since >= until:
 		case len(r.Tables) > 0:
 			return nil // the range does not say which of its tables the schema has
-		case r.Table != 0 && loss.OwnerOf(r.Name) == loss.User:
+		case r.Owner == loss.User:
 			ids = append(ids, strconv.FormatInt(r.Table, 10))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -289,7 +290,7 @@ func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		c.notes.Losses = append(c.notes.Losses,
 			lossranges.Finding{Span: keyrange.TableSpan(id),
-				Name: c.Reports.TableName(id),
+				Naming: loss.NameOf(c.Reports.Tables, id),
 				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
 					Cause: replicastate.LossDefinition}})
 	}

@@ -52,8 +52,7 @@ func (df *doubtFinder) addByTable(x *decide.AssignedRange, missing plan.MissingW
 // accounts, grants and settings now and then. The pause between two such changes is no rhythm, so
 // these tables are active only for the seconds after a write.
 func (df *doubtFinder) isActive(writes report.TableActivity, at mvcc.TS) bool {
-	if report.SystemDB(df.Reports.Tables[writes.Table].DB) &&
-		loss.OwnerOf(df.Reports.TableName(writes.Table)) == loss.System {
+	if loss.OwnerOf(df.Reports.Tables, writes.Table) == loss.System {
 		writes.PauseMS = 0
 	}
 	return recoverypoint.BeingWritten(writes, at)

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -217,18 +218,19 @@ func (gc *gcCheck) addLoss(keys keyrange.Span, o *object, missing plan.MissingWr
 	// Without a schema, a destroyed range can cover several tables. Not each of them has lost rows.
 	isShared := o == nil && missing.Fate == plan.FateLost && extent.ManyTables()
 	gc.notes.Losses = append(gc.notes.Losses,
-		lossranges.Finding{Span: extent, MissingWrites: missing, Name: table, Shared: isShared})
-	gc.lostNames = append(gc.lostNames, cmp.Or(table, lossranges.Keys(gc.Layout, keys))+indexSuffix)
+		lossranges.Finding{Span: extent, MissingWrites: missing, Naming: table, Shared: isShared})
+	gc.lostNames = append(gc.lostNames,
+		cmp.Or(table.Name, lossranges.Keys(gc.Layout, keys))+indexSuffix)
 }
 
-func (gc *gcCheck) tableNameOf(keys keyrange.Span, o *object) string {
+func (gc *gcCheck) tableNameOf(keys keyrange.Span, o *object) loss.Naming {
 	if o != nil {
 		return o.tableName()
 	}
 	if id := keyrange.TableOf(keys.Start); id != 0 {
-		return gc.Reports.TableName(id)
+		return loss.NameOf(gc.Reports.Tables, id)
 	}
-	return ""
+	return loss.Naming{}
 }
 
 // extentOfLoss widens lost keys to their object, if that is empty at T. If the loss is within an

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -170,14 +171,14 @@ func objectsOf(s *report.Schema) (out []object) {
 func (o *object) isRows() bool { return o.index == nil }
 
 // tableName names the table of the object, and its partition if it has one.
-func (o *object) tableName() string {
-	name := o.table.FullName()
+func (o *object) tableName() loss.Naming {
+	name := report.TableName{DB: o.table.DB, Name: o.table.Name}
 	for _, p := range o.table.Partitions {
 		if p.ID == o.id {
-			name += " partition " + p.Name
+			name.Partition = p.Name
 		}
 	}
-	return name
+	return loss.NameOf(map[int64]report.TableName{o.id: name}, o.id)
 }
 
 // indexSuffix returns the words that follow tableName to name an index; "" for rows.

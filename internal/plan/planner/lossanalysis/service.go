@@ -71,7 +71,7 @@ func (s service) isUserData(table int64, r *raftstate.Region) bool {
 	if table == 0 {
 		return !s.SchemaIn(r.StartKey, r.EndKey)
 	}
-	return !loss.OwnerOf(s.Reports.TableName(table)).IsTiDB()
+	return !loss.OwnerOf(s.Reports.Tables, table).IsTiDB()
 }
 
 // awaitsCount returns report.Outage.Uncounted, and asks the stores for the count if it is missing.

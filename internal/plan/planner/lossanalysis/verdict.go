@@ -62,7 +62,7 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 		if d.Since >= newestKept && !d.importing { // imported rows can have timestamps of any age
 			continue
 		}
-		if loss.OwnerOf(la.Reports.TableName(d.table)) == loss.Housekeeping {
+		if loss.OwnerOf(la.Reports.Tables, d.table) == loss.Housekeeping {
 			housekeeping = append(housekeeping, d)
 		} else {
 			relevant = append(relevant, d)
