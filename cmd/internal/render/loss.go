@@ -108,7 +108,8 @@ func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []Labele
 			return cmp.Or(a.Owner, loss.KeyRange).Compare(cmp.Or(b.Owner, loss.KeyRange))
 		})
 		for _, t := range losses {
-			lines = append(lines, LabeledLine{labels[fate], t.Label() + ": " + describeMissing(t)})
+			lines = append(lines,
+				LabeledLine{Label: labels[fate], Text: t.Label() + ": " + describeMissing(t)})
 		}
 	}
 	return lines

@@ -3,6 +3,7 @@ package render
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
@@ -22,13 +23,15 @@ import (
 //	  possible  5 tables (shop.a, shop.b, shop.c and 2 more): the last writes
 //	  deleted   486 commits with 566 rows of your tables, the last 18.2s, in shop.a, shop.b
 //	  period    commits may be missing from 2026-12-17T12:07:54.567Z on, for at most 21s
-//	  copies    lost commits may be in changefeed "orders" (checkpoint 41s after the loss begins)
+//	  copies    lost commits may be in changefeed "orders". Keep its data
 //	  accepted  empty-region
 
 // LabeledLine is one line of the short form, or of the details.
 type LabeledLine struct {
 	Label Label
 	Text  string
+	// Verbose: only --verbose and the page have the line.
+	Verbose bool
 }
 
 // Label says what a line is about.
@@ -51,18 +54,29 @@ const LossHeading = "Data loss"
 
 // AddLoss adds the short form under a heading. It returns that section, for details.
 func AddLoss(d *term.Doc, heading string, s *loss.Summary) *term.Doc {
-	if s.IsEmpty() && !s.ForbidsTiDB() { // a lost schema outlasts the rest of its summary
+	lines := ShortLoss(s)
+	isUnlikely := !s.IsEmpty() && !slices.ContainsFunc(lines,
+		func(l LabeledLine) bool { return !l.Verbose && l.Label != Accepted })
+	switch {
+	case s.ForbidsTiDB(): // a lost schema outlasts the rest of its summary
+	case s.IsEmpty():
 		heading += ": none"
+	case isUnlikely:
+		heading += ": unlikely (see --verbose)"
 	}
 	section := d.Section("%s", heading)
-	AddLines(section, ShortLoss(s))
+	AddLines(section, lines)
 	return section
 }
 
 // AddLines adds lines with their labels in one column.
 func AddLines(d *term.Doc, lines []LabeledLine) {
 	for _, l := range lines {
-		d.Field(string(l.Label), "%s", l.Text)
+		to := d
+		if l.Verbose {
+			to = d.Verbose()
+		}
+		to.Field(string(l.Label), "%s", l.Text)
 	}
 }
 
@@ -74,14 +88,20 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 	add := func(label Label, texts ...string) {
 		for _, text := range texts {
 			if text != "" {
-				lines = append(lines, LabeledLine{label, text})
+				lines = append(lines, LabeledLine{Label: label, Text: text})
 			}
 		}
+	}
+	addVerbose := func(label Label, text string) {
+		lines = append(lines, LabeledLine{Label: label, Text: text, Verbose: true})
+	}
+	of := func(c loss.Certainty) []loss.Table {
+		return s.Select(func(t loss.Table) bool { return t.Certainty == c && t.CanHaveRows() })
 	}
 	for _, check := range s.Unchecked {
 		add(Unchecked, plan.Check(check).String())
 	}
-	certain, possible := describeLoss(s.Of(loss.Certain)), describeLoss(s.Of(loss.Possible))
+	certain, possible := describeLoss(of(loss.Certain)), describeLoss(of(loss.Possible))
 	// Partial transactions get a line only if no table has a loss of that certainty. The verdict on
 	// transactions has their details.
 	if s.PartialTxns > 0 && certain == nil {
@@ -94,8 +114,12 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 	if s.MayBeCollected {
 		add(Possible, "any row that was changed or dropped between T and the GC safe point")
 	}
-	if idle := s.Of(loss.Unlikely); len(idle) > 0 {
-		add(Unlikely, listTables(idle)+": no recent write was found")
+	if idle := of(loss.Unlikely); len(idle) > 0 {
+		addVerbose(Unlikely, listTables(idle)+": no recent write was found")
+	}
+	if unused := s.Select(func(t loss.Table) bool { return !t.CanHaveRows() }); len(unused) > 0 {
+		addVerbose(Unlikely, joinFirst(mapSlice(unused, loss.Table.Label), namesShown)+
+			": TiDB stores no rows there")
 	}
 	if r := s.Deleted; r != nil && len(r.Tables) > 0 {
 		add(Deleted, describeRewind(r)+", in "+listTables(r.Tables))
@@ -103,7 +127,10 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 		add(Deleted, describeRewind(r))
 	}
 	add(Period, describePeriod(s.Missing))
-	add(Copies, describeFeeds(s))
+	add(Copies, describeFeeds(s.Feeds))
+	for _, f := range s.Feeds {
+		addVerbose(Copies, nameFeed(f)+": checkpoint "+describeLead(s, f))
+	}
 	add(Accepted, describeAccepted(s))
 	return lines
 }
@@ -238,28 +265,34 @@ func describePeriod(p *loss.Period) string {
 	return words
 }
 
-// describeFeeds names all feeds that may have lost commits; "" if there are none. Neighbors with
-// the same lead share its words.
-func describeFeeds(s *loss.Summary) string {
-	describeLead := func(f loss.ReplicationTask) string {
-		if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
-			return humanize.Between(begin, f.Checkpoint) + " after the loss begins"
+// describeFeeds names all feeds that may have lost commits; "" if there are none.
+func describeFeeds(feeds []loss.ReplicationTask) string {
+	var names []string
+	for _, g := range groupBy(feeds, func(f loss.ReplicationTask) string { return f.Program }) {
+		names = append(names, nameFeed(g[0]))
+		for _, f := range g[1:] {
+			names = append(names, strconv.Quote(f.Name))
 		}
-		return f.CheckpointTime // it can only have older rows
 	}
-	var parts []string
-	for i, f := range s.Feeds {
-		part := pdstate.ReplicationTask{Program: pdstate.FeedProgram(f.Program),
-			Name: f.Name}.String()
-		if lead := describeLead(f); i == len(s.Feeds)-1 || lead != describeLead(s.Feeds[i+1]) {
-			part += " (checkpoint " + lead + ")"
-		}
-		parts = append(parts, part)
-	}
-	if parts == nil {
+	switch len(names) {
+	case 0:
 		return ""
+	case 1:
+		return "lost commits may be in " + names[0] + ". Keep its data"
 	}
-	return "lost commits may be in " + strings.Join(parts, ", ") + ". Keep their data"
+	return "lost commits may be in " + strings.Join(names, ", ") + ". Keep their data"
+}
+
+func nameFeed(f loss.ReplicationTask) string {
+	return pdstate.ReplicationTask{Program: pdstate.FeedProgram(f.Program), Name: f.Name}.String()
+}
+
+// describeLead says how far the checkpoint of a feed reaches into the loss.
+func describeLead(s *loss.Summary, f loss.ReplicationTask) string {
+	if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
+		return humanize.Between(begin, f.Checkpoint) + " after the loss begins"
+	}
+	return f.CheckpointTime // it can only have older rows
 }
 
 func describeAccepted(s *loss.Summary) string {

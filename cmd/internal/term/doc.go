@@ -17,7 +17,9 @@ import (
 type Doc struct {
 	// Data marks output that must be complete, such as the records of a key. Other documents are
 	// shortened to fit one screen. Append does not carry this over.
-	Data   bool
+	Data bool
+	// Short limits the document to ShortLines. Append does not carry this over, either.
+	Short  bool
 	blocks []block
 }
 

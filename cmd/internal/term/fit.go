@@ -22,6 +22,8 @@ import (
 const (
 	Lines   = 40
 	Columns = 160
+	// ShortLines is the limit for a Doc that is Short: the height of the smallest terminal.
+	ShortLines = 24
 )
 
 // Roomy is the highest room. Room is a level of detail, not a number of lines: Doc.Text renders a
@@ -81,6 +83,9 @@ func (d *Doc) Text(f Format) string {
 	if d.Data && !f.Terminal {
 		// Data for a file or a pipe has no limit on its width.
 		f.Width = 0
+	}
+	if d.Short && f.Lines > 0 {
+		f.Lines = min(f.Lines, ShortLines)
 	}
 	// Render with less and less detail, until the text fits into f.Lines.
 	for room := Roomy; ; room-- {
