@@ -316,13 +316,13 @@ func (d *discovery) chooseWithoutData() (raftSet, error) {
 			func(dir string) bool { return d.moved && !d.isInside(dir) && !isDir(d.fs, dir) })
 		return raftSet{RaftEngine, places[0]}, nil
 	}
-	return raftSet{}, withAdvice(missingPartError(d.layout.Dir,
-		fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
+	return raftSet{}, &errs.Error{Class: errs.ErrNoRaftDir, Op: "open store", Path: d.layout.Dir,
+		Reason: fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
 			strings.Join(d.raftDirCandidates(RaftEngine), ", "),
-			strings.Join(d.raftDirCandidates(RaftRocks), ", ")), ""),
-		hint.Say("mount the raft directory, or specify it with --raft-dir (raft-engine.dir or "+
-			"raftstore.raftdb-path of TiKV's configuration); if it is permanently lost: `mend "+
-			"--raft-lost %D`", d.layout.Dir))
+			strings.Join(d.raftDirCandidates(RaftRocks), ", ")),
+		Advice: hint.Say("mount the raft directory, or specify it with --raft-dir (raft-engine.dir "+
+			"or raftstore.raftdb-path of TiKV's configuration); if it is permanently lost: `mend "+
+			"--raft-lost %D`", d.layout.Dir)}
 }
 
 // findRaftDBWithoutCurrent finds a raft RocksDB that has lost its CURRENT.

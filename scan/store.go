@@ -224,7 +224,7 @@ func withMendAdvice(dir string, err error) error {
 	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) != "" {
 		return err
 	}
-	return &errs.Error{Class: errs.ErrCorrupt, Op: "open store", Path: dir, Err: err,
+	return &errs.Error{Class: errs.ErrMendable, Op: "open store", Path: dir, Err: err,
 		Advice: hint.Say("if there is a copy of the file, restore it; otherwise: `mend %D`", dir)}
 }
 

@@ -80,21 +80,23 @@ func UndecodableState(key, value []byte) (err error) {
 
 // BadRecord returns the error for a record with a data key that does not decode.
 func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
-	next := hint.Say("to delete all records that do not decode: `mend --key all %D`",
-		s.Layout.Dir)
+	class, next := errs.ErrMendable,
+		hint.Say("to delete all records that do not decode: `mend --key all %D`",
+			s.Layout.Dir)
 	if mvcc.UnknownType(err) != 0 {
 		err = fmt.Errorf("%w: %w", err, errs.ErrUnsupported)
+		class = errs.ErrCorrupt
 		next = hint.Say("a newer TiKV may have written it. To compare the replicas, check all " +
 			"stores: `check DIR…`")
 	}
-	return &errs.Error{Class: errs.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
+	return &errs.Error{Class: class, Op: op, Path: s.Layout.KVDir, CF: cf,
 		Key: bytes.Clone(key), Err: err, Advice: next}
 }
 
 // handleBadRegionState returns the error for a region state that does not decode. If damage is
 // skipped, the state counts as lost, and the result is nil.
 func (s *Store) handleBadRegionState(id uint64, err error) error {
-	err = &errs.Error{Class: errs.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
+	err = &errs.Error{Class: errs.ErrMendable, Op: "read region state", Path: s.Layout.KVDir,
 		CF: CFRaft, Region: id, Err: err, Advice: hint.Say("`mend %D`", s.Layout.Dir)}
 	if !s.options.SkipDamage {
 		return err

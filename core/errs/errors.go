@@ -21,10 +21,16 @@ var (
 	ErrProblems = errors.New("problems found")
 	// ErrCorrupt: bytes on disk do not decode. Exit 2.
 	ErrCorrupt = errors.New("store not cleanly readable")
+	// ErrMendable is an ErrCorrupt that mend repairs. After ErrNoRaftDir, it does so only if the
+	// operator declares the raft directory lost.
+	ErrMendable  = fmt.Errorf("%w", ErrCorrupt)
+	ErrNoRaftDir = fmt.Errorf("%w", ErrCorrupt)
 	// ErrUnsupported: the bytes are legal but this tool does not handle them. Exit 2.
 	ErrUnsupported = errors.New("not supported")
 	// ErrPartial: stopped part way; a rerun is safe. Exit 3.
 	ErrPartial = errors.New("stopped part way")
+	// ErrFenced is the ErrPartial of a repair that has fenced stores, and that undo can revert.
+	ErrFenced = fmt.Errorf("%w", ErrPartial)
 	// ErrIO: the operating system refused a file operation. Exit 8.
 	ErrIO = errors.New("i/o error")
 	// ErrNotStore: the directory is not a TiKV (or PD) directory. Exit 10.
@@ -35,6 +41,8 @@ var (
 	ErrOtherRun = fmt.Errorf("%w by tikv-repair", ErrInUse)
 	// ErrPlanMismatch: the plan does not fit what is on disk. Exit 12.
 	ErrPlanMismatch = errors.New("plan does not match the store")
+	// ErrOtherRepair is the ErrPlanMismatch of a run that is not the one to finish an open repair.
+	ErrOtherRepair = fmt.Errorf("%w", ErrPlanMismatch)
 	// ErrUsage: the command line is wrong. Exit 16.
 	ErrUsage = errors.New("usage")
 	// ErrDeclined: the operator said no. Exit 32.

@@ -54,6 +54,8 @@ var sentinels = []struct {
 	{"partial", ErrPartial}, {"io", ErrIO}, {"not-store", ErrNotStore}, {"in-use", ErrInUse},
 	{"other-run", ErrOtherRun},
 	{"plan-mismatch", ErrPlanMismatch}, {"usage", ErrUsage}, {"declined", ErrDeclined},
+	{"mendable", ErrMendable}, {"no-raft-dir", ErrNoRaftDir}, {"fenced", ErrFenced},
+	{"other-repair", ErrOtherRepair},
 	{"interrupted", ErrInterrupted}, {"canceled", context.Canceled},
 	{"not-exist", os.ErrNotExist}, {"permission", os.ErrPermission}, {"eio", syscall.EIO},
 	{"enospc", syscall.ENOSPC}, {"erofs", syscall.EROFS},

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -37,14 +36,7 @@ func ByMend(p Problem) (mend, values bool) {
 		*UnreadableValue, *FoundFile, *UnlistedSST:
 		return true, false
 	case *UnreadablePart:
-		hint := hint.Message(p.Hint)
-		if hint == nil {
-			return true, false
-		}
-		// The hint may name a better way than mend, such as to mount a directory. And only the
-		// operator knows whether the raft store, or Titan's files, are lost for good.
-		needsOperator := hint.HasFlag("raft-lost") || hint.HasFlag("titan-dir")
-		return hint.Suggests("mend") && !needsOperator, false
+		return !p.NeedsOperator, false
 	case *RegionStart:
 		return len(p.Others) == 0, false // only if no other store has a replica of the region
 	case *LostValue:
@@ -123,6 +115,10 @@ type UnreadablePart struct {
 	Path   string   `json:"path,omitempty"`
 	Reason string   `json:"reason"`
 	Hint   NextStep `json:"hint,omitempty"`
+	// NeedsOperator: Hint has a better way than mend, such as to mount a directory. Only the
+	// operator knows whether such a directory is lost. NoRaftDir: it is that of the raft logs.
+	NeedsOperator bool `json:"needs_operator,omitempty"`
+	NoRaftDir     bool `json:"no_raft_dir,omitempty"`
 }
 
 func (*UnreadablePart) Name() string       { return "unreadable-part" }

@@ -36,7 +36,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 	if failure == "" {
 		return err
 	}
-	return &errs.Error{Class: errs.ErrPartial, Op: "verify", Advice: d.undoCommand(), Err: err,
+	return &errs.Error{Class: errs.ErrFenced, Op: "verify", Advice: d.undoCommand(), Err: err,
 		Reason: failure + "; the stores are still fenced"}
 }
 

@@ -50,7 +50,7 @@ func (d *driver) explainFailure(err error) error {
 	if explained && !transport.Unreachable(err) {
 		return err
 	}
-	return &errs.Error{Class: errs.ErrPartial, Op: d.options.Command,
+	return &errs.Error{Class: errs.ErrFenced, Op: d.options.Command,
 		Reason: "the stores that are done are still fenced", Err: err,
 		Advice: hint.Say("remove the cause and run the same command again, or: %s", undo)}
 }

@@ -61,8 +61,8 @@ func (a *App) reportFailingDisk(err error) error {
 		out.Reason = "the output has all the rest"
 	}
 	// A repair that has stopped half-way keeps its exit status. It must be undone on the copy.
-	if errors.Is(term.ClassOf(err), errs.ErrPartial) && errs.Advice(err).Suggests("undo") {
-		out.Class, out.Advice = errs.ErrPartial, commit.CopyAndUndo
+	if errors.Is(term.ClassOf(err), errs.ErrFenced) {
+		out.Class, out.Advice = errs.ErrFenced, commit.CopyAndUndo
 	}
 	return out
 }

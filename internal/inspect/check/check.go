@@ -390,7 +390,8 @@ func (c *checker) reportError(part string, err error) {
 		return
 	}
 	p := &problem.UnreadablePart{Store: c.storeID(), Part: part, Reason: err.Error(),
-		Hint: problem.NextStep(errs.Advice(err))}
+		Hint: problem.NextStep(errs.Advice(err)), NoRaftDir: errors.Is(err, errs.ErrNoRaftDir),
+		NeedsOperator: errs.Advice(err) != nil && !errors.Is(err, errs.ErrMendable)}
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		p.Path = e.Path
 		c.mu.Lock()

@@ -133,7 +133,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 		return nil, err
 	}
 	refuse := func(format string, args ...any) error {
-		return &errs.Error{Class: errs.ErrPlanMismatch, Op: r.Command, Path: a.dir,
+		return &errs.Error{Class: errs.ErrOtherRepair, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: hint.Say("`status %D`", a.dir)}
 	}
 	// record.Cluster is the plan in the backup. Older releases kept none for reset and mend.

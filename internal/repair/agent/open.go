@@ -306,14 +306,13 @@ func (a *agent) explainUnreadable(err error) error {
 	if !errs.Unreadable(err) || errors.Is(err, errs.ErrNotStore) || a.job.Command == CommandMend {
 		return err
 	}
-	// An error that suggests --raft-lost means that the raft directory is missing.
-	if j := a.job; errs.Advice(err).HasFlag("raft-lost") && j.Reading != ReadStrict {
+	if j := a.job; errors.Is(err, errs.ErrNoRaftDir) && j.Reading != ReadStrict {
 		elsewhere := "specify it with --raft-dir"
 		if !j.Alone { // that flag is for one store
 			elsewhere = "link it: ln -s RAFT-DIR " +
 				hint.Quote(a.fs.PathJoin(a.dir, "raft-engine"))
 		}
-		return &errs.Error{Class: errs.ErrCorrupt, Op: j.Command, Path: a.dir,
+		return &errs.Error{Class: errs.ErrNoRaftDir, Op: j.Command, Path: a.dir,
 			Reason: "the store has no raft directory", Err: err,
 			Advice: hint.Say("mount it, or %s; if it is permanently lost: the same command "+
 				"with `--raft-lost`", elsewhere)}
@@ -336,7 +335,7 @@ func WithoutStore(dir string, id uint64, err error) hint.Message {
 	// In hint.Say, backticks enclose a command of this tool, and %D is a data directory.
 	next, name := hint.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
 	// If err has advice other than mend, such as to mount a directory, prefer that advice.
-	if better := errs.Advice(err); better != nil && !better.Suggests("mend") {
+	if better := errs.Advice(err); better != nil && !errors.Is(err, errs.ErrMendable) {
 		next = hint.Say("%s; only if the store is permanently lost", better)
 	}
 	if id != 0 {

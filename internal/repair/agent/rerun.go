@@ -3,6 +3,7 @@ package agent
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
@@ -103,8 +104,7 @@ func (sc *storeChange) continueEarlierRun(backup *journal.Tx, fenced bool,
 // readBackupRecord reads the plan.json of a backup. It refuses one that another plan has written.
 func (sc *storeChange) readBackupRecord(backup *journal.Tx) (*backupRecord, error) {
 	if backup.J.State == journal.Unreadable {
-		return nil, sc.mismatchError("the journal of an earlier run of this plan cannot be read",
-			hint.Say("`status %D`", sc.dir()))
+		return nil, sc.referToStatus("the journal of an earlier run of this plan cannot be read")
 	}
 	var recorded backupRecord
 	if err := backup.Plan(&recorded); err != nil {
@@ -117,6 +117,13 @@ func (sc *storeChange) readBackupRecord(backup *journal.Tx) (*backupRecord, erro
 	return &recorded, nil
 }
 
+// referToStatus returns a refusal whose next step follows from the state of the entire repair.
+func (sc *storeChange) referToStatus(reason string) error {
+	e := commit.Mismatch(sc.Store, sc.plan, reason, hint.Say("`status %D`", sc.dir()))
+	e.Class = errs.ErrOtherRepair
+	return e
+}
+
 // checkCanContinue refuses after a finished undo, during a discard, and in a dry run.
 func (sc *storeChange) checkCanContinue(backup *journal.Tx, fenced bool, o *Options) error {
 	undoFinished := backup.J.State == journal.Undone && !fenced
@@ -126,8 +133,7 @@ func (sc *storeChange) checkCanContinue(backup *journal.Tx, fenced bool, o *Opti
 				sc.plan.PlanID, sc.dir()))
 	}
 	if o.DryRun {
-		return sc.mismatchError("cannot preview: apply has started or finished this plan on "+
-			"this store", hint.Say("`status %D`", sc.dir()))
+		return sc.referToStatus("cannot preview: apply has started or finished this plan on this store")
 	}
 	return nil
 }

@@ -367,6 +367,6 @@ func VerifyPublished(s *scan.Store, tx *journal.Tx, e raftlog.Edit) error {
 
 // NotVerified is the error of a published repair that the verification refuses.
 func NotVerified(s *scan.Store, reason string) error {
-	return &errs.Error{Class: errs.ErrPartial, Op: "verify", Path: s.Layout.Dir, Reason: reason +
+	return &errs.Error{Class: errs.ErrFenced, Op: "verify", Path: s.Layout.Dir, Reason: reason +
 		"; the store is still fenced", Advice: hint.Say("`undo %D`", s.Layout.Dir)}
 }

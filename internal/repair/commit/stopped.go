@@ -45,7 +45,7 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 	// Refusals pass unchanged. So does ErrPartial, which describes the state already.
 	switch class {
 	case errs.ErrPartial, errs.ErrPlanMismatch, errs.ErrProblems, errs.ErrDeclined, errs.ErrUsage,
-		errs.ErrInUse, errs.ErrOtherRun, errs.ErrNotStore:
+		errs.ErrInUse, errs.ErrOtherRun, errs.ErrNotStore, errs.ErrFenced, errs.ErrOtherRepair:
 		return err
 	}
 	fence, fenceErr := engine.ReadFence(fs, dir)
@@ -73,7 +73,7 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 		case own != nil:
 			next = hint.Say("%s; then %s", own, next)
 		}
-		return &errs.Error{Class: errs.ErrPartial,
+		return &errs.Error{Class: errs.ErrFenced,
 			Op: command + " stopped part way; the store is fenced, no data is lost", Err: err,
 			Advice: next}
 	}

@@ -459,6 +459,8 @@ func (g *group) explainStop(err error) error {
 	e := &errs.Error{Class: errs.ErrPartial, Op: g.command() + " stopped part way", Err: err}
 	if errors.Is(err, context.Canceled) && !transport.Unreachable(err) {
 		e.Class = errs.ErrInterrupted
+	} else if !g.discard {
+		e.Class = errs.ErrFenced
 	}
 	e.Advice = hint.Say("remove the cause, then: %s", g.rerunCommand(g.repairID, dirs...))
 	if !g.discard {

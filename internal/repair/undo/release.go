@@ -114,7 +114,7 @@ func compareResults(p *plan.Plan, results []*agent.Result) (compared, missing in
 	if len(differ) == 0 {
 		return compared, missing, nil
 	}
-	return compared, missing, &errs.Error{Class: errs.ErrPartial, Op: "verify",
+	return compared, missing, &errs.Error{Class: errs.ErrFenced, Op: "verify",
 		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
 			humanize.Plural(len(differ), "problem", "problems")),
 		Advice: hint.Say("`undo DIR` on each store")}

@@ -61,7 +61,7 @@ func (r DryRun) Fails() bool {
 
 // LacksRaftDir tells whether the command would end at a store without a raft directory.
 func (r DryRun) LacksRaftDir() bool {
-	return r.Fails() && errs.Advice(r.Err).HasFlag("raft-lost")
+	return r.Fails() && errors.Is(r.Err, errs.ErrNoRaftDir)
 }
 
 func isFatal(p problem.Record) bool { return !p.Forceable }
