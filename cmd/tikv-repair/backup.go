@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
@@ -68,30 +69,32 @@ func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Opt
 	}
 	results := pairWithDirs(backups, dirs)
 	anyChanged := slices.ContainsFunc(results, func(u render.Undone) bool { return !u.Unchanged })
+	last := recommend.Repair{State: a.StateOnAllHosts(ctx, stores)}
 	if options.Until != "" && anyChanged { // say only how far the undo has come
 		d := new(term.Doc)
 		d.Line("%s", undoneUntil[options.Until])
-		return a.outputBackups(backups, dirs, d)
+		return a.outputBackups(backups, dirs, last.Next(), d)
 	}
-	d := render.UndoEnd(results)
-	state := a.deployed.AdviseOnHold(a.AdviseOnStart(ctx, a.StateOnAllHosts(ctx, stores)))
-	for _, b := range backups {
-		b.SetNext(state.Next)
-	}
-	addState(d, state)
-	return a.outputBackups(backups, dirs, d)
+	last.Resuming = !last.Mixed() && a.deployed.HasUnfinishedResume()
+	d, next := render.UndoEnd(results), a.NextAfter(ctx, last)
+	addState(d, last.State, next)
+	return a.outputBackups(backups, dirs, next, d)
 }
 
 func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.Options) error {
 	if state := a.StateOnAllHosts(ctx, stores); forbidsDiscard(state, options.RepairID) {
-		return state.Refusal("discard")
+		return recommend.RefuseMixed("discard", state)
 	}
 	dirs := a.AtAll(stores)
 	backups, err := undo.DiscardAll(ctx, dirs, options)
 	if err != nil {
 		return err
 	}
-	return a.outputBackups(backups, dirs, render.DiscardEnd(pairWithDirs(backups, dirs)))
+	var next recommend.NextAction
+	if a.JSON { // the screen does not need the state again
+		next = recommend.AfterRepair(a.StateOnAllHosts(ctx, stores))
+	}
+	return a.outputBackups(backups, dirs, next, render.DiscardEnd(pairWithDirs(backups, dirs)))
 }
 
 // forbidsDiscard tells whether a mixed repair still needs the backup, to be finished or undone.
@@ -233,8 +236,12 @@ func pairWithDirs(backups []*undo.Repair, dirs []rpc.Client) (results []render.U
 	return results
 }
 
-// outputBackups prints d or, with --json, the backups.
-func (a *app) outputBackups(backups []*undo.Repair, dirs []rpc.Client, d *term.Doc) error {
+// outputBackups prints d or, with --json, the backups and the next action.
+func (a *app) outputBackups(backups []*undo.Repair, dirs []rpc.Client, next recommend.NextAction,
+	d *term.Doc) error {
+	for _, b := range backups {
+		b.SetNext(next.CommandFirst())
+	}
 	if len(dirs) == 1 {
 		return a.OutputDoc(backups[0], d)
 	}

@@ -23,7 +23,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	}
 	// During a mixed repair, clean may run only if it is the suggested next step.
 	if _, err := a.refuseIfMixed(ctx, clean.Command, stores,
-		func(s undo.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
+		func(s undo.State) bool { return s.IsLeftToClean }); err != nil {
 		return nil, err
 	}
 	if !anyRemote(stores) {

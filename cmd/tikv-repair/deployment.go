@@ -141,7 +141,7 @@ func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
 	return kind.Open(cmd.Context(), a.FS, cmd.Flag(kind.Flag).Value.String(), c)
 }
 
-// adviseOnNodes says how stopped servers start again, unless the output already suggests resume. It
+// adviseOnNodes says how stopped servers start again, unless the result says that already. It
 // returns err with the advice of the deployment, whose last line is then that start.
 func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	t := a.deployed
@@ -154,7 +154,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	var start hint.Message
 	steps := a.findStepsForDisabledUnits(ctx, err)
 	switch {
-	case t.LeavesServersHeld() && !a.ResultSuggests("resume"):
+	case t.LeavesServersHeld():
 		start = hint.Say("the servers stay stopped until you type: %s", t.Command("resume"))
 	case err != nil && !t.IsCheck() && len(steps) == 1 && steps[0].Kind == restart.KindStart:
 		start = hint.Words("the servers are stopped and disabled. To start the cluster as it " +
@@ -179,10 +179,6 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 // findStepsForDisabledUnits returns the way to enable units, unless the output has one already.
 func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restart.Step {
 	t := a.deployed
-	if a.ResultSuggests("resume") || t.IsCheck() && a.ResultSuggests("recover") ||
-		a.ResultSuggests(deploy.Enable) {
-		return nil
-	}
 	return t.StepsForDisabledUnits(ctx, func() bool {
 		isRefused := t.HasBegunRepair() || errors.Is(err, errs.ErrDeclined) ||
 			resume.FoundNoRepair(err)

@@ -102,7 +102,7 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command regionedit.Com
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	addLossSummary(res, nil, o.force)
 	return printOutcome(a, res, err,
-		func(r *agent.Result) *term.Doc { return screen.StoreEnd(r, stores[0].Name) })
+		func(r *agent.Result) *term.Doc { return a.afterStoreRepairDoc(screen, r, stores[0].Name) })
 }
 
 // parseForce returns the set of problems that --force accepts. An unknown name is an error.

@@ -157,5 +157,5 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,
-		func(r *agent.Result) *term.Doc { return screen.StoreEnd(r, dir) })
+		func(r *agent.Result) *term.Doc { return a.afterStoreRepairDoc(screen, r, dir) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/compat"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
@@ -108,6 +109,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
+	o.AfterRepair = recommend.AfterRepair(o.Cluster).Text()
 	if name := new(problem.LivingStore).Name(); slices.Contains(*listFlag(cmd, "force"), name) {
 		o.Cluster.LossSummary = o.Cluster.LossSummary.Accept(name)
 	}
@@ -147,6 +149,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	if res != nil {
 		res.Left = a.spellClosing(res.Left)
+		if err == nil && res.State != resume.StateDryRun {
+			a.noteSteps(res.Left)
+		}
 	}
 	return printOutcome(a, res, err, resumeDoc)
 }

@@ -33,7 +33,7 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	// delete the helper pods in which that run works.
 	if state.Holds && len(o.Cluster.Busy) > 0 {
 		return nil, &errs.Error{Class: errs.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
-			Err: errs.ErrOtherRun, Advice: o.Cluster.Steps}
+			Err: errs.ErrOtherRun, Advice: o.AfterRepair}
 	}
 	// The end of a hold starts servers, and isolates nothing.
 	isCopy := o.Location.Basis == relocation.ByOperator

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -8,6 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
 // Under --tiup and --kube, resume starts the servers itself. This file words the steps that remain
@@ -17,6 +21,7 @@ import (
 // by which resume finds the repair, and dirs the directories that the command has used.
 func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string,
 	repaired ...string) *term.Doc {
+	a.deployed.NoteWayToService()
 	in.Location, in.Loss = a.findLocationOrWarn(dirs), loss.Merge(lost, a.permanentLoss)
 	if a.deployed != nil {
 		in.URL = a.deployed.FirstMember().Advertised
@@ -52,6 +57,24 @@ func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string
 	return render.RestartDoc(append(steps, restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
 		Run:  hint.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
+}
+
+// afterStoreRepairDoc returns the result of a command that has worked on one store.
+func (a *app) afterStoreRepairDoc(screen render.CommandInfo, res *agent.Result,
+	dir string) *term.Doc {
+	isReplaced := func(l agent.RegionResult) bool { return l.Replaced }
+	isDone := res.State != commit.StateUnchanged && res.State != commit.StateDryRun
+	if isDone && (screen.Held && !res.Kept || slices.ContainsFunc(res.Lines, isReplaced)) {
+		a.deployed.NoteWayToService()
+	}
+	return screen.StoreEnd(res, dir)
+}
+
+// noteSteps tells the deployment whether the steps of a result bring its servers back.
+func (a *app) noteSteps(steps []restart.Step) {
+	if restart.LeadToService(steps) {
+		a.deployed.NoteWayToService()
+	}
 }
 
 // warnOfMove puts the warning for a cluster that has moved above a result.

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
@@ -31,7 +32,7 @@ func (a *app) refuseIfMixed(ctx context.Context, command string, given []term.St
 	if allowed != nil && allowed(s) {
 		return s, nil
 	}
-	return s, s.Refusal(command)
+	return s, recommend.RefuseMixed(command, s)
 }
 
 // checkBeforeRepair is refuseIfMixed for a command that repairs stores. If a given store has the
@@ -46,32 +47,12 @@ func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []te
 	s, err := a.refuseIfMixed(ctx, command, given, func(s undo.State) bool {
 		return s.Phase == undo.Unfinished && s.GivenFenced
 	})
-	addAdvice = func(commandErr error) error { return adviseForCluster(s, commandErr) }
-	return addAdvice, err
-}
-
-// adviseForCluster widens the advice of a store that has refused because of a mixed repair. Such a
-// store returns ErrPlanMismatch, and its advice covers only its own directory. s.Steps is the next
-// step for the entire cluster, and s.Undo the undo of all its stores. Other errors stay unchanged.
-func adviseForCluster(s undo.State, err error) error {
-	next := slices.Clone(errs.Advice(err))
-	switch {
-	case !s.Mixed() || !errors.Is(term.ClassOf(err), errs.ErrPlanMismatch):
-		return err
-	// Another command has begun the unfinished repair. Say how to go on with that one.
-	case next.Suggests("status"):
-		return advise(err, s.Steps)
-	// The repair cannot be finished. It must be undone before the store's advice can help.
-	case !next.Suggests("undo"):
-		return advise(err, hint.Say("%s; then: %s", s.Undo, next))
-	}
-	// The store suggests undo. Replace that command by the one for all stores.
-	for i := range next {
-		if next[i : i+1].Suggests("undo") {
-			next[i] = s.Undo[0]
+	return func(commandErr error) error {
+		if !s.Mixed() || !errors.Is(term.ClassOf(commandErr), errs.ErrPlanMismatch) {
+			return commandErr
 		}
-	}
-	return advise(err, next)
+		return advise(commandErr, recommend.AfterMismatch(s, commandErr))
+	}, err
 }
 
 // checkBeforeApply is refuseIfMixed for apply. It allows an unfinished repair by the same plan,

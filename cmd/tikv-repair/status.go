@@ -59,11 +59,10 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	place := a.findLocationOrWarn(args)
-	state := a.AdviseOnStart(ctx, undo.StateAt(dirs, place))
-	if state.Phase == undo.InService && a.deployed.HasOnlyStoppedStores(ctx) {
-		state.AdviseOnStop(args)
-	}
-	state = a.withResume(state, dirs)
+	state := undo.StateAt(dirs, place)
+	state.Stopped = state.Phase == undo.InService && a.deployed.HasOnlyStoppedStores(ctx)
+	last := a.withResume(state, dirs)
+	state, next := last.State, a.NextAfter(ctx, last)
 	var startSQL []restart.Step
 	if state.Phase == undo.InService && !state.Resuming && !state.Stopped {
 		startSQL = a.deployed.FindSQLOutage(ctx)
@@ -85,15 +84,16 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 		for _, b := range s.Repairs {
 			b.Cluster = &state
-			// The next step of the cluster overrides that of a single backup.
-			if b.RepairID == state.RepairID || state.Mixed() {
-				b.SetNext(state.Next)
+			b.SetNext(next.CommandFirst())
+			if b.RepairID != state.RepairID && !state.Mixed() {
+				b.SetNext(recommend.AfterRepair(s.StateOfRepair(b.RepairID)).CommandFirst())
 			}
 		}
 	}
 	if len(failures) < len(args) {
 		open := append(startSQL, a.findOpenSteps(ctx, state, place, args)...)
-		d := warnOfMove(place, statusDoc(dirs, state, open...))
+		a.noteSteps(open)
+		d := warnOfMove(place, statusDoc(dirs, state, next, open...))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
 		}
@@ -101,20 +101,20 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	return a.FirstError(failures)
 }
 
-// withResume returns s with resume as its next step, if a resume has begun and not finished. The
-// stores do not record that. On Kubernetes the hold does (AdviseOnHold), and elsewhere a file in
-// this user's cache. The cache is not asked if only some stores are repaired (Mixed). The methods
-// of a.deployed work on nil, which means that there is no deployment.
-func (a *app) withResume(s undo.State, dirs []*undo.DirStatus) undo.State {
-	if s.Mixed() || a.deployed.Capabilities().HoldsServers {
-		return a.deployed.AdviseOnHold(s)
+// withResume adds to s whether a resume has begun and not finished. The stores do not record that.
+// On Kubernetes the hold does, and elsewhere a file in this user's cache. The methods of a.deployed
+// work on nil, which means that there is no deployment.
+func (a *app) withResume(s undo.State, dirs []*undo.DirStatus) recommend.Repair {
+	r := recommend.Repair{State: s}
+	switch {
+	case s.Mixed():
+	case a.deployed.Capabilities().HoldsServers:
+		r.Resuming = len(s.Busy) == 0 && a.deployed.HasUnfinishedResume()
+	default:
+		r.UnfinishedResume = resume.FindUnfinished(a.FS, a.CacheDir, s, listStores(dirs))
+		r.Resuming = r.UnfinishedResume != nil
 	}
-	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, listStores(dirs)); command != nil {
-		s.Resuming = true
-		s.Advise("until resume has finished, PD may not replace lost replicas, and "+
-			"clients may be stopped. Finish it", command)
-	}
-	return s
+	return r
 }
 
 // Without --verbose, status prints this much.
@@ -124,7 +124,8 @@ const (
 	reasonsShown = 3 // why a repair has stopped, or TiKV does not start
 )
 
-func statusDoc(all []*undo.DirStatus, state undo.State, open ...restart.Step) *term.Doc {
+func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextAction,
+	open ...restart.Step) *term.Doc {
 	d := new(term.Doc)
 	var lines []string
 	if state.Rejected != "" {
@@ -156,7 +157,7 @@ func statusDoc(all []*undo.DirStatus, state undo.State, open ...restart.Step) *t
 	}
 	addLoss(d, all, state)
 	addUnsavedRows(d, all, state)
-	addState(d, state, open...)
+	addState(d, state, next, open...)
 	return d
 }
 
@@ -202,7 +203,7 @@ func listStores(dirs []*undo.DirStatus) (stores []string) {
 }
 
 // addState ends a result with the open closing steps, the next command, and the state.
-func addState(d *term.Doc, s undo.State, open ...restart.Step) {
+func addState(d *term.Doc, s undo.State, next recommend.NextAction, open ...restart.Step) {
 	title := "Next"
 	if len(open) > 0 {
 		d.Gap()
@@ -210,7 +211,7 @@ func addState(d *term.Doc, s undo.State, open ...restart.Step) {
 		d.Append(render.RestartDoc(open))
 		title = "After that"
 	}
-	render.Steps(d.Section("%s", title), s.Steps)
+	render.AddAction(d.Section("%s", title), next)
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	if len(open) > 0 && mark == term.OK {

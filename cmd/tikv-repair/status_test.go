@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -25,7 +26,9 @@ func TestStatusOf30Stores(t *testing.T) {
 				{RepairID: b.RepairID, Command: "mend", State: journal.Begun, Fenced: true}}})
 	}
 	all = append(all, &undo.DirStatus{Dir: "/pd", PD: true})
-	text := statusDoc(all, undo.StateOf(all)).Text(term.Format{Width: 100, Terminal: true})
+	state := undo.StateOf(all)
+	text := statusDoc(all, state, recommend.AfterRepair(state)).
+		Text(term.Format{Width: 100, Terminal: true})
 	contains(t, text, "\nNext\n  revert the repair:\n    tikv-repair undo ",
 		"'/my data/1' ", " '/my data/30' /pd\n",
 		"\nResult: the repair of 30 stores is unfinished. Do not start TiKV.\n")

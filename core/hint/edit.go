@@ -23,11 +23,19 @@ func (t Message) IfTyped() Message {
 	return nil
 }
 
-// Suggests tells whether the text has a command with this name.
-func (t Message) Suggests(name string) bool {
-	return slices.ContainsFunc(t, func(p Part) bool {
-		return len(p.Command) > 0 && p.Command[0].Text == name
-	})
+// Including returns the text with a command in place of those with the same name. If there are
+// none, the command comes first.
+func (t Message) Including(command Message) Message {
+	out, isPlaced := slices.Clone(t), false
+	for i, p := range out {
+		if len(p.Command) > 0 && p.Command[0] == command[0].Command[0] {
+			out[i], isPlaced = command[0], true
+		}
+	}
+	if isPlaced {
+		return out
+	}
+	return Say("%s; then: %s", command, t)
 }
 
 // HasFlag tells whether the text suggests a flag, alone or in a command.

@@ -40,10 +40,6 @@ func (p Portable) Unpack() Problem {
 			u.facts = facts.(Problem)
 		}
 	}
-	// Details has a hint only as a sentence, and ByMend must see its command and flags.
-	if part, ok := u.facts.(*UnreadablePart); ok && part.Hint != nil {
-		part.Hint = NextStep(Advice(u))
-	}
 	return u
 }
 

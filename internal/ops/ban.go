@@ -24,6 +24,14 @@ func (c *Cluster) ForbidStart(b Ban) {
 	}
 }
 
+// NoteWayToService records that the result of the run says how its servers return to service. The
+// run then ends with no other advice on that. c may be nil.
+func (c *Cluster) NoteWayToService() {
+	if c != nil {
+		c.leadsToService = true
+	}
+}
+
 // HasBan tells whether ForbidStart has added a ban. c may be nil.
 func (c *Cluster) HasBan(b Ban) bool { return c != nil && c.bans&b != 0 }
 

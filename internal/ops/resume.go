@@ -57,7 +57,7 @@ func (c *Cluster) StartByHand(what string, changes ...deploy.Change) restart.Ste
 		step.EnablesUnits = step.EnablesUnits || c.EnablesUnits
 	}
 	if step.Commands == nil {
-		step.Run = c.Command("resume")
+		step.Run, step.RunsResume = c.Command("resume"), true
 		step.Commands = []string{step.Run.String()}
 	}
 	return step

@@ -24,7 +24,7 @@ func (c *Cluster) FindSQLOutage(ctx context.Context) []restart.Step {
 			Why: "all its nodes are left out: " +
 				strings.Join(c.Nodes.Of(deploy.TiDB).IDs(), ", ")}}
 	case len(tidb.Among(c.State().Held)) > 0:
-		return []restart.Step{{What: "Start TiDB", Run: c.Command("resume")}}
+		return []restart.Step{{What: "Start TiDB", Run: c.Command("resume"), RunsResume: true}}
 	}
 	return []restart.Step{c.StartSQL(tidb)}
 }

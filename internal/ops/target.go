@@ -106,6 +106,8 @@ type Cluster struct {
 	// hasStopped is set when the servers of the command are known to be stopped.
 	hasStopped bool
 	bans       Ban
+	// leadsToService: see NoteWayToService.
+	leadsToService bool
 }
 
 // selection is the result of Select.

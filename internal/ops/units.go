@@ -13,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // Under tiup, a repair disables the units of the servers, and resume enables them. This file finds
@@ -57,7 +56,8 @@ func (c *Cluster) refuseUnaskedStop() error {
 // result does not lead to resume. mayStart looks for a reason against a start.
 func (c *Cluster) StepsForDisabledUnits(ctx context.Context, mayStart func() bool) []restart.Step {
 	isAboutService := c.request.Writes || c.request.Command == "status" || c.IsPlainCheck()
-	if c.systemd == nil || !isAboutService || c.request.DryRun || len(c.ArgNodes) == 0 {
+	if c.systemd == nil || !isAboutService || c.request.DryRun || len(c.ArgNodes) == 0 ||
+		c.leadsToService {
 		return nil
 	}
 	disabled := c.findDisabled(ctx)
@@ -107,8 +107,7 @@ func (c *Cluster) findDisabled(ctx context.Context) deploy.Nodes {
 // needsResume is false if the stores are known to have no repair that is under way, or waits.
 func (c *Cluster) needsResume(ctx context.Context) bool {
 	s := c.env.ReadRepairState(ctx, c.ArgNodes.Dirs())
-	return s.Mixed() || len(s.NotReached)+len(s.Busy) > 0 ||
-		s.Phase == undo.Done && s.Next.Suggests("resume")
+	return s.Mixed() || len(s.NotReached)+len(s.Busy) > 0 || s.AwaitsResume()
 }
 
 // stepsAgainstRevival returns the step that gives the members of PD their old files, if resume has

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
@@ -93,14 +94,12 @@ func (w *world) examine(label string, live *vfs.MemFS) {
 		if !s.fenced {
 			w.whole(label, s)
 		}
-		all, err := undo.Status(memfs.New(mem), dataDir)
-		if err != nil {
+		if _, err := undo.Status(memfs.New(mem), dataDir); err != nil {
 			w.fail(label, "status: %v", err)
 		}
-		for _, b := range all {
-			if s.mark && strings.Contains(b.Next, "start TiKV") {
-				w.fail(label, "TiKV does not start, and status says: %s", b.Next)
-			}
+		if next := status.Next(memfs.New(mem), dataDir); s.mark &&
+			strings.Contains(next, "start TiKV") {
+			w.fail(label, "TiKV does not start, and status says: %s", next)
 		}
 		w.rerun(label+", then reset", mem.CrashClone(vfs.CrashCloneCfg{}), s)
 		w.takeBack(label+", then undo", mem.CrashClone(vfs.CrashCloneCfg{}), s)

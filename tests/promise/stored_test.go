@@ -32,6 +32,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
@@ -105,7 +106,7 @@ func (s scene) status(t *testing.T, fs fsys.FS) {
 		t.Fatalf("status: %d repairs", len(list))
 	}
 	if b := list[0]; b.Fenced == s.done || !b.CanUndo ||
-		!regexp.MustCompile(s.next).MatchString(b.Next) {
+		!regexp.MustCompile(s.next).MatchString(status.Next(fs, "/"+s.stores[0])) {
 		t.Errorf("status: %+v", *b)
 	}
 }

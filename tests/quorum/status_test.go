@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 )
 
 // stuck is a disk on which one file cannot be replaced.
@@ -49,7 +50,8 @@ func TestStatusOfAPlan(t *testing.T) {
 		}
 		b := bs[0]
 		if b.State != state || b.Fenced != fenced || b.StoreID != s.ids[dir] || b.Started == "" ||
-			!strings.Contains(b.Next, next) || !strings.Contains(b.Error, wrong) ||
+			!strings.Contains(status.Next(fixtures.Disk(f.fs), dir), next) ||
+			!strings.Contains(b.Error, wrong) ||
 			(b.Error == "") != (wrong == "") {
 			t.Errorf("%s: %+v", when, b)
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
-	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -104,15 +103,13 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 	for _, command := range v.Rereads {
 		a.closeReread(command, a.names(c.StoreDirs))
 	}
-	if len(v.Objection.Names) > 0 {
-		a.Nodes.Cluster.ForbidStart(ops.NoServerYet)
-	}
-	v.Next.Text = a.Fit(v.Next.Text) // suggest no flag that the command lacks
+	a.endWith(v.Next)
+	v.Next.Reason = a.Fit(v.Next.Reason) // suggest no flag that the command lacks
 	a.SpellSteps(v.Next.Steps)
 	out := c.describe(v)
 	out.addToPage(a.Page)
 	if len(out.Choices) > 1 && !out.OnlineRecovery {
-		a.Page.Offer(a.Spell(v.Next.Text))
+		a.Page.Offer(a.Spell(v.Next.Text()))
 	}
 	if err := a.OutputDoc(out, render.CheckDoc(c.Facts, v, c.coverage)); err != nil {
 		return err
@@ -153,7 +150,7 @@ func (a *App) exitErrorOfCheck(c *checkRun, v *recommend.Verdict) error {
 		return a.Told(&errs.Error{Class: term.ClassOf(err), Op: "check", Reason: v.Summary})
 	case v.Fails:
 		return a.Told(&errs.Error{Class: cmp.Or(c.Nodes.Gone.Class, errs.ErrProblems), Op: "check",
-			Reason: v.Summary, Advice: v.Next.Text})
+			Reason: v.Summary, Advice: v.Next.Text()})
 	}
 	return nil
 }

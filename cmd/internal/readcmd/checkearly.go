@@ -44,8 +44,8 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 		return nil // check reads no rows of running stores, so its own advice comes as soon
 	}
 	var d term.Doc
-	render.Steps(d.Section("The cluster needs recover, which does its own checks. To save time, press "+
-		"Ctrl-C, and continue with these steps:"), v.Next.Text)
+	render.AddAction(d.Section("The cluster needs recover, which does its own checks. To save time, press "+
+		"Ctrl-C, and continue with these steps:"), v.Next)
 	d.Gap()
 	a.SayDoc(&d)
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
 )
@@ -43,6 +44,9 @@ func (a *App) deletedRowsCmd() *cobra.Command {
 		stores := a.AtAll(places)
 		defer closeLocal(stores)
 		r, err := saverows.Save(ctx, stores, o)
+		if mixed, ok := errors.AsType[*saverows.MixedError](err); ok {
+			return recommend.RefuseMixed(cmd.Name(), mixed.State)
+		}
 		if err != nil {
 			return err
 		}

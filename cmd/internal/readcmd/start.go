@@ -96,10 +96,9 @@ func (a *App) refuseStart(c *checkRun, v *recommend.Verdict, names []string) err
 	a.SpellSteps(v.Next.Steps)
 	a.ShowDoc(render.CheckDoc(c.Facts, v, c.coverage))
 	next := hint.Say("follow the steps above, or print them again: `check %D`", c.GivenDirs)
-	if n := len(v.Next.Choices); n > 0 {
-		if repair := v.Next.Choices[n-1].Advice; repair != nil && !repair.HasFlag("failed-stores") {
-			next = hint.Say("repair the stores first: %s", repair)
-		}
+	if n := len(v.Next.Choices); n > 0 && !v.Next.DeclaresLost &&
+		v.Next.Choices[n-1].Advice != nil {
+		next = hint.Say("repair the stores first: %s", v.Next.Choices[n-1].Advice)
 	}
 	reason := "check rejects this start: " + strings.Join(names, ", ")
 	if err := c.failures.firstErr; err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -68,19 +69,26 @@ func (a *App) State(ctx context.Context, given []term.Store) undo.State {
 	return undo.StateOf(a.Survey(ctx, given))
 }
 
-// AdviseOnStart returns a state whose next step says how its stores start, and whether undone
-// stores can. If they cannot, it forbids the deployment to advise a start.
-func (a *App) AdviseOnStart(ctx context.Context, s undo.State) undo.State {
-	t := a.Nodes.Cluster
-	if t != nil {
-		s.AdviseForDeployment()
+// NextAfter returns the action with which status and undo end. It adds the deployment to the facts,
+// and a quick check if the repair is undone.
+func (a *App) NextAfter(ctx context.Context, r recommend.Repair) recommend.NextAction {
+	r.Cluster = a.Nodes.Cluster
+	if r.MayStart() && !r.Cluster.Capabilities().HoldsServers { // after a hold, resume checks
+		r.Undone = a.JudgeQuickly(ctx, r.AllDirs())
 	}
-	if s.Start != nil && !t.Capabilities().HoldsServers { // after a hold, resume starts the servers
-		if isForbidden := a.JudgeQuickly(ctx, s.Start.Dirs).AdviseAfterUndo(&s); isForbidden {
-			t.ForbidStart(ops.NoServerYet)
-		}
+	next := r.Next()
+	a.endWith(next)
+	return next
+}
+
+// endWith keeps the deployment from adding advice that repeats or contradicts an action.
+func (a *App) endWith(next recommend.NextAction) {
+	if next.ForbidsStart {
+		a.Nodes.Cluster.ForbidStart(ops.NoServerYet)
 	}
-	return s
+	if next.LeadsToService() {
+		a.Nodes.Cluster.NoteWayToService()
+	}
 }
 
 // closeReread takes a reading of old rows that has found no error off the open steps of status.

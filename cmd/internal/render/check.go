@@ -58,10 +58,8 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 		}
 		AddLoss(d, heading, v.Loss.Summary)
 	}
-	if v.Next.Text != nil {
-		section := d.Section("Next")
-		Steps(section, v.Next.Text)
-		section.Append(RestartDoc(v.Next.Steps))
+	if v.Next.Exists() {
+		AddAction(d.Section("Next"), v.Next)
 	}
 	d.Gap()
 	d.Verdict(markOfGrade[v.Grade], "Result: %s.", v.Summary)

@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
@@ -17,6 +17,13 @@ import (
 //
 // A term.Doc lowers its level of detail, the "room", from term.Roomy to 0 until it fits the
 // screen. A part made with IfRoom(n) appears only while the room is at least n.
+
+// AddAction prints an action: its conditions, its reason and its commands, and then the other ways.
+func AddAction(d *term.Doc, next recommend.NextAction) {
+	Steps(d, next.Instruction())
+	d.Append(RestartDoc(next.Steps))
+	Steps(d, next.Alternatives)
+}
 
 // Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
 // gets a line of its own, so that it can be copied.
@@ -93,9 +100,6 @@ func stepsDoc(steps []restart.Step, byResume bool) *term.Doc {
 			for _, c := range p.Commands {
 				how.Verbatim("$ " + c)
 			}
-		}
-		if p.EnablesUnits {
-			how.NoteCommand(deploy.Enable)
 		}
 		if p.Done != "" {
 			how.Line("done when: %s", p.Done)

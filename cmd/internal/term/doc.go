@@ -2,7 +2,6 @@ package term
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -60,9 +59,7 @@ type (
 	// remark is another message of the run.
 	remark   string
 	nextStep hint.Message
-	// notedCommand prints nothing; see Doc.NoteCommand.
-	notedCommand string
-	problems     []problem.Record
+	problems []problem.Record
 )
 
 // Mark begins an element of a list. It decides the colour, also that of a verdict.
@@ -133,18 +130,6 @@ func (d *Doc) next() (text hint.Message) {
 
 // Verbatim adds lines that are never wrapped, such as a chart or a command of another program.
 func (d *Doc) Verbatim(text string) { d.add(verbatim(text)) }
-
-// NoteCommand records that the document suggests a command of another program, for
-// App.ResultSuggests. It prints nothing. Commands of tikv-repair need no note, because an
-// hint.Message has them as values.
-func (d *Doc) NoteCommand(name string) { d.add(notedCommand(name)) }
-
-// suggests tells whether the operator finds a command in the document without --verbose.
-func (d *Doc) suggests(name string) bool {
-	r := renderer{room: Roomy}
-	r.writeDoc(d)
-	return slices.Contains(r.commands, name)
-}
 
 // Field adds a named value. The values of adjacent fields begin in the same column.
 func (d *Doc) Field(name, format string, args ...any) {

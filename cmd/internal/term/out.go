@@ -122,12 +122,6 @@ func (a *App) queueResult(d *Doc) error {
 	return a.copyDoc(a.Stdout, d, a.Format())
 }
 
-// ResultSuggests tells whether the document that waits for the end of the command suggests a
-// command, such as "resume".
-func (a *App) ResultSuggests(command string) bool {
-	return a.pendingDoc != nil && a.pendingDoc.suggests(command)
-}
-
 // flush prints how many messages about damage were left out, and then the queued result. free is
 // the number of lines to leave on the screen for later output.
 func (a *App) flush(free int) error {

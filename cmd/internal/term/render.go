@@ -9,7 +9,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 )
 
 // This file renders a Doc, the output of a command, as text. A Doc is a list of blocks: lines,
@@ -76,18 +75,10 @@ type renderer struct {
 	data bool
 	// results collects the lines of Doc.Result. Doc.Text writes them after all other blocks.
 	results []line
-	// commands are the names of the commands in the blocks written so far.
-	commands []string
 }
 
-// spell adapts the commands of a text to the hosts of the run, and notes their names. A resume
-// that is only for a copy does not count: the original still needs all its other steps.
+// spell adapts the commands of a text to the hosts of the run.
 func (r *renderer) spell(t hint.Message) hint.Message {
-	for i, p := range t {
-		if len(p.Command) > 0 && !t[i:i+1].HasFlag(relocation.Flag) {
-			r.commands = append(r.commands, p.Command[0].Text)
-		}
-	}
 	if r.Spell == nil {
 		return t
 	}
@@ -257,8 +248,6 @@ func (p fittedPart) render(r *renderer) { r.writeDoc(&Doc{blocks: []block{p}}) }
 func (l result) render(r *renderer)     { r.results = append(r.results, line(l)) }
 func (m remark) render(r *renderer)     { r.writeLines("", 0, messageHang, string(m)) }
 func (l line) render(r *renderer)       { r.writeWrapped("", 0, 0, l.text, l.style) }
-
-func (n notedCommand) render(r *renderer) { r.commands = append(r.commands, string(n)) }
 
 func (v verbatim) render(r *renderer) {
 	for l := range strings.Lines(string(v)) {

@@ -37,20 +37,6 @@ func sample(name string) *Doc {
 	return d
 }
 
-// Only a command that the operator gets to see counts, and never words that look like one.
-func TestSuggests(t *testing.T) {
-	d := sample("tikv-repair resume")
-	d.Verbose().Command("`discard DIR`")
-	d.Section("Next").IfRoom(Roomy).Command("`undo DIR`")
-	d.Indent().NoteCommand("enable")
-	for command, want := range map[string]bool{"mend": true, "undo": true, "enable": true,
-		"resume": false, "discard": false} {
-		if got := d.suggests(command); got != want {
-			t.Errorf("suggests(%q) = %t", command, got)
-		}
-	}
-}
-
 func TestDoc(t *testing.T) {
 	want := "Reset a\n\nData loss\n  certain  rows of a\n  TABLE  ROWS\n  a        12\n" +
 		"  and 2 more; --verbose lists all\n  ~ 2 regions\n\n" + strings.Repeat(

@@ -127,7 +127,7 @@ func (c *recommender) nextForAdmission() NextAction {
 		return NextAction{}
 	}
 	steps = append(steps, c.stepThatChecksAgain())
-	return NextAction{Kind: Prepare, Text: hint.Words(why), Steps: append(steps, later...),
+	return NextAction{Kind: Prepare, Reason: hint.Words(why), Steps: append(steps, later...),
 		covers: c.isCuredByAdmission}
 }
 
@@ -218,7 +218,7 @@ func (c *recommender) stepThatCleansPD() restart.Step {
 }
 
 // nextWithoutRemoved returns the start of a cluster that still has stores which PD has removed for
-// good. tiup would wait for them in vain, and start no TiDB. The text is nil if there are none.
+// good. tiup would wait for them in vain, and start no TiDB. It does not exist without any.
 func (c *recommender) nextWithoutRemoved() NextAction {
 	names, t := c.admission.Removed, c.Nodes.Cluster
 	var steps []restart.Step
@@ -234,7 +234,7 @@ func (c *recommender) nextWithoutRemoved() NextAction {
 	if len(names) == 0 {
 		return NextAction{}
 	}
-	return NextAction{Kind: Start, Steps: steps, Text: joinAdvice(c.describeMissing(),
-		c.sayNothingToRepair(", but PD refuses "+strings.Join(names, ", ")+
-			": start only the other servers"))}
+	return NextAction{Kind: Start, Steps: steps, Conditions: c.describeMissing(),
+		Reason: c.sayNothingToRepair(", but PD refuses " + strings.Join(names, ", ") +
+			": start only the other servers")}
 }

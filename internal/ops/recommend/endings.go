@@ -7,7 +7,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // Other commands than check also advise a start. They first get the verdict of a quick check. The
@@ -40,28 +39,6 @@ func (v *Verdict) Obstacles() (found []problem.Problem) {
 	}
 	return slices.DeleteFunc(append(found, v.Between.Problems...),
 		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
-}
-
-// AdviseAfterUndo sets the next step of an undone repair, and tells whether it forbids a start. The
-// stores have their old problems back, and resume may have changed PD meanwhile.
-func (v *Verdict) AdviseAfterUndo(s *undo.State) (isForbidden bool) {
-	check := hint.Say("`check %D`", s.Start.Dirs)
-	isOtherObstacle := func(p problem.Problem) bool { return !isAboutMissing(p) }
-	switch {
-	case v == nil: // the state asks for a check already
-	case v.AllowsStart():
-		start := warnOfDoubt(v.doubt, s.Start.IfSound)
-		s.Steps, s.Next = start, start
-	// undo has not looked at the stores that the repair had declared lost. They may be back.
-	case v.omitsNodes && !v.NeedsPreparation() &&
-		!slices.ContainsFunc(v.Obstacles(), isOtherObstacle):
-		s.Advise("if the lost stores are back, start the cluster", nil,
-			hint.Say("if they are still lost: %s", check), s.Start.Discard)
-	case v.Next.Kind != Other:
-		s.Advise(v.warnAgainstStart(), check, s.Start.Discard)
-		return true
-	}
-	return false
 }
 
 // AdviseCheck sends the operator to check, and names what speaks against a start.

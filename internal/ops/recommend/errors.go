@@ -21,11 +21,13 @@ import (
 func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
-		return NextAction{Text: c.adviseStopForMend(c.Stores[i].Dir), covers: isCuredByMend}
+		return do(Other, "handle one store at a time: stop its TiKV, and check it for the command "+
+			"that repairs it", c.command("check", nil, []string{c.Stores[i].Dir})).
+			given(c.adviseLookIn()).covering(isCuredByMend)
 	}
 	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.Fails() && errs.Unreadable(r.Err) {
-		return NextAction{Text: joinAdvice(c.adviseLookIn(), c.explainFailedRecover())}
+		return NextAction{Conditions: c.adviseLookIn(), Reason: c.explainFailedRecover()}
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
@@ -34,16 +36,16 @@ func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {
-		return NextAction{Text: hint.Say("the stores belong to one cluster, and PD to another: pass "+
-			"the directories of one cluster; ONLY if the PD of these stores is lost, create a "+
-			"new one with these steps: %s", c.pdStepsWithoutPD()), covers: isError}
+		return do(Other, "ONLY if the PD of these stores is lost, create a new one with these steps",
+			c.pdStepsWithoutPD()).covering(isError).given(hint.Words("the stores belong to one " +
+			"cluster, and PD to another: pass the directories of one cluster"))
 	}
 	if c.isSingleStore() {
 		return c.nextOfSingleStore(errors)
 	}
 	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
-		return NextAction{Text: hint.Say("check all stores, for the command that repairs them: %s",
-			c.checkOfAll()), covers: isCuredByRecover}
+		return do(Other, "check all stores, for the command that repairs them", c.checkOfAll()).
+			covering(isCuredByRecover)
 	}
 	return c.nextFromAdviceOf(errors)
 }
@@ -69,13 +71,6 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 	return s.Running && mendKindOf(s) == needsFileMend
 }
 
-// adviseStopForMend says to stop the TiKV of dir. Only then can check rehearse a mend.
-func (c *recommender) adviseStopForMend(dir string) hint.Message {
-	return joinAdvice(c.adviseLookIn(), hint.Say("handle one store at a time: stop its TiKV, "+
-		"and check it for the command that repairs it: %s",
-		c.command("check", nil, []string{dir})))
-}
-
 // explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
 func (c *recommender) explainFailedRecover() hint.Message {
 	if c.lacksClusterID() {
@@ -86,16 +81,16 @@ func (c *recommender) explainFailedRecover() hint.Message {
 
 // nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
 func (c *recommender) nextOfSingleStore(errors []problem.Problem) NextAction {
-	if wider := c.nextIfOthersAreDown(errors); wider.Text != nil {
+	if wider := c.nextIfOthersAreDown(errors); wider.Exists() {
 		return wider
 	}
-	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Text != nil {
+	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Exists() {
 		return rehearsed
 	}
 	next := c.nextFromAdviceOf(errors)
 	asksAboutOtherRelease := c.Release != "" // would that release of TiKV start?
 	if c.Stores[0].HasOtherReplicas() && !asksAboutOtherRelease {
-		next.Text = joinAdvice(c.adviseIfClusterIsDown(), next.Text)
+		return next.given(c.adviseIfClusterIsDown())
 	}
 	return next
 }
@@ -107,9 +102,10 @@ func (c *recommender) nextFromAdviceOf(errors []problem.Problem) NextAction {
 	// problem.Next is problem.Advice as a string.
 	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
-		return NextAction{Text: hint.Words("follow the next step of each error")}
+		return do(Other, "follow the next step of each error", nil)
 	}
-	return NextAction{Text: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))), covers: isError}
+	return NextAction{Reason: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))),
+		covers: isError}
 }
 
 // dirWithAll returns the directory that has all the errors; "" if there is none.
@@ -129,15 +125,14 @@ func (c *recommender) nextIfRecoverChangesNothing() NextAction {
 	why, remaining := c.explainErrorsThatAllowStart()
 	if !slices.ContainsFunc(remaining, c.needsOwnStep) {
 		// The start replaces the advice of the errors that would normally call for recover.
-		start := c.nextStart(isCuredByRecover)
-		start.Text = joinAdvice(why, start.Text)
-		return start
+		return c.nextStart(isCuredByRecover).given(why)
 	}
-	next := hint.Words("recover would change nothing: follow the next step of each error")
+	next := do(Other, "recover would change nothing: follow the next step of each error", nil)
 	if c.awaitsResume() {
-		next = joinAdvice(next, c.adviseResume())
+		next = c.nextResume().given(next.Reason)
+		next.Kind, next.offersResume = Other, true
 	}
-	return NextAction{Text: next}
+	return next
 }
 
 // explainErrorsThatAllowStart says why the cluster can start despite some errors of the stores. It

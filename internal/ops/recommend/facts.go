@@ -146,7 +146,7 @@ func (f *Facts) ComparesReplicas() bool {
 func (f *Facts) hasUncheckedData() bool { return len(f.Failed) > len(f.EmptyDirs) }
 
 // awaitsResume tells whether the last repair is done, and the cluster waits for the command resume.
-func (f *Facts) awaitsResume() bool { return f.LastRepair.Next.Suggests("resume") }
+func (f *Facts) awaitsResume() bool { return f.LastRepair.AwaitsResume() }
 
 // isSingleStore tells whether check got one directory, and has read a store there.
 func (f *Facts) isSingleStore() bool { return len(f.GivenDirs) == 1 && len(f.Stores) == 1 }

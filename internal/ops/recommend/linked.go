@@ -20,8 +20,7 @@ func (c *recommender) unshareFirst(next NextAction) NextAction {
 		where = hint.Words("if a container mounts the stores at their old paths, run that " +
 			"command in the container")
 	}
-	next.Text = joinAdvice(hint.Say("a linked copy shares files into which the servers write. "+
+	return next.given(hint.Say("a linked copy shares files into which the servers write. "+
 		"Before you start any, give these directories their own: %s",
-		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), linked)), where, next.Text)
-	return next
+		c.command("clean", c.withoutFlag(c.Nodes.Gone.Without), linked)), where)
 }

@@ -67,10 +67,11 @@ func (l *Live) adviseOutside() hint.Message {
 		hint.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))
 }
 
-// adviseEndOfHold returns the command that lets held servers start; nil if none are held.
-func (c *recommender) adviseEndOfHold() hint.Message {
+// thenEndHold returns an action that ends with the command which lets held servers start.
+func (c *recommender) thenEndHold(next NextAction) NextAction {
 	if c.Nodes.Live == nil || !c.Nodes.Live.Holds {
-		return nil
+		return next
 	}
-	return hint.Say("the servers stay stopped until you type: %s", c.resumeCommand())
+	next.offersResume = true
+	return next.then("the servers stay stopped until you type", c.resumeCommand())
 }

@@ -13,23 +13,19 @@ import (
 // needsIsolation tells whether resume must run before any server starts.
 func (c *recommender) needsIsolation() bool { return c.joined && c.Location.HasMoved() }
 
-// adviseIsolation returns the next step of moved stores that need no repair.
-func (c *recommender) adviseIsolation() hint.Message {
-	sound := c.describeSoundStores()
+// nextIsolation returns the next action for moved stores that need no repair.
+func (c *recommender) nextIsolation() NextAction {
 	if c.hasDeployment() {
-		return hint.Say("%s; do not start any server yourself. This isolates the cluster, and "+
-			"starts it: %s", sound, c.addIsolateFlag(c.resumeCommand()))
+		return do(Resume, "do not start any server yourself. This isolates the cluster, and "+
+			"starts it", c.addIsolateFlag(c.resumeCommand()))
 	}
-	return hint.Say("%s; %s", sound, c.adviseIsolationByHand())
-}
-
-func (c *recommender) adviseIsolationByHand() hint.Message {
 	stores := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
 		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
 	})
 	if len(c.PDDirs) == 0 {
-		return hint.Say("do not start any server yet: check again with the PD directories; "+
-			"ONLY if PD is lost: %s", c.command("inspect", literal("--pd-steps"), stores))
+		return do(Resume, "ONLY if PD is lost", c.command("inspect", literal("--pd-steps"),
+			stores)).
+			given(hint.Words("do not start any server yet: check again with the PD directories"))
 	}
 	var clean hint.Message
 	if stale := c.Location.Names(relocation.Dir.HasStaleConfig); stale != nil {
@@ -42,9 +38,9 @@ func (c *recommender) adviseIsolationByHand() hint.Message {
 	}
 	resume := c.command("resume", literal("--pd-url", relocation.URLVariable),
 		slices.Concat(c.PDDirs, stores))
-	return joinAdvice(clean, hint.Say("%s: the NEW address of %s; do not start any server yet. "+
-		"This isolates the cluster, and tells you when to start each: %s", relocation.SetURL, member,
-		c.addIsolateFlag(resume)))
+	return do(Resume, "do not start any server yet. This isolates the cluster, and tells you when "+
+		"to start each", c.addIsolateFlag(resume)).
+		given(clean, hint.Say("%s: the NEW address of %s", relocation.SetURL, member))
 }
 
 // adviseMovedStores returns the command that lets TiKV start at the paths of the deployment; nil if

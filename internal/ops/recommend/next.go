@@ -24,25 +24,25 @@ func (c *recommender) chooseNext() NextAction {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
-		return NextAction{Kind: FinishRepair, Text: c.LastRepair.Steps, covers: coversAll}
+		return AfterRepair(c.LastRepair).covering(coversAll)
 	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
-		return NextAction{Text: problem.Advice(c.findUnsupported()), covers: coversAll}
+		return NextAction{Reason: problem.Advice(c.findUnsupported()), covers: coversAll}
 	case c.hasUncheckedData():
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.
 		return NextAction{}
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
-		return NextAction{Kind: FinishRepair, Text: hint.Say("`status %D`", c.StoreDirs),
-			covers: hasType[*problem.Fenced]}
+		return do(FinishRepair, "find out what the unfinished repair needs",
+			hint.Say("`status %D`", c.StoreDirs)).covering(hasType[*problem.Fenced])
 	}
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
-		return NextAction{Text: joinAdvice(next, c.adviseEndOfHold()), covers: isCuredByRecover}
+		return c.thenEndHold(NextAction{Reason: next, covers: isCuredByRecover})
 	}
 	for _, rule := range []func() NextAction{c.nextWithoutData, c.nextForPending,
 		c.nextForAdmission, c.nextForPD, c.nextWhileRunning} {
-		if next := rule(); next.Text != nil {
+		if next := rule(); next.Exists() {
 			return next
 		}
 	}
@@ -51,12 +51,10 @@ func (c *recommender) chooseNext() NextAction {
 		if c.advisesOnlineRecovery() {
 			return c.nextOnlineRecovery()
 		}
-		return NextAction{Kind: Recover, Text: joinAdvice(c.warnOfOnlineBlocker(),
-			c.adviseRecover()),
-			covers: isCuredByRecover, Choices: choice.Describe(c.recovery.choices(), c.commandOf)}
+		return c.nextRecover().given(c.warnOfOnlineBlocker())
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
-		if start := c.nextStart(isAboutMissing); start.Text != nil {
+		if start := c.nextStart(isAboutMissing); start.Exists() {
 			return start
 		}
 	}
@@ -66,7 +64,7 @@ func (c *recommender) chooseNext() NextAction {
 	return c.nextWithoutRecover(errors)
 }
 
-// nextForPD returns the step for the errors of PD. Its text is nil if there is none. PD comes
+// nextForPD returns the step for the errors of PD. It does not exist if there is none. PD comes
 // before the stores, because their repair reads PD.
 func (c *recommender) nextForPD() NextAction {
 	// Different histories need no step before a repair. chooseStart has theirs.
@@ -78,10 +76,10 @@ func (c *recommender) nextForPD() NextAction {
 	}
 	next := PDNext(errors, slices.DeleteFunc(slices.Clone(c.GivenDirs),
 		func(dir string) bool { return slices.Contains(c.setup.otherPDs, dir) }))
+	step := NextAction{Kind: Prepare, Reason: next}
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
-		next = joinAdvice(hint.Words(c.describeSoundStores()+", but PD does"), next)
+		step.Conditions = hint.Words(c.describeSoundStores() + ", but PD does")
 	}
-	step := NextAction{Kind: Prepare, Text: next}
 	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
 		step.covers = hasType[*problem.PDStart]
 	}
@@ -93,7 +91,7 @@ func (c *recommender) needsRecover() bool {
 	r, errors := c.recovery, c.errorsOfStores()
 	return r != nil && r.IsNeeded(choice.Signs{NoQuorum: c.noQuorum, Errors: len(errors) > 0,
 		Curable: slices.ContainsFunc(errors, isCuredByRecover), Planned: r.planWithoutRewind != nil,
-		Unfinished: c.LastRepair.Next.Suggests("recover")})
+		Unfinished: c.LastRepair.AwaitsRecover()})
 }
 
 // hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.

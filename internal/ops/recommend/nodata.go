@@ -73,13 +73,13 @@ func (c *recommender) leavesOutAllStores() bool {
 	return t != nil && t.IsEntire() && len(c.StoreDirs) == 0 && c.noData == nil
 }
 
-// nextWithoutData returns the next step if check has seen no store with data. Otherwise its text is
-// nil.
+// nextWithoutData returns the next step if check has seen no store with data. Otherwise it does
+// not exist.
 func (c *recommender) nextWithoutData() NextAction {
 	switch {
 	case c.leavesOutAllStores():
-		return NextAction{Text: hint.Say("check the stores, too. To check only PD, pass pd as the "+
-			"argument instead of --without: %s", c.Nodes.Cluster.Command("check"))}
+		return do(Other, "check the stores, too. To check only PD, pass pd as the argument "+
+			"instead of --without", c.Nodes.Cluster.Command("check"))
 	case c.noData == nil:
 		return NextAction{}
 	}
@@ -88,6 +88,6 @@ func (c *recommender) nextWithoutData() NextAction {
 		unchecked = hint.Words("if the cluster has other stores, check those, too")
 	}
 	// The errors of this PD need no cure either, because a new cluster needs a new PD.
-	return NextAction{Text: joinAdvice(unchecked, problem.Advice(c.noData)),
+	return NextAction{Conditions: unchecked, Reason: problem.Advice(c.noData),
 		covers: func(problem.Problem) bool { return true }}
 }

@@ -54,7 +54,7 @@ func (c *recommender) findObjection(next NextAction) (o Objection) {
 	unfit := new(problem.StoresUnfit)
 	isUnproven := c.joined && !c.awaitsResume() && !c.hasRecoverPlan()
 	switch {
-	case c.hasUncheckedData(), c.needsRecover() && c.LastRepair.Next.Suggests("recover"):
+	case c.hasUncheckedData(), c.needsRecover() && c.LastRepair.AwaitsRecover():
 		add(&o.Names, unfit)
 	case c.noQuorum:
 		add(&o.OfEntireCluster, new(problem.StoreAbsent))

@@ -116,7 +116,7 @@ func (c *recommender) listMissingIDs() (ids []uint64) {
 	return ids
 }
 
-// nextOnlineRecovery returns the fallback, and then the steps of PD's online recovery.
+// nextOnlineRecovery returns the steps of PD's online recovery, and the fallback.
 func (c *recommender) nextOnlineRecovery() NextAction {
 	r := c.recovery
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
@@ -126,12 +126,11 @@ func (c *recommender) nextOnlineRecovery() NextAction {
 	return NextAction{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
 		Steps: slices.Concat(stopFeeds, c.listOnlineRequests(), c.listChecksAfterOnline(),
 			renewCopies),
-		Text: joinAdvice(c.adviseBringingServersBack(),
-			hint.Words("ONLY if they are permanently lost, choose:"),
-			hint.Say("A. The fallback, if B fails. It stops the entire cluster, and can be "+
-				"undone: %s", c.commandOf(r.Choice)),
-			hint.Words("B. Recommended. Keep all surviving commits with PD's online recovery, "+
-				"which stops no server. "+cmp.Or(reason, "No rewind is recommended")+":"))}
+		Conditions: c.adviseBringingServersBack(), DeclaresLost: true,
+		Reason: hint.Words(ifLost + "keep all surviving commits with PD's online recovery, which " +
+			"stops no server. " + cmp.Or(reason, "No rewind is recommended") + ":"),
+		Alternatives: hint.Say("the fallback, if that fails, stops the entire cluster, and can be "+
+			"undone: %s", c.commandOf(r.Choice))}
 }
 
 // listOnlineRequests returns the steps that start the recovery, and wait for its end.

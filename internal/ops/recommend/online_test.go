@@ -38,7 +38,7 @@ func TestOnlineRecovery(t *testing.T) {
 	if fallback := next.Choices[len(next.Choices)-1]; fallback.Advised {
 		t.Errorf("--json recommends the fallback: %s", fallback.Command)
 	}
-	said := fmt.Sprint(next.Text, next.Steps)
+	said := fmt.Sprint(next.Text(), next.Steps)
 	for _, want := range []string{"recover --failed-stores 2,3 /s1", "cannot be undone",
 		`http://pd/pd/api/v1/admin/unsafe/remove-failed-stores -d '{"stores":[2,3]}'`,
 		"ADMIN CHECK TABLE `d`.`t`;", restart.IfCheckFails} {
@@ -89,7 +89,7 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 		if next.Kind != Recover ||
 			strings.Contains(next.Choices[len(next.Choices)-1].Command, "--to-ts") !=
 				(name == rewinds) {
-			t.Errorf("%s: %q, %s", name, next.Kind, next.Text)
+			t.Errorf("%s: %q, %s", name, next.Kind, next.Text())
 		}
 	}
 }
@@ -158,9 +158,9 @@ func TestReleasesThatBlockOnlineRecovery(t *testing.T) {
 			if slices.Contains(strings.Fields(c.blocked), version) {
 				want = Recover
 			}
-			saysWhy := strings.Contains(next.Text.String(), c.issue)
+			saysWhy := strings.Contains(next.Text().String(), c.issue)
 			if next.Kind != want || want == Recover && !saysWhy {
-				t.Errorf("%s in %s: %q, %s", c.issue, version, next.Kind, next.Text)
+				t.Errorf("%s in %s: %q, %s", c.issue, version, next.Kind, next.Text())
 			}
 		}
 	}
@@ -175,6 +175,6 @@ func TestFailedOnlineRecoveryStillNeedsRepair(t *testing.T) {
 	next := w.decide(t).Next
 	if n := len(next.Choices); n == 0 ||
 		!strings.Contains(next.Choices[n-1].Command, "--failed-stores 2,3") {
-		t.Errorf("%q: %s", next.Kind, next.Text)
+		t.Errorf("%q: %s", next.Kind, next.Text())
 	}
 }

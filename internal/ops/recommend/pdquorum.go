@@ -1,6 +1,7 @@
 package recommend
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,8 +25,8 @@ func (c *recommender) hasLostPDQuorum() bool {
 	return gone > 0 && gone >= len(c.Nodes.PDs) || c.setup.members.NeedsRevival
 }
 
-// adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
-func (c *recommender) adviseRevival() hint.Message {
+// nextRevival returns the next step if PD has lost its majority: resume gives it a new one.
+func (c *recommender) nextRevival() NextAction {
 	goneServers := c.adviseBringingServersBack()
 	if goneServers == nil && c.pdSummary != nil {
 		goneServers = hint.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
@@ -33,8 +34,8 @@ func (c *recommender) adviseRevival() hint.Message {
 	if c.Nodes.Cluster.Capabilities().HoldsServers { // otherwise resume prints the lines for that
 		goneServers = joinAdvice(goneServers, c.Nodes.Live.adviseStop())
 	}
-	return hint.Say("%s; ONLY if they are permanently lost, let resume restore PD's quorum: %s",
-		goneServers, c.resumeCommand())
+	return do(Resume, "ONLY if they are permanently lost, let resume restore PD's quorum",
+		c.resumeCommand()).given(goneServers)
 }
 
 // waitsForSilentPD tells whether no store runs, beside a PD that runs and does not answer. That is
@@ -55,10 +56,10 @@ func (c *recommender) nextForSilentPD() NextAction {
 			Run: c.command("recover", flags, c.StoreDirs)}
 	}
 	return NextAction{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
-		Text: joinAdvice(c.describeMissing(),
-			hint.Words(c.describeSoundStores()+", but PD does not answer"),
-			hint.Words("if it has just started, wait a minute, and check again. Otherwise, let "+
-				"check read its files:"))}
+		Conditions: joinAdvice(c.describeMissing(),
+			hint.Words(c.describeSoundStores()+", but PD does not answer")),
+		Reason: hint.Words("if it has just started, wait a minute, and check again. Otherwise, " +
+			"let check read its files:")}
 }
 
 // lacksMajorityOfPDDirs tells whether the given directories of PD are no majority of its members.
@@ -67,34 +68,36 @@ func (c *recommender) lacksMajorityOfPDDirs() bool {
 	return c.pdSummary != nil && !c.pdSummary.Majority() && c.Nodes.PDs == nil
 }
 
-// advisePDMajority returns the way to a majority of PD; nil if it has one.
-func (c *recommender) advisePDMajority() hint.Message {
+// nextForPDMajority returns the way to a majority of PD, unless it has one.
+func (c *recommender) nextForPDMajority() NextAction {
 	if !c.lacksMajorityOfPDDirs() || c.hasSplitPD() {
-		return nil
+		return NextAction{}
 	}
 	missing := hint.Say("missing: %s (%s); if they still exist, PD can start. To check "+
 		"them, add their directories",
 		humanize.Plural(c.pdSummary.Voters-c.pdSummary.Given, "PD member", "PD members"),
 		strings.Join(c.pdSummary.Lost, ", "))
 	if len(c.Stores) == 0 {
-		return hint.Say("%s; if they are permanently lost, add the directories of all stores, "+
-			"and check again", missing)
+		return do(Other, "if they are permanently lost, add the directories of all stores, and "+
+			"check again", nil).given(missing)
 	}
-	return hint.Say("%s; %s; ONLY if those members are permanently lost, restore PD's majority "+
-		"with these steps: %s", missing, c.describeSoundStores(),
-		c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs())))
+	steps := c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs()))
+	return do(Other, "ONLY if those members are permanently lost, restore PD's majority with "+
+		"these steps", steps).given(missing, hint.Words(c.describeSoundStores()))
 }
 
 // hasSplitPD tells whether the given members of PD have different histories.
 func (c *recommender) hasSplitPD() bool { return c.pdSummary != nil && c.pdSummary.Split != nil }
 
-// adviseOneHistory returns the way to a PD that continues only the history of one member.
-func (c *recommender) adviseOneHistory() hint.Message {
+// nextForSplitPD returns the way to a PD that continues only the history of one member.
+func (c *recommender) nextForSplitPD() NextAction {
 	how, command := "These steps keep", c.command("inspect", literal("--pd-steps"),
 		slices.Concat(c.PDDirs, c.usableDirs()))
 	if c.hasDeployment() {
 		how, command = "resume starts the cluster, and keeps", c.resumeCommand()
 	}
-	return hint.Say("%s, but PD does; %s. %s only the member in %s, which has served last: %s",
-		c.describeSoundStores(), startNoServer, how, c.pdSummary.Newest.Dir, command)
+	next := do(Prepare, fmt.Sprintf("%s. %s only the member in %s, which has served last",
+		startNoServer, how, c.pdSummary.Newest.Dir), command)
+	next.offersResume = c.hasDeployment()
+	return next.given(hint.Words(c.describeSoundStores() + ", but PD does"))
 }

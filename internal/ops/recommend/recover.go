@@ -27,8 +27,15 @@ const chooseCaption = "choose a repair. Each one asks for confirmation, and you 
 // safeguards stands above a repair that is the only choice.
 const safeguards = "The command asks for confirmation, and you can undo it until TiKV starts"
 
-// adviseRecover returns the warnings about recover, followed by its command line. If there are
-// several choices, it lists them. The advised command is always the last one.
+// ifLost is the condition of an action that gives up the missing servers.
+const ifLost = "ONLY if they are permanently lost, "
+
+func (c *recommender) nextRecover() NextAction {
+	return NextAction{Kind: Recover, Reason: c.adviseRecover(), covers: isCuredByRecover,
+		DeclaresLost: len(c.missing) > 0, Choices: choice.Describe(c.recovery.choices(),
+			c.commandOf)}
+}
+
 func (c *recommender) adviseRecover() hint.Message {
 	r := c.recovery
 	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())

@@ -11,7 +11,7 @@ import (
 // This file has the next step of check while TiKV runs on some stores. The cluster may still serve,
 // and recover would stop it. So check prefers milder steps, such as the repair of one store.
 
-// nextWhileRunning returns such a mild step. If there is none, the result has no text, and the
+// nextWhileRunning returns such a mild step. If there is none, the result does not exist, and the
 // caller tries its other rules, beginning with recover.
 func (c *recommender) nextWhileRunning() NextAction {
 	switch {
@@ -22,47 +22,48 @@ func (c *recommender) nextWhileRunning() NextAction {
 	case c.noQuorum: // no mild step restores a quorum
 		return NextAction{}
 	case c.recovery == nil: // check has not considered a repair of the entire cluster
-		return NextAction{Text: c.adviseWiderCheck()}
+		return c.nextWiderCheck()
 	}
 	damaged, down := c.findDamagedAndDown()
 	isRestHealthy := len(down) == 0 && len(c.missing) == 0 && !c.hasLostPDQuorum()
 	switch {
 	case len(damaged) == 1 && isRestHealthy:
-		return NextAction{Text: hint.Say("the other stores run, so this one can be repaired alone. For "+
-			"the command: %s", c.command("check", nil, damaged)), covers: isCuredByRecover}
+		return do(Other, "the other stores run, so this one can be repaired alone. For the command",
+			c.command("check", nil, damaged)).covering(isCuredByRecover)
 	case len(damaged) > 0: // a damaged store together with any other fault needs recover
 		return NextAction{}
 	case c.hasLostPDQuorum():
-		return NextAction{Kind: Resume, Text: c.adviseRevival(), covers: isAboutMissing}
+		return c.nextRevival().covering(isAboutMissing)
 	}
-	if next := c.nextForSetup(); next.Text != nil {
+	if next := c.nextForSetup(); next.Exists() {
 		next.covers = func(p problem.Problem) bool {
 			return isAboutMissing(p) || c.isCuredBySetupSteps(p)
 		}
 		return next
 	}
-	kind, text := c.adviseUndamaged(down)
-	if kind == Serving && c.lacksSQL() {
-		return NextAction{Kind: Prepare, Text: joinAdvice(c.describeMissing(),
-			c.adviseReplacement(),
-			hint.Words(c.describeSoundStores()+", but SQL is not available:")),
-			Steps: slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
+	next := c.nextIfUndamaged(down)
+	if next.Kind == Serving && c.lacksSQL() {
+		return NextAction{Kind: Prepare,
+			Conditions: joinAdvice(c.describeMissing(), c.adviseReplacement()),
+			Reason:     hint.Words(c.describeSoundStores() + ", but SQL is not available:"),
+			Steps:      slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
 			covers: func(p problem.Problem) bool {
 				return isAboutMissing(p) || hasType[*problem.NoSQL](p)
 			}}
 	}
-	return NextAction{Kind: kind, Text: text, Steps: c.stepsForLostPods(), covers: isAboutMissing}
+	next.Steps = c.stepsForLostPods()
+	return next.covering(isAboutMissing)
 }
 
-// adviseWiderCheck suggests a check of all stores, if the operator has named only some, and these
-// have no error. Otherwise it returns nil.
-func (c *recommender) adviseWiderCheck() hint.Message {
+// nextWiderCheck suggests a check of all stores, if the operator has named only some, and these
+// have no error.
+func (c *recommender) nextWiderCheck() NextAction {
 	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
-		return nil
+		return NextAction{}
 	}
-	return hint.Say("if the cluster does not serve, check all its stores: %s; "+
-		"to read the files of a running store: %s", c.checkOfAll(),
-		c.command("check", literal("--checksums"), c.StoreDirs))
+	return do(Other, "if the cluster does not serve, check all its stores", c.checkOfAll()).
+		or(hint.Say("to read the files of a running store: %s",
+			c.command("check", literal("--checksums"), c.StoreDirs)))
 }
 
 // findDamagedAndDown looks at the stores that a repair would get. It returns the directories with
@@ -78,14 +79,15 @@ func (c *recommender) findDamagedAndDown() (damaged, down []string) {
 	return damaged, down
 }
 
-// adviseUndamaged returns the advice if no store is damaged, and all regions have a quorum. down
+// nextIfUndamaged returns the action if no store is damaged, and all regions have a quorum. down
 // are the directories on which no TiKV runs.
-func (c *recommender) adviseUndamaged(down []string) (Kind, hint.Message) {
+func (c *recommender) nextIfUndamaged(down []string) NextAction {
 	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
 	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {
-		return Serving, joinAdvice(c.sayNothingToRepair(": PD and a quorum of each region run"),
-			hint.Words("check has not read the rows of running stores. check --checksums and "+
+		return NextAction{Kind: Serving,
+			Reason: c.sayNothingToRepair(": PD and a quorum of each region run")}.
+			or(hint.Words("check has not read the rows of running stores. check --checksums and "+
 				"compare do that"), notes)
 	}
 	if len(down) > 0 && !isHeld {
@@ -94,10 +96,10 @@ func (c *recommender) adviseUndamaged(down []string) (Kind, hint.Message) {
 	}
 	// check cannot tell whether the cluster serves. Stores from snapshots of different moments also
 	// look like this: none has an error, and only some start. So the operator must decide.
-	question := hint.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
-		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
-		"seconds: %s", c.commandOf(c.recovery.Choice))
-	return Other, joinAdvice(notes, question, c.adviseEndOfHold())
+	next := do(Other, "ONLY if it does not, or if its volumes come from snapshots, stop and "+
+		"repair it. That may delete the last seconds", c.commandOf(c.recovery.Choice))
+	next.offersResume = true
+	return c.thenEndHold(next.given(notes, hint.Words("if the cluster serves, it needs no repair")))
 }
 
 // guessRecoverCommand guesses which recover command to suggest while stores run. Normally check

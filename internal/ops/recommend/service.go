@@ -8,7 +8,7 @@ import (
 
 // Intact data are not enough: each server needs a node, and the applications need a TiDB.
 
-// nextForPending returns the commands that give the pods with data their nodes. Its text is nil if
+// nextForPending returns the commands that give the pods with data their nodes. There are none if
 // all have one, or if a repair must come first.
 func (c *recommender) nextForPending() (next NextAction) {
 	if c.Nodes.Live == nil || c.noQuorum || c.hasLostPDQuorum() || c.hasDamagedStore() ||
@@ -16,7 +16,7 @@ func (c *recommender) nextForPending() (next NextAction) {
 		return next
 	}
 	for _, p := range c.Nodes.Live.Pending {
-		next.Text = hint.Words("pods with data cannot start:")
+		next.Reason = hint.Words("pods with data cannot start:")
 		next.Steps = append(next.Steps,
 			restart.Step{What: p.Pod + ": " + p.Cure, Commands: []string{p.Command}})
 	}

@@ -176,16 +176,16 @@ func (c *recommender) nextForSetup() NextAction {
 	next := NextAction{Kind: Prepare, Steps: c.setup.steps}
 	switch full := c.listFullDirs(); {
 	case len(full) > 0:
-		next.Steps, next.Text = nil, hint.Say("%s, because a disk is full: %s; free space, or "+
-			"enlarge the disk. This lists the files that you can delete: %s; then check again: %s",
-			startNoServer, SomeDirs(full), c.command("inspect", literal("--space"), full),
-			c.stepThatChecksAgain().Run)
+		return do(Prepare, "then check again", c.stepThatChecksAgain().Run).given(
+			hint.Say("%s, because a disk is full: %s; free space, or enlarge the disk. This lists "+
+				"the files that you can delete: %s", startNoServer, SomeDirs(full),
+				c.command("inspect", literal("--space"), full)))
 	case c.hasSetupErrorWithOwnStep():
-		next.Text = hint.Words(sound + ": follow the next step of each error, and check again")
+		next.Reason = hint.Words(sound + ": follow the next step of each error, and check again")
 	case len(next.Steps) > 0:
-		next.Text = joinAdvice(c.adviseBringingServersBack(), c.adviseReplacement(),
-			c.adviseMovedStores(), c.adviseLateStart(),
-			hint.Words(sound+". They will after these steps:"))
+		next = next.given(c.adviseBringingServersBack(), c.adviseReplacement(),
+			c.adviseMovedStores(), c.adviseLateStart())
+		next.Reason = hint.Words(sound + ". They will after these steps:")
 		next.Steps = slices.Concat(next.Steps, c.stepsForLostPods())
 	}
 	return next

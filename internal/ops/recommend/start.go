@@ -15,7 +15,7 @@ import (
 // This file has the next step of check for stores that need no repair. Mostly that is to start the
 // cluster, but PD may need a majority first.
 
-// nextStart returns the next step of stores that need no repair. Its text is nil if that is not
+// nextStart returns the next step of stores that need no repair. It does not exist if that is not
 // known. It replaces the advice of the problems that covers selects, and of those of the setup.
 func (c *recommender) nextStart(covers func(problem.Problem) bool) NextAction {
 	next := c.chooseStart()
@@ -28,52 +28,49 @@ func (c *recommender) nextStart(covers func(problem.Problem) bool) NextAction {
 }
 
 func (c *recommender) chooseStart() NextAction {
-	say := func(kind Kind, lines ...hint.Message) NextAction {
-		return NextAction{Kind: kind, Text: joinAdvice(lines...)}
-	}
 	switch forSetup := c.nextForSetup(); {
 	case c.isNarrowCheck(): // it has checked too little to advise a start
 		return NextAction{}
 	case len(c.listFullDirs()) > 0:
 		return forSetup
 	case len(c.Stores) == 0: // check has read no store
-		return say(Other, c.advisePDMajority())
+		return c.nextForPDMajority()
 	case c.hasSetupErrorWithOwnStep() && (c.awaitsResume() || c.hasRecoverPlan() && !c.noQuorum):
 		return forSetup
 	case c.awaitsResume():
-		return say(Resume, c.adviseResume())
+		return c.nextResume()
 	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
 		// Only a rehearsed plan and a quorum show that the cluster can start.
 		return NextAction{}
 	case c.needsIsolation():
-		return say(Resume, c.describeMissing(), c.adviseLateStart(), c.adviseIsolation())
+		return c.nextIsolation().
+			given(c.describeMissing(), c.adviseLateStart(), hint.Words(c.describeSoundStores()))
 	case c.hasSplitPD():
-		return say(Prepare, c.describeMissing(), c.adviseOneHistory())
+		return c.nextForSplitPD().given(c.describeMissing())
 	case c.setup.members.Moved:
-		return say(Resume, c.describeMissing(), hint.Say("%s, but the PD disks come from %s; "+
-			"give PD its new address, and start the cluster: %s", c.describeSoundStores(),
-			strings.Join(c.pdSummary.Newest.PeerURLs, ", "), c.resumeCommand()))
+		return do(Resume, "give PD its new address, and start the cluster", c.resumeCommand()).
+			given(c.describeMissing(), hint.Say("%s, but the PD disks come from %s",
+				c.describeSoundStores(), strings.Join(c.pdSummary.Newest.PeerURLs, ", ")))
 	case c.joined && c.hasLostPDQuorum():
-		return say(Resume, c.adviseRevival())
+		return c.nextRevival()
 	case c.waitsForSilentPD():
 		return c.nextForSilentPD()
-	case forSetup.Text != nil:
+	case forSetup.Exists():
 		return forSetup
 	case !c.joined: // one store alone
-		return say(Start, c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(),
-			c.adviseOnFeeds(), c.adviseEndOfHold())
+		return c.thenEndHold(NextAction{Kind: Start}.
+			given(c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(), c.adviseOnFeeds()))
 	case c.lacksMajorityOfPDDirs():
-		return say(Other, c.describeOtherPDs(), c.describeMissing(), c.adviseLateStart(),
-			c.advisePDMajority())
+		return c.nextForPDMajority().
+			given(c.describeOtherPDs(), c.describeMissing(), c.adviseLateStart())
 	}
 	next := c.nextWithoutRemoved()
-	if next.Text == nil {
-		next = say(Start, c.advisePlainStart())
+	if !next.Exists() {
+		next = c.nextPlainStart()
 	}
-	next.Text = joinAdvice(c.describeOtherPDs(), c.adviseUncheckedPD(), c.adviseMovedStores(),
-		c.adviseFor(), c.adviseLateStart(), c.adviseOnFeeds(), next.Text, c.adviseEndOfHold())
 	next.Steps = append(next.Steps, c.stepsForLostPods()...)
-	return next
+	return c.thenEndHold(next.given(c.describeOtherPDs(), c.adviseUncheckedPD(),
+		c.adviseMovedStores(), c.adviseFor(), c.adviseLateStart(), c.adviseOnFeeds()))
 }
 
 // describeSoundStores says that check has found nothing to repair, and claims no more than it has
@@ -99,24 +96,25 @@ func (c *recommender) sayNothingToRepair(rest string) hint.Message {
 	return hint.Words("nothing to repair" + rest)
 }
 
-// advisePlainStart says to start the cluster, and names the stores that it can do without.
-func (c *recommender) advisePlainStart() hint.Message {
-	if c.LastRepair.LossSummary.ForbidsTiDB() {
-		return joinAdvice(c.describeMissing(), c.describeUnusable(), c.sayNothingToRepair(". PD "+
-			"and TiKV can start, but TiDB must not. status says how to export the rows"))
+// nextPlainStart says to start the cluster, and names the stores that it can do without.
+func (c *recommender) nextPlainStart() NextAction {
+	start := func(rest string) NextAction {
+		return NextAction{Kind: Start, Reason: c.sayNothingToRepair(rest)}
 	}
-	if missing := c.describeMissing(); missing != nil {
-		return joinAdvice(missing, c.sayNothingToRepair(": all regions have a quorum "+
-			"without them. Start the cluster"), c.adviseReplacement())
+	switch missing := c.describeMissing(); {
+	case c.LastRepair.LossSummary.ForbidsTiDB():
+		return start(". PD and TiKV can start, but TiDB must not. status says how to export the "+
+			"rows").given(missing, c.describeUnusable())
+	case missing != nil:
+		return start(": all regions have a quorum without them. Start the cluster").
+			given(missing).or(c.adviseReplacement())
+	case len(c.unusable) > 0:
+		return start(": no region has a peer there. Start the cluster without that directory").
+			given(c.describeUnusable())
+	case c.isUnlocated(): // people in a hurry read only the last line
+		return start(": start the cluster, unless it is a copy")
 	}
-	if len(c.unusable) > 0 {
-		return joinAdvice(c.describeUnusable(), c.sayNothingToRepair(": no region has a "+
-			"peer there. Start the cluster without that directory"))
-	}
-	if c.isUnlocated() { // people in a hurry read only the last line
-		return c.sayNothingToRepair(": start the cluster, unless it is a copy")
-	}
-	return c.sayNothingToRepair(": start the cluster")
+	return start(": start the cluster")
 }
 
 // adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup
@@ -182,24 +180,22 @@ func (c *recommender) withoutFlag(others []string) []hint.Arg {
 	return listFlagArgs("--without", slices.Concat(slices.Compact(goneStores), others))
 }
 
-// adviseResume returns the way back to service after a repair that is done. The first command of
-// c.LastRepair.Next must be resume. The others, undo and discard, are not repeated here.
-func (c *recommender) adviseResume() hint.Message {
-	const repaired = "the stores are repaired: do not start TiKV yet"
-	resume := c.LastRepair.Next[:1]
-	lacksURL := slices.Contains(resume[0].Command, relocation.URLArg(""))
+// nextResume returns the way back to service after a repair that is done.
+func (c *recommender) nextResume() NextAction {
+	last := c.LastRepair
+	next := do(Resume, "start PD, and then", resumeAfter(last))
 	switch {
 	case c.hasDeployment():
-		return hint.Say("%s; bring the cluster back: %s", repaired, c.addIsolateFlag(resume))
+		next = do(Resume, "bring the cluster back", c.addIsolateFlag(next.Command))
 	case c.Location.HasMoved():
-		return hint.Say("the stores are repaired; %s", c.adviseIsolationByHand())
+		return c.nextIsolation().given(hint.Words("the stores are repaired"))
 	// PD may be unable to start as it is. It has no majority, or nobody has seen it.
-	case c.lacksMajorityOfPDDirs() || len(c.PDDirs) == 0 && lacksURL:
-		return hint.Say("%s; bring PD and TiKV back by these steps: %s", repaired,
-			c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, resume.Dirs())))
-	case lacksURL:
-		return joinAdvice(hint.Words(repaired), c.adviseMovedStores(),
-			hint.Say("start PD, %s, and then: %s", relocation.SetURL, resume))
+	case c.lacksMajorityOfPDDirs() || len(c.PDDirs) == 0 && last.PDURL == "":
+		next = do(Resume, "bring PD and TiKV back by these steps",
+			c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, last.StoreDirs)))
+	case last.PDURL == "":
+		next = do(Resume, "start PD, "+relocation.SetURL+", and then", next.Command).
+			given(c.adviseMovedStores())
 	}
-	return hint.Say("%s; start PD, and then: %s", repaired, resume)
+	return next.given(hint.Words("the stores are repaired: do not start TiKV yet"))
 }

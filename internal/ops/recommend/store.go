@@ -45,7 +45,7 @@ func mendKindOf(r *check.CheckResult) mendKind {
 // isRaftMissing tells whether a problem is a missing raft directory, which --raft-lost accepts.
 func isRaftMissing(p problem.Problem) bool {
 	part, ok := problem.Facts(p).(*problem.UnreadablePart)
-	return ok && hint.Message(part.Hint).HasFlag("raft-lost")
+	return ok && part.NoRaftDir
 }
 
 // diagnoseStore chooses a repair for the only store of a check, and rehearses it. The first choice
@@ -82,13 +82,10 @@ func (c *recommender) diagnoseStore() (err error) {
 
 // nextIfOthersAreDown sends the operator to the check of the entire deployment, if the repair of
 // the only store needs other stores that do not run. They may have the same errors, and the same
-// advice on each node would delete every replica. Otherwise the result has no text.
+// advice on each node would delete every replica. Otherwise the result does not exist.
 func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
-	deletesReplica := func(p problem.Problem) bool {
-		return problem.Advice(p).Suggests("tombstone")
-	}
 	m := c.rehearsedMend
-	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, deletesReplica) ||
+	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, isCuredByTombstone) ||
 		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
 	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
 		return NextAction{}
@@ -97,36 +94,46 @@ func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 	if len(down) == 0 {
 		return NextAction{}
 	}
-	return NextAction{Text: hint.Say("TiKV does not run on %s either, so do not repair this store "+
-		"alone. Check all stores, for the command that repairs them: %s", SomeDirs(down),
-		c.checkOfAll()),
-		covers: func(p problem.Problem) bool { return isCuredByRecover(p) || deletesReplica(p) }}
+	return do(Other, "TiKV does not run on "+SomeDirs(down)+" either, so do not repair this store "+
+		"alone. Check all stores, for the command that repairs them", c.checkOfAll()).
+		covering(func(p problem.Problem) bool {
+			return isCuredByRecover(p) ||
+				isCuredByTombstone(p)
+		})
+}
+
+// isCuredByTombstone tells whether the deletion of a replica is a cure for a problem.
+func isCuredByTombstone(p problem.Problem) bool {
+	if start, ok := problem.Facts(p).(*problem.RegionStart); ok {
+		return len(start.Others) > 0
+	}
+	return isBadLog(p) || hasType[*problem.RegionOverlap](p) ||
+		hasType[*problem.SnapshotFiles](p) || hasType[*problem.OrphanRegion](p)
 }
 
 // nextFromStoreRehearsal suggests the mend or the tombstone that diagnoseStore has rehearsed,
 // unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
-// must settle, and becomes a part of the advice. The text of the result is nil if there is no
+// must settle, and becomes a part of the advice. The result does not exist without a
 // suggestion.
 func (c *recommender) nextFromStoreRehearsal() NextAction {
 	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
 	switch {
 	case mending != nil && !mending.Fails():
-		return NextAction{Kind: RepairStore, Text: c.adviseMend(mending), covers: isCuredByMend}
+		return c.nextMend(mending).covering(isCuredByMend)
 	case deletion != nil && !deletion.Fails():
 		tombstone := c.command("tombstone", listFlagArgs("--regions", FormatIDs(deletion.regions)),
 			c.StoreDirs)
-		return NextAction{Kind: RepairStore, Text: joinAdvice(c.adviseIfClusterIsDown(),
-			adviseRefusals(deletion.DryRun),
-			hint.Say("if the other stores run: %s", tombstone)), covers: stopsStart}
+		return do(RepairStore, "if the other stores run", tombstone).covering(stopsStart).
+			given(c.adviseIfClusterIsDown(), adviseRefusals(deletion.DryRun))
 	}
 	return NextAction{}
 }
 
-// adviseMend returns the rehearsed mend command, after the conditions under which it is safe. check
+// nextMend returns the rehearsed mend command, after the conditions under which it is safe. check
 // has seen only one store, so the operator must verify them. --other-replicas=whole may delete
 // damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
 // really lost.
-func (c *recommender) adviseMend(m *mendRehearsal) hint.Message {
+func (c *recommender) nextMend(m *mendRehearsal) NextAction {
 	var flags []hint.Arg
 	var conditions hint.Message
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
@@ -147,8 +154,8 @@ func (c *recommender) adviseMend(m *mendRehearsal) hint.Message {
 			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
 				"check again. Continue ONLY if it is permanently lost"), conditions)
 	}
-	return joinAdvice(c.adviseLookIn(), conditions, adviseRefusals(m.DryRun),
-		hint.Say("%s. %s: %s", instruction, safeguards, c.command("mend", flags, c.StoreDirs)))
+	return do(RepairStore, instruction+". "+safeguards, c.command("mend", flags, c.StoreDirs)).
+		given(c.adviseLookIn(), conditions, adviseRefusals(m.DryRun))
 }
 
 // adviseIfClusterIsDown says, after the check of a single store, what to do if the other stores do

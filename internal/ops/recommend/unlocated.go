@@ -26,29 +26,29 @@ func (c *recommender) findWays(inPlace NextAction) Ways {
 	asCopy := *c
 	asCopy.Location = c.Location.DeclareCopy()
 	ifCopy := asCopy.next()
-	if ifCopy.Kind != Resume || ifCopy.Text.String() == inPlace.Text.String() {
+	if ifCopy.Kind != Resume {
 		return Ways{}
 	}
-	return Ways{IfCopy: ifCopy.Text, IfInPlace: inPlace.Text}
+	return Ways{IfCopy: ifCopy.Text(), IfInPlace: inPlace.Text()}
 }
 
-// stateDoubt puts the reason for the doubt before the next step, and the way of a copy.
-func (c *recommender) stateDoubt(next hint.Message, ways Ways) hint.Message {
+// stateDoubt returns the reason for the doubt and the way of a copy, which precede the next action.
+func (c *recommender) stateDoubt(ways Ways) hint.Message {
 	if ways.IfCopy == nil {
-		return warnOfDoubt(c.Location.Doubt, next)
+		return describeDoubt(c.Location.Doubt)
 	}
 	return joinAdvice(hint.Say("%s", c.Location.Doubt.String()),
 		hint.Words("IF IT IS A COPY, or has moved, block the network to the original. Then:"),
-		ways.IfCopy, hint.Words("IF IT IS THE ORIGINAL, in its own place:"), ways.IfInPlace)
+		ways.IfCopy, hint.Words("IF IT IS THE ORIGINAL, in its own place:"))
 }
 
-// warnOfDoubt is stateDoubt for a step that has no other form for a copy.
-func warnOfDoubt(doubt relocation.Doubt, next hint.Message) hint.Message {
+// describeDoubt is stateDoubt for an action that has no other form for a copy.
+func describeDoubt(doubt relocation.Doubt) hint.Message {
 	if !doubt.Exists() {
-		return next
+		return nil
 	}
-	return joinAdvice(hint.Say("%s. If it is one, start no server before you have read %s",
-		doubt.String(), relocation.Runbook), next)
+	return hint.Say("%s. If it is one, start no server before you have read %s", doubt.String(),
+		relocation.Runbook)
 }
 
 // addIsolateFlag gives a command of resume the flag without which it would not isolate the copy.

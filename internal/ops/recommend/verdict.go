@@ -2,6 +2,7 @@
 // in; a Verdict with one NextAction comes out. The package reads no file, and prints nothing.
 //
 //	facts.go      the input
+//	action.go     the output
 //	cluster.go    which stores a repair can use, and which are missing
 //	nodata.go     the verdict if no store has data, or none was checked
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
@@ -14,6 +15,7 @@
 //	objection.go  what keeps resume from starting the servers
 //	loss.go       the loss summary above that step
 //	summary.go    the last line
+//	repaired.go   the next action of status and undo
 //
 // A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
 package recommend
@@ -26,7 +28,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan/admission"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -51,7 +52,7 @@ type Verdict struct {
 	Loss  Loss
 	// Objection says what speaks against a start.
 	Objection Objection
-	// Ways are parts of Next.Text.
+	// Ways are parts of Next.
 	Ways Ways
 	// Rereads are the steps after a repair with --quick that this check has done.
 	Rereads []restart.RereadCommand
@@ -76,44 +77,6 @@ const (
 	Doubtful
 	Broken
 )
-
-// Kind says what a NextAction asks of the operator.
-type Kind string
-
-// The kinds of steps.
-const (
-	// Other is any advice that settles nothing yet, such as a wider check, or no advice at all.
-	Other Kind = ""
-	// Start: the servers can start as usual. Serving: they run, and need nothing.
-	Start   Kind = "start"
-	Serving Kind = "serving"
-	// Prepare: PD, the deployment or the configuration needs a change first.
-	Prepare Kind = "prepare"
-	// Resume and Recover are the commands of these names. RepairStore is mend or tombstone.
-	Resume      Kind = "resume"
-	Recover     Kind = "recover"
-	RepairStore Kind = "repair-store"
-	// RecoverOnline is PD's online recovery. The Choices of its NextAction are the fallback.
-	RecoverOnline Kind = "recover-online"
-	// FinishRepair: an earlier repair must be finished, or undone.
-	FinishRepair Kind = "finish-repair"
-)
-
-// NextAction is the advice with which a Verdict ends.
-type NextAction struct {
-	Kind Kind
-	// Text is nil if there is no advice.
-	Text hint.Message
-	// Steps follow the text. They have commands of other programs.
-	Steps []restart.Step
-	// Choices are the ways to run recover. The advised one is the last.
-	Choices []choice.JSON
-
-	covers func(problem.Problem) bool
-}
-
-// Covers tells whether the step deals with a problem, which then needs no advice of its own.
-func (s NextAction) Covers(p problem.Problem) bool { return s.covers != nil && s.covers(p) }
 
 // recommender is the working state of Decide, in the order in which its steps fill it.
 type recommender struct {
@@ -159,14 +122,19 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 		v.Next = c.next()
 	}
 	v.Loss, v.Objection = c.findLoss(v.Next), c.findObjection(v.Next)
+	v.Next.ForbidsStart = len(v.Objection.Names) > 0
 	switch {
-	case v.Next.Text == nil:
+	case !v.Next.Exists():
 	case c.isUnlocated():
 		v.Ways, v.doubt = c.findWays(v.Next), c.Location.Doubt
-		v.Next.Text = c.stateDoubt(v.Next.Text, v.Ways)
+		v.Next = v.Next.given(c.stateDoubt(v.Ways))
 	default:
-		v.Next.Text = c.Location.Warn(v.Next.Text)
+		for _, warning := range slices.Backward(c.Location.Warnings()) {
+			v.Next = v.Next.given(hint.Words(warning))
+		}
 	}
+	// Without a quorum, each way back to service leads through resume.
+	v.Next.offersResume = v.Next.offersResume || c.noQuorum
 	c.addSetupProblems()
 	c.addServiceProblems()
 	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()

@@ -141,11 +141,12 @@ var events = map[string]func(*world){
 	},
 	"repaired": func(w *world) {
 		w.LastRepair = undo.State{Phase: undo.Done,
-			Next: hint.Say("`resume --pd-url http://pd %D`", "/s1")}
+			Pending: undo.Pending{Command: "recover", PDURL: "http://pd",
+				StoreDirs: []string{"/s1"}}}
 	},
 	"unfinished": func(w *world) {
-		w.LastRepair = undo.State{Phase: undo.Unfinished}
-		w.LastRepair.Advise("revert", hint.Say("`undo %D`", "/s1"))
+		w.LastRepair = undo.State{Phase: undo.Unfinished,
+			Pending: undo.Pending{Undo: hint.Say("`undo %D`", "/s1")}}
 	},
 	"running": func(w *world) {
 		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true
@@ -222,7 +223,7 @@ func TestNextStep(t *testing.T) {
 			"continue:; [^-]*tikv-repair recover --failed-stores 2,3 --pd /pd /s1$"},
 	} {
 		v := play(t, strings.Fields(c.events)...)
-		says := v.Next.Text.String()
+		says := v.Next.Text().String()
 		for _, step := range v.Next.Steps {
 			says += "; " + step.What
 		}
@@ -266,9 +267,9 @@ func TestNoStartWithAnyObstacles(t *testing.T) {
 			}
 		}
 		v := play(t, chosen...)
-		if (v.Next.Kind == Start) != (set == 0) || v.Next.Text == nil ||
-			v.Next.Text.HasFlag("failed-stores") {
-			t.Errorf("%v: kind %q: %s", chosen, v.Next.Kind, v.Next.Text)
+		if (v.Next.Kind == Start) != (set == 0) || !v.Next.Exists() ||
+			v.Next.Text().HasFlag("failed-stores") {
+			t.Errorf("%v: kind %q: %s", chosen, v.Next.Kind, v.Next.Text())
 		}
 	}
 }

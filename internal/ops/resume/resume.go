@@ -43,6 +43,8 @@ type Options struct {
 	ResultDirs []string
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster undo.State
+	// AfterRepair is the next action for that state, in case that it does not await resume.
+	AfterRepair hint.Message
 	// Location says whether Dirs, and the PD of a Launcher, are where they last ran.
 	Location relocation.Status
 	// Reach connects to the hosts of Dirs.
@@ -392,7 +394,7 @@ func (r *run) explainRunningStores(err error, live *pdstate.ClusterState) error 
 	case last != nil && last.Finished != "" && last.PlanID == r.Cluster.RepairID:
 		r.saved = last
 		return nil
-	case r.Cluster.Next.Suggests("resume"):
+	case r.Cluster.AwaitsResume():
 		return err
 	}
 	return &errs.Error{Class: errs.ErrInUse, Op: "resume", Err: ErrServing,
@@ -425,9 +427,10 @@ func (r *run) refuseNoRepair(ctx context.Context) error {
 	}
 	switch c.Phase {
 	case undo.Undone:
-		reason, next = c.String(), c.Steps
+		reason, next = c.String(), r.AfterRepair
 	case undo.InService:
-		reason, next = c.String()+": "+reason, hint.Say("%s; after that: %s", next, c.Steps)
+		reason, next = c.String()+": "+reason, hint.Say("%s; after that: %s", next,
+			r.AfterRepair)
 	}
 	return noRepairError{&errs.Error{Class: errs.ErrUsage, Op: "resume", Reason: reason,
 		Advice: next}}

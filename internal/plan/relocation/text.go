@@ -102,11 +102,3 @@ func (f Status) Warnings() []string {
 	}
 	return lines
 }
-
-// Warn puts the Warnings before a next step.
-func (f Status) Warn(next hint.Message) hint.Message {
-	for _, line := range slices.Backward(f.Warnings()) {
-		next = hint.Say("%s; %s", line, next)
-	}
-	return next
-}

@@ -64,7 +64,10 @@ func TestNoStepNeedsTiDBAfterALostSchema(t *testing.T) {
 		}
 	}
 	if indexOfCommand(steps, "ADMIN CHECK") >= 0 || indexOfCommand(steps, "tidb-server") >= 0 ||
-		!slices.ContainsFunc(steps, func(s Step) bool { return s.Run.Suggests("dump") }) {
+		!slices.ContainsFunc(steps, func(s Step) bool {
+			return strings.Contains(s.Run.String(),
+				" dump ")
+		}) {
 		t.Errorf("%+v", steps)
 	}
 }

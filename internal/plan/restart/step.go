@@ -41,6 +41,8 @@ type Step struct {
 	NeedsClients bool `json:"needs_clients,omitempty"`
 	// EnablesUnits: a command of the step enables units of systemd.
 	EnablesUnits bool `json:"enables_units,omitempty"`
+	// RunsResume: Run is resume, which ends a hold.
+	RunsResume bool `json:"-"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Nodes are the ids of the lost nodes that a step of KindForget or KindScaleOut is about.
@@ -55,6 +57,11 @@ type Step struct {
 	Problems []string `json:"accepted_problems,omitempty"`
 	// Tables are the tables and key ranges that What refers to.
 	Tables []string `json:"tables,omitempty"`
+}
+
+// LeadToService tells whether some steps give stopped servers back to their supervisor.
+func LeadToService(steps []Step) bool {
+	return slices.ContainsFunc(steps, func(s Step) bool { return s.EnablesUnits || s.RunsResume })
 }
 
 // Kind marks a step for which resume does more than send requests: it waits for an effect, or tells

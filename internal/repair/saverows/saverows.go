@@ -31,6 +31,11 @@ type Options struct {
 	AskPD func(*cluster.Cluster) (export.SafePoint, error)
 }
 
+// A MixedError refuses stores that are in the middle of a repair.
+type MixedError struct{ State undo.State }
+
+func (e *MixedError) Error() string { return e.State.String() }
+
 // Result describes a written file.
 type Result struct {
 	RepairID string  `json:"repair_id"`
@@ -126,7 +131,7 @@ func (s *saver) chooseRewind(ctx context.Context) error {
 		}
 	}
 	if state := undo.StateOf(statuses); state.Mixed() {
-		return state.Refusal("deleted-rows")
+		return &MixedError{state}
 	}
 	if len(rewinds) == 0 {
 		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "save the deleted rows",

@@ -21,7 +21,7 @@ import (
 // unknownPlaces means that the repair has stores that the command cannot name.
 func (r *clusterRepair) finishCommand(unknownPlaces bool) hint.Message {
 	switch {
-	case r.Command == clean.Command || r.isOnlyPDLeft():
+	case r.isLeftToClean():
 		return hint.Say("`clean %D`", r.unfinishedDirs())
 	case !r.hasJournal(dirJournal.isFenced):
 		return nil // a second run finds the repair only by its fence
@@ -35,10 +35,11 @@ func (r *clusterRepair) finishCommand(unknownPlaces bool) hint.Message {
 	return nil
 }
 
-// isOnlyPDLeft tells whether all stores are done and released. Then only the move of PD's
-// region-meta is left, and clean can do that.
-func (r *clusterRepair) isOnlyPDLeft() bool {
-	return !r.hasJournal(dirJournal.isFenced) && !r.hasJournal(dirJournal.isUnfinishedStore)
+// isLeftToClean tells whether the repair is a clean, or all its stores are done and released. Then
+// only the move of PD's region-meta is left, and clean can do that.
+func (r *clusterRepair) isLeftToClean() bool {
+	return r.Command == clean.Command ||
+		!r.hasJournal(dirJournal.isFenced) && !r.hasJournal(dirJournal.isUnfinishedStore)
 }
 
 func (j dirJournal) isUnfinishedStore() bool { return j.isStore() && j.State != journal.Done }

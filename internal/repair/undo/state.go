@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
@@ -70,27 +68,7 @@ type State struct {
 	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Stopped: TiKV has run since the repair, but no store of the deployment runs now.
 	Stopped bool `json:"stores_stopped,omitempty"`
-	// Next begins with the one next command. Remarks, and a way back, may follow.
-	Next hint.Message `json:"-"`
-	// Steps is the same advice for a screen, where each command follows its caption. Advise sets
-	// both.
-	Steps hint.Message `json:"-"`
-	// Undo is the command that takes the repair back on all stores.
-	Undo hint.Message `json:"-"`
-	// Start is set if the repair is undone on all stores. Next then asks for a check.
-	Start *StartAdvice `json:"-"`
-
-	location relocation.Status
-	// resume is the next command, if the repair waits for it. later are the sentences after it.
-	resume hint.Message
-	later  []hint.Message
-}
-
-// StartAdvice lets a caller that makes the check itself replace State.Steps.
-type StartAdvice struct {
-	Dirs []string // to check
-	// IfSound is the advice if the servers can start. Discard is its part that holds anyway.
-	IfSound, Discard hint.Message
+	Pending `json:"-"`
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -119,17 +97,11 @@ func (s State) Missing() string {
 	return humanize.Stores(s.Absent)
 }
 
-// Refusal returns the error of a command that does not fit the state.
-func (s State) Refusal(command string) error {
-	return &errs.Error{Class: errs.ErrPlanMismatch, Op: command,
-		Reason: s.String() + "; nothing was changed", Advice: s.Steps}
-}
-
 // StateOf returns the state of the cluster that has these directories of stores and of PD. It is
 // about the repair that needs attention first, and else about the newest one.
 func StateOf(dirs []*DirStatus) State { return StateAt(dirs, relocation.Status{}) }
 
-// StateAt is StateOf with a next step that fits the location of the directories.
+// StateAt is StateOf for directories whose location is known.
 func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	all, r := repairsOf(dirs), &clusterRepair{dirs: dirs, phase: Untouched}
 	for i, other := range all {
@@ -137,7 +109,7 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 			r = other
 		}
 	}
-	s := State{Phase: r.phase, RepairID: r.RepairID, location: place}
+	s := State{Phase: r.phase, RepairID: r.RepairID}
 	for _, other := range all {
 		if other.phase == Undone && other.compare(r) > 0 {
 			s.UndoneLater = other.RepairID
@@ -170,10 +142,15 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
-	s.Undo = r.undoCommand()
-	next := r.nextStep(&s)
-	s.Advise(next.caption, next.command, next.later...)
+	s.Pending = r.findPending(s, place)
 	return s
+}
+
+// StateOfRepair returns the state of a cluster that has only this directory, and only one repair.
+func (d *DirStatus) StateOfRepair(id string) State {
+	alone := &DirStatus{Dir: d.Dir, PD: d.PD, Mark: d.Mark, Journals: slices.DeleteFunc(
+		slices.Clone(d.Journals), func(j Journal) bool { return j.RepairID != id })}
+	return StateOf([]*DirStatus{alone})
 }
 
 // clusterRepair is one repair in all its directories. Its Journal is that of a store, if any.

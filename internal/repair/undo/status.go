@@ -51,7 +51,7 @@ type Repair struct {
 	Fenced     bool   `json:"fenced"`
 	Next       string `json:"next,omitempty"`
 	// Next is the operator's next step as plain text. Advice is the same step in structured form,
-	// so that hosts and flags can still be added to its commands.
+	// so that hosts and flags can still be added to its commands. The command sets both.
 	Advice hint.Message `json:"advice,omitempty"`
 	// Error is why the last run of an unfinished repair stopped, if that run could still write it
 	// down.
@@ -125,13 +125,13 @@ type anyRecord struct {
 	Lines []agent.RegionResult `json:"lines"`
 }
 
-// describeBackup describes the repair t of the data directory dir, mostly from its journal t.J.
-// mark is the panic_mark_file of dir, ours or TiKV's; nil if there is none. newer is the id of a
+// describeBackup describes the repair t of a data directory, mostly from its journal t.J.
+// mark is the panic_mark_file there, ours or TiKV's; nil if there is none. newer is the id of a
 // later repair that is in place, or "".
 //
 // It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
 // empty.
-func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer, dir string) *Repair {
+func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string) *Repair {
 	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
@@ -196,13 +196,6 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer, dir st
 		withIdle := t.J.Sequence > 0 && len(j.Places) > 0
 		b.OtherStores = otherStores(clusterPlan, b.StoreID, withIdle)
 	}
-	// StateOf derives the next step for a cluster. Give it one with only this directory and this
-	// repair. Unfenced identifies a directory of PD, which has no fence.
-	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
-	if mark != nil && !b.Fenced {
-		alone.Mark = engine.PanicMark
-	}
-	b.SetNext(StateOf([]*DirStatus{alone}).Next)
 	return b
 }
 
@@ -318,7 +311,7 @@ func Status(fs fsys.FS, dir string) ([]*Repair, error) {
 	out := make([]*Repair, len(txs))
 	newer := ""
 	for i, t := range slices.Backward(txs) {
-		out[i] = describeBackup(fs, t, f, newer, dir)
+		out[i] = describeBackup(fs, t, f, newer)
 		if newer == "" && t.InPlace() {
 			newer = t.J.PlanID
 		}
@@ -327,14 +320,13 @@ func Status(fs fsys.FS, dir string) ([]*Repair, error) {
 	return out, nil
 }
 
-// Locate adds the host h to the paths and commands in a Repair that a far end has sent. It
+// Locate adds the host h to the paths in a Repair that a far end has sent. It
 // implements rpc.Located.
 func (b *Repair) Locate(h rpc.Host) {
 	if b == nil {
 		return
 	}
-	b.Path, b.Advice = h.Locate(b.Path), h.Advice(b.Advice)
-	b.Next = b.Advice.String()
+	b.Path = h.Locate(b.Path)
 	for i, s := range b.WrittenAgain {
 		b.WrittenAgain[i] = h.Text(s)
 	}

@@ -204,7 +204,7 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Chosen{Backup: describeBackup(l.fs, t, f, "", l.dir),
+	c := &Chosen{Backup: describeBackup(l.fs, t, f, ""),
 		Before: map[uint64]replicastate.Fingerprint{}}
 	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)
