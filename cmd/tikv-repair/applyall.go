@@ -84,6 +84,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		Step: a.sayStep, Show: func(s *repair.Overview) {
 			shown = render.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
+			screen.NotePreview(s)
 		}}
 	res, err := a.runCluster(ctx, stores, o.pd, o.yes, options)
 	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, isWritten) {

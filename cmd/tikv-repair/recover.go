@@ -99,11 +99,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	options := repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,
 		DryRun: o.dryRun, Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
-		ClusterID: o.clusterID, DeletedRows: deletedRows}
-	if len(dirs) > 1 {
-		options.Step = a.sayStep
-	}
+		Version: a.Version, Say: a.Say, Step: a.sayStep, RaftLost: o.raftLost,
+		StoreID: o.storeID, ClusterID: o.clusterID, DeletedRows: deletedRows}
 	// A rewind writes many SSTs, and gains from spare threads. But each thread of Go has its own
 	// caches of the heap, which a small --memory cannot afford.
 	mayRewind := planner.ToTS != 0 || planner.Consistent
@@ -140,6 +137,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		shown = render.Problems(s)
 		a.addToPage(s)
 		a.ShowDoc(screen.Cluster(s))
+		screen.NotePreview(s)
 	}
 	res, err := a.runCluster(cmd.Context(), stores, o.pd, o.yes, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
@@ -202,7 +200,9 @@ func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string
 		return nil, err
 	}
 	if !yes {
-		o.Confirm = func(s *repair.Overview) (bool, error) { return a.Ask(render.Question(s), yes) }
+		o.Confirm = func(s *repair.Overview) (bool, error) {
+			return a.Ask(a.screen(o.Command).Question(s), yes)
+		}
 	}
 	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
 	// backup keeps them, so that status can repeat them in its advice.

@@ -40,7 +40,7 @@ func (d *driver) setMetaAside(ctx context.Context) error {
 		}
 	}
 	for _, p := range d.pdsWithMeta {
-		d.options.Say("setting PD's region cache (region-meta) aside: %s", p.Dir())
+		d.options.Step("setting PD's region cache (region-meta) aside: %s", p.Dir())
 		err := agent.SetMetaAside.Do(ctx, p,
 			agent.Stamp{PlanID: d.plan.PlanID, Version: d.options.Version, Now: d.options.Now})
 		if errors.Is(err, errs.ErrInterrupted) || transport.Unreachable(err) || ctx.Err() != nil {

@@ -65,7 +65,7 @@ func (d *driver) mustFindT() bool {
 
 // makeTrialPlan makes a plan only to learn T.
 func (d *driver) makeTrialPlan(ctx context.Context) error {
-	d.options.Say("looking for the last consistent time")
+	d.options.Step("looking for the last consistent time")
 	trial := d.options.Plan
 	trial.Consistent, trial.FindsT = false, true // find the time, but plan no rewind to it
 	return d.decide(ctx, trial)

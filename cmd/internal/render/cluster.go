@@ -43,15 +43,6 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 	return r.fitToScreen(func(s *screen) {
 		s.isRefused = len(problems.blocking) > 0
 		s.addTitle(p, MissingStores(all))
-		section := s.addLoss(p, loss, sum.Loss)
-		if !s.showsOnlyRefusal() {
-			addReceipt(section, p, sum.DeletedRows, sum.Dirs)
-			s.explainT(section, p)
-		}
-		s.addTransactions(p)
-		if !s.showsOnlyRefusal() {
-			s.addFeeds(p)
-		}
 		s.addDamage(problems.damage)
 		d := s.Section("Changes")
 		s.addChanges(d, p)
@@ -68,11 +59,29 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 			lockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
 		if !s.showsOnlyRefusal() {
+			s.addFeeds(p)
+		}
+		// The loss comes last, so that it is in sight at the question, and still above the result.
+		section := s.addLoss(p, loss, sum.Loss)
+		if !s.showsOnlyRefusal() {
+			addReceipt(section, p, sum.DeletedRows, sum.Dirs)
+			s.explainT(section, p)
+		}
+		s.addTransactions(p)
+		if !s.showsOnlyRefusal() {
 			s.addRecommendation(&s.Doc, p)
 		}
 		s.addErrors(problems.blocking)
 		s.addPlanSummary(sum)
 	})
+}
+
+// NotePreview keeps the result from repeating the loss that the preview of sum has just shown.
+func (r *CommandInfo) NotePreview(sum *repair.Overview) {
+	if !r.Quiet && !r.Format.Verbose {
+		r.previewed = &previewedLoss{ShortLoss(r.summarizeCluster(sum)),
+			recoverypoint.Verdict(sum.Plan.Verdict())}
+	}
 }
 
 // addTransactions adds the verdict on transactions, for a preview.
@@ -188,11 +197,7 @@ func (s *screen) addChecks(sum *repair.Overview, problems problemsByKind) {
 		ok = append(ok, "there is enough space")
 	}
 	if len(ok) > 0 {
-		passed := &d
-		if d.String() != "" { // on a full screen, the other checks matter more
-			passed = d.IfRoom(1)
-		}
-		passed.Item(term.OK, "%s", strings.Join(ok, "; "))
+		d.Verbose().Item(term.OK, "%s", strings.Join(ok, "; "))
 	}
 	s.addSection("Checks", &d)
 }
@@ -208,7 +213,7 @@ func addChoiceOfT(d *term.Doc, p *plan.Plan) {
 		d.Item(term.Warning,
 			"T is before the recent signs of replication lag, but not before the older ones")
 	case rewinds:
-		d.Item(term.OK, "T is the newest time that all replicas appear to have reached")
+		d.Verbose().Item(term.OK, "T is the newest time that all replicas appear to have reached")
 	case p.Final:
 		d.Item(term.OK, "no rewind is needed: no replica is known to lag")
 	}
@@ -243,7 +248,6 @@ func (s *screen) addPlanSummary(sum *repair.Overview) {
 	if p.Summary.CopyBytes >= leastTelling {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
 	}
-	s.ifRoomy(s.Brief()).Line("Details of each store and region: --verbose, or --html FILE")
 	s.Verdict(term.Unmarked, "Plan: change %s%s%s%s. "+canUndo, storeCount(p.Busy()),
 		rewriteClause(sum.Stores...), durationClause(sum.Takes), then)
 }
@@ -274,13 +278,19 @@ func durationClause(d time.Duration) string {
 	return ", " + humanize.RoughDuration(d)
 }
 
-// Question asks whether to repair a cluster. It repeats the loss of a rewind.
-func Question(sum *repair.Overview) string {
+// Question asks whether to repair a cluster. Without a preview, it describes the loss of a rewind.
+func (r CommandInfo) Question(sum *repair.Overview) string {
 	if sum.Loss == nil {
 		return "Change " + storeCount(sum.Plan.Busy()) + "?"
 	}
 	c := logicalCounts(sum.Loss)
 	what := cmp.Or(describeRewound(sum.Plan, sum.Loss), "no commit")
+	if p := sum.Plan.Price; !r.Quiet && p != nil && p.Commits > 0 && p.RawEntries == 0 {
+		what = humanize.Count(p.Commits, "commit", "commits")
+		if p.Estimated {
+			what = "about " + what
+		}
+	}
 	return fmt.Sprintf("Delete %s, and keep %s?", what, countRows(c, c.RowsAtT, c.IndexAtT))
 }
 

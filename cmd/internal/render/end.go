@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
@@ -58,11 +59,20 @@ func givesUpRows(res *agent.Result) bool {
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,
 // and adds the steps for TiDB's jobs and counters.
 func (r CommandInfo) Transactions(p *plan.Plan) *term.Doc {
-	d := new(term.Doc)
-	r.addTxnVerdict(d, p, " before TiKV starts")
-	r.addHistory(d, p)
+	d, c := new(term.Doc), p.Verdict()
+	// Partial transactions are said again: the rewind that cures them must precede the start.
+	isSaid := r.previewed != nil && slices.Equal(r.previewed.verdict, recoverypoint.Verdict(c)) &&
+		(c == nil || c.Torn == 0)
+	if isSaid {
+		r.addHistory(d, p)
+	} else {
+		r.addTxnVerdict(d, p, " before TiKV starts")
+		r.addHistory(d.Indent(), p)
+	}
 	if r.mayUseSQL(p) {
-		addCheckSQL(d, p)
+		if !isSaid {
+			addCheckSQL(d.IfRoom(term.Roomy), p) // resume prints these statements when they are due
+		}
 		addSQLSteps(d, mapSlice(p.OpenJobs, restart.OpenJob.Step))
 		addCounterSteps(d, p.Counters)
 	}
@@ -126,7 +136,7 @@ func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *term.Doc
 		return addNothingToDo(d, "all regions are healthy")
 	}
 	// The repair is done.
-	d = new(term.Doc)
+	d = &term.Doc{Short: true}
 	what := storeCount(len(res.Stores)) + " changed as planned"
 	if p.ToTS != 0 {
 		what = fmt.Sprintf("all stores match the plan at %s (%s)", p.ToTS, p.ToTime)
@@ -138,18 +148,22 @@ func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *term.Doc
 	addCoverage(d, res)
 	r.repeatLoss(d, res)
 	d.Append(r.Transactions(p))
-	d.Section("To revert the repair, until you start TiKV on any store:").Line("`undo %D`",
-		res.UndoDirs())
 	d.Title("Now:")
 	d.Append(next())
+	d.Gap()
+	d.Line("To revert the repair, until you start TiKV: `undo %D`", res.UndoDirs())
 	return d
 }
 
-// repeatLoss adds the loss summary of a finished repair, the place of its deleted rows, and the
-// steps that follow from the loss.
+// repeatLoss adds the loss summary of a finished repair, unless the preview above has the same one.
+// It then adds the place of the deleted rows, and the steps that follow from the loss.
 func (r CommandInfo) repeatLoss(d *term.Doc, res *repair.ClusterResult) {
-	loss := cmp.Or(res.LossSummary, summarize.Plan(res.Plan))
-	section := AddLoss(d, LossHeading, loss)
+	loss, section := cmp.Or(res.LossSummary, summarize.Plan(res.Plan)), d
+	if r.previewed == nil || !slices.Equal(r.previewed.lines, ShortLoss(loss)) {
+		section = AddLoss(d, LossHeading, loss)
+	} else if !loss.IsEmpty() {
+		d.Line("The data loss is as shown above. status repeats it.")
+	}
 	if loss.Deleted != nil {
 		addReceipt(section, res.Plan, res.DeletedRows, res.Dirs)
 	}

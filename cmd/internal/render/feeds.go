@@ -50,13 +50,26 @@ func describeFeed(f pdstate.ReplicationTask) string {
 	return fmt.Sprintf("%s: checkpoint %s (%s)", line, f.Checkpoint.RFC3339(), f.Checkpoint)
 }
 
+// addFeeds says what is unknown about the feeds. The loss summary names those that may have lost
+// commits, so only --verbose lists the others.
 func (s *screen) addFeeds(p *plan.Plan) {
-	lines := Feeds(p)
-	if p.PD != nil && len(p.PD.Feeds) > 0 {
-		const alwaysShown = 4
-		addList(s.Section(FeedsTitle), lines, max(s.listLimit, alwaysShown),
-			func(d *term.Doc, line string) { d.Item(term.Note, "%s", line) }, addRestCount)
-	} else if len(lines) > 0 {
+	var d term.Doc
+	if doubt := doubtAboutFeeds(p); doubt != "" {
+		d.Item(term.Note, "%s", doubt)
+	}
+	if p.PD != nil {
+		for _, f := range p.PD.Feeds {
+			to := d.Verbose()
+			if f.Checkpoint == 0 {
+				to = &d
+			}
+			to.Item(term.Note, "%s", describeFeed(f))
+		}
+	}
+	if lines := Feeds(p); len(lines) == 1 && doubtAboutFeeds(p) != "" {
+		s.Gap()
 		s.Line("%s: %s.", FeedsTitle, lines[0])
+	} else {
+		s.addSection(FeedsTitle, &d)
 	}
 }

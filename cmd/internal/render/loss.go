@@ -52,11 +52,13 @@ func (s *screen) addLoss(p *plan.Plan, loss *loss.Summary, rewound *repair.Loss)
 		if p.ToTS != 0 {
 			claim += " up to T"
 		}
-		s.ifRoomy(section).Field("none", "%s", claim)
+		section.Verbose().Field("none", "%s", claim)
 	}
 	s.addLostKeys(section, p.Loss())
 	if p.ToTS != 0 && loss.Deleted == nil {
 		section.Line("No version is newer than T.")
+	} else if rewound != nil && p.Consistent { // the short form is enough to judge such a T
+		s.addRewoundVersions(section.Verbose(), rewound)
 	} else if rewound != nil {
 		s.addRewoundVersions(section, rewound)
 	}

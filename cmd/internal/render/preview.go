@@ -1,8 +1,8 @@
 // Package render has the screens of check, inspect, region and history, and those of the commands
 // that write: before a repair, and after it.
 //
-// Each screen names the loss first, exceptions before details, and each fact once. The verdict is
-// last. Lists are shortened until the screen fits; --verbose and the page have all of them.
+// Each screen names exceptions before details, and each fact once. The verdict is last, and the loss
+// is close to it. Lists are shortened until the screen fits; --verbose and the page have all of them.
 package render
 
 import (
@@ -33,6 +33,15 @@ type CommandInfo struct {
 	Held bool
 	// ForbidsTiDB: an earlier repair has accepted the loss of TiDB's schema.
 	ForbidsTiDB bool
+
+	// previewed is set if the operator has just seen a preview; see NotePreview.
+	previewed *previewedLoss
+}
+
+// previewedLoss is what a preview has said about the loss and the transactions.
+type previewedLoss struct {
+	lines   []LabeledLine
+	verdict []string
 }
 
 // screen is a preview that is being built. Its add methods append one part each.

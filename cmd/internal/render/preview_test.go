@@ -120,7 +120,8 @@ func TestQuestion(t *testing.T) {
 			Newest:  at + 3*86400*second,
 			Logical: repair.Counts{RawEntries: 2, RowsAtT: 1000, Estimated: true}},
 	} {
-		if got := Question(&repair.Overview{Plan: &plan.Plan{ToTS: at}, Loss: &l}); got != want {
+		if got := (CommandInfo{}).Question(
+			&repair.Overview{Plan: &plan.Plan{ToTS: at}, Loss: &l}); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -125,7 +125,6 @@ func (r CommandInfo) addRecommendation(d *term.Doc, p *plan.Plan) {
 // addHistory prints the command that lists the transactions which may be partial.
 func (r CommandInfo) addHistory(d *term.Doc, p *plan.Plan) {
 	if flags := choice.HistoryFlags(p); flags != nil && r.History != nil {
-		d = d.Indent()
 		d.Line("%s, before TiKV starts:", choice.HistoryCaption)
 		d.Command("%s", r.History(flags))
 	}
