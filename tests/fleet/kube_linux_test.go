@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/kubesim"
+	"github.com/tikv-repair/tikv-repair/tests/screens"
 )
 
 var (
@@ -95,6 +96,12 @@ func TestKubernetes(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			c.play(newSite(t, sim, c.TiDB))
+		})
+	}
+	for _, lost := range screens.LostSites {
+		t.Run("screen of "+lost.Fixture, func(t *testing.T) {
+			t.Parallel()
+			resultFitsASmallTerminal(t, sim, lost)
 		})
 	}
 }
