@@ -78,7 +78,7 @@ func (l *damageList) addWALs(db *rocks.DB) {
 			continue
 		}
 		l.add(&problem.WALDamage{Store: l.store.Ident.StoreID, Path: p.Path, Offset: p.Offset,
-			Reason: p.Kind.String() + ": " + p.Reason})
+			Reason: p.Kind.String() + ": " + p.Reason, Undecodable: true})
 	}
 }
 
@@ -182,7 +182,8 @@ func (l *damageList) addFile(path, cf string, err error) {
 		return
 	}
 	l.add(&problem.DamagedFile{Store: l.store.Ident.StoreID, Path: path, CF: cf,
-		Reason: errs.Reason(err)})
+		Reason: errs.Reason(err), Undecodable: errs.IsUndecodable(err),
+		InTablet: l.store.Layout.Tablets})
 }
 
 // AsUnsupported returns the problem for an error about a file whose format this tool does not know.
@@ -201,7 +202,8 @@ func (l *damageList) addKeys(path, cf string, first, last []byte, err error) {
 		return
 	}
 	l.add(&problem.UnreadableKeys{Store: l.store.Ident.StoreID, Dir: l.store.Layout.Dir, Path: path,
-		CF: cf, First: keyText(first), Last: keyText(last), Reason: errs.Reason(err)})
+		CF: cf, First: keyText(first), Last: keyText(last), Reason: errs.Reason(err),
+		Undecodable: errs.IsUndecodable(err), InTablet: l.store.Layout.Tablets})
 }
 
 func (l *damageList) add(problems ...problem.Problem) {

@@ -57,7 +57,8 @@ func (l readableLog) Entries(region, from, to uint64, fn func(raftstate.Entry) e
 
 // EntryDamage turns the error of an unreadable raft log entry into a problem.
 func (s *Store) EntryDamage(err error) *problem.RaftLogDamage {
-	p := &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir, Reason: err.Error()}
+	p := &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir, Reason: err.Error(),
+		Undecodable: errs.IsUndecodable(err)}
 	if e, ok := errors.AsType[*errs.Error](err); ok && e.Path != "" {
 		p.Path, p.Reason = e.Path, errs.Reason(err)
 		if e.Region != 0 {
@@ -106,6 +107,10 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	add := func(path, reason string) {
 		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason})
 	}
+	addUndecodable := func(path, reason string) {
+		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason,
+			Undecodable: true})
+	}
 	// raft-engine always has a file to append to. The rewrite queue alone has only old entries.
 	appendable := func(f raftlog.FileReport) bool { return f.Queue == raftlog.Append }
 	if !slices.ContainsFunc(rep.Files, appendable) {
@@ -119,12 +124,14 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	for _, f := range rep.Files {
 		switch {
 		case f.Skipped:
-			add(f.Path, f.SkippedWhat())
+			addUndecodable(f.Path, f.SkippedWhat())
 		case f.BadHeader != "":
-			add(f.Path, "its header does not decode ("+f.BadHeader+"); TiKV empties the file")
+			addUndecodable(f.Path, "its header does not decode ("+f.BadHeader+
+				"); TiKV empties the file")
 		case f.Behind > 0:
-			add(f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and intact "+
-				"ones follow from offset %d on: TiKV drops all of them", f.Valid, f.Stop, f.Behind))
+			addUndecodable(f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and "+
+				"intact ones follow from offset %d on: TiKV drops all of them",
+				f.Valid, f.Stop, f.Behind))
 		case f.Torn:
 			add(f.Path, "the entries of its last batch are damaged; TiKV drops the batch")
 		}

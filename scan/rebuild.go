@@ -41,7 +41,7 @@ func (s *Store) unfinishedCompactionProblem(all []rebuild.Doubt) problem.Problem
 // live regions that overlap any of them.
 func (s *Store) doubtfulSSTsProblem(reason string, ssts ...rebuild.Doubt) problem.Problem {
 	p := &problem.DamagedFile{Store: s.Ident.StoreID, Path: ssts[0].Path, CF: ssts[0].CF,
-		Reason: reason, Others: len(ssts) - 1}
+		Reason: reason, Others: len(ssts) - 1, InTablet: s.Layout.Tablets}
 	for _, r := range s.Regions {
 		lower, upper := r.Bounds()
 		overlaps := func(d rebuild.Doubt) bool {

@@ -62,6 +62,8 @@ type Error struct {
 	Region uint64 // region id
 	Key    []byte // raw database key, printed in upper-case hex
 	Reason string // why
+	// Undecodable: Reason is in the terms of a file format, such as a wrong checksum of a block.
+	Undecodable bool
 	// Advice is what to do next.
 	Advice hint.Message
 	Err    error // cause
@@ -107,10 +109,28 @@ func (e *Error) Unwrap() []error {
 	return []error{e.Class, e.Err}
 }
 
-// Corruptf reports bytes at offset off of path that do not decode.
+// Corruptf reports damage of path. With an offset, the error is Undecodable.
 func Corruptf(path string, off int64, format string, args ...any) *Error {
-	return &Error{Class: ErrCorrupt, Op: "read", Path: path, Offset: off,
+	return &Error{Class: ErrCorrupt, Op: "read", Path: path, Offset: off, Undecodable: off > 0,
 		Reason: fmt.Sprintf(format, args...)}
+}
+
+// Undecodablef is Corruptf for bytes that do not decode, and may be the first ones of path.
+func Undecodablef(path string, off int64, format string, args ...any) *Error {
+	e := Corruptf(path, off, format, args...)
+	e.Undecodable = true
+	return e
+}
+
+// IsUndecodable tells whether an Error in err's tree is Undecodable.
+func IsUndecodable(err error) bool {
+	var e *Error
+	for ; errors.As(err, &e); err = e.Err {
+		if e.Undecodable {
+			return true
+		}
+	}
+	return false
 }
 
 // Unsupportedf reports legal content of path that this tool refuses by name.

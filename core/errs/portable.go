@@ -43,6 +43,8 @@ type Portable struct {
 	Region uint64       `json:"region,omitempty"`
 	Next   hint.Message `json:"next,omitempty"`
 	Store  string       `json:"store,omitempty"`
+
+	Undecodable bool `json:"undecodable,omitempty"`
 }
 
 // sentinels are the errors that survive Pack and Unpack, with their names in a Portable.
@@ -69,7 +71,7 @@ func Pack(err error) *Portable {
 	p := &Portable{Text: err.Error(), Reason: Reason(err), Next: Advice(err), Store: StoreOf(err)}
 	outer, classed := errors.AsType[*Error](err)
 	if classed {
-		p.Path, p.Region = outer.Path, outer.Region
+		p.Path, p.Region, p.Undecodable = outer.Path, outer.Region, IsUndecodable(err)
 	} else if errors.As(err, new(*os.PathError)) || errors.As(err, new(syscall.Errno)) {
 		p.Class = "io"
 	}
@@ -93,7 +95,7 @@ func (p *Portable) Unpack() error {
 	for _, s := range sentinels {
 		if s.name == p.Class {
 			out.wrapped = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
-				Reason: p.Reason, Advice: p.Next}}, out.wrapped...)
+				Reason: p.Reason, Advice: p.Next, Undecodable: p.Undecodable}}, out.wrapped...)
 		}
 		for _, name := range p.Is {
 			if s.name == name {

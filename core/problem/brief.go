@@ -2,27 +2,22 @@ package problem
 
 import (
 	"encoding/json"
-	"regexp"
 	"strings"
 )
-
-// parserJargon finds a reason that comes from the parser of a file. Other reasons are written for
-// the operator, or come from the operating system.
-var parserJargon = regexp.MustCompile(`(?i)^wal-[a-z-]+: |checksum|\bcrc|offset|\bblock\b|footer|` +
-	`magic|pebble|decod|corrupt|varint|compress|\bEOF\b`)
 
 // Brief shortens the text j.What for a screen. If the reason comes from the parser of a damaged
 // file, such as a wrong checksum, Brief replaces it by the consequence for the operator.
 func (j Record) Brief() string {
 	var d struct {
-		Reason  string `json:"reason"`
-		Unknown bool   `json:"unknown_records"`
+		Reason      string `json:"reason"`
+		Undecodable bool   `json:"undecodable"`
+		Unknown     bool   `json:"unknown_records"`
 	}
 	if err := json.Unmarshal(j.Details, &d); err != nil {
 		return j.What
 	}
 	before, after, found := strings.Cut(j.What, d.Reason)
-	if !found || !parserJargon.MatchString(d.Reason) {
+	if !found || !d.Undecodable && !d.Unknown {
 		return j.What
 	}
 	switch j.Name {

@@ -24,9 +24,6 @@ func inCF(cf string) string {
 	return "column family " + cf
 }
 
-// inTablet tells whether a file belongs to a store of partitioned-raft-kv, which mend refuses.
-func inTablet(path string) bool { return strings.Contains(path, "/tablets/") }
-
 // ByMend tells whether the command mend solves a problem. values is true if mend has to be told to
 // look for lost values, because no file is damaged.
 func ByMend(p Problem) (mend, values bool) {
@@ -63,6 +60,10 @@ type DamagedFile struct {
 	Values uint64 `json:"values_lost,omitempty"`
 	// Hint is the next step, if the operating system could not read the file.
 	Hint NextStep `json:"hint,omitempty"`
+	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
+	Undecodable bool `json:"undecodable,omitempty"`
+	// InTablet: the store uses partitioned-raft-kv, which mend refuses.
+	InTablet bool `json:"in_tablet,omitempty"`
 }
 
 // Name is part of Problem, as are Severity and Where of this and the following types.
@@ -119,6 +120,8 @@ type UnreadablePart struct {
 	// operator knows whether such a directory is lost. NoRaftDir: it is that of the raft logs.
 	NeedsOperator bool `json:"needs_operator,omitempty"`
 	NoRaftDir     bool `json:"no_raft_dir,omitempty"`
+	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
+	Undecodable bool `json:"undecodable,omitempty"`
 }
 
 func (*UnreadablePart) Name() string       { return "unreadable-part" }

@@ -133,6 +133,19 @@ func (j Record) NextStep() hint.Message {
 	return hint.Words(j.Next)
 }
 
+// ID identifies a problem by its name and its facts. Its words may differ between the reports of
+// the same problem, and so may its place and its severity.
+type ID struct{ name, details string }
+
+// ID returns the identity of the problem.
+func (j Record) ID() ID {
+	compact, _ := json.Marshal(j.Details) // the details are valid JSON
+	return ID{j.Name, string(compact)}
+}
+
+// Same tells whether two records have the same problem at the same place.
+func (j Record) Same(other Record) bool { return j.Where == other.Where && j.ID() == other.ID() }
+
 // Describe turns problems into their Record form, in the order given.
 func Describe(ps []Problem) []Record {
 	out := make([]Record, 0, len(ps))
@@ -276,9 +289,7 @@ func (d *Damage) Advice() hint.Message {
 func Merge(known, found []Record) []Record {
 	all := slices.Clone(known)
 	for _, x := range found {
-		if !slices.ContainsFunc(known, func(y Record) bool {
-			return x.Name == y.Name && x.What == y.What && string(x.Details) == string(y.Details)
-		}) {
+		if !slices.ContainsFunc(known, func(y Record) bool { return x.ID() == y.ID() }) {
 			all = append(all, x)
 		}
 	}

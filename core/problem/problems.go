@@ -181,6 +181,8 @@ type WALDamage struct {
 	Reason string `json:"reason"`
 	// Unknown is only in the reports of older releases, for what is an UnsupportedFormat now.
 	Unknown bool `json:"unknown_records,omitempty"`
+	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
+	Undecodable bool `json:"undecodable,omitempty"`
 }
 
 func (*WALDamage) Name() string { return "wal-damage" }
@@ -211,6 +213,8 @@ type RaftLogDamage struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	Path   string `json:"path"`
 	Reason string `json:"reason"`
+	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
+	Undecodable bool `json:"undecodable,omitempty"`
 }
 
 func (*RaftLogDamage) Name() string       { return "raft-log-damage" }

@@ -37,6 +37,10 @@ type UnreadableKeys struct {
 	First  string `json:"first_key"` // by table and row, or in hex
 	Last   string `json:"last_key"`
 	Reason string `json:"reason"`
+	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
+	Undecodable bool `json:"undecodable,omitempty"`
+	// InTablet: the store uses partitioned-raft-kv, which mend refuses.
+	InTablet bool `json:"in_tablet,omitempty"`
 }
 
 func (*UnreadableKeys) Name() string       { return "unreadable-keys" }

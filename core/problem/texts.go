@@ -24,8 +24,7 @@ var texts string
 // templates parses each entry of texts into two templates. That for the message has the name of the
 // problem, and that for the next step has nextSuffix after the name.
 var templates = sync.OnceValue(func() *template.Template {
-	all := template.New("").Funcs(template.FuncMap{"inTablet": inTablet, "join": strings.Join,
-		"keys": hexKeys,
+	all := template.New("").Funcs(template.FuncMap{"join": strings.Join, "keys": hexKeys,
 		"less": func(a, b uint64) uint64 { return a - min(a, b) },
 		"list": func(ids []uint64) string { return strings.ReplaceAll(humanize.IDs(ids), " ", "") },
 		"plural": func(n any, one, many string) string {

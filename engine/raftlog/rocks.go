@@ -103,7 +103,7 @@ func rocksEntry(region, index uint64, raw []byte) (raftstate.Entry, error) {
 		err = errIndex(index, e.Index)
 	}
 	if err != nil {
-		ce := errs.Corruptf("", 0, "%v", err)
+		ce := errs.Undecodablef("", 0, "%v", err)
 		ce.Region, ce.Key = region, raftstate.RaftLogKey(region, index)
 		return e, ce
 	}

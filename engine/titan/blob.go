@@ -88,7 +88,7 @@ type header struct {
 
 func parseHeader(path string, b []byte) (header, error) {
 	if len(b) < 8 || binary.LittleEndian.Uint32(b) != headerMagic {
-		return header{}, errs.Corruptf(path, 0, "not a blob file: bad header magic")
+		return header{}, errs.Undecodablef(path, 0, "not a blob file: bad header magic")
 	}
 	h := header{version: binary.LittleEndian.Uint32(b[4:])}
 	switch h.version {

@@ -127,7 +127,7 @@ func eachRecord(path string, b []byte, fn func(off int64, record []byte) error) 
 		case errors.As(err, &damage) && damage.Kind.Torn():
 			torn = int64(len(b)) - damage.Offset
 		case errors.As(err, &damage):
-			return 0, errs.Corruptf(path, damage.Offset, "%s", damage.Reason)
+			return 0, errs.Undecodablef(path, damage.Offset, "%s", damage.Reason)
 		default:
 			return 0, err
 		}

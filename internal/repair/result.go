@@ -87,9 +87,7 @@ func (d *driver) totals() *agent.Totals {
 func withoutDuplicates(problems []problem.Record) []problem.Record {
 	unique := []problem.Record{}
 	for _, p := range problems {
-		if !slices.ContainsFunc(unique, func(q problem.Record) bool {
-			return q.Name == p.Name && q.Where == p.Where && q.What == p.What
-		}) {
+		if !slices.ContainsFunc(unique, p.Same) {
 			unique = append(unique, p)
 		}
 	}

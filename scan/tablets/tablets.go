@@ -196,7 +196,7 @@ func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 func (t *opener) reportMissing(tablet *Tablet) {
 	id := tablet.Region.ID
 	t.store.Lacks(&problem.DamagedFile{Store: t.store.Ident.StoreID,
-		Regions: []uint64{id},
+		Regions: []uint64{id}, InTablet: true,
 		Path: t.store.FS.PathJoin(t.store.Layout.KVDir,
 			fmt.Sprintf("%d_%d", id, tablet.finalState.TabletIndex)),
 		Reason: "the tablet is missing"})

@@ -5,10 +5,9 @@ package htmlreport
 import (
 	"bytes"
 	_ "embed"
-	"fmt"
+	"encoding/json"
 	"html/template"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
@@ -114,9 +113,7 @@ func (p *Page) Problems(more []problem.Record) {
 	}
 	p.problemsKnown = true
 	for _, m := range more {
-		if !slices.ContainsFunc(p.problems, func(q problem.Record) bool {
-			return q.Name == m.Name && q.Where == m.Where && q.What == m.What
-		}) {
+		if !slices.ContainsFunc(p.problems, m.Same) {
 			p.problems = append(p.problems, m)
 		}
 	}
@@ -125,9 +122,9 @@ func (p *Page) Problems(more []problem.Record) {
 // Violations adds the conditions that a verification found broken.
 func (p *Page) Violations(vs []verify.Violation) {
 	for _, v := range vs {
+		details, _ := json.Marshal(v) // plain data
 		p.Problems([]problem.Record{{Name: v.Truth, Severity: problem.Error, Where: v.Path,
-			What:    strings.TrimPrefix(v.String(), v.Truth+": "),
-			Details: fmt.Appendf(nil, `{"region_id":%d}`, v.Region)}})
+			What: v.Describe(), Details: details}})
 	}
 	// Set problemsKnown, even if there is no violation.
 	p.Problems(nil)

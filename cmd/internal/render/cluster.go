@@ -115,9 +115,7 @@ func (s *screen) explainT(d *term.Doc, p *plan.Plan) {
 // notIn returns the problems that a list lacks.
 func notIn(list, problems []problem.Record) []problem.Record {
 	return slices.DeleteFunc(slices.Clone(problems), func(p problem.Record) bool {
-		return slices.ContainsFunc(list, func(q problem.Record) bool {
-			return p.Name == q.Name && p.What == q.What && placeOf(p) == placeOf(q)
-		})
+		return slices.ContainsFunc(list, func(q problem.Record) bool { return p.ID() == q.ID() })
 	})
 }
 

@@ -34,30 +34,23 @@ func problemName(p problem.Record) string { return p.Name }
 // mergeProblems joins lists of problems, the worst first. A store and the plan can both report one
 // problem, each with its own place and severity: the first report counts.
 func mergeProblems(lists ...[]problem.Record) []problem.Record {
-	type facts struct{ name, what, details string }
 	var out []problem.Record
-	earlier := map[facts]bool{}
+	earlier := map[problem.ID]bool{}
 	for _, l := range lists {
 		from := len(out)
 		for _, p := range l {
-			if !earlier[facts{p.Name, p.What, compact(p.Details)}] {
+			if !earlier[p.ID()] {
 				out = append(out, p)
 			}
 		}
 		for _, p := range out[from:] {
-			earlier[facts{p.Name, p.What, compact(p.Details)}] = true
+			earlier[p.ID()] = true
 		}
 	}
 	slices.SortStableFunc(out, func(a, b problem.Record) int {
 		return cmp.Compare(b.Severity, a.Severity)
 	})
 	return out
-}
-
-// compact returns JSON without white space, so that its formatting does not affect a comparison.
-func compact(details json.RawMessage) string {
-	b, _ := json.Marshal(details) // cannot fail: details is valid JSON
-	return string(b)
 }
 
 // place has the details of a problem by which the screen groups it.

@@ -88,7 +88,7 @@ func read(r io.Reader, path string, number uint64) (*State, error) {
 			s.TornTail = true
 			continue
 		case damaged:
-			return nil, errs.Corruptf(path, d.Offset, "MANIFEST: %s", d.Reason)
+			return nil, errs.Undecodablef(path, d.Offset, "MANIFEST: %s", d.Reason)
 		case err != nil:
 			return nil, err
 		}

@@ -224,7 +224,7 @@ func (r *Reader) indexBlock(h handle, form indexForm) ([]indexEntry, error) {
 }
 
 func (r *Reader) corruptError(off uint64, format string, args ...any) error {
-	e := errs.Corruptf(r.path, int64(off), format, args...)
+	e := errs.Undecodablef(r.path, int64(off), format, args...)
 	e.CF = r.o.CF
 	return e
 }

@@ -101,7 +101,7 @@ type Damage struct {
 func (d *Damage) Torn() bool { return d.Kind.Torn() && !d.RecordsBehind }
 
 // Error returns path, offset and reason.
-func (d *Damage) Error() string { return errs.Corruptf(d.Path, d.Offset, "%s", d.Reason).Error() }
+func (d *Damage) Error() string { return d.Unwrap().Error() }
 
-// Unwrap returns the class.
-func (d *Damage) Unwrap() error { return errs.ErrCorrupt }
+// Unwrap returns the damage as an error of class ErrCorrupt.
+func (d *Damage) Unwrap() error { return errs.Undecodablef(d.Path, d.Offset, "%s", d.Reason) }

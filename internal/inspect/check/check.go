@@ -391,7 +391,8 @@ func (c *checker) reportError(part string, err error) {
 	}
 	p := &problem.UnreadablePart{Store: c.storeID(), Part: part, Reason: err.Error(),
 		Hint: problem.NextStep(errs.Advice(err)), NoRaftDir: errors.Is(err, errs.ErrNoRaftDir),
-		NeedsOperator: errs.Advice(err) != nil && !errors.Is(err, errs.ErrMendable)}
+		NeedsOperator: errs.Advice(err) != nil && !errors.Is(err, errs.ErrMendable),
+		Undecodable:   errs.IsUndecodable(err)}
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		p.Path = e.Path
 		c.mu.Lock()
@@ -421,7 +422,8 @@ func (c *checker) reportFileError(p *problem.DamagedFile, err error) {
 	if c.reportIfUnsupported(p.Path, err) {
 		return
 	}
-	p.Reason = errs.Reason(err)
+	p.Reason, p.Undecodable = errs.Reason(err), errs.IsUndecodable(err)
+	p.InTablet = c.store.Layout.Tablets
 	if errors.Is(err, errs.ErrIO) {
 		p.Hint = problem.NextStep(errs.Advice(err))
 	}

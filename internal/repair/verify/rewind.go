@@ -56,8 +56,11 @@ const (
 	truthValues    = "every-value-is-there"
 )
 
-func (f Violation) String() string {
-	s := f.Truth + ": " + f.What
+func (f Violation) String() string { return f.Truth + ": " + f.Describe() }
+
+// Describe says what is wrong, and where.
+func (f Violation) Describe() string {
+	s := f.What
 	if f.CF != "" {
 		s += ", column family " + f.CF
 	}
