@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -71,6 +72,43 @@ func (r Rule) hasValidRange() bool {
 // BadRanges returns the ranges that PD refuses, in key order. Like PD, it accepts a set without
 // rules, and keys before the first rule.
 func (s RuleSet) BadRanges() (out []BadRange) {
+	s.walk(func(start, end string, applied []Rule) {
+		if why := refusal(applied); why != "" {
+			out = append(out, BadRange{start, end, why, applied})
+		}
+	})
+	return out
+}
+
+// TiFlashGroup has the rules that TiDB makes for the replicas of TiFlash.
+const TiFlashGroup = "tiflash"
+
+// Replicas counts the replicas of a region on TiKV.
+type Replicas struct{ Voters, Learners int }
+
+// WantedOnTiKV returns a function that tells which replicas the rules want at a key, in hex.
+func (s RuleSet) WantedOnTiKV() func(key string) Replicas {
+	starts, wanted := []string{""}, []Replicas{{}}
+	s.walk(func(start, _ string, applied []Rule) {
+		var want Replicas
+		for _, r := range applied {
+			if r.Role != "learner" {
+				want.Voters += r.Count
+			} else if r.GroupID != TiFlashGroup {
+				want.Learners += r.Count
+			}
+		}
+		starts, wanted = append(starts, start), append(wanted, want)
+	})
+	return func(key string) Replicas {
+		key = strings.ToLower(key)
+		return wanted[sort.Search(len(starts), func(i int) bool { return starts[i] > key })-1]
+	}
+}
+
+// walk visits the ranges between the borders of all rules, in key order, with the rules that PD
+// applies there.
+func (s RuleSet) walk(visit func(start, end string, applied []Rule)) {
 	groups := map[string]RuleGroup{}
 	for _, g := range s.Groups {
 		groups[g.ID] = g
@@ -116,11 +154,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 			}
 			applied = append(applied, r)
 		}
-		if why := refusal(applied); why != "" {
-			out = append(out, BadRange{key, keys[k+1], why, applied})
-		}
+		visit(key, keys[k+1], applied)
 	}
-	return out
 }
 
 // refusal returns why PD refuses the rules that apply to one range; "" if it does not.
@@ -154,7 +189,7 @@ func (s RuleSet) Cure(bad []BadRange) *RuleCure {
 	c := &RuleCure{Group: RuleGroup{ID: "tikv-repair", Index: 1, Override: true}}
 	for _, g := range s.Groups {
 		// The new group must come after each group that it is to hide.
-		mayComeLater := g.ID == "tiflash" && !g.Override
+		mayComeLater := g.ID == TiFlashGroup && !g.Override
 		if g.ID != c.Group.ID && !mayComeLater {
 			c.Group.Index = max(c.Group.Index, g.Index+1)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 )
 
@@ -91,13 +92,20 @@ func (s regionSample) String() string {
 func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 	var stores []pdclient.Store
 	var short, lagging regionSample
+	var rules pdstate.RuleSet
 	return waitCondition{what: "waiting for all replicas", unit: "regions", total: r.saved.Regions,
 		stall: replicaStall,
 		check: func(ctx context.Context) (left int, err error) {
 			if stores, err = r.pd.Stores(ctx); err != nil {
 				return 0, err
 			}
-			short, lagging, err = r.findIncompleteRegions(ctx)
+			if rules.Rules == nil { // TiDB may give a new PD the rules for TiFlash at any time
+				if rules, err = r.pd.RulesBesideTiFlash(ctx, r.saved.ClusterID); err != nil {
+					rules.Rules = nil
+					return 0, err
+				}
+			}
+			short, lagging, err = r.findIncompleteRegions(ctx, rules)
 			if !awaitLagging {
 				lagging = regionSample{}
 			}
@@ -119,21 +127,39 @@ func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 
 // findIncompleteRegions finds the regions that lack a voter, and those with a replica that lags. It
 // reads all regions page by page, because PD sends its own lists of them in one piece.
-func (r *run) findIncompleteRegions(ctx context.Context) (short, lagging regionSample, err error) {
-	want := min(r.saved.MaxReplicas, len(r.saved.keptStores()))
+//
+// PD's answers also count the replicas of TiFlash, which is stopped or lost. So if TiFlash has
+// rules, the caller passes all rules, and these alone decide.
+func (r *run) findIncompleteRegions(ctx context.Context,
+	rules pdstate.RuleSet) (short, lagging regionSample, err error) {
+	wantedAt := func(string) pdstate.Replicas {
+		return pdstate.Replicas{Voters: min(r.saved.MaxReplicas, len(r.saved.keptStores()))}
+	}
+	if rules.MaxReplicas = r.saved.MaxReplicas; rules.Rules != nil {
+		wantedAt = rules.WantedOnTiKV()
+	}
 	onTiKV := func(p pdclient.Peer) bool { return !slices.Contains(r.saved.TiFlash, p.Store) }
 	for x, err := range r.pd.Regions(ctx, "") {
 		if err != nil {
 			return short, lagging, err
 		}
-		peers := slices.DeleteFunc(x.Peers, func(p pdclient.Peer) bool { return !onTiKV(p) })
-		if len(peers) < want ||
-			slices.ContainsFunc(peers, func(p pdclient.Peer) bool { return p.Role == "Learner" }) {
+		var has pdstate.Replicas
+		for _, p := range x.Peers {
+			if p.Role != "Learner" {
+				has.Voters++
+			} else if onTiKV(p) {
+				has.Learners++
+			}
+		}
+		if want := wantedAt(x.Start); has.Voters < want.Voters || has.Learners != want.Learners {
 			short.add(x.ID)
 		}
 		if slices.ContainsFunc(x.Pending, onTiKV) {
 			lagging.add(x.ID)
 		}
+	}
+	if rules.Rules != nil {
+		return short, lagging, nil
 	}
 	// So far, short is a guess from max-replicas. Placement rules can want fewer voters, or want
 	// learners. So if PD says that its rules are met (Replicated), no region lacks a voter.

@@ -60,10 +60,10 @@ func (s *stepBuilder) addCompleteReplicas() {
 		step.Done += ", and so does " + s.curlGet("regions/check/learner-peer")
 		step.Warnings = []string{"until then, each of these regions depends on a single store: " +
 			"keep all stores running"}
-		if s.pd != nil && slices.ContainsFunc(s.remainingStores(), pdstate.Store.TiFlash) {
-			step.Warnings = append(step.Warnings,
-				"TiFlash replicas stay learners, and PD counts them, too")
-		}
+	}
+	if s.pd != nil && slices.ContainsFunc(s.pd.Stores, pdstate.Store.TiFlash) {
+		step.Warnings = append(step.Warnings,
+			"PD also counts the learners and the missing replicas of TiFlash: do not wait for them")
 	}
 	s.addRequests(&step, storesLimit("stores", addPeerFast),
 		post("config/schedule", map[string]int{replicaLimit.Name: scheduleLimit}))

@@ -1,0 +1,34 @@
+package pdclient
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
+)
+
+// RulesBesideTiFlash returns PD's placement rules and their groups, if TiFlash has rules, too.
+// Otherwise the set is empty, and only one page was read.
+func (c *Client) RulesBesideTiFlash(ctx context.Context, clusterID uint64) (set pdstate.RuleSet,
+	_ error) {
+	root := fmt.Sprintf("/pd/%d/rule", clusterID)
+	ofTiFlash := fmt.Sprintf("%ss/%x", root, pdstate.TiFlashGroup) // the key is GROUP-ID, in hex
+	first, _, err := c.readKeyPage(ctx, ofTiFlash+"-", ofTiFlash+".")
+	if err != nil || len(first) == 0 {
+		return set, err
+	}
+	keys, err := c.readKeys(ctx, below(root+"s"), below(root+"_group"))
+	for _, kv := range keys {
+		switch {
+		case err != nil:
+		case bytes.HasPrefix(kv.Key, []byte(root+"s/")):
+			set.Rules = append(set.Rules, pdstate.Rule{})
+			err = c.decode(kv.Value, &set.Rules[len(set.Rules)-1])
+		case bytes.HasPrefix(kv.Key, []byte(root+"_group/")):
+			set.Groups = append(set.Groups, pdstate.RuleGroup{})
+			err = c.decode(kv.Value, &set.Groups[len(set.Groups)-1])
+		}
+	}
+	return set, err
+}
