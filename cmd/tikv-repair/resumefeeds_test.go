@@ -149,7 +149,16 @@ func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
 	inOrder(t, run("status"), "Still open", "sinks.md", "log stop", "-c orders", "-c audit",
 		"-c on-hold")
 
+	// Somebody resumes two tasks, and skips their steps.
 	feeds.set(changefeedKey, changefeedIn("normal"))
+	feeds.mu.Lock()
+	delete(feeds.keys, logPauseKey)
+	feeds.mu.Unlock()
+	inOrder(t, run("status"), "log stop", `"nightly" HAS CONTINUED`, "-c orders",
+		`"orders" HAS CONTINUED`)
+
+	reloaded := strings.Replace(changefeedIn("normal"), "4716", "4717", 1) // it has a new start
+	feeds.set(changefeedKey, reloaded)
 	feeds.set(logBackupKey, "\x10\x02") // a new task with the old name
 	for _, out := range []string{run("status"), run(resume...)} {
 		if strings.Contains(out, "log stop") || strings.Contains(out, "-c orders") ||
@@ -157,7 +166,7 @@ func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
 			t.Error(out)
 		}
 	}
-	feeds.set(auditKey, changefeedIn("normal"))
+	feeds.set(auditKey, reloaded)
 	feeds.set(onHoldKey, changefeedIn("removed"))
 	if out := run("status"); strings.Contains(out, "changefeed") {
 		t.Error(out)

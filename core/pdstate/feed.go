@@ -6,8 +6,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// ReplicationTask is a task that copies the commits of a cluster to another place: a log backup or
-// a changefeed. It leaves out that place, because the URI can have passwords.
+// ReplicationTask is a task that copies the commits of a cluster to another place: a log backup, a
+// changefeed or a Drainer. It leaves out that place, because the URI can have passwords.
 type ReplicationTask struct {
 	Program FeedProgram `json:"program"`
 	// Name begins with "CLUSTER/NAMESPACE/" if a changefeed has other ones than TiCDC's default.
@@ -21,16 +21,25 @@ type ReplicationTask struct {
 	State string `json:"state,omitempty"`
 	// ToMySQL: the sink of the changefeed is MySQL, or compatible with it.
 	ToMySQL bool `json:"to_mysql,omitempty"`
+	// IsPlain: all settings of such a changefeed are known to make its sink a copy of the cluster.
+	// Otherwise Setting names one that is not. Older releases have stored neither.
+	IsPlain bool   `json:"plain,omitempty"`
+	Setting string `json:"special_setting,omitempty"`
+	// IsTwoWay: the sink is a second primary, whose own commits come to this cluster (bdr-mode).
+	IsTwoWay bool `json:"two_way,omitempty"`
+	// KeepsStart: Start does not change if the operator sets a new checkpoint.
+	KeepsStart bool `json:"keeps_start,omitempty"`
 }
 
 // FeedProgram is the program that manages a feed.
 type FeedProgram string
 
-// BR makes log backups, and the others make changefeeds.
+// BR makes log backups, TiCDC and TiKV-CDC make changefeeds, and Drainer is a part of TiDB Binlog.
 const (
 	BR      FeedProgram = "BR"
 	TiCDC   FeedProgram = "TiCDC"
 	TiKVCDC FeedProgram = "TiKV-CDC"
+	Drainer FeedProgram = "Drainer"
 )
 
 // KeyRange returns the range [start, end) of the program's keys in PD's etcd.
@@ -40,17 +49,25 @@ func (p FeedProgram) KeyRange() (start, end string) {
 		return "/tidb/br-stream/", "/tidb/br-stream0"
 	case TiKVCDC:
 		return "/tikv/cdc/", "/tikv/cdc0"
+	case Drainer:
+		return "/tidb-binlog/v1/drainers/", "/tidb-binlog/v1/drainers0"
 	}
 	return "/tidb/cdc", "/tidb/cdd" // newer releases also use /tidb/cdc_new
 }
 
 // String names the feed for people: `log backup "nightly"`.
 func (f ReplicationTask) String() string {
-	if f.Program == BR {
+	switch f.Program {
+	case BR:
 		return fmt.Sprintf("log backup %q", f.Name)
+	case Drainer:
+		return fmt.Sprintf("Drainer %q", f.Name)
 	}
 	return fmt.Sprintf("changefeed %q", f.Name)
 }
+
+// HasEnded tells whether the task can no longer be resumed.
+func (f ReplicationTask) HasEnded() bool { return f.State == "finished" || f.State == "removed" }
 
 // Same tells whether two records are of one task. A task that was started anew under its old name
 // is another one.
@@ -60,13 +77,13 @@ func (f ReplicationTask) Same(other ReplicationTask) bool {
 
 // LastCheckpoint returns the newest time that a feed has reached; 0 if none has advanced. A
 // checkpoint advances only while the stores work, but begins at a start that the operator chooses.
-// p may be nil.
+// That of a Drainer also follows PD's clock. p may be nil.
 func (p *ClusterState) LastCheckpoint() (ts mvcc.TS) {
 	if p == nil {
 		return 0
 	}
 	for _, f := range p.Feeds {
-		if f.Checkpoint > f.Start {
+		if f.Checkpoint > f.Start && f.Program != Drainer {
 			ts = max(ts, f.Checkpoint)
 		}
 	}

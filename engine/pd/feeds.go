@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file decodes the log backups and changefeeds (docs/internals/formats/pd-data.md section 14).
+// This file decodes the replication tasks (docs/internals/formats/pd-data.md section 14).
 // A feed exists if its "info" key does, even if the value is unreadable. Other keys have its
 // checkpoint.
 
@@ -116,10 +116,30 @@ func (d *decoder) decodeChangefeed(kv etcd.KV, args []string) error {
 		Start uint64 `json:"start-ts"`
 		State string `json:"state"`
 		Sink  string `json:"sink-uri"`
+
+		Target   uint64         `json:"target-ts"`
+		Upstream uint64         `json:"upstream-id"`
+		Config   map[string]any `json:"config"`
+		// ID is an object in the new architecture, and absent in the old one.
+		ID any `json:"id"`
 	}
 	err := json.Unmarshal(kv.Value, &info)
 	f := changefeedID(kv, args).newFeed(info.Start)
-	f.ToMySQL = mysqlURI.MatchString(info.Sink)
+	f.ToMySQL, f.KeepsStart = mysqlURI.MatchString(info.Sink), info.ID != nil
+	cyclic, _ := info.Config["cyclic-replication"].(map[string]any) // up to TiCDC 6.1
+	f.IsTwoWay = info.Config["bdr-mode"] == true || cyclic["enable"] == true
+	switch {
+	case !f.ToMySQL || err != nil || info.Config == nil:
+	case info.Target != 0:
+		f.Setting = "target-ts"
+	case info.Upstream != 0 && info.Upstream != d.k.ClusterID.Value:
+		f.Setting = "upstream-id"
+	case !hasHarmlessParameters(info.Sink):
+		f.Setting = "sink-uri"
+	default:
+		f.Setting = findSpecialSetting("", info.Config)
+		f.IsPlain = f.Setting == ""
+	}
 	if slices.Contains(idleStates, info.State) {
 		f.State = info.State
 	}
@@ -141,6 +161,23 @@ func (d *decoder) decodeChangefeedStatus(kv etcd.KV, args []string) error {
 	return nil
 }
 
+// decodeDrainer reads a node.Status of pingcap/tidb-binlog.
+func (d *decoder) decodeDrainer(kv etcd.KV, args []string) error {
+	var status struct {
+		State      string `json:"state"`
+		Checkpoint uint64 `json:"maxCommitTS"`
+	}
+	err := json.Unmarshal(kv.Value, &status)
+	id := newFeedID(pdstate.Drainer, args[0])
+	f := id.newFeed(0)
+	f.State = map[string]string{"paused": stopped, "offline": "removed"}[status.State]
+	d.k.Feeds, d.checkpoints[id] = append(d.k.Feeds, f), mvcc.TS(status.Checkpoint)
+	if err != nil {
+		return errFeedRecord
+	}
+	return nil
+}
+
 // TiCDC names its service safe point "ticdc-CLUSTER-ETCDID". While a changefeed starts, it has
 // another one with a suffix, which expires within an hour.
 var (
@@ -158,13 +195,14 @@ func (k *MemberState) listCDCSafePoints() (ids []string) {
 }
 
 // PauseFeeds returns the changes that pause some feeds. keys must have all keys of their programs.
-// A feed that does not run needs no change.
+// A feed that does not run needs no change, and no key can pause a Drainer.
 func PauseFeeds(keys []etcd.KV, feeds []pdstate.ReplicationTask) ([]etcd.Change, error) {
 	return Isolate(slices.DeleteFunc(slices.Clone(keys), func(kv etcd.KV) bool {
 		if strings.HasPrefix(string(kv.Key), pausePrefix) {
 			return false
 		}
 		k, err := decode("", &etcd.State{Keys: []etcd.KV{kv}})
-		return err != nil || len(k.Feeds) == 0 || !slices.ContainsFunc(feeds, k.Feeds[0].Same)
+		return err != nil || len(k.Feeds) == 0 || k.Feeds[0].Program == pdstate.Drainer ||
+			!slices.ContainsFunc(feeds, k.Feeds[0].Same)
 	}))
 }

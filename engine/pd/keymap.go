@@ -108,6 +108,8 @@ var keyRules = []keyRule{
 	{"/tidb/cdc/**", "state of TiCDC", nil},
 	{"/tikv/cdc/changefeed/info/*", "", (*decoder).decodeChangefeed},
 	{"/tikv/cdc/job/*", "", (*decoder).decodeChangefeedStatus},
+	{"/tidb-binlog/v1/drainers/*", "", (*decoder).decodeDrainer},
+	{"/tidb-binlog/**", "state of TiDB Binlog", nil},
 }
 
 // vitalPatterns are the patterns of the keys that a member must decode to become the leader.

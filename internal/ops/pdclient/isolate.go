@@ -40,7 +40,8 @@ func (c *Client) PauseFeeds(ctx context.Context, feeds []pdstate.ReplicationTask
 }
 
 func listFeedRanges() (ranges []keyRange) {
-	for _, program := range []pdstate.FeedProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC} {
+	for _, program := range []pdstate.FeedProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC,
+		pdstate.Drainer} {
 		start, end := program.KeyRange()
 		ranges = append(ranges, keyRange{start, end})
 	}

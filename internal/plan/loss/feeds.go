@@ -17,6 +17,8 @@ type ReplicationTask struct {
 	Name           string  `json:"name"`
 	Checkpoint     mvcc.TS `json:"checkpoint_ts"`
 	CheckpointTime string  `json:"checkpoint_time"`
+	// IsTwoWay: the sink is a second primary. The loss then includes its commits.
+	IsTwoWay bool `json:"two_way,omitempty"`
 }
 
 // Begin returns the time after which commits are deleted or missing; 0 if it is unknown.

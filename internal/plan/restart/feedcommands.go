@@ -19,12 +19,18 @@ type Tools struct {
 	Tiup bool
 	// CurlInPod runs curl in a pod of PD, with the certificates. It is "" outside of Kubernetes.
 	CurlInPod string
+	// BackupObjects are those of tidb-operator that own a log backup, by the name of the task.
+	BackupObjects map[string]BackupObject
 
 	// StartsClients: the deployment has its own step that starts clients such as TiCDC.
 	StartsClients bool
 	// StartsNewStores: new stores start as soon as they get a machine, and wait for nobody.
 	StartsNewStores bool
 }
+
+// BackupObject has the commands that change such an object. Stop is "" if the object cannot stop
+// its task.
+type BackupObject struct{ Pause, Start, Stop string }
 
 // feedSpeller returns the command for one feed.
 type feedSpeller func(pdstate.ReplicationTask) string
@@ -51,11 +57,17 @@ func (s feedSteps) spellLogBackup(verb string) feedSpeller {
 		// No pod of the cluster has br, so change its keys (pingcap/tidb release-8.5
 		// br/pkg/streamhelper/client.go). The key of a pause has no value that is worth saving.
 		pause := map[string][]byte{"key": []byte("/tidb/br-stream/pause/" + f.Name)}
-		switch verb {
-		case "pause":
-			return s.curlOrFail(post("/v3/kv/put", pause))
-		case "resume":
-			return s.curlOrFail(post("/v3/kv/deleterange", pause))
+		object := s.input.Tools.BackupObjects[f.Name]
+		both := func(first, second string) string {
+			return strings.TrimSuffix(strings.TrimPrefix(first+" && "+second, " && "), " && ")
+		}
+		switch {
+		case verb == "pause":
+			return both(object.Pause, s.curlOrFail(post("/v3/kv/put", pause)))
+		case verb == "resume":
+			return both(s.curlOrFail(post("/v3/kv/deleterange", pause)), object.Start)
+		case object.Stop != "":
+			return object.Stop
 		}
 		return s.spellSaveAndDelete(pdstate.BR) // br allows only one task at a time
 	}

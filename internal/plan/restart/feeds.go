@@ -34,12 +34,15 @@ func not(keep feedFilter) feedFilter {
 	return func(f pdstate.ReplicationTask) bool { return !keep(f) }
 }
 
-func isChangefeed(f pdstate.ReplicationTask) bool { return f.Program != pdstate.BR }
+func hasSink(f pdstate.ReplicationTask) bool      { return f.Program != pdstate.BR }
+func canBePaused(f pdstate.ReplicationTask) bool  { return f.Program != pdstate.Drainer }
+func isChangefeed(f pdstate.ReplicationTask) bool { return hasSink(f) && canBePaused(f) }
+func isTwoWay(f pdstate.ReplicationTask) bool     { return f.IsTwoWay }
 func wasRunning(f pdstate.ReplicationTask) bool   { return f.State == "" }
 
 // isHalted tells whether a feed does not run, but can be resumed. Such a feed blocks GC.
 func isHalted(f pdstate.ReplicationTask) bool { return f.State == "stopped" || f.State == "failed" }
-func hasEnded(f pdstate.ReplicationTask) bool { return !wasRunning(f) && !isHalted(f) }
+func hasEnded(f pdstate.ReplicationTask) bool { return f.HasEnded() }
 
 func selectFeeds(all []pdstate.ReplicationTask, filters ...feedFilter) []pdstate.ReplicationTask {
 	all = slices.Clone(all)
@@ -103,7 +106,7 @@ func (s feedSteps) addForFeeds(step Step, feeds []pdstate.ReplicationTask, spell
 
 // addPauseFeeds adds the step that pauses the running feeds, if commits may be lost.
 func (s feedSteps) addPauseFeeds() {
-	feeds := s.listFeeds(wasRunning)
+	feeds := s.listFeeds(wasRunning, canBePaused)
 	if !s.mayLose() || len(feeds) == 0 || s.input.isolatesStoppedPD() { // that pauses them, too
 		return
 	}
@@ -149,7 +152,7 @@ func AfterOnlineRecovery(in Input) []Step {
 	in.MayLose = true
 	s := feedSteps{newStepBuilder(in)}
 	s.clientsRun = true
-	if feeds := s.listFeeds(wasRunning); len(feeds) > 0 {
+	if feeds := s.listFeeds(wasRunning, canBePaused); len(feeds) > 0 {
 		step := s.newPauseStep(feeds)
 		for _, f := range selectFeeds(feeds, isChangefeed) {
 			step.Commands = append(step.Commands, s.spellChangefeed("pause")(f))
@@ -167,6 +170,7 @@ func AfterOnlineRecovery(in Input) []Step {
 func (s feedSteps) addBackupsAndSinks() {
 	s.addDeleteInheritedFeeds()
 	s.addCopySinks()
+	s.addReloadDrainers()
 	if s.mayLose() {
 		s.addNewFullBackup()
 	} else if s.input.Location.HasMoved() {
@@ -186,12 +190,12 @@ func (s feedSteps) mayHaveUnknownFeeds() bool {
 }
 
 // addCopySinks adds the step that must precede each step that changes a sink. A sink can be ahead
-// of its checkpoint, so the step names all changefeeds but those that had ended before the loss.
+// of its checkpoint, so the step names all sinks but those whose feeds had ended before the loss.
 func (s feedSteps) addCopySinks() {
-	feeds := s.listFeeds(isChangefeed, func(f pdstate.ReplicationTask) bool {
+	feeds := s.listFeeds(hasSink, func(f pdstate.ReplicationTask) bool {
 		return !hasEnded(f) || s.input.Loss.Overlaps(f.Start, f.Checkpoint)
 	})
-	all := slices.Concat(feeds, s.listGoneFeeds(isChangefeed))
+	all := slices.Concat(feeds, s.listGoneFeeds(hasSink))
 	if !s.mayLose() || len(all) == 0 || s.hasDeletedNothing() {
 		return
 	}
@@ -215,7 +219,7 @@ func (s feedSteps) addNewFullBackup() {
 	logs := s.listFeeds(isOf(pdstate.BR))
 	s.addForFeeds(Step{What: "Remove the paused log backup, and keep its files",
 		Why: "it blocks GC. If it continued, a restore would bring back commits that the " +
-			"cluster no longer has"}, logs, s.spellLogBackup("stop"))
+			"cluster no longer has", MustNotContinue: true}, logs, s.spellLogBackup("stop"))
 	if logs = append(logs, s.listGoneFeeds(isOf(pdstate.BR))...); len(logs) > 0 {
 		s.add(Step{Kind: KindAfter,
 			What: "Start the log backup " + joinNames(logs) + " again, into an empty folder"})
@@ -255,6 +259,11 @@ func (s feedSteps) addContinueChangefeeds() {
 			"stores come from an older backup, reload the sinks instead: " + backupsRunbook}},
 			running, resume)
 		running = nil
+	} else {
+		add(Step{What: "Keep these changefeeds paused until both clusters have the same rows",
+			Warnings: []string{twoWayWarning}}, selectFeeds(feeds, isTwoWay),
+			s.spellChangefeed("query --simple"))
+		feeds, running = selectFeeds(feeds, not(isTwoWay)), selectFeeds(running, not(isTwoWay))
 	}
 	revertible := selectFeeds(running, s.canRevertSink)
 	add(Step{What: "Return each MySQL sink to the recovery point. It then needs no reload",
@@ -265,11 +274,12 @@ func (s feedSteps) addContinueChangefeeds() {
 		revertible, resume)
 	stale := selectFeeds(running, not(s.canRevertSink))
 	add(Step{What: "Reload the sinks of these changefeeds from a new full copy. Then set COPY_TS " +
-		"to the timestamp of that copy, and resume them"},
+		"to the timestamp of that copy, and resume them", MustNotContinue: true,
+		Warnings: s.explainSettings(selectFeeds(stale, s.canSetCheckpoint))},
 		selectFeeds(stale, s.canSetCheckpoint),
 		s.spellChangefeed(`resume --no-confirm --overwrite-checkpoint-ts "${COPY_TS:?}"`))
 	add(Step{What: "Note the settings of these changefeeds, and remove them. Then reload their " +
-		"sinks from a new full copy, and recreate them"},
+		"sinks from a new full copy, and recreate them", MustNotContinue: true},
 		selectFeeds(stale, not(s.canSetCheckpoint)), s.spellChangefeed("query"))
 	idle := Step{What: "Decide on the changefeeds that were already paused, or had failed",
 		Why: "they block GC until you resume or remove them"}
@@ -279,12 +289,17 @@ func (s feedSteps) addContinueChangefeeds() {
 	add(idle, selectFeeds(feeds, isHalted), s.spellChangefeed("query --simple"))
 }
 
-// canRevertSink tells whether the deleted-rows file can return the sink of a changefeed to T. A
-// cluster that has moved may come from a backup, and then lacks commits that no file has.
+// canRevertSink tells whether the deleted-rows file can return the sink of a changefeed to T.
 func (s feedSteps) canRevertSink(f pdstate.ReplicationTask) bool {
+	return f.IsPlain && s.hasAllChangesInFile()
+}
+
+// hasAllChangesInFile tells whether the deleted-rows file has all that the cluster has lost. A
+// cluster that has moved may come from a backup, and then lacks commits that no file has.
+func (s feedSteps) hasAllChangesInFile() bool {
 	in := s.input
-	return f.ToMySQL && in.Loss.IsPlainRewind() && in.Repair != nil &&
-		in.Repair.DeletedRows != "" && !in.Location.HasMoved()
+	return in.Loss.IsPlainRewind() && in.Repair != nil && in.Repair.DeletedRows != "" &&
+		!in.Location.HasMoved()
 }
 
 func (s feedSteps) spellRevert(f pdstate.ReplicationTask) string {
@@ -307,7 +322,7 @@ func (s feedSteps) addRecreateChangefeeds() {
 		What: "Copy the sinks (" + sinksRunbook + "). Then start TiCDC, reload them from a new " +
 			"full copy, and recreate the changefeeds"}
 	switch unknown := s.mayHaveUnknownFeeds(); {
-	case s.hasLostPD() && (unknown || len(s.listGoneFeeds()) > 0):
+	case s.hasLostPD() && (unknown || len(s.listGoneFeeds(canBePaused)) > 0):
 		step.What = "PD was lost, so all log backups and changefeeds have ended, and all sinks " +
 			"are stale. Start each log backup again. " + step.What
 	case !s.mayLose():
@@ -324,41 +339,10 @@ func (s feedSteps) addRecreateChangefeeds() {
 	if s.input.Location.HasMoved() {
 		step.Warnings = []string{"skip this in a copy: the sinks belong to the original"}
 	}
+	if slices.ContainsFunc(gone, isTwoWay) {
+		step.Warnings = append(step.Warnings, twoWayWarning)
+	}
 	s.add(step)
-}
-
-// WithPausedFeeds returns a step that follows resume, reduced to the feeds that a running PD still
-// has as resume has left them. isOpen is false if there are none, or if the safe point of the step
-// is gone. Any other step stays as it is.
-func (p Step) WithPausedFeeds(live *pdstate.ClusterState) (_ Step, isOpen bool) {
-	if p.SafePoint != "" {
-		return p, slices.Contains(live.CDCSafePoints, p.SafePoint)
-	}
-	if len(p.Feeds) == 0 {
-		return p, true
-	}
-	open := p
-	open.Feeds = nil
-	hasCommandPerFeed := len(p.Commands) == len(p.Feeds)
-	if hasCommandPerFeed {
-		open.Commands = nil
-	}
-	for i, f := range p.Feeds {
-		// A changefeed that has advanced was resumed, even if somebody has paused it again. But a
-		// TiCDC that ran during the pause can have saved one more checkpoint.
-		const lastWrite = 10_000 // ms
-		if slices.ContainsFunc(live.Feeds, func(now pdstate.ReplicationTask) bool {
-			hasAdvanced := isChangefeed(f) && f.Checkpoint != 0 &&
-				now.Checkpoint.Physical() > f.Checkpoint.Physical()+lastWrite
-			return now.Same(f) && isHalted(now) && !hasAdvanced
-		}) {
-			open.Feeds = append(open.Feeds, f)
-			if hasCommandPerFeed {
-				open.Commands = append(open.Commands, p.Commands[i])
-			}
-		}
-	}
-	return open, len(open.Feeds) > 0
 }
 
 // joinNames lists the first names of feeds, each once, and counts the others.

@@ -17,10 +17,10 @@ import (
 )
 
 var someFeeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "it's"},
-	{Program: pdstate.TiCDC, Name: "a", ToMySQL: true},
+	{Program: pdstate.TiCDC, Name: "a", IsPlain: true},
 	{Program: pdstate.TiCDC, Name: "default/eu/b"},
-	{Program: pdstate.TiCDC, Name: "held", State: "stopped", ToMySQL: true},
-	{Program: pdstate.TiCDC, Name: "done", State: "finished", ToMySQL: true}}
+	{Program: pdstate.TiCDC, Name: "held", State: "stopped", IsPlain: true},
+	{Program: pdstate.TiCDC, Name: "done", State: "finished", IsPlain: true}}
 
 func pdWithFeeds() *pdstate.ClusterState {
 	return &pdstate.ClusterState{Feeds: someFeeds, ClusterVersion: "8.5.7-fix",

@@ -51,6 +51,8 @@ type Step struct {
 	Peers []DestroyedPeer `json:"peers,omitempty"`
 	// Feeds are those that the step is about, with their states from before resume.
 	Feeds []pdstate.ReplicationTask `json:"feeds,omitempty"`
+	// MustNotContinue: the step is not done if one of Feeds runs again from its old start.
+	MustNotContinue bool `json:"must_not_continue,omitempty"`
 	// SafePoint is the id of the service safe point that the step deletes.
 	SafePoint string `json:"service_safe_point,omitempty"`
 	// Problems are the names of the accepted problems that make the step necessary.
