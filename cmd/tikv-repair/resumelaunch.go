@@ -74,6 +74,9 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 		StopClients: l.stopClients,
 		TiKV:        t.Start(l.stores).Run,
 	}
+	if owner, ok := t.Deployment.(deploy.BackupOwner); ok {
+		launcher.PauseLogBackups = owner.PauseLogBackups
+	}
 	launcher.Keep = func(state []byte) error { // a step that is done counts after Ctrl-C, too
 		return t.KeepResume(context.WithoutCancel(ctx), state)
 	}

@@ -87,6 +87,7 @@ func TestKubernetes(t *testing.T) {
 		{"zone", one, zoneHasNoNode},
 		{"tainted and lost 1", one, taintedStoreIsDeclaredLost},
 		{"tainted and lost 2", two, taintedStoreIsDeclaredLost},
+		{"log backup", one, logBackupHasAnObject},
 		{"lost TiDB", spread, onlyTiDBIsLost},
 		{"silent kubelet", one, kubeletIsSilent},
 		{"listener", one, lostStoreListens},

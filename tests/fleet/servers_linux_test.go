@@ -93,6 +93,9 @@ func playPD(dir string) error {
 		}
 		answers[x.Path+x.Body] = append(answers[x.Path+x.Body], x.Answer)
 	}
+	if _, err := os.Stat(filepath.Join(dir, logBackupMark)); err == nil {
+		answers[logBackupRange] = []string{logBackupKeys}
+	}
 	var deleted, heard atomic.Bool
 	go func() {
 		_, _ = heartbeats.Accept()

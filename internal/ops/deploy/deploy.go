@@ -114,6 +114,12 @@ type Starter interface {
 	ProvidePD(member Node, reachable bool) []restart.Step
 }
 
+// BackupOwner is a Deployment that would resume a log backup which only PD has as paused.
+type BackupOwner interface {
+	// PauseLogBackups makes the deployment want these tasks paused. It can be repeated.
+	PauseLogBackups(ctx context.Context, tasks []string) error
+}
+
 // LostServer is a server whose old data the cluster no longer wants.
 type LostServer struct {
 	Node

@@ -79,7 +79,7 @@ func (c *cluster) Curl(member deploy.Node) string {
 
 // Tools runs curl in the pod of the member. No pod of the cluster has br.
 func (c *cluster) Tools(member deploy.Node) restart.Tools {
-	return restart.Tools{CurlInPod: c.Curl(member)}
+	return restart.Tools{CurlInPod: c.Curl(member), BackupObjects: c.spellBackupObjects()}
 }
 
 // Server says how to run pd-server for a revival. It runs in the member's helper pod, which has the

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"strings"
@@ -52,21 +53,38 @@ func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 		rights = append(rights, right{Verb: "get", Group: "apps", Resource: "statefulsets"},
 			right{Verb: "patch", Group: "apps", Resource: "statefulsets", Subresource: "scale"})
 	}
+	// After a loss, resume pauses the log backup through its object.
+	backups, _, err := c.listLogBackups(ctx)
+	if isForbidden(err) {
+		c.console.Warn("you may not list %s. If the cluster has a log backup, resume needs the "+
+			"Role of docs/runbooks/kubernetes.md", c.backupResource())
+	}
+	for _, b := range backups {
+		resource, group, _ := strings.Cut(c.backupResource(), ".")
+		for _, verb := range []string{"get", "patch"} { // kubectl patch reads the object first
+			rights = append(rights, right{Verb: verb, Group: group, Resource: resource,
+				Name: b.Name, Namespace: b.Namespace})
+		}
+	}
 	reviews := make([]accessReview, len(rights))
 	for i, r := range rights {
-		r.Namespace = c.namespace
+		r.Namespace = cmp.Or(r.Namespace, c.namespace)
 		reviews[i].object = object{APIVersion: "authorization.k8s.io/v1",
 			Kind: "SelfSubjectAccessReview"}
 		reviews[i].Spec.Right = r
 	}
-	reviews, err := send(ctx, c.kubectl, reviews, "create")
+	reviews, err = send(ctx, c.kubectl, reviews, "create")
 	if err != nil {
 		return err
 	}
 	var lacking []string
 	for _, review := range reviews {
 		if r := review.Spec.Right; !review.Status.Allowed {
-			lacking = append(lacking, r.Verb+" "+path.Join(r.Resource, r.Subresource))
+			what := r.Verb + " " + path.Join(r.Resource, r.Subresource)
+			if r.Namespace != c.namespace {
+				what += " of " + r.Namespace
+			}
+			lacking = append(lacking, what)
 		}
 	}
 	if lacking == nil {

@@ -26,6 +26,9 @@ func (r *run) doSteps(ctx context.Context) error {
 	if err := r.save(); err != nil {
 		return err
 	}
+	if err := r.pauseInDeployment(ctx); err != nil {
+		return err
+	}
 	r.begun = true
 	if !r.Launcher.holds() { // on Kubernetes, the deployment keeps the state
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)

@@ -40,6 +40,24 @@ func (r *run) pauseFeeds(ctx context.Context, s restart.Step) error {
 	return r.pd.PauseFeeds(ctx, s.Feeds)
 }
 
+// pauseInDeployment tells the deployment of each log backup that a step is about. That is no step
+// of its own: it must also follow an isolation, a pause by someone else, and the steps that an
+// older release has saved.
+func (r *run) pauseInDeployment(ctx context.Context) error {
+	var tasks []string
+	for _, s := range r.saved.Steps {
+		for _, f := range s.Feeds {
+			if f.Program == pdstate.BR && !slices.Contains(tasks, f.Name) {
+				tasks = append(tasks, f.Name)
+			}
+		}
+	}
+	if tasks == nil || r.Launcher == nil || r.Launcher.PauseLogBackups == nil {
+		return nil
+	}
+	return r.Launcher.PauseLogBackups(ctx, tasks)
+}
+
 // restoreEarlierStates corrects the states of the feeds in live that resume itself has paused: by
 // the isolation of a stopped PD, or in an unfinished run for an earlier repair. stopped is PD as
 // the repair has found it, and may be nil.

@@ -28,6 +28,8 @@ type Launcher struct {
 	LostClients []string
 	// EmptyTiFlash are the commands after which TiFlash starts without data.
 	EmptyTiFlash []string
+	// PauseLogBackups keeps the deployment from resuming these tasks; nil if it never does that.
+	PauseLogBackups func(ctx context.Context, tasks []string) error
 	// HasMoved tells whether a member of PD with this peer URL comes from another deployment.
 	HasMoved func(peerURL string) bool
 
