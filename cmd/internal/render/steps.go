@@ -61,38 +61,56 @@ func ShortDoc(in restart.Input, repaired ...string) *term.Doc {
 // RestartDoc has the steps after a repair, or before a restart, for people who type them.
 func RestartDoc(steps []restart.Step) *term.Doc { return stepsDoc(steps, false) }
 
-// ResumeDoc has the steps that resume is about to do. It leaves out their commands if the screen is
-// full. resume sends the requests itself, and prints the other commands again when they are due.
+// ResumeDoc has the steps that resume is about to do. Only --verbose has all of them.
 func ResumeDoc(steps []restart.Step) *term.Doc {
-	d := stepsDoc(steps, true)
-	d.Fit(func(d *term.Doc, room int) {
-		if room < term.Roomy {
-			d.Line("--verbose adds the commands, and the requests to PD.")
-		}
-	})
+	d := new(term.Doc)
+	main := slices.DeleteFunc(slices.Clone(steps), func(s restart.Step) bool { return !isMain(s) })
+	if len(main) < len(steps) {
+		d.Brief().Line("The main steps; --verbose lists all %d, with their requests to PD:",
+			len(steps))
+	}
+	d.Brief().Append(stepsDoc(main, true))
+	d.Verbose().Append(stepsDoc(steps, false))
 	return d
 }
 
+// isMain tells whether the operator must see a step before resume begins: it changes the cluster
+// permanently, has a warning, or is for people. The steps that follow resume have its last screen.
+func isMain(s restart.Step) bool {
+	switch s.Kind {
+	case restart.KindMoved, restart.KindIsolate, restart.KindStopClients, restart.KindStopFeeds,
+		restart.KindCancelScaleIn, restart.KindTombstone, restart.KindRules, restart.KindReplace:
+		return true
+	case restart.KindAfter, restart.KindRestore:
+		return s.Problems != nil
+	}
+	return isForPeople(s) || len(s.Warnings) > 0
+}
+
+// isForPeople tells whether the operator does a step while resume runs. resume sends the requests
+// of an Automatic step, and recognizes its other steps by their Kind.
+func isForPeople(s restart.Step) bool {
+	return s.Kind == "" && !s.Automatic() || s.Kind == restart.KindCounters ||
+		s.Kind == restart.KindJob
+}
+
 // stepsDoc prints numbered steps. On a full screen, it leaves out their reasons. If byResume is
-// set, it first leaves out the commands of the steps that resume does.
+// set, the steps that are not for people have only their titles and warnings.
 func stepsDoc(steps []restart.Step, byResume bool) *term.Doc {
 	d := new(term.Doc)
 	for i, p := range steps {
-		if i > 0 {
+		if i > 0 && !byResume {
 			d.IfRoom(term.Roomy).Gap()
 		}
 		step := d.Step(i+1, "%s", p.What)
 		const tablesShown = 20
 		AddTables(step, p.Tables, tablesShown)
-		if p.Why != "" {
-			step.IfRoom(term.Roomy-2).Line("why: %s", p.Why)
-		}
 		how := step
-		// resume sends the requests of an Automatic step, and recognizes other steps by their Kind.
-		// The operator does the remaining steps, before TiKV starts.
-		isForPeople := !p.Automatic() && p.Kind == ""
-		if byResume && !isForPeople {
-			how = step.IfRoom(term.Roomy)
+		if byResume && !isForPeople(p) {
+			how = step.Verbose()
+		}
+		if p.Why != "" {
+			how.IfRoom(term.Roomy-2).Line("why: %s", p.Why)
 		}
 		if p.Run != nil {
 			how.Line("$ %s", p.Run)
