@@ -222,7 +222,7 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 func (a *app) reportSQLOutage(ctx context.Context, res *resume.Result) {
 	for _, step := range a.deployed.FindSQLOutage(ctx) {
 		others := slices.DeleteFunc(res.Left, func(s restart.Step) bool {
-			return s.What == step.What && slices.Equal(s.Commands, step.Commands)
+			return step.Commands != nil && slices.Equal(s.Commands, step.Commands)
 		})
 		res.NoSQL, res.Left = true, slices.Insert(others, 0, step)
 		a.FailWith(&errs.Error{Class: errs.ErrPartial, Op: "resume", Reason: "no TiDB runs",

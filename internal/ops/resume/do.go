@@ -134,12 +134,18 @@ func (r *run) send(ctx context.Context, s restart.Step) error {
 			firstErr = cmp.Or(firstErr, err)
 		}
 	}
-	if firstErr != nil && strings.Contains(firstErr.Error(), restart.TooFarAhead) {
+	if isRefusedWith(firstErr, restart.TooFarAhead) {
 		return &errs.Error{Class: errs.ErrPartial, Op: "resume", Err: firstErr,
 			Advice: hint.Words(strings.Join(s.Warnings, "; ") + "; then run the same command " +
 				"again")}
 	}
 	return firstErr
+}
+
+// isRefusedWith tells whether PD has refused a request with some words. It has no error codes.
+func isRefusedWith(err error, words string) bool {
+	refusal, ok := errors.AsType[*pdclient.Refusal](err)
+	return ok && strings.Contains(refusal.Text, words)
 }
 
 // indexOfStart returns the index of the step that starts TiKV.
@@ -152,7 +158,7 @@ func indexOfStart(steps []restart.Step) int {
 func (r *run) postpone(err error) bool {
 	state := r.saved
 	start := indexOfStart(state.Steps)
-	if start < state.Done || !strings.Contains(err.Error(), "can not match any store") {
+	if start < state.Done || !isRefusedWith(err, "can not match any store") {
 		return false
 	}
 	s := state.Steps[state.Done]

@@ -45,15 +45,17 @@ type savedState struct {
 	// Loss is the summary from which the steps were made.
 	Loss *loss.Summary `json:"loss_summary,omitempty"`
 
-	// PausesFeeds is true in all new files. Only upgrade.go reads it, and Discard.
+	// PausesFeeds is true in all new files. Only upgrade.go reads it.
 	PausesFeeds bool `json:"pauses_feeds,omitempty"`
 
 	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
 	// steps that people must revert later.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
 
-	// Runs has the command (Step.Run) of each step that has one, by Step.What. It is kept apart, so
-	// that each run can add its own flags.
+	// StepRuns has the command (Step.Run) of each step that has one, by its index in Steps. It is
+	// stored apart, so that each run can add its own flags. Only save and parseState use it.
+	StepRuns map[int]hint.Message `json:"step_runs,omitempty"`
+	// Runs, by the titles of the steps, and Discard are its forms in older releases.
 	Runs    map[string]hint.Message `json:"runs,omitempty"`
 	Discard hint.Message            `json:"discard,omitempty"`
 
@@ -62,22 +64,6 @@ type savedState struct {
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
-
-	// manual has steps that are left for people although their kind does not say so, or in another
-	// form than in Steps. Its keys are their titles in Steps.
-	manual map[string]restart.Step
-}
-
-// noteRuns keeps the suggested commands of some steps in m.Runs.
-func (m *savedState) noteRuns(steps []restart.Step) {
-	if m.Runs == nil {
-		m.Runs = map[string]hint.Message{}
-	}
-	for _, s := range steps {
-		if s.Run != nil {
-			m.Runs[s.What] = s.Run
-		}
-	}
 }
 
 // oldSettings returns the settings that the last step restores.
@@ -108,10 +94,7 @@ func isForPeople(s restart.Step) bool {
 func (m *savedState) stepsForPeople() []restart.Step {
 	left := []restart.Step{}
 	for _, s := range m.Steps {
-		if manual, ok := m.manual[s.What]; ok {
-			left = append(left, manual)
-		} else if isForPeople(s) {
-			s.Run = m.Runs[s.What]
+		if isForPeople(s) || s.LeftOver {
 			left = append(left, s)
 		}
 	}
@@ -149,12 +132,21 @@ func parseState(file string, b []byte) (*savedState, error) {
 			Reason: "this is not a file of this version of resume",
 			Advice: hint.Say("pass another file with `--state`")}
 	}
+	for i := range m.Steps {
+		m.Steps[i].Run = m.StepRuns[i]
+	}
 	m.upgrade()
 	return m, nil
 }
 
 // save makes the progress durable.
 func (r *run) save() error {
+	r.saved.StepRuns = map[int]hint.Message{}
+	for i, s := range r.saved.Steps {
+		if s.Run != nil {
+			r.saved.StepRuns[i] = s.Run
+		}
+	}
 	b, err := json.Marshal(r.saved)
 	if err == nil && len(b) < 1<<20 { // else it has many placement rules, and nobody reads it
 		b, err = json.MarshalIndent(r.saved, "", "  ")

@@ -375,7 +375,6 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 	if r.isolatesStoppedPD && len(live.MemberIDs) == 1 {
 		r.saved.IsolatedMember = live.MemberIDs[0]
 	}
-	r.saved.noteRuns(list)
 	r.saved.TiFlash = pdstate.TiFlashIDs(live.Stores)
 	return nil
 }

@@ -18,19 +18,22 @@ import (
 
 // upgrade makes the changes that need only the file.
 func (m *savedState) upgrade() {
-	m.noteRuns(nil)
-	m.manual = map[string]restart.Step{}
-	for _, s := range m.Steps {
+	for i := range m.Steps {
+		s := &m.Steps[i]
+		if s.Run == nil {
+			s.Run = m.Runs[s.What]
+		}
 		// Before Runs, a file had only the command that deletes the undo files.
-		if s.Discards && m.Runs[s.What] == nil && m.Discard != nil {
-			m.Runs[s.What] = m.Discard
+		if s.Run == nil && s.Discards {
+			s.Run = m.Discard
 		}
 		// A finished run has paused no feeds, and has left that to people.
 		if m.Finished != "" && !m.PausesFeeds &&
-			(len(s.Feeds) > 0 || isForPeople(s) && isOlderFeedStep(s)) {
-			m.manual[s.What] = protectCopies(s)
+			(len(s.Feeds) > 0 || isForPeople(*s) && isOlderFeedStep(*s)) {
+			*s = protectCopies(*s)
 		}
 	}
+	m.Runs, m.Discard = nil, nil
 }
 
 // upgradeClusterID fills in the cluster id of an unfinished run, if it can. p may be nil.
@@ -67,9 +70,7 @@ func (r *run) upgradeSteps(live *pdstate.ClusterState) {
 		for _, dir := range r.Dirs {
 			in.Stores = append(in.Stores, restart.KeptStore{Dir: dir})
 		}
-		followUps := restart.FollowUps(in)
-		m.noteRuns(followUps)
-		m.Steps = append(m.Steps, followUps...)
+		m.Steps = append(m.Steps, restart.FollowUps(in)...)
 	}
 	// If people have started TiKV already, a running TiDB still needs its late restart.
 	late := slices.IndexFunc(m.Steps,
@@ -151,6 +152,7 @@ func (r *run) upgradeFeeds(live *pdstate.ClusterState) {
 // protectCopies corrects a step for feeds that a finished run has left to people. It could delete
 // the keys of feeds without saving them, or overwrite the sinks.
 func protectCopies(s restart.Step) restart.Step {
+	s.LeftOver = true
 	if strings.HasPrefix(s.What, olderReload) {
 		s.What = "First copy the sinks (docs/runbooks/sinks.md). " + s.What
 	}

@@ -51,7 +51,7 @@ func (s *stepBuilder) addIsolateByHand() {
 	const atUsualURL = ""
 	s.addCureRules(atUsualURL)
 	s.add(Step{What: "Start PD only on " + s.pd.Newest.Dir + ", but not TiKV yet",
-		Done: s.curlGet("members") + " shows one member, which is the leader"})
+		Done: s.curlGet("members") + " shows one member, which is the leader", DoneAsksPD: true})
 }
 
 // isolationCommand returns the step that runs resume on the stopped PD and on some stores.
@@ -149,9 +149,10 @@ func (s *stepBuilder) addSetPeerURL() {
 // explainURL tells the operator to set the variable, in the first step that has it.
 func (s *stepBuilder) explainURL() {
 	i := slices.IndexFunc(s.steps, func(p Step) bool {
-		return strings.Contains(strings.Join(p.Commands, "")+p.Done, relocation.URLVariable)
+		return p.DoneAsksPD || p.Automatic() ||
+			strings.Contains(strings.Join(p.Commands, ""), relocation.URLVariable)
 	})
-	if i >= 0 && !s.input.isolatesStoppedPD() {
+	if i >= 0 && s.url() == "" && !s.input.isolatesStoppedPD() {
 		s.steps[i].Warnings = append(s.steps[i].Warnings, "first "+relocation.SetURL)
 	}
 }

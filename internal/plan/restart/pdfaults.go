@@ -199,7 +199,7 @@ func (s *stepBuilder) addReplaceMembers() {
 			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.quoteURL("")),
 			Why:      "this member cannot start: " + f.Reason,
 			Commands: []string{s.curl(del("members/name/%s", name))},
-			Done:     s.curlGet("members") + " shows the member again"})
+			Done:     s.curlGet("members") + " shows the member again", DoneAsksPD: true})
 	}
 }
 

@@ -60,7 +60,7 @@ func (s *stepBuilder) addStartAll() {
 		What: "Start PD as usual, but not TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),
-		Done: s.curlGet("members") + " shows a leader"}
+		Done: s.curlGet("members") + " shows a leader", DoneAsksPD: true}
 	if p.Voters == 1 {
 		step.Why = "PD has a single member, and its data survives"
 	}
@@ -119,9 +119,10 @@ func (s *stepBuilder) addForceNewCluster() {
 		why = explainSplit(p)
 	}
 	s.add(s.warnIfUnlocated(Step{What: what, Why: why,
-		Commands: []string{runAlone + hostComment, restoreOwner + hostComment},
-		Done:     s.curlGet("members") + " shows one member, which is the leader",
-		Warnings: s.forceWarnings()}))
+		Commands:   []string{runAlone + hostComment, restoreOwner + hostComment},
+		Done:       s.curlGet("members") + " shows one member, which is the leader",
+		DoneAsksPD: true,
+		Warnings:   s.forceWarnings()}))
 }
 
 func explainSplit(p *pdstate.ClusterState) string {
@@ -197,7 +198,8 @@ func (s *stepBuilder) addRecoverPD() {
 		Why: fmt.Sprintf(
 			"the largest known id is %d, and the old PD may have allocated more",
 			s.maxID.Value),
-		Done: "after the restart " + s.curlGet("members") + " shows a leader",
+		Done:       "after the restart " + s.curlGet("members") + " shows a leader",
+		DoneAsksPD: true,
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
 			s.program("pd-recover"), s.quoteURL(""), cluster, s.newID)},
 		Warnings: []string{

@@ -22,9 +22,11 @@ type Step struct {
 	Commands []string `json:"commands,omitempty"` // to type; each request is one of them
 	// Run is set if the only command of the step is one of tikv-repair. It has that command in
 	// structured form, so that it can be spelled with hosts and flags.
-	Run      hint.Message `json:"-"`
-	Done     string       `json:"done,omitempty"` // how to see that the step is done
-	Warnings []string     `json:"warnings,omitempty"`
+	Run  hint.Message `json:"-"`
+	Done string       `json:"done,omitempty"` // how to see that the step is done
+	// DoneAsksPD is set for a step before the first request, if Done has a command with PD's URL.
+	DoneAsksPD bool     `json:"-"`
+	Warnings   []string `json:"warnings,omitempty"`
 	// Some steps are temporary. Later says when to revert the step, and LaterCommand how.
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
@@ -43,6 +45,8 @@ type Step struct {
 	EnablesUnits bool `json:"enables_units,omitempty"`
 	// RunsResume: Run is resume, which ends a hold.
 	RunsResume bool `json:"-"`
+	// LeftOver: an older release has left the step to people, although its kind does not say so.
+	LeftOver bool `json:"-"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Nodes are the ids of the lost nodes that a step of KindForget or KindScaleOut is about.
@@ -167,7 +171,7 @@ func stepsBeforeResume(in Input) []Step {
 	firstAutomatic := slices.IndexFunc(steps, Step.Automatic)
 	manual := slices.Clip(steps[:firstAutomatic])
 	for i, p := range manual {
-		if strings.Contains(p.Done, relocation.URLVariable) {
+		if p.DoneAsksPD && s.url() == "" {
 			manual[i].Done = "" // the variable is not set yet, and resume waits for PD anyway
 		}
 	}
