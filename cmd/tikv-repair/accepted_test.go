@@ -63,11 +63,10 @@ func applyWithProblems(t *testing.T, names []string,
 	}
 	out := mustRun(t, append([]string{"apply", "-y", "--plan", file, "--pd", pd}, stores...)...)
 	mustRun(t, append([]string{"release", "-y", "--plan", file}, stores...)...)
-	_, result, _ := strings.Cut(out, "Plan: change")
-	return pd, stores, result
+	return pd, stores, out
 }
 
-// Each problem that --force accepts reaches the result, status, inspect --pd-steps and resume,
+// Each problem that --force accepts reaches the repair, status, inspect --pd-steps and resume,
 // with the step that it has declared.
 func TestAcceptedProblemsAreFollowedToTheEnd(t *testing.T) {
 	lostSchema := new(problem.LostSchema).Name()

@@ -177,19 +177,24 @@ const tornShop = "recover --failed-stores 1,2 --to-ts consistent --force=job-at-
 func TestScreensAgreeOnThePrice(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	checked, _ := s.run(0, "check /pd", s.dirs...)
+	verbose, _ := s.run(0, tornShop+" --dry-run --verbose", s.dirs...)
 	out, _ := s.run(0, tornShop+" --yes --html /page.html", s.dirs...)
 	preview, result, _ := strings.Cut(out, "\nPlan: ")
 	const cost, file = "21 commits with 25 rows of your tables", "/deleted-rows-"
 	for name, screen := range map[string]string{"check": checked, "preview": preview,
-		"result": result, "page": string(s.file("/page.html"))} {
+		"page": string(s.file("/page.html"))} {
 		if !strings.Contains(screen, cost) || name != "check" && !strings.Contains(screen, file) {
 			t.Errorf("%s lacks the price or the file:\n%.3000s", name, screen)
 		}
 	}
-	words := strings.Join(strings.Fields(preview), " ")
-	if !strings.Contains(words, "shop.transfers 16 16") || !strings.Contains(words, "shop.notes") ||
-		strings.Contains(words, " partition ") || strings.Contains(out, "tikv-repair recover") {
-		t.Errorf("the tables are wrong, or another command is offered:\n%s", out)
+	if strings.Contains(result, cost) || !strings.Contains(result, file) ||
+		strings.Contains(out, "tikv-repair recover") {
+		t.Errorf("the price is repeated, the file is not, or another command is offered:\n%s", out)
+	}
+	_, table, _ := strings.Cut(strings.Join(strings.Fields(verbose), " "), "ROWS CHANGED")
+	if !strings.Contains(table, "shop.transfers 16 16") || !strings.Contains(table, "shop.notes") ||
+		strings.Contains(table, " partition ") {
+		t.Errorf("the tables are wrong:\n%s", verbose)
 	}
 }
 

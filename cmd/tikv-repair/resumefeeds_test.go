@@ -231,8 +231,8 @@ func TestLostSiteNamesTheSinksThatAreAhead(t *testing.T) {
 	const recover = "recover --yes --failed-stores 1,4 --to-ts consistent --pd /pd /store0"
 	for _, line := range []string{"check /pd /store0", recover, "status /store0"} {
 		out, talk := s.run(0, line)
-		inOrder(t, talk+out, `lost commits may be in changefeed "default/eu/audit", changefeed `+
-			`"to-maria", changefeed "to-tidb" (checkpoint 1m39s after the loss begins).`)
+		inOrder(t, talk+out, `lost commits may be in changefeed "default/eu/audit", `+
+			`"to-maria", "to-tidb". Keep their data`)
 	}
 	out, _ := s.run(0, "inspect --pd-steps /pd /store0")
 	inOrder(t, out, `Pause the changefeeds "default/eu/audit", "to-maria", "to-tidb"`,

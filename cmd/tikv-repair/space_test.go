@@ -63,7 +63,7 @@ func TestPreviewNamesLowSpace(t *testing.T) {
 	const tight, ample = 1 << 30 / 5, 1 << 29
 	const warning = "low-space, stores 1, 4, 5: 204.8MiB are free on their file system, but "
 	words := func(s string) string { return strings.Join(strings.Fields(s), " ") }
-	out := words(onSmallDisk(t, mem, ample, "recover -n"+local))
+	out := words(onSmallDisk(t, mem, ample, "recover -n --verbose"+local))
 	if strings.Contains(out, "low-space") || !strings.Contains(out, "there is enough space") {
 		t.Errorf("with ample space: %s", out)
 	}

@@ -141,7 +141,7 @@ func TestTiupFromStopToService(t *testing.T) {
 	pd := playPD(t)
 	p := newProd(t, pd.URL)
 	p.want(0, recoverProd,
-		"tikv-repair undo --tiup prod Now:", "tikv-repair resume --tiup prod")
+		"tikv-repair resume --tiup prod To revert", "tikv-repair undo --tiup prod")
 
 	// PD answers once tiup has started it. The other requests must come before the start of TiKV.
 	const members = "GET /pd/api/v1/members"

@@ -22,7 +22,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 	if len(d.stores) < 2 {
 		return nil
 	}
-	d.options.Step("comparing the replicas")
+	d.options.Say("comparing the replicas")
 	found, err := d.findContradictions(ctx)
 	if err != nil {
 		return err

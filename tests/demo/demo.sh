@@ -54,7 +54,7 @@ play() {
   [[ $(pasted) != *--force* ]]
 
   say "3. Paste that command. It shows the data loss, and asks for confirmation; here, --yes answers."
-  run 0 '/^Recover /,/deleted rows/p; /^Done/p' $(pasted) --yes
+  run 0 '/^Recover /p; /^Data loss/,/deleted rows/p; /^Done/p' $(pasted) --yes
   say "The books now:"
   books
 

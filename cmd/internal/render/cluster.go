@@ -104,8 +104,7 @@ func (s *screen) explainT(d *term.Doc, p *plan.Plan) {
 		d.Line("Without the rewind, at least %s partially committed.",
 			humanize.Count(lag.Torn, "transaction is", "transactions are"))
 	} else if _, differs := choice.RecommendInstead(p); !differs && s.WithT != nil {
-		d.Line("No partially committed transaction was found, but only the rewind removes " +
-			"undetected ones.")
+		d.Line("Only the rewind removes undetected partial transactions.")
 		const noRewind = ""
 		d.Verbose().Line("To keep all commits, and accept that risk:")
 		d.Verbose().Command("%s", s.WithT(noRewind))

@@ -150,7 +150,7 @@ func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *term.Doc
 	d.Append(r.Transactions(p))
 	d.Title("Now:")
 	d.Append(next())
-	d.Gap()
+	d.IfRoom(1).Gap()
 	d.Line("To revert the repair, until you start TiKV: `undo %D`", res.UndoDirs())
 	return d
 }

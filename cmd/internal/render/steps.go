@@ -6,7 +6,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -167,20 +166,13 @@ func AddFollowUps(d *term.Doc, s *loss.Summary, dirs []string) {
 	if len(steps) == 0 {
 		return
 	}
-	d.Fit(func(d *term.Doc, room int) {
-		if room == 0 && !s.ForbidsTiDB() {
-			d.Section("To follow up: %s; see status --verbose",
-				humanize.Plural(len(steps), "step", "steps"))
-		} else {
-			addSteps(d.Section("To follow up"), steps)
-		}
-	})
-}
-
-func addSteps(d *term.Doc, steps []restart.Step) {
+	d = d.Section("To follow up")
 	for _, step := range steps {
 		d.Line("- %s", step.What)
 		details := d.Indent()
+		if !s.ForbidsTiDB() {
+			details = details.IfRoom(1)
+		}
 		AddTables(details, step.Tables, namesShown)
 		if step.Run != nil {
 			details.Line("%s", step.Run)

@@ -64,7 +64,7 @@ func (r CommandInfo) addTxnVerdict(d *term.Doc, p *plan.Plan, when string) {
 			recoverypoint.DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)))
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
-		if !isRepetition {
+		if when == "" {
 			addReassurance(d, p)
 		}
 		r.offerProof(d, p, when)
