@@ -26,7 +26,8 @@ func TestWordsInAPathChangeNoDiagnosis(t *testing.T) {
 	} {
 		diagnose := func(parent string) string {
 			mem, dir := vfs.NewMem(), "/"+parent+"/tikv"
-			if _, err := vfs.Clone(fixtures.Mem(t, "single-levels"), mem, "/data", dir); err != nil {
+			if _, err := vfs.Clone(fixtures.Mem(t, "single-levels"), mem, "/data",
+				dir); err != nil {
 				t.Fatal(err)
 			}
 			c.harm(mem, dir)

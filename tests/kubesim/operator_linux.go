@@ -83,7 +83,8 @@ func (d TiDB) render(t testing.TB, name string) string {
 // InstallCRDs makes the resources of both operators known, without their schemas.
 func InstallCRDs(t testing.TB) {
 	var all strings.Builder
-	for _, kind := range []string{"TidbCluster", "Backup", "Cluster", "PD", "TiKV", "TiDB", "TiCDC"} {
+	for _, kind := range []string{"TidbCluster", "Backup", "Cluster", "PD", "TiKV", "TiDB",
+		"TiCDC"} {
 		group := "core.pingcap.com"
 		if kind == "TidbCluster" || kind == "Backup" {
 			group = "pingcap.com"

@@ -71,7 +71,8 @@ func TestNodesSuspendedBesideMonitors(t *testing.T) {
 		n.person.Env = append(n.person.Env, "KUBECONFIG="+n.path("repair.conf"))
 		n.person.Want(8, "check"+kubeFlag, "which may be intact", "get persistentvolumes")
 		n.kubectl("create", "clusterrole", "volumes", "--verb=get", "--resource=persistentvolumes")
-		n.kubectl("create", "clusterrolebinding", "volumes", "--clusterrole=volumes", "--user=repair")
+		n.kubectl("create", "clusterrolebinding", "volumes", "--clusterrole=volumes",
+			"--user=repair")
 		n.person.Want(8, "check"+kubeFlag, "no living node has its volume", "missing")
 	})
 }

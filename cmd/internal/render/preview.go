@@ -1,8 +1,9 @@
 // Package render has the screens of check, inspect, region and history, and those of the commands
 // that write: before a repair, and after it.
 //
-// Each screen names exceptions before details, and each fact once. The verdict is last, and the loss
-// is close to it. Lists are shortened until the screen fits; --verbose and the page have all of them.
+// Each screen names exceptions before details, and each fact once. The verdict is last, and the
+// loss is close to it. Lists are shortened until the screen fits; --verbose and the page have all
+// of them.
 package render
 
 import (

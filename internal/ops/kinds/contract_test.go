@@ -164,7 +164,8 @@ func checkMembers(t trial, d deploy.Deployment) {
 		way.URL != member.Advertised {
 		t.Errorf("%+v, %v", way, err)
 	}
-	if reflect.DeepEqual(d.Tools(member), restart.Tools{}) || !strings.Contains(d.Curl(member), "curl") {
+	if reflect.DeepEqual(d.Tools(member), restart.Tools{}) ||
+		!strings.Contains(d.Curl(member), "curl") {
 		t.Errorf("no way to call PD: %+v, %q", d.Tools(member), d.Curl(member))
 	}
 }

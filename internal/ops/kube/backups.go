@@ -52,7 +52,8 @@ func (c *cluster) listLogBackups(ctx context.Context) (_ []backup, seesAll bool,
 	}
 	return slices.DeleteFunc(all, func(b backup) bool {
 		s := b.Spec
-		isOurs := s.BR.Cluster == c.name && cmp.Or(s.BR.ClusterNamespace, b.Namespace) == c.namespace
+		isOurs := s.BR.Cluster == c.name &&
+			cmp.Or(s.BR.ClusterNamespace, b.Namespace) == c.namespace
 		return !isOurs || s.BackupMode != "log" || s.LogStop || s.LogSubcommand == "log-stop"
 	}), seesAll, err
 }

@@ -55,7 +55,8 @@ func TestLostTiFlashCausesNoWait(t *testing.T) {
 			var kvs []map[string][]byte
 			for _, kv := range c.keys {
 				if string(bounds.Key) <= kv[0] && kv[0] < string(bounds.End) {
-					kvs = append(kvs, map[string][]byte{"key": []byte(kv[0]), "value": []byte(kv[1])})
+					kvs = append(kvs, map[string][]byte{"key": []byte(kv[0]),
+						"value": []byte(kv[1])})
 				}
 			}
 			_ = json.NewEncoder(w).Encode(map[string]any{"kvs": kvs})

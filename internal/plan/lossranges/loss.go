@@ -440,7 +440,8 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 		t.Unused = c.schema && !c.Keyspaces && t.Rows == 0 && t.Cause == replicastate.LossNoReplica
 	} else if len(ranges) > 1 && t.Table != 0 {
 		t.Keys = c.describeInTable(t.Table, all)
-		isOfRows := borderOf(all.Start, false).Handle != nil && borderOf(all.End, true).Handle != nil
+		isOfRows := borderOf(all.Start, false).Handle != nil &&
+			borderOf(all.End, true).Handle != nil
 		if t.Fate == plan.FateLost && isOfRows {
 			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
 		} else if t.Fate == plan.FateLost {

@@ -14,8 +14,9 @@ import (
 const twoWayWarning = "with bdr-mode, the sink is a second primary. Neither revert nor reload " +
 	"it: it has the only copy of its own commits. See " + backupsRunbook
 
-// addReloadDrainers adds the step for TiDB Binlog. It must precede the start of the clients, because
-// no key in PD can pause a Drainer. Its settings are not in PD either, so it gets no --revert.
+// addReloadDrainers adds the step for TiDB Binlog. It must precede the start of the clients,
+// because no key in PD can pause a Drainer. Its settings are not in PD either, so it gets no
+// --revert.
 func (s feedSteps) addReloadDrainers() {
 	drainers := s.listFeeds(isOf(pdstate.Drainer), not(hasEnded))
 	all := slices.Concat(drainers, s.listGoneFeeds(isOf(pdstate.Drainer)))
@@ -23,7 +24,8 @@ func (s feedSteps) addReloadDrainers() {
 		return
 	}
 	step := Step{Kind: KindAfter, Feeds: drainers,
-		What: "Keep the Drainers " + joinNames(all) + " stopped, and reload their sinks from a new " +
+		What: "Keep the Drainers " + joinNames(all) +
+			" stopped, and reload their sinks from a new " +
 			"full copy. Then delete their checkpoints, and set initial-commit-ts to the timestamp " +
 			"of that copy: " + backupsRunbook,
 		Why: "the sinks and Pump still have commits that the cluster no longer has"}

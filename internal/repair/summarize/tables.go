@@ -40,7 +40,8 @@ func listTables(l *plan.Losses, names map[int64]report.TableName) []loss.Table {
 	}
 	var tables []loss.Table
 	for _, lost := range l.Tables {
-		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner, PartitionOf: lost.PartitionOf},
+		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner,
+			PartitionOf: lost.PartitionOf},
 			lost.Table, certaintyOfFate[lost.Fate])
 		t.Keys, t.Cause, t.Unused = lost.Keys, string(lost.Cause), lost.Unused
 		if lost.PartitionOf != "" {
@@ -93,7 +94,8 @@ func listTablesFromTotals(p *plan.Plan) (tables []loss.Table) {
 func listRewound(rewound []*rewrite.TableLoss) []loss.Table {
 	var tables []loss.Table
 	for _, lost := range rewound {
-		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner, PartitionOf: lost.PartitionOf},
+		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner,
+			PartitionOf: lost.PartitionOf},
 			lost.ID, loss.Certain)
 		switch t.Owner {
 		case loss.Schema:
